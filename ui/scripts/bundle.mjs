@@ -1,0 +1,66 @@
+// Makes the files of dist in memory. The same sources and the same lock file give the same bytes.
+
+import { readdirSync, readFileSync } from "node:fs";
+import { join, relative } from "node:path";
+import { build } from "esbuild";
+
+/** npm runs every script in the folder of package.json. */
+export const ROOT = process.cwd();
+
+/** The browser fetches these when it needs them, so they stay out of app.js. */
+const lazyParts = {
+  name: "lazy parts",
+  setup(bundler) {
+    bundler.onResolve({ filter: /\/lazy\/(editor|plot)$/ }, ({ kind, path }) =>
+      kind === "dynamic-import" ? { path: `./${path.split("/").pop()}.js`, external: true } : undefined,
+    );
+  },
+};
+
+/** @returns {Promise<Map<string, Buffer>>} the content of each file, by its path in dist */
+export async function bundle() {
+  const { outputFiles, metafile } = await build({
+    absWorkingDir: ROOT,
+    entryPoints: [
+      { in: "src/main.tsx", out: "app" },
+      { in: "src/styles/app.css", out: "app" },
+      { in: "src/lazy/editor.ts", out: "editor" },
+      { in: "src/lazy/plot.ts", out: "plot" },
+    ],
+    outdir: "dist/assets",
+    bundle: true,
+    minify: true,
+    format: "esm",
+    target: ["chrome123", "firefox120", "safari17.5"],
+    legalComments: "none",
+    metafile: true,
+    write: false,
+    plugins: [lazyParts],
+  });
+  const dist = join(ROOT, "dist");
+  return new Map([
+    ["index.html", readFileSync(join(ROOT, "src/index.html"))],
+    ["assets/icon.svg", readFileSync(join(ROOT, "src/icon.svg"))],
+    ["assets/licenses.txt", Buffer.from(licenses(metafile))],
+    ...outputFiles.map((file) => [relative(dist, file.path), Buffer.from(file.contents)]),
+  ]);
+}
+
+/** The licences of all packages that have code in the bundles. Packages with the same text share it. */
+function licenses(metafile) {
+  const inputs = Object.values(metafile.outputs).flatMap((output) => Object.keys(output.inputs));
+  const folders = inputs.flatMap((path) => path.match(/^.*node_modules\/(@[^/]+\/)?[^/]+/)?.[0] ?? []);
+  const packagesByText = new Map();
+  for (const folder of [...new Set(folders)].sort()) {
+    const read = (name) => readFileSync(join(ROOT, folder, name), "utf8");
+    const { name, version, license } = JSON.parse(read("package.json"));
+    const file = readdirSync(join(ROOT, folder))
+      .sort()
+      .find((entry) => /^licen[sc]e/i.test(entry));
+    if (!file) throw new Error(`${name} comes without the text of its licence`);
+    const text = read(file).replaceAll("\r", "").trim();
+    packagesByText.set(text, [...(packagesByText.get(text) ?? []), `${name} ${version} (${license})`]);
+  }
+  const sections = [...packagesByText].map(([text, names]) => `${names.join("\n")}\n\n${text}\n`);
+  return ["The web pages of Varve contain these libraries.\n", ...sections].join(`\n${"=".repeat(80)}\n\n`);
+}

@@ -1,0 +1,258 @@
+// The alerts page. By rule, it shows what Prometheus shows; by receiver, what Alertmanager does.
+
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
+import { withParameters } from "../../api/request";
+import { useAnswer } from "../../api/use_answer";
+import { Bounded } from "../../parts/bounded";
+import { ParameterSwitch, Search, Switch } from "../../parts/fields";
+import { Badge, Card, Empty, Facts, type Tone } from "../../parts/layout";
+import { Loaded, Notice } from "../../parts/notice";
+import { AnnotationList, Expression, LabelChips, Time, WebLink } from "../../parts/values";
+import { setParameters, useParameter } from "../../shell/address";
+import { formatDuration } from "../../text/duration";
+import { formatMatcher, formatMatchers, formatSeries, type Labels, matchersOf, parseMatchers } from "../../text/labels";
+import { isWebUrl } from "../../text/links";
+import { counted, formatCount, formatValue } from "../../text/number";
+import { isFound } from "../../text/search";
+import { parseValue } from "../query/result";
+import type { AlertGroup, PostedAlert, Rule, RuleGroup } from "./answers";
+
+const EVERY_MS = 5000;
+
+/** In the order in which rules are listed. */
+const STATES = ["firing", "pending", "inactive", "unknown"];
+
+export function stateTone(state = ""): Tone {
+  return state === "firing" ? "bad" : state === "pending" ? "warn" : state === "inactive" ? "good" : "plain";
+}
+
+export function AlertsPage() {
+  const [by, receiver, filter] = [useParameter("by"), useParameter("receiver"), useParameter("filter")];
+  const isByReceiver = by === "receiver" || receiver !== "" || filter !== "";
+  return (
+    <>
+      <div class="row">
+        <Search label="Search names and labels" />
+        <Switch
+          label="Grouping"
+          value={isByReceiver ? "receiver" : ""}
+          options={[
+            ["", "By rule"],
+            ["receiver", "By receiver"],
+          ]}
+          onChange={(chosen) => setParameters({ by: chosen, receiver: "", filter: "" })}
+        />
+        {!isByReceiver && (
+          <ParameterSwitch
+            name="state"
+            label="State"
+            options={[
+              ["", "All"],
+              ["firing", "Firing"],
+              ["pending", "Pending"],
+              ["inactive", "Inactive"],
+            ]}
+          />
+        )}
+      </div>
+      {isByReceiver ? <ByReceiver receiver={receiver} filter={filter} /> : <ByRule />}
+    </>
+  );
+}
+
+function ByRule() {
+  const asked = useAnswer<{ groups: RuleGroup[] }>("api/v1/rules?type=alert", { everyMs: EVERY_MS });
+  const [search, state] = [useParameter("search"), useParameter("state")];
+  const list = ({ groups }: { groups: RuleGroup[] }) => {
+    const all = groups.flatMap((group) =>
+      group.rules.map((rule, i) => ({ group, rule, key: `${group.file}/${group.name}/${i}` })),
+    );
+    const alerts = all.flatMap(({ rule }) => rule.alerts ?? []);
+    const count = (wanted: string) => formatCount(alerts.filter((alert) => alert.state === wanted).length);
+    const texts = (rule: Rule) => [rule, ...(rule.alerts ?? [])].map(({ labels }) => formatSeries(labels));
+    const found = all
+      .filter(
+        ({ group, rule }) =>
+          [rule.state, ""].includes(state) && (!search || isFound(search, rule.name, group.name, texts(rule).join())),
+      )
+      .sort((a, b) => STATES.indexOf(a.rule.state!) - STATES.indexOf(b.rule.state!));
+    return (
+      <>
+        <Facts
+          tiles
+          facts={[
+            ["Firing alerts", count("firing")],
+            ["Pending alerts", count("pending")],
+            ["Alerting rules", formatCount(all.length)],
+          ]}
+        />
+        <div class="card folds">
+          {found.length === 0 && (
+            <Empty>
+              {all.length > 0
+                ? "No rule fits."
+                : "There are no alerting rules. rule_files in the configuration names their files."}
+            </Empty>
+          )}
+          <Bounded items={found} portion={100} noun="rules">
+            {({ key, ...entry }) => <AlertingRule key={key} {...entry} />}
+          </Bounded>
+        </div>
+      </>
+    );
+  };
+  return <Loaded asked={asked}>{list}</Loaded>;
+}
+
+function AlertingRule({ group, rule }: { group: RuleGroup; rule: Rule }) {
+  const alerts = rule.alerts ?? [];
+  const [choice, setChoice] = useState<boolean>();
+  const isOpen = choice ?? rule.state === "firing";
+  return (
+    <div>
+      <h2>
+        <button class="fold" aria-expanded={isOpen} onClick={() => setChoice(!isOpen)}>
+          <span class="text">{rule.name}</span>
+          <Badge tone={stateTone(rule.state)}>
+            {alerts.length > 1 && `${formatCount(alerts.length)} `}
+            {rule.state}
+          </Badge>
+          {rule.health === "err" && <Badge tone="bad">fails</Badge>}
+          <span class="muted">{group.name}</span>
+        </button>
+      </h2>
+      {isOpen && (
+        <div class="stack">
+          <p>
+            <Expression expr={rule.query} />{" "}
+            {!!rule.duration && <span class="muted">for {formatDuration(rule.duration * 1000)}</span>}
+          </p>
+          {rule.lastError && (
+            <Notice tone="bad" title="The rule cannot be evaluated.">
+              {rule.lastError}
+            </Notice>
+          )}
+          {alerts.length === 0 && (
+            <>
+              <LabelChips labels={rule.labels} />
+              <AnnotationList annotations={rule.annotations ?? {}} />
+            </>
+          )}
+          <Bounded items={alerts} portion={10} noun="alerts">
+            {({ labels, annotations, state, activeAt, value }) => (
+              <Alert labels={labels} annotations={annotations} since={activeAt} tone={stateTone(state)}>
+                <Badge tone={stateTone(state)}>{state}</Badge>
+                <span class="muted" title={value}>
+                  value {formatValue(parseValue(value))}
+                </span>
+              </Alert>
+            )}
+          </Bounded>
+        </div>
+      )}
+    </div>
+  );
+}
+
+function ByReceiver({ receiver, filter }: { receiver: string; filter: string }) {
+  const matchers = parseMatchers(filter)?.map(formatMatcher) ?? filter;
+  const asked = useAnswer<AlertGroup[]>(withParameters("api/v2/alerts/groups", { receiver, filter: matchers }), {
+    everyMs: EVERY_MS,
+  });
+  const search = useParameter("search");
+  const list = (groups: AlertGroup[]) => {
+    const found = groups
+      .map((group) => ({
+        ...group,
+        alerts: group.alerts.filter(({ labels }) => isFound(search, group.receiver.name, formatSeries(labels))),
+      }))
+      .filter(({ alerts }) => alerts.length > 0);
+    if (found.length === 0)
+      return (
+        <div class="card">
+          <Empty>No receiver has such an alert now.</Empty>
+        </div>
+      );
+    return (
+      <Bounded items={found} portion={30} noun="groups">
+        {({ receiver: { name }, labels, alerts }) => (
+          <Card
+            title={
+              <>
+                {name || "No receiver"} <LabelChips labels={labels} />
+              </>
+            }
+            aside={<span class="muted">{counted(alerts.length, "alert")}</span>}
+          >
+            <Bounded items={alerts} portion={10} noun="alerts">
+              {(alert) => <Posted key={alert.fingerprint} {...alert} />}
+            </Bounded>
+          </Card>
+        )}
+      </Bounded>
+    );
+  };
+  return (
+    <>
+      {(receiver || filter) && (
+        <p class="row">
+          Only{" "}
+          {receiver && (
+            <>
+              receiver <code>{receiver}</code>
+            </>
+          )}{" "}
+          {filter && <code>{filter}</code>} <a href="alerts?by=receiver">Show all</a>
+        </p>
+      )}
+      <Loaded asked={asked}>{list}</Loaded>
+    </>
+  );
+}
+
+function Posted({ labels, annotations, startsAt, generatorURL = "", status }: PostedAlert) {
+  const { silencedBy, inhibitedBy, mutedBy } = status;
+  const isTold = silencedBy.length + inhibitedBy.length + mutedBy.length === 0;
+  return (
+    <Alert labels={labels} annotations={annotations} since={startsAt} tone={isTold ? "bad" : "plain"}>
+      {isTold && <Badge tone="bad">firing</Badge>}
+      {silencedBy.map((id) => (
+        <a class="badge info" href={withParameters("silences", { id })}>
+          silenced
+        </a>
+      ))}
+      {inhibitedBy.length > 0 && <Badge tone="info">inhibited</Badge>}
+      {mutedBy.length > 0 && <Badge tone="info">muted by {mutedBy.join(", ")}</Badge>}
+      {isWebUrl(generatorURL) && <WebLink url={generatorURL} text="Source" />}
+    </Alert>
+  );
+}
+
+interface AlertProps {
+  labels: Labels;
+  annotations: Labels;
+  since: string;
+  tone: Tone;
+  children: ComponentChildren;
+}
+
+function Alert({ labels, annotations, since, tone, children }: AlertProps) {
+  return (
+    <div class={`entry ${tone}`}>
+      <div class="row apart">
+        <div class="row">
+          {children}
+          <span class="muted">
+            began <Time at={since} isRelative />
+          </span>
+        </div>
+        <a class="button" href={withParameters("silences", { new: 1, filter: formatMatchers(matchersOf(labels)) })}>
+          Silence
+        </a>
+      </div>
+      <LabelChips labels={labels} />
+      <AnnotationList annotations={annotations} />
+    </div>
+  );
+}

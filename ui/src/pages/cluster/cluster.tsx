@@ -1,0 +1,193 @@
+// The cluster page: nodes, the replicas of each partition, running tasks, and the orders drain, resume and transfer.
+
+import { useState } from "preact/hooks";
+import { useAnswer } from "../../api/use_answer";
+import { Confirmation, type Question } from "../../parts/dialog";
+import { Badge, Card, Facts } from "../../parts/layout";
+import { Loaded, Notice } from "../../parts/notice";
+import { type Column, Table } from "../../parts/table";
+import { Tasks } from "../../parts/tasks";
+import { Chips } from "../../parts/values";
+import { formatElapsed } from "../../text/duration";
+import { counted, formatCount } from "../../text/number";
+import { type ClusterNode, lacksQuorum, type Overview, type Partition, type Replica, troubles } from "./overview";
+
+const TONES = { leads: "good", follows: "plain", lags: "warn", joins: "info", leaves: "info", silent: "bad" } as const;
+
+interface PartProps {
+  overview: Overview;
+  ask: (question: Question) => void;
+}
+
+export function ClusterPage() {
+  const asked = useAnswer<Overview>("api/v1/status/cluster", { everyMs: 2000 });
+  const [question, setQuestion] = useState<Question>();
+  const show = (overview: Overview) => (
+    <>
+      {!asked.failure && <Verdict overview={overview} />}
+      <Facts
+        tiles
+        facts={[
+          [
+            "Nodes that answer",
+            `${overview.nodes.filter(({ answers }) => answers).length} of ${overview.nodes.length}`,
+          ],
+          ["Partitions", formatCount(overview.partitions.length)],
+          ["Replicas of each", overview.replication_factor],
+          ["Series", formatCount(overview.partitions.reduce((sum, { series }) => sum + series, 0))],
+        ]}
+      />
+      <Nodes overview={overview} ask={setQuestion} />
+      <Partitions overview={overview} ask={setQuestion} />
+      <div class="columns">
+        <Card title="Tasks">
+          <Tasks />
+        </Card>
+        <Services overview={overview} />
+      </div>
+    </>
+  );
+  return (
+    <>
+      <Loaded asked={asked}>{show}</Loaded>
+      {question && <Confirmation question={question} onClose={() => setQuestion(undefined)} />}
+    </>
+  );
+}
+
+function Verdict({ overview }: { overview: Overview }) {
+  const found = troubles(overview);
+  const lost = overview.partitions.filter(lacksQuorum).length;
+  if (found.length === 0 && lost === 0) return <Notice tone="good" title="All is well." />;
+  return (
+    <Notice
+      tone={lost > 0 ? "bad" : "warn"}
+      title={lost > 0 ? `There is no quorum for ${counted(lost, "partition")}.` : "The cluster needs a look."}
+    >
+      {lost > 0 && "Writes and queries fail until most of the replicas are back."}
+      <ul>
+        {found.map((text) => (
+          <li>{text}</li>
+        ))}
+      </ul>
+    </Notice>
+  );
+}
+
+function nodeOrder({ node, drains, replicas }: ClusterNode): Question {
+  return {
+    title: `${drains ? "Resume" : "Drain"} node ${node}?`,
+    consequence: drains
+      ? "The node takes replicas again, and the cluster copies its share to it."
+      : `The cluster copies its ${counted(replicas, "replica")} to other nodes. Writes and queries go on. Resume takes the order back.`,
+    verb: drains ? "Resume" : "Drain",
+    method: "POST",
+    path: `api/v1/cluster/${drains ? "resume" : "drain"}?node=${node}`,
+  };
+}
+
+function Nodes({ overview, ask }: PartProps) {
+  const state = ({ answers, drains }: ClusterNode) =>
+    !answers ? (
+      <Badge tone="bad">silent</Badge>
+    ) : drains ? (
+      <Badge tone="warn">drains</Badge>
+    ) : (
+      <Badge tone="good">serves</Badge>
+    );
+  const order = (node: ClusterNode) => {
+    const question = nodeOrder(node);
+    return (
+      <button aria-label={`${question.verb} node ${node.node}`} onClick={() => ask(question)}>
+        {question.verb}
+      </button>
+    );
+  };
+  const columns: Column<ClusterNode>[] = [
+    {
+      title: "Node",
+      kind: "tight",
+      cell: ({ node }) => (
+        <>
+          <strong>{node}</strong> {node === overview.node && <span class="muted">this one</span>}
+        </>
+      ),
+    },
+    { title: "State", cell: state },
+    { title: "Address", kind: "tight", cell: ({ address }) => <code>{address || "–"}</code> },
+    { title: "Zone", cell: ({ zone }) => zone || "–" },
+    { title: "Level", kind: "number", cell: ({ answers, level }) => (answers ? level : "–") },
+    { title: "Replicas", kind: "number", cell: ({ replicas }) => replicas },
+    { title: "Leads", kind: "number", cell: ({ leads }) => leads },
+    { title: "Order", kind: "number", cell: order },
+  ];
+  return (
+    <Card title="Nodes">
+      <Table noun="nodes" columns={columns} rows={overview.nodes} rowKey={({ node }) => node} />
+    </Card>
+  );
+}
+
+function transfer(partition: number, node: number): Question {
+  return {
+    title: `Have node ${node} lead partition ${partition}?`,
+    consequence: "Writes to the partition wait for a moment while its leader changes. No sample is lost.",
+    verb: "Transfer",
+    method: "POST",
+    path: `api/v1/cluster/transfer-leader?partition=${partition}&to=${node}`,
+  };
+}
+
+function Partitions({ overview, ask }: PartProps) {
+  const replica = (partition: number, { node, state, applied, copied_percent: copied }: Replica) => (
+    <span class="replica" title={applied === null ? undefined : `It has applied entry ${formatCount(applied)}`}>
+      <Badge tone={TONES[state]}>
+        {state}
+        {copied !== undefined && ` ${copied}%`}
+      </Badge>
+      {state === "follows" && (
+        <button
+          class="quiet"
+          aria-label={`Transfer partition ${partition} to node ${node}`}
+          onClick={() => ask(transfer(partition, node))}
+        >
+          Transfer
+        </button>
+      )}
+    </span>
+  );
+  const columns: Column<Partition>[] = [
+    { title: "Partition", cell: ({ partition }) => <strong>{partition}</strong>, order: ({ partition }) => partition },
+    { title: "Series", kind: "number", cell: ({ series }) => formatCount(series), order: ({ series }) => series },
+    ...overview.nodes.map(({ node }): Column<Partition> => ({
+      title: `Node ${node}`,
+      kind: "tight",
+      cell: ({ partition, replicas }) => replicas.filter((it) => it.node === node).map((it) => replica(partition, it)),
+    })),
+  ];
+  return (
+    <Card title="Partitions" aside={<span class="muted">Transfer makes a replica the leader.</span>}>
+      <Table noun="partitions" columns={columns} rows={overview.partitions} rowKey={({ partition }) => partition} />
+    </Card>
+  );
+}
+
+function Services({ overview: { cluster, level, scraping, rules, forwarding } }: { overview: Overview }) {
+  const list = (texts: string[] = []) => (texts.length > 0 ? <Chips texts={texts} /> : "none");
+  return (
+    <Card title="About the cluster">
+      <Facts
+        facts={[
+          ["ID", <code>{cluster}</code>],
+          ["Feature level", level],
+          ["Gateways that scrape", list(scraping?.gateways.map(({ name }) => name))],
+          ["Rulers", list(rules?.rulers.map(({ name, units }) => `${name}: ${counted(units, "unit")}`))],
+          [
+            "Remote storages",
+            list(forwarding?.map((it) => `${it.storage}: ${formatElapsed(it.behind_ms / 1000)} behind`)),
+          ],
+        ]}
+      />
+    </Card>
+  );
+}

@@ -1,0 +1,102 @@
+// A cluster as `/api/v1/status/cluster` has it, and what is amiss with it.
+
+import { formatElapsed } from "../../text/duration";
+import { counted } from "../../text/number";
+
+export interface ClusterNode {
+  node: number;
+  address: string;
+  zone: string;
+  level: number;
+  answers: boolean;
+  drains: boolean;
+  replicas: number;
+  leads: number;
+  clock_ahead_s?: number;
+}
+
+export interface Replica {
+  node: number;
+  state: "leads" | "follows" | "lags" | "joins" | "leaves" | "silent";
+  applied: number | null;
+  copied_percent?: number;
+}
+
+export interface Partition {
+  partition: number;
+  series: number;
+  made_from?: number;
+  replicas: Replica[];
+}
+
+export interface Overview {
+  cluster: string;
+  node: number;
+  level: number;
+  replication_factor: number;
+  nodes: ClusterNode[];
+  partitions: Partition[];
+  archive?: { node?: number; failure?: string };
+  scraping?: { is_enabled: boolean; gateways: { name: string; jobs: string }[] };
+  rules?: { is_enabled: boolean; rulers: { name: string; units: number }[] };
+  forwarding?: { storage: string; behind_ms: number; trouble?: string }[];
+}
+
+/** As in `varve cluster status`: a remote storage may be this far behind while all is well. */
+const BEHIND_MS_MAX = 60_000;
+
+/** Whether half of the voters of a partition are silent, or more. A leader may not have noticed that yet. */
+export function lacksQuorum({ replicas }: Partition): boolean {
+  const voters = replicas.filter(({ state }) => state !== "joins" && state !== "leaves");
+  return voters.length > 0 && 2 * voters.filter(({ state }) => state === "silent").length >= voters.length;
+}
+
+/** A sentence for each thing that is not as it should be. */
+export function troubles(overview: Overview): string[] {
+  return [...nodeTroubles(overview), ...partitionTroubles(overview), ...serviceTroubles(overview)];
+}
+
+function nodeTroubles({ nodes }: Overview): string[] {
+  return nodes.flatMap(({ node, answers, drains, replicas, clock_ahead_s: ahead }) => [
+    ...(answers ? [] : [`Node ${node} does not answer.`]),
+    ...(drains
+      ? [replicas > 0 ? `Node ${node} gives its replicas away.` : `Node ${node} is drained, and takes no replicas.`]
+      : []),
+    ...(ahead ? [`The clock of node ${node} is ${Math.abs(ahead)} s ${ahead > 0 ? "ahead" : "behind"}.`] : []),
+  ]);
+}
+
+function partitionTroubles({ partitions, replication_factor: wanted, nodes }: Overview): string[] {
+  const whole = partitions.filter(({ made_from }) => made_from === undefined);
+  const has = ({ replicas }: Partition, ...states: string[]) => replicas.some(({ state }) => states.includes(state));
+  const stays = ({ node, state }: Replica) => state !== "leaves" && nodes.some((known) => known.node === node);
+  const findings: [Partition[], string][] = [
+    [whole.filter((it) => !has(it, "leads")), "Without a leader"],
+    [whole.filter((it) => has(it, "lags")), "With a replica that lags"],
+    [whole.filter((it) => has(it, "joins", "leaves")), "Being copied"],
+    [whole.filter((it) => it.replicas.filter(stays).length < wanted), `With fewer than ${wanted} replicas`],
+    [partitions.filter(({ made_from }) => made_from !== undefined), "Being made by a split"],
+  ];
+  return findings.flatMap(([found, what]) =>
+    found.length > 0 ? `${what}: ${counted(found.length, "partition")}.` : [],
+  );
+}
+
+function serviceTroubles({ archive, scraping, rules, forwarding = [], nodes }: Overview): string[] {
+  const findings = [
+    archive?.node !== undefined &&
+      nodes.length > 1 &&
+      `The archive has one copy, on node ${archive.node}. See varve archive move.`,
+    archive?.failure && `The move of the archive waits: ${archive.failure}`,
+    scraping?.is_enabled === false && "The cluster does not scrape yet. Run varve cluster enable scraping.",
+    new Set(scraping?.gateways.map(({ jobs }) => jobs)).size > 1 &&
+      "Gateways have different scrape jobs. Give them the same files.",
+    rules?.is_enabled === false && "The cluster does not evaluate rules yet. Run varve cluster enable rules.",
+    ...forwarding.map(
+      ({ storage, behind_ms, trouble }) =>
+        (trouble || behind_ms > BEHIND_MS_MAX) &&
+        `The remote storage ${storage} is ${formatElapsed(behind_ms / 1000)} behind. ${trouble ?? ""}`,
+    ),
+  ];
+  return findings.flatMap((finding) => finding || []);
+}

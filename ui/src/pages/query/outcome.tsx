@@ -1,0 +1,116 @@
+// Runs the query of a panel, and shows what has come of it.
+
+import { useMemo, useState } from "preact/hooks";
+import type { Failure } from "../../api/failure";
+import { type Answer, withParameters } from "../../api/request";
+import { useAnswer } from "../../api/use_answer";
+import { CsvButton } from "../../parts/export";
+import { Empty } from "../../parts/layout";
+import { Annotations, FailureNotice } from "../../parts/notice";
+import { formatElapsed } from "../../text/duration";
+import { counted } from "../../text/number";
+import { Explain, type Explanation } from "./explain";
+import { Graph } from "./graph";
+import { type Grid, gridOf, gridParameters, type PanelState } from "./panel_state";
+import { errorPlace } from "./parse_error";
+import { csvRows, type QueryResult, seriesOf } from "./result";
+import { ResultTable } from "./result_table";
+import { Trace } from "./trace";
+
+interface OutcomeProps {
+  state: PanelState;
+  /** A new number runs the same query again. */
+  round: number;
+  /** Without it, the graph cannot be zoomed. */
+  onChange?: (change: Partial<PanelState>) => void;
+}
+
+function pathOf({ expr, tab, isRange, endMs }: PanelState, grid: Grid): string {
+  const route = tab === "explain" ? "query_explain" : isRange ? "query_range" : "query";
+  const when = isRange ? gridParameters(grid) : { time: endMs === undefined ? undefined : endMs / 1000 };
+  const extras = tab === "explain" ? {} : { stats: "true", trace: tab === "trace" ? 1 : undefined };
+  return withParameters(`api/v1/${route}`, { query: expr, ...when, ...extras });
+}
+
+export function Outcome({ state, round, onChange }: OutcomeProps) {
+  const { expr, tab, rangeMs, endMs, resolution } = state;
+  const grid = useMemo(() => gridOf(state, Date.now()), [expr, rangeMs, endMs, resolution, round]);
+  const path = pathOf(state, grid);
+  const [stopped, setStopped] = useState("");
+  const isStopped = stopped === `${round} ${path}`;
+  const { answer, failure, isLoading } = useAnswer<unknown>(isStopped ? undefined : path, { asForm: true, round });
+  if (isStopped) return <Empty>You have stopped the query.</Empty>;
+  if (isLoading) {
+    return (
+      <p class={`empty loading waits-for-${tab}`} role="status">
+        Running… <button onClick={() => setStopped(`${round} ${path}`)}>Stop</button>
+      </p>
+    );
+  }
+  if (failure || !answer) return failure ? <QueryFailure expr={expr} failure={failure} /> : null;
+  return (
+    <>
+      <Annotations answer={answer} />
+      {tab === "explain" ? (
+        <Explain explanation={answer.value as Explanation} />
+      ) : (
+        <Result answer={answer as Answer<QueryResult>} state={state} grid={grid} onChange={onChange} />
+      )}
+    </>
+  );
+}
+
+function Result(props: Omit<OutcomeProps, "round"> & { answer: Answer<QueryResult>; grid: Grid }) {
+  const { answer, state, grid, onChange } = props;
+  const series = useMemo(() => seriesOf(answer.value), [answer]);
+  const read = answer.value.stats?.samples?.samplesRead;
+  const zoom = (startMs: number, endMs: number) =>
+    onChange?.({ endMs, rangeMs: Math.max(1, Math.round((endMs - startMs) / 1000)) * 1000 });
+  const view = () => {
+    if (state.tab === "trace") return answer.trace && <Trace root={answer.trace} />;
+    if (series.length === 0) {
+      return (
+        <Empty>
+          The result is empty. Try another time, or look for the metric in <a href="explore">Explore</a>.
+        </Empty>
+      );
+    }
+    if (state.tab === "table") return <ResultTable series={series} type={answer.value.resultType} />;
+    return (
+      <Graph
+        series={series}
+        grid={grid}
+        isStacked={state.isStacked}
+        isFromZero={state.isFromZero}
+        onZoom={onChange && zoom}
+      />
+    );
+  };
+  return (
+    <>
+      {view()}
+      <div class="row apart">
+        <span class="muted" role="status">
+          {counted(series.length, "series", "series")} in {formatElapsed(answer.seconds)}
+          {read !== undefined && `, ${counted(read, "sample")} read`}
+        </span>
+        {series.length > 0 && <CsvButton name="query" rows={() => csvRows(series)} />}
+      </div>
+    </>
+  );
+}
+
+export function QueryFailure({ expr, failure }: { expr: string; failure: Failure }) {
+  const place = errorPlace(expr, failure.message);
+  return (
+    <FailureNotice failure={failure}>
+      {place && (
+        <pre>
+          {place.before}
+          <mark>{place.at}</mark>
+          {place.after}
+        </pre>
+      )}
+    </FailureNotice>
+  );
+}

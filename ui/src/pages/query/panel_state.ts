@@ -1,0 +1,125 @@
+// The panels of the query page in the address bar, under Prometheus' keys: `g0.expr`, `g0.tab`, `g1.expr`…
+
+import { formatDuration, parseDuration } from "../../text/duration";
+import { formatTime, parseTime } from "../../text/time";
+
+export type Tab = "table" | "graph" | "explain" | "trace";
+
+/** About how many steps a graph has at each density. */
+const STEPS = { low: 100, medium: 250, high: 750 };
+
+export type Density = keyof typeof STEPS;
+
+export interface PanelState {
+  expr: string;
+  tab: Tab;
+  /** Whether the query is a range query. Explain and trace keep that of the tab before them. */
+  isRange: boolean;
+  rangeMs: number;
+  /** Nothing for now. */
+  endMs: number | undefined;
+  /** A step in milliseconds, or how dense the steps are. */
+  resolution: number | Density;
+  isStacked: boolean;
+  isFromZero: boolean;
+}
+
+export const NEW_PANEL: PanelState = {
+  expr: "",
+  tab: "table",
+  isRange: false,
+  rangeMs: 3_600_000,
+  endMs: undefined,
+  resolution: "medium",
+  isStacked: false,
+  isFromZero: false,
+};
+
+/** A link must not start any number of queries. */
+export const PANELS_MAX = 20;
+
+/** Prometheus 2 numbered its tabs, and the links in alerts still do. */
+const TABS = new Map<string, Tab>([
+  ["0", "graph"],
+  ["graph", "graph"],
+  ["explain", "explain"],
+  ["trace", "trace"],
+]);
+
+export function isDensity(text: string): text is Density {
+  return Object.hasOwn(STEPS, text);
+}
+
+/** There is always a panel. What cannot be read has its default. */
+export function readPanels(search: string): PanelState[] {
+  const parameters = new URLSearchParams(search);
+  const numbers = [...new Set(parameters.keys())].flatMap((key) => /^g(\d+)\.expr$/.exec(key)?.[1] ?? []);
+  const first = numbers.sort((a, b) => Number(a) - Number(b)).slice(0, PANELS_MAX);
+  return (first.length > 0 ? first : ["0"]).map((number) =>
+    readPanel((key) => parameters.get(`g${number}.${key}`) ?? ""),
+  );
+}
+
+function readPanel(get: (key: string) => string): PanelState {
+  const tab = TABS.get(get("tab")) ?? "table";
+  const step = get("res_type") === "auto" ? undefined : parseDuration(get("res_step") || get("step_input"));
+  const density = get("res_density");
+  return {
+    expr: get("expr"),
+    tab,
+    isRange: tab === "graph" || (tab !== "table" && get("as") === "range"),
+    rangeMs: parseDuration(get("range_input")) ?? NEW_PANEL.rangeMs,
+    endMs: parseTime(
+      tab === "table" ? get("moment_input") || get("end_input") : get("end_input") || get("moment_input"),
+      "utc",
+    ),
+    resolution: step ?? (isDensity(density) ? density : "medium"),
+    isStacked: get("display_mode") ? get("display_mode") === "stacked" : get("stacked") === "1",
+    isFromZero: get("y_axis_min") === "0",
+  };
+}
+
+export function writePanels(panels: PanelState[]): string {
+  const parameters = new URLSearchParams();
+  for (const [i, { expr, tab, isRange, rangeMs, endMs, resolution, isStacked, isFromZero }] of panels.entries()) {
+    const set = (key: string, value: string) => parameters.set(`g${i}.${key}`, value);
+    set("expr", expr);
+    set("tab", tab);
+    if (isRange && tab !== "graph") set("as", "range");
+    set("range_input", formatDuration(rangeMs));
+    if (endMs !== undefined) set("end_input", formatTime(endMs, "utc"));
+    if (resolution !== "medium") set("res_type", typeof resolution === "number" ? "custom" : "auto");
+    if (typeof resolution === "number") set("res_step", String(resolution / 1000));
+    else if (resolution !== "medium") set("res_density", resolution);
+    if (isStacked) set("display_mode", "stacked");
+    if (isFromZero) set("y_axis_min", "0");
+  }
+  return `?${parameters}`;
+}
+
+/** The instants of a range query. */
+export interface Grid {
+  startMs: number;
+  endMs: number;
+  stepMs: number;
+}
+
+const DAY_S = 86_400;
+const ROUND_STEPS_S = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10_800, 21_600, 43_200, DAY_S];
+
+/**
+ * A step that the page chooses is round, and the instants are multiples of it. Such a grid fits the archive's tiers and
+ * the result cache. A step that the user has named is taken as it is.
+ */
+export function gridOf({ rangeMs, endMs, resolution }: PanelState, nowMs: number): Grid {
+  const wantedEndMs = endMs ?? nowMs;
+  if (typeof resolution === "number") return { startMs: wantedEndMs - rangeMs, endMs: wantedEndMs, stepMs: resolution };
+  const wantedS = rangeMs / 1000 / STEPS[resolution];
+  const stepMs = 1000 * (ROUND_STEPS_S.find((step) => step >= wantedS) ?? Math.round(wantedS / DAY_S) * DAY_S);
+  const lastMs = Math.floor(wantedEndMs / stepMs) * stepMs;
+  return { startMs: lastMs - Math.ceil(rangeMs / stepMs) * stepMs, endMs: lastMs, stepMs };
+}
+
+export function gridParameters({ startMs, endMs, stepMs }: Grid) {
+  return { start: startMs / 1000, end: endMs / 1000, step: stepMs / 1000 };
+}

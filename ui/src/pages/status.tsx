@@ -1,0 +1,133 @@
+// The status page: what this process is, and how it was started.
+
+import { useAnswer } from "../api/use_answer";
+import { CopyButton } from "../parts/export";
+import { Search } from "../parts/fields";
+import { Badge, Card, Facts } from "../parts/layout";
+import { Loaded, Notice } from "../parts/notice";
+import { type Column, Table } from "../parts/table";
+import { Time } from "../parts/values";
+import { useParameter } from "../shell/address";
+import { formatBytes, formatCount } from "../text/number";
+import { isFound } from "../text/search";
+
+interface Runtime {
+  startTime: string;
+  CWD: string;
+  hostname: string;
+  serverTime: string;
+  reloadConfigSuccess: boolean;
+  lastConfigTime: string;
+  goroutineCount: number;
+  GOMAXPROCS: number;
+  GOMEMLIMIT: number;
+  storageRetention: string;
+}
+
+export function StatusPage() {
+  const build = useAnswer<{ version: string; applicationVersion: string }>("api/v1/status/buildinfo");
+  const runtime = useAnswer<Runtime>("api/v1/status/runtimeinfo", { everyMs: 10_000 });
+  const notifications = useAnswer<{ text: string; date: string; active: boolean }[]>("api/v1/notifications", {
+    everyMs: 10_000,
+  });
+  const config = useAnswer<{ yaml: string }>("api/v1/status/config");
+  const limits = useAnswer<Record<string, unknown>>("api/v1/user_limits");
+  return (
+    <>
+      {notifications.answer?.value
+        .filter(({ active }) => active)
+        .map(({ text, date }) => (
+          <Notice tone="warn" title={text}>
+            <Time at={date} />
+          </Notice>
+        ))}
+      <div class="columns">
+        <div class="stack">
+          <Card title="Build">
+            <Loaded asked={build}>
+              {({ version, applicationVersion }) => (
+                <Facts
+                  facts={[
+                    ["Varve", applicationVersion],
+                    ["API of Prometheus", version],
+                    ["Libraries of these pages", <a href="assets/licenses.txt">Licences</a>],
+                  ]}
+                />
+              )}
+            </Loaded>
+          </Card>
+          <Card title="Runtime">
+            <Loaded asked={runtime}>{(value) => <RuntimeFacts {...value} />}</Loaded>
+          </Card>
+        </div>
+        <Card title="Limits of the tenant">
+          <Loaded asked={limits}>
+            {(value) => (
+              <Table
+                noun="limits"
+                columns={settingColumns("Limit")}
+                portion={12}
+                rows={Object.entries(value).map(([name, limit]) => [name, JSON.stringify(limit)])}
+              />
+            )}
+          </Loaded>
+        </Card>
+      </div>
+      <Flags />
+      <Card
+        title="Configuration"
+        aside={config.answer && <CopyButton label="Copy" text={() => config.answer!.value.yaml} />}
+      >
+        <Loaded asked={config}>{({ yaml }) => <pre>{yaml}</pre>}</Loaded>
+      </Card>
+    </>
+  );
+}
+
+function RuntimeFacts(runtime: Runtime) {
+  const { reloadConfigSuccess: isLoaded, GOMEMLIMIT: memory } = runtime;
+  const reload = <Badge tone={isLoaded ? "good" : "bad"}>{isLoaded ? "in use" : "the last reload has failed"}</Badge>;
+  return (
+    <Facts
+      facts={[
+        ["Host", runtime.hostname],
+        ["Folder", <code>{runtime.CWD}</code>],
+        ["Started", <Time at={runtime.startTime} />],
+        ["Clock", <Time at={runtime.serverTime} />],
+        [
+          "Configuration",
+          <>
+            <Time at={runtime.lastConfigTime} /> {reload}
+          </>,
+        ],
+        ["Retention", runtime.storageRetention],
+        ["Memory limit", memory > Number.MAX_SAFE_INTEGER ? "none" : formatBytes(memory)],
+        ["Worker threads", formatCount(runtime.GOMAXPROCS)],
+        ["Async tasks", formatCount(runtime.goroutineCount)],
+      ]}
+    />
+  );
+}
+
+function settingColumns(title: string): Column<string[]>[] {
+  return [
+    { title, kind: "wide", cell: ([name]) => <code>{name}</code> },
+    { title: "Value", cell: ([, value]) => <code class="setting">{value}</code> },
+  ];
+}
+
+function Flags() {
+  const asked = useAnswer<Record<string, string>>("api/v1/status/flags");
+  const search = useParameter("search");
+  const found = (flags: Record<string, string>) =>
+    Object.entries(flags)
+      .map(([name, value]) => [`--${name}`, value])
+      .filter((flag) => isFound(search, ...flag));
+  return (
+    <Card title="Flags" aside={<Search label="Search flags" />}>
+      <Loaded asked={asked}>
+        {(flags) => <Table noun="flags" columns={settingColumns("Flag")} rows={found(flags)} empty="No flag fits." />}
+      </Loaded>
+    </Card>
+  );
+}

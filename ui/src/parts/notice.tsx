@@ -1,0 +1,79 @@
+// How pages tell of failures, warnings and waiting.
+
+import type { ComponentChildren } from "preact";
+import type { Failure } from "../api/failure";
+import type { Answer } from "../api/request";
+import type { Asked } from "../api/use_answer";
+import type { Tone } from "./layout";
+
+export function Notice({ tone, title, children }: { tone: Tone; title: string; children?: ComponentChildren }) {
+  return (
+    <div class={`notice ${tone}`} role={tone === "bad" ? "alert" : "status"}>
+      <strong>{title}</strong> {children}
+    </div>
+  );
+}
+
+/** What a failure means for the user. The node's own words follow it. */
+function meaning({ status, id }: Failure): [Tone, string] {
+  if (id === "err-varve-invalid-tenant") return ["info", "Name a tenant in the field at the top."];
+  if (id === "err-varve-no-such-path")
+    return ["info", "This process lacks the role for this. Open the page on one that has it."];
+  if (id === "err-varve-no-leader") return ["bad", "A partition has no leader. Most of its nodes have to be up."];
+  if (status === 0) return ["bad", "The node cannot be reached."];
+  if (status === 401) return ["warn", "You are not logged in."];
+  if (status === 403) return ["warn", "Your login may not do this."];
+  if (status === 503) return ["bad", "The node cannot answer this now."];
+  return ["bad", status < 500 && status !== 499 ? "The node has refused this." : "The request has failed."];
+}
+
+export function FailureNotice({ failure, children }: { failure: Failure; children?: ComponentChildren }) {
+  const [tone, title] = meaning(failure);
+  return (
+    <Notice tone={tone} title={title}>
+      <p class="text">
+        {failure.message} {failure.id && <code class="error-id">{failure.id}</code>}
+      </p>
+      {children}
+    </Notice>
+  );
+}
+
+export function Annotations({ answer }: { answer: Answer<unknown> }) {
+  return (
+    <>
+      {answer.warnings.map((text) => (
+        <Notice tone="warn" title="Warning:">
+          {text}
+        </Notice>
+      ))}
+      {answer.infos.map((text) => (
+        <Notice tone="info" title="Info:">
+          {text}
+        </Notice>
+      ))}
+    </>
+  );
+}
+
+export function Loading() {
+  return (
+    <p class="empty loading" role="status">
+      Loading…
+    </p>
+  );
+}
+
+/** Shows an answer once it is there, below the reason why it is missing or old. */
+export function Loaded<T>({ asked, children }: { asked: Asked<T>; children: (value: T) => ComponentChildren }) {
+  const { answer, failure } = asked;
+  return (
+    <>
+      {failure && (
+        <FailureNotice failure={failure}>{answer && <p>What follows is the last answer that came.</p>}</FailureNotice>
+      )}
+      {answer && <Annotations answer={answer} />}
+      {answer ? children(answer.value) : !failure && <Loading />}
+    </>
+  );
+}

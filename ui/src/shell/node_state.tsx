@@ -1,0 +1,50 @@
+// What every page says when the node starts, stops, is gone, has a worry, or does not know the user any more.
+
+import { readiness } from "../api/readiness";
+import { isLoggedOut } from "../api/session";
+import { Card } from "../parts/layout";
+import { Notice } from "../parts/notice";
+import { useStore } from "../store";
+
+export function NodeNotices() {
+  const { phase, text } = useStore(readiness);
+  return (
+    <>
+      {useStore(isLoggedOut) && (
+        <Notice tone="bad" title="Your session has ended.">
+          <p>The node does not accept your login any more. This page shows what it had before.</p>
+          <button onClick={() => location.reload()}>Log in again</button>
+        </Notice>
+      )}
+      {phase === "silent" && (
+        <Notice tone="bad" title="The node does not answer.">
+          This page goes on when the node is back.
+        </Notice>
+      )}
+      {phase === "stopping" && (
+        <Notice tone="warn" title="The node is stopping.">
+          It finishes what it has begun.
+        </Notice>
+      )}
+      {phase === "ready" && text.includes(", but ") && <Notice tone="warn" title={text} />}
+    </>
+  );
+}
+
+export function Starting() {
+  const { text } = useStore(readiness);
+  const [, done, total] = /\((\d+)\/(\d+)\)/.exec(text) ?? [];
+  return (
+    <Card title="The node is starting">
+      <p role="status" class="code">
+        {text}
+      </p>
+      {total ? (
+        <progress aria-label="Start" value={Number(done)} max={Number(total)} />
+      ) : (
+        <progress aria-label="Start" />
+      )}
+      <p class="muted">This page goes on when the node is ready.</p>
+    </Card>
+  );
+}
