@@ -20,10 +20,13 @@ spec:
     - host: {{ .Values.ingress.host }}
       http:
         paths:
-          - path: /api/v1/write
+          {{- /* Senders that come from Mimir, Thanos or VictoriaMetrics keep their path. Only gateways know of HA pairs. */}}
+          {{- range list "/api/v1/write" "/api/v1/push" "/api/v1/receive" "/prom/remote/write" "/prometheus/api/v1/write" "/api/v1/status/ha" }}
+          - path: {{ . }}
             pathType: Exact
             backend: {service: {name: {{ $name }}-gateway, port: {name: api}}}
-          {{- range list "/api/v2" "/config/v1/rules" "/alerting" "/alertmanager" }}
+          {{- end }}
+          {{- range list "/api/v2" "/config/v1/rules" "/prometheus/config/v1/rules" "/alerting" "/alertmanager" }}
           - path: {{ . }}
             pathType: Prefix
             backend: {service: {name: {{ $name }}-ruler, port: {name: api}}}
