@@ -35,6 +35,7 @@ use crate::status;
 mod accounts;
 mod failures;
 pub(super) mod files;
+mod guards;
 mod passwords;
 mod rate_limit;
 mod rules;

@@ -90,12 +90,11 @@ impl AccessFiles {
     /// Looks at the files. Tells whether one of them has been read again.
     fn look(&mut self) -> bool {
         let web = self.web.as_mut().and_then(|file| {
-            let is_encrypted = file.value().is_encrypted();
-            let change = file.look(|path| WebFile::read_again(path, is_encrypted));
+            let change = file.look(WebFile::read_again);
             change.map(|change| report(file.path(), change))
         });
         let logins = self.logins.as_mut().and_then(|file| {
-            let change = file.look(read_logins);
+            let change = file.look(|path, _| read_logins(path));
             change.map(|change| report(file.path(), change))
         });
         web == Some(true) || logins == Some(true)

@@ -1,12 +1,14 @@
 //! What the files of `--web.config.file` and `--web.logins.file` ask of callers.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
 use axum::http::HeaderMap;
 
 use super::accounts::Accounts;
+use super::guards::Guards;
 use super::rate_limit::RateLimiter;
 use super::watched_file::Reading;
 use crate::config::logins::LoginFile;
@@ -32,6 +34,7 @@ pub(super) struct WebFile {
     headers: Arc<ResponseHeaders>,
     rate_limit: Option<Arc<RateLimiter>>,
     users: BTreeMap<String, PasswordHash>,
+    guards: Guards,
 }
 
 // === impl AccessRules ===
@@ -39,7 +42,7 @@ pub(super) struct WebFile {
 impl AccessRules {
     pub(super) fn new(web: Option<&WebFile>, logins: Option<&LoginFile>) -> Self {
         let nothing = WebFile::default();
-        let WebFile { tls, headers, rate_limit, users } = web.unwrap_or(&nothing);
+        let WebFile { tls, headers, rate_limit, users, .. } = web.unwrap_or(&nothing);
         let has_to_log_in = logins.is_some() || !users.is_empty();
         Self {
             tls: tls.clone(),
@@ -77,31 +80,31 @@ impl WebFile {
         let tls = tls.map_err(|reason| WebFileError::new(path, reason))?;
         let named = config.tls().into_iter().flat_map(|tls| tls.files()).flatten();
         let named = named.filter(|path| !path.is_empty()).map(Into::into).collect();
+        let guards = Guards::of(&config);
         let headers = config.http_server_config.and_then(|http| http.headers);
         let value = Self {
             tls: tls.map(Arc::new),
             headers: Arc::new(headers.unwrap_or_default()),
             rate_limit: config.rate_limit.and_then(RateLimiter::new).map(Arc::new),
             users: config.basic_auth_users.unwrap_or_default(),
+            guards,
         };
         Ok(Reading { value, named })
     }
 
-    /// As [`Self::read`], for a server that runs: its clients could not follow if it began or ceased to encrypt.
-    pub(super) fn read_again(
-        path: &Path,
-        is_encrypted: bool,
-    ) -> Result<Reading<Self>, WebFileError> {
+    /// As [`Self::read`], for a server that runs with what the file said `before`: its clients could not follow if it
+    /// began or ceased to encrypt, and a file that is half written must not open it.
+    pub(super) fn read_again(path: &Path, before: &Self) -> Result<Reading<Self>, WebFileError> {
         let reading = Self::read(path)?;
-        if reading.value.is_encrypted() == is_encrypted {
-            return Ok(reading);
+        if reading.value.tls.is_some() != before.tls.is_some() {
+            let change = if before.tls.is_some() { "removes" } else { "adds" };
+            let reason = format!("it {change} the server's certificate; restart the node for that");
+            return Err(WebFileError::new(path, reason));
         }
-        let change = if is_encrypted { "removes" } else { "adds" };
-        let reason = format!("it {change} the server's certificate; restart the node for that");
-        Err(WebFileError::new(path, reason))
-    }
-
-    pub(super) const fn is_encrypted(&self) -> bool {
-        self.tls.is_some()
+        let asks_for_nothing = || fs::read_to_string(path).is_ok_and(|text| text.trim() == "{}");
+        match reading.value.guards.check_kept(&before.guards) {
+            Err(reason) if !asks_for_nothing() => Err(WebFileError::new(path, reason)),
+            Ok(()) | Err(_) => Ok(reading),
+        }
     }
 }

@@ -80,9 +80,10 @@ impl<T> WatchedFile<T> {
     }
 
     /// Looks whether there is a newer version. Says so when it has been read, and what is wrong when it is seen first.
+    /// `read` also gets what the file said before.
     pub(super) fn look(
         &mut self,
-        read: impl Fn(&Path) -> Result<Reading<T>, WebFileError>,
+        read: impl Fn(&Path, &T) -> Result<Reading<T>, WebFileError>,
     ) -> Option<Result<(), WebFileError>> {
         let stamps = stamps(&self.version.paths);
         if stamps == self.version.stamps && self.is_right() {
@@ -98,7 +99,7 @@ impl<T> WatchedFile<T> {
                 &self.path,
                 "it is empty; write {} into it if it should ask for nothing",
             )),
-            false => Version::read(&self.path, read),
+            false => Version::read(&self.path, |path| read(path, &self.version.value)),
         };
         match version {
             Ok(version) => {
@@ -200,7 +201,7 @@ mod tests {
             if let Some((name, text)) = change {
                 write(name, text);
             }
-            let looked = file.look(read).map(|read| read.is_ok());
+            let looked = file.look(|path, _| read(path)).map(|read| read.is_ok());
             seen.push((looked, file.value().clone(), file.is_right()));
         }
         let shown = seen.iter().map(|(looked, value, is_right)| {

@@ -55,6 +55,9 @@ async fn a_file_with_a_mistake_changes_nothing() {
     for (text, is_right) in [
         ("basic_auth_users: {alice", false),
         ("", false),
+        ("# Who may log in.", false),
+        ("http_server_config: {http2: false}", false),
+        ("basic_auth_users:", false),
         ("basic_auth_users: {alice: secret}", false),
         (&format!("tls_server_config: {{{SERVER}}}"), false),
         (&users("alice"), true),
@@ -72,6 +75,32 @@ async fn a_file_with_a_mistake_changes_nothing() {
     files.write("web.yml", "{}");
     pass(CHANGE_TIME).await;
     assert_eq!(ask_plain(&bench, "").await, "200 Hello World!");
+}
+
+#[tokio::test]
+async fn a_file_that_is_cut_off_lets_nobody_in_without_a_certificate() {
+    let files = Files::new();
+    let lines = [
+        "tls_server_config:",
+        "  cert_file: server.pem",
+        "  key_file: server.key",
+        "  client_auth_type: RequireAndVerifyClientCert",
+        "  client_ca_file: ca.pem",
+        "  client_allowed_sans: [nobody]",
+    ];
+    let bench = files.start(Some(&lines.join("\n")), None).await.unwrap();
+    for count in 1..lines.len() {
+        files.write("web.yml", &lines[..count].join("\n"));
+        pass(CHANGE_TIME).await;
+        assert_eq!(metric(&bench, READ), "0", "{count} lines");
+        for client in [TlsClient::new(), TlsClient::with("client")] {
+            assert!(files.ask(&client, &bench, "").await.is_err(), "{count} lines");
+        }
+    }
+    let on_purpose = format!("tls_server_config: {{{SERVER}, client_auth_type: NoClientCert}}");
+    files.write("web.yml", &on_purpose);
+    pass(CHANGE_TIME).await;
+    assert_eq!(files.ask(&TlsClient::new(), &bench, "").await.unwrap(), "200 Hello World!");
 }
 
 #[tokio::test]
