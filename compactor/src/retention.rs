@@ -152,6 +152,13 @@ impl Retention {
         Ok(retention)
     }
 
+    /// How long a tier keeps those series of a tenant that no selector chooses.
+    #[must_use]
+    pub fn usual(&self, tenant: &TenantId, tier: Tier) -> Duration {
+        let ages = self.of_tenant(tenant).ages.last().map_or(&self.ages, |(_, ages)| *ages);
+        Duration::from_millis(ages[tier as usize].unsigned_abs())
+    }
+
     fn check_selectors(&self) -> Result<(), Reason> {
         // Whoever is not named has no more than those who are.
         let named = self.overrides.iter().filter_map(|one| one.series.tenant.clone());

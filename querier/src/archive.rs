@@ -38,8 +38,8 @@ mod tiers;
 use std::time::Duration;
 
 use ::archive::MOVED;
-use ::archive::select::{ArchiveReader, ArchiveSnapshot};
-use model::{Failure, FailureKind};
+use ::archive::select::{ArchiveReader, ArchiveSnapshot, TierTimeline};
+use model::{Failure, FailureKind, TenantId};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -83,6 +83,17 @@ impl Archive {
     /// Queries that need the archive fail with this, until it can be read.
     pub fn set_failure(&self, failure: Failure) {
         self.0.send_replace(ArchiveAccess::Closed(Some(failure)));
+    }
+
+    /// What each tier has of a tenant; nothing if the cluster has no archive.
+    ///
+    /// # Errors
+    /// When the archive cannot be read.
+    pub async fn timeline(&self, tenant: &TenantId) -> Result<Vec<TierTimeline>, Failure> {
+        if self.is_absent() {
+            return Ok(vec![]);
+        }
+        self.snapshot().await?.timeline(tenant).await
     }
 
     /// Whether the partitions have all samples that there are, as far as this process has heard.

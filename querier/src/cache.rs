@@ -35,7 +35,8 @@
 //!
 //! **Limits.** `--query.cache-bytes-max`, and an eighth of it for one answer; the least recently used answers are
 //! evicted. A fragment is asked for as a whole when the cache has less than half of its steps, or when the cached
-//! answer had a warning for which the new steps give no reason. Two equal fragments at the same time are both sent.
+//! answer had a warning for which the new steps give no reason. Equal fragments of different queries at the same
+//! time are both sent.
 
 mod join;
 mod key;

@@ -45,7 +45,7 @@ struct JsonChunks {
 }
 
 /// What the user gets beside a value.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct AnswerDetails {
     /// The answer may be wrong or incomplete.
     pub(crate) warnings: Vec<String>,

@@ -11,6 +11,7 @@ mod explain;
 mod offload;
 pub(crate) mod read;
 pub(crate) mod report;
+mod shared_runs;
 pub(crate) mod tenant_limits;
 
 use std::collections::HashMap;
@@ -49,6 +50,7 @@ use execution::{Executed, Execution, SharedResources};
 pub(crate) use explain::{ExplainedStage, Explanation};
 use offload::{Offload, run_offloadable};
 use report::{Statistics, StatisticsWanted, Timings, Trace};
+use shared_runs::{RunOwner, SharedRuns};
 use tenant_limits::{QueryAllowance, QueryPlace};
 
 /// The step of subqueries without one: Prometheus' default evaluation interval.
@@ -67,6 +69,21 @@ pub(crate) struct QueryEngine {
     features: Features,
     pushdown: Pushdown,
     admission: Admission,
+    runs: Arc<SharedRuns<RangeQuery, QueryAnswer>>,
+}
+
+/// A query's value with whatever belongs beside it, or why it has none.
+type QueryAnswer = Result<(Value, AnswerDetails), Failure>;
+
+/// All that decides the answer to a range query, as panels ask it.
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct RangeQuery {
+    tenants: Tenants,
+    text: String,
+    start_ms: TimestampMs,
+    end_ms: TimestampMs,
+    step_ms: i64,
+    lookback_ms: Option<i64>,
 }
 
 /// One query with all of its parameters.
@@ -111,6 +128,21 @@ impl QueryRequest {
     const fn is_range(&self) -> bool {
         self.range_end_ms.is_some()
     }
+
+    /// What other requests must have to share a run with this one. `None` if it asks about its own run, or for a special
+    /// one. Instant queries hardly ever have the same time.
+    fn shared_as(&self) -> Option<RangeQuery> {
+        let is_watched = self.statistics.is_some() || self.is_traced;
+        let is_usual = self.uses_cache && self.client.is_none() && !is_watched;
+        self.range_end_ms.filter(|_| is_usual).map(|end_ms| RangeQuery {
+            tenants: self.tenants.clone(),
+            text: self.text.clone(),
+            start_ms: self.grid.start_ms,
+            end_ms,
+            step_ms: self.grid.step_ms,
+            lookback_ms: self.lookback_ms,
+        })
+    }
 }
 
 // === impl QueryEngine ===
@@ -145,13 +177,15 @@ impl QueryEngine {
             features: Features::named(&config.features),
             pushdown: config.pushdown,
             admission,
+            runs: Arc::default(),
         })
     }
 
     /// The same engine with turns for `running_max` rules: no dashboard can delay an alert. The ruler counts them itself.
     pub(crate) fn for_rules(&self, running_max: usize) -> Self {
         let admission = Admission::new(running_max, RULES_QUEUED_MAX, Arc::default());
-        Self { admission, allowance: self.allowance.for_rules(), ..self.clone() }
+        let allowance = self.allowance.for_rules();
+        Self { admission, allowance, runs: Arc::default(), ..self.clone() }
     }
 
     /// The pool from which all queries take their memory.
@@ -174,13 +208,10 @@ impl QueryEngine {
     /// # Errors
     /// When the text is not a query that can be executed, a limit is exceeded, or a partition cannot
     /// be read.
-    pub(crate) async fn answer(
-        &self,
-        query: QueryRequest,
-    ) -> Result<(Value, AnswerDetails), Failure> {
+    pub(crate) async fn answer(&self, query: QueryRequest) -> QueryAnswer {
         let started = Instant::now();
         let answer = match self.parse(&query.text) {
-            Ok(expr) => self.answer_parsed(started, query, &expr).await,
+            Ok(expr) => self.answer_shared(started, query, &expr).await,
             Err(failure) => Err(failure),
         };
         self.observe(started, answer.as_ref().err());
@@ -224,12 +255,38 @@ impl QueryEngine {
             .map_err(|errors| invalid(format!("invalid parameter \"query\": {errors}")))
     }
 
+    fn deadline(&self, started: Instant, query: &QueryRequest) -> Instant {
+        started + query.timeout.map_or(self.timeout, |timeout| timeout.min(self.timeout))
+    }
+
+    /// Runs `query`, unless an equal one does that for both.
+    async fn answer_shared(
+        &self,
+        started: Instant,
+        query: QueryRequest,
+        expr: &Expr,
+    ) -> QueryAnswer {
+        let (key, deadline) = (query.shared_as(), self.deadline(started, &query));
+        let run = || self.answer_parsed(started, query, expr);
+        let Some(key) = key else { return run().await };
+        // Others have arrived later, and have more time left.
+        let for_all = |answer: &QueryAnswer| {
+            !answer.as_ref().is_err_and(|it| it.kind == FailureKind::Timeout)
+        };
+        let answer = self.runs.answer(key, deadline, run, for_all).await;
+        let (answer, owner) = answer.ok_or_else(|| timed_out("query queue").failure)?;
+        if owner == RunOwner::Other {
+            self.shared.metrics.shared_queries.inc();
+        }
+        answer
+    }
+
     async fn answer_parsed(
         &self,
         started: Instant,
         query: QueryRequest,
         expr: &Expr,
-    ) -> Result<(Value, AnswerDetails), Failure> {
+    ) -> QueryAnswer {
         let PlannedQuery { program, execution, deadline, _stop, _place } =
             self.plan(started, &query, expr).await?;
         let planning = started.elapsed() - execution.timings.queue;
@@ -271,8 +328,7 @@ impl QueryEngine {
         let range_ms = query.range_end_ms.map_or(0, |end_ms| end_ms - query.grid.start_ms);
         self.allowance.check_length(tenants, range_ms)?;
         let _place = self.allowance.begin(tenants)?;
-        let timeout = query.timeout.map_or(self.timeout, |timeout| timeout.min(self.timeout));
-        let deadline = started + timeout;
+        let deadline = self.deadline(started, query);
         let waiting = Instant::now();
         let permit = self.admission.acquire(&query.tenants, deadline).await?;
         let timings = Timings { queue: waiting.elapsed(), ..Timings::default() };

@@ -3,6 +3,7 @@
 //! Texts and statuses are those of Prometheus' `web/api/v1/api.go`, parameter by parameter and in its
 //! order of complaints, because clients (Grafana first of all) show and match them.
 
+mod activity;
 mod cardinality;
 mod consistency;
 mod exemplars;
@@ -16,7 +17,6 @@ mod metadata;
 mod query;
 mod read;
 mod resolution;
-mod slow;
 mod time;
 mod tsdb;
 
@@ -26,7 +26,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderValue, header};
 use axum::response::Response;
-use axum::routing::{get, post};
+use axum::routing::{delete, get, post};
 use chassis::access::Right;
 use chassis::form::{self, bad_data, bad_parameter};
 use chassis::routes::RouteAccess;
@@ -34,6 +34,7 @@ use chassis::{Routes, accept, tenant};
 use cluster::IngesterClient;
 use model::{Clock, Failure, Tenants};
 
+use crate::activity::QueryActivity;
 use crate::config::Config;
 use crate::engine::QueryEngine;
 
@@ -43,6 +44,7 @@ pub(crate) struct QueryApi {
     pub(crate) config: Config,
     pub(crate) engine: Arc<QueryEngine>,
     pub(crate) client: Arc<dyn IngesterClient>,
+    pub(crate) activity: QueryActivity,
     pub(crate) clock: Arc<dyn Clock>,
 }
 
@@ -96,6 +98,9 @@ pub(crate) fn router(api: Arc<QueryApi>) -> Routes {
         )
         .route("/api/v1/status/tsdb", Right::Read, get(tsdb::status))
         .route("/api/v1/status/tsdb/blocks", Right::Read, get(tsdb::blocks))
+        .route("/api/v1/status/top_queries", Right::Read, get(activity::top))
+        .route("/api/v1/status/active_queries", Right::Read, get(activity::active))
+        .route("/api/v1/status/active_queries/{id}", Right::Admin, delete(activity::cancel))
         .with_state(api)
 }
 

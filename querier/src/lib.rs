@@ -35,9 +35,13 @@
 //! A small query runs in the task of its connection. One with many series or cells continues on a thread of its own, so
 //! that it blocks no other connection (`engine/offload`).
 //!
+//! Equal range queries that arrive together share a run (`engine/shared_runs`). `activity` lists running, dear and slow
+//! queries, and cancels one when an operator says so.
+//!
 //! Limits: time, samples, memory, and how many queries run and wait (see [`Config`]). A query that cannot fit fails as
 //! soon as its series are known. Waiting tenants are served round-robin (`engine/admission`).
 
+mod activity;
 mod archive;
 mod cache;
 mod config;

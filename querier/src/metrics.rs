@@ -26,6 +26,8 @@ pub(crate) struct QuerierMetrics {
     pub(crate) running: Gauge,
     /// Queries that wait for admission.
     pub(crate) queued: Gauge,
+    /// Queries that got the answer of an equal one.
+    pub(crate) shared_queries: Counter,
     /// Fragments sent to the ingesters.
     pub(crate) fragments: Counter,
     /// Rows that partitions have sent.
@@ -79,6 +81,11 @@ impl QuerierMetrics {
         );
         querier.register("queries_running", "Queries being evaluated", self.running.clone());
         querier.register("queries_queued", "Queries waiting to run", self.queued.clone());
+        querier.register(
+            "shared_queries",
+            "Range queries that did not run, because an equal one ran for them",
+            self.shared_queries.clone(),
+        );
         querier.register("fragments", "Fragments sent to ingesters", self.fragments.clone());
         querier.register(
             "fragment_rows",
@@ -134,6 +141,7 @@ impl Default for QuerierMetrics {
             duration: Histogram::new(QUERY_BUCKETS_S),
             running: Gauge::default(),
             queued: Gauge::default(),
+            shared_queries: Counter::default(),
             fragments: Counter::default(),
             fragment_rows: Counter::default(),
             samples_read: Counter::default(),

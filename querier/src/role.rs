@@ -6,6 +6,7 @@ use chassis::config::RangeError;
 use chassis::{Context, Routes};
 use cluster::{Evaluate, IngesterClient};
 
+use crate::activity::QueryActivity;
 use crate::archive::{Archive, ArchiveClient};
 use crate::config::Config;
 use crate::engine::QueryEngine;
@@ -52,7 +53,8 @@ impl Querier {
         metrics.register(&mut context.metrics.lock(), engine.memory_pool());
         let clock = Arc::clone(&context.clock);
         let (engine, client) = (Arc::new(engine), Arc::new(client));
-        Ok(Self { api: Arc::new(QueryApi { config, engine, client, clock }) })
+        let activity = QueryActivity::new(config.slow());
+        Ok(Self { api: Arc::new(QueryApi { config, engine, client, activity, clock }) })
     }
 
     /// The querier's routes: Prometheus' API for queries and labels.

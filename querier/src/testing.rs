@@ -102,6 +102,8 @@ pub(crate) struct MemoryIngesters {
     pub(crate) stored_until_ms: AtomicI64,
     /// Streams of fragments that are alive.
     pub(crate) streams: Arc<AtomicUsize>,
+    /// Fragments for the cache wait while a test holds this.
+    pub(crate) gate: tokio::sync::RwLock<()>,
     after_rosters: AfterRosters,
     /// Since when partitions have every sample.
     complete_since_ms: AtomicI64,
@@ -173,6 +175,7 @@ impl MemoryIngesters {
             steps_run: AtomicUsize::new(0),
             stored_until_ms: AtomicI64::new(TimestampMs::MIN),
             streams: Arc::default(),
+            gate: ().into(),
             after_rosters: AfterRosters::Tiles,
             complete_since_ms: AtomicI64::new(TimestampMs::MIN),
         }
@@ -353,6 +356,7 @@ impl IngesterClient for MemoryIngesters {
         fragment: Fragment,
         known: Vec<CachedSteps>,
     ) -> Result<FragmentStream, Failure> {
+        drop(self.gate.read().await);
         self.answer(&fragment, Some(&known))
     }
 

@@ -20,7 +20,7 @@ use promql::tile::{SamplesView, TileView};
 use crate::exec::limiter::QueryLimiter;
 
 /// What a query evaluates to.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Value {
     /// A number at one time.
     Scalar {
@@ -42,13 +42,13 @@ pub(crate) enum Value {
     Matrix(ResultRows),
 }
 
-/// Series with their values.
-#[derive(Debug)]
+/// Series with their values. Clones share them.
+#[derive(Debug, Clone)]
 pub(crate) struct ResultRows {
     kind: RowKind,
     roster: SharedRoster,
     tiles: Vec<RecordBatch>,
-    places: Vec<RowLocation>,
+    places: Arc<[RowLocation]>,
     /// Keeps the tiles' memory charged until the last byte is sent.
     _budget: Arc<QueryLimiter>,
 }
@@ -98,7 +98,9 @@ impl Value {
         match self {
             Self::Vector(rows) | Self::Matrix(rows) => {
                 let is_longer = rows.places.len() > limit;
-                rows.places.truncate(limit);
+                if is_longer {
+                    rows.places = rows.places[..limit].into();
+                }
                 is_longer
             }
             Self::Scalar { .. } | Self::Text { .. } => false,
@@ -126,7 +128,7 @@ impl ResultRows {
                 kind: RowKind::Cells(grid),
                 roster,
                 tiles,
-                places,
+                places: places.into(),
                 _budget: limiter,
             });
         }
@@ -158,7 +160,7 @@ impl ResultRows {
         let mut meter = Meter::new(&*limiter);
         sort_by_labels(&mut places, &roster.series, &mut meter)?;
         meter.release();
-        Ok(Self { kind, roster, tiles, places, _budget: limiter })
+        Ok(Self { kind, roster, tiles, places: places.into(), _budget: limiter })
     }
 
     /// The number of rows.
@@ -169,7 +171,8 @@ impl ResultRows {
     /// Leaves out the rows whose labels are not wanted.
     pub(crate) fn retain(&mut self, is_wanted: impl Fn(&Labels) -> bool) {
         let series = &self.roster.series;
-        self.places.retain(|place| is_wanted(&series[place.series as usize]));
+        let wanted = self.places.iter().filter(|place| is_wanted(&series[place.series as usize]));
+        self.places = wanted.copied().collect();
     }
 
     /// Gives the series other labels. The rows stay in their order.

@@ -33,6 +33,7 @@ mod selection;
 mod series_index;
 mod snapshot;
 mod tier_days;
+mod timeline;
 mod version;
 
 pub use rolled::{RolledPage, RolledSelection, RollupReader, Stretch};
@@ -40,6 +41,7 @@ pub use samples::{ArchivedSamples, ReadCost, SampleReader};
 pub use selection::ArchivedSeries;
 pub use snapshot::{ArchiveReader, ArchiveSnapshot};
 pub use tier_days::TierDays;
+pub use timeline::{DaySpan, TierTimeline};
 pub use version::ArchiveVersion;
 
 #[cfg(test)]

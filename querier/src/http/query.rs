@@ -14,9 +14,9 @@ use super::accept::Accepted;
 use super::consistency::{ConsistencyHeader, ReadSettings};
 use super::form::Form;
 use super::limit::{limit_of, warning};
-use super::slow::{LoggedQuery, Origin};
 use super::time::{NANOS_PER_MS, read_duration_ns, read_time_ms};
 use super::{QueryApi, bad_data, bad_parameter, typed};
+use crate::activity::Origin;
 use crate::encode::AnswerFormat;
 use crate::engine::QueryRequest;
 use crate::engine::report::StatisticsWanted;
@@ -48,10 +48,8 @@ async fn ask(api: &QueryApi, request: Request, grid_of: GridOf) -> Result<Respon
     let client = reads.client.clone();
     let deprecated = deprecated_statistics(&form);
     let query = QueryRequest { client, ..query_request(api, tenants, form, grid_of)? };
-    let mut logged = LoggedQuery::begin(&query, origin, api.config.slow());
-    let answer = api.engine.answer(query).await;
-    logged.end(&answer);
-    let (mut value, mut details) = answer?;
+    let active = api.activity.begin(&query, origin, api.clock.now_ms());
+    let (mut value, mut details) = active.finish(api.engine.answer(query)).await?;
     details.warnings.extend(reads.warnings());
     if limit > 0 && value.truncate(limit) {
         details.warnings.extend(warning().iter().map(|text| (*text).to_owned()));

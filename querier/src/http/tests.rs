@@ -1,5 +1,6 @@
 //! Requests in, JSON out: over 1 to 4 partitions in memory.
 
+mod activity;
 mod cardinality;
 mod errors;
 mod evaluate;

@@ -12,7 +12,7 @@ use model::{Clock, Day, Failure, TenantId, Tier};
 use object_store::path::Path;
 use parking_lot::Mutex;
 
-use crate::delta::{DeltaTable, FileStatistics, TableSnapshot};
+use crate::delta::{DataFile, DeltaTable, FileStatistics, TableSnapshot};
 use crate::failure;
 use crate::lru::LruCache;
 use crate::merges::{FINISHED_MAX, Merges};
@@ -211,6 +211,11 @@ impl From<crate::hand_over::FinishedMerge> for Archived {
 // === impl TableFiles ===
 
 impl TableFiles {
+    /// Each file once, as the table's log has it.
+    pub(super) fn logged(&self) -> impl Iterator<Item = &DataFile> {
+        self.table.iter().flat_map(|table| table.files()).map(|file| &**file)
+    }
+
     fn new(
         table: &DeltaTable,
         snapshot: Option<Arc<TableSnapshot>>,

@@ -1,6 +1,8 @@
 //! The archive's tiers give the results of samples, but for the order of additions; where only rollups are left, the
 //! answer says so.
 
+mod month;
+
 use std::fmt::Debug;
 use std::io::Write as _;
 
