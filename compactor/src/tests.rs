@@ -2,6 +2,7 @@
 
 mod fleet;
 mod tiers;
+mod years;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -16,13 +16,13 @@ use crate::backlog::{days_in, days_without_rollups};
 use crate::day_rollups::{DayRollups, ROLLED_TIERS};
 
 /// The rollups of each tenant and series, by the ends of their windows.
-type Rolled<R> = BTreeMap<(TenantId, Labels, TimestampMs), R>;
+pub(super) type Rolled<R> = BTreeMap<(TenantId, Labels, TimestampMs), R>;
 
 /// A tenant's table of a tier.
 type TableOf = fn(&SampleTables, &TenantId, Tier) -> DeltaTable;
 
 /// All rollups of a tier that the archive has. No window is there twice.
-async fn rolled<T: Table<Value: PartialEq>>(
+pub(super) async fn rolled<T: Table<Value: PartialEq>>(
     store: &TestStore,
     table: TableOf,
     tier: Tier,

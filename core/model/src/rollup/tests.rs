@@ -3,7 +3,7 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use proptest::test_runner::TestCaseError;
+use proptest::test_runner::{TestCaseError, TestRng, TestRunner};
 
 use super::*;
 use crate::sample::stale_nan;
@@ -128,6 +128,40 @@ proptest! {
             let joined = rollups.fold(Rollup::EMPTY, |before, (_, it)| before.then(it));
             check_same(&joined, &rollup(&inside))?;
         }
+    }
+}
+
+#[test]
+fn a_mistake_in_any_field_is_found() {
+    type Mistake = fn(Rollup, Rollup, Rollup) -> Rollup;
+    let mistakes: [(&str, Mistake); 12] = [
+        ("count", |left, _, all| Rollup { count: left.count, ..all }),
+        ("first_ms", |_, right, all| Rollup { first_ms: right.first_ms, ..all }),
+        ("last_ms", |left, _, all| Rollup { last_ms: left.last_ms, ..all }),
+        ("first", |_, right, all| Rollup { first: right.first, ..all }),
+        ("last", |left, _, all| Rollup { last: left.last, ..all }),
+        ("sum", |left, _, all| Rollup { sum: left.sum, ..all }),
+        ("min", |left, _, all| Rollup { min: left.min, ..all }),
+        ("max", |left, _, all| Rollup { max: left.max, ..all }),
+        // These three forget what happens between the two sides.
+        ("corrections", |a, b, all| Rollup { corrections: a.corrections + b.corrections, ..all }),
+        ("resets", |a, b, all| Rollup { resets: a.resets + b.resets, ..all }),
+        ("changes", |a, b, all| Rollup { changes: a.changes + b.changes, ..all }),
+        ("is_stale", |left, _, all| Rollup { is_stale: left.is_stale, ..all }),
+    ];
+    let holds = |join: Mistake| {
+        let config = ProptestConfig { failure_persistence: None, ..ProptestConfig::default() };
+        let random = TestRng::deterministic_rng(config.rng_algorithm);
+        let law = |samples: Samples| {
+            let (left, right) = samples.split_at(samples.len() / 2);
+            let (left, right) = (rollup(left), rollup(right));
+            check_same(&join(left, right, left.then(&right)), &by_definition(&samples))
+        };
+        TestRunner::new_with_rng(config, random).run(&samples(60), law).is_ok()
+    };
+    assert!(holds(|_, _, all| all));
+    for (field, mistake) in mistakes {
+        assert!(!holds(mistake), "{field}");
     }
 }
 
