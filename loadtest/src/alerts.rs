@@ -5,10 +5,8 @@
 //!  samples ─► rules ─► records ─► notifications ─► a webhook and a mail server here, which look at the clock
 //! ```
 
-mod counters;
 mod held;
 mod mail_sink;
-mod report;
 mod rules;
 mod site;
 mod storm;
@@ -22,13 +20,13 @@ use std::time::Duration;
 
 use crate::blast::{Blast, Pace, join};
 use crate::clock::{now_ms, pause};
+use crate::counters::Counters;
 use crate::fleet::{Fleet, Shape};
 use crate::identity::Cadence;
 use crate::ledger::LoadPlan;
+use crate::report::Report;
 use crate::webhooks::WebhookSink;
-use counters::Counters;
 use mail_sink::MailSink;
-use report::Report;
 use site::AlertingSite;
 use storm::Storm;
 

@@ -3,12 +3,15 @@
 //! A general client costs more than the request itself at half a thousand requests a second; queries
 //! use one all the same (`query.rs`).
 
-use std::fmt::Write as _;
+use std::fmt::{Debug, Write as _};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 /// How long a request may take before its outcome counts as unknown.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -22,12 +25,21 @@ pub struct Endpoint {
     pub authority: String,
     /// Path, beginning with a slash.
     pub path: String,
+    /// Further headers, each with its line's end.
+    pub headers: &'static str,
+    /// How connections are encrypted, if they are.
+    pub tls: Option<Arc<ClientConfig>>,
 }
+
+/// A socket, encrypted or not.
+trait Transport: Read + Write + Send + Debug {}
+
+impl<T: Read + Write + Send + Debug> Transport for T {}
 
 /// One connection.
 #[derive(Debug)]
 pub struct HttpConnection {
-    stream: BufReader<TcpStream>,
+    stream: BufReader<Box<dyn Transport>>,
     request: Vec<u8>,
 }
 
@@ -56,7 +68,8 @@ impl Endpoint {
         let (authority, base) = rest.split_once('/').unwrap_or((rest, ""));
         let base = base.trim_end_matches('/');
         let slash = if base.is_empty() { "" } else { "/" };
-        Ok(Self { authority: authority.to_owned(), path: format!("{slash}{base}{path}") })
+        let path = format!("{slash}{base}{path}");
+        Ok(Self { authority: authority.to_owned(), path, headers: "", tls: None })
     }
 }
 
@@ -73,6 +86,13 @@ impl HttpConnection {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         stream.set_write_timeout(Some(TIMEOUT))?;
+        let stream: Box<dyn Transport> = match &endpoint.tls {
+            None => Box::new(stream),
+            Some(tls) => {
+                let name = ServerName::from(stream.peer_addr()?.ip());
+                Box::new(StreamOwned::new(ClientConnection::new(Arc::clone(tls), name)?, stream))
+            }
+        };
         Ok(Self { stream: BufReader::new(stream), request: Vec::new() })
     }
 
@@ -86,15 +106,17 @@ impl HttpConnection {
             head,
             "POST {} HTTP/1.1\r\nHost: {}\r\nUser-Agent: varve-loadtest\r\n\
              Content-Type: application/x-protobuf\r\nContent-Encoding: snappy\r\n\
-             X-Prometheus-Remote-Write-Version: 0.1.0\r\nContent-Length: {}\r\n\r\n",
+             X-Prometheus-Remote-Write-Version: 0.1.0\r\n{}Content-Length: {}\r\n\r\n",
             endpoint.path,
             endpoint.authority,
+            endpoint.headers,
             body.len()
         )?;
         self.request.clear();
         self.request.extend_from_slice(head.as_bytes());
         self.request.extend_from_slice(body);
         self.stream.get_mut().write_all(&self.request)?;
+        self.stream.get_mut().flush()?;
         self.read_answer()
     }
 

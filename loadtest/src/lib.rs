@@ -10,6 +10,7 @@
 //!  archive: the same while samples leave for the archive, whose store is killed, too
 //!  year: what Grafana asks for, of a cluster with a year in its archive, and of a Prometheus
 //!  alerts: what rules, alerts and notifications cost, and how long people wait for them
+//!  access: what passwords, TLS, HA pairs and the limits of tenants cost
 //!  scrape: the same targets for a node and a Prometheus, and then for three nodes that share them
 //!  cluster: what a sample costs three nodes that all keep it, and what is felt when they restart or one is added
 //!  peers: the same load, targets and queries for Varve, Prometheus and VictoriaMetrics in one run
@@ -20,6 +21,7 @@
 //! needs no copy of the data: the ledger says which (s, q) were sent and acked, and [`identity`] says
 //! what they must look like.
 
+pub mod access;
 mod acks;
 pub mod alerts;
 pub mod answer;
@@ -29,6 +31,7 @@ pub mod chaos;
 pub mod clock;
 pub mod cluster;
 mod comparison;
+mod counters;
 pub mod fleet;
 pub mod fuzz;
 pub mod http;
@@ -44,6 +47,7 @@ pub mod peers;
 pub mod process;
 pub mod promqltest;
 pub mod query;
+mod report;
 pub mod scrape;
 pub mod served;
 pub mod server;

@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
+use loadtest::access::AccessArgs;
 use loadtest::alerts::AlertsArgs;
 use loadtest::archive::{ArchiveArgs, StoresArgs};
 use loadtest::blast::{Blast, BlastReport, Pace, run_for};
@@ -55,6 +56,8 @@ enum Command {
     Cluster(ClusterArgs),
     /// Measure rules, alerts and notifications.
     Alerts(AlertsArgs),
+    /// Measure what passwords, TLS, HA pairs and the limits of tenants cost.
+    Access(AccessArgs),
     /// Run the same load and queries against Varve, Prometheus and VictoriaMetrics.
     Peers(PeersArgs),
     /// Run Prometheus' test scripts through an engine.
@@ -150,6 +153,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Scrape(args) => args.run(&mut out).map(verdict),
         Command::Cluster(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Alerts(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
+        Command::Access(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Peers(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Promqltest(args) => {
             args.run(&[&["reference"], &engines::LOCAL[..]].concat(), engines::start, &mut out)

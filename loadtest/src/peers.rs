@@ -5,6 +5,7 @@
 //! first request to the last ack; work it put off until later is in nobody's figure.
 
 pub mod archiving;
+pub mod dashboard;
 pub mod mixed;
 pub mod old_samples;
 pub mod queries;
@@ -21,6 +22,7 @@ use model::TimestampMs;
 use serde::Serialize;
 
 use crate::clock::pause;
+use crate::peers::dashboard::DashboardFigure;
 use crate::peers::mixed::MixedFigure;
 use crate::peers::old_samples::{OldSamplesBench, OldSamplesFigure};
 use crate::peers::queries::{CpuFigure, QueryFigure};
@@ -54,12 +56,12 @@ pub struct PeersArgs {
     #[arg(long)]
     old_samples: bool,
     /// Measure scraping instead: these targets, or all.
-    #[arg(long, value_enum, value_delimiter = ',', num_args = 0.., default_missing_values = ["gzipped", "plain", "small"])]
+    #[arg(long, value_enum, value_delimiter = ',', num_args = 0.., default_missing_values = ["gzipped", "plain", "small", "many"])]
     scraping: Vec<ScrapeLoad>,
     /// The program of SeaweedFS, where Varve has its archive then (package `seaweedfs` of conda-forge).
     #[arg(long, default_value = "weed")]
     weed: PathBuf,
-    /// Skip the queries (they need the loads `new` and `wide`).
+    /// Skip the queries (they need the loads `new`, `steady` and `wide`).
     #[arg(long)]
     no_queries: bool,
     /// Repetitions of each query.
@@ -84,6 +86,8 @@ pub struct Figures {
     pub smallest: Vec<CpuFigure>,
     /// Simple queries while samples are written.
     pub mixed: Vec<MixedFigure>,
+    /// A dashboard that many look at.
+    pub dashboards: Vec<DashboardFigure>,
     /// Samples that are days old.
     pub old_samples: Vec<OldSamplesFigure>,
     /// Scrapes.
@@ -129,6 +133,11 @@ impl PeersArgs {
                 figures.writes.push(load.run(&mut server)?);
                 let asks = !self.no_queries && load.has_queries();
                 let end_ms = if asks { load.lengthen(&server)? } else { 0 };
+                if !self.no_queries && *load == WriteLoad::Steady {
+                    progress(&format!("{product} shows a dashboard"))?;
+                    pause(SETTLE);
+                    figures.dashboards.push(dashboard::run(&server)?);
+                }
                 server.freeze()?;
                 servers.push((server, end_ms));
             }

@@ -143,6 +143,15 @@ impl ServerProcess {
     /// # Errors
     /// It is not installed, or not ready in time.
     pub fn start(&mut self) -> anyhow::Result<Duration> {
+        let (client, path) = (QueryClient::new(&self.url), self.product.ready_path());
+        self.start_until(|| client.get(path, &[]).is_ok_and(|(status, _)| status == 200))
+    }
+
+    /// The same for a server that has to be asked in another way whether it `is_ready`.
+    ///
+    /// # Errors
+    /// As [`ServerProcess::start`].
+    pub fn start_until(&mut self, is_ready: impl Fn() -> bool) -> anyhow::Result<Duration> {
         fs::create_dir_all(&self.folder)?;
         fs::write(self.configuration_path(), &self.configuration)?;
         let log = File::options().append(true).create(true).open(self.log_path())?;
@@ -161,13 +170,16 @@ impl ServerProcess {
                 )
             })?;
         self.child = Some(child);
-        self.await_ready(watch)
+        self.await_ready(watch, is_ready)
     }
 
-    fn await_ready(&mut self, watch: Stopwatch) -> anyhow::Result<Duration> {
-        let client = QueryClient::new(&self.url);
+    fn await_ready(
+        &mut self,
+        watch: Stopwatch,
+        is_ready: impl Fn() -> bool,
+    ) -> anyhow::Result<Duration> {
         while watch.elapsed() < START_DEADLINE {
-            if client.get(self.product.ready_path(), &[]).is_ok_and(|(status, _)| status == 200) {
+            if is_ready() {
                 return Ok(watch.elapsed());
             }
             let exited = self.child.as_mut().map(Child::try_wait).transpose()?.flatten();

@@ -58,7 +58,24 @@ impl RequestTemplate {
         ticks: u32,
         compression: Compression,
     ) -> Self {
-        let message = encode(fleet, series.clone(), ticks as usize);
+        let message = encode(fleet, series.clone(), ticks, None);
+        Self::of_message(fleet, series, message, compression)
+    }
+
+    /// The same as [`RequestTemplate::new`], from this replica of an HA pair.
+    #[must_use]
+    pub fn of_replica(fleet: &Fleet, series: Range<u32>, replica: &str) -> Self {
+        let message = encode(fleet, series.clone(), 1, Some(replica));
+        Self::of_message(fleet, series, message, Compression::Patched)
+    }
+
+    fn of_message(
+        fleet: &Fleet,
+        series: Range<u32>,
+        message: Message,
+        compression: Compression,
+    ) -> Self {
+        let ticks = message.ticks;
         let (body, places) = match compression {
             Compression::Patched => {
                 let lanes = series.clone().flat_map(|s| (0..ticks).map(move |_| fleet.lane(s)));
@@ -108,14 +125,22 @@ impl RequestTemplate {
 struct Message {
     bytes: Vec<u8>,
     places: Vec<usize>,
+    /// Samples of each series.
+    ticks: u32,
 }
 
 /// `prometheus.WriteRequest` with so many samples a series, values and timestamps still to be filled in.
-fn encode(fleet: &Fleet, series: Range<u32>, ticks: usize) -> Message {
-    let mut message = Message { bytes: Vec::new(), places: Vec::new() };
+fn encode(fleet: &Fleet, series: Range<u32>, ticks: u32, replica: Option<&str>) -> Message {
+    let mut message = Message { bytes: Vec::new(), places: Vec::new(), ticks };
+    let ticks = ticks as usize;
     for s in series {
         let mut timeseries = Vec::new();
-        for (name, value) in fleet.labels(s) {
+        let mut labels = fleet.labels(s);
+        if let Some(replica) = replica {
+            // In the order of names, behind `__name__`.
+            labels.insert(1, ("__replica__", replica.to_owned()));
+        }
+        for (name, value) in labels {
             let mut label = Vec::new();
             put_field(&mut label, 1, name.as_bytes());
             put_field(&mut label, 2, value.as_bytes());

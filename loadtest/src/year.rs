@@ -1,5 +1,5 @@
 //! A cluster with a year of samples in its archive answers what Grafana asks for, beside a Prometheus that has the same
-//! samples; then queries of the archive's tiers are measured.
+//! samples; then queries of the archive's tiers are measured, beside peers that have a month of samples.
 //!
 //! ```text
 //!  a program that writes archives ─ days of a year ──► SeaweedFS ◄── two compactors
@@ -13,6 +13,7 @@ mod load;
 
 use std::fs;
 use std::io::Write;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -21,9 +22,11 @@ use anyhow::{Context, ensure};
 use crate::archive::object_store::{ObjectStore, StoreProduct};
 use crate::archive::verdict;
 use crate::clock::{Stopwatch, now_ms};
+use crate::fleet::Fleet;
 use crate::nodes::{Nodes, trust};
 use crate::overview::Overview;
 use crate::server::{Product, ServerProcess, free_address};
+use figures::FigureTable;
 use grafana::Sides;
 use load::DAY_MS;
 pub use load::YearLoad;
@@ -37,7 +40,7 @@ pub struct YearArgs {
     /// The varve binary.
     #[arg(long)]
     pub varve: PathBuf,
-    /// The program that writes days into an archive (the example `archive_year` of the crate `node`).
+    /// The program that writes days into an archive (the example `archive_year` in `node`).
     #[arg(long)]
     pub writer: PathBuf,
     /// That of SeaweedFS, which keeps the archive (package `seaweedfs` of conda-forge).
@@ -46,6 +49,9 @@ pub struct YearArgs {
     /// The Prometheus binary (Debian package `prometheus`).
     #[arg(long, default_value = "/usr/bin/prometheus")]
     pub prometheus: PathBuf,
+    /// The `VictoriaMetrics` binary (Debian package `victoria-metrics`).
+    #[arg(long, default_value = "/usr/bin/victoria-metrics")]
+    pub victoria_metrics: PathBuf,
     /// Folder for data and logs. Nothing is left of it if all is well.
     #[arg(long, default_value = "year")]
     pub folder: PathBuf,
@@ -72,7 +78,8 @@ impl YearArgs {
         store.start()?;
         self.write_archive(&load, &store)?;
         told("the archive has a year")?;
-        let prometheus = self.start_prometheus(&load)?;
+        let prometheus =
+            self.start_peer(Product::Prometheus, &load.fleets[..1], &load, 0..load.sent().end)?;
         told("Prometheus has the samples that are compared")?;
         let (nodes, flags) = self.start_nodes(&store)?;
         let compactors = (0..COMPACTORS).map(|_| self.start_other("compactor", &flags, &[]));
@@ -96,8 +103,18 @@ impl YearArgs {
         // What these still merge would take its time from the querier.
         drop((prometheus, compactors));
         let querier = self.start_other("querier", &flags, &["--query.cache-bytes-max=0"])?;
-        figures::measure(&querier.url, &store, end_ms, out)?;
+        let mut table = FigureTable::of_varve(&querier.url, &store, end_ms)?;
         drop((querier, nodes, store));
+        for product in [Product::Prometheus, Product::VictoriaMetrics] {
+            writeln!(
+                out,
+                "{:.0} s: {product} takes a month of the measured samples",
+                watch.seconds()
+            )?;
+            let peer = self.start_peer(product, &load.fleets[1..], &load, load.last_month())?;
+            table.add_peer(&peer.url, end_ms)?;
+        }
+        table.print(out)?;
         if is_right {
             fs::remove_dir_all(&self.folder)?;
         } else {
@@ -116,14 +133,26 @@ impl YearArgs {
         Ok(())
     }
 
-    /// All samples are in memory there, and none is too old for it.
-    fn start_prometheus(&self, load: &YearLoad) -> anyhow::Result<ServerProcess> {
-        let (program, folder) = (self.prometheus.clone(), self.folder.join("prometheus"));
-        let prometheus = ServerProcess::new(Product::Prometheus, program, folder)?;
-        let mut prometheus = prometheus.with_arguments(&["--storage.tsdb.min-block-duration=4y"]);
-        prometheus.start()?;
-        load.send(&prometheus.url, &load.fleets[..1], 0..load.sent().end)?;
-        Ok(prometheus)
+    /// A peer that has these samples. None is too old for it, and Prometheus keeps all of them in memory.
+    fn start_peer(
+        &self,
+        product: Product,
+        fleets: &[Fleet],
+        load: &YearLoad,
+        ticks: Range<u32>,
+    ) -> anyhow::Result<ServerProcess> {
+        let (program, flag) = match product {
+            Product::VictoriaMetrics => (&self.victoria_metrics, "-retentionPeriod=2"),
+            Product::Prometheus | Product::Varve => {
+                (&self.prometheus, "--storage.tsdb.min-block-duration=4y")
+            }
+        };
+        let folder = self.folder.join(format!("{product}-{}", fleets[0].run));
+        let mut peer =
+            ServerProcess::new(product, program.clone(), folder)?.with_arguments(&[flag]);
+        peer.start()?;
+        load.send(&peer.url, fleets, ticks)?;
+        Ok(peer)
     }
 
     /// Returns the flags, too, by which other processes find them and the archive.

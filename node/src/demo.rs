@@ -220,16 +220,17 @@ impl Stage {
 }
 
 fn greeting(url: &str, folder: &DemoFolder) -> String {
-    let query =
-        form_urlencoded::Serializer::new(String::new()).extend_pairs([("query", QUERY)]).finish();
+    let panel = [("g0.expr", QUERY), ("g0.tab", "graph"), ("g0.range_input", "6h")];
+    let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(panel).finish();
     let end = match folder.is_temporary() {
         true => "Ctrl-C stops the nodes and deletes",
         false => "Ctrl-C stops the nodes, and the next demo goes on with",
     };
     format!(
         "\nAn AI assistant and its hosts; the plugin mail fails, so that one alert fires.\n\n\
-         \x20 a query   {url}/api/v1/query?{query}\n\
-         \x20 alerts    {url}/api/v1/alerts\n\
+         \x20 a graph   {url}/query?{query}\n\
+         \x20 alerts    {url}/alerts\n\
+         \x20 cluster   {url}/cluster\n\
          \x20 Grafana   data source {url}, dashboards in deploy/grafana\n\n\
          {end} {}",
         folder.path().display()

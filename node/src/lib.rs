@@ -21,6 +21,7 @@ mod config;
 mod demo;
 mod dev;
 mod hash_password;
+mod pages;
 mod promql;
 mod recover;
 mod reload;

@@ -30,11 +30,12 @@ use querier::Querier;
 use tokio::sync::Notify;
 
 use self::ingesters::Ingesters;
-use self::node_archive::{NodeArchive, RunningCompactor};
+use self::node_archive::{NodeArchive, RunningCompactor, TimelineApi};
 use self::rules::{RulerPlan, RunningRuler};
 use self::scraping::EnlistedGateway;
 use self::settings::Settings;
 use crate::config::Config;
+use crate::pages::web_ui;
 use crate::reload::{LifecycleApi, LimitsSource, Reloader, log_warnings};
 use crate::status::Status;
 
@@ -251,7 +252,7 @@ impl Node {
             target.check(cluster.dialer(&context.tasks)?.certificates())?;
         }
         process::register(&mut context.metrics.lock());
-        let server = Server::bind(&web, &context, &readiness).await?;
+        let server = Server::bind_with_ui(&web, &context, &readiness, Some(web_ui())).await?;
         let ingesters = if target.has(Role::Ingester) {
             let (folder, progress) = (&storage.storage_path, readiness.clone());
             let started = Ingester::start(settings.ingester, &context, folder, progress);
@@ -272,6 +273,7 @@ impl Node {
             gateway: gateway::Config { cluster: ingesters.cluster_id(), ..settings.gateway },
             querier: settings.querier,
             archive: archive.reader(),
+            retention: settings.compactor.retention.clone(),
             scrapers: ingesters.scrapers(),
             scraping,
             ha_pairs: ingesters.ha_pairs(),
@@ -386,6 +388,7 @@ struct RouteParts {
     gateway: gateway::Config,
     querier: querier::Config,
     archive: querier::Archive,
+    retention: compactor::Retention,
     /// Asks all gateways about their targets.
     scrapers: ScrapersClient,
     /// If this process has one.
@@ -409,7 +412,7 @@ fn routes_over(
     target: &Target,
     context: &Context,
 ) -> Result<(Routes, ClientRoles), StartError> {
-    let RouteParts { client, archive, scraping, .. } = parts;
+    let RouteParts { client, archive, retention, scraping, .. } = parts;
     let (writes, reads) = (target.has(Role::Gateway), target.has(Role::Querier));
     let has_rules = reads || target.has(Role::Ruler);
     let (mut routes, mut clients) = (Routes::new(), ClientRoles::default());
@@ -431,13 +434,14 @@ fn routes_over(
         routes = routes.merge(Gateway::targets(TargetsApi { scraper, others, tenancy_enabled }));
     }
     if has_rules {
-        let querier = Querier::new(parts.querier, context, client, Some(archive))?;
+        let querier = Querier::new(parts.querier, context, client, Some(archive.clone()))?;
         // Rules read and write in their own process, whether others can do that here or not.
         let started = parts.ruler.start(querier.evaluator(), gateway.appender(), context)?;
         clients.ruler = started.0;
         routes = routes.merge(started.1);
         if reads {
-            routes = routes.merge(querier.router());
+            let timeline = TimelineApi { archive, retention, tenancy_enabled };
+            routes = routes.merge(querier.router()).merge(timeline.router());
         }
     }
     Ok((routes, clients))

@@ -33,6 +33,7 @@ pub(crate) fn prepare(
 ) -> anyhow::Result<(Runtime, LogLevel)> {
     let log_level = telemetry::init(log, &QUIET)?;
     check_cpu()?;
+    warn_of_slow_checksums();
     chassis::allocator::configure();
     raise_fd_limit();
     // Each may have a thread, where it waits for its data. More than that many are refused in a moment.
@@ -64,6 +65,19 @@ fn check_cpu() -> anyhow::Result<()> {
 #[cfg(not(target_arch = "x86_64"))]
 const fn check_cpu() -> anyhow::Result<()> {
     Ok(())
+}
+
+/// `cargo install --git` does not read `.cargo/config.toml`, which has RocksDB compiled with the processor's checksums.
+fn warn_of_slow_checksums() {
+    let flags = [option_env!("CXXFLAGS_x86_64_unknown_linux_gnu"), option_env!("CXXFLAGS")];
+    let has_them = |flags: &str| flags.contains("-msse4.2") || flags.contains("-march=");
+    let is_prebuilt = option_env!("ROCKSDB_LIB_DIR").is_some();
+    if cfg!(target_arch = "x86_64") && !is_prebuilt && !flags.into_iter().flatten().any(has_them) {
+        warn!(
+            "this program computes the checksums of its storage ten times slower than it could; \
+             build it again with CXXFLAGS='-msse4.2 -mpclmul' in the environment"
+        );
+    }
 }
 
 async fn live(config: Config, context: Context) -> anyhow::Result<()> {

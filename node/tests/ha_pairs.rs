@@ -7,6 +7,7 @@
 //! ```
 //!
 //! Needs the packages `prometheus` and `prometheus-node-exporter`; a machine without them fails.
+//! `cargo xtask ha-pairs` runs the same for ten minutes, with the timeouts that a node has by default.
 
 #![expect(clippy::print_stdout, reason = "the figures belong into the test's output")]
 
@@ -32,7 +33,20 @@ use varve::{Varve, await_for, free_address, this_second_ms};
 
 /// Longest wait for a server to be elected, and for its samples.
 const TIMEOUT: Duration = Duration::from_secs(90);
-const FAILOVER_MS: i64 = 8_000;
+
+/// Set by `cargo xtask ha-pairs`.
+const CAMPAIGN: &str = "HA_PAIRS_CAMPAIGN";
+
+/// How long everything takes.
+struct Pace {
+    update_timeout: &'static str,
+    failover_ms: i64,
+    /// Between two faults.
+    calm_s: i64,
+}
+
+const QUICK: Pace = Pace { update_timeout: "2s", failover_ms: 8_000, calm_s: 10 };
+const USUAL: Pace = Pace { update_timeout: "15s", failover_ms: 30_000, calm_s: 180 };
 
 /// One of the two.
 struct Replica {
@@ -94,39 +108,43 @@ fn await_election(node: &Varve, replica: &str) {
 /// Waits until the stored samples reach some seconds further than now.
 fn await_samples(node: &Varve, seconds: i64) {
     let (client, until_ms) = (node.client(), this_second_ms() + seconds * 1_000);
-    let arrived = await_for("samples", TIMEOUT, || {
-        let newest = client.vector("max(timestamp(up))", this_second_ms() + 1_000).ok()?.pop()?;
-        let newest_ms = milliseconds(newest.value.1.parse().ok()?);
-        (newest_ms >= until_ms).then_some(())
-    });
+    let arrived =
+        await_for("samples", TIMEOUT + Duration::from_secs(seconds.unsigned_abs()), || {
+            let newest =
+                client.vector("max(timestamp(up))", this_second_ms() + 1_000).ok()?.pop()?;
+            let newest_ms = milliseconds(newest.value.1.parse().ok()?);
+            (newest_ms >= until_ms).then_some(())
+        });
     assert!(arrived.is_some(), "{}", node.log());
 }
 
 #[test]
 fn each_sample_is_stored_once_whichever_server_dies() {
+    let Pace { update_timeout, failover_ms, calm_s } =
+        std::env::var_os(CAMPAIGN).map_or(QUICK, |_| USUAL);
     let folder = tempfile::tempdir().expect("there is room");
     let mut node = Varve::new(folder.path())
         .with_variable("VARVE_HA_TRACKER_ENABLE", "true")
-        .with_variable("VARVE_HA_TRACKER_UPDATE_TIMEOUT_MS", "2s")
-        .with_variable("VARVE_HA_TRACKER_FAILOVER_TIMEOUT_MS", &FAILOVER_MS.to_string());
+        .with_variable("VARVE_HA_TRACKER_UPDATE_TIMEOUT_MS", update_timeout)
+        .with_variable("VARVE_HA_TRACKER_FAILOVER_TIMEOUT_MS", &failover_ms.to_string());
     node.start();
     let exporter = Exporter::start();
     let start = |name| Replica::start(name, folder.path(), &exporter.address, &node.url());
     let [mut first, mut second] = ["r1", "r2"].map(start);
-    await_samples(&node, 10);
+    await_samples(&node, calm_s);
     if elected(&node.client()).as_deref() == Some(second.name) {
         std::mem::swap(&mut first, &mut second);
     }
     first.kill();
     await_election(&node, second.name);
-    await_samples(&node, 5);
+    await_samples(&node, calm_s / 2);
     first.start_again();
-    await_samples(&node, 10);
+    await_samples(&node, calm_s);
     second.kill();
     await_election(&node, first.name);
-    await_samples(&node, 5);
+    await_samples(&node, calm_s / 2);
 
-    let series = node.client().matrix("{job=\"node\"}[5m]", this_second_ms() + 1_000);
+    let series = node.client().matrix("{job=\"node\"}[1h]", this_second_ms() + 1_000);
     let series = series.expect("the node answers queries");
     let up = series.iter().filter(|series| series.metric["__name__"] == "up");
     assert_eq!(up.count(), 1, "both servers have the same series");
@@ -142,5 +160,5 @@ fn each_sample_is_stored_once_whichever_server_dies() {
         samples += times.len();
     }
     println!("{} series, {samples} samples, longest gap {longest_ms} ms", series.len());
-    assert!(longest_ms <= FAILOVER_MS, "{longest_ms} ms are missing");
+    assert!(longest_ms <= failover_ms, "{longest_ms} ms are missing");
 }

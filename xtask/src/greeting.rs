@@ -69,12 +69,13 @@ fn text(address: &str) -> String {
         "
 Varve is ready at http://{address}
 
+  in a browser   http://{address}/query
   send samples   add to prometheus.yml:
                    remote_write:
                      - url: http://{address}/api/v1/write
   query          curl -s 'http://{address}/api/v1/query?query=count(up)'
   Grafana        a data source of type Prometheus with the URL http://{address}
-  alerts         http://{address}/api/v1/alerts
+  alerts         http://{address}/alerts
   metrics        http://{address}/metrics
 
 Ctrl-C stops the node; what it acknowledged is on disk.

@@ -60,6 +60,12 @@ pub(crate) const SERVERS: &[Need] = &[
     need("npm", "installs azurite, which plays Azure in tests", Sign::Program("npm")),
 ];
 
+/// What builds the web pages, and drives them.
+pub(crate) const PAGES: &[Need] = &[
+    need("npm", "installs what the pages are built with", Sign::Program("npm")),
+    need("chromium", "shows the pages in their tests", Sign::Program("chromium")),
+];
+
 /// What holds Python packages.
 pub(crate) const PYTHON: &[Need] =
     &[need("virtualenv", "holds a web application with metrics", Sign::Program("virtualenv"))];

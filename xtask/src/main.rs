@@ -14,6 +14,7 @@ mod greeting;
 mod instructions;
 mod ledger;
 mod machine;
+mod pages;
 mod servers;
 mod simulate;
 mod suite;
@@ -61,10 +62,13 @@ enum Command {
         /// Measure rules, alerts and notifications instead.
         #[arg(long)]
         alerts: bool,
+        /// Measure what passwords, TLS, HA pairs and the limits of tenants cost instead.
+        #[arg(long)]
+        access: bool,
         /// Count the instructions of hot loops instead; installs valgrind and what drives it.
         #[arg(long)]
         instructions: bool,
-        /// Arguments for `varve-loadtest peers`, or `cluster`, or `alerts`.
+        /// Arguments for `varve-loadtest peers`, or `cluster`, `alerts` or `access`.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
@@ -102,6 +106,14 @@ enum Command {
     /// nodes share targets while one of them leaves, is killed, or is cut off. `scrape -- --help` lists all arguments.
     Scrape {
         /// Arguments for `varve-loadtest scrape`.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        args: Vec<String>,
+    },
+    /// Have two Prometheus servers send the same samples for ten minutes, while first one and then the other is killed.
+    HaPairs,
+    /// Load nodes with k6; `k6 -- --help` lists all arguments.
+    K6 {
+        /// Arguments for `loadtest/k6/run`.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
@@ -155,12 +167,15 @@ fn run(Cli { command, target_dir }: Cli) -> Result<()> {
         Command::Bench { instructions: true, .. } => instructions::count(&cargo),
         Command::Bench { cluster: true, args, .. } => up::bench(&cargo, "cluster", &args),
         Command::Bench { alerts: true, args, .. } => up::bench(&cargo, "alerts", &args),
+        Command::Bench { access: true, args, .. } => up::bench(&cargo, "access", &args),
         Command::Bench { archive: true, args, .. } => up::bench_archive(&cargo, &args),
         Command::Bench { args, .. } => up::bench(&cargo, "peers", &args),
         Command::Promqltest { folder, args } => up::promqltest(&cargo, &folder, &args),
         Command::Chaos { before, args } => up::chaos(&cargo, before.as_deref(), &args),
         Command::Archive { args } => up::archive(&cargo, &args),
         Command::Scrape { args } => up::scrape(&cargo, &args),
+        Command::HaPairs => up::ha_pairs(&cargo),
+        Command::K6 { args } => up::k6(&cargo, &args),
         Command::Stores { args } => up::stores(&cargo, &args),
         Command::Simulate(simulate) => simulate.run(&cargo),
         Command::Year { args } => up::year(&cargo, &args),

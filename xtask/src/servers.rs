@@ -1,5 +1,5 @@
 //! Programs for tests that Debian does not have. moto plays S3, azurite plays Azure, SeaweedFS, MinIO and Garage are
-//! object stores, DuckDB and delta-rs read our tables, and Flask serves a shop with metrics.
+//! object stores, DuckDB and delta-rs read our tables, Flask serves a shop with metrics, and k6 sends load.
 //!
 //! All are installed beside what is built here, in a fixed version, and nobody else's are touched.
 
@@ -19,6 +19,7 @@ const DELTA_RS: &str = "1.7.0";
 const DUCKDB: &str = "1.4.4";
 const DUCKDB_DELTA: &str = "1.4.4.20260205";
 const FLASK_EXPORTER: &str = "0.23.2";
+const K6: &str = "1.2.3";
 /// The first version that is safe under an archive.
 pub(crate) const SEAWEEDFS: &str = "4.18";
 
@@ -98,10 +99,20 @@ fn python(place: &Path, packages: &[&str]) -> Result<PathBuf> {
 /// # Errors
 /// When it is not there and cannot be installed.
 pub(crate) fn seaweedfs(place: &Path) -> Result<PathBuf> {
+    on_path("weed").map_or_else(|| from_conda_forge(place, "seaweedfs", SEAWEEDFS, "weed"), Ok)
+}
+
+/// The same for k6.
+///
+/// # Errors
+/// When it is not there and cannot be installed.
+pub(crate) fn k6(place: &Path) -> Result<PathBuf> {
+    on_path("k6").map_or_else(|| from_conda_forge(place, "k6", K6, "k6"), Ok)
+}
+
+fn on_path(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let known =
-        std::env::split_paths(&path).map(|dir| dir.join("weed")).find(|weed| weed.is_file());
-    known.map_or_else(|| from_conda_forge(place, "seaweedfs", SEAWEEDFS, "weed"), Ok)
+    std::env::split_paths(&path).map(|dir| dir.join(program)).find(|file| file.is_file())
 }
 
 /// A program of a package of conda-forge, in this version.

@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 
 use crate::build::{self, Cargo};
 use crate::machine::{self, BUILD, TESTS};
-use crate::servers;
+use crate::{pages, servers};
 
 /// What proptest draws its random cases from. Fixed here, so that whether a change passes never
 /// depends on luck; looking for new cases is for those who look: `PROPTEST_RNG_SEED=… cargo xtask
@@ -22,7 +22,7 @@ struct Totals {
     failures: Vec<String>,
 }
 
-/// Runs every test of the workspace.
+/// Runs every test of the workspace, and then those of the web pages.
 ///
 /// # Errors
 /// When a test fails, or something does not compile.
@@ -40,7 +40,10 @@ pub(crate) fn run(cargo: &Cargo) -> Result<()> {
         totals.read(line);
         Ok(())
     })?;
+    let of_pages = pages::test(cargo);
     println!("\n{}", totals.summary());
+    of_pages?;
+    println!("the tests of the pages have passed");
     if status.success() { Ok(()) } else { bail!("the tests did not all pass ({status})") }
 }
 

@@ -17,8 +17,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
-/// Folders that hold nothing of ours.
-const SKIPPED: &[&str] = &[".git", "target", "data"];
+/// Folders that hold nothing that we write by hand.
+const SKIPPED: &[&str] = &[".git", "target", "data", "node_modules", "dist"];
 
 /// A text file of the tree.
 #[derive(Debug, Clone)]

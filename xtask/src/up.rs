@@ -155,7 +155,7 @@ impl Dev {
     }
 }
 
-/// Measures Varve beside its `peers`, a `cluster` of three nodes, or `alerts`.
+/// Measures Varve beside its `peers`, a `cluster` of three nodes, `alerts`, or what `access` costs.
 ///
 /// # Errors
 /// When something does not compile, or a measurement fails.
@@ -250,6 +250,27 @@ pub(crate) fn scrape(cargo: &Cargo, args: &[String]) -> Result<()> {
     let mut scrape = Command::new(loadtest);
     scrape.arg("scrape").arg("--varve").arg(varve).arg("--python").arg(python);
     succeed(scrape.args(args))
+}
+
+/// Runs the test of HA pairs at the pace of real ones.
+///
+/// # Errors
+/// When it does not compile, or a sample is missing or doubled.
+pub(crate) fn ha_pairs(cargo: &Cargo) -> Result<()> {
+    machine::provide(&[BUILD, SCRAPED])?;
+    let test = ["test", "--release", "--workspace", "--test", "ha_pairs", "--", "--nocapture"];
+    succeed(cargo.command(test).env("HA_PAIRS_CAMPAIGN", "1"))
+}
+
+/// Has k6 run its scenarios.
+///
+/// # Errors
+/// When something does not compile or cannot be installed, or a scenario does not pass.
+pub(crate) fn k6(cargo: &Cargo, args: &[String]) -> Result<()> {
+    machine::provide(&[BUILD])?;
+    let (k6, varve) = (servers::k6(&cargo.target_dir())?, cargo.build("varve")?);
+    let mut run = Command::new(build::root().join("loadtest/k6/run"));
+    succeed(run.arg("--varve").arg(varve).arg("--k6").arg(k6).args(args))
 }
 
 /// Tries which object stores an archive can have.

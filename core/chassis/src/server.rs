@@ -4,7 +4,7 @@
 //!  accept (≤ max connections) ─► TLS ─► heads (≤ 10 s, ≤ 1 MiB) ─► HTTP/1.1 ─► login ─► routes ─► right ─► role
 //!                              (≤ 10 s)                           │ body ≤ read timeout
 //!                                                                 │ answer: taken from every minute
-//!                        starting: management routes; all else 503 and how far the start is
+//!                        starting: management routes and pages; all else 503 and how far the start is
 //!                        ready:    management routes and the roles' (also under /prometheus)
 //!                        stopping: no new connection; what was begun is finished
 //! ```
@@ -66,10 +66,12 @@ mod service;
 mod timed;
 mod tls;
 mod web_pages;
+mod web_ui;
 
 pub use cors::CorsOrigin;
 pub use measure::HttpMetrics;
 pub use web_pages::check_web_page;
+pub use web_ui::WebUi;
 
 /// The time in which a client has to take something of its answer. Who is gone for good, or does not read, holds
 /// the answer's memory until then.
@@ -183,6 +185,8 @@ struct Permissions {
     lifecycle: bool,
     /// Take profiles: whoever has the permit takes one.
     profiles: Option<Arc<Semaphore>>,
+    /// Look at pages.
+    ui: Option<WebUi>,
 }
 
 /// What every connection needs.
@@ -226,6 +230,19 @@ impl Server {
         context: &Context,
         readiness: &Readiness,
     ) -> Result<Self, Error> {
+        Self::bind_with_ui(config, context, readiness, None).await
+    }
+
+    /// As [`Server::bind`], with pages that are served at once, too.
+    ///
+    /// # Errors
+    /// As [`Server::bind`].
+    pub async fn bind_with_ui(
+        config: &Config,
+        context: &Context,
+        readiness: &Readiness,
+        ui: Option<WebUi>,
+    ) -> Result<Self, Error> {
         let (route_prefix, url) = (&config.web_route_prefix, &config.web_external_url);
         let prefix = prefix::route_prefix(route_prefix.as_deref(), url.as_deref());
         let metrics = HttpMetrics::register(&mut context.metrics.lock());
@@ -233,6 +250,7 @@ impl Server {
         let permissions = Permissions {
             lifecycle: config.web_enable_lifecycle,
             profiles: config.web_enable_pprof.then(|| Arc::new(Semaphore::new(1))),
+            ui,
         };
         let files = AccessFiles::open(
             config.web_config_file.as_deref(),

@@ -7,6 +7,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::Response;
 use chassis::audit::AuditDetail;
+use chassis::server::check_web_page;
 use chassis::status;
 use model::{Failure, FailureKind};
 use serde::Serialize;
@@ -27,6 +28,9 @@ const ORDERS: [&str; 9] = [
     "unsplit",
     "enable",
 ];
+
+/// Those that the node's own pages may give. They lose nothing, and can be taken back.
+const PAGE_ORDERS: [&str; 3] = ["drain", "resume", "transfer-leader"];
 
 /// The answer to an order.
 #[derive(Debug, Serialize)]
@@ -55,7 +59,7 @@ pub(super) async fn order(
     Path(name): Path<String>,
     Query(parameters): Query<BTreeMap<String, String>>,
 ) -> Response {
-    if let Err(failure) = refuse_pages(&headers) {
+    if let Err(failure) = check_sender(&name, &headers) {
         return status::api_error(&failure);
     }
     let order = AdminCommand::parse(&name, &parameters);
@@ -82,10 +86,17 @@ pub(super) async fn move_archive(
     status::api(moved.map(|has_changed| Executed { has_changed }))
 }
 
-/// A browser says where a request comes from; any page that somebody looks at could send these, so none may.
+/// Refuses an order from a page of another site, and most orders from any page.
+fn check_sender(order: &str, headers: &HeaderMap) -> Result<(), Failure> {
+    let is_allowed = PAGE_ORDERS.contains(&order) && check_web_page(headers, None).is_ok();
+    if is_allowed { Ok(()) } else { refuse_pages(headers) }
+}
+
+/// A browser says where a request comes from. Any page can pass for the node's own by having its name point here, so none
+/// may do what cannot be taken back.
 fn refuse_pages(headers: &HeaderMap) -> Result<(), Failure> {
     if headers.contains_key(header::ORIGIN) {
-        let text = "a cluster takes no orders from web pages; use varve cluster";
+        let text = "a cluster does not take this order from this web page; use varve cluster";
         return Err(Failure::new(FailureKind::Invalid, "err-varve-order-refused", text));
     }
     Ok(())
@@ -99,6 +110,22 @@ fn no_such_order(name: &str) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_own_page_gives_orders_and_only_harmless_ones() {
+        for (order, origin, expected) in [
+            ("drain", None, true),
+            ("drain", Some("http://varve:9009"), true),
+            ("drain", Some("http://elsewhere"), false),
+            ("forget", None, true),
+            ("forget", Some("http://varve:9009"), false),
+        ] {
+            let origin = origin.map(|origin| (header::ORIGIN, origin));
+            let headers = origin.into_iter().chain([(header::HOST, "varve:9009")]);
+            let headers = headers.map(|(name, value)| (name, value.parse().unwrap())).collect();
+            assert_eq!(check_sender(order, &headers).is_ok(), expected, "{order} {headers:?}");
+        }
+    }
 
     #[test]
     fn who_mistypes_an_order_is_told_all_that_there_are() {

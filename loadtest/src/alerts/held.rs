@@ -6,11 +6,11 @@ use anyhow::ensure;
 use model::calendar::rfc3339;
 use serde_json::{Value, json};
 
-use super::counters::Counters;
-use super::report::Report;
 use super::site::AlertingSite;
 use crate::clock::{Stopwatch, now_ms};
+use crate::counters::Counters;
 use crate::query::QueryClient;
+use crate::report::Report;
 
 const ALERTS: u32 = 100_000;
 /// So many of them are judged.

@@ -7,11 +7,11 @@ use std::time::Duration;
 use model::calendar::day_number;
 
 use crate::clock::{Stopwatch, await_some, now_ms, pause};
+use crate::counters::Counters;
 use crate::fleet::{Fleet, Shape};
+use crate::report::Report;
 use crate::webhooks::ReceivedNotification;
 
-use super::counters::Counters;
-use super::report::Report;
 use super::rules::{GROUP_WAIT_S, STORM_HOSTS};
 use super::site::AlertingSite;
 use super::{EVALUATION, RECORD_WRITE, Sinks, load};

@@ -8,6 +8,7 @@ use anyhow::{Context, ensure};
 use serde::Serialize;
 
 use crate::clock::{now_ms, pause};
+use crate::counters::Counters;
 use crate::pages::{PagePlan, PageServer};
 use crate::process;
 use crate::query::QueryClient;
@@ -29,6 +30,8 @@ pub enum ScrapeLoad {
     Plain,
     /// 400 targets of 100 samples every 4 s.
     Small,
+    /// 10,000 targets of 100 samples every 10 s: four jobs on each of 2,500 hosts.
+    Many,
 }
 
 /// What one server did with one load.
@@ -48,6 +51,8 @@ pub struct ScrapeFigure {
     pub idle_cores: f64,
     /// Largest resident size beyond that of a server without targets, bytes for each target.
     pub bytes_per_target: f64,
+    /// How late scrapes begin, 99th percentile in milliseconds, if the server counts that.
+    pub late_p99_ms: Option<f64>,
 }
 
 // === impl ScrapeLoad ===
@@ -58,6 +63,7 @@ impl fmt::Display for ScrapeLoad {
             Self::Gzipped => "40 targets × 1,014 samples every 2 s",
             Self::Plain => "40 targets × 1,014 samples every 2 s, no gzip",
             Self::Small => "400 targets × 100 samples every 4 s",
+            Self::Many => "10,000 targets × 100 samples every 10 s",
         })
     }
 }
@@ -68,6 +74,7 @@ impl ScrapeLoad {
             Self::Gzipped => PagePlan { targets: 40, samples: 1_014, is_gzipped: true },
             Self::Plain => PagePlan { targets: 40, samples: 1_014, is_gzipped: false },
             Self::Small => PagePlan { targets: 400, samples: 100, is_gzipped: true },
+            Self::Many => PagePlan { targets: 2_500, samples: 100, is_gzipped: true },
         }
     }
 
@@ -75,7 +82,20 @@ impl ScrapeLoad {
         match self {
             Self::Gzipped | Self::Plain => 2,
             Self::Small => 4,
+            Self::Many => 10,
         }
+    }
+
+    /// How many jobs scrape each address, every one over a connection of its own.
+    const fn jobs(self) -> u32 {
+        match self {
+            Self::Gzipped | Self::Plain | Self::Small => 1,
+            Self::Many => 4,
+        }
+    }
+
+    const fn targets(self) -> u32 {
+        self.plan().targets * self.jobs()
     }
 
     /// Has a server scrape the targets, in a new folder.
@@ -95,16 +115,20 @@ impl ScrapeLoad {
         server.kill()?;
         server.remove()?;
 
+        // Each target takes a socket, here and in the server.
+        rlimit::increase_nofile_limit(u64::MAX)?;
         let plan = self.plan();
         let pages = PageServer::start(plan)?;
         let mut server = server.with_configuration(self.configuration(&pages));
         server.start()?;
         pause(WARM_UP);
-        let before = pages.scrapes();
+        let counters = || Counters::read(std::slice::from_ref(&server.url));
+        let (counted, before) = (counters()?, pages.scrapes());
         let cpu_s = cpu_seconds(&server, MEASURED)?;
         let scrapes = pages.scrapes() - before;
         let bytes = process::peak_memory_bytes(server.pid()?)?;
-        check(&server, plan)?;
+        let late_p99_ms = counters()?.since(&counted).p99_ms("varve_scrape_late_seconds");
+        check(&server, self)?;
         server.kill()?;
         server.remove()?;
         let cpu_us_per_scrape = cpu_s * 1e6 / scrapes as f64;
@@ -115,17 +139,20 @@ impl ScrapeLoad {
             cpu_us_per_scrape,
             cpu_us_per_sample: cpu_us_per_scrape / plan.samples as f64,
             idle_cores: idle_cpu_s / IDLE.as_secs_f64(),
-            bytes_per_target: (bytes as f64 - idle_bytes as f64) / f64::from(plan.targets),
+            bytes_per_target: (bytes as f64 - idle_bytes as f64) / f64::from(self.targets()),
+            late_p99_ms,
         })
     }
 
     fn configuration(self, pages: &PageServer) -> String {
         let interval = self.interval_s();
         let targets: Vec<_> = pages.addresses().iter().map(|it| format!("\"{it}\"")).collect();
+        let targets = targets.join(", ");
+        let job =
+            |job| format!("- job_name: job{job}\n  static_configs: [{{targets: [{targets}]}}]\n");
         format!(
-            "global: {{scrape_interval: {interval}s, scrape_timeout: {interval}s}}\n\
-             scrape_configs:\n  - job_name: node\n    static_configs:\n      - targets: [{}]\n",
-            targets.join(", ")
+            "global: {{scrape_interval: {interval}s, scrape_timeout: {interval}s}}\nscrape_configs:\n{}",
+            (0..self.jobs()).map(job).collect::<String>()
         )
     }
 }
@@ -139,12 +166,12 @@ fn cpu_seconds(server: &ServerProcess, meanwhile: Duration) -> anyhow::Result<f6
 }
 
 /// Whoever skips targets or samples is no peer.
-fn check(server: &ServerProcess, plan: PagePlan) -> anyhow::Result<()> {
-    let product = server.product;
+fn check(server: &ServerProcess, load: ScrapeLoad) -> anyhow::Result<()> {
+    let (product, plan) = (server.product, load.plan());
     let query = format!("count(scrape_samples_scraped == {}) or vector(0)", plan.samples);
     let counted = QueryClient::new(&server.url).vector(&query, now_ms())?;
     let (_, targets) = &counted.first().with_context(|| format!("{product} answers"))?.value;
-    let wanted = plan.targets;
+    let wanted = load.targets();
     ensure!(*targets == wanted.to_string(), "{product} scrapes {targets} targets of {wanted}");
     Ok(())
 }

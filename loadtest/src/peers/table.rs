@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use crate::peers::Figures;
+use crate::peers::dashboard::DashboardFigure;
 use crate::peers::old_samples::OldSamplesFigure;
 use crate::peers::scraping::{ScrapeFigure, ScrapeLoad};
 use crate::peers::writes::{WriteFigure, WriteLoad};
@@ -61,13 +62,24 @@ const OLD_QUANTITIES: [OldQuantity; 11] = [
 ];
 
 /// The same of a load of scrapes.
-type ScrapeQuantity = (ScrapeLoad, &'static str, fn(&ScrapeFigure) -> f64);
+type ScrapeQuantity = (ScrapeLoad, &'static str, fn(&ScrapeFigure) -> Option<f64>);
 
-const SCRAPE_QUANTITIES: [ScrapeQuantity; 4] = [
-    (ScrapeLoad::Gzipped, "server CPU, µs a sample", |it| it.cpu_us_per_sample),
-    (ScrapeLoad::Plain, "server CPU, µs a sample", |it| it.cpu_us_per_sample),
-    (ScrapeLoad::Small, "server CPU, µs a scrape", |it| it.cpu_us_per_scrape),
-    (ScrapeLoad::Small, "memory, KB a target", |it| it.bytes_per_target / 1e3),
+const SCRAPE_QUANTITIES: [ScrapeQuantity; 7] = [
+    (ScrapeLoad::Gzipped, "server CPU, µs a sample", |it| Some(it.cpu_us_per_sample)),
+    (ScrapeLoad::Plain, "server CPU, µs a sample", |it| Some(it.cpu_us_per_sample)),
+    (ScrapeLoad::Small, "server CPU, µs a scrape", |it| Some(it.cpu_us_per_scrape)),
+    (ScrapeLoad::Small, "memory, KB a target", |it| Some(it.bytes_per_target / 1e3)),
+    (ScrapeLoad::Many, "server CPU, µs a scrape", |it| Some(it.cpu_us_per_scrape)),
+    (ScrapeLoad::Many, "memory, KB a target", |it| Some(it.bytes_per_target / 1e3)),
+    (ScrapeLoad::Many, "how late a scrape begins, p99, ms", |it| it.late_p99_ms),
+];
+
+/// The same of the dashboard.
+type DashboardQuantity = (&'static str, fn(&DashboardFigure) -> f64);
+
+const DASHBOARD_QUANTITIES: [DashboardQuantity; 2] = [
+    ("a dashboard of 20 panels over 6 h, 20 k series, s", |it| it.alone_s),
+    ("the same for 100 people at once, p95, s", |it| it.crowd_p95_s),
 ];
 
 /// Prints everything measured; the last column is Varve over the better peer.
@@ -109,6 +121,15 @@ pub fn print(figures: &Figures, out: &mut impl Write) -> anyhow::Result<()> {
         };
         writeln!(out, "{}", row("vector(1): server CPU, ms", Better::Less, PRODUCTS.map(cpu)))?;
     }
+    print_others(figures, out)
+}
+
+/// The rows that follow those of writes and single queries.
+fn print_others(figures: &Figures, out: &mut impl Write) -> anyhow::Result<()> {
+    for (name, read) in DASHBOARD_QUANTITIES.iter().filter(|_| !figures.dashboards.is_empty()) {
+        let of = |product| figures.dashboards.iter().find(|it| it.product == product).map(read);
+        writeln!(out, "{}", row(name, Better::Less, PRODUCTS.map(of)))?;
+    }
     if !figures.old_samples.is_empty() {
         for (name, better, read) in OLD_QUANTITIES {
             let values = PRODUCTS.map(|product| {
@@ -120,7 +141,7 @@ pub fn print(figures: &Figures, out: &mut impl Write) -> anyhow::Result<()> {
     for (load, name, read) in SCRAPE_QUANTITIES {
         let values = PRODUCTS.map(|product| {
             let is_it = |it: &&ScrapeFigure| it.product == product && it.load == load;
-            figures.scrapes.iter().find(is_it).map(read)
+            figures.scrapes.iter().find(is_it).and_then(read)
         });
         if values.iter().any(Option::is_some) {
             writeln!(out, "{}", row(&format!("{load}: {name}"), Better::Less, values))?;

@@ -4,12 +4,13 @@
 //! in its cache what it reads.
 
 use std::io::Write;
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
 use super::load::{DAY_MS, HOUR_MS, MEASURED};
 use crate::archive::object_store::ObjectStore;
-use crate::clock::Stopwatch;
+use crate::clock::{Stopwatch, pause};
 use crate::query::{QueryClient, seconds};
 
 const REPETITIONS: usize = 9;
@@ -50,34 +51,62 @@ const FIGURES: [Figure; 3] = [
     },
 ];
 
-/// Measures all of them at the querier `url`, with samples up to `end_ms`.
-pub(super) fn measure(
-    url: &str,
-    store: &ObjectStore,
-    end_ms: i64,
-    out: &mut impl Write,
-) -> anyhow::Result<()> {
-    let client = QueryClient::new(url);
-    // Which files there are is read once, by whichever query comes first.
-    client.vector("increase(nothing_total[30d])", end_ms)?;
-    writeln!(out, "\n| query | reads of the store | first, ms | from cache, ms | at most, ms |")?;
-    writeln!(out, "|---|---|---|---|---|")?;
-    for figure in FIGURES {
-        let before = store.reads()?;
-        let first_ms = figure.ask(&client, end_ms)?;
-        let reads = store.reads()? - before;
-        let times = (0..REPETITIONS).map(|_| figure.ask(&client, end_ms));
-        let mut times = times.collect::<anyhow::Result<Vec<f64>>>()?;
-        times.sort_by(f64::total_cmp);
-        let (median_ms, Figure { name, most_ms, .. }) = (times[REPETITIONS / 2], figure);
-        writeln!(out, "| {name} | {reads} | {first_ms:.0} | {median_ms:.0} | {most_ms:.0} |")?;
+/// How long peers have to finish what they put off while they took their samples.
+const SETTLE: Duration = Duration::from_secs(15);
+
+/// The figures, a row for each.
+#[derive(Debug)]
+pub(super) struct FigureTable(Vec<String>);
+
+// === impl FigureTable ===
+
+impl FigureTable {
+    /// Measures all of them at the querier `url`, with samples up to `end_ms`.
+    pub(super) fn of_varve(url: &str, store: &ObjectStore, end_ms: i64) -> anyhow::Result<Self> {
+        let client = QueryClient::new(url);
+        // Which files there are is read once, by whichever query comes first.
+        client.vector("increase(nothing_total[30d])", end_ms)?;
+        let row = |figure: &Figure| {
+            let before = store.reads()?;
+            let first_ms = figure.ask(&client, end_ms)?;
+            let reads = store.reads()? - before;
+            let (median_ms, Figure { name, most_ms, .. }) =
+                (figure.median_ms(&client, end_ms)?, figure);
+            Ok(format!("| {name} | {reads} | {first_ms:.0} | {median_ms:.0} | {most_ms:.0} |"))
+        };
+        FIGURES.iter().map(row).collect::<anyhow::Result<_>>().map(Self)
     }
-    Ok(())
+
+    /// Adds a column for a peer that has the last month.
+    pub(super) fn add_peer(&mut self, url: &str, end_ms: i64) -> anyhow::Result<()> {
+        pause(SETTLE);
+        let client = QueryClient::new(url);
+        for (figure, row) in FIGURES.iter().zip(&mut self.0) {
+            *row += &match figure.range.is_none_or(|(days, _)| days <= 30) {
+                true => format!(" {:.0} |", figure.median_ms(&client, end_ms)?),
+                false => " – |".to_owned(),
+            };
+        }
+        Ok(())
+    }
+
+    pub(super) fn print(&self, out: &mut impl Write) -> anyhow::Result<()> {
+        let own = "| query | reads of the store | first, ms | from cache, ms | at most, ms |";
+        writeln!(out, "\n{own} Prometheus, ms | VictoriaMetrics, ms |\n|{}", "---|".repeat(7))?;
+        Ok(writeln!(out, "{}", self.0.join("\n"))?)
+    }
 }
 
 // === impl Figure ===
 
 impl Figure {
+    fn median_ms(&self, client: &QueryClient, end_ms: i64) -> anyhow::Result<f64> {
+        let times = (0..REPETITIONS).map(|_| self.ask(client, end_ms));
+        let mut times = times.collect::<anyhow::Result<Vec<f64>>>()?;
+        times.sort_by(f64::total_cmp);
+        Ok(times[REPETITIONS / 2])
+    }
+
     /// Asks it; returns how long that took, in milliseconds.
     fn ask(&self, client: &QueryClient, end_ms: i64) -> anyhow::Result<f64> {
         let Self { hosts, window, range, .. } = self;
@@ -94,7 +123,14 @@ impl Figure {
         let end_ms = end_ms / step_ms * step_ms;
         let (start, end) = (seconds(end_ms - days * DAY_MS), seconds(end_ms));
         let (query, step) = (format!("sum({query})"), seconds(step_ms));
-        let params = [("query", &*query), ("start", &start), ("end", &end), ("step", &step)];
+        // VictoriaMetrics would answer repetitions from its response cache.
+        let params = [
+            ("query", &*query),
+            ("start", &start),
+            ("end", &end),
+            ("step", &step),
+            ("nocache", "1"),
+        ];
         let answer: serde_json::Value = client.data("/api/v1/query_range", &params)?;
         let took_ms = watch.seconds() * 1e3;
         let values = answer["result"][0]["values"].as_array().context("the result is empty")?;

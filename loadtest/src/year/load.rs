@@ -102,6 +102,12 @@ impl YearLoad {
         self.archived_days * DAY_TICKS..u32::try_from(end).unwrap_or(0)
     }
 
+    /// The samples of the last 30 days, and of the two hours before them that windows look at.
+    pub(super) fn last_month(&self) -> Range<u32> {
+        let end = self.sent().end;
+        end - 30 * DAY_TICKS - 2 * HOUR_TICKS..end
+    }
+
     /// The end of the first day that the nodes get.
     pub(super) fn first_sent_end_ms(&self) -> i64 {
         Day::of(self.cadence.at(self.sent().start)).end_ms()

@@ -16,6 +16,7 @@ mod follower;
 mod mover;
 mod status;
 mod stores;
+mod timeline;
 
 use std::sync::{Arc, OnceLock};
 
@@ -35,6 +36,7 @@ use super::ingesters::Ingesters;
 use crate::config::Config;
 
 pub(crate) use self::stores::open_store;
+pub(super) use self::timeline::TimelineApi;
 
 /// Where a node that is alone has its archive, below the storage path.
 const ARCHIVE_FOLDER: &str = "archive";

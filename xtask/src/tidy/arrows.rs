@@ -46,7 +46,7 @@ const ARROWS: &[Row] = &[
     ("compactor", &["archive", "chassis", "head", "model", "promql"], &[]),
     ("ruler", &["alerting", "chassis", "cluster", "model", "promql"], &["lettre"]),
     (
-        "node",
+        "varve",
         &[
             "alerting",
             "archive",

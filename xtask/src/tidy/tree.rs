@@ -29,6 +29,7 @@ const TOP_LEVEL: &[&str] = &[
     "querier",
     "ruler",
     "rustfmt.toml",
+    "ui",
     "xtask",
 ];
 

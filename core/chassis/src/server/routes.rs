@@ -18,7 +18,7 @@ use super::cors::allow_origins;
 use super::exposition::ExpositionFormat;
 use super::measure::{HttpMetrics, MeasuredRoutes, measure};
 use super::prefix::COMPATIBLE;
-use super::{Permissions, Reach, log_level, profiles};
+use super::{Permissions, Reach, log_level, profiles, web_ui};
 use crate::access::Right;
 use crate::context::Context;
 use crate::form::query_string;
@@ -55,7 +55,7 @@ Varve, a Prometheus-compatible metrics store
   GET  /-/log-level                  current log level; PUT changes it
   GET  /metrics                      metrics about this node
 
-The API is also served below /prometheus.
+The API is also served below /prometheus. A browser gets pages here.
 ";
 
 /// Prometheus counts segments of its log here, we partitions.
@@ -130,8 +130,15 @@ pub(super) fn management(context: &Context, permissions: &Permissions) -> Routes
     if let Some(turn) = &permissions.profiles {
         routes = routes.merge(profiles::routes(context, turn));
     }
+    if let Some(ui) = &permissions.ui {
+        routes = routes.merge(ui.routes.clone().with_state(()));
+    }
+    let home = permissions.ui.as_ref().map(|ui| ui.home);
+    let root = async move |OriginalUri(uri): OriginalUri, headers: HeaderMap| {
+        web_ui::root(home, INDEX, uri.path(), &headers)
+    };
     routes
-        .route("/", RouteAccess::ANY_LOGIN, get(async || INDEX))
+        .route("/", RouteAccess::ANY_LOGIN, get(root))
         .route("/-/healthy", RouteAccess::EVERYBODY, get(async || "Varve is healthy.\n"))
         .route("/-/ready", RouteAccess::EVERYBODY, get(is_ready))
         .route("/api/v1/status/walreplay", Right::Cluster, get(replay))

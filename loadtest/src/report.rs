@@ -6,7 +6,7 @@ use crate::clock::Stopwatch;
 
 /// Figures in their order.
 #[derive(Debug)]
-pub(super) struct Report {
+pub(crate) struct Report {
     watch: Stopwatch,
     /// Name, how it must be, how it is.
     figures: Vec<[String; 3]>,
@@ -22,16 +22,16 @@ impl Default for Report {
 
 impl Report {
     /// Says what goes on.
-    pub(super) fn tell(&self, what: &str) -> anyhow::Result<()> {
+    pub(crate) fn tell(&self, what: &str) -> anyhow::Result<()> {
         Ok(writeln!(stderr(), "{:.0} s: {what}", self.watch.seconds())?)
     }
 
     /// Adds a figure. `bar` is empty for one that is only of interest.
-    pub(super) fn add(&mut self, name: &str, bar: &str, measured: String) {
+    pub(crate) fn add(&mut self, name: &str, bar: &str, measured: String) {
         self.figures.push([name.to_owned(), bar.to_owned(), measured]);
     }
 
-    pub(super) fn print(&self, out: &mut impl Write) -> anyhow::Result<()> {
+    pub(crate) fn print(&self, out: &mut impl Write) -> anyhow::Result<()> {
         writeln!(out, "| | must be | measured |\n|---|---|---|")?;
         for [name, bar, measured] in &self.figures {
             writeln!(out, "| {name} | {bar} | {measured} |")?;

@@ -6,12 +6,12 @@ use crate::query::QueryClient;
 
 /// Values by name and labels, as they are written. Each is the sum over all nodes.
 #[derive(Debug, Default)]
-pub(super) struct Counters(BTreeMap<String, f64>);
+pub(crate) struct Counters(BTreeMap<String, f64>);
 
 // === impl Counters ===
 
 impl Counters {
-    pub(super) fn read(urls: &[String]) -> anyhow::Result<Self> {
+    pub(crate) fn read(urls: &[String]) -> anyhow::Result<Self> {
         let mut counters = Self::default();
         for url in urls {
             let (_, page) = QueryClient::new(url).get("/metrics", &[])?;
@@ -30,7 +30,7 @@ impl Counters {
     }
 
     /// What was counted since then. A group of rules that has moved between nodes begins anew.
-    pub(super) fn since(&self, before: &Self) -> Self {
+    pub(crate) fn since(&self, before: &Self) -> Self {
         let since = self.0.iter().map(|(series, value)| {
             let before = before.0.get(series).copied().unwrap_or_default();
             (series.clone(), (value - before).max(0.0))
@@ -39,15 +39,21 @@ impl Counters {
     }
 
     /// All series of a name.
-    pub(super) fn sum(&self, name: &str) -> f64 {
+    pub(crate) fn sum(&self, name: &str) -> f64 {
         let is_it = |series: &str| {
             series.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('{'))
         };
         self.0.iter().filter(|(series, _)| is_it(series)).map(|(_, value)| value).sum()
     }
 
+    /// The same as [`Counters::p99_ms`], as a table shows it.
+    pub(crate) fn p99(&self, name: &str) -> String {
+        let shown = self.p99_ms(name).map(|ms| format!("{ms:.1} ms"));
+        shown.unwrap_or_else(|| "nothing was counted".to_owned())
+    }
+
     /// The 99th percentile of a histogram of seconds, between the bounds of its bucket.
-    pub(super) fn p99(&self, name: &str) -> String {
+    pub(crate) fn p99_ms(&self, name: &str) -> Option<f64> {
         let begin = format!("{name}_bucket{{le=\"");
         let buckets = self.0.iter().filter_map(|(series, count)| {
             let bound = series.strip_prefix(&begin)?.strip_suffix("\"}")?;
@@ -61,11 +67,11 @@ impl Counters {
             if rank > 0.0 && count >= rank {
                 let upper = if bound.is_finite() { bound } else { lower };
                 let seconds = lower + (upper - lower) * (rank - below) / (count - below);
-                return format!("{:.1} ms", seconds * 1e3);
+                return Some(seconds * 1e3);
             }
             (lower, below) = (bound, count);
         }
-        "nothing was counted".to_owned()
+        None
     }
 }
 
