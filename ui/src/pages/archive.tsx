@@ -142,7 +142,7 @@ function Timeline({ tiers }: { tiers: Tier[] }) {
             {own.map((span) => (
               <span
                 style={{ left: percent(span.start - first), width: percent(span.end - span.start) }}
-                title={`${day(span.start)} to ${lastDay(span)}: ${counted(span.files, "file")}, ${formatBytes(span.bytes)}`}
+                title={describe(span)}
               />
             ))}
             {!!kept && now - kept > first && (
@@ -165,4 +165,8 @@ function Timeline({ tiers }: { tiers: Tier[] }) {
 
 function daysOf(spans: Span[]): number {
   return Math.round(spans.reduce((sum, { start, end }) => sum + end - start, 0) / DAY_S);
+}
+
+function describe(span: Span): string {
+  return `${day(span.start)} to ${lastDay(span)}: ${counted(span.files, "file")}, ${formatBytes(span.bytes)}`;
 }

@@ -10,7 +10,7 @@ import { Loaded } from "../parts/notice";
 import { type Column, Table } from "../parts/table";
 import { queryLink, Time } from "../parts/values";
 import { setParameters, useParameter } from "../shell/address";
-import { formatLabelName, formatSeries, quote } from "../text/labels";
+import { narrowed, quote } from "../text/labels";
 import { counted, formatBytes, formatCount } from "../text/number";
 
 interface Count {
@@ -92,7 +92,7 @@ function Totals({ numSeries, numLabelPairs, chunkCount, minTime, maxTime }: Tsdb
         ["Series", formatCount(numSeries)],
         ["Label pairs", formatCount(numLabelPairs)],
         ["Open chunks", formatCount(chunkCount)],
-        ["Oldest sample", minTime <= maxTime ? <Time at={minTime} isRelative /> : "none"],
+        ["Oldest sample in memory", minTime <= maxTime ? <Time at={minTime} isRelative /> : "none"],
       ]}
     />
   );
@@ -155,15 +155,8 @@ function LabelValues({ selector, label }: { selector: string; label: string }) {
   const asked = useAnswer<ValuesAnswer>(path);
   const isMetric = label === "__name__";
   const name = (value: string) => {
-    const chosen = formatSeries({ [label]: value });
-    const href = isMetric
-      ? withParameters("cardinality", { selector: chosen, ...scope })
-      : queryLink(
-          selector
-            ? `(${selector}) and on (${formatLabelName(label)}) group by (${formatLabelName(label)}) (${chosen})`
-            : chosen,
-          "table",
-        );
+    const chosen = narrowed(selector, label, value);
+    const href = isMetric ? withParameters("cardinality", { selector: chosen, ...scope }) : queryLink(chosen, "table");
     return (
       <a class="code" href={href}>
         {isMetric ? value : quote(value)}

@@ -27,6 +27,14 @@ export function formatSeries(labels: Labels): string {
   return `{${[...(name ? [quote(name)] : []), ...pairs].join(", ")}}`;
 }
 
+/** A selector for those series of `selector` that have this label. */
+export function narrowed(selector: string, name: string, value: string): string {
+  const [, metric = "", list = ""] = /^([^{]*)(?:\{(.*?)[\s,]*\})?\s*$/s.exec(selector) ?? [];
+  if (name === "__name__" && (metric !== "" || list.startsWith('"'))) return selector;
+  if (name === "__name__" && list === "") return formatSeries({ __name__: value });
+  return `${metric}{${list && `${list}, `}${formatLabelName(name)}=${quote(value)}}`;
+}
+
 export function formatMatcher({ name, value, isEqual, isRegex }: Matcher): string {
   const operator = isRegex ? (isEqual ? "=~" : "!~") : isEqual ? "=" : "!=";
   return `${formatLabelName(name)}${operator}${quote(value)}`;

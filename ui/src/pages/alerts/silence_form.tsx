@@ -13,7 +13,7 @@ import { useZone } from "../../shell/preferences";
 import { keptStore } from "../../store";
 import { formatMatcher, parseMatchers } from "../../text/labels";
 import { counted } from "../../text/number";
-import { formatTime } from "../../text/time";
+import { formatTime, type Zone } from "../../text/time";
 import type { PostedAlert, Silence } from "./answers";
 import { readDraft, type SilenceDraft } from "./silence_draft";
 
@@ -43,44 +43,11 @@ export function SilenceForm({ old, filter, comment }: { old?: Silence; filter: s
     const init = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(silence) };
     if (await change("api/v2/silences", init)) go("silences");
   };
-  const field = (name: keyof SilenceDraft) => ({
-    value: draft[name],
-    onInput: (event: Event) => {
-      const { value } = event.currentTarget as HTMLInputElement;
-      setDraft((now) => ({ ...now, [name]: value }));
-    },
-  });
-  const zoneName = zone === "utc" ? "UTC" : "local time";
   return (
     <div class="columns">
       <Card title={old ? "Edit the silence" : "New silence"}>
         <form class="stack" onSubmit={submit}>
-          <label>
-            Matchers
-            <textarea
-              class="code"
-              rows={3}
-              required
-              spellcheck={false}
-              data-search
-              placeholder='{alertname="TargetDown", job=~"node.*"}'
-              {...field("matchers")}
-            />
-          </label>
-          <label>
-            Start ({zoneName})<input placeholder="now" {...field("start")} />
-          </label>
-          <label>
-            Duration, or end ({zoneName})<input required {...field("end")} />
-          </label>
-          <label>
-            Created by
-            <input required {...field("createdBy")} />
-          </label>
-          <label>
-            Comment
-            <textarea rows={3} required {...field("comment")} />
-          </label>
+          <Fields draft={draft} zone={zone} onChange={(typed) => setDraft((now) => ({ ...now, ...typed }))} />
           {mistake ? <Notice tone="bad" title={mistake} /> : failure && <FailureNotice failure={failure} />}
           <div class="row end">
             <a class="button" href="silences">
@@ -94,6 +61,50 @@ export function SilenceForm({ old, filter, comment }: { old?: Silence; filter: s
       </Card>
       <Preview text={draft.matchers} />
     </div>
+  );
+}
+
+interface FieldsProps {
+  draft: SilenceDraft;
+  zone: Zone;
+  onChange: (typed: Partial<SilenceDraft>) => void;
+}
+
+function Fields({ draft, zone, onChange }: FieldsProps) {
+  const field = (name: keyof SilenceDraft) => ({
+    value: draft[name],
+    onInput: (event: Event) => onChange({ [name]: (event.currentTarget as HTMLInputElement).value }),
+  });
+  const zoneName = zone === "utc" ? "UTC" : "local time";
+  return (
+    <>
+      <label>
+        Matchers
+        <textarea
+          class="code"
+          rows={3}
+          required
+          spellcheck={false}
+          data-search
+          placeholder='{alertname="TargetDown", job=~"node.*"}'
+          {...field("matchers")}
+        />
+      </label>
+      <label>
+        Start ({zoneName})<input placeholder="now" {...field("start")} />
+      </label>
+      <label>
+        Duration, or end ({zoneName})<input required {...field("end")} />
+      </label>
+      <label>
+        Created by
+        <input required {...field("createdBy")} />
+      </label>
+      <label>
+        Comment
+        <textarea rows={3} required {...field("comment")} />
+      </label>
+    </>
   );
 }
 

@@ -79,7 +79,7 @@ function nodeOrder({ node, drains, replicas }: ClusterNode): Question {
     title: `${drains ? "Resume" : "Drain"} node ${node}?`,
     consequence: drains
       ? "The node takes replicas again, and the cluster copies its share to it."
-      : `The cluster copies its ${counted(replicas, "replica")} to other nodes. Writes and queries go on. Resume takes the order back.`,
+      : `The cluster copies its ${counted(replicas, "replica")} to other nodes. Writes and queries go on.`,
     verb: drains ? "Resume" : "Drain",
     method: "POST",
     path: `api/v1/cluster/${drains ? "resume" : "drain"}?node=${node}`,
