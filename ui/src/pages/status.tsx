@@ -73,13 +73,15 @@ export function StatusPage() {
           </Loaded>
         </Card>
       </div>
-      <Flags />
-      <Card
-        title="Configuration"
-        aside={config.answer && <CopyButton label="Copy" text={() => config.answer!.value.yaml} />}
-      >
-        <Loaded asked={config}>{({ yaml }) => <pre>{yaml}</pre>}</Loaded>
-      </Card>
+      <div class="columns">
+        <Flags />
+        <Card
+          title="Configuration"
+          aside={config.answer && <CopyButton label="Copy" text={() => config.answer!.value.yaml} />}
+        >
+          <Loaded asked={config}>{({ yaml }) => <pre>{yaml}</pre>}</Loaded>
+        </Card>
+      </div>
     </>
   );
 }

@@ -28,10 +28,7 @@ export function ClusterPage() {
       <Facts
         tiles
         facts={[
-          [
-            "Nodes that answer",
-            `${overview.nodes.filter(({ answers }) => answers).length} of ${overview.nodes.length}`,
-          ],
+          ["Nodes up", `${overview.nodes.filter(({ answers }) => answers).length} of ${overview.nodes.length}`],
           ["Partitions", formatCount(overview.partitions.length)],
           ["Replicas of each", overview.replication_factor],
           ["Series", formatCount(overview.partitions.reduce((sum, { series }) => sum + series, 0))],
@@ -114,12 +111,12 @@ function Nodes({ overview, ask }: PartProps) {
       ),
     },
     { title: "State", cell: state },
+    { title: "Order", cell: order },
     { title: "Address", kind: "tight", cell: ({ address }) => <code>{address || "–"}</code> },
     { title: "Zone", cell: ({ zone }) => zone || "–" },
     { title: "Level", kind: "number", cell: ({ answers, level }) => (answers ? level : "–") },
     { title: "Replicas", kind: "number", cell: ({ replicas }) => replicas },
     { title: "Leads", kind: "number", cell: ({ leads }) => leads },
-    { title: "Order", kind: "number", cell: order },
   ];
   return (
     <Card title="Nodes">

@@ -1,0 +1,223 @@
+// All pages on `varve demo`: their looks, the way from typing to a shared graph, and what each page answers.
+
+import assert from "node:assert/strict";
+import { before } from "node:test";
+import { POLICY } from "../../scripts/serve.mjs";
+import {
+  assertAccessible,
+  button,
+  card,
+  hasDrawn,
+  hasLoaded,
+  haveTexts,
+  queryPath,
+  shows,
+  visit,
+} from "../rig/browser";
+import { eventually } from "../rig/eventually";
+import { Varve } from "../rig/varve";
+
+const METRIC = "project_ai_requests_total";
+const RATES = `sum by (endpoint) (rate(${METRIC}[5m]))`;
+
+let demo: Varve;
+
+before(async () => {
+  demo = await (await Varve.prepare(["demo"])).start().says("Ctrl-C");
+});
+
+visit(
+  "a user types, chooses a completion, runs, draws, shares, and the link opens the same graph",
+  { permissions: ["clipboard-read", "clipboard-write"] },
+  async (page) => {
+    await page.goto(`${demo.pages}/`);
+    await page.locator(".cm-content").click();
+    await page.keyboard.type("rate(");
+    // The list for earlier letters stays, disabled, until the new one has come.
+    const completions = page.locator(".cm-tooltip-autocomplete:not(.cm-tooltip-autocomplete-disabled)");
+    await completions.waitFor();
+    const typed = METRIC.slice(0, -3);
+    await page.keyboard.type(typed);
+    await completions.getByText(typed, { exact: true }).first().click();
+    await page.keyboard.type("[5m]");
+    await page.keyboard.press("Enter");
+    const expr = `rate(${METRIC}[5m])`;
+    const { result } = await demo.ask(`api/v1/query?query=${expr}`);
+    await shows(page, `${result.length} series in`);
+    assert.equal(await page.locator("tbody tr").count(), Math.min(result.length, 200));
+
+    await page.getByRole("tab", { name: "Graph" }).click();
+    await button(page, "Longer range").click();
+    await button(page, "Earlier").click();
+    await hasLoaded(page);
+    await hasDrawn(page);
+    const legend = await page.locator(".legend button").allTextContents();
+    assert.equal(legend.length, Math.min(result.length, 100));
+    await button(page, "Copy link").click();
+    await shows(page, "Copied");
+    const link = await page.evaluate(() => navigator.clipboard.readText());
+    assert.equal(new URL(link).searchParams.get("g0.expr"), expr);
+
+    const other = await page.context().newPage();
+    await other.goto(link);
+    await hasDrawn(other);
+    await haveTexts(other.locator(".legend button"), legend);
+    await haveTexts(other.locator(".cm-content"), [expr]);
+    assert.equal(await other.getByLabel("Range", { exact: true }).inputValue(), "2h");
+  },
+);
+
+visit("a link of Prometheus opens its panels, also below a prefix", {}, async (page) => {
+  const end = new Date(Date.now() - 86_400_000).toISOString().slice(0, 10);
+  const expr = `sum by (endpoint) (rate(${METRIC}[1h]))`;
+  const times = `g0.range_input=2d&g0.step_input=3600&g0.end_input=${end}%2000%3A00%3A00`;
+  const first = `g0.expr=${encodeURIComponent(expr)}&g0.tab=0&g0.stacked=1&${times}`;
+  const asked = page.waitForRequest(`${demo.pages}/prometheus/api/v1/query_range`);
+  await page.goto(`${demo.pages}/prometheus/graph?${first}&g1.expr=1%2B2&g1.tab=1`);
+  const { start, end: endS, step } = (await asked).postDataJSON();
+  assert.deepEqual([start, endS, step].map(Number), [
+    Date.parse(end) / 1000 - 2 * 86_400,
+    Date.parse(end) / 1000,
+    3600,
+  ]);
+  await hasDrawn(card(page, "Query 1"));
+  assert.equal(await button(page, "Stacked").getAttribute("aria-pressed"), "true");
+  await haveTexts(card(page, "Query 2").locator("td"), ["scalar", "3"]);
+
+  await button(card(page, "Query 1"), "Remove").click();
+  await haveTexts(page.locator(".cm-content"), ["1+2"]);
+  await page.goBack();
+  await haveTexts(page.locator(".cm-content"), [expr, "1+2"]);
+  await page.getByRole("link", { name: "Status" }).click();
+  await shows(page, "API of Prometheus");
+  assert.equal(page.url(), `${demo.pages}/prometheus/status`);
+});
+
+visit("a graph has a tooltip, a legend that chooses, and zooms to what is dragged over", {}, async (page) => {
+  await page.goto(`${demo.pages}/${queryPath(RATES, { tab: "graph" })}`);
+  await hasDrawn(page);
+  await page.locator(".legend button").nth(1).click();
+  await page.getByRole("img", { name: "Graph of 1 series" }).waitFor();
+  const name = (await page.locator(".legend .series").nth(1).textContent())!;
+  const { x, y, width, height } = (await page.locator(".plot").boundingBox())!;
+  let nudge = 0;
+  await eventually(async () => {
+    await page.mouse.move(x + width / 2 + (nudge ^= 1), y + height / 2);
+    assert.deepEqual(await page.locator(".tooltip .series").allTextContents(), [name]);
+  });
+  await page.mouse.down();
+  await page.mouse.move(x + 0.75 * width, y + height / 2, { steps: 3 });
+  await page.mouse.up();
+  await page.waitForURL(/range_input=1\dm.*end_input=/);
+  await hasDrawn(page);
+});
+
+visit("explain names the tier of old samples, and a trace shows the partitions", {}, async (page) => {
+  await page.goto(`${demo.pages}/${queryPath(`sum(rate(${METRIC}[1d]))`, { tab: "graph", range_input: "60d" })}`);
+  await hasDrawn(page);
+  await page.getByRole("tab", { name: "Explain" }).click();
+  await shows(page.getByRole("group", { name: "parts of the archive" }), /^(5m|1h|1d)$/);
+  await assertAccessible(page);
+  await page.getByRole("tab", { name: "Trace" }).click();
+  await button(page, "Instant").click();
+  await shows(page.getByRole("table"), /partition/);
+  await assertAccessible(page);
+  await page.locator(".branch button").first().click();
+  await eventually(async () => assert.equal(await page.locator("tbody tr").count(), 1));
+});
+
+visit("the explorer finds a metric, and its labels lead to their cardinality", {}, async (page) => {
+  await page.goto(`${demo.pages}/explore`);
+  await page.getByRole("searchbox").fill("ai requests_total");
+  await page.getByRole("link", { name: METRIC }).click();
+  await shows(page, `sum(rate(${METRIC}[5m]))`);
+  await hasDrawn(page);
+  await page.getByRole("link", { name: "endpoint", exact: true }).click();
+  const { labels } = await demo.ask(`api/v1/cardinality/label_values?selector=${METRIC}&label_names[]=endpoint`);
+  const [{ label_value, series_count }] = labels[0].cardinality;
+  const row = card(page, "Values of endpoint").locator("tbody tr").first();
+  await haveTexts(row.locator("td:nth-child(-n+2)"), [`"${label_value}"`, String(series_count)]);
+  await row.getByRole("link").click();
+  await shows(page, `${series_count} series in`);
+});
+
+visit("the timeline has a lane for each tier, with the days that it has", {}, async (page) => {
+  await page.goto(`${demo.pages}/archive`);
+  for (const tier of ["5m", "1h", "1d"])
+    await page.getByRole("img", { name: new RegExp(`^Tier ${tier} has [1-9]`) }).waitFor();
+  await shows(card(page, "Store"), "used");
+});
+
+visit(
+  "the theme and the time zone are kept between visits",
+  { timezoneId: "Asia/Kolkata", colorScheme: "light" },
+  async (page) => {
+    await page.goto(`${demo.pages}/${queryPath("time()", { end_input: "2026-01-31 12:00:00" })}`);
+    const background = () => page.evaluate(() => getComputedStyle(document.body).backgroundColor);
+    const light = await background();
+    await page.getByLabel("Theme").selectOption("Dark");
+    await page.getByLabel("Time zone").selectOption("Local time");
+    await page.reload();
+    await shows(page, String(Date.UTC(2026, 0, 31, 12) / 1000));
+    assert.equal(await page.getByLabel("Time", { exact: true }).inputValue(), "2026-01-31 17:30:00");
+    assert.notEqual(await background(), light);
+  },
+);
+
+visit("the first load is small, and the query page works before the editor has come", {}, async (page, t) => {
+  let deliver = () => {};
+  const delivered = new Promise<void>((resolve) => (deliver = resolve));
+  await page.route("**/assets/editor.js", (route) => delivered.then(() => route.continue()));
+  const response = await page.goto(`${demo.pages}/query`);
+  assert.equal(response!.headers()["content-security-policy"], POLICY);
+  await page.locator("textarea").click();
+  const loaded = await page.evaluate(() => ({
+    ms: (performance.getEntriesByType("navigation")[0] as PerformanceNavigationTiming).domContentLoadedEventEnd,
+    assets: performance
+      .getEntriesByType("resource")
+      .flatMap(({ name }) => /assets\/(\w+\.(js|css))/.exec(name)?.[1] ?? []),
+  }));
+  t.diagnostic(`interactive after ${Math.round(loaded.ms)} ms`);
+  assert.deepEqual(loaded.assets.sort(), ["app.css", "app.js"]);
+
+  for (const key of ["1", "Shift+Enter", "+", "2", "Enter"]) await page.keyboard.press(key);
+  await haveTexts(page.locator("td"), ["scalar", "3"]);
+  deliver();
+  await page.locator(".cm-content").waitFor();
+  for (const key of ["0", "Enter"]) await page.keyboard.press(key);
+  await haveTexts(page.locator("td"), ["scalar", "21"]);
+});
+
+/** Each page, and a text that it has once its answers are there. */
+const PAGES: [string, string | RegExp][] = [
+  [`${queryPath(RATES, { tab: "graph" })}&g1.expr=up`, 'job="varve"'],
+  [`explore?search=project_ai_re&metric=${METRIC}`, "series in"],
+  ["cardinality", "Label pairs with the most series"],
+  ["queries", "Slow queries"],
+  ["alerts?search=plugin", "of the calls of the plugin"],
+  ["silences", "New silence"],
+  ["rules?search=assistant", "PluginFails"],
+  ["targets", /\d+ of \d+ up/],
+  ["cluster", "3 of 3"],
+  ["archive", "Days are in UTC"],
+  ["status?search=web", "--web.listen-address"],
+];
+
+for (const [path, text] of PAGES) {
+  const [name] = path.split("?");
+  visit(`${name} is accessible in both themes at three widths`, {}, async (page) => {
+    await page.goto(`${demo.pages}/${path}`);
+    await shows(page, text);
+    await hasLoaded(page);
+    await haveTexts(page.locator(".error-id"), []);
+    for (const colorScheme of ["light", "dark"] as const) {
+      await page.emulateMedia({ colorScheme });
+      for (const width of [1440, 768, 360]) {
+        await page.setViewportSize({ width, height: 800 });
+        await assertAccessible(page);
+        const folder = process.env.VARVE_SCREENSHOTS;
+        if (folder) await page.screenshot({ path: `${folder}/${name}-${colorScheme}-${width}.png`, fullPage: true });
+      }
+    }
+  });
+}

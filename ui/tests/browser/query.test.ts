@@ -1,0 +1,153 @@
+// Queries on one node: its first samples, keys, errors, large results, histograms, and the list of running queries.
+
+import assert from "node:assert/strict";
+import { before } from "node:test";
+import { assertAccessible, button, card, downloadCsv, haveTexts, queryPath, shows, visit } from "../rig/browser";
+import { eventually } from "../rig/eventually";
+import { remoteWrite } from "../rig/remote_write";
+import { Varve } from "../rig/varve";
+
+/** Sorts a day of seconds for each second of another day: it runs until somebody ends it, and needs little memory. */
+const ENDLESS = "max_over_time(quantile_over_time(0.5, sin(vector(time()))[1d:1s])[1d:1s])";
+
+let node: Varve;
+
+before(async () => {
+  node = await Varve.run(["--query.log-slower-than=1ms", "--query.timeout=10m"]);
+});
+
+visit("an empty node shows how to send samples, until the first one comes", {}, async (page) => {
+  await page.goto(`${node.pages}/query`);
+  await shows(page, `url: ${node.pages}/api/v1/write`);
+  await assertAccessible(page);
+  await remoteWrite(node, [{ labels: { __name__: "temperature" }, value: 21 }]);
+  await page.getByText("No samples have come yet").waitFor({ state: "detached" });
+});
+
+visit("keys alone complete, run, change the tab, bring back a query and change the page", {}, async (page) => {
+  await remoteWrite(node, [{ labels: { __name__: "keyboard_presses" }, value: 4 }]);
+  await page.goto(`${node.pages}/query`);
+  await page.locator(".cm-content").waitFor();
+  const press = async (...keys: string[]) => {
+    for (const key of keys) await page.keyboard.press(key);
+  };
+  await page.keyboard.type("/keyboard_p");
+  await eventually(async () => {
+    await press("ArrowDown");
+    assert.deepEqual(await page.locator("[role=option][aria-selected=true]").allTextContents(), ["keyboard_presses"]);
+  });
+  await press("Enter", "Shift+Enter", "*", "2", "Enter");
+  await haveTexts(page.locator("td"), ["{}", "8"]);
+  assert.equal(new URL(page.url()).searchParams.get("g0.expr"), "keyboard_presses\n*2");
+
+  await press("Control+a", "7", "Enter");
+  await haveTexts(page.locator("td"), ["scalar", "7"]);
+  await press("Tab", "Tab", "ArrowRight", "ArrowRight");
+  await shows(page, "Program");
+  await press("Home", "Tab", "Tab", "Enter");
+  await haveTexts(page.locator("dialog .choices button"), ["7", "keyboard_presses\n*2"]);
+  await press("Tab", "Tab", "Enter");
+  await haveTexts(page.locator("td"), ["{}", "8"]);
+  await haveTexts(page.locator(":focus"), ["History"]);
+
+  await press("?");
+  await shows(page.getByRole("dialog"), "Break the line");
+  await assertAccessible(page);
+  await press("Escape");
+  await page.locator("dialog").waitFor({ state: "detached" });
+  await press("g", "t");
+  await haveTexts(page.locator("h1:focus"), ["Targets"]);
+  assert.equal(await page.title(), "Targets · Varve");
+});
+
+visit("on a phone the menu leads to each page", { viewport: { width: 360, height: 700 } }, async (page) => {
+  await page.goto(`${node.pages}/query`);
+  await button(page, "Menu").click();
+  await assertAccessible(page);
+  await page.getByRole("link", { name: "Rules" }).click();
+  await shows(page, "There are no rules.");
+  await page.getByRole("navigation").waitFor({ state: "hidden" });
+});
+
+visit(
+  "a parse error is shown at its place, and warnings and infos above the result",
+  { failures: /status of 400/ },
+  async (page) => {
+    await page.goto(`${node.pages}/${queryPath('sum(\n  a{b="ü"} ] 1)')}`);
+    await shows(page.getByRole("alert"), "parse error");
+    await haveTexts(page.locator("mark"), ["]"]);
+    await page.locator(".cm-lintRange-error, .cm-lintPoint-error").first().waitFor({ state: "attached" });
+    await assertAccessible(page);
+
+    await page.goto(`${node.pages}/${queryPath("quantile(2,vector(1))")}`);
+    await shows(page.locator(".notice.warn"), "quantile value should be between 0 and 1");
+    await button(page, "Format").click();
+    await haveTexts(page.locator(".cm-content"), ["quantile(2, vector(1))"]);
+    await page.getByLabel("Time", { exact: true }).fill("soon");
+    await page.keyboard.press("Enter");
+    await shows(page, "Write a time");
+
+    await remoteWrite(node, [
+      { labels: { __name__: "mixed", kind: "number" }, value: 1 },
+      { labels: { __name__: "mixed" }, value: { buckets: [1], sum: 1 } },
+    ]);
+    await page.goto(`${node.pages}/${queryPath("max(mixed)")}`);
+    await shows(page.locator(".notice.info"), "ignored histogram");
+  },
+);
+
+visit("a native histogram shows its buckets", {}, async (page) => {
+  await remoteWrite(node, [{ labels: { __name__: "latency" }, value: { buckets: [1, 5, 2], sum: 14 } }]);
+  await page.goto(`${node.pages}/${queryPath("latency")}`);
+  await page.getByText("count 8, sum 14").click();
+  await haveTexts(page.locator("details td code"), ["(0.5, 1]", "1", "(1, 2]", "5", "(2, 4]", "2"]);
+  await assertAccessible(page);
+  await page.getByRole("tab", { name: "Graph" }).click();
+  await shows(page, "Native histograms are drawn as their count.");
+});
+
+visit("a large result is drawn in portions, sorted as a whole, and saved whole", {}, async (page) => {
+  await remoteWrite(
+    node,
+    Array.from({ length: 3000 }, (_, i) => ({ labels: { __name__: "many", i: String(i) }, value: i })),
+  );
+  await page.goto(`${node.pages}/${queryPath("many")}`);
+  await shows(page, "Not shown: 2,800 of 3,000 series.");
+  await button(page, "Show 200 more").click();
+  await shows(page, "Not shown: 2,600 of 3,000 series.");
+  assert.equal(await page.locator("tbody tr").count(), 400);
+  await page.locator("th.number button").click();
+  await haveTexts(page.locator("tbody tr:first-child td"), ['many{i="2999"}', "2999"]);
+  assert.equal((await downloadCsv(page)).trimEnd().split("\r\n").length, 3001);
+  await page.getByRole("tab", { name: "Graph" }).click();
+  await shows(page, "Not shown: 2,900 of 3,000 series.");
+});
+
+visit("a running query is listed with its dashboard, canceled, and then counted", {}, async (page) => {
+  await page.goto(`${node.pages}/queries?search=overview`);
+  await shows(page, "No query is running.");
+  const headers = { "X-Dashboard-Uid": "overview", "X-Panel-Id": "7" };
+  const running = node.fetch(`api/v1/query?query=${encodeURIComponent(ENDLESS)}`, { headers });
+  const active = card(page, "Active queries");
+  await haveTexts(active.locator("td:nth-child(-n+4)"), [ENDLESS, "overview", "7", "instant"]);
+  await button(active, "Cancel").click();
+  assert.equal((await (await running).json()).errorType, "canceled");
+  await shows(page, "No query is running.");
+  await shows(card(page, "Slow queries").getByRole("table"), /canceled/);
+  await assertAccessible(page);
+  await button(page, "By dashboard").click();
+  await haveTexts(card(page, "Top queries").locator("td:nth-child(-n+3)"), ["overview", "1", "1"]);
+});
+
+visit("Stop ends a query in the node, too", {}, async (page) => {
+  const runs = (count: number) =>
+    eventually(async () => {
+      const active: { query: string }[] = await node.ask("api/v1/status/active_queries");
+      assert.equal(active.filter(({ query }) => query === ENDLESS).length, count);
+    });
+  await page.goto(`${node.pages}/${queryPath(ENDLESS)}`);
+  await runs(1);
+  await button(page, "Stop").click();
+  await shows(page, "You have stopped the query.");
+  await runs(0);
+});

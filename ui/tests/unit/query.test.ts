@@ -1,0 +1,112 @@
+// The query page without a browser: its address, its grid, and what it makes of results and errors.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  gridOf,
+  NEW_PANEL,
+  PANELS_MAX,
+  type PanelState,
+  readPanels,
+  writePanels,
+} from "../../src/pages/query/panel_state";
+import { errorPlace } from "../../src/pages/query/parse_error";
+import { csvRows, seriesOf, stack, valuesOnGrid } from "../../src/pages/query/result";
+
+const NOON = Date.UTC(2026, 0, 31, 12);
+const GRAPH: PanelState = { ...NEW_PANEL, expr: "up", tab: "graph", isRange: true };
+
+test("the links of Prometheus 2 and 3 give the same panel", () => {
+  const expected = [{ ...GRAPH, rangeMs: 7_200_000, endMs: NOON, resolution: 30_000, isStacked: true }];
+  const both =
+    "?g0.expr=up&g0.range_input=2h&g0.end_input=2026-01-31%2012%3A00%3A00&g0.moment_input=2026-01-31+12:00:00";
+  assert.deepEqual(readPanels(`${both}&g0.tab=0&g0.stacked=1&g0.step_input=30`), expected);
+  assert.deepEqual(
+    readPanels(`${both}&g0.tab=graph&g0.display_mode=stacked&g0.res_type=fixed&g0.res_step=30`),
+    expected,
+  );
+});
+
+test("the link of an alert opens the table", () => {
+  assert.deepEqual(readPanels("?g0.expr=x+%3E+0&g0.tab=1"), [{ ...NEW_PANEL, expr: "x > 0" }]);
+});
+
+test("panels come back from the address as they were", () => {
+  const panels: PanelState[] = [
+    { ...GRAPH, expr: 'a{b="&=#+%"}\n/ 2', endMs: NOON, resolution: 500, isStacked: true, isFromZero: true },
+    { ...GRAPH, tab: "trace", resolution: "high" },
+    ...Array(10).fill(NEW_PANEL),
+    GRAPH,
+  ];
+  assert.deepEqual(readPanels(writePanels(panels)), panels);
+});
+
+test("nonsense in the address has the default, and panels are limited", () => {
+  const nonsense =
+    "?g7.expr=&g7.tab=constructor&g7.range_input=-1&g7.end_input=x&g7.res_step=0&g7.res_density=toString";
+  for (const search of ["", nonsense]) assert.deepEqual(readPanels(search), [NEW_PANEL]);
+  assert.equal(readPanels(writePanels(Array(100).fill(GRAPH))).length, PANELS_MAX);
+});
+
+test("a step that the page chooses is round and aligned, and one that the user names is kept", () => {
+  assert.deepEqual(gridOf(GRAPH, NOON + 7000), { startMs: NOON - 3_600_000, endMs: NOON, stepMs: 15_000 });
+  assert.equal(gridOf({ ...GRAPH, rangeMs: 5 * 365 * 86_400_000 }, NOON).stepMs, 7 * 86_400_000);
+  assert.deepEqual(gridOf({ ...GRAPH, resolution: 7000, endMs: NOON + 1 }, 0), {
+    startMs: NOON - 3_599_999,
+    endMs: NOON + 1,
+    stepMs: 7000,
+  });
+});
+
+test("what cannot be drawn is a gap, and stacked lines add up", () => {
+  const [series] = seriesOf({
+    resultType: "matrix",
+    result: [
+      {
+        metric: {},
+        values: [
+          [0, "1"],
+          [2, "NaN"],
+          [3, "+Inf"],
+        ],
+        histograms: [[4, { count: "7", sum: "1" }]],
+      },
+    ],
+  });
+  assert.deepEqual(valuesOnGrid(series!, { startMs: 0, endMs: 4000, stepMs: 1000 }), [1, null, null, null, 7]);
+  assert.deepEqual(
+    stack([
+      [1, null, null],
+      [2, 3, null],
+    ]),
+    [
+      [1, 0, null],
+      [3, 3, null],
+    ],
+  );
+});
+
+test("a file has a column for each label and a row for each sample", () => {
+  const series = seriesOf({
+    resultType: "vector",
+    result: [
+      { metric: { constructor: "a" }, value: [1.5, "2"] },
+      { metric: {}, histogram: [0, { count: "3", sum: "4", buckets: [[0, "1", "2", "3"]] }] },
+    ],
+  });
+  assert.deepEqual(csvRows(series), [
+    ["constructor", "timestamp", "value"],
+    ["a", "1970-01-01T00:00:01.500Z", "2"],
+    ["", "1970-01-01T00:00:00.000Z", "{count:3, sum:4, (1, 2]:3}"],
+  ]);
+});
+
+test("the place of a parse error is counted in lines and bytes", () => {
+  assert.deepEqual(errorPlace('1 +\na{b="ü"} )x', "2:11: parse error: unexpected"), {
+    before: 'a{b="ü"} ',
+    at: ")",
+    after: "x",
+  });
+  assert.deepEqual(errorPlace("sum(", "1:5: parse error: unclosed"), { before: "sum(", at: " ", after: "" });
+  assert.equal(errorPlace("up", "query timed out"), undefined);
+});
