@@ -9,6 +9,7 @@ import {
   closeBrackets,
   closeBracketsKeymap,
   closeCompletion,
+  insertBracket,
 } from "@codemirror/autocomplete";
 import { history, historyKeymap, insertNewlineAndIndent, standardKeymap } from "@codemirror/commands";
 import { bracketMatching, HighlightStyle, syntaxHighlighting } from "@codemirror/language";
@@ -73,6 +74,19 @@ const theme = EditorView.theme({
   ".cm-lintRange-warning, .cm-lintRange-info, .cm-lintRange-hint": underline("var(--warn)"),
 });
 
+/** Chromium would give the new text the colour of the old by an inline style, which the policy forbids. */
+const typingOverSelection = EditorView.domEventHandlers({
+  beforeinput({ inputType, data }, view) {
+    const { from, to } = view.state.selection.main;
+    if (inputType !== "insertText" || data === null || from === to) return false;
+    const typed = () =>
+      view.state.update(view.state.replaceSelection(data), { userEvent: "input.type", scrollIntoView: true });
+    // A bracket goes around the selection.
+    view.dispatch(insertBracket(view.state, data) ?? typed());
+    return true;
+  },
+});
+
 export function mountEditor(host: HTMLElement, settings: EditorSettings): Editor {
   const root = host.shadowRoot ?? host.attachShadow({ mode: "open" });
   const promql = new PromQLExtension().setComplete({
@@ -101,7 +115,14 @@ export function mountEditor(host: HTMLElement, settings: EditorSettings): Editor
         ...standardKeymap,
         ...historyKeymap,
       ]),
-      [history(), closeBrackets(), bracketMatching(), highlightSpecialChars(), EditorView.lineWrapping],
+      [
+        history(),
+        typingOverSelection,
+        closeBrackets(),
+        bracketMatching(),
+        highlightSpecialChars(),
+        EditorView.lineWrapping,
+      ],
       [promql.asExtension(), syntaxHighlighting(colours), theme, placeholder(settings.placeholder)],
       EditorView.contentAttributes.of({ "aria-label": "Expression", tabindex: "0" }),
       EditorView.updateListener.of((update) => update.docChanged && settings.onChange(update.state.doc.toString())),

@@ -60,6 +60,17 @@ visit("keys alone complete, run, change the tab, bring back a query and change t
   assert.equal(await page.title(), "Targets · Varve");
 });
 
+visit("typing over highlighted text breaks no rule of the policy", {}, async (page) => {
+  await page.goto(`${node.pages}/${queryPath("sum by (a) (rate(a[1h]))")}`);
+  await page.locator(".cm-content").click();
+  await page.keyboard.press("Control+a");
+  await page.keyboard.type("(");
+  await haveTexts(page.locator(".cm-content"), ["(sum by (a) (rate(a[1h])))"]);
+  await page.keyboard.press("Control+a");
+  await page.keyboard.type("42");
+  await haveTexts(page.locator(".cm-content"), ["42"]);
+});
+
 visit("on a phone the menu leads to each page", { viewport: { width: 360, height: 700 } }, async (page) => {
   await page.goto(`${node.pages}/query`);
   await button(page, "Menu").click();

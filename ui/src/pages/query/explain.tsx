@@ -64,7 +64,7 @@ function StageView({ name, plan, steps, series, memoryBytes, fragments, archive 
         <h3>Stage: {name}</h3>
         <Badge tone="plain">up to {counted(series, "series", "series")}</Badge>
         <Badge tone="plain">{counted(steps, "step")}</Badge>
-        <Badge tone="plain">at least {formatBytes(memoryBytes)}</Badge>
+        {memoryBytes > 0 && <Badge tone="plain">at least {formatBytes(memoryBytes)} of memory</Badge>}
       </div>
       <Table noun="fragments" columns={FRAGMENT_COLUMNS} rows={fragments} empty="This stage reads no samples." />
       {archive && <Table noun="parts of the archive" columns={ARCHIVE_COLUMNS} rows={archive} />}
