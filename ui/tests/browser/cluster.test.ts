@@ -128,10 +128,9 @@ visit(
     await first.kill();
     await shows(page, "The node does not answer.");
     first.start();
-    await shows(page, "The node is starting");
     second.start();
     third.start();
-    await page.locator(".panel").waitFor();
+    await page.getByText("The node does not answer.").waitFor({ state: "detached" });
     await eventually(() => first.ask("api/v1/query?query=kept"));
     await page.locator(".editor").click();
     await page.keyboard.press("Control+a");

@@ -28,8 +28,7 @@ interface OutcomeProps {
 function pathOf({ expr, tab, isRange, endMs }: PanelState, grid: Grid): string {
   const route = tab === "explain" ? "query_explain" : isRange ? "query_range" : "query";
   const when = isRange ? gridParameters(grid) : { time: endMs === undefined ? undefined : endMs / 1000 };
-  const extras = tab === "explain" ? {} : { stats: "true", trace: tab === "trace" ? 1 : undefined };
-  return withParameters(`api/v1/${route}`, { query: expr, ...when, ...extras });
+  return withParameters(`api/v1/${route}`, { query: expr, ...when, trace: tab === "trace" ? 1 : undefined });
 }
 
 export function Outcome({ state, round, onChange }: OutcomeProps) {
@@ -63,7 +62,6 @@ export function Outcome({ state, round, onChange }: OutcomeProps) {
 function Result(props: Omit<OutcomeProps, "round"> & { answer: Answer<QueryResult>; grid: Grid }) {
   const { answer, state, grid, onChange } = props;
   const series = useMemo(() => seriesOf(answer.value), [answer]);
-  const read = answer.value.stats?.samples?.samplesRead;
   const zoom = (startMs: number, endMs: number) =>
     onChange?.({ endMs, rangeMs: Math.max(1, Math.round((endMs - startMs) / 1000)) * 1000 });
   const view = () => {
@@ -92,7 +90,6 @@ function Result(props: Omit<OutcomeProps, "round"> & { answer: Answer<QueryResul
       <div class="row apart">
         <span class="muted" role="status">
           {counted(series.length, "series", "series")} in {formatElapsed(answer.seconds)}
-          {read !== undefined && `, ${counted(read, "sample")} read`}
         </span>
         {series.length > 0 && <CsvButton name="query" rows={() => csvRows(series)} />}
       </div>

@@ -23,9 +23,8 @@ interface ResultSeries {
   histograms?: Sample[];
 }
 
-export type QueryResult = (
-  { resultType: "vector" | "matrix"; result: ResultSeries[] } | { resultType: "scalar" | "string"; result: Sample }
-) & { stats?: { samples?: { samplesRead?: number } } };
+export type QueryResult =
+  { resultType: "vector" | "matrix"; result: ResultSeries[] } | { resultType: "scalar" | "string"; result: Sample };
 
 export interface Series {
   labels: Labels;
