@@ -32,7 +32,8 @@ use super::series::DemoSeries;
 const MINUTE_MS: i64 = 60_000;
 
 const TIERS: [TierPlan; 3] = [
-    TierPlan { tier: Tier::FiveMinutes, days: 7, step_ms: 5 * MINUTE_MS },
+    // A rate over five minutes needs two samples.
+    TierPlan { tier: Tier::FiveMinutes, days: 7, step_ms: 5 * MINUTE_MS / 2 },
     TierPlan { tier: Tier::OneHour, days: 90, step_ms: 30 * MINUTE_MS },
     TierPlan { tier: Tier::OneDay, days: 90, step_ms: 60 * MINUTE_MS },
 ];

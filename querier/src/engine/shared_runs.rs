@@ -52,14 +52,14 @@ const ALONE: usize = 2;
 
 // === impl SharedRuns ===
 
-impl<K: Eq + Hash, T: Clone> SharedRuns<K, T> {
+impl<K: Eq + Hash + Send + Sync, T: Clone + Send> SharedRuns<K, T> {
     /// The answer of a run that begins after this call: that of `run`, or of another caller with an equal key.
     /// `None` if there is no turn by `deadline`. An answer that is not `for_all` stays with whoever has run.
-    pub(super) async fn answer<F: Future<Output = T>>(
+    pub(super) async fn answer<F: Future<Output = T> + Send>(
         &self,
         key: K,
         deadline: Instant,
-        run: impl FnOnce() -> F,
+        run: impl FnOnce() -> F + Send,
         for_all: fn(&T) -> bool,
     ) -> Option<(T, RunOwner)> {
         let waiter = self.enter(key);

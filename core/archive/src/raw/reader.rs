@@ -8,11 +8,11 @@ use arrow_array::{Int32Array, RecordBatch};
 use arrow_schema::{DataType, Field, Schema};
 use model::labels::METRIC_NAME;
 use model::{Labels, TimeRange};
+use parquet::arrow::ParquetRecordBatchStreamBuilder;
 use parquet::arrow::arrow_reader::{
     ArrowReaderMetadata, ArrowReaderOptions, ParquetRecordBatchReader, RowSelection,
 };
 use parquet::arrow::async_reader::ParquetRecordBatchStream;
-use parquet::arrow::{ParquetRecordBatchStreamBuilder, ProjectionMask};
 
 use super::checksums::FileTail;
 use super::columns::dictionary;
@@ -20,13 +20,10 @@ use super::day::DayBuffer;
 use super::error::FileError;
 use super::labels::{LABELS_REST, LabelColumns};
 use super::lists::numbers;
-use super::series::{read_series, rows_of_first};
+use super::series::{FetchedLabels, projection, rows_of_first};
 use super::source::{CheckedFile, FileBytes};
 use super::table::Table;
 use crate::store::Requests;
-
-/// Rows whose labels are looked at together.
-const LABEL_BATCH_ROWS: usize = 8192;
 
 /// A file of a table.
 #[derive(Debug, Clone)]
@@ -52,12 +49,6 @@ pub struct SeriesReader<T: Table> {
     file: Arc<str>,
     stream: ParquetRecordBatchStream<CheckedFile>,
     fetched: Option<FetchedSamples<T>>,
-}
-
-/// The labels of a row group, of which only the decoding is left.
-pub struct FetchedLabels {
-    file: Arc<str>,
-    rows: Option<ParquetRecordBatchReader>,
 }
 
 /// The samples of chosen rows, series by series, of which only the decoding is left.
@@ -147,13 +138,7 @@ impl TableFile {
     /// # Errors
     /// When they cannot be read.
     pub async fn fetch_series(&self, row_group: usize) -> Result<FetchedLabels, FileError> {
-        let is_wanted =
-            |name: &str| LabelColumns::is_label(name) || name == LABELS_REST || name == "series";
-        let builder = self.read(row_group, is_wanted).with_batch_size(LABEL_BATCH_ROWS);
-        let file = Arc::clone(self.file.name());
-        let failed = |error| FileError::of_reader(&file, error);
-        let rows = builder.build().map_err(failed)?.next_row_group().await.map_err(failed)?;
-        Ok(FetchedLabels { file, rows })
+        FetchedLabels::fetch(self.file.clone(), self.metadata.clone(), row_group).await
     }
 
     /// What a row group has of all series.
@@ -201,9 +186,7 @@ impl TableFile {
         is_wanted: impl Fn(&str) -> bool,
     ) -> ParquetRecordBatchStreamBuilder<CheckedFile> {
         let metadata = self.metadata.clone();
-        let columns = self.metadata.schema().fields().iter().enumerate();
-        let columns = columns.filter(|(_, field)| is_wanted(field.name())).map(|(at, _)| at);
-        let columns = ProjectionMask::roots(metadata.parquet_schema(), columns);
+        let columns = projection(&metadata, is_wanted);
         ParquetRecordBatchStreamBuilder::new_with_metadata(self.file.clone(), metadata)
             .with_row_groups(vec![row_group])
             .with_projection(columns)
@@ -220,30 +203,6 @@ fn with_dictionaries(file: &CheckedFile) -> parquet::errors::Result<ArrowReaderM
     };
     let schema = Schema::new(found.schema().fields().iter().map(field).collect::<Vec<_>>());
     ArrowReaderMetadata::try_new(Arc::clone(file.metadata()), options().with_schema(schema.into()))
-}
-
-// === impl FetchedLabels ===
-
-impl FetchedLabels {
-    /// The series, in the order of rows.
-    ///
-    /// # Errors
-    /// When the file is damaged, or not as Varve writes it.
-    pub fn decode(self) -> Result<Vec<RowSeries>, FileError> {
-        let mut series = Vec::new();
-        for rows in self.rows.into_iter().flatten() {
-            let rows = rows.map_err(|error| FileError::of_reader(&self.file, error.into()))?;
-            let foreign = |what| FileError::Foreign { file: Arc::clone(&self.file), what };
-            read_series(&rows, &mut series).map_err(foreign)?;
-        }
-        Ok(series)
-    }
-}
-
-impl fmt::Debug for FetchedLabels {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("FetchedLabels").field("file", &self.file).finish_non_exhaustive()
-    }
 }
 
 // === impl SeriesReader ===

@@ -397,7 +397,7 @@ impl<'a> RollupCells<'a> {
     }
 
     /// The rollup at a place; `None` when its columns contradict each other.
-    #[inline]
+    #[inline(always)] // As a call, it writes each rollup twice.
     fn rollup(&self, place: usize, end_ms: TimestampMs) -> Option<Rollup> {
         let is_stale = self.stale.value(self.first_row + place);
         let count = u64::try_from(self.count.get(place)?).ok()?;

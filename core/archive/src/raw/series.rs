@@ -1,13 +1,47 @@
-//! From the label columns of some rows to the labels of their series.
+//! From the label columns of a row group to the labels of its series.
+//!
+//! In a table of rollups a series has hundreds of rows, all with the same labels. So the numbers of series are decoded
+//! first, and then the labels of each one's first row alone. Decoding all rows made the first query of a year take minutes.
+
+use std::fmt;
+use std::ops::Range;
+use std::sync::Arc;
 
 use arrow_array::cast::AsArray as _;
 use arrow_array::types::Int32Type;
 use arrow_array::{Array as _, DictionaryArray, MapArray, RecordBatch, StringArray};
+use bytes::Bytes;
 use model::Labels;
+use parquet::DecodeResult;
+use parquet::arrow::ProjectionMask;
+use parquet::arrow::arrow_reader::{
+    ArrowReaderMetadata, ParquetRecordBatchReader, RowSelection, RowSelectionPolicy,
+};
+use parquet::arrow::async_reader::AsyncFileReader as _;
+use parquet::arrow::push_decoder::ParquetPushDecoderBuilder;
+use parquet::errors::ParquetError;
 
+use super::error::FileError;
 use super::labels::{LABELS_REST, LabelColumns};
 use super::lists::numbers;
 use super::reader::RowSeries;
+use super::source::CheckedFile;
+
+/// Rows that are decoded at a time.
+const BATCH_ROWS: usize = 8192;
+
+/// The column with the number of each row's series.
+const SERIES: &str = "series";
+
+/// The labels of a row group, of which only the decoding is left.
+pub struct FetchedLabels {
+    file: CheckedFile,
+    metadata: ArrowReaderMetadata,
+    row_group: usize,
+    /// Where the columns of numbers and labels are in the file, and their bytes.
+    ranges: Vec<Range<u64>>,
+    chunks: Vec<Bytes>,
+}
 
 /// A label's column.
 struct LabelColumn<'a> {
@@ -23,11 +57,140 @@ struct RestColumn<'a> {
     values: &'a StringArray,
 }
 
-/// Appends the series of rows, each once: its rows stand one after the other, and labels are read from the first of them.
-/// Fails with what is wrong with the columns.
-pub(super) fn read_series(rows: &RecordBatch, series: &mut Vec<RowSeries>) -> Result<(), String> {
-    let missing = |name: &str| format!("its column {name} is missing, or holds something else");
-    let numbers = numbers::<Int32Type>(rows, "series").map_err(|column| missing(column.0))?;
+// === impl FetchedLabels ===
+
+impl FetchedLabels {
+    /// Reads the bytes of all columns that [`FetchedLabels::decode`] looks at, together.
+    pub(super) async fn fetch(
+        mut file: CheckedFile,
+        metadata: ArrowReaderMetadata,
+        row_group: usize,
+    ) -> Result<Self, FileError> {
+        let wanted = projection(&metadata, |name| has_labels(name) || name == SERIES);
+        let Some(group) = metadata.metadata().row_groups().get(row_group) else {
+            return Err(foreign(&file, format!("it has no row group {row_group}")));
+        };
+        let columns = group.columns().iter().enumerate();
+        let columns = columns.filter(|(leaf, _)| wanted.leaf_included(*leaf));
+        let places = columns.map(|(_, column)| column.byte_range());
+        let ranges: Vec<_> = places.map(|(start, length)| start..start + length).collect();
+        let chunks = file.get_byte_ranges(ranges.clone()).await;
+        let chunks = chunks.map_err(|error| FileError::of_reader(file.name(), error))?;
+        Ok(Self { file, metadata, row_group, ranges, chunks })
+    }
+
+    /// The series, in the order of rows.
+    ///
+    /// # Errors
+    /// When the file is damaged, or not as Varve writes it.
+    pub fn decode(self) -> Result<Vec<RowSeries>, FileError> {
+        let mut series = Vec::new();
+        self.each_batch(|name| name == SERIES, None, |rows| count_rows(rows, &mut series))?;
+        let mut end = 0;
+        let first_rows = series.iter().map(|series: &RowSeries| {
+            let first = end;
+            end += series.rows;
+            first..first + 1
+        });
+        let first_rows: Vec<_> = first_rows.collect();
+        let first_rows = RowSelection::from_consecutive_ranges(first_rows.into_iter(), end);
+        let mut unlabeled = series.iter_mut();
+        self.each_batch(has_labels, Some(first_rows), |rows| read_labels(rows, &mut unlabeled))?;
+        if unlabeled.next().is_some() {
+            return Err(foreign(&self.file, "it has fewer labels than series".to_owned()));
+        }
+        Ok(series)
+    }
+
+    /// Decodes some columns of these rows, or of all. `take` fails with what is wrong with them.
+    fn each_batch(
+        &self,
+        is_wanted: fn(&str) -> bool,
+        rows: Option<RowSelection>,
+        mut take: impl FnMut(&RecordBatch) -> Result<(), String>,
+    ) -> Result<(), FileError> {
+        let failed = |error| FileError::of_reader(self.file.name(), error);
+        for batch in self.reader(is_wanted, rows).map_err(failed)?.into_iter().flatten() {
+            let batch = batch.map_err(|error| failed(error.into()))?;
+            take(&batch).map_err(|what| foreign(&self.file, what))?;
+        }
+        Ok(())
+    }
+
+    fn reader(
+        &self,
+        is_wanted: fn(&str) -> bool,
+        rows: Option<RowSelection>,
+    ) -> Result<Option<ParquetRecordBatchReader>, ParquetError> {
+        let mut builder = ParquetPushDecoderBuilder::new_with_metadata(self.metadata.clone())
+            .with_row_groups(vec![self.row_group])
+            .with_projection(projection(&self.metadata, is_wanted))
+            .with_batch_size(BATCH_ROWS)
+            // The other way would decode all rows, and drop most of them afterwards.
+            .with_row_selection_policy(RowSelectionPolicy::Selectors);
+        if let Some(rows) = rows {
+            builder = builder.with_row_selection(rows);
+        }
+        let mut decoder = builder.build()?;
+        decoder.push_ranges(self.ranges.clone(), self.chunks.clone())?;
+        match decoder.try_next_reader()? {
+            DecodeResult::Data(reader) => Ok(Some(reader)),
+            DecodeResult::Finished => Ok(None),
+            DecodeResult::NeedsData(_) => {
+                Err(ParquetError::General("a page lies outside of its column".to_owned()))
+            }
+        }
+    }
+}
+
+impl fmt::Debug for FetchedLabels {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FetchedLabels").field("file", self.file.name()).finish_non_exhaustive()
+    }
+}
+
+/// The columns of a file whose names are wanted.
+pub(super) fn projection(
+    metadata: &ArrowReaderMetadata,
+    is_wanted: impl Fn(&str) -> bool,
+) -> ProjectionMask {
+    let columns = metadata.schema().fields().iter().enumerate();
+    let columns = columns.filter(|(_, field)| is_wanted(field.name())).map(|(at, _)| at);
+    ProjectionMask::roots(metadata.parquet_schema(), columns)
+}
+
+fn has_labels(column: &str) -> bool {
+    LabelColumns::is_label(column) || column == LABELS_REST
+}
+
+fn foreign(file: &CheckedFile, what: String) -> FileError {
+    FileError::Foreign { file: Arc::clone(file.name()), what }
+}
+
+fn missing(column: &str) -> String {
+    format!("its column {column} is missing, or holds something else")
+}
+
+/// Appends the series of rows, each once and without its labels: its rows stand one after the other.
+fn count_rows(rows: &RecordBatch, series: &mut Vec<RowSeries>) -> Result<(), String> {
+    let numbers = numbers::<Int32Type>(rows, SERIES).map_err(|column| missing(column.0))?;
+    for run in numbers.values().chunk_by(|a, b| a == b) {
+        match series.last_mut().filter(|last| last.series == run[0]) {
+            // They began in the batch before.
+            Some(last) => last.rows += run.len(),
+            None => {
+                series.push(RowSeries { series: run[0], labels: Labels::empty(), rows: run.len() });
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Gives the next series their labels, of which each row has those of one.
+fn read_labels<'a>(
+    rows: &RecordBatch,
+    series: &mut impl Iterator<Item = &'a mut RowSeries>,
+) -> Result<(), String> {
     let rest = RestColumn::of(rows).ok_or_else(|| missing(LABELS_REST))?;
     let mut columns = Vec::new();
     for (field, column) in rows.schema_ref().fields().iter().zip(rows.columns()) {
@@ -41,27 +204,17 @@ pub(super) fn read_series(rows: &RecordBatch, series: &mut Vec<RowSeries>) -> Re
         }
     }
     let (mut pairs, mut buffer) = (Vec::new(), Vec::new());
-    let (mut row, numbers) = (0, numbers.values());
-    while let Some(number) = numbers.get(row).copied() {
-        let count = rows_of_first(&numbers[row..]);
-        let first = row;
-        row += count;
-        if let Some(last) = series.last_mut().filter(|last| last.series == number) {
-            // They began in the batch before.
-            last.rows += count;
-            continue;
-        }
+    for (row, series) in (0..rows.num_rows()).zip(series) {
         pairs.clear();
-        pairs.extend(columns.iter().filter_map(|column| Some((column.name, column.get(first)?))));
-        if rest.rows.is_valid(first) {
-            pairs.extend(rest.pairs(first));
+        pairs.extend(columns.iter().filter_map(|column| Some((column.name, column.get(row)?))));
+        if rest.rows.is_valid(row) {
+            pairs.extend(rest.pairs(row));
             pairs.sort_unstable();
         }
         if !pairs.is_sorted_by(|(a, _), (b, _)| a < b) {
-            return Err(format!("series {number} has a label twice"));
+            return Err(format!("series {} has a label twice", series.series));
         }
-        let labels = Labels::from_sorted(pairs.iter().copied(), &mut buffer);
-        series.push(RowSeries { series: number, labels, rows: count });
+        series.labels = Labels::from_sorted(pairs.iter().copied(), &mut buffer);
     }
     Ok(())
 }

@@ -247,7 +247,9 @@ impl PartitionReply {
             (State::Tiles { part: None, .. }, Part::End(end)) => {
                 self.state = State::Ended;
                 let pb::End { samples_read, annotations, took_ns, looked_at, first_read } = end;
-                let counts = expected.counted.map(|of| decode_counts(of, looked_at, first_read));
+                // A partition that has read nothing has counted nothing.
+                let counted = expected.counted.filter(|_| !looked_at.is_empty());
+                let counts = counted.map(|of| decode_counts(of, looked_at, first_read));
                 let (counts, took) = (counts.transpose()?, Duration::from_nanos(took_ns));
                 let annotations = annotations.into_iter().map(decode_annotation).collect();
                 Ok(Some(FragmentMessage::End {

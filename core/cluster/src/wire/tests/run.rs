@@ -2,6 +2,7 @@
 
 use model::TimeRange;
 use promql::fragment::Fragment;
+use promql::observe::StepMapping;
 use promql::roster::NameRemoval;
 use promql::tile::{RollupsView, SamplesView, TileView};
 use proptest::prelude::*;
@@ -52,6 +53,18 @@ fn every_answer_comes_back() {
         let heard = hear(&fragment, replies_to(&fragment)).unwrap();
         assert_eq!(format!("{heard:?}"), format!("{expected:?}"), "{fragment}");
     }
+}
+
+#[test]
+fn a_partition_without_series_may_answer_a_query_with_statistics() {
+    let fragment = fragments_of("nothing", NameRemoval::Immediate).pop().unwrap();
+    let fragment = Fragment { counted: Some(StepMapping::of_query(fragment.grid)), ..fragment };
+    let mut messages = answer_of(PartitionId(7), &partition(7), &fragment).unwrap();
+    let Some(FragmentMessage::End { counts, .. }) = messages.last_mut() else { panic!("an end") };
+    *counts = None;
+    let expected = format!("{messages:?}");
+    let replies = messages.into_iter().flat_map(|message| encode_message(message).unwrap());
+    assert_eq!(format!("{:?}", hear(&fragment, replies.collect()).unwrap()), expected);
 }
 
 #[test]
