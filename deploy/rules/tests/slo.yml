@@ -2,6 +2,8 @@
 
 rule_files: [../slo.yml]
 evaluation_interval: 5m
+# promtool would take groups in any order, and alerts tell what the others have just recorded.
+group_eval_order: [slo-5m, slo-1h, slo-1d, slo]
 
 tests:
   - name: one of 2,000 writes fails, and one of 200 queries is slow, which the objectives allow

@@ -2,6 +2,7 @@
 
 rule_files: [../windows.yml]
 evaluation_interval: 5m
+group_eval_order: [windows-5m, windows-1h, windows-1d]
 
 tests:
   - name: each window has its own past
