@@ -139,7 +139,8 @@ fn a_query_ends_with_its_caller() {
     for query in LONG {
         let twin = loaded.send(query);
         loaded.await_running(1);
-        let caller = loaded.send(query);
+        // The very same text would wait for the run of its twin.
+        let caller = loaded.send(&format!("{query} "));
         loaded.await_running(2);
         drop(caller);
         let left = Stopwatch::start();

@@ -109,6 +109,8 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
+    /// Let a changing fleet pass through three simulated years of retention, and check what each tier keeps.
+    Retention,
     /// Have two Prometheus servers send the same samples for ten minutes, while first one and then the other is killed.
     HaPairs,
     /// Load nodes with k6; `k6 -- --help` lists all arguments.
@@ -174,6 +176,7 @@ fn run(Cli { command, target_dir }: Cli) -> Result<()> {
         Command::Chaos { before, args } => up::chaos(&cargo, before.as_deref(), &args),
         Command::Archive { args } => up::archive(&cargo, &args),
         Command::Scrape { args } => up::scrape(&cargo, &args),
+        Command::Retention => tiers::retention(&cargo),
         Command::HaPairs => up::ha_pairs(&cargo),
         Command::K6 { args } => up::k6(&cargo, &args),
         Command::Stores { args } => up::stores(&cargo, &args),

@@ -1,6 +1,6 @@
-//! Campaigns of random queries of the archive's tiers.
+//! Campaigns for the archive's tiers: random queries, and years of retention.
 //!
-//! A test of the querier compares these with the same queries of samples. This command tells it how many are wanted.
+//! Each is a test that usually stops early. These commands tell it how much is wanted.
 
 use std::process::Command;
 
@@ -42,4 +42,15 @@ pub(crate) fn fuzz(cargo: &Cargo, queries: u32) -> Result<()> {
     ensure!(compared >= queries, "only {compared} queries were compared");
     println!("{compared} queries of tiers and of samples give the same, within 1e-9");
     Ok(())
+}
+
+/// Has the compactor's test of retention go on for three years.
+///
+/// # Errors
+/// When the tests do not compile, or a tier has too much or too little.
+pub(crate) fn retention(cargo: &Cargo) -> Result<()> {
+    machine::provide(&[BUILD])?;
+    let mut tests = Command::new(cargo.build_tests("compactor")?);
+    println!("three simulated years take about five minutes");
+    build::succeed(tests.arg("tests::years").env("RETENTION_CAMPAIGN", "1"))
 }

@@ -1,6 +1,7 @@
 //! Three years and a quarter, a day at a time, of a fleet in which every series lives for one day.
 //!
-//! The checker has the ages as numbers of its own, and does not ask [`Retention`].
+//! The checker has the ages as numbers of its own, and does not ask [`Retention`]. All of it takes minutes, so a usual test run
+//! ends after ten weeks; `cargo xtask retention` goes on.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,11 @@ use model::Tier;
 use super::tiers::rolled;
 use super::*;
 
-const DAYS: i64 = 1_190;
+/// Set by `cargo xtask retention`.
+const CAMPAIGN: &str = "RETENTION_CAMPAIGN";
+
+const CAMPAIGN_DAYS: i64 = 1_190;
+const USUAL_DAYS: i64 = 70;
 
 /// For how many days each tier keeps a job. The last one has no override.
 const AGES: [(&str, [i64; 4]); 3] =
@@ -95,12 +100,13 @@ async fn files(store: &TestStore) -> (usize, usize) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn three_years_pass_through_every_edge_of_every_retention() {
+async fn years_pass_through_every_edge_of_every_retention() {
     let (store, config) =
         (TestStore::default(), Config { retention: retention(), bytes_max: None });
     let (mut partition, mut compactor) = (Partition::new(0, 1), compactor(&store));
     let (inbox, mut archived, mut listed) = (archive(&store).inbox, Day::NONE, Vec::new());
-    for day in 0..DAYS {
+    let days = std::env::var_os(CAMPAIGN).map_or(USUAL_DAYS, |_| CAMPAIGN_DAYS);
+    for day in 0..days {
         partition.write(&AGES.map(|(job, _)| sample(job, day)));
         partition.ship(&inbox, BASE_MS + day * DAY_MS + 26 * HOUR_MS, archived).await;
         while compactor.look().await.unwrap() {}
@@ -122,7 +128,7 @@ async fn three_years_pass_through_every_edge_of_every_retention() {
             assert!(series <= 3 * AGES.len() as u64, "the head has {series} series on {day}");
         }
     }
-    // At the end of the third year, and a quarter later.
+    // In a campaign: at the end of the third year, and a quarter later.
     let [.., before, last] = listed[..] else { panic!("{listed:?}") };
     assert!(last <= before + GARBAGE_FILES_MAX / 2, "the tables grow on: {listed:?}");
 }
