@@ -85,7 +85,7 @@ export function smoke(data) {
   sleep(0.5);
 }
 
-/** Has alerts fire, and waits until a webhook has heard of all. Their value says when they began. */
+/** Has alerts fire, a thousand at a time, and waits until a webhook has heard of all. Their value says when they began. */
 export function rules({ run }) {
   const [groups, size] = [PROFILE.rule_groups, PROFILE.rules / PROFILE.rule_groups];
   for (let group = 0; group < groups; group += 1) {
@@ -101,9 +101,11 @@ export function rules({ run }) {
   }
   // They are evaluated for a while before anything happens.
   sleep(5);
-  const began = Date.now();
+  let began;
   for (let first = 0; first < PROFILE.rules; first += 1000) {
     const series = Math.min(1000, PROFILE.rules - first);
+    sleep(first === 0 ? 0 : (60 * 1000) / PROFILE.alerts_per_minute);
+    began = Date.now();
     new Writer(new Template(series), { run, vu: 9000 + first / 1000 }).send(URLS[0], { value: began });
   }
   let heard = [];

@@ -136,7 +136,7 @@ impl PeersArgs {
                 if !self.no_queries && *load == WriteLoad::Steady {
                     progress(&format!("{product} shows a dashboard"))?;
                     pause(SETTLE);
-                    figures.dashboards.push(dashboard::run(&server)?);
+                    figures.dashboards.push(dashboard::run(&server));
                 }
                 server.freeze()?;
                 servers.push((server, end_ms));

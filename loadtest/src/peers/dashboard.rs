@@ -4,6 +4,7 @@
 
 use std::sync::Barrier;
 use std::thread;
+use std::time::Duration;
 
 use anyhow::ensure;
 use serde::Serialize;
@@ -15,6 +16,9 @@ use crate::server::{Product, ServerProcess};
 
 const RANGE_MS: i64 = 6 * 3_600_000;
 const PEOPLE: usize = 100;
+
+/// Nobody waits longer for one panel.
+const PANEL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Panels that each person asks for at a time.
 const CONNECTIONS: usize = 4;
@@ -29,29 +33,26 @@ const PANELS: [&str; 5] = [
 ];
 const WINDOWS: [&str; CONNECTIONS] = ["1m", "2m", "5m", "10m"];
 
-/// What one server made of it.
+/// What one server made of it. A figure is missing if a panel was refused, or took too long.
 #[derive(Debug, Serialize)]
 pub struct DashboardFigure {
     /// Whose server.
     pub product: Product,
     /// Seconds until one person has all panels.
-    pub alone_s: f64,
+    pub alone_s: Option<f64>,
     /// Seconds until 95 of a hundred people have them.
-    pub crowd_p95_s: f64,
+    pub crowd_p95_s: Option<f64>,
 }
 
 /// Opens the dashboard at a server that has the load `steady`.
-///
-/// # Errors
-/// The server does not answer a panel.
-pub fn run(server: &ServerProcess) -> anyhow::Result<DashboardFigure> {
-    let alone_s = open(&server.url, 1, 30_000)?[0];
-    let crowd_s = open(&server.url, PEOPLE, 31_000)?;
-    Ok(DashboardFigure {
-        product: server.product,
-        alone_s,
-        crowd_p95_s: crowd_s[PEOPLE * 95 / 100 - 1],
-    })
+#[must_use]
+pub fn run(server: &ServerProcess) -> DashboardFigure {
+    let wait_s = |people: usize, step_ms| {
+        let waits_s = open(&server.url, people, step_ms).ok()?;
+        Some(waits_s[(people - 1) * 95 / 100])
+    };
+    let (alone_s, crowd_p95_s) = (wait_s(1, 30_000), wait_s(PEOPLE, 31_000));
+    DashboardFigure { product: server.product, alone_s, crowd_p95_s }
 }
 
 /// How long each of so many people waits, in seconds, ascending.
@@ -62,7 +63,7 @@ fn open(url: &str, people: usize, step_ms: i64) -> anyhow::Result<Vec<f64>> {
         (seconds(end_ms - RANGE_MS / step_ms * step_ms), seconds(end_ms), seconds(step_ms));
     let together = Barrier::new(people * CONNECTIONS);
     let ask = |window: &str| {
-        let client = QueryClient::new(url);
+        let client = QueryClient::with_timeout(url, PANEL_TIMEOUT);
         together.wait();
         let watch = Stopwatch::start();
         for query in PANELS.map(|panel| panel.replace("WINDOW", window)) {

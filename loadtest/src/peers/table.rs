@@ -75,7 +75,7 @@ const SCRAPE_QUANTITIES: [ScrapeQuantity; 7] = [
 ];
 
 /// The same of the dashboard.
-type DashboardQuantity = (&'static str, fn(&DashboardFigure) -> f64);
+type DashboardQuantity = (&'static str, fn(&DashboardFigure) -> Option<f64>);
 
 const DASHBOARD_QUANTITIES: [DashboardQuantity; 2] = [
     ("a dashboard of 20 panels over 6 h, 20 k series, s", |it| it.alone_s),
@@ -127,7 +127,8 @@ pub fn print(figures: &Figures, out: &mut impl Write) -> anyhow::Result<()> {
 /// The rows that follow those of writes and single queries.
 fn print_others(figures: &Figures, out: &mut impl Write) -> anyhow::Result<()> {
     for (name, read) in DASHBOARD_QUANTITIES.iter().filter(|_| !figures.dashboards.is_empty()) {
-        let of = |product| figures.dashboards.iter().find(|it| it.product == product).map(read);
+        let of =
+            |product| figures.dashboards.iter().find(|it| it.product == product).and_then(read);
         writeln!(out, "{}", row(name, Better::Less, PRODUCTS.map(of)))?;
     }
     if !figures.old_samples.is_empty() {

@@ -15,6 +15,9 @@ use crate::query::{QueryClient, seconds};
 
 const REPETITIONS: usize = 9;
 
+/// Without it, `VictoriaMetrics` answers repetitions from its response cache.
+const NO_CACHE: (&str, &str) = ("nocache", "1");
+
 /// A query that is measured.
 struct Figure {
     name: &'static str,
@@ -115,22 +118,17 @@ impl Figure {
         let query = format!("increase({selector}[{window}])");
         let watch = Stopwatch::start();
         let Some((days, step_hours)) = range else {
-            let found = client.vector(&query, end_ms)?;
-            ensure!(!found.is_empty(), "{query} has found nothing");
+            let params = [("query", &*query), ("time", &seconds(end_ms)), NO_CACHE];
+            let answer: serde_json::Value = client.data("/api/v1/query", &params)?;
+            ensure!(answer["result"][0].is_object(), "{query} has found nothing");
             return Ok(watch.seconds() * 1e3);
         };
         let step_ms = step_hours * HOUR_MS;
         let end_ms = end_ms / step_ms * step_ms;
         let (start, end) = (seconds(end_ms - days * DAY_MS), seconds(end_ms));
         let (query, step) = (format!("sum({query})"), seconds(step_ms));
-        // VictoriaMetrics would answer repetitions from its response cache.
-        let params = [
-            ("query", &*query),
-            ("start", &start),
-            ("end", &end),
-            ("step", &step),
-            ("nocache", "1"),
-        ];
+        let params =
+            [("query", &*query), ("start", &start), ("end", &end), ("step", &step), NO_CACHE];
         let answer: serde_json::Value = client.data("/api/v1/query_range", &params)?;
         let took_ms = watch.seconds() * 1e3;
         let values = answer["result"][0]["values"].as_array().context("the result is empty")?;
