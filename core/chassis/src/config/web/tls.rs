@@ -95,6 +95,12 @@ by_name!(ClientAuthentication, CipherSuite, KeyExchange);
 // === impl TlsServerConfig ===
 
 impl TlsServerConfig {
+    /// Whether it says who signs the certificates of clients.
+    #[must_use]
+    pub fn has_authority(&self) -> bool {
+        is_given(self.client_ca.as_ref()) || is_given(self.client_ca_file.as_ref())
+    }
+
     /// Whether any setting asks for TLS. Those that only say how ask for nothing.
     pub(super) fn is_enabled(&self) -> bool {
         let texts = [&self.cert, &self.client_ca];
@@ -124,13 +130,12 @@ impl Check for TlsServerConfig {
             return Ok(());
         }
         let has = |text: &Option<String>| is_given(text.as_ref());
-        let has_authority = has(&self.client_ca) || has(&self.client_ca_file);
         let policy = self.client_authentication();
         let wrong = if !has(&self.cert) && !has(&self.cert_file) {
             "missing one of cert or cert_file"
         } else if !is_given(self.key.as_ref()) && !has(&self.key_file) {
             "missing one of key or key_file"
-        } else if has_authority && policy == ClientAuthentication::NoClientCert {
+        } else if self.has_authority() && policy == ClientAuthentication::NoClientCert {
             "client CA's have been configured without a Client Auth Policy"
         } else if self.client_allowed_sans.is_some() && !policy.is_required() {
             "client_allowed_sans requires client_auth_type to be one of RequireAnyClientCert or \

@@ -3,7 +3,7 @@
 //! A file that was cut off while it was written is often valid, and only lacks its last keys. So none of these settings
 //! ends because its key is gone: the file has to say that it ends, or the node has to restart.
 
-use crate::config::web::{ClientAuthentication, WebConfig};
+use crate::config::web::{ClientAuthentication, TlsServerConfig, WebConfig};
 
 /// What a file says of each such setting.
 #[derive(Debug, Default)]
@@ -25,6 +25,8 @@ impl Guards {
         let policy = config.tls().and_then(|tls| tls.client_auth_type);
         let is_required = policy.map(ClientAuthentication::is_required);
         let has_names = config.tls().is_some_and(|tls| tls.client_allowed_sans.is_some());
+        let has_authority = config.tls().is_some_and(TlsServerConfig::has_authority);
+        let is_asked = policy.map(|policy| policy != ClientAuthentication::NoClientCert);
         Self(vec![
             Guard {
                 key: "basic_auth_users",
@@ -35,6 +37,12 @@ impl Guards {
                 key: "client_auth_type",
                 is_on: is_required,
                 remedy: "write `client_auth_type: NoClientCert`",
+            },
+            Guard {
+                key: "client_ca_file",
+                // Without it, the system's authorities are trusted. Where no certificate is asked for, there can be none.
+                is_on: if has_authority { Some(true) } else { is_asked.filter(|is| !is) },
+                remedy: "restart the node",
             },
             Guard {
                 key: "client_allowed_sans",

@@ -104,6 +104,19 @@ async fn a_file_that_is_cut_off_lets_nobody_in_without_a_certificate() {
 }
 
 #[tokio::test]
+async fn a_file_that_is_cut_off_before_its_authority_does_not_trust_those_of_the_system() {
+    let files = Files::new();
+    let cut = "tls_server_config:\n  cert_file: server.pem\n  key_file: server.key\n  \
+               client_auth_type: RequireAndVerifyClientCert\n";
+    let bench = files.start(Some(&format!("{cut}  client_ca_file: ca.pem")), None).await.unwrap();
+    files.write("web.yml", cut);
+    pass(CHANGE_TIME).await;
+    assert_eq!(metric(&bench, READ), "0");
+    let answer = files.ask(&TlsClient::with("client"), &bench, "").await;
+    assert_eq!(answer.unwrap(), "200 Hello World!", "its own authority is still the one");
+}
+
+#[tokio::test]
 async fn who_never_begins_a_handshake_is_given_up() {
     let files = Files::new();
     let bench = files.start(Some(&format!("tls_server_config: {{{SERVER}}}")), None).await.unwrap();
