@@ -11,9 +11,11 @@
 //! They learn that the reader is gone from the channel, and stop at the next tile or block.
 //!
 //! What takes less time than waking a worker is answered at once, in the caller's task: the newest samples of
-//! a few series, or their last hours, as far as these are in memory. How much that may be is counted in samples.
+//! a few series, or their last hours, as far as these are in memory. How much that may be is counted in samples. What takes
+//! long is computed with a low [`priority`].
 
 mod backlog;
+mod job_rt;
 mod worker_pool;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -23,17 +25,14 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use std::vec::IntoIter;
 
-use arrow_array::RecordBatch;
-use chassis::blocking;
+use chassis::{blocking, priority};
 use cluster::FragmentMessage;
-use cluster::client::{CachedSteps, FragmentStream, ResumePoint};
+use cluster::client::{CachedSteps, FragmentStream};
 use futures::StreamExt;
 use head::Head;
 use head::select::RemainingFragment;
 use model::{Failure, FailureKind, PartitionId, TimeRange};
-use promql::annotation::{Annotation, AnnotationSet};
 use promql::fragment::Fragment;
-use promql::meter::Meter;
 use promql::op::{OpError, OperatorRuntime};
 use promql::roster::SharedRoster;
 use promql::run::{BoundFragment, FragmentEnd, FragmentSink};
@@ -44,11 +43,16 @@ use tokio::time::Instant;
 use crate::config::Config;
 use crate::planted::{self, Bug};
 use backlog::Backlog;
+use job_rt::{JobRt, JobSink};
 use worker_pool::WorkerPool;
 
 /// Cells of one head beyond which a fragment is worth more than one worker: waking another thread
 /// takes longer than computing that many.
 const CELLS_ALONE_MAX: usize = 4096;
+
+/// Cells, or series, of all heads beyond which a fragment gives way to writes and to smaller ones. Either takes some 5 ms.
+const LARGE_CELLS: usize = 1 << 19;
+const LARGE_SERIES: usize = 1 << 15;
 
 /// Series that may be looked at for an answer at once, in all heads together. Each takes some nanoseconds.
 const CHECKED_AT_ONCE_MAX: usize = 2048;
@@ -106,27 +110,6 @@ struct Job {
 struct MessageStream {
     job: Arc<Job>,
     messages: Receiver<Result<FragmentMessage, Failure>>,
-}
-
-/// What kernels need from this place.
-#[derive(Debug)]
-struct JobRt<'a> {
-    job: &'a Job,
-    sender: &'a Sender<Result<FragmentMessage, Failure>>,
-    /// Of one head.
-    annotations: AnnotationSet,
-    /// What the labels of its series were charged, until whoever gets them is charged for them.
-    label_bytes: AtomicUsize,
-}
-
-/// Sends one head's results.
-#[derive(Debug)]
-struct JobSink<'a> {
-    partition: PartitionId,
-    rt: &'a JobRt<'a>,
-    /// Goes with the roster, as the next one does.
-    resume_point: Option<ResumePoint>,
-    complete: TimeRange,
 }
 
 /// Runs `fragment` on each of `heads`, for a caller that has `known` of it if it keeps answers. The
@@ -277,23 +260,37 @@ impl Job {
         sender: &Sender<Result<FragmentMessage, Failure>>,
     ) -> Result<(), OpError> {
         let Some(head) = self.take(taken) else { return Ok(()) };
-        let partition = head.partition();
-        let (annotations, label_bytes) = (AnnotationSet::default(), AtomicUsize::new(0));
-        let rt = JobRt { job: self, sender, annotations, label_bytes };
-        rt.check()?;
-        let started = Instant::now();
-        let (mut remaining, selecting) = match at_hand.next() {
-            Some(Selected { remaining, took }) => (remaining, took),
-            None => {
-                let known = self.known.as_deref();
-                let remaining = RemainingFragment::new(head, &self.fragment, known);
-                // Never what is at hand: others would take heads that are selected here already.
-                if remaining.cells() > CELLS_ALONE_MAX {
-                    self.share(sender);
-                }
-                (remaining, Duration::ZERO)
+        JobRt::new(self, sender).check()?;
+        let selected = at_hand.next().unwrap_or_else(|| {
+            let started = Instant::now();
+            let remaining = RemainingFragment::new(head, &self.fragment, self.known.as_deref());
+            // Never what is at hand: others would take heads that are selected here already.
+            if remaining.cells() > CELLS_ALONE_MAX && !priority::is_low() {
+                self.share(sender);
             }
-        };
+            Selected { remaining, took: started.elapsed() }
+        });
+        let is_large = self.is_large(&selected.remaining);
+        let others = || self.run_heads(taken + 1, at_hand, sender);
+        let run = || self.run_head(head.partition(), selected, others, sender);
+        if is_large { priority::run_low(run) } else { run() }
+    }
+
+    /// Whether all heads together will take more than some milliseconds, if the others are like this one.
+    fn is_large(&self, remaining: &RemainingFragment<'_>) -> bool {
+        let of_all = |count: usize| count.saturating_mul(self.heads.len());
+        of_all(remaining.cells()) > LARGE_CELLS || of_all(remaining.label_sets()) > LARGE_SERIES
+    }
+
+    /// Sends the series of one head, has the `others` of this worker run, and sends its samples.
+    fn run_head(
+        &self,
+        partition: PartitionId,
+        Selected { mut remaining, took: selecting }: Selected<'_>,
+        others: impl FnOnce() -> Result<(), OpError>,
+        sender: &Sender<Result<FragmentMessage, Failure>>,
+    ) -> Result<(), OpError> {
+        let (rt, started) = (JobRt::new(self, sender), Instant::now());
         rt.charge(&mut remaining)?;
         let all = planted::has(Bug::CompleteWithoutWhatLeft);
         let complete = if all { TimeRange::ALL } else { remaining.complete() };
@@ -307,11 +304,11 @@ impl Job {
         };
         let binding = selecting + started.elapsed();
         // The rosters of the other heads come before the samples of this one.
-        self.run_heads(taken + 1, at_hand, sender)?;
+        others()?;
         let started = Instant::now();
         let ended = bound.map(|bound| bound.run(&mut sink)).transpose()?;
         let FragmentEnd { samples_read, counts } = ended.unwrap_or_default();
-        let (took, annotations) = (binding + started.elapsed(), rt.annotations.take());
+        let (took, annotations) = (binding + started.elapsed(), rt.take_annotations());
         let (source, store_reads) = (partition.into(), None);
         sink.send(FragmentMessage::End {
             source,
@@ -362,122 +359,6 @@ impl Drop for MessageStream {
     fn drop(&mut self) {
         self.job.backlog.end();
     }
-}
-
-// === impl JobRt ===
-
-impl JobRt<'_> {
-    /// Charges the list of series, and their labels unless only groups matter.
-    fn charge(&self, remaining: &mut RemainingFragment<'_>) -> Result<(), OpError> {
-        self.reserve(remaining.series_bytes())?;
-        if self.job.fragment.aggregate.is_none() {
-            let mut meter = Meter::new(self);
-            remaining.write_roster(&mut meter)?;
-            self.label_bytes.store(meter.finish()?, Ordering::Relaxed);
-        }
-        Ok(())
-    }
-
-    /// Waits until a tile of so many bytes may be sent.
-    fn await_room(&self, bytes: usize) -> Result<(), OpError> {
-        let Job { backlog, limits, deadline, .. } = self.job;
-        if backlog.put(bytes) {
-            return Ok(());
-        }
-        let _place = limits.pool.slot_to_wait()?;
-        if backlog.put_within(bytes, deadline.saturating_duration_since(Instant::now())) {
-            return Ok(());
-        }
-        self.check()?;
-        Err(gone())
-    }
-}
-
-impl OperatorRuntime for JobRt<'_> {
-    fn reserve(&self, bytes: usize) -> Result<(), OpError> {
-        self.job.fragment.account.reserve(bytes)?;
-        let used = self.job.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        if used <= self.job.limits.bytes_max {
-            return Ok(());
-        }
-        self.release(bytes);
-        Err(OpError::new(
-            FailureKind::Execution,
-            "err-varve-query-memory",
-            format!(
-                "the query needs {used} bytes on this ingester, more than {} \
-                 (--ingester.query-bytes-max); select fewer series, or aggregate them",
-                self.job.limits.bytes_max
-            ),
-        ))
-    }
-
-    fn release(&self, bytes: usize) {
-        self.job.release(bytes);
-    }
-
-    fn check(&self) -> Result<(), OpError> {
-        if self.sender.is_closed() {
-            return Err(gone());
-        }
-        self.job.fragment.account.check()?;
-        if Instant::now() >= self.job.deadline {
-            let timeout = self.job.limits.timeout;
-            let message = format!("query timed out after {timeout:?} in query execution");
-            return Err(OpError::new(FailureKind::Timeout, "err-varve-query-timeout", message));
-        }
-        Ok(())
-    }
-
-    fn count_samples(&self, samples: usize) -> Result<(), OpError> {
-        let samples = samples as u64;
-        let read = self.job.samples.fetch_add(samples, Ordering::Relaxed) + samples;
-        if read <= self.job.limits.samples_max {
-            return Ok(());
-        }
-        Err(OpError::new(
-            FailureKind::Execution,
-            "err-varve-query-samples",
-            format!(
-                "query processing would load too many samples into memory in query execution: \
-                 more than {} (--ingester.query-samples-max)",
-                self.job.limits.samples_max
-            ),
-        ))
-    }
-
-    fn annotate(&self, annotation: Annotation) {
-        self.annotations.add(annotation);
-    }
-}
-
-// === impl JobSink ===
-
-impl JobSink<'_> {
-    fn send(&self, message: FragmentMessage) -> Result<(), OpError> {
-        self.rt.sender.try_send(Ok(message)).map_err(|_| gone())
-    }
-}
-
-impl FragmentSink for JobSink<'_> {
-    fn roster(&mut self, roster: SharedRoster) -> Result<(), OpError> {
-        let (source, complete, resume_point) =
-            (self.partition.into(), self.complete, self.resume_point.take());
-        self.send(FragmentMessage::Roster { source, roster, complete, resume_point })?;
-        self.rt.release(self.rt.label_bytes.swap(0, Ordering::Relaxed));
-        Ok(())
-    }
-
-    fn tile(&mut self, tile: RecordBatch) -> Result<(), OpError> {
-        let bytes = tile.get_array_memory_size();
-        self.rt.reserve(bytes)?;
-        self.rt.await_room(bytes)?;
-        self.send(FragmentMessage::Tile { source: self.partition.into(), tile })
-    }
-}
-
-fn gone() -> OpError {
-    OpError::new(FailureKind::Canceled, "err-varve-query-canceled", "query was canceled")
 }
 
 fn panicked() -> Failure {

@@ -59,6 +59,9 @@ const SUBQUERY_STEP_MS: i64 = 60_000;
 /// Rules that may wait for their turn. The ruler has few of them begin at a time, so mostly none does.
 const RULES_QUEUED_MAX: usize = 10_000;
 
+/// A query waits for the run of an equal one for at most this part of its timeout.
+const SHARED_WAIT_PARTS: u32 = 10;
+
 /// Evaluates queries.
 #[derive(Debug, Clone)]
 pub(crate) struct QueryEngine {
@@ -273,8 +276,9 @@ impl QueryEngine {
         let for_all = |answer: &QueryAnswer| {
             !answer.as_ref().is_err_and(|it| it.kind == FailureKind::Timeout)
         };
-        let answer = self.runs.answer(key, deadline, run, for_all).await;
-        let (answer, owner) = answer.ok_or_else(|| timed_out("query queue").failure)?;
+        // A slow query needs its time for its own run.
+        let wait_until = started + (deadline - started) / SHARED_WAIT_PARTS;
+        let (answer, owner) = self.runs.answer(key, wait_until, run, for_all).await;
         if owner == RunOwner::Other {
             self.shared.metrics.shared_queries.inc();
         }

@@ -68,7 +68,7 @@ pub fn outlet<T>(ahead: usize) -> (Outlet<T>, mpsc::Receiver<T>) {
     (Outlet { sender, is_in_turn }, receiver)
 }
 
-fn is_in_turn() -> bool {
+pub(crate) fn is_in_turn() -> bool {
     Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread
 }
 

@@ -32,6 +32,7 @@ pub mod jitter;
 pub mod limits;
 mod listener;
 pub mod network;
+pub mod priority;
 pub mod process;
 mod profile;
 pub mod readiness;

@@ -4,7 +4,8 @@
 //! during a run waits for its end, and shares the next one with all who have waited. So however many ask at once, their
 //! query runs twice, and the second run has the first one's steps from the result cache.
 //!
-//! A run belongs to the request that has begun it. If that is dropped, the next one in line runs the query.
+//! A run belongs to the request that has begun it. If that is dropped, the next one in line runs the query. Whoever has
+//! waited for too long runs it alone, while there is still time for that.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -54,28 +55,34 @@ const ALONE: usize = 2;
 
 impl<K: Eq + Hash + Send + Sync, T: Clone + Send> SharedRuns<K, T> {
     /// The answer of a run that begins after this call: that of `run`, or of another caller with an equal key.
-    /// `None` if there is no turn by `deadline`. An answer that is not `for_all` stays with whoever has run.
+    /// Without a turn by `wait_until`, it is that of `run`. An answer that is not `for_all` stays with whoever has run.
     pub(super) async fn answer<F: Future<Output = T> + Send>(
         &self,
         key: K,
-        deadline: Instant,
+        wait_until: Instant,
         run: impl FnOnce() -> F + Send,
         for_all: fn(&T) -> bool,
-    ) -> Option<(T, RunOwner)> {
+    ) -> (T, RunOwner) {
         let waiter = self.enter(key);
-        let line = waiter.line.as_ref()?;
+        let line = waiter.line.as_ref().expect("it has its line until it is dropped");
         let begun_before = line.begun.load(Ordering::SeqCst);
-        let mut turn = timeout_at(deadline, line.turn.lock()).await.ok()?;
-        if let Some((_, answer)) = turn.as_ref().filter(|(number, _)| *number > begun_before) {
-            return Some((answer.clone(), RunOwner::Other));
+        let mut turn = timeout_at(wait_until, line.turn.lock()).await.ok();
+        let newest = turn.as_deref().and_then(Option::as_ref);
+        if let Some((_, answer)) = newest.filter(|(number, _)| *number > begun_before) {
+            return (answer.clone(), RunOwner::Other);
         }
-        *turn = None;
+        if let Some(turn) = &mut turn {
+            **turn = None;
+        }
         let number = line.begun.fetch_add(1, Ordering::SeqCst) + 1;
         let answer = run().await;
-        if Arc::strong_count(line) > ALONE && for_all(&answer) {
-            *turn = Some((number, answer.clone()));
+        if let Some(turn) = &mut turn
+            && Arc::strong_count(line) > ALONE
+            && for_all(&answer)
+        {
+            **turn = Some((number, answer.clone()));
         }
-        Some((answer, RunOwner::Caller))
+        (answer, RunOwner::Caller)
     }
 
     fn enter(&self, key: K) -> Waiter<'_, K, T> {
@@ -126,14 +133,14 @@ mod tests {
             Self { shared: SharedRuns::default(), begun: 0.into(), ends: Semaphore::new(0) }
         }
 
-        async fn ask(&self, key: &'static str, for_all: fn(&u64) -> bool) -> Option<u64> {
+        async fn ask(&self, key: &'static str, for_all: fn(&u64) -> bool) -> u64 {
             let run = async || {
                 let number = self.begun.fetch_add(1, Ordering::SeqCst) + 1;
                 self.ends.acquire().await.unwrap().forget();
                 number
             };
-            let deadline = Instant::now() + Duration::from_secs(60);
-            self.shared.answer(key, deadline, run, for_all).await.map(|(number, _)| number)
+            let wait_until = Instant::now() + Duration::from_secs(60);
+            self.shared.answer(key, wait_until, run, for_all).await.0
         }
 
         /// The answers to `keys`, which all arrive while the first one runs.
@@ -142,7 +149,7 @@ mod tests {
             let mut all = pin!(join_all(keys.iter().map(|key| runs.ask(key, for_all))));
             assert!(poll!(&mut all).is_pending());
             runs.ends.add_permits(keys.len());
-            let answers = all.await.into_iter().flatten().collect();
+            let answers = all.await;
             assert!(runs.shared.lines.lock().is_empty(), "nothing is kept");
             answers
         }
@@ -166,14 +173,16 @@ mod tests {
         assert!(poll!(&mut first).is_pending() && poll!(&mut second).is_pending());
         drop(first);
         runs.ends.add_permits(1);
-        assert_eq!(second.await, Some(2));
+        assert_eq!(second.await, 2);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn nobody_waits_beyond_the_deadline() {
+    async fn who_has_waited_for_too_long_runs_alone() {
         let runs = Runs::new();
         let mut first = pin!(runs.ask("a", |_| true));
         assert!(poll!(&mut first).is_pending());
-        assert_eq!(runs.ask("a", |_| true).await, None);
+        // The first is not polled any more, and so keeps its turn.
+        runs.ends.add_permits(2);
+        assert_eq!(runs.ask("a", |_| true).await, 2);
     }
 }

@@ -1,0 +1,96 @@
+//! Work that gives way to everything else that the process does.
+//!
+//! The kernel shares the cores evenly among the threads that want one, so a query over everything took half of them from writes.
+//! Such work gets a thread with a lower priority: all of an idle core, and a twelfth of one that others want.
+//!
+//! The thread is made for the work and ends with it. Only root could raise its priority again, so it is of no use to a pool.
+
+use std::cell::Cell;
+use std::panic::resume_unwind;
+use std::thread;
+
+use parking_lot::Mutex;
+use thread_priority::{ThreadPriority, set_current_thread_priority};
+use tokio::runtime::Handle;
+
+use crate::blocking;
+
+/// Of 99. On Linux it is the nice value 11.
+const LOW: u8 = 20;
+
+thread_local! {
+    static IS_LOW: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Does `work` with a low priority, and blocks until it is done. That costs some 50 µs. Call it inside the runtime.
+///
+/// The work MUST NOT start threads, nor [blocking] work: these would inherit its priority.
+pub fn run_low<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+    if is_low() || blocking::is_in_turn() {
+        return work();
+    }
+    let (runtime, work) = (Handle::current(), Mutex::new(Some(work)));
+    let run = || {
+        let work = work.lock().take();
+        work.expect("it is taken by one thread, or else by its caller")()
+    };
+    let run_lowered = || {
+        let _entered = runtime.enter();
+        lower();
+        run()
+    };
+    thread::scope(|scope| {
+        match thread::Builder::new().name("varve-low".to_owned()).spawn_scoped(scope, run_lowered) {
+            Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+            // The system has no thread left.
+            Err(_) => run(),
+        }
+    })
+}
+
+/// Whether this is the thread of such work.
+#[must_use]
+pub fn is_low() -> bool {
+    IS_LOW.get()
+}
+
+fn lower() {
+    IS_LOW.set(true);
+    let Ok(low) = LOW.try_into() else { return };
+    // As when the whole process has a lower one.
+    if let Err(error) = set_current_thread_priority(ThreadPriority::Crossplatform(low)) {
+        tracing::debug!(%error, "a thread keeps its priority");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The nice value of this thread: the 19th field, and so the 17th behind its name (`proc_pid_stat(5)`).
+    fn nice() -> i32 {
+        let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+        stat.rsplit_once(')').unwrap().1.split_whitespace().nth(16).unwrap().parse().unwrap()
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_work_has_a_low_priority_and_its_caller_keeps_its_own() {
+        let before = nice();
+        let here = || (thread::current().id(), nice());
+        let (outer, inner) = run_low(|| (here(), run_low(here)));
+        assert!(outer.1 >= 11, "{outer:?}");
+        assert_eq!(inner, outer, "one thread is enough");
+        assert_eq!((nice(), is_low()), (before, false));
+    }
+
+    #[tokio::test]
+    async fn in_a_runtime_of_one_thread_it_is_done_in_turn() {
+        assert_eq!(run_low(|| thread::current().id()), thread::current().id());
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    #[should_panic(expected = "a bug")]
+    async fn its_panic_is_that_of_its_caller() {
+        run_low(|| panic!("a bug"));
+    }
+}
