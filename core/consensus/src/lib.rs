@@ -28,6 +28,7 @@
 #![recursion_limit = "256"]
 
 mod codec;
+mod early_election;
 mod election;
 mod environment;
 mod fork;

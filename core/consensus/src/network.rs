@@ -7,6 +7,7 @@
 pub(crate) mod acknowledged;
 pub(crate) mod append;
 mod ballot;
+mod commit_notices;
 pub(crate) mod control;
 pub(crate) mod install;
 
@@ -215,6 +216,7 @@ impl NetStreamAppend<TypeConfig> for Peer {
                 let (channel, window) = (link.data.clone(), link.window.clone());
                 let acknowledged = peer.acknowledged.clone();
                 let input = input.inspect(move |request| acknowledged.lead_by(&request.vote));
+                let input = commit_notices::without_needless(input);
                 let answers = append::append(channel, peer.way(), input, window).await;
                 let heard = answers.map_err(unreachable)?.map(|answer| {
                     let answer = answer.map_err(unreachable)?;

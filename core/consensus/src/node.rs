@@ -79,7 +79,7 @@ impl RaftNode {
     /// What takes the messages of other nodes, to be mounted where these reach the node.
     #[must_use]
     pub fn service(&self) -> RaftServer<RaftService> {
-        RaftService::server(self.replicas.clone())
+        RaftService::server(self.replicas.clone(), self.transport.tasks().clone())
     }
 
     /// How long its replicas have to wait for elections.

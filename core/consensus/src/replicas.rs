@@ -132,6 +132,11 @@ impl Replicas {
         stopped.insert(id, Instant::now());
     }
 
+    /// The Raft cores of all of them.
+    pub(crate) fn cores(&self) -> Vec<Raft<TypeConfig, StateMachine>> {
+        self.shared.live.read().values().map(|replica| replica.raft.clone()).collect()
+    }
+
     /// The replica that `way` leads to.
     ///
     /// # Errors

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use chassis::blocking;
+use chassis::{Tasks, blocking};
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use parking_lot::Mutex;
@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::{info, warn};
 
+use crate::early_election::HeartbeatStream;
 use crate::message::{self, MESSAGE_BYTES_MAX, Malformed};
 use crate::network::install::INSTALLS_MAX;
 use crate::replicas::{LocalReplica, MessageRefusal, Replicas};
@@ -36,6 +37,7 @@ const ANSWERS_PER_MESSAGE_MAX: usize = 256;
 #[derive(Debug, Clone)]
 pub struct RaftService {
     replicas: Replicas,
+    tasks: Tasks,
     installs: Arc<Semaphore>,
     piece_timeout: Duration,
     /// Why the last checkpoint was not taken, if it was not. Its leader tries again at once, and mostly hears the same.
@@ -46,13 +48,14 @@ pub struct RaftService {
 
 impl RaftService {
     /// The service, ready to be mounted.
-    pub(crate) fn server(replicas: Replicas) -> RaftServer<Self> {
-        Self::with_timeout(PIECE_TIMEOUT, replicas)
+    pub(crate) fn server(replicas: Replicas, tasks: Tasks) -> RaftServer<Self> {
+        Self::with_timeout(PIECE_TIMEOUT, replicas, tasks)
     }
 
-    fn with_timeout(piece_timeout: Duration, replicas: Replicas) -> RaftServer<Self> {
+    fn with_timeout(piece_timeout: Duration, replicas: Replicas, tasks: Tasks) -> RaftServer<Self> {
         let installs = Arc::new(Semaphore::new(INSTALLS_MAX));
-        let service = Self { replicas, installs, piece_timeout, last_failure: Arc::default() };
+        let service =
+            Self { replicas, tasks, installs, piece_timeout, last_failure: Arc::default() };
         RaftServer::new(service).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
@@ -132,7 +135,8 @@ impl Raft for RaftService {
         &self,
         request: Request<Streaming<Calls>>,
     ) -> Result<Response<Self::ControlStream>, Status> {
-        let (replicas, broken) = (self.replicas.clone(), self.replicas.clone());
+        let broken = self.replicas.clone();
+        let stream = HeartbeatStream::new(self.replicas.clone(), self.tasks.clone());
         // After what cannot be read nothing is, or the same bytes would be refused without end.
         let batches = stream::try_unfold(request.into_inner(), move |mut requests| {
             let broken = broken.clone();
@@ -145,7 +149,7 @@ impl Raft for RaftService {
             batches.map_ok(|batch| stream::iter(batch.calls).map(Ok::<_, Status>)).try_flatten();
         let answers = calls
             .map(move |call| {
-                let replicas = replicas.clone();
+                let replicas = stream.replicas();
                 async move { Ok::<_, Status>(replicas.answer(call?).await) }
             })
             .buffer_unordered(CALLS_MAX)

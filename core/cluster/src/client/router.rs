@@ -118,7 +118,11 @@ impl PartitionRouter {
             if routed.lacking.is_empty() || !may_repeat || Instant::now() + pause >= give_up {
                 break;
             }
-            jitter::sleep(pause).await;
+            tokio::select! {
+                biased;
+                () = jitter::sleep(pause) => {}
+                () = self.elected(&routed.lacking, topology) => {}
+            }
             pause = (pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
         }
         Ok(routed)
@@ -215,6 +219,17 @@ impl PartitionRouter {
             (Err(_), _) => {}
         }
         outcome
+    }
+
+    /// Completes when one of `partitions` has a leader that was elected since `before`.
+    async fn elected(&self, partitions: &[PartitionId], before: &Topology) {
+        let is_elected = |now: &Arc<Topology>| {
+            let mut pairs =
+                partitions.iter().filter_map(|id| now.partition(*id).zip(before.partition(*id)));
+            pairs.any(|(now, before)| now.leader.is_some() && now.term > before.term)
+        };
+        // It never fails: `self` holds the sender.
+        self.topology.subscribe().wait_for(is_elected).await.ok();
     }
 
     /// Completes when a node other than `id` has been elected leader of one of `partitions` since `before`: then `id` is

@@ -1,5 +1,6 @@
 //! Groups of three replicas that speak over real sockets, on stores that lose what was not synced.
 
+mod early_election;
 mod lost;
 mod resume;
 mod room;
@@ -461,7 +462,7 @@ async fn a_checkpoint_that_does_not_come_is_given_up() {
     let surroundings = Arc::<Surroundings>::default();
     let replicas = Replicas::new(CLUSTER, Arc::<Surroundings>::clone(&surroundings));
     replicas.add(node.group.id(), node.raft.replicas.find(&way).unwrap());
-    let service = RaftService::with_timeout(TIMEOUT, replicas);
+    let service = RaftService::with_timeout(TIMEOUT, replicas, node.context.tasks.clone());
     node.server.install(mount(axum::Router::new(), service));
     let address = node.address();
     let channel = Dialer::new(node.context.tasks.clone(), None).channel(&address).unwrap();
