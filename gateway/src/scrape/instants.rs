@@ -15,6 +15,12 @@ use super::target::Target;
 /// A sample has the grid's instant as its time if the request is late by at most this part of the interval.
 const LATE_PARTS: i64 = 100;
 
+/// Targets are asked in slots of this length, all of one slot at once. When each had a moment of its own, a scrape woke an idle
+/// node and found the CPU's caches cold, which was half of what it cost (docs/decisions/0034).
+const SLOT_MS_MAX: i64 = 250;
+/// A short interval has shorter slots, so that there are this many: the requests of a slot have to begin before they are late.
+const SLOTS_MIN: i64 = 16;
+
 /// The longest sleep. The clock may be set meanwhile.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
@@ -68,7 +74,8 @@ impl Grid {
         let hash = xxh3_64_with_seed(key.as_bytes(), xxh3_64(&cluster));
         let interval_ms = interval_ms.max(1);
         let offset_ms = (hash % interval_ms.unsigned_abs()).cast_signed();
-        Self { interval_ms, offset_ms }
+        let slot_ms = (interval_ms / SLOTS_MIN).clamp(1, SLOT_MS_MAX);
+        Self { interval_ms, offset_ms: offset_ms / slot_ms * slot_ms }
     }
 
     pub(super) const fn interval_ms(self) -> i64 {
@@ -194,6 +201,8 @@ impl Eq for Due {}
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -227,11 +236,21 @@ mod tests {
     }
 
     #[test]
+    fn targets_share_a_few_slots() {
+        let slots = |interval_ms| {
+            let grid =
+                |i| Grid::new(&format!("job http://example.com:80/{i}"), [7; 16], interval_ms);
+            (0..5_000).map(|i| grid(i).offset_ms).collect::<BTreeSet<_>>().len()
+        };
+        assert_eq!([5, 800, 2_000, 15_000].map(slots), [5, 16, 16, 60]);
+    }
+
+    #[test]
     fn the_grid_stays_when_varve_is_built_anew() {
         let key = "node http://10.0.0.1:9100/metrics";
         // Clusters with other ids ask at other times.
         let offsets = [[0; 16], [1; 16]].map(|id| Grid::new(key, id, 15_000).offset_ms);
-        assert_eq!(offsets, [1330, 4029]);
+        assert_eq!(offsets, [1250, 4000]);
     }
 
     #[test]
