@@ -150,6 +150,13 @@ impl Fingerprint {
         self.0.to_le_bytes()
     }
 
+    /// One for this text as a name and another one as its value. Both are secret and random, so there is nothing to mix; the
+    /// rotation tells `a="b"` from `b="a"`.
+    #[inline]
+    pub(crate) const fn with_value(self, value: Self) -> Self {
+        Self(self.0 ^ value.0.rotate_left(1))
+    }
+
     #[inline]
     const fn shard(self) -> usize {
         (self.0 >> 124) as usize

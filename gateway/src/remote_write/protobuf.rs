@@ -108,6 +108,17 @@ impl<'a> MessageReader<'a> {
         }
     }
 
+    /// The next field if it is this one, which MUST be below 16, and is a message of less than 128 bytes. The same as
+    /// [`MessageReader::tag`] and [`MessageReader::message`], whose results are too large for registers.
+    #[inline]
+    pub(crate) fn short_message(&mut self, field: u8) -> Option<Self> {
+        let [key, len @ 0..0x80, rest @ ..] = self.rest() else { return None };
+        let bytes = rest.get(..usize::from(*len)).filter(|_| *key == field << 3 | LEN)?;
+        let message = Self::new(bytes, self.offset() + 2);
+        self.advance(2 + bytes.len());
+        Some(message)
+    }
+
     /// A varint of at most 64 bits.
     #[inline]
     pub(crate) fn varint(&mut self) -> Result<u64, ProtobufError> {
@@ -267,4 +278,28 @@ pub(crate) const fn varint_of_word(word: u64) -> Option<(u64, usize)> {
 #[expect(clippy::cast_possible_truncation, reason = "as every protobuf library does")]
 pub(crate) const fn low32(varint: u64) -> u32 {
     varint as u32
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::{any, prop, prop_assert_eq, prop_oneof, proptest};
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_short_message_is_what_its_tag_and_length_say(
+            key in prop_oneof![3 => 0x28..0x2c_u8, 1 => any::<u8>()],
+            len in prop_oneof![3 => 0..12_u8, 1 => any::<u8>()],
+            rest in prop::collection::vec(any::<u8>(), 0..12),
+        ) {
+            let bytes = [vec![key, len], rest].concat();
+            let (mut short, mut plain) = (MessageReader::new(&bytes, 9), MessageReader::new(&bytes, 9));
+            if let Some(message) = short.short_message(5) {
+                let tag = plain.tag().unwrap().unwrap();
+                prop_assert_eq!((tag.field, plain.message(tag).unwrap().range()), (5, message.range()));
+            }
+            prop_assert_eq!(short.offset(), plain.offset());
+        }
+    }
 }

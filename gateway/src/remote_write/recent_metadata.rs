@@ -1,9 +1,9 @@
 //! Which metadata has just been stored. Remote write 2.0 repeats that of a family with each of its series in each request,
 //! and 1.0 once a minute, which is enough for ingesters to know that it is still sent.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
+use hashbrown::HashTable;
 use parking_lot::RwLock;
 use tokio::time::Instant;
 
@@ -22,8 +22,16 @@ pub(crate) struct RecentMetadata(RwLock<Stored>);
 #[derive(Debug)]
 struct Stored {
     since: Instant,
-    /// By family, its type, help and unit.
-    families: HashMap<Fingerprint, Fingerprint>,
+    /// By family. That is a keyed hash already.
+    families: HashTable<MetadataPrint>,
+}
+
+/// The same as one request sees it. That may ask for each of its series: to read the clock and to hash the family again
+/// each time was a tenth of its cost.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RecentView<'a> {
+    recent: &'a RecentMetadata,
+    is_expired: bool,
 }
 
 /// Metadata of a tenant's family.
@@ -37,11 +45,9 @@ pub(crate) struct MetadataPrint {
 // === impl RecentMetadata ===
 
 impl RecentMetadata {
-    /// Whether this was stored within the last minute, and nothing else of its family since.
-    pub(crate) fn has(&self, metadata: MetadataPrint) -> bool {
-        let stored = self.0.read();
-        stored.since.elapsed() < INTERVAL
-            && stored.families.get(&metadata.family) == Some(&metadata.content)
+    /// What was stored within the last minute, for a request that begins now.
+    pub(crate) fn view(&self) -> RecentView<'_> {
+        RecentView { recent: self, is_expired: self.0.read().since.elapsed() >= INTERVAL }
     }
 
     /// Notes what a request has stored, and leaves nothing of it in `metadata`.
@@ -54,9 +60,15 @@ impl RecentMetadata {
             stored.since = Instant::now();
             stored.families.clear();
         }
-        for MetadataPrint { family, content } in metadata.drain(..) {
-            if stored.families.len() < FAMILIES_MAX || stored.families.contains_key(&family) {
-                stored.families.insert(family, content);
+        let families = &mut stored.families;
+        for new in metadata.drain(..) {
+            let has_room = families.len() < FAMILIES_MAX;
+            match families.find_mut(new.hash(), |known| known.family == new.family) {
+                Some(known) => *known = new,
+                None if has_room => {
+                    families.insert_unique(new.hash(), new, MetadataPrint::hash);
+                }
+                None => {}
             }
         }
     }
@@ -64,6 +76,29 @@ impl RecentMetadata {
 
 impl Default for RecentMetadata {
     fn default() -> Self {
-        Self(RwLock::new(Stored { since: Instant::now(), families: HashMap::new() }))
+        Self(RwLock::new(Stored { since: Instant::now(), families: HashTable::new() }))
+    }
+}
+
+// === impl RecentView ===
+
+impl RecentView<'_> {
+    /// Whether this was stored, and nothing else of its family since.
+    pub(crate) fn has(self, metadata: MetadataPrint) -> bool {
+        let is_it = |known: &MetadataPrint| *known == metadata;
+        !self.is_expired && self.recent.0.read().families.find(metadata.hash(), is_it).is_some()
+    }
+
+    /// As [`RecentMetadata::add`].
+    pub(crate) fn add(self, metadata: &mut Vec<MetadataPrint>) {
+        self.recent.add(metadata);
+    }
+}
+
+// === impl MetadataPrint ===
+
+impl MetadataPrint {
+    const fn hash(&self) -> u64 {
+        self.family.low64()
     }
 }

@@ -34,7 +34,7 @@ struct Found {
     histograms: u64,
 }
 
-fn routes() -> Arc<RoutingTable> {
+pub(super) fn routes() -> Arc<RoutingTable> {
     Arc::new(RoutingTable { slots: SlotMap::even(1, 1), partitions: vec![] })
 }
 

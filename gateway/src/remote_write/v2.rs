@@ -20,7 +20,7 @@ use cluster::Written;
 use model::{Failure, shard};
 
 use super::protobuf::{LEN, MessageReader, ProtobufError, low32};
-use super::recent_metadata::{MetadataPrint, RecentMetadata};
+use super::recent_metadata::{MetadataPrint, RecentMetadata, RecentView};
 use super::sample::{self, plain_sample};
 use super::{DecodeError, RequestLimits, Reserve, histogram};
 use crate::batch::{
@@ -48,7 +48,7 @@ pub(crate) struct DecoderV2<'a> {
     limits: RequestLimits,
     samples_left: usize,
     buffers: &'a mut BuffersV2,
-    recent: &'a RecentMetadata,
+    recent: RecentView<'a>,
     /// The metadata of the series before; mostly the next one has the same.
     last_metadata: BatchMetadata,
 }
@@ -116,7 +116,7 @@ impl<'a> DecoderV2<'a> {
         buffers.metadata.clear();
         let series = MessageReader::new(body.get(first..).unwrap_or_default(), first);
         let (samples_left, last_metadata) = (limits.samples_max, BatchMetadata::default());
-        let reader = series;
+        let (reader, recent) = (series, recent.view());
         Ok(Self { body, series, reader, limits, samples_left, buffers, recent, last_metadata })
     }
 
@@ -132,13 +132,18 @@ impl<'a> DecoderV2<'a> {
             if batch.is_full() {
                 break;
             }
-            let Some(tag) = self.reader.tag()? else { return Ok(false) };
-            if tag.field == 5 {
-                let series = self.reader.message(tag)?;
-                self.take_series(series, hasher, batch, rejections)?;
-            } else {
-                self.reader.skip(tag)?;
-            }
+            let series = match self.reader.short_message(5) {
+                Some(series) => series,
+                None => match self.reader.tag()? {
+                    None => return Ok(false),
+                    Some(tag) if tag.field == 5 => self.reader.message(tag)?,
+                    Some(tag) => {
+                        self.reader.skip(tag)?;
+                        continue;
+                    }
+                },
+            };
+            self.take_series(series, hasher, batch, rejections)?;
         }
         Ok(true)
     }
@@ -184,8 +189,15 @@ impl<'a> DecoderV2<'a> {
         before: BatchMark,
     ) -> Result<(BatchSeries, SentMetadata), ProtobufError> {
         let (mut series, mut metadata) = (BatchSeries::default(), SentMetadata::default());
+        if let Some(refs) = message.short_message(1) {
+            series.labels = refs.range();
+        }
         // A sample may be two bytes short; without the limit they would take eight times the body.
-        while batch.items() <= self.samples_left {
+        while batch.items() <= self.samples_left && !message.rest().is_empty() {
+            if let Some(sent) = message.short_message(5) {
+                metadata.read(sent)?;
+                continue;
+            }
             let left = message.rest().len();
             if let Some((sample, len)) = plain_sample(self.body.get(message.offset()..), left) {
                 batch.samples.push(sample);
@@ -252,12 +264,16 @@ impl<'a> DecoderV2<'a> {
             return;
         }
         self.last_metadata = metadata;
+        // Whole symbols are hashed already.
+        let hash = |symbol, text: ByteRange| {
+            let known = symbols.hash_of(symbol).filter(|_| text == symbols.at(symbol));
+            known.unwrap_or_else(|| hasher.fingerprint(text.of(self.body)))
+        };
         hashes.clear();
         hashes.extend_from_slice(&sent.kind.to_le_bytes());
-        for text in [help, unit] {
-            hashes.extend_from_slice(&hasher.fingerprint(text.of(self.body)).to_bytes());
-        }
-        let family = hasher.fingerprint(family.of(self.body));
+        hashes.extend_from_slice(&hash(sent.help, help).to_bytes());
+        hashes.extend_from_slice(&hash(sent.unit, unit).to_bytes());
+        let family = hash(name, family);
         let print = MetadataPrint { family, content: hasher.fingerprint(hashes) };
         if !self.recent.has(print) {
             batch.metadata.push(metadata);

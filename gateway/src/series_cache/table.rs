@@ -17,6 +17,9 @@ pub(super) type Key = [u32; 3];
 /// Slots of a table that holds something.
 const SLOTS_MIN: usize = 64;
 
+/// Slots that a look-up compares at once.
+const NEAR_SLOTS: usize = 4;
+
 /// See the module's documentation.
 #[derive(Debug)]
 pub(super) struct Table {
@@ -44,15 +47,16 @@ impl Table {
         Self { slots: Vec::new(), entries: 0, entries_max, sweeps: 0 }
     }
 
-    /// Brings the slots where `key` would be into the CPU's cache.
+    /// Brings the slots where `key` would be into the CPU's cache. They lie in two of its lines, and to wait for the
+    /// second one was half of a look-up.
     #[inline]
     pub(super) fn touch(&self, key: Key) -> u32 {
-        self.slots.get(self.home(key)).map_or(0, |slot| slot.key[0])
+        self.near_slots(key).map_or(0, |[first, .., last]| first.key[0] ^ last.series)
     }
 
     #[inline]
     pub(super) fn find(&self, key: Key) -> Option<SeriesLocation> {
-        let slot = self.slots.get(self.seek(key)?)?;
+        let slot = self.near_home(key).or_else(|| self.slots.get(self.seek(key)?))?;
         if !slot.is_used {
             return None;
         }
@@ -136,6 +140,22 @@ impl Table {
             self.slots[at] = slot;
             self.entries += 1;
         }
+    }
+
+    /// The first slots from the home of `key`; none at the end of the table.
+    #[inline]
+    fn near_slots(&self, key: Key) -> Option<&[Slot; NEAR_SLOTS]> {
+        self.slots.get(self.home(key)..)?.first_chunk()
+    }
+
+    /// The slot of `key` if it is among these, as most are. The CPU cannot foresee at which one [`Table::seek`] stops, so all
+    /// are compared without a branch.
+    #[inline]
+    fn near_home(&self, key: Key) -> Option<&Slot> {
+        let near = self.near_slots(key)?;
+        let is_alike = |slot: &Slot| u32::from(slot.key[1] == key[1]);
+        let alike = near.iter().rev().fold(0, |bits, slot| bits << 1 | is_alike(slot));
+        near.get(alike.trailing_zeros() as usize).filter(|slot| slot.is_used && slot.key == key)
     }
 
     /// The slot of `key`, or the free one where it belongs. There is always a free one, because a

@@ -45,6 +45,10 @@ impl SymbolTable {
         let (mut reader, mut others) = (MessageReader::new(body, 0), None);
         loop {
             let start = reader.offset();
+            if reader.short_message(5).is_some() {
+                others.get_or_insert(start);
+                continue;
+            }
             let Some(tag) = reader.tag().map_err(DecodeError::ProtobufV2)? else { break };
             if tag.field != 4 {
                 others.get_or_insert(start);
@@ -84,6 +88,12 @@ impl SymbolTable {
         self.texts.get(symbol as usize).copied().unwrap_or_default()
     }
 
+    /// The hash of a symbol's text, once texts are hashed.
+    #[inline]
+    pub(super) fn hash_of(&self, symbol: u32) -> Option<Fingerprint> {
+        self.hashes.get(symbol as usize).copied()
+    }
+
     pub(super) fn has(&self, symbol: u32) -> bool {
         (symbol as usize) < self.texts.len()
     }
@@ -92,10 +102,45 @@ impl SymbolTable {
         self.texts.len()
     }
 
-    /// Writes the hashes of a series' texts to `out`, to be hashed themselves, and returns the symbol of its metric name, if it has one. `None`
+    /// Writes the hashes of a series' labels to `out`, to be hashed themselves, and returns the symbol of its metric name, if it has one. `None`
     /// when `refs` do not name labels.
     #[inline]
     pub(super) fn gather_hashes(
+        &self,
+        refs: Refs<'_>,
+        hasher: &LabelHasher<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<Option<Option<u32>>, ProtobufError> {
+        match self.gather_usual(refs.0.rest(), out) {
+            Some(metric) => Ok(Some(metric)),
+            None => self.gather_any(refs, hasher, out),
+        }
+    }
+
+    /// The same if there are few refs, none of more than two bytes, and all is well with them. To be ready for an error at each
+    /// of a series' twenty numbers was a fifth of what a request costs.
+    #[inline]
+    #[expect(clippy::option_option, reason = "as gather_hashes, which passes it on")]
+    fn gather_usual(&self, mut packed: &[u8], out: &mut Vec<u8>) -> Option<Option<u32>> {
+        if packed.len() * size_of::<Fingerprint>() > HASHES_BYTES_MAX {
+            return None;
+        }
+        out.clear();
+        let mut metric = None;
+        while !packed.is_empty() {
+            let (name, rest) = short_ref(packed)?;
+            let (value, rest) = short_ref(rest)?;
+            out.extend_from_slice(&self.hash_of(name)?.with_value(self.hash_of(value)?).to_bytes());
+            if Some(name) == self.name {
+                metric = Some(value);
+            }
+            packed = rest;
+        }
+        Some(metric)
+    }
+
+    #[cold]
+    fn gather_any(
         &self,
         mut refs: Refs<'_>,
         hasher: &LabelHasher<'_>,
@@ -116,8 +161,8 @@ impl SymbolTable {
                 out.clear();
                 out.extend_from_slice(&hash.to_bytes());
             }
-            out.extend_from_slice(&name_hash.to_bytes());
-            out.extend_from_slice(&value_hash.to_bytes());
+            // One hash a label: those of 15 labels are still short enough for the fast path of xxh3.
+            out.extend_from_slice(&name_hash.with_value(*value_hash).to_bytes());
             if Some(name) == self.name {
                 metric = Some(value);
             }
@@ -163,5 +208,46 @@ impl Iterator for Refs<'_> {
             return None;
         }
         Some(self.0.varint().map(low32))
+    }
+}
+
+/// The first number of a packed field if it has one byte or two, and what follows it.
+#[inline]
+fn short_ref(packed: &[u8]) -> Option<(u32, &[u8])> {
+    match *packed {
+        // The two lengths come in no order that the CPU could learn, so they take the same branch.
+        [low, high, ..] if low & high < 0x80 => {
+            let is_long = low >> 7;
+            let number = u32::from(low & 0x7f) | u32::from(high & is_long.wrapping_neg()) << 7;
+            Some((number, &packed[1 + usize::from(is_long)..]))
+        }
+        [low @ 0..0x80] => Some((low.into(), &[])),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::{any, prop, prop_assert_eq, prop_oneof, proptest};
+
+    use super::*;
+    use crate::remote_write::tests::routes;
+    use crate::series_cache::SeriesCache;
+
+    proptest! {
+        #[test]
+        fn usual_refs_have_the_hashes_that_any_have(
+            packed in prop::collection::vec(prop_oneof![4 => 0..3_u8, 1 => any::<u8>()], 0..24),
+        ) {
+            let cache = SeriesCache::new(1, routes());
+            let hasher = cache.target_hasher(b"a");
+            let hashes = (0..300_u32).map(|text| hasher.fingerprint(&text.to_le_bytes())).collect();
+            let symbols = SymbolTable { texts: Vec::new(), hashes, name: Some(1) };
+            let (mut usual, mut plain) = (Vec::new(), Vec::new());
+            let expected = symbols.gather_any(Refs::new(&packed, 0), &hasher, &mut plain);
+            if let Some(metric) = symbols.gather_usual(&packed, &mut usual) {
+                prop_assert_eq!((Some(Some(metric)), usual), (expected.ok(), plain));
+            }
+        }
     }
 }

@@ -12,7 +12,7 @@ use crate::batch::{
 use crate::exemplar::SentExemplar;
 use crate::labels::SentLabels;
 use crate::rejections::{InvalidHistogram, Rejections};
-use crate::remote_write::recent_metadata::{MetadataPrint, RecentMetadata};
+use crate::remote_write::recent_metadata::{MetadataPrint, RecentMetadata, RecentView};
 use crate::series_cache::CacheView;
 
 /// Reads the samples of one target after the other, all of one tenant.
@@ -25,7 +25,7 @@ pub(super) struct SamplesSource<'a> {
     next: (usize, usize),
     /// Texts of the batch's metadata.
     texts: Vec<u8>,
-    recent: &'a RecentMetadata,
+    recent: RecentView<'a>,
     /// What is stored once all batches are.
     stored: Vec<MetadataPrint>,
 }
@@ -39,7 +39,7 @@ impl<'a> SamplesSource<'a> {
         recent: &'a RecentMetadata,
     ) -> Self {
         let (texts, stored) = (Vec::new(), Vec::new());
-        Self { targets, buckets_max, next: (0, 0), texts, recent, stored }
+        Self { targets, buckets_max, next: (0, 0), texts, recent: recent.view(), stored }
     }
 
     /// Notes that all is stored.
