@@ -7,7 +7,7 @@
 
 mod held;
 mod mail_sink;
-mod rules;
+pub(crate) mod rules;
 mod site;
 mod storm;
 

@@ -5,20 +5,25 @@
 //! away from the others. What the server did not settle (no answer, 429, 5xx) is sent again, the same
 //! bytes, until it is: receivers must be idempotent, and the checker counts copies.
 
+mod together;
+
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use serde::Serialize;
 
 use crate::clock::{Stopwatch, pause};
-use crate::http::{Endpoint, HttpConnection};
+use crate::http::{Endpoint, HttpConnection, Protocol};
 use crate::ledger::{LedgerWriter, LoadPlan, RequestOutcome, RequestSpan, outcome_of};
 use crate::process;
 use crate::template::{Compression, RequestTemplate};
+
+pub(crate) use together::{join, run_beside};
+pub use together::{run_all, run_for};
 
 /// Pause before a request is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -53,6 +58,10 @@ pub struct Pace {
     pub connections: u32,
     /// Samples a second over all connections; none: as fast as the server takes them.
     pub rate: Option<f64>,
+    /// In which version of remote write.
+    pub protocol: Protocol,
+    /// Further headers, each with its line's end.
+    pub headers: &'static str,
     /// Who compresses.
     pub compression: Compression,
     /// Of a hundred acked requests, how many are sent a second time.
@@ -143,6 +152,8 @@ impl Default for Pace {
         Self {
             connections: 4,
             rate: None,
+            protocol: Protocol::V1,
+            headers: "",
             compression: Compression::Patched,
             resend_percent: 0,
             patience: Duration::from_secs(120),
@@ -186,9 +197,10 @@ impl Blast {
     /// The server refuses a request for good, a request stays unsettled longer than the patience, or
     /// the ledger cannot be written.
     pub fn run(&self, stop: &AtomicBool) -> anyhow::Result<BlastReport> {
+        let Pace { protocol, headers, .. } = self.pace;
         let run = Run {
             blast: self,
-            endpoint: Endpoint::new(&self.url, &self.path)?,
+            endpoint: Endpoint { protocol, headers, ..Endpoint::new(&self.url, &self.path)? },
             groups: self.groups(),
             ledger: self
                 .ledger
@@ -232,7 +244,10 @@ impl Blast {
         let starts = (0..n).step_by(*samples_per_request as usize);
         let group = |from: u32| {
             let series = from..n.min(from + samples_per_request);
-            let template = RequestTemplate::new(fleet, series, self.pace.compression);
+            let template = match self.pace.protocol {
+                Protocol::V1 => RequestTemplate::new(fleet, series, self.pace.compression),
+                Protocol::V2 => RequestTemplate::of_v2(fleet, series, self.pace.compression),
+            };
             let state = Mutex::new(GroupState { template, next_q: 0 });
             Group { state, turned: Condvar::new() }
         };
@@ -414,44 +429,6 @@ impl Latency {
         };
         Self { min: at(0), p50: at(50), p90: at(90), p99: at(99), max: at(100) }
     }
-}
-
-/// Runs several loads side by side, each until it is sent or `stop` is set. One that fails ends the others.
-///
-/// # Errors
-/// Those of [`Blast::run`].
-pub fn run_all(loads: &[Blast], stop: &AtomicBool) -> anyhow::Result<Vec<BlastReport>> {
-    thread::scope(|scope| {
-        let senders: Vec<_> = loads.iter().map(|load| scope.spawn(|| load.run(stop))).collect();
-        let reports: Vec<_> = senders.into_iter().map(join).collect();
-        reports.into_iter().collect()
-    })
-}
-
-/// What a thread has come to.
-pub(crate) fn join<T>(thread: ScopedJoinHandle<'_, anyhow::Result<T>>) -> anyhow::Result<T> {
-    thread.join().map_err(|_| anyhow::anyhow!("a thread panicked"))?
-}
-
-/// Stops a run after `duration`, from a thread of its own scope.
-///
-/// # Errors
-/// The run failed.
-pub fn run_for(blast: &Blast, duration: Duration) -> anyhow::Result<BlastReport> {
-    let stop = AtomicBool::new(false);
-    let is_done = AtomicBool::new(false);
-    thread::scope(|scope| {
-        scope.spawn(|| {
-            let watch = Stopwatch::start();
-            while watch.elapsed() < duration && !is_done.load(Ordering::Relaxed) {
-                pause(RETRY_PAUSE);
-            }
-            stop.store(true, Ordering::Relaxed);
-        });
-        let report = blast.run(&stop);
-        is_done.store(true, Ordering::Relaxed);
-        report.context("send the load")
-    })
 }
 
 #[cfg(test)]

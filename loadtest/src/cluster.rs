@@ -13,7 +13,7 @@ use std::sync::atomic::AtomicBool;
 use anyhow::Context;
 use clap::Args;
 
-use crate::blast::{Blast, run_all};
+use crate::blast::{Blast, BlastReport, run_all};
 use crate::clock::now_ms;
 use crate::fleet::{Fleet, Shape};
 use crate::identity::Cadence;
@@ -58,13 +58,14 @@ impl ClusterArgs {
     /// When a cluster does not form or recover, or refuses a request for good. A figure that is not as it must
     /// be is no error.
     pub fn run(&self, out: &mut impl Write) -> anyhow::Result<()> {
-        self.load_and_kill(out)?;
+        let rate = self.load_and_kill(out)?;
         writeln!(out)?;
         let (series, is_tls) = (self.series_moved, self.tls);
-        Relocation { varve: &self.varve, series, is_tls }.run(out)
+        Relocation { varve: &self.varve, series, rate, is_tls }.run(out)
     }
 
-    fn load_and_kill(&self, out: &mut impl Write) -> anyhow::Result<()> {
+    /// Returns the samples a second that are half of what the nodes take.
+    fn load_and_kill(&self, out: &mut impl Write) -> anyhow::Result<f64> {
         let folder = tempfile::tempdir()?;
         let addresses = free_addresses(NODES)?;
         let (varve, folder) = (&*self.varve, folder.path());
@@ -77,10 +78,12 @@ impl ClusterArgs {
             urls.into_iter().zip(0..).map(|(url, node)| self.blast(url, node)).collect();
         writeln!(out, "| three nodes on one machine, each sample on all of them | | must |")?;
         writeln!(out, "|---|---|---|")?;
-        measure(&nodes.process_ids(), &loads, out)?;
+        let half = measure(&nodes.process_ids(), &loads, out)? / 2.0;
+        let p99_ms = p99_ms(&run_all(&at_rate(&loads, half), &AtomicBool::new(false))?);
+        writeln!(out, "| ack p99 at half that load, ms | {p99_ms:.1} | < 50 |")?;
         let seconds = revival::seconds(&mut nodes, &loads)?;
         writeln!(out, "| all ready and answering after kill -9 of all, s | {seconds:.1} | ≤ 30 |")?;
-        Ok(())
+        Ok(half)
     }
 
     fn blast(&self, url: String, node: usize) -> Blast {
@@ -100,24 +103,40 @@ impl ClusterArgs {
     }
 }
 
-/// Sends the loads, and tells what they took of these processes.
-fn measure(ids: &[u32], loads: &[Blast], out: &mut impl Write) -> anyhow::Result<()> {
+/// Sends the loads, and tells what they took of these processes. Returns the samples a second.
+fn measure(ids: &[u32], loads: &[Blast], out: &mut impl Write) -> anyhow::Result<f64> {
     let cpu_seconds = || ids.iter().map(|id| process::cpu_seconds(*id)).sum::<Result<f64, _>>();
     let before = cpu_seconds()?;
     let reports = run_all(loads, &AtomicBool::new(false))?;
     let cpu_us = (cpu_seconds()? - before) * 1e6;
     let samples: u64 = reports.iter().map(|report| report.samples_acked).sum();
     let seconds = reports.iter().map(|report| report.seconds).fold(0.0, f64::max);
-    let p99_ms = reports.iter().map(|report| report.latency_ms.p99).fold(0.0, f64::max);
     let memory = ids.iter().map(|id| process::peak_memory_bytes(*id));
     let memory = memory.collect::<anyhow::Result<Vec<u64>>>()?.into_iter().max();
     let (count, memory) = (samples as f64, memory.unwrap_or_default() as f64);
     writeln!(out, "| samples | {samples} | |")?;
-    writeln!(out, "| CPU of all nodes, µs a sample | {:.2} | ≤ 2.0 |", cpu_us / count)?;
+    writeln!(out, "| CPU of all nodes, µs a sample | {:.2} | ≤ 0.8 |", cpu_us / count)?;
     writeln!(out, "| k samples/s | {:.0} | |", count / seconds / 1e3)?;
-    writeln!(out, "| ack p99, ms | {p99_ms:.1} | |")?;
+    writeln!(out, "| ack p99, ms | {:.1} | |", p99_ms(&reports))?;
     writeln!(out, "| peak memory of a node, MB | {:.0} | |", memory / 1e6)?;
-    Ok(())
+    Ok(count / seconds)
+}
+
+/// Loads that go on with the series of these, half as long, and come to so many samples a second.
+fn at_rate(loads: &[Blast], rate: f64) -> Vec<Blast> {
+    let mut loads = loads.to_vec();
+    let rate = rate / loads.len() as f64;
+    for load in &mut loads {
+        load.load.cadence = Cadence { start_ms: now_ms(), step_ms: 100 };
+        load.ticks = load.ticks.div_ceil(2);
+        load.pace.rate = Some(rate);
+    }
+    loads
+}
+
+/// The p99 of acks at the node where it is worst.
+fn p99_ms(reports: &[BlastReport]) -> f64 {
+    reports.iter().map(|report| report.latency_ms.p99).fold(0.0, f64::max)
 }
 
 fn free_addresses(count: usize) -> anyhow::Result<Vec<SocketAddr>> {

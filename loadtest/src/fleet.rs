@@ -17,7 +17,7 @@ const CPU_MODES: [&str; 8] =
 const ZONES: [&str; 3] = ["a", "b", "c"];
 const RACK_COUNT: u32 = 12;
 
-/// The most series a fleet may have, so that identity values stay below 2^53.
+/// The most series of a fleet whose samples are verified, so that identity values stay below 2^53.
 pub const SERIES_MAX: u32 = 1 << 21;
 
 /// The shape of a fleet.

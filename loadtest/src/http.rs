@@ -18,6 +18,18 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The most a response's body may have; the sender only wants the first line of an error.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
+/// A version of remote write.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum Protocol {
+    /// Each series has the texts of its labels.
+    #[default]
+    #[value(name = "1.0")]
+    V1,
+    /// A request has each text once, and series have their numbers.
+    #[value(name = "2.0")]
+    V2,
+}
+
 /// Where requests go.
 #[derive(Debug, Clone)]
 pub struct Endpoint {
@@ -25,6 +37,8 @@ pub struct Endpoint {
     pub authority: String,
     /// Path, beginning with a slash.
     pub path: String,
+    /// What the bodies are.
+    pub protocol: Protocol,
     /// Further headers, each with its line's end.
     pub headers: &'static str,
     /// How connections are encrypted, if they are.
@@ -69,7 +83,13 @@ impl Endpoint {
         let base = base.trim_end_matches('/');
         let slash = if base.is_empty() { "" } else { "/" };
         let path = format!("{slash}{base}{path}");
-        Ok(Self { authority: authority.to_owned(), path, headers: "", tls: None })
+        Ok(Self {
+            authority: authority.to_owned(),
+            path,
+            protocol: Protocol::V1,
+            headers: "",
+            tls: None,
+        })
     }
 }
 
@@ -96,17 +116,21 @@ impl HttpConnection {
         Ok(Self { stream: BufReader::new(stream), request: Vec::new() })
     }
 
-    /// Sends a remote-write 1.0 body and waits for the answer.
+    /// Sends a remote-write body and waits for the answer.
     ///
     /// # Errors
     /// The connection broke or timed out: whether the server stored anything is unknown.
     pub fn post(&mut self, endpoint: &Endpoint, body: &[u8]) -> anyhow::Result<HttpResponse> {
+        let (message, version) = match endpoint.protocol {
+            Protocol::V1 => ("", "0.1.0"),
+            Protocol::V2 => (";proto=io.prometheus.write.v2.Request", "2.0.0"),
+        };
         let mut head = String::with_capacity(256);
         write!(
             head,
             "POST {} HTTP/1.1\r\nHost: {}\r\nUser-Agent: varve-loadtest\r\n\
-             Content-Type: application/x-protobuf\r\nContent-Encoding: snappy\r\n\
-             X-Prometheus-Remote-Write-Version: 0.1.0\r\n{}Content-Length: {}\r\n\r\n",
+             Content-Type: application/x-protobuf{message}\r\nContent-Encoding: snappy\r\n\
+             X-Prometheus-Remote-Write-Version: {version}\r\n{}Content-Length: {}\r\n\r\n",
             endpoint.path,
             endpoint.authority,
             endpoint.headers,

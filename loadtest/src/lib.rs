@@ -13,6 +13,8 @@
 //!  access: what passwords, TLS, HA pairs and the limits of tenants cost
 //!  scrape: the same targets for a node and a Prometheus, and then for three nodes that share them
 //!  cluster: what a sample costs three nodes that all keep it, and what is felt when they restart or one is added
+//!  neighbors: what a noisy tenant costs the others, and a query over everything the writes
+//!  growth: how costs grow with series, churn, partitions and the days of the archive
 //!  peers: the same load, targets and queries for Varve, Prometheus and VictoriaMetrics in one run
 //!  promqltest, fuzz: the commands of the PromQL oracle (`core/promql/oracle`), which servers are engines to, too
 //! ```
@@ -26,6 +28,8 @@ mod acks;
 pub mod alerts;
 pub mod answer;
 pub mod archive;
+mod askers;
+mod backfill;
 pub mod blast;
 pub mod chaos;
 pub mod clock;
@@ -34,12 +38,15 @@ mod comparison;
 mod counters;
 pub mod fleet;
 pub mod fuzz;
+pub mod growth;
+mod history;
 pub mod http;
 pub mod identity;
 pub mod kill;
 pub mod ledger;
 pub mod listener;
 pub mod native;
+pub mod neighbors;
 mod nodes;
 mod overview;
 pub mod pages;

@@ -16,9 +16,12 @@ use loadtest::clock::now_ms;
 use loadtest::cluster::ClusterArgs;
 use loadtest::fleet::{Fleet, SERIES_MAX, Shape};
 use loadtest::fuzz::FuzzArgs;
+use loadtest::growth::GrowthArgs;
+use loadtest::http::Protocol;
 use loadtest::identity::Cadence;
 use loadtest::kill::KillArgs;
 use loadtest::ledger::LoadPlan;
+use loadtest::neighbors::NeighborsArgs;
 use loadtest::peers::PeersArgs;
 use loadtest::promqltest::SuiteArgs;
 use loadtest::scrape::ScrapeArgs;
@@ -58,6 +61,10 @@ enum Command {
     Alerts(AlertsArgs),
     /// Measure what passwords, TLS, HA pairs and the limits of tenants cost.
     Access(AccessArgs),
+    /// Measure what a noisy tenant costs the others, and a query over everything the writes.
+    Neighbors(NeighborsArgs),
+    /// Measure how costs grow with series, churn, partitions and the days of the archive.
+    Growth(GrowthArgs),
     /// Run the same load and queries against Varve, Prometheus and VictoriaMetrics.
     Peers(PeersArgs),
     /// Run Prometheus' test scripts through an engine.
@@ -104,6 +111,9 @@ struct BlastArgs {
     /// Samples a second; by default as many as the server takes.
     #[arg(long)]
     rate: Option<f64>,
+    /// The version of remote write; 2.0 is for floats.
+    #[arg(long, value_enum, default_value = "1.0")]
+    protocol: Protocol,
     /// Who compresses: patched costs the sender nothing, stock is the usual encoder.
     #[arg(long, value_enum, default_value = "patched")]
     compression: Compression,
@@ -154,6 +164,8 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Cluster(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Alerts(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Access(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
+        Command::Neighbors(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
+        Command::Growth(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Peers(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Promqltest(args) => {
             args.run(&[&["reference"], &engines::LOCAL[..]].concat(), engines::start, &mut out)
@@ -254,6 +266,10 @@ impl BlastArgs {
             self.step_ms > 1 && self.samples_per_request > 0 && self.connections > 0,
             "--step-ms must be above 1, --samples-per-request and --connections above 0"
         );
+        anyhow::ensure!(
+            self.protocol == Protocol::V1 || self.shape != Shape::Histograms,
+            "--shape=histograms needs --protocol=1.0"
+        );
         let last_ms = now_ms() / self.step_ms * self.step_ms;
         let span_ms = i64::from(self.ticks.max(1) - 1) * self.step_ms;
         let start_ms = self.start_ms.unwrap_or(last_ms - span_ms);
@@ -274,6 +290,7 @@ impl BlastArgs {
             pace: Pace {
                 connections: self.connections,
                 rate: self.rate,
+                protocol: self.protocol,
                 compression: self.compression,
                 resend_percent: self.resend_percent,
                 patience: Duration::from_secs(self.patience_s),

@@ -105,6 +105,16 @@ impl Overview {
         })
     }
 
+    /// Waits until all samples before `left_ms` have left for the archive.
+    pub(crate) fn await_left(url: &str, left_ms: i64) -> anyhow::Result<()> {
+        Self::await_that(url, |now| {
+            let mut partitions = now.partitions.iter();
+            let has_left = partitions.all(|one| one.left_ms.is_some_and(|left| left >= left_ms));
+            (has_left && !now.partitions.is_empty()).then_some(())
+        })
+        .context("have days leave for the archive")
+    }
+
     /// Whether every node answers and every partition has all of its replicas, and no others.
     pub(crate) fn is_whole(&self) -> bool {
         let answer = self.nodes.iter().all(|node| node.answers);

@@ -6,16 +6,19 @@
 
 pub mod archiving;
 pub mod dashboard;
+pub mod look_back;
 pub mod mixed;
 pub mod old_samples;
 pub mod queries;
+mod rows;
+pub mod rules;
 pub mod scraping;
-pub mod table;
+mod table;
 pub mod writes;
 
 use std::fs;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use model::TimestampMs;
@@ -23,9 +26,11 @@ use serde::Serialize;
 
 use crate::clock::pause;
 use crate::peers::dashboard::DashboardFigure;
+use crate::peers::look_back::LookBackFigure;
 use crate::peers::mixed::MixedFigure;
 use crate::peers::old_samples::{OldSamplesBench, OldSamplesFigure};
 use crate::peers::queries::{CpuFigure, QueryFigure};
+use crate::peers::rules::RulesFigure;
 use crate::peers::scraping::{ScrapeFigure, ScrapeLoad};
 use crate::peers::writes::{WriteFigure, WriteLoad};
 use crate::server::{Product, ServerProcess};
@@ -39,6 +44,19 @@ pub struct PeersArgs {
     /// The varve binary; without it only the peers are measured.
     #[arg(long)]
     varve: Option<PathBuf>,
+    /// An earlier varve binary, which gets a column of its own.
+    #[arg(long)]
+    before: Option<PathBuf>,
+    /// Measure the whole product: the loads `new`, `steady` and `steady-v2`, scraping, queries of an hour, a week and a year, and
+    /// rules. The value is the program that writes days into an archive (the example `archive_year` in `node`).
+    #[arg(long, value_name = "WRITER", conflicts_with_all = ["loads", "old_samples", "scraping"])]
+    all: Option<PathBuf>,
+    /// Only these parts of it.
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "writes,scraping,rules,year")]
+    parts: Vec<Part>,
+    /// How often everything is measured. The table has the median, and how far the others are from it.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=9))]
+    rounds: u32,
     /// The Prometheus binary (Debian package `prometheus`).
     #[arg(long, default_value = "/usr/bin/prometheus")]
     prometheus: PathBuf,
@@ -64,8 +82,8 @@ pub struct PeersArgs {
     /// Skip the queries (they need the loads `new`, `steady` and `wide`).
     #[arg(long)]
     no_queries: bool,
-    /// Repetitions of each query.
-    #[arg(long, default_value_t = 20)]
+    /// Repetitions of each query in a round.
+    #[arg(long, default_value_t = 7)]
     repetitions: usize,
     /// Folder for the servers' data; a new folder below it is made and removed.
     #[arg(long)]
@@ -73,6 +91,17 @@ pub struct PeersArgs {
     /// Where to write all figures as JSON.
     #[arg(long)]
     json: Option<PathBuf>,
+}
+
+/// A part of the whole product.
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Part {
+    /// With queries of the last hour, and the dashboard.
+    Writes,
+    Scraping,
+    Rules,
+    /// Queries of a week and of a year.
+    Year,
 }
 
 /// Everything measured in one run.
@@ -92,6 +121,10 @@ pub struct Figures {
     pub old_samples: Vec<OldSamplesFigure>,
     /// Scrapes.
     pub scrapes: Vec<ScrapeFigure>,
+    /// Queries of a week and of a year.
+    pub look_back: Vec<LookBackFigure>,
+    /// Rules.
+    pub rules: Vec<RulesFigure>,
 }
 
 // === impl PeersArgs ===
@@ -105,56 +138,95 @@ impl PeersArgs {
         let base = self.folder.clone().unwrap_or_else(std::env::temp_dir);
         let folder = base.join(format!("varve-peers-{}", std::process::id()));
         fs::create_dir_all(&folder)?;
-        let measured = match (self.old_samples, self.scraping.is_empty()) {
-            (true, _) => self.measure_old(&folder),
-            (false, true) => self.measure(&folder),
-            (false, false) => self.measure_scraping(&folder),
-        };
+        let mut figures = Figures::default();
+        let measured = self.measure(&folder, &mut figures);
         fs::remove_dir_all(&folder)?;
-        let figures = measured?;
-        table::print(&figures, out)?;
+        // Also what was measured before something failed.
+        rows::of(&figures).print(out)?;
         if let Some(path) = &self.json {
             fs::write(path, serde_json::to_string_pretty(&figures)?)?;
         }
-        Ok(())
+        measured
     }
 
-    /// Each server takes the load alone, the others stand still meanwhile. Queries go to all of them in turn,
-    /// so that whatever else the machine does hits each alike.
-    fn measure(&self, folder: &std::path::Path) -> anyhow::Result<Figures> {
-        let mut figures = Figures::default();
-        for load in &self.loads {
-            let mut servers = Vec::new();
+    fn measure(&self, folder: &Path, figures: &mut Figures) -> anyhow::Result<()> {
+        let Some(writer) = &self.all else {
+            return match (self.old_samples, self.scraping.is_empty()) {
+                (true, _) => self.measure_old(folder, figures),
+                (false, true) => {
+                    self.loads.iter().try_for_each(|load| self.write(*load, folder, figures))
+                }
+                (false, false) => self.measure_scraping(&self.scraping, folder, figures),
+            };
+        };
+        self.parts.iter().try_for_each(|part| match part {
+            Part::Writes => [WriteLoad::New, WriteLoad::Steady, WriteLoad::SteadyV2]
+                .into_iter()
+                .try_for_each(|load| self.write(load, folder, figures)),
+            Part::Scraping => {
+                self.measure_scraping(&[ScrapeLoad::Gzipped, ScrapeLoad::Small], folder, figures)
+            }
+            Part::Rules => self.products().into_iter().try_for_each(|(product, binary)| {
+                progress(&format!("{product} evaluates rules"))?;
+                figures.rules.extend(rules::run(
+                    product,
+                    &binary,
+                    &folder.join("rules"),
+                    self.rounds,
+                )?);
+                Ok(())
+            }),
+            Part::Year => {
+                figures.look_back =
+                    look_back::run(&self.products(), writer, &folder.join("year"), self.rounds)?;
+                Ok(())
+            }
+        })
+    }
+
+    /// In each round, each server takes the load alone. Those of the last round stand still afterwards, and then queries go to
+    /// all of them in turn, so that whatever else the machine does hits each alike.
+    fn write(&self, load: WriteLoad, folder: &Path, figures: &mut Figures) -> anyhow::Result<()> {
+        let (mut servers, asks) = (Vec::new(), !self.no_queries && load.has_queries());
+        for round in 1..=self.rounds {
+            let is_asked = asks && round == self.rounds;
+            // Prometheus takes ten times as long as the others: unless `--only` names it, it takes what it is asked about.
+            let takes =
+                |product| product != Product::Prometheus || is_asked || !self.only.is_empty();
             for (product, binary) in self.products() {
-                progress(&format!("{product} takes the load {load}"))?;
-                let data = folder.join(format!("{product}-{load}"));
-                let mut server = ServerProcess::new(product, binary, data)?;
+                if !load.is_for(product) || !takes(product) {
+                    continue;
+                }
+                progress(&format!("{product} takes the load {load}, round {round}"))?;
+                let mut server =
+                    ServerProcess::new(product, binary, folder.join(product.to_string()))?;
                 server.start()?;
                 figures.writes.push(load.run(&mut server)?);
-                let asks = !self.no_queries && load.has_queries();
-                let end_ms = if asks { load.lengthen(&server)? } else { 0 };
-                if !self.no_queries && *load == WriteLoad::Steady {
-                    progress(&format!("{product} shows a dashboard"))?;
+                if !self.no_queries && load == WriteLoad::Steady {
                     pause(SETTLE);
                     figures.dashboards.push(dashboard::run(&server));
                 }
-                server.freeze()?;
-                servers.push((server, end_ms));
-            }
-            if !self.no_queries && load.has_queries() {
-                self.ask(*load, &servers, &mut figures)?;
-            }
-            for (mut server, _) in servers {
-                server.kill()?;
-                server.remove()?;
+                if is_asked {
+                    let end_ms = load.lengthen(&server)?;
+                    server.freeze()?;
+                    servers.push((server, end_ms));
+                } else {
+                    server.kill()?;
+                    server.remove()?;
+                }
             }
         }
-        Ok(figures)
+        if asks {
+            self.ask(load, &servers, figures)?;
+        }
+        servers.into_iter().try_for_each(|(mut server, _)| {
+            server.kill()?;
+            server.remove()
+        })
     }
 
     /// One server after the other: most of them go on with old samples for a while.
-    fn measure_old(&self, folder: &std::path::Path) -> anyhow::Result<Figures> {
-        let mut figures = Figures::default();
+    fn measure_old(&self, folder: &Path, figures: &mut Figures) -> anyhow::Result<()> {
         let is_measured = |product| product != Product::Prometheus || !self.only.is_empty();
         for (product, binary) in self.products() {
             if !is_measured(product) {
@@ -171,20 +243,24 @@ impl PeersArgs {
             };
             figures.old_samples.push(bench.run()?);
         }
-        Ok(figures)
+        Ok(())
     }
 
     /// One server after the other scrapes the same targets.
-    fn measure_scraping(&self, folder: &std::path::Path) -> anyhow::Result<Figures> {
-        let mut figures = Figures::default();
-        for load in &self.scraping {
+    fn measure_scraping(
+        &self,
+        loads: &[ScrapeLoad],
+        folder: &Path,
+        figures: &mut Figures,
+    ) -> anyhow::Result<()> {
+        for load in loads {
             for (product, binary) in self.products() {
                 progress(&format!("{product} scrapes {load}"))?;
                 let own = folder.join(product.to_string());
-                figures.scrapes.push(load.run(product, &binary, own)?);
+                figures.scrapes.extend(load.run(product, &binary, own, self.rounds)?);
             }
         }
-        Ok(figures)
+        Ok(())
     }
 
     /// Asks what belongs to a load.
@@ -197,7 +273,9 @@ impl PeersArgs {
         progress("all answer queries")?;
         servers.iter().try_for_each(|(server, _)| server.thaw())?;
         pause(SETTLE);
-        figures.queries.extend(queries::run(load, servers, self.repetitions)?);
+        for _ in 0..self.rounds {
+            figures.queries.extend(queries::run(load, servers, self.repetitions)?);
+        }
         if load != WriteLoad::New {
             return Ok(());
         }
@@ -205,8 +283,10 @@ impl PeersArgs {
         for (server, _) in servers {
             progress(&format!("{} answers queries beside writes", server.product))?;
             server.thaw()?;
-            figures.smallest.push(queries::smallest(server)?);
-            figures.mixed.push(mixed::run(server)?);
+            for _ in 0..self.rounds {
+                figures.smallest.push(queries::smallest(server)?);
+                figures.mixed.push(mixed::run(server)?);
+            }
             server.freeze()?;
         }
         Ok(())
@@ -216,6 +296,7 @@ impl PeersArgs {
         let all = [
             (Product::Prometheus, Some(self.prometheus.clone())),
             (Product::VictoriaMetrics, Some(self.victoria_metrics.clone())),
+            (Product::Before, self.before.clone()),
             (Product::Varve, self.varve.clone()),
         ];
         let wanted = |product| self.only.is_empty() || self.only.contains(&product);

@@ -52,11 +52,23 @@ pub fn thread_cpu_seconds(pid: u32, name: &str) -> anyhow::Result<f64> {
 /// # Errors
 /// There is no such process.
 pub fn peak_memory_bytes(pid: u32) -> anyhow::Result<u64> {
+    status_bytes(pid, "VmHWM:")
+}
+
+/// The memory that `pid` has resident now (`VmRSS`), in bytes.
+///
+/// # Errors
+/// There is no such process.
+pub fn memory_bytes(pid: u32) -> anyhow::Result<u64> {
+    status_bytes(pid, "VmRSS:")
+}
+
+fn status_bytes(pid: u32, field: &str) -> anyhow::Result<u64> {
     let path = format!("/proc/{pid}/status");
     let status = fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let line = status.lines().find_map(|line| line.strip_prefix(field));
     let kib = line.and_then(|line| line.trim().strip_suffix(" kB")).map(str::parse::<u64>);
-    Ok(kib.with_context(|| format!("{path} has no VmHWM"))?? * 1024)
+    Ok(kib.with_context(|| format!("{path} has no {field}"))?? * 1024)
 }
 
 /// Sends `pid` a signal, such as `-TERM`.

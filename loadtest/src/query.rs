@@ -17,6 +17,7 @@ const ANSWER_BYTES_MAX: u64 = 1 << 30;
 pub struct QueryClient {
     agent: ureq::Agent,
     url: String,
+    tenant: Option<&'static str>,
 }
 
 /// One series of a matrix, as it was sent: seconds, and values as text.
@@ -79,7 +80,13 @@ impl QueryClient {
     pub fn with_timeout(url: &str, timeout: Duration) -> Self {
         let config = ureq::Agent::config_builder();
         let config = config.http_status_as_error(false).timeout_global(Some(timeout)).build();
-        Self { agent: config.into(), url: url.trim_end_matches('/').to_owned() }
+        Self { agent: config.into(), url: url.trim_end_matches('/').to_owned(), tenant: None }
+    }
+
+    /// The same client, which names this tenant in what it GETs.
+    #[must_use]
+    pub fn of_tenant(self, tenant: &'static str) -> Self {
+        Self { tenant: Some(tenant), ..self }
     }
 
     /// GETs `path` with `params`: status and body.
@@ -88,6 +95,9 @@ impl QueryClient {
     /// No answer.
     pub fn get(&self, path: &str, params: &[(&str, &str)]) -> anyhow::Result<(u16, String)> {
         let mut request = self.agent.get(format!("{}{path}", self.url));
+        if let Some(tenant) = self.tenant {
+            request = request.header("x-scope-orgid", tenant);
+        }
         for (name, value) in params {
             request = request.query(*name, *value);
         }

@@ -39,3 +39,10 @@ impl Report {
         Ok(())
     }
 }
+
+/// The value in the middle, or the greater of two; NaN of none.
+pub(crate) fn median(values: &[f64]) -> f64 {
+    let mut values = values.to_vec();
+    values.sort_by(f64::total_cmp);
+    values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
+}

@@ -30,6 +30,8 @@ pub enum Product {
     Prometheus,
     /// Debian's single-node `VictoriaMetrics`.
     VictoriaMetrics,
+    /// An earlier version of this project.
+    Before,
     /// This project.
     Varve,
 }
@@ -58,15 +60,22 @@ impl fmt::Display for Product {
         f.write_str(match self {
             Self::Prometheus => "Prometheus",
             Self::VictoriaMetrics => "VictoriaMetrics",
+            Self::Before => "Varve before",
             Self::Varve => "Varve",
         })
     }
 }
 
 impl Product {
+    /// Whether it is another project's.
+    #[must_use]
+    pub const fn is_peer(self) -> bool {
+        matches!(self, Self::Prometheus | Self::VictoriaMetrics)
+    }
+
     const fn ready_path(self) -> &'static str {
         match self {
-            Self::Prometheus | Self::Varve => "/-/ready",
+            Self::Prometheus | Self::Before | Self::Varve => "/-/ready",
             Self::VictoriaMetrics => "/health",
         }
     }
@@ -93,7 +102,7 @@ impl Product {
                 format!("-search.maxSamplesPerQuery={SAMPLES_MAX}"),
                 "-search.maxQueryDuration=2m".to_owned(),
             ],
-            Self::Varve => vec![
+            Self::Before | Self::Varve => vec![
                 "run".to_owned(),
                 format!("--storage.path={data}"),
                 format!("--web.listen-address={address}"),
@@ -132,7 +141,9 @@ impl ServerProcess {
         match self.product {
             Product::Prometheus => {}
             Product::VictoriaMetrics => self.arguments.push(format!("-promscrape.config={path}")),
-            Product::Varve => self.arguments.push(format!("--config.file={path}")),
+            Product::Before | Product::Varve => {
+                self.arguments.push(format!("--config.file={path}"));
+            }
         }
         self.configuration = configuration;
         self
@@ -198,6 +209,17 @@ impl ServerProcess {
     /// It does not run.
     pub fn pid(&self) -> anyhow::Result<u32> {
         self.child.as_ref().map(Child::id).with_context(|| format!("{} runs", self.product))
+    }
+
+    /// Seconds of CPU that it uses in so much time from now on.
+    ///
+    /// # Errors
+    /// It does not run.
+    pub fn cpu_seconds_within(&self, time: Duration) -> anyhow::Result<f64> {
+        let pid = self.pid()?;
+        let before = process::cpu_seconds(pid)?;
+        pause(time);
+        Ok(process::cpu_seconds(pid)? - before)
     }
 
     /// Kills it with SIGKILL.
@@ -285,7 +307,8 @@ pub fn free_address() -> anyhow::Result<SocketAddr> {
     bail!("no port of {PORTS:?} is free on {}", Ipv4Addr::LOCALHOST)
 }
 
-fn allocated_bytes(path: &Path) -> anyhow::Result<u64> {
+/// Bytes that the files in a folder take on disk.
+pub(crate) fn allocated_bytes(path: &Path) -> anyhow::Result<u64> {
     let mut bytes = 0;
     for entry in fs::read_dir(path)? {
         let entry = entry?;

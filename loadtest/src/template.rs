@@ -4,6 +4,8 @@
 //! and compressed once; value and timestamp have fixed widths and are overwritten where they stand.
 //! That is what makes the sender cheap enough to measure a server on the same machine.
 
+mod v2;
+
 use std::ops::Range;
 
 use crate::fleet::Fleet;
@@ -67,6 +69,12 @@ impl RequestTemplate {
     pub fn of_replica(fleet: &Fleet, series: Range<u32>, replica: &str) -> Self {
         let message = encode(fleet, series.clone(), 1, Some(replica));
         Self::of_message(fleet, series, message, Compression::Patched)
+    }
+
+    /// The same as [`RequestTemplate::new`] in remote write 2.0, for a fleet of floats.
+    #[must_use]
+    pub fn of_v2(fleet: &Fleet, series: Range<u32>, compression: Compression) -> Self {
+        Self::of_message(fleet, series.clone(), v2::encode(fleet, series), compression)
     }
 
     fn of_message(
@@ -147,20 +155,16 @@ fn encode(fleet: &Fleet, series: Range<u32>, ticks: u32, replica: Option<&str>) 
             put_field(&mut timeseries, 1, &label);
         }
         let lane = fleet.lane(s);
-        let timestamp = six_byte_varint(TIMESTAMP_MS.start.unsigned_abs());
         let mut field = Vec::new();
         if lane == Lane::Native {
+            let timestamp = six_byte_varint(TIMESTAMP_MS.start.unsigned_abs());
             let mut sample = native::head(s);
             let start = sample.len();
             sample.resize(start + native::SAMPLE_BYTES, 0);
             native::patch(&mut sample[start..], s, 0, timestamp);
             put_field(&mut field, 4, &sample);
         } else {
-            let mut sample = vec![0x09];
-            sample.extend([0; 8]);
-            sample.push(0x10);
-            sample.extend(timestamp);
-            put_field(&mut field, 2, &sample);
+            put_float(&mut field);
         }
         timeseries.extend(field.repeat(ticks));
         put_field(&mut message.bytes, 1, &timeseries);
@@ -169,6 +173,12 @@ fn encode(fleet: &Fleet, series: Range<u32>, ticks: u32, replica: Option<&str>) 
         message.places.extend((0..ticks).rev().map(|behind| end - behind * field.len()));
     }
     message
+}
+
+/// Appends a sample to a series; both versions have it in the same field. It ends with what is patched.
+fn put_float(series: &mut Vec<u8>) {
+    let timestamp = six_byte_varint(TIMESTAMP_MS.start.unsigned_abs());
+    put_field(series, 2, &[&[0x09][..], &[0; 8], &[0x10], &timestamp].concat());
 }
 
 /// The bytes of a sample that are patched.

@@ -9,13 +9,12 @@
 
 mod figures;
 mod grafana;
-mod load;
+pub(crate) mod load;
 
 use std::fs;
 use std::io::Write;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::{Context, ensure};
 
@@ -28,8 +27,8 @@ use crate::overview::Overview;
 use crate::server::{Product, ServerProcess, free_address};
 use figures::FigureTable;
 use grafana::Sides;
-use load::DAY_MS;
 pub use load::YearLoad;
+use load::{DAY_MS, keep_all};
 
 const NODES: usize = 3;
 const COMPACTORS: usize = 2;
@@ -76,7 +75,7 @@ impl YearArgs {
         let mut store =
             ObjectStore::new(StoreProduct::SeaweedFs, &self.weed, &self.folder.join("store"))?;
         store.start()?;
-        self.write_archive(&load, &store)?;
+        load.write_archive(&self.writer, &self.folder, &store.flags())?;
         told("the archive has a year")?;
         let prometheus =
             self.start_peer(Product::Prometheus, &load.fleets[..1], &load, 0..load.sent().end)?;
@@ -88,13 +87,7 @@ impl YearArgs {
         load.send(&urls[0], &load.fleets, load.sent())?;
         told("the nodes have the last days")?;
         // The second day, too, so that both sides of that are asked.
-        let left_ms = load.first_sent_end_ms() + DAY_MS;
-        Overview::await_that(&urls[0], |now| {
-            let mut partitions = now.partitions.iter();
-            let has_left = partitions.all(|one| one.left_ms.is_some_and(|left| left >= left_ms));
-            (has_left && !now.partitions.is_empty()).then_some(())
-        })
-        .context("have the first days leave for the archive")?;
+        Overview::await_left(&urls[0], load.first_sent_end_ms() + DAY_MS)?;
         told("two of these have left for the archive")?;
 
         let (fleet, end_ms) = (&load.fleets[0], load.end_ms);
@@ -123,17 +116,7 @@ impl YearArgs {
         Ok(is_right)
     }
 
-    fn write_archive(&self, load: &YearLoad, store: &ObjectStore) -> anyhow::Result<()> {
-        let path = self.folder.join("load.json");
-        fs::write(&path, serde_json::to_vec(load)?)?;
-        let mut writer = Command::new(&self.writer);
-        let written = writer.args(store.flags()).arg(&path).status();
-        let written = written.with_context(|| format!("start {}", self.writer.display()))?;
-        ensure!(written.success(), "{} writes no archive: {written}", self.writer.display());
-        Ok(())
-    }
-
-    /// A peer that has these samples. None is too old for it, and Prometheus keeps all of them in memory.
+    /// A peer that has these samples.
     fn start_peer(
         &self,
         product: Product,
@@ -141,15 +124,13 @@ impl YearArgs {
         load: &YearLoad,
         ticks: Range<u32>,
     ) -> anyhow::Result<ServerProcess> {
-        let (program, flag) = match product {
-            Product::VictoriaMetrics => (&self.victoria_metrics, "-retentionPeriod=2"),
-            Product::Prometheus | Product::Varve => {
-                (&self.prometheus, "--storage.tsdb.min-block-duration=4y")
-            }
+        let program = match product {
+            Product::VictoriaMetrics => &self.victoria_metrics,
+            Product::Prometheus | Product::Before | Product::Varve => &self.prometheus,
         };
         let folder = self.folder.join(format!("{product}-{}", fleets[0].run));
-        let mut peer =
-            ServerProcess::new(product, program.clone(), folder)?.with_arguments(&[flag]);
+        let mut peer = ServerProcess::new(product, program.clone(), folder)?
+            .with_arguments(&[keep_all(product)]);
         peer.start()?;
         load.send(&peer.url, fleets, ticks)?;
         Ok(peer)

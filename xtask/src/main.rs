@@ -7,6 +7,7 @@
 #![expect(clippy::print_stdout, reason = "a command-line tool answers on standard output")]
 
 mod before;
+mod bench;
 mod build;
 mod checkout;
 mod dashboards;
@@ -52,26 +53,7 @@ enum Command {
     /// Change what can be changed mechanically: format, lints, generated documents.
     Fix,
     /// Measure Varve beside its peers.
-    Bench {
-        /// Measure a cluster of three nodes instead.
-        #[arg(long)]
-        cluster: bool,
-        /// Measure what samples cost that have left for the archive, and queries of them.
-        #[arg(long)]
-        archive: bool,
-        /// Measure rules, alerts and notifications instead.
-        #[arg(long)]
-        alerts: bool,
-        /// Measure what passwords, TLS, HA pairs and the limits of tenants cost instead.
-        #[arg(long)]
-        access: bool,
-        /// Count the instructions of hot loops instead; installs valgrind and what drives it.
-        #[arg(long)]
-        instructions: bool,
-        /// Arguments for `varve-loadtest peers`, or `cluster`, `alerts` or `access`.
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        args: Vec<String>,
-    },
+    Bench(bench::Bench),
     /// Run Prometheus' test scripts for PromQL.
     Promqltest {
         /// The folder whose `*.test` files are run.
@@ -166,12 +148,7 @@ fn run(Cli { command, target_dir }: Cli) -> Result<()> {
         Command::Test => suite::run(&cargo),
         Command::Verify => verify::verify(&cargo),
         Command::Fix => verify::fix(&cargo),
-        Command::Bench { instructions: true, .. } => instructions::count(&cargo),
-        Command::Bench { cluster: true, args, .. } => up::bench(&cargo, "cluster", &args),
-        Command::Bench { alerts: true, args, .. } => up::bench(&cargo, "alerts", &args),
-        Command::Bench { access: true, args, .. } => up::bench(&cargo, "access", &args),
-        Command::Bench { archive: true, args, .. } => up::bench_archive(&cargo, &args),
-        Command::Bench { args, .. } => up::bench(&cargo, "peers", &args),
+        Command::Bench(bench) => bench.run(&cargo),
         Command::Promqltest { folder, args } => up::promqltest(&cargo, &folder, &args),
         Command::Chaos { before, args } => up::chaos(&cargo, before.as_deref(), &args),
         Command::Archive { args } => up::archive(&cargo, &args),

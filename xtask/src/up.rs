@@ -155,27 +155,6 @@ impl Dev {
     }
 }
 
-/// Measures Varve beside its `peers`, a `cluster` of three nodes, `alerts`, or what `access` costs.
-///
-/// # Errors
-/// When something does not compile, or a measurement fails.
-pub(crate) fn bench(cargo: &Cargo, what: &str, args: &[String]) -> Result<()> {
-    machine::provide(&[BUILD, PEERS])?;
-    let varve = cargo.build("varve")?;
-    let loadtest = cargo.build("varve-loadtest")?;
-    succeed(Command::new(loadtest).arg(what).arg("--varve").arg(varve).args(args))
-}
-
-/// Measures samples that are days old, which Varve has in a bucket.
-///
-/// # Errors
-/// As [`bench()`], and when the object store cannot be installed.
-pub(crate) fn bench_archive(cargo: &Cargo, args: &[String]) -> Result<()> {
-    let weed = servers::seaweedfs(&cargo.target_dir())?;
-    let own = ["--old-samples".to_owned(), format!("--weed={}", weed.display())];
-    bench(cargo, "peers", &[&own[..], args].concat())
-}
-
 /// Runs Prometheus' test scripts for PromQL.
 ///
 /// # Errors

@@ -26,6 +26,8 @@ pub(super) struct Relocation<'a> {
     pub(super) varve: &'a Path,
     /// Series of the partition that moves.
     pub(super) series: u32,
+    /// Samples a second that are written meanwhile.
+    pub(super) rate: f64,
     /// Whether nodes speak to each other by TLS.
     pub(super) is_tls: bool,
 }
@@ -58,7 +60,8 @@ impl Relocation<'_> {
         let address = newcomer.to_string();
         let settled = || Overview::await_that(staying, |now| Move::to_newcomer(now, &address));
         settled().context("have a fourth node get its share")?;
-        let mut traffic = Traffic::begin(&urls, self.series * PARTITIONS, folder.to_owned())?;
+        let mut traffic =
+            Traffic::begin(&urls, self.series * PARTITIONS, self.rate, folder.to_owned())?;
         // Under load another one may lead by now.
         let plan = settled()?;
         let Move { partition, series, from, to } = plan;
@@ -131,6 +134,11 @@ fn print(series: u64, moved: &Felt, drained: &Felt, out: &mut impl Write) -> any
     };
     count("writes", [moved.writes, drained.writes])?;
     count("queries", [moved.queries, drained.queries])?;
+    writeln!(
+        out,
+        "| ack p99, ms | {:.0} | {:.0} | < 50 |",
+        moved.write_p99_ms, drained.write_p99_ms
+    )?;
     writeln!(out, "| slowest write, ms | {:.0} | {:.0} | |", moved.write_ms, drained.write_ms)?;
     writeln!(out, "| slowest query, ms | {:.0} | {:.0} | |", moved.query_ms, drained.query_ms)?;
     for complaint in [moved, drained].into_iter().filter_map(|felt| felt.complaint.as_ref()) {

@@ -18,9 +18,7 @@ const STEP_MS: i64 = 1000;
 const TICKS: u32 = 1200;
 /// Changes that there is room for between the first samples and the present.
 const CHANGES_MAX: i64 = 3;
-/// Samples a second that each node is sent.
-const RATE_MAX: f64 = 12_500.0;
-/// … and for each series, so that the ticks last for ten minutes.
+/// Samples a second for each series, at most, so that the ticks last for ten minutes.
 const RATE_PER_SERIES_MAX: f64 = 2.0;
 const SERIES_PER_HOST: u32 = 1000;
 /// Between two queries.
@@ -31,6 +29,8 @@ const PAUSE: Duration = Duration::from_millis(20);
 pub(super) struct Traffic {
     /// Who sends to which node; each has series of its own.
     sources: Vec<(String, Fleet)>,
+    /// Samples a second of each.
+    rate: f64,
     folder: PathBuf,
     start_ms: i64,
     /// How many changes there were.
@@ -46,6 +46,8 @@ pub(super) struct Felt {
     pub(super) writes: (u64, u64),
     /// Queries, and how many of them did not show everything.
     pub(super) queries: (u64, u64),
+    /// The p99 of writes.
+    pub(super) write_p99_ms: f64,
     /// The slowest write.
     pub(super) write_ms: f64,
     /// The slowest query.
@@ -57,8 +59,14 @@ pub(super) struct Felt {
 // === impl Traffic ===
 
 impl Traffic {
-    /// Sends a sample of each of so many series, or some more, through these nodes.
-    pub(super) fn begin(urls: &[String], series: u32, folder: PathBuf) -> anyhow::Result<Self> {
+    /// Sends a sample of each of so many series, or some more, through these nodes. During changes they get `rate`
+    /// samples a second.
+    pub(super) fn begin(
+        urls: &[String],
+        series: u32,
+        rate: f64,
+        folder: PathBuf,
+    ) -> anyhow::Result<Self> {
         let nodes = u32::try_from(urls.len())?;
         let hosts = series.div_ceil(nodes * SERIES_PER_HOST).max(1);
         let fleet = |at: usize| {
@@ -68,7 +76,7 @@ impl Traffic {
         };
         let sources = urls.iter().enumerate().map(|(at, url)| (url.clone(), fleet(at))).collect();
         let start_ms = now_ms() - (CHANGES_MAX + 1) * i64::from(TICKS) * STEP_MS;
-        let traffic = Self { sources, folder, start_ms, changes: 0 };
+        let traffic = Self { sources, rate: rate / f64::from(nodes), folder, start_ms, changes: 0 };
         let first = traffic.loads().into_iter().map(|load| {
             let pace = Pace { rate: None, ..load.pace };
             Blast { ticks: 1, pace, ledger: None, ..load }
@@ -114,6 +122,7 @@ impl Traffic {
                 reports.iter().map(|report| report.requests).sum(),
                 reports.iter().map(failures).sum(),
             ),
+            write_p99_ms: super::p99_ms(&reports),
             write_ms: reports.iter().map(|report| report.latency_ms.max).fold(0.0, f64::max),
             ..felt?
         })
@@ -153,11 +162,11 @@ impl Traffic {
     fn loads(&self) -> Vec<Blast> {
         let start_ms = self.start_ms + self.changes * i64::from(TICKS) * STEP_MS;
         let load = |(at, (url, fleet)): (usize, &(String, Fleet))| {
-            let rate = RATE_MAX.min(f64::from(fleet.n_series()) * RATE_PER_SERIES_MAX);
+            let rate = self.rate.min(f64::from(fleet.n_series()) * RATE_PER_SERIES_MAX);
             let load = LoadPlan {
                 fleet: fleet.clone(),
                 cadence: Cadence { start_ms, step_ms: STEP_MS },
-                samples_per_request: 500,
+                samples_per_request: 2000,
             };
             Blast {
                 pace: Pace { connections: CONNECTIONS, rate: Some(rate), ..Pace::default() },

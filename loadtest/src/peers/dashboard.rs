@@ -44,7 +44,7 @@ pub struct DashboardFigure {
     pub crowd_p95_s: Option<f64>,
 }
 
-/// Opens the dashboard at a server that has the load `steady`.
+/// Opens the dashboard at a server that has the load `steady`, and has not been asked for it.
 #[must_use]
 pub fn run(server: &ServerProcess) -> DashboardFigure {
     let wait_s = |people: usize, step_ms| {

@@ -120,7 +120,7 @@ impl OldSamplesBench<'_> {
         let (start_ms, end_ms) = filled.times.clone().into_inner();
         // Others may show new samples only after a while.
         let recent_ms = match self.product {
-            Product::Varve => self.median(&filled.server, end_ms)?,
+            Product::Before | Product::Varve => self.median(&filled.server, end_ms)?,
             Product::Prometheus | Product::VictoriaMetrics => f64::NAN,
         };
         let Settled { mut server, bytes_per_sample, archive } = self.settle(filled)?;
@@ -175,7 +175,7 @@ impl OldSamplesBench<'_> {
     fn settle(&self, filled: Filled) -> anyhow::Result<Settled> {
         let Filled { server, times, shape } = filled;
         pause(SETTLE);
-        if self.product != Product::Varve {
+        if self.product.is_peer() {
             let bytes_per_sample = server.disk_bytes()? as f64 / SAMPLES;
             return Ok(Settled { server, bytes_per_sample, archive: None });
         }
@@ -191,7 +191,7 @@ impl OldSamplesBench<'_> {
     fn fill(&self, shape: Shape) -> anyhow::Result<Filled> {
         let folder = self.folder.join("server");
         let mut server = ServerProcess::new(self.product, self.binary.to_owned(), folder)?;
-        if self.product == Product::Varve {
+        if !self.product.is_peer() {
             server = server.with_arguments(&["--archive.url=none"]);
         }
         server.start()?;

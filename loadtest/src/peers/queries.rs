@@ -12,7 +12,7 @@ use crate::process;
 use crate::query::{QueryClient, seconds};
 use crate::server::{Product, ServerProcess};
 
-const WARM_UPS: usize = 3;
+const WARM_UPS: usize = 1;
 const HOUR_MS: i64 = 3_600_000;
 /// How often the smallest query is asked. The kernel counts CPU time in steps of 10 ms, and one takes a tenth.
 const SMALLEST: u32 = 5_000;
@@ -166,7 +166,7 @@ pub fn smallest(server: &ServerProcess) -> anyhow::Result<CpuFigure> {
 }
 
 /// Asks for an hour up to `end_ms`, every 15 seconds: status and answer.
-pub(super) fn ask_hour(
+pub(crate) fn ask_hour(
     client: &QueryClient,
     text: &str,
     end_ms: i64,
@@ -177,7 +177,7 @@ pub(super) fn ask_hour(
 fn ask(client: &QueryClient, form: Form, text: &str, end_ms: i64) -> anyhow::Result<(u16, String)> {
     let hours = if matches!(form, Form::SixHoursAtAMinute) { 6 } else { 1 };
     let (start, end) = (seconds(end_ms - hours * HOUR_MS), seconds(end_ms));
-    // VictoriaMetrics would answer repetitions from its response cache; the others ignore the word.
+    // Varve and VictoriaMetrics would answer repetitions from their caches of results.
     let plain = ("nocache", "1");
     match form {
         Form::Instant => client.get("/api/v1/query", &[("query", text), ("time", &end), plain]),

@@ -15,11 +15,11 @@ use crate::query::QueryClient;
 use crate::server::{Product, ServerProcess};
 
 /// How long a server without targets is looked at.
-const IDLE: Duration = Duration::from_secs(10);
+const IDLE: Duration = Duration::from_secs(5);
 /// How long servers have to meet all series.
-const WARM_UP: Duration = Duration::from_secs(20);
-/// How long scrapes are measured: a whole number of each interval.
-const MEASURED: Duration = Duration::from_secs(40);
+const WARM_UP: Duration = Duration::from_secs(15);
+/// How long scrapes are measured in a round, at least; it is a whole number of intervals.
+const ROUND_S: u32 = 12;
 
 /// Targets, and how often they are scraped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, clap::ValueEnum)]
@@ -98,7 +98,7 @@ impl ScrapeLoad {
         self.plan().targets * self.jobs()
     }
 
-    /// Has a server scrape the targets, in a new folder.
+    /// Has a server scrape the targets, in a new folder, and measures it so many times.
     ///
     /// # Errors
     /// The server does not start, or does not scrape all of them.
@@ -107,10 +107,11 @@ impl ScrapeLoad {
         product: Product,
         binary: &Path,
         folder: PathBuf,
-    ) -> anyhow::Result<ScrapeFigure> {
+        rounds: u32,
+    ) -> anyhow::Result<Vec<ScrapeFigure>> {
         let mut server = ServerProcess::new(product, binary.to_path_buf(), folder)?;
         server.start()?;
-        let idle_cpu_s = cpu_seconds(&server, IDLE)?;
+        let idle_cpu_s = server.cpu_seconds_within(IDLE)?;
         let idle_bytes = process::peak_memory_bytes(server.pid()?)?;
         server.kill()?;
         server.remove()?;
@@ -123,25 +124,29 @@ impl ScrapeLoad {
         server.start()?;
         pause(WARM_UP);
         let counters = || Counters::read(std::slice::from_ref(&server.url));
-        let (counted, before) = (counters()?, pages.scrapes());
-        let cpu_s = cpu_seconds(&server, MEASURED)?;
-        let scrapes = pages.scrapes() - before;
-        let bytes = process::peak_memory_bytes(server.pid()?)?;
-        let late_p99_ms = counters()?.since(&counted).p99_ms("varve_scrape_late_seconds");
+        let round = Duration::from_secs(ROUND_S.next_multiple_of(self.interval_s()).into());
+        let measure = |_| {
+            let (counted, before) = (counters()?, pages.scrapes());
+            let cpu_s = server.cpu_seconds_within(round)?;
+            let scrapes = pages.scrapes() - before;
+            let bytes = process::peak_memory_bytes(server.pid()?)?;
+            let cpu_us_per_scrape = cpu_s * 1e6 / scrapes as f64;
+            Ok(ScrapeFigure {
+                product,
+                load: self,
+                scrapes,
+                cpu_us_per_scrape,
+                cpu_us_per_sample: cpu_us_per_scrape / plan.samples as f64,
+                idle_cores: idle_cpu_s / IDLE.as_secs_f64(),
+                bytes_per_target: (bytes as f64 - idle_bytes as f64) / f64::from(self.targets()),
+                late_p99_ms: counters()?.since(&counted).p99_ms("varve_scrape_late_seconds"),
+            })
+        };
+        let figures = (0..rounds).map(measure).collect::<anyhow::Result<_>>()?;
         check(&server, self)?;
         server.kill()?;
         server.remove()?;
-        let cpu_us_per_scrape = cpu_s * 1e6 / scrapes as f64;
-        Ok(ScrapeFigure {
-            product,
-            load: self,
-            scrapes,
-            cpu_us_per_scrape,
-            cpu_us_per_sample: cpu_us_per_scrape / plan.samples as f64,
-            idle_cores: idle_cpu_s / IDLE.as_secs_f64(),
-            bytes_per_target: (bytes as f64 - idle_bytes as f64) / f64::from(self.targets()),
-            late_p99_ms,
-        })
+        Ok(figures)
     }
 
     fn configuration(self, pages: &PageServer) -> String {
@@ -155,14 +160,6 @@ impl ScrapeLoad {
             (0..self.jobs()).map(job).collect::<String>()
         )
     }
-}
-
-/// CPU that a server uses meanwhile.
-fn cpu_seconds(server: &ServerProcess, meanwhile: Duration) -> anyhow::Result<f64> {
-    let pid = server.pid()?;
-    let before = process::cpu_seconds(pid)?;
-    pause(meanwhile);
-    Ok(process::cpu_seconds(pid)? - before)
 }
 
 /// Whoever skips targets or samples is no peer.

@@ -6,9 +6,11 @@ use std::sync::atomic::AtomicBool;
 use model::TimestampMs;
 use serde::Serialize;
 
+use crate::backfill::Backfill;
 use crate::blast::Blast;
 use crate::clock::now_ms;
 use crate::fleet::{Fleet, Shape};
+use crate::http::Protocol;
 use crate::identity::Cadence;
 use crate::ledger::LoadPlan;
 use crate::process;
@@ -17,8 +19,10 @@ use crate::server::{Product, ServerProcess};
 const STEP_MS: i64 = 15_000;
 /// Ticks of the load `new` that are measured.
 const NEW_TICKS: u32 = 60;
-/// Ticks behind the queries: an hour, the rate's five minutes before it, and one for good measure.
-const QUERY_TICKS: u32 = 261;
+/// Ticks behind the queries: an hour, the rate's five minutes before it, and some for good measure.
+const QUERY_TICKS: u32 = 270;
+/// So many of these come in a request.
+const BACKFILL_TICKS: u32 = 30;
 
 /// A load of the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, clap::ValueEnum)]
@@ -27,6 +31,8 @@ pub enum WriteLoad {
     New,
     /// 20 k series, 1,440 ticks.
     Steady,
+    /// The same in remote write 2.0, which no peer knows.
+    SteadyV2,
     /// 1 M new series, 8 ticks.
     Million,
     /// 200 k series of one metric, 6 h at 30 s: what the wide query reads.
@@ -63,6 +69,7 @@ impl fmt::Display for WriteLoad {
         f.write_str(match self {
             Self::New => "100 k new series × 60 ticks",
             Self::Steady => "20 k series × 1,440 ticks",
+            Self::SteadyV2 => "20 k series × 1,440 ticks, remote write 2.0",
             Self::Million => "1 M new series × 8 ticks",
             Self::Wide => "200 k series × 720 ticks",
         })
@@ -70,6 +77,12 @@ impl fmt::Display for WriteLoad {
 }
 
 impl WriteLoad {
+    /// Whether a server can take it.
+    #[must_use]
+    pub const fn is_for(self, product: Product) -> bool {
+        !(product.is_peer() && matches!(self, Self::SteadyV2))
+    }
+
     /// Whether there is something to ask about it.
     #[must_use]
     pub const fn has_queries(self) -> bool {
@@ -84,7 +97,7 @@ impl WriteLoad {
     pub fn lengthen(self, server: &ServerProcess) -> anyhow::Result<TimestampMs> {
         match self {
             Self::New => lengthen(server),
-            Self::Steady | Self::Million | Self::Wide => Ok(now_ms()),
+            Self::Steady | Self::SteadyV2 | Self::Million | Self::Wide => Ok(now_ms()),
         }
     }
 
@@ -95,7 +108,7 @@ impl WriteLoad {
     pub fn run(self, server: &mut ServerProcess) -> anyhow::Result<WriteFigure> {
         let (hosts, ticks, span) = match self {
             Self::New => (100, NEW_TICKS, QUERY_TICKS),
-            Self::Steady => (20, 1440, 1440),
+            Self::Steady | Self::SteadyV2 => (20, 1440, 1440),
             Self::Million => (1000, 8, 8),
             Self::Wide => (200, 720, 1440),
         };
@@ -104,6 +117,9 @@ impl WriteLoad {
         if self == Self::Wide {
             blast.load.fleet.shape = Shape::Counters;
             blast.load.cadence.step_ms = 2 * STEP_MS;
+        }
+        if self == Self::SteadyV2 {
+            blast.pace.protocol = Protocol::V2;
         }
         let report = blast.run(&AtomicBool::new(false))?;
         let pid = server.pid()?;
@@ -131,11 +147,13 @@ fn lengthen(server: &ServerProcess) -> anyhow::Result<TimestampMs> {
     // The measured ticks began `QUERY_TICKS` before the time they were sent at, some minutes ago at
     // most; the hour that is queried lies in what is sent now in any case.
     let start_ms = now_ms() / STEP_MS * STEP_MS - i64::from(ticks) * STEP_MS;
-    blast(server, 100, ticks, start_ms)?.run(&AtomicBool::new(false))?;
+    let LoadPlan { fleet, cadence, .. } = blast(server, 100, ticks, start_ms)?.load;
+    Backfill::open(&server.url)?.send(&[fleet], cadence, 0..ticks, BACKFILL_TICKS)?;
     Ok(start_ms + i64::from(ticks - 1) * STEP_MS)
 }
 
-pub(super) fn blast(
+/// Hosts of a thousand series, with a sample every 15 s.
+pub(crate) fn blast(
     server: &ServerProcess,
     hosts: u32,
     ticks: u32,

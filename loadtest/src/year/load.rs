@@ -7,22 +7,22 @@
 //! ```
 
 use std::ops::Range;
-use std::time::Duration;
+use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context, ensure};
 use model::Day;
 use serde::{Deserialize, Serialize};
 
-use crate::clock::await_some;
+use crate::backfill::Backfill;
 use crate::fleet::{Fleet, Shape};
-use crate::http::{Endpoint, HttpConnection};
 use crate::identity::{Cadence, value_bits};
-use crate::template::{Compression, RequestTemplate};
+use crate::server::Product;
 
-pub(super) const HOUR_MS: i64 = 3_600_000;
-pub(super) const DAY_MS: i64 = 24 * HOUR_MS;
+pub(crate) const HOUR_MS: i64 = 3_600_000;
+pub(crate) const DAY_MS: i64 = 24 * HOUR_MS;
 /// Between two samples of a series.
-pub(super) const STEP_MS: i64 = 300_000;
+pub(crate) const STEP_MS: i64 = 300_000;
 /// Samples of a series and hour. So many come in a request, as from a sender that was cut off for long.
 const HOUR_TICKS: u32 = 12;
 const DAY_TICKS: u32 = 24 * HOUR_TICKS;
@@ -33,15 +33,11 @@ const TAKEN_AFTER_MS: i64 = 7_123;
 /// look at 366 days.
 const FIRST_DAY: i64 = 368;
 const FIRST_SENT_DAY: i64 = 4;
-/// Series of a request.
-const REQUEST_SERIES: u32 = 500;
-/// For so long a server may refuse a request for now.
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Whose panels are compared with Prometheus: a few hosts with everything that a host has.
-pub(super) const COMPARED: &str = "compared";
+pub(crate) const COMPARED: &str = "compared";
 /// Whose queries are measured: many series of one metric.
-pub(super) const MEASURED: &str = "measured";
+pub(crate) const MEASURED: &str = "measured";
 
 /// A year of samples.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -60,7 +56,7 @@ pub struct YearLoad {
 
 impl YearLoad {
     /// Ends with the last full hour before `now_ms`. So many hosts have 100 series each that are measured.
-    pub(super) fn new(now_ms: i64, hosts: u32) -> Self {
+    pub(crate) fn new(now_ms: i64, hosts: u32) -> Self {
         let end_ms = now_ms / HOUR_MS * HOUR_MS;
         let fleet = |hosts, series_per_host, run: &str, shape| Fleet {
             hosts,
@@ -80,6 +76,30 @@ impl YearLoad {
         }
     }
 
+    /// The same with the measured series alone, over so many days and the windows before them.
+    pub(crate) fn of_days(now_ms: i64, hosts: u32, days: u32) -> Self {
+        let mut load = Self::new(now_ms, hosts);
+        load.fleets.retain(|fleet| fleet.run == MEASURED);
+        load.archived_days = (load.archived_days + days).saturating_sub(365);
+        load.cadence.start_ms -= (i64::from(days) - 365) * DAY_MS;
+        load
+    }
+
+    /// Has the program `writer` write its first days into the archive that `flags` name. It needs a file in `folder`.
+    pub(crate) fn write_archive(
+        &self,
+        writer: &Path,
+        folder: &Path,
+        flags: &[String],
+    ) -> anyhow::Result<()> {
+        let path = folder.join("load.json");
+        std::fs::write(&path, serde_json::to_vec(self)?)?;
+        let written = Command::new(writer).args(flags).arg(&path).status();
+        let written = written.with_context(|| format!("start {}", writer.display()))?;
+        ensure!(written.success(), "{} writes no archive: {written}", writer.display());
+        Ok(())
+    }
+
     /// The days that are written into the archive.
     #[must_use]
     pub fn archived(&self) -> Vec<Day> {
@@ -97,68 +117,42 @@ impl YearLoad {
     }
 
     /// The samples that the nodes get, by their numbers.
-    pub(super) fn sent(&self) -> Range<u32> {
+    pub(crate) fn sent(&self) -> Range<u32> {
         let end = (self.end_ms - self.cadence.start_ms) / STEP_MS + 1;
         self.archived_days * DAY_TICKS..u32::try_from(end).unwrap_or(0)
     }
 
     /// The samples of the last 30 days, and of the two hours before them that windows look at.
-    pub(super) fn last_month(&self) -> Range<u32> {
+    pub(crate) fn last_month(&self) -> Range<u32> {
         let end = self.sent().end;
         end - 30 * DAY_TICKS - 2 * HOUR_TICKS..end
     }
 
     /// The end of the first day that the nodes get.
-    pub(super) fn first_sent_end_ms(&self) -> i64 {
+    pub(crate) fn first_sent_end_ms(&self) -> i64 {
         Day::of(self.cadence.at(self.sent().start)).end_ms()
     }
 
     /// Sends some samples of fleets to the server at `url`: of all of them an hour, then the next one. A fleet that came days
     /// behind another one would be late.
-    pub(super) fn send(
+    pub(crate) fn send(
         &self,
         url: &str,
         fleets: &[Fleet],
         ticks: Range<u32>,
     ) -> anyhow::Result<()> {
-        let endpoint = Endpoint::new(url, "/api/v1/write")?;
-        let mut connection = HttpConnection::open(&endpoint)?;
-        let mut requests: Vec<RequestTemplate> = vec![];
-        for fleet in fleets {
-            let n = fleet.n_series();
-            let groups = (0..n).step_by(REQUEST_SERIES as usize);
-            let groups = groups.map(|first| first..n.min(first + REQUEST_SERIES));
-            requests.extend(groups.map(|series| {
-                RequestTemplate::of_ticks(fleet, series, HOUR_TICKS, Compression::Patched)
-            }));
-        }
-        for q in ticks.step_by(HOUR_TICKS as usize) {
-            for request in &mut requests {
-                deliver(&endpoint, &mut connection, request.at(self.cadence, q)?)
-                    .with_context(|| format!("send sample {q} to {url}"))?;
-            }
-        }
-        Ok(())
+        Backfill::open(url)?.send(fleets, self.cadence, ticks, HOUR_TICKS)
     }
 }
 
-/// Sends a request until it is taken.
-fn deliver(
-    endpoint: &Endpoint,
-    connection: &mut HttpConnection,
-    body: &[u8],
-) -> anyhow::Result<()> {
-    let mut last = String::new();
-    let taken = await_some(TIMEOUT, || {
-        let response = connection.post(endpoint, body)?;
-        if !response.is_kept {
-            *connection = HttpConnection::open(endpoint)?;
+/// The flag by which no sample is too old for a peer. Prometheus keeps all of them in memory then.
+pub(crate) const fn keep_all(peer: Product) -> &'static str {
+    match peer {
+        Product::VictoriaMetrics => "-retentionPeriod=14",
+        Product::Prometheus | Product::Before | Product::Varve => {
+            "--storage.tsdb.min-block-duration=4y"
         }
-        last = format!("{} {}", response.status, response.text);
-        ensure!(!(400..500).contains(&response.status), "it is refused: {last}");
-        Ok((200..300).contains(&response.status).then_some(()))
-    })?;
-    taken.with_context(|| format!("it is not taken after {TIMEOUT:?}: {last}"))
+    }
 }
 
 #[cfg(test)]

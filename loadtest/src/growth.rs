@@ -1,0 +1,223 @@
+//! How the costs of one node grow: with its series, with their churn, with its partitions, and with the days of its archive.
+//! Each curve is a table.
+
+mod churn;
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use anyhow::ensure;
+use clap::ValueEnum;
+
+use crate::blast::Blast;
+use crate::clock::{Stopwatch, now_ms, pause};
+use crate::fleet::{Fleet, Shape};
+use crate::history::{History, LookBack};
+use crate::peers::writes;
+use crate::process;
+use crate::query::QueryClient;
+use crate::report::median;
+use crate::server::{Product, ServerProcess};
+use crate::year::YearLoad;
+
+const STEP_MS: i64 = 15_000;
+/// Samples of each series, at least: some more than fill a chunk, so that the peak of memory is among them.
+const TICKS_MIN: u32 = 125;
+/// Samples of all series, at least: the kernel counts CPU in steps of 10 ms.
+const SAMPLES_MIN: u32 = 5_000_000;
+/// Hosts and samples of the load for partitions.
+const PARTITIONS_LOAD: (u32, u32) = (20, 50);
+/// How long a node is left alone after its load; the allocator keeps freed pages for half as long.
+const REST: Duration = Duration::from_secs(10);
+const REPETITIONS: usize = 5;
+
+/// Hosts of a hundred series in the archive, and its days.
+const ARCHIVE: (u32, u32) = (3, 1_090);
+const LOOKS_BACK: [(i64, i64); 6] = [(1, 1), (7, 1), (30, 1), (30, 24), (365, 24), (1_090, 24)];
+
+/// What to run.
+#[derive(Debug, clap::Args)]
+pub struct GrowthArgs {
+    /// The varve binary.
+    #[arg(long)]
+    varve: PathBuf,
+    /// The program that writes days into an archive (the example `archive_year` in `node`).
+    #[arg(long)]
+    writer: PathBuf,
+    /// Curves to measure.
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "series,churn,partitions,archive"
+    )]
+    curves: Vec<Curve>,
+    /// Numbers of series, in thousands.
+    #[arg(long, value_delimiter = ',', default_value = "10,100,1000,5000", value_parser = clap::value_parser!(u32).range(1..=20_000))]
+    series: Vec<u32>,
+    /// Numbers of partitions.
+    #[arg(long, value_delimiter = ',', default_value = "1,16,256,2048")]
+    partitions: Vec<u32>,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Curve {
+    Series,
+    Churn,
+    Partitions,
+    Archive,
+}
+
+// === impl GrowthArgs ===
+
+impl GrowthArgs {
+    /// Measures, and prints each row when it has it.
+    ///
+    /// # Errors
+    /// When a node does not start, refuses its load, or does not answer.
+    pub fn run(&self, out: &mut impl Write) -> anyhow::Result<()> {
+        for curve in &self.curves {
+            let folder = tempfile::tempdir()?;
+            match curve {
+                Curve::Series => self.with_series(folder.path(), out)?,
+                Curve::Churn => churn::run(&self.start(folder.path(), &[])?.0, out)?,
+                Curve::Partitions => self.with_partitions(folder.path(), out)?,
+                Curve::Archive => self.with_archive(folder.path(), out)?,
+            }
+            writeln!(out)?;
+        }
+        Ok(())
+    }
+
+    /// A new node, and how long it took to start.
+    fn start(&self, folder: &Path, flags: &[&str]) -> anyhow::Result<(ServerProcess, Duration)> {
+        let node = ServerProcess::new(Product::Varve, self.varve.clone(), folder.join("node"))?;
+        let mut node = node.with_arguments(flags);
+        let took = node.start()?;
+        Ok((node, took))
+    }
+
+    fn with_series(&self, folder: &Path, out: &mut impl Write) -> anyhow::Result<()> {
+        let columns = [
+            "series",
+            "µs a sample",
+            "peak, MB",
+            "at rest, MB",
+            "one host, ms",
+            "all series, ms",
+            "ready after kill -9, s",
+        ];
+        head(&columns, out)?;
+        for hosts in &self.series {
+            let (mut node, _) = self.start(folder, &[])?;
+            let load = usual_load(&node, *hosts, TICKS_MIN.max(SAMPLES_MIN / 1_000 / hosts))?;
+            let cpu_us = cpu_us_per_sample(&load)?;
+            pause(REST);
+            let pid = node.pid()?;
+            let (peak, rest) =
+                (process::peak_memory_bytes(pid)? >> 20, process::memory_bytes(pid)? >> 20);
+            let (one_ms, all_ms) =
+                (one_host_ms(&load)?, query_ms(&load, "sum(node_cpu_seconds_total)")?);
+            node.kill()?;
+            let ready_s = node.start()?.as_secs_f64();
+            let series = hosts * 1_000;
+            writeln!(
+                out,
+                "| {series} | {cpu_us:.2} | {peak} | {rest} | {one_ms:.1} | {all_ms:.0} | {ready_s:.1} |"
+            )?;
+            node.kill()?;
+            node.remove()?;
+        }
+        Ok(())
+    }
+
+    fn with_partitions(&self, folder: &Path, out: &mut impl Write) -> anyhow::Result<()> {
+        head(
+            &[
+                "partitions",
+                "first start, s",
+                "empty, MB",
+                "idle, % of a core",
+                "µs a sample",
+                "one host, ms",
+            ],
+            out,
+        )?;
+        for partitions in &self.partitions {
+            let (mut node, took) =
+                self.start(folder, &[&format!("--ingester.partitions={partitions}")])?;
+            let idle = node.cpu_seconds_within(REST)? / REST.as_secs_f64() * 100.0;
+            let (start_s, empty) = (took.as_secs_f64(), process::memory_bytes(node.pid()?)? >> 20);
+            let load = usual_load(&node, PARTITIONS_LOAD.0, PARTITIONS_LOAD.1)?;
+            let (cpu_us, one_ms) = (cpu_us_per_sample(&load)?, one_host_ms(&load)?);
+            writeln!(
+                out,
+                "| {partitions} | {start_s:.1} | {empty} | {idle:.1} | {cpu_us:.2} | {one_ms:.1} |"
+            )?;
+            node.kill()?;
+            node.remove()?;
+        }
+        Ok(())
+    }
+
+    fn with_archive(&self, folder: &Path, out: &mut impl Write) -> anyhow::Result<()> {
+        let (hosts, days) = ARCHIVE;
+        let history =
+            History::write(YearLoad::of_days(now_ms(), hosts, days), &self.writer, folder)?;
+        let node = history.start(Product::Varve, &self.varve)?;
+        node.thaw()?;
+        let client = QueryClient::new(&node.url);
+        head(&["days", "step, h", "first, ms", "again, ms"], out)?;
+        for (days, step_hours) in LOOKS_BACK {
+            let ask = |_| history.ask(&client, LookBack { days, step_hours });
+            let times = (0..=REPETITIONS).map(ask).collect::<anyhow::Result<Vec<f64>>>()?;
+            writeln!(
+                out,
+                "| {days} | {step_hours} | {:.0} | {:.1} |",
+                times[0],
+                median(&times[1..])
+            )?;
+        }
+        let (bytes, memory) =
+            (history.archive_bytes()? >> 20, process::memory_bytes(node.pid()?)? >> 20);
+        let cpu_us = cpu_us_per_sample(&usual_load(&node, PARTITIONS_LOAD.0, TICKS_MIN)?)?;
+        writeln!(
+            out,
+            "\nThe archive has {bytes} MB. The node takes {memory} MB, and {cpu_us:.2} µs for a sample."
+        )?;
+        Ok(())
+    }
+}
+
+fn head(columns: &[&str], out: &mut impl Write) -> anyhow::Result<()> {
+    Ok(writeln!(out, "| {} |\n|{}", columns.join(" | "), "---|".repeat(columns.len()))?)
+}
+
+/// Values like those of a usual fleet, up to the present.
+fn usual_load(node: &ServerProcess, hosts: u32, ticks: u32) -> anyhow::Result<Blast> {
+    let mut load = writes::blast(node, hosts, ticks, now_ms() - i64::from(ticks) * STEP_MS)?;
+    load.load.fleet.shape = Shape::Scrapes;
+    Ok(load)
+}
+
+fn cpu_us_per_sample(load: &Blast) -> anyhow::Result<f64> {
+    Ok(load.run(&AtomicBool::new(false))?.server_cpu_us_per_sample.unwrap_or(f64::NAN))
+}
+
+fn one_host_ms(load: &Blast) -> anyhow::Result<f64> {
+    let host = Fleet::instance(0);
+    query_ms(load, &format!("sum(rate(node_cpu_seconds_total{{instance={host:?}}}[5m]))"))
+}
+
+/// The median time of a query at the end of a load.
+fn query_ms(load: &Blast, query: &str) -> anyhow::Result<f64> {
+    let (client, end_ms) = (QueryClient::new(&load.url), load.load.cadence.at(load.ticks));
+    let ask = |_| {
+        let watch = Stopwatch::start();
+        ensure!(client.vector(query, end_ms)?.len() == 1, "{query} has found nothing");
+        Ok(watch.seconds() * 1e3)
+    };
+    Ok(median(&(0..REPETITIONS).map(ask).collect::<anyhow::Result<Vec<f64>>>()?))
+}

@@ -1,0 +1,88 @@
+//! `cargo xtask bench`: builds what a measurement needs, and starts it. The measuring is `varve-loadtest`'s.
+
+use std::process::Command;
+
+use anyhow::Result;
+
+use crate::build::{Cargo, succeed};
+use crate::machine::{self, BUILD, PEERS};
+use crate::{before, instructions, servers};
+
+/// What to measure; by default writes and queries of the last hour, beside the peers.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Bench {
+    #[command(flatten)]
+    subject: Subject,
+    /// Give the program as it was at this commit a column beside the peers. Must come before the other arguments.
+    #[arg(long, value_name = "COMMIT")]
+    before: Option<String>,
+    /// Arguments for the command of `varve-loadtest` that measures; `-- --help` lists them.
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    args: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, clap::Args)]
+#[group(multiple = false)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag, and clap admits only one")]
+struct Subject {
+    /// The whole product beside its peers: writes, scraping, queries of an hour, a week and a year, and rules.
+    #[arg(long)]
+    all: bool,
+    /// A cluster of three nodes.
+    #[arg(long)]
+    cluster: bool,
+    /// What samples cost that have left for the archive, and queries of them.
+    #[arg(long)]
+    archive: bool,
+    /// Rules, alerts and notifications.
+    #[arg(long)]
+    alerts: bool,
+    /// What passwords, TLS, HA pairs and the limits of tenants cost.
+    #[arg(long)]
+    access: bool,
+    /// What a noisy tenant costs the others, and a query over everything the writes.
+    #[arg(long)]
+    neighbors: bool,
+    /// How costs grow with series, churn, partitions and the days of the archive.
+    #[arg(long)]
+    growth: bool,
+    /// The instructions of hot loops; installs valgrind and what drives it.
+    #[arg(long)]
+    instructions: bool,
+}
+
+// === impl Bench ===
+
+impl Bench {
+    /// Measures it.
+    ///
+    /// # Errors
+    /// When something does not compile or cannot be installed, or a server fails at its load.
+    pub(crate) fn run(self, cargo: &Cargo) -> Result<()> {
+        if self.subject.instructions {
+            return instructions::count(cargo);
+        }
+        machine::provide(&[BUILD, PEERS])?;
+        let before = self.before.map(|commit| before::build(cargo, &commit)).transpose()?;
+        let varve = cargo.build("varve")?;
+        let mut command = Command::new(cargo.build("varve-loadtest")?);
+        let writer = || cargo.build_example("archive_year");
+        match self.subject {
+            Subject { all: true, .. } => command.args(["peers", "--all"]).arg(writer()?),
+            Subject { growth: true, .. } => command.args(["growth", "--writer"]).arg(writer()?),
+            Subject { archive: true, .. } => {
+                let weed = servers::seaweedfs(&cargo.target_dir())?;
+                command.args(["peers", "--old-samples", "--weed"]).arg(weed)
+            }
+            Subject { cluster: true, .. } => command.arg("cluster"),
+            Subject { alerts: true, .. } => command.arg("alerts"),
+            Subject { access: true, .. } => command.arg("access"),
+            Subject { neighbors: true, .. } => command.arg("neighbors"),
+            Subject { .. } => command.arg("peers"),
+        };
+        if let Some(before) = before {
+            command.arg("--before").arg(before);
+        }
+        succeed(command.arg("--varve").arg(varve).args(self.args))
+    }
+}
