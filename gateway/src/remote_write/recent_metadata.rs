@@ -26,8 +26,7 @@ struct Stored {
     families: HashTable<MetadataPrint>,
 }
 
-/// The same as one request sees it. That may ask for each of its series: to read the clock and to hash the family again
-/// each time was a tenth of its cost.
+/// The same as one request sees it. That may ask for each of its series, so the clock is read once and not each time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RecentView<'a> {
     recent: &'a RecentMetadata,

@@ -117,8 +117,8 @@ impl SymbolTable {
         }
     }
 
-    /// The same if there are few refs, none of more than two bytes, and all is well with them. To be ready for an error at each
-    /// of a series' twenty numbers was a fifth of what a request costs.
+    /// The same if there are few refs, none of more than two bytes, and all is well with them. A result that may be an error goes
+    /// through memory, and a series has twenty numbers.
     #[inline]
     #[expect(clippy::option_option, reason = "as gather_hashes, which passes it on")]
     fn gather_usual(&self, mut packed: &[u8], out: &mut Vec<u8>) -> Option<Option<u32>> {
