@@ -45,9 +45,9 @@ pub(super) fn run(node: &ServerProcess, out: &mut impl Write) -> anyhow::Result<
             }
             active.pop_front();
         }
-        // The day before this one has ended long enough ago.
-        if day > 1 {
-            Overview::await_left(&node.url, start_ms + i64::from(day - 1) * DAY_MS)?;
+        // The day before this one is in the archive by now, and so the one before that leaves the node.
+        if day > 2 {
+            Overview::await_left(&node.url, start_ms + i64::from(day - 2) * DAY_MS)?;
         }
         pause(REST);
         let cpu_us = (process::cpu_seconds(pid)? - cpu_s) * 1e6
