@@ -261,6 +261,8 @@ impl Job {
     ) -> Result<(), OpError> {
         let Some(head) = self.take(taken) else { return Ok(()) };
         JobRt::new(self, sender).check()?;
+        // What is at hand is small however many heads there are, and runs in a task, which must not wait for a thread.
+        let is_at_hand = !at_hand.as_slice().is_empty();
         let selected = at_hand.next().unwrap_or_else(|| {
             let started = Instant::now();
             let remaining = RemainingFragment::new(head, &self.fragment, self.known.as_deref());
@@ -270,7 +272,7 @@ impl Job {
             }
             Selected { remaining, took: started.elapsed() }
         });
-        let is_large = self.is_large(&selected.remaining);
+        let is_large = !is_at_hand && self.is_large(&selected.remaining);
         let others = || self.run_heads(taken + 1, at_hand, sender);
         let run = || self.run_head(head.partition(), selected, others, sender);
         if is_large { priority::run_low(run) } else { run() }
