@@ -1,6 +1,6 @@
 //! Work that gives way to everything else that the process does.
 //!
-//! The kernel shares the cores evenly among the threads that want one, so a query over everything took half of them from writes.
+//! The kernel shares the cores evenly among the threads that want one, so a query over everything gets as much as writes do.
 //! Such work gets a thread with a lower priority: all of an idle core, and a twelfth of one that others want.
 //!
 //! The thread is made for the work and ends with it. Only root could raise its priority again, so it is of no use to a pool.
@@ -22,7 +22,7 @@ thread_local! {
     static IS_LOW: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Does `work` with a low priority, and blocks until it is done. That costs some 50 µs. Call it inside the runtime.
+/// Does `work` with a low priority, and blocks until it is done. That costs a new thread. Call it inside the runtime.
 ///
 /// The work MUST NOT start threads, nor [blocking] work: these would inherit its priority.
 pub fn run_low<T: Send>(work: impl FnOnce() -> T + Send) -> T {
