@@ -12,7 +12,7 @@ use anyhow::{Context, ensure};
 use crate::archive::verdict;
 use crate::clock::{Stopwatch, pause};
 use crate::overview::Overview;
-use crate::query::{QueryClient, seconds};
+use crate::query::{NO_CACHE, QueryClient, seconds};
 use crate::server::{Product, ServerProcess};
 use crate::year::YearLoad;
 use crate::year::load::{DAY_MS, HOUR_MS, keep_all};
@@ -77,24 +77,26 @@ impl<'a> History<'a> {
 
     /// Asks a server; returns how long that took, in milliseconds.
     pub(crate) fn ask(&self, client: &QueryClient, back: LookBack) -> anyhow::Result<f64> {
-        let LookBack { days, step_hours } = back;
-        let step_ms = step_hours * HOUR_MS;
-        let end_ms = self.load.end_ms / step_ms * step_ms;
-        let query = format!("sum(increase(node_cpu_seconds_total[{step_hours}h]))");
-        let (start, end, step) =
-            (seconds(end_ms - days * DAY_MS), seconds(end_ms), seconds(step_ms));
-        let params = [
-            ("query", &*query),
-            ("start", &start),
-            ("end", &end),
-            ("step", &step),
-            ("nocache", "1"),
-        ];
+        let query = format!("sum(increase(node_cpu_seconds_total[{}h]))", back.step_hours);
+        back.ask(client, &query, self.load.end_ms)
+    }
+}
+
+// === impl LookBack ===
+
+impl LookBack {
+    /// Asks a query that has one series with a value at each step; returns how long that took, in milliseconds.
+    pub(crate) fn ask(self, client: &QueryClient, query: &str, end_ms: i64) -> anyhow::Result<f64> {
+        let (range_ms, step_ms) = (self.days * DAY_MS, self.step_hours * HOUR_MS);
+        let end_ms = end_ms / step_ms * step_ms;
+        let (start, end, step) = (seconds(end_ms - range_ms), seconds(end_ms), seconds(step_ms));
+        let params =
+            [("query", query), ("start", &start), ("end", &end), ("step", &step), NO_CACHE];
         let watch = Stopwatch::start();
         let answer: serde_json::Value = client.data("/api/v1/query_range", &params)?;
         let took_ms = watch.seconds() * 1e3;
         let values = answer["result"][0]["values"].as_array().context("the result is empty")?;
-        let (n, steps) = (values.len(), usize::try_from(days * DAY_MS / step_ms + 1)?);
+        let (n, steps) = (values.len(), usize::try_from(range_ms / step_ms + 1)?);
         ensure!(n == steps, "{query}: {n} steps and not {steps}");
         Ok(took_ms)
     }

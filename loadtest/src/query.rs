@@ -8,6 +8,9 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+/// Without it, Varve and `VictoriaMetrics` answer repetitions from their caches of results.
+pub(crate) const NO_CACHE: (&str, &str) = ("nocache", "1");
+
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// The largest answer that is read.
 const ANSWER_BYTES_MAX: u64 = 1 << 30;

@@ -59,7 +59,7 @@ const SUBQUERY_STEP_MS: i64 = 60_000;
 /// Rules that may wait for their turn. The ruler has few of them begin at a time, so mostly none does.
 const RULES_QUEUED_MAX: usize = 10_000;
 
-/// A query waits for the run of an equal one for at most this part of its timeout.
+/// A query waits for an equal one that began before it for at most this part of its timeout.
 const SHARED_WAIT_PARTS: u32 = 10;
 
 /// Evaluates queries.
@@ -87,6 +87,8 @@ struct RangeQuery {
     end_ms: TimestampMs,
     step_ms: i64,
     lookback_ms: Option<i64>,
+    /// So nobody waits for a request that has more time left.
+    timeout: Option<Duration>,
 }
 
 /// One query with all of its parameters.
@@ -144,6 +146,7 @@ impl QueryRequest {
             end_ms,
             step_ms: self.grid.step_ms,
             lookback_ms: self.lookback_ms,
+            timeout: self.timeout,
         })
     }
 }

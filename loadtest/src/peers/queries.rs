@@ -9,7 +9,7 @@ use crate::clock::Stopwatch;
 use crate::fleet::Fleet;
 use crate::peers::writes::WriteLoad;
 use crate::process;
-use crate::query::{QueryClient, seconds};
+use crate::query::{NO_CACHE, QueryClient, seconds};
 use crate::server::{Product, ServerProcess};
 
 const WARM_UPS: usize = 1;
@@ -177,16 +177,16 @@ pub(crate) fn ask_hour(
 fn ask(client: &QueryClient, form: Form, text: &str, end_ms: i64) -> anyhow::Result<(u16, String)> {
     let hours = if matches!(form, Form::SixHoursAtAMinute) { 6 } else { 1 };
     let (start, end) = (seconds(end_ms - hours * HOUR_MS), seconds(end_ms));
-    // Varve and VictoriaMetrics would answer repetitions from their caches of results.
-    let plain = ("nocache", "1");
     match form {
-        Form::Instant => client.get("/api/v1/query", &[("query", text), ("time", &end), plain]),
+        Form::Instant => client.get("/api/v1/query", &[("query", text), ("time", &end), NO_CACHE]),
         Form::HourAtFifteenSeconds => {
-            let params = [("query", text), ("start", &start), ("end", &end), ("step", "15"), plain];
+            let params =
+                [("query", text), ("start", &start), ("end", &end), ("step", "15"), NO_CACHE];
             client.get("/api/v1/query_range", &params)
         }
         Form::SixHoursAtAMinute => {
-            let params = [("query", text), ("start", &start), ("end", &end), ("step", "60"), plain];
+            let params =
+                [("query", text), ("start", &start), ("end", &end), ("step", "60"), NO_CACHE];
             client.get("/api/v1/query_range", &params)
         }
         Form::LabelValues => {

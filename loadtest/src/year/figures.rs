@@ -6,17 +6,15 @@
 use std::io::Write;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 
-use super::load::{DAY_MS, HOUR_MS, MEASURED};
+use super::load::MEASURED;
 use crate::archive::object_store::ObjectStore;
 use crate::clock::{Stopwatch, pause};
-use crate::query::{QueryClient, seconds};
+use crate::history::LookBack;
+use crate::query::{NO_CACHE, QueryClient, seconds};
 
 const REPETITIONS: usize = 9;
-
-/// Without it, `VictoriaMetrics` answers repetitions from its response cache.
-const NO_CACHE: (&str, &str) = ("nocache", "1");
 
 /// A query that is measured.
 struct Figure {
@@ -116,24 +114,13 @@ impl Figure {
         let selector =
             format!("node_cpu_seconds_total{{instance=~\"host-{hosts}.+\",run=\"{MEASURED}\"}}");
         let query = format!("increase({selector}[{window}])");
+        if let Some((days, step_hours)) = *range {
+            return LookBack { days, step_hours }.ask(client, &format!("sum({query})"), end_ms);
+        }
+        let params = [("query", &*query), ("time", &seconds(end_ms)), NO_CACHE];
         let watch = Stopwatch::start();
-        let Some((days, step_hours)) = range else {
-            let params = [("query", &*query), ("time", &seconds(end_ms)), NO_CACHE];
-            let answer: serde_json::Value = client.data("/api/v1/query", &params)?;
-            ensure!(answer["result"][0].is_object(), "{query} has found nothing");
-            return Ok(watch.seconds() * 1e3);
-        };
-        let step_ms = step_hours * HOUR_MS;
-        let end_ms = end_ms / step_ms * step_ms;
-        let (start, end) = (seconds(end_ms - days * DAY_MS), seconds(end_ms));
-        let (query, step) = (format!("sum({query})"), seconds(step_ms));
-        let params =
-            [("query", &*query), ("start", &start), ("end", &end), ("step", &step), NO_CACHE];
-        let answer: serde_json::Value = client.data("/api/v1/query_range", &params)?;
-        let took_ms = watch.seconds() * 1e3;
-        let values = answer["result"][0]["values"].as_array().context("the result is empty")?;
-        let (n, steps) = (values.len(), usize::try_from(days * DAY_MS / step_ms + 1)?);
-        ensure!(n == steps, "{query}: {n} steps and not {steps}");
-        Ok(took_ms)
+        let answer: serde_json::Value = client.data("/api/v1/query", &params)?;
+        ensure!(answer["result"][0].is_object(), "{query} has found nothing");
+        Ok(watch.seconds() * 1e3)
     }
 }

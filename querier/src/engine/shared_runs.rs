@@ -4,13 +4,12 @@
 //! during a run waits for its end, and shares the next one with all who have waited. So however many ask at once, their
 //! query runs twice, and the second run has the first one's steps from the result cache.
 //!
-//! A run belongs to the request that has begun it. If that is dropped, the next one in line runs the query. Whoever has
-//! waited for too long runs it alone, while there is still time for that.
+//! A run belongs to the request that has begun it. If that is dropped, the next one in line runs the query. When a run
+//! takes too long, the next one begins beside it, while there is still time for that.
 
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
@@ -33,14 +32,16 @@ pub(super) enum RunOwner {
 /// The requests with one key.
 #[derive(Debug)]
 struct Line<T> {
-    /// How many runs have begun.
-    begun: AtomicU64,
-    /// The newest answer that others have waited for, with the number of its run. Whoever holds the lock may run: this is
-    /// the queue, first come, first served.
-    turn: tokio::sync::Mutex<Option<(u64, T)>>,
+    /// Held during a run, unless that began beside another.
+    running: tokio::sync::Mutex<()>,
+    /// The run that has not begun yet, which whoever arrives joins.
+    next: Mutex<Arc<Run<T>>>,
 }
 
-/// A request in a line. The line ends with the last of them, and with it the answer that it has kept.
+/// The answer of a run, once it has one. Whoever holds the lock before that runs the query: first come, first served.
+type Run<T> = tokio::sync::Mutex<Option<T>>;
+
+/// A request in a line. The line ends with the last of them.
 struct Waiter<'a, K: Eq + Hash, T> {
     runs: &'a SharedRuns<K, T>,
     key: Arc<K>,
@@ -55,7 +56,7 @@ const ALONE: usize = 2;
 
 impl<K: Eq + Hash + Send + Sync, T: Clone + Send> SharedRuns<K, T> {
     /// The answer of a run that begins after this call: that of `run`, or of another caller with an equal key.
-    /// Without a turn by `wait_until`, it is that of `run`. An answer that is not `for_all` stays with whoever has run.
+    /// `run` waits for an earlier run until `wait_until` at most. An answer that is not `for_all` stays with whoever has run.
     pub(super) async fn answer<F: Future<Output = T> + Send>(
         &self,
         key: K,
@@ -65,29 +66,23 @@ impl<K: Eq + Hash + Send + Sync, T: Clone + Send> SharedRuns<K, T> {
     ) -> (T, RunOwner) {
         let waiter = self.enter(key);
         let line = waiter.line.as_ref().expect("it has its line until it is dropped");
-        let begun_before = line.begun.load(Ordering::SeqCst);
-        let mut turn = timeout_at(wait_until, line.turn.lock()).await.ok();
-        let newest = turn.as_deref().and_then(Option::as_ref);
-        if let Some((_, answer)) = newest.filter(|(number, _)| *number > begun_before) {
+        let joined = Arc::clone(&line.next.lock());
+        let mut shared = joined.lock().await;
+        if let Some(answer) = &*shared {
             return (answer.clone(), RunOwner::Other);
         }
-        if let Some(turn) = &mut turn {
-            **turn = None;
-        }
-        let number = line.begun.fetch_add(1, Ordering::SeqCst) + 1;
+        let _running = timeout_at(wait_until, line.running.lock()).await;
+        line.begin(&joined);
         let answer = run().await;
-        if let Some(turn) = &mut turn
-            && Arc::strong_count(line) > ALONE
-            && for_all(&answer)
-        {
-            **turn = Some((number, answer.clone()));
+        if Arc::strong_count(&joined) > 1 && for_all(&answer) {
+            *shared = Some(answer.clone());
         }
         (answer, RunOwner::Caller)
     }
 
     fn enter(&self, key: K) -> Waiter<'_, K, T> {
         let key = Arc::new(key);
-        let new = || Arc::new(Line { begun: AtomicU64::new(0), turn: None.into() });
+        let new = || Arc::new(Line { running: ().into(), next: Mutex::default() });
         let line = Arc::clone(self.lines.lock().entry(Arc::clone(&key)).or_insert_with(new));
         Waiter { runs: self, key, line: Some(line) }
     }
@@ -99,27 +94,43 @@ impl<K, T> Default for SharedRuns<K, T> {
     }
 }
 
+// === impl Line ===
+
+impl<T> Line<T> {
+    /// Lets nobody join `run` any more. It may have begun before, for a request that gave up.
+    fn begin(&self, run: &Arc<Run<T>>) {
+        let mut next = self.next.lock();
+        if Arc::ptr_eq(&next, run) {
+            *next = Arc::default();
+        }
+    }
+}
+
+// === impl Waiter ===
+
 impl<K: Eq + Hash, T> Drop for Waiter<'_, K, T> {
     fn drop(&mut self) {
         // References are taken and given up under this lock, so the last request knows that it is the last.
         let mut lines = self.runs.lines.lock();
-        let is_last = self.line.take().is_some_and(|line| Arc::strong_count(&line) == ALONE);
-        let ended = is_last.then(|| lines.remove(&self.key));
-        drop(lines);
-        drop(ended);
+        if self.line.take().is_some_and(|line| Arc::strong_count(&line) == ALONE) {
+            lines.remove(&self.key);
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
+    use std::sync::atomic::{AtomicU64, Ordering};
     use std::time::Duration;
 
-    use futures::future::join_all;
+    use futures::future::{join, join_all};
     use futures::poll;
     use tokio::sync::Semaphore;
 
     use super::*;
+
+    const WAIT: Duration = Duration::from_secs(60);
 
     /// Each run answers with its number, as soon as the test lets it.
     struct Runs {
@@ -139,7 +150,7 @@ mod tests {
                 self.ends.acquire().await.unwrap().forget();
                 number
             };
-            let wait_until = Instant::now() + Duration::from_secs(60);
+            let wait_until = Instant::now() + WAIT;
             self.shared.answer(key, wait_until, run, for_all).await.0
         }
 
@@ -177,12 +188,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_has_waited_for_too_long_runs_alone() {
+    async fn those_behind_a_slow_run_share_one_beside_it() {
         let runs = Runs::new();
-        let mut first = pin!(runs.ask("a", |_| true));
-        assert!(poll!(&mut first).is_pending());
-        // The first is not polled any more, and so keeps its turn.
-        runs.ends.add_permits(2);
-        assert_eq!(runs.ask("a", |_| true).await, 2);
+        let mut slow = pin!(runs.ask("a", |_| true));
+        assert!(poll!(&mut slow).is_pending());
+        // The slow one is not polled any more, and so never ends. The others take longer than anybody waits for it.
+        let end_late = async {
+            tokio::time::sleep(WAIT * 3).await;
+            runs.ends.add_permits(4);
+        };
+        let (answers, ()) =
+            join(join_all(["a"; 3].map(|key| runs.ask(key, |_| true))), end_late).await;
+        assert_eq!(answers, [2, 2, 2]);
     }
 }
