@@ -2,6 +2,7 @@
 
 use chassis::config::{RangeError, check_numbers, parse_bytes, parse_ms};
 use chassis::limits::{HISTOGRAM_BUCKETS_MAX, LimitsWatch, TenantLimits};
+use chassis::process;
 use chassis::server::CorsOrigin;
 use model::TenantId;
 use model::tenant::{ANONYMOUS, TenantIdError};
@@ -46,8 +47,9 @@ pub struct Config {
     )]
     pub write_timeout_ms: u64,
 
-    /// Maximum number of series in the series cache, at about 32 bytes each. The cache grows as needed.
-    #[arg(long = "gateway.series-cache-entries-max", default_value_t = 4_000_000)]
+    /// Maximum number of series in the series cache, at about 32 bytes each. The cache grows as needed. 0 for a
+    /// sixteenth of the memory that the process may use, and at least 4 million series.
+    #[arg(long = "gateway.series-cache-entries-max", default_value_t = 0)]
     pub series_cache_entries_max: usize,
 
     /// Total size of scraped pages that wait for ingesters to come back, compressed; the oldest are dropped.
@@ -124,12 +126,20 @@ impl Config {
             ("gateway.decoded-bytes-max", self.decoded_bytes_max, 1, body_max),
             ("gateway.request-samples-max", self.request_samples_max, 1, body_max),
             ("gateway.in-flight-bytes-max", self.in_flight_bytes_max, 1, 1 << 40),
-            ("gateway.series-cache-entries-max", self.series_cache_entries_max, 1, 1 << 31),
+            ("gateway.series-cache-entries-max", self.series_cache_entries_max, 0, 1 << 31),
             ("limits.label-names-per-series-max", self.label_names_per_series_max, 1, 1 << 16),
             ("limits.label-name-bytes-max", self.label_name_bytes_max, 8, text_max),
             ("limits.label-value-bytes-max", self.label_value_bytes_max, 1, text_max),
             ("limits.histogram-buckets-max", self.histogram_buckets_max, 1, HISTOGRAM_BUCKETS_MAX),
         ])
+    }
+
+    /// How many series the cache may know: as set, or what suits the machine.
+    pub(crate) fn series_cache_entries(&self) -> usize {
+        match self.series_cache_entries_max {
+            0 => series_cache_entries_within(process::usable_memory_bytes()),
+            entries => entries,
+        }
     }
 
     /// Has `limits` say what the flags do.
@@ -159,7 +169,7 @@ impl Default for Config {
             in_flight_bytes_max: 128 * MIB,
             body_timeout_ms: 30_000,
             write_timeout_ms: 10_000,
-            series_cache_entries_max: 4_000_000,
+            series_cache_entries_max: 0,
             scrape_held_bytes_max: 64 * MIB,
             label_names_per_series_max: 64,
             label_name_bytes_max: 1_024,
@@ -174,6 +184,13 @@ impl Default for Config {
             limits: None,
         }
     }
+}
+
+/// A series that the cache does not know costs ten times as much to write, so it has room for more than an ingester with this
+/// memory can hold.
+fn series_cache_entries_within(memory_bytes: Option<u64>) -> usize {
+    let entries = memory_bytes.unwrap_or_default() / 16 / 32;
+    usize::try_from(entries.clamp(4_000_000, 1 << 31)).unwrap_or(usize::MAX)
 }
 
 fn parse_tenant(name: &str) -> Result<String, TenantIdError> {
@@ -197,6 +214,12 @@ mod tests {
         let config = Flags::parse_from(["varve"]).config;
         assert_eq!(config, Config::default());
         assert_eq!(config.validate(), Ok(()));
+    }
+
+    #[test]
+    fn the_series_cache_grows_with_the_machine() {
+        let entries = [None, Some(1 << 29), Some(4 << 30)].map(series_cache_entries_within);
+        assert_eq!(entries, [4_000_000, 4_000_000, 8 << 20]);
     }
 
     #[test]

@@ -108,7 +108,7 @@ impl GatewayMetrics {
         );
         gateway.register(
             "series_cache_evictions",
-            "Series evicted from the cache to make room",
+            "Series evicted from the cache because they are no longer written",
             self.cache_evictions.clone(),
         );
         gateway.register_with_unit(

@@ -50,7 +50,7 @@ impl Gateway {
         let metrics = Arc::new(GatewayMetrics::default());
         let distributor = Arc::new(Distributor::new(
             client,
-            config.series_cache_entries_max,
+            config.series_cache_entries(),
             config.limits(),
             Arc::clone(&metrics),
         ));

@@ -18,9 +18,10 @@ use cluster::RoutingTable;
 use model::{SeriesRef, TenantId};
 use parking_lot::{RwLock, RwLockReadGuard};
 use smallvec::SmallVec;
+use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128_with_secret;
 
-use table::{Key, Table};
+use table::{Key, SWEEP_INTERVAL, Table};
 
 /// Parts of the cache with their own lock, table and growth, so that an insert never stops all
 /// readers and only a sixteenth of the cache is twice in memory while it grows.
@@ -177,10 +178,15 @@ impl SeriesCache {
     /// An empty cache of at most `entries_max` series, which grows as it needs to.
     pub(crate) fn new(entries_max: usize, routes: Arc<RoutingTable>) -> Self {
         let per_shard = entries_max.div_ceil(SHARDS).max(1);
+        // A sweep stops all readers, so the shards take turns.
+        let (mut next_sweep, turn) = (Instant::now(), SWEEP_INTERVAL.div_f64(SHARDS as f64));
         Self {
             secret: random_secret(),
             routes: RwLock::new(routes),
-            shards: std::array::from_fn(|_| RwLock::new(Table::new(per_shard))),
+            shards: std::array::from_fn(|_| {
+                next_sweep += turn;
+                RwLock::new(Table::new(per_shard, next_sweep))
+            }),
         }
     }
 
@@ -251,8 +257,8 @@ impl SeriesCache {
         locations.iter().flatten().count()
     }
 
-    /// Remembers the refs that a partition has given to new series. Returns how many older entries
-    /// made room. Does nothing when the cache follows other routes by now.
+    /// Remembers the refs that a partition has given to new series, as far as there is room. Returns how many idle entries
+    /// were forgotten. Does nothing when the cache follows other routes by now.
     pub(crate) fn learn(
         &self,
         routes: &Arc<RoutingTable>,
@@ -263,11 +269,13 @@ impl SeriesCache {
         if !Arc::ptr_eq(&current, routes) {
             return 0;
         }
+        let now = Instant::now();
         learned
             .map(|(print, series)| {
-                self.shards[print.shard()]
-                    .write()
-                    .insert(print.key(), SeriesLocation { position, series })
+                let mut table = self.shards[print.shard()].write();
+                let evicted = table.sweep(now);
+                table.insert(print.key(), SeriesLocation { position, series });
+                evicted
             })
             .sum()
     }

@@ -1,13 +1,18 @@
-//! One part of the cache: an open-addressing table that grows by a quarter and forgets by second
-//! chance.
+//! One part of the cache: an open-addressing table that grows by a quarter and forgets what nobody
+//! has asked for in ten minutes.
 //!
 //! A slot has 20 bytes and a table is between 64 % and 80 % full, so an entry costs 25 to 31 bytes.
 //! (A power-of-two table would need up to twice that, at the worst moment.) A key's home is its
 //! leading 32 bits as a fraction of the table, so growing copies entries almost in order.
+//!
+//! A full table keeps what it has. Series come in cycles, so the entry that has waited longest is the next one that is needed:
+//! making room for each newcomer left a table with four fifths of the series a quarter of its hits.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use model::SeriesRef;
+use tokio::time::Instant;
 
 use super::{CacheSize, SeriesLocation};
 
@@ -20,14 +25,16 @@ const SLOTS_MIN: usize = 64;
 /// Slots that a look-up compares at once.
 const NEAR_SLOTS: usize = 4;
 
+/// The least time between two sweeps. Twice the default lookback, which few series leave without a sample.
+pub(super) const SWEEP_INTERVAL: Duration = Duration::from_mins(10);
+
 /// See the module's documentation.
 #[derive(Debug)]
 pub(super) struct Table {
     slots: Vec<Slot>,
     entries: usize,
     entries_max: usize,
-    /// Counts sweeps, to choose other victims each time.
-    sweeps: u32,
+    next_sweep: Instant,
 }
 
 #[derive(Debug, Default)]
@@ -36,15 +43,15 @@ struct Slot {
     series: u32,
     position: u16,
     is_used: bool,
-    /// Set by every hit, taken away by a sweep.
+    /// Set by the insert and every hit, taken away by a sweep.
     was_hit: AtomicBool,
 }
 
 // === impl Table ===
 
 impl Table {
-    pub(super) const fn new(entries_max: usize) -> Self {
-        Self { slots: Vec::new(), entries: 0, entries_max, sweeps: 0 }
+    pub(super) const fn new(entries_max: usize, next_sweep: Instant) -> Self {
+        Self { slots: Vec::new(), entries: 0, entries_max, next_sweep }
     }
 
     /// Brings the slots where `key` would be into the CPU's cache. They lie in two of its lines, and to wait for the
@@ -66,28 +73,24 @@ impl Table {
         Some(SeriesLocation { position: slot.position, series: SeriesRef(slot.series) })
     }
 
-    /// Inserts or replaces; returns how many entries made room for it.
-    pub(super) fn insert(&mut self, key: Key, location: SeriesLocation) -> usize {
-        let mut evicted = 0;
-        if self.entries >= self.entries_max {
-            evicted = self.sweep();
-        }
-        if (self.entries + 1) * 5 > self.slots.len() * 4 {
+    /// Replaces, or inserts if there is room.
+    pub(super) fn insert(&mut self, key: Key, location: SeriesLocation) {
+        let has_room = self.entries < self.entries_max;
+        if has_room && (self.entries + 1) * 5 > self.slots.len() * 4 {
             let slots = (self.slots.len() / 4 * 5).max(SLOTS_MIN);
             self.rebuild(slots, |_| true);
         }
-        let Some(at) = self.seek(key) else { return evicted };
-        if let Some(slot) = self.slots.get_mut(at) {
+        let slot = self.seek(key).and_then(|at| self.slots.get_mut(at));
+        if let Some(slot) = slot.filter(|slot| slot.is_used || has_room) {
             self.entries += usize::from(!slot.is_used);
             *slot = Slot {
                 key,
                 series: location.series.0,
                 position: location.position,
                 is_used: true,
-                was_hit: AtomicBool::new(false),
+                was_hit: AtomicBool::new(true),
             };
         }
-        evicted
     }
 
     /// Forgets the entries whose partition does not stay.
@@ -104,30 +107,22 @@ impl Table {
         CacheSize { entries: self.entries, bytes: self.slots.capacity() * size_of::<Slot>() }
     }
 
-    /// Makes room for an eighth of the table, so that sweeps stay rare: forgets a quarter of what was
-    /// not hit since the last sweep; if that is too little, all of it; if that is, an eighth of
-    /// everything. Forgetting all that was not hit at once would empty a table that is slightly too
-    /// small for its series again and again.
-    fn sweep(&mut self) -> usize {
-        let before = self.entries;
-        self.sweeps = self.sweeps.wrapping_add(1);
-        let sweeps = self.sweeps;
-        let enough = self.entries_max / 8 * 7;
+    /// If it is time for that, forgets what was not hit since the last sweep, and shrinks. Returns how many entries those were.
+    pub(super) fn sweep(&mut self, now: Instant) -> usize {
+        if now < self.next_sweep {
+            return 0;
+        }
+        self.next_sweep = now + SWEEP_INTERVAL;
         let was_hit = |slot: &Slot| slot.was_hit.load(Ordering::Relaxed);
-        self.rebuild(self.slots.len(), |slot| was_hit(slot) || slot.key[1] % 4 != sweeps % 4);
-        if self.entries > enough {
-            self.rebuild(self.slots.len(), was_hit);
-        }
-        if self.entries > enough {
-            self.rebuild(self.slots.len(), |slot| slot.key[1] % 8 != sweeps % 8);
-        }
-        if self.entries >= self.entries_max {
-            self.rebuild(self.slots.len(), |_| false); // A table of a handful of entries.
+        let kept = self.slots.iter().filter(|slot| was_hit(slot)).count();
+        let idle = self.entries - kept;
+        if idle > 0 {
+            self.rebuild((kept * 3 / 2).max(SLOTS_MIN), was_hit);
         }
         for slot in &mut self.slots {
             *slot.was_hit.get_mut() = false;
         }
-        before - self.entries
+        idle
     }
 
     fn rebuild(&mut self, slots: usize, keep: impl Fn(&Slot) -> bool) {

@@ -1,5 +1,8 @@
 //! The cache as requests see it, across changes of the routes.
 
+use std::ops::Range;
+use std::time::Duration;
+
 use cluster::PartitionRoute;
 use model::{PartitionId, SlotMap};
 
@@ -90,15 +93,39 @@ fn tenants_do_not_share_series_and_processes_do_not_share_secrets() {
     assert_ne!(print(&one, "a"), print(&other, "a"));
 }
 
-#[test]
-fn the_cache_stays_within_its_limit() {
+/// Looks up series in turn and learns those that are missing, as writes do. Returns how many were known.
+fn write(cache: &SeriesCache, routes: &Arc<RoutingTable>, series: Range<u32>) -> usize {
+    let mut locations = Vec::new();
+    let write_one = |i: u32| {
+        let print = print(cache, &i.to_string());
+        let known = cache.probe(routes, &[print], &mut locations);
+        if known == 0 {
+            cache.learn(routes, 0, std::iter::once((print, SeriesRef(i))));
+        }
+        known
+    };
+    series.map(write_one).sum()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cache_that_is_too_small_knows_as_many_series_as_it_has_room_for() {
     let routes = routes(1, &[1, 1]);
     let cache = SeriesCache::new(1_600, Arc::clone(&routes));
-    let mut evicted = 0;
-    for i in 0..10_000 {
-        let print = print(&cache, &i.to_string());
-        evicted += cache.learn(&routes, 0, std::iter::once((print, SeriesRef(i))));
+    assert_eq!(write(&cache, &routes, 0..3_200), 0);
+    for _ in 0..30 {
+        tokio::time::advance(Duration::from_mins(1)).await;
+        assert_eq!((write(&cache, &routes, 0..3_200), cache.size().entries), (1_600, 1_600));
     }
-    assert_eq!(cache.size().entries + evicted, 10_000);
-    assert!(cache.size().entries <= 1_600);
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_churn_the_cache_has_the_series_of_the_last_minutes() {
+    let routes = routes(1, &[1, 1]);
+    let cache = SeriesCache::new(1_000_000, Arc::clone(&routes));
+    write(&cache, &routes, 0..1_000);
+    for ended in (1..100).map(|minute| minute * 200) {
+        tokio::time::advance(Duration::from_mins(1)).await;
+        assert_eq!(write(&cache, &routes, ended..ended + 1_000), 800);
+        assert!(cache.size().entries <= 1_000 + 21 * 200, "{:?}", cache.size());
+    }
 }

@@ -1,8 +1,8 @@
 //! The table against a map, and what it keeps when it is full.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
-use proptest::prelude::{Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest};
+use proptest::prelude::{Strategy, any, prop, prop_assert_eq, prop_oneof, proptest};
 
 use super::*;
 
@@ -21,6 +21,7 @@ enum Step {
     Insert(u32, u16, u32),
     Find(u32),
     Forget(u16),
+    Wait(Duration),
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -28,54 +29,55 @@ fn step() -> impl Strategy<Value = Step> {
         6 => (0..400_u32, 0..4_u16, any::<u32>()).prop_map(|(k, p, s)| Step::Insert(k, p, s)),
         6 => (0..400_u32).prop_map(Step::Find),
         1 => (0..4_u16).prop_map(Step::Forget),
+        1 => (0..8_u64).prop_map(|minutes| Step::Wait(Duration::from_mins(minutes))),
     ]
 }
 
 proptest! {
     #[test]
-    fn a_table_with_room_is_a_map(steps in prop::collection::vec(step(), 0..600)) {
-        let (mut table, mut model) = (Table::new(1_000), HashMap::new());
+    fn a_table_is_a_map_with_a_limit_that_forgets_idle_entries(
+        steps in prop::collection::vec(step(), 0..600),
+        max in prop_oneof![1..20_usize, 20..400_usize],
+    ) {
+        let (mut now, mut next_sweep) = (Instant::now(), Instant::now());
+        let (mut table, mut model) = (Table::new(max, next_sweep), HashMap::new());
+        let mut used = HashSet::new();
         for step in steps {
             match step {
                 Step::Insert(k, p, s) => {
-                    prop_assert_eq!(table.insert(key(k), location(p, s)), 0);
-                    model.insert(k, location(p, s));
+                    table.insert(key(k), location(p, s));
+                    if model.len() < max || model.contains_key(&k) {
+                        model.insert(k, location(p, s));
+                        used.insert(k);
+                    }
                 }
-                Step::Find(k) => prop_assert_eq!(table.find(key(k)), model.get(&k).copied()),
+                Step::Find(k) => {
+                    prop_assert_eq!(table.find(key(k)), model.get(&k).copied());
+                    used.insert(k);
+                }
                 Step::Forget(position) => {
                     table.retain(|p| p != position);
                     model.retain(|_, location| location.position != position);
                 }
+                Step::Wait(time) => {
+                    let before = model.len();
+                    now += time;
+                    if now >= next_sweep {
+                        next_sweep = now + SWEEP_INTERVAL;
+                        model.retain(|k, _| used.contains(k));
+                        used.clear();
+                    }
+                    prop_assert_eq!(table.sweep(now), before - model.len());
+                }
             }
             prop_assert_eq!(table.size().entries, model.len());
-        }
-    }
-
-    #[test]
-    fn a_full_table_never_lies_and_never_grows(
-        steps in prop::collection::vec(step(), 0..600),
-        max in 1..100_usize,
-    ) {
-        let (mut table, mut model) = (Table::new(max), HashMap::new());
-        for step in steps {
-            if let Step::Insert(k, p, s) = step {
-                let before = table.size().entries;
-                let evicted = table.insert(key(k), location(p, s));
-                prop_assert!(table.size().entries + evicted <= before + 1);
-                model.insert(k, location(p, s));
-                prop_assert_eq!(table.find(key(k)), Some(location(p, s)));
-            }
-            prop_assert!(table.size().entries <= max);
-        }
-        for (k, expected) in model {
-            prop_assert!(table.find(key(k)).is_none_or(|found| found == expected));
         }
     }
 }
 
 #[test]
 fn an_entry_costs_at_most_32_bytes_at_every_size() {
-    let mut table = Table::new(1 << 20);
+    let mut table = Table::new(1 << 20, Instant::now());
     for i in 0..50_000 {
         table.insert(key(i), location(0, i));
         let CacheSize { entries, bytes } = table.size();
@@ -86,21 +88,14 @@ fn an_entry_costs_at_most_32_bytes_at_every_size() {
 }
 
 #[test]
-fn what_is_hit_survives_and_what_is_not_makes_room() {
-    let mut table = Table::new(1_000);
-    let hot = 0..500;
-    for i in 0..1_000 {
+fn the_memory_of_forgotten_entries_is_given_back() {
+    let now = Instant::now();
+    let mut table = Table::new(1 << 20, now);
+    for i in 0..10_000 {
         table.insert(key(i), location(0, i));
     }
-    for i in hot.clone() {
-        table.find(key(i));
-    }
-    for i in 1_000..20_000 {
-        for hot in hot.clone().filter(|hot| hot % 8 == i % 8) {
-            table.find(key(hot));
-        }
-        table.insert(key(i), location(0, i));
-    }
-    let kept = hot.filter(|i| table.find(key(*i)).is_some()).count();
-    assert!(kept > 480, "{kept} of 500 series in use were kept");
+    assert_eq!(table.sweep(now), 0);
+    assert_eq!((0..1_000).filter_map(|i| table.find(key(i))).count(), 1_000);
+    assert_eq!(table.sweep(now + SWEEP_INTERVAL), 9_000);
+    assert_eq!(table.size(), CacheSize { entries: 1_000, bytes: 30_000 });
 }
