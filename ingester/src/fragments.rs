@@ -15,6 +15,7 @@
 //! long is computed with a low [`priority`].
 
 mod backlog;
+mod bound_head;
 mod job_rt;
 mod worker_pool;
 
@@ -23,7 +24,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use std::vec::IntoIter;
 
 use chassis::{blocking, priority};
 use cluster::FragmentMessage;
@@ -31,19 +31,17 @@ use cluster::client::{CachedSteps, FragmentStream};
 use futures::StreamExt;
 use head::Head;
 use head::select::RemainingFragment;
-use model::{Failure, FailureKind, PartitionId, TimeRange};
+use model::{Failure, FailureKind};
 use promql::fragment::Fragment;
 use promql::op::{OpError, OperatorRuntime};
-use promql::roster::SharedRoster;
-use promql::run::{BoundFragment, FragmentEnd, FragmentSink};
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::time::Instant;
 
 use crate::config::Config;
-use crate::planted::{self, Bug};
 use backlog::Backlog;
-use job_rt::{JobRt, JobSink};
+use bound_head::{BoundHead, Selected};
+use job_rt::JobRt;
 use worker_pool::WorkerPool;
 
 /// Cells of one head beyond which a fragment is worth more than one worker: waking another thread
@@ -64,13 +62,6 @@ const LABEL_SETS_AT_ONCE_MAX: usize = 64;
 /// Samples that may be looked at for it, each as often as it lies in a window: an hour of one series in steps of 15
 /// seconds, with windows of five minutes, takes half of them. Most functions need a nanosecond for one.
 const LOOKS_AT_ONCE_MAX: usize = 16_384;
-
-/// What is left of a fragment for one head, and how long it took to find that out.
-#[derive(Debug)]
-struct Selected<'a> {
-    remaining: RemainingFragment<'a>,
-    took: Duration,
-}
 
 /// What one fragment may use on this node.
 #[derive(Debug, Clone)]
@@ -127,10 +118,10 @@ pub(crate) fn run(
     let reader = MessageStream { job: Arc::clone(&job), messages };
     if let Some(at_hand) = at_once(|| job.at_hand()) {
         // A task must not wait; what so few samples come to always has room.
-        job.work(at_hand, &sender);
+        job.work(&sender, || job.run_heads(at_hand, &sender));
         return reader.stream();
     }
-    blocking::start(move || job.work(vec![], &sender));
+    blocking::start(move || job.work(&sender, || job.run_share(&sender)));
     reader.stream()
 }
 
@@ -138,17 +129,6 @@ pub(crate) fn run(
 /// that does the same is only given up.
 pub(crate) fn at_once<T>(attempt: impl FnOnce() -> Option<T>) -> Option<T> {
     catch_unwind(AssertUnwindSafe(attempt)).unwrap_or_default()
-}
-
-// === impl Selected ===
-
-impl<'a> Selected<'a> {
-    /// Selects, and takes the time.
-    fn new(select: impl FnOnce() -> Option<RemainingFragment<'a>>) -> Option<Self> {
-        let started = Instant::now();
-        let remaining = select()?;
-        Some(Self { remaining, took: started.elapsed() })
-    }
 }
 
 // === impl QueryLimits ===
@@ -195,28 +175,28 @@ impl Job {
         let checked_max = (CHECKED_AT_ONCE_MAX / self.heads.len().max(1)) as u64;
         let (mut at_hand, mut label_sets, mut looks) = (vec![], 0, 0_usize);
         for head in &self.heads {
-            let selected = Selected::new(|| {
-                RemainingFragment::at_hand(head, &self.fragment, known, checked_max)
-            })?;
-            label_sets += selected.remaining.label_sets();
-            looks = looks.saturating_add(selected.remaining.looks());
+            let started = Instant::now();
+            let remaining = RemainingFragment::at_hand(head, &self.fragment, known, checked_max)?;
+            label_sets += remaining.label_sets();
+            looks = looks.saturating_add(remaining.looks());
             if label_sets > LABEL_SETS_AT_ONCE_MAX || looks > LOOKS_AT_ONCE_MAX {
                 return None;
             }
-            at_hand.push(selected);
+            at_hand.push(Selected {
+                partition: head.partition(),
+                remaining,
+                took: started.elapsed(),
+            });
         }
         Some(at_hand)
     }
 
-    /// Takes its share of the heads; of the first ones `at_hand` was selected already. A failure, or a panic,
-    /// becomes the last message.
-    fn work<'a>(
-        self: &'a Arc<Self>,
-        at_hand: Vec<Selected<'a>>,
+    /// Does the `work` of one worker. A failure, or a panic, becomes the last message.
+    fn work(
+        &self,
         sender: &Sender<Result<FragmentMessage, Failure>>,
+        work: impl FnOnce() -> Result<(), OpError>,
     ) {
-        let mut at_hand = at_hand.into_iter();
-        let work = || self.run_heads(0, &mut at_hand, sender);
         let failure = match catch_unwind(AssertUnwindSafe(work)) {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.failure,
@@ -239,7 +219,7 @@ impl Job {
         for place in places {
             let (job, sender) = (Arc::clone(self), sender.clone());
             blocking::start(move || {
-                job.work(vec![], &sender);
+                job.work(&sender, || job.run_share(&sender));
                 drop(place);
             });
         }
@@ -253,29 +233,42 @@ impl Job {
         self.heads.get(self.next.fetch_add(1, Ordering::Relaxed)).map(|head| &**head)
     }
 
-    fn run_heads<'a>(
+    /// Selects in the next head for a worker that has taken so many, if there is one.
+    fn select_next<'a>(
         self: &'a Arc<Self>,
         taken: usize,
-        at_hand: &mut IntoIter<Selected<'a>>,
+        sender: &Sender<Result<FragmentMessage, Failure>>,
+    ) -> Result<Option<Selected<'a>>, OpError> {
+        let Some(head) = self.take(taken) else { return Ok(None) };
+        let (rt, started) = (JobRt::new(self, sender), Instant::now());
+        rt.check()?;
+        let mut remaining = RemainingFragment::new(head, &self.fragment, self.known.as_deref());
+        rt.reserve(remaining.series_bytes())?;
+        if remaining.cells() > CELLS_ALONE_MAX && !priority::is_low() {
+            self.share(sender);
+        }
+        Ok(Some(Selected { partition: head.partition(), remaining, took: started.elapsed() }))
+    }
+
+    /// Runs a worker's share of the heads; with a low priority as soon as one of them is large.
+    fn run_share(
+        self: &Arc<Self>,
         sender: &Sender<Result<FragmentMessage, Failure>>,
     ) -> Result<(), OpError> {
-        let Some(head) = self.take(taken) else { return Ok(()) };
-        JobRt::new(self, sender).check()?;
-        // What is at hand is small however many heads there are, and runs in a task, which must not wait for a thread.
-        let is_at_hand = !at_hand.as_slice().is_empty();
-        let selected = at_hand.next().unwrap_or_else(|| {
-            let started = Instant::now();
-            let remaining = RemainingFragment::new(head, &self.fragment, self.known.as_deref());
-            // Never what is at hand: others would take heads that are selected here already.
-            if remaining.cells() > CELLS_ALONE_MAX && !priority::is_low() {
-                self.share(sender);
+        let (mut share, mut is_large) = (vec![], false);
+        while !is_large && let Some(selected) = self.select_next(share.len(), sender)? {
+            is_large = self.is_large(&selected.remaining);
+            share.push(selected);
+        }
+        if !is_large {
+            return self.run_heads(share, sender);
+        }
+        priority::run_low(|| {
+            while let Some(selected) = self.select_next(share.len(), sender)? {
+                share.push(selected);
             }
-            Selected { remaining, took: started.elapsed() }
-        });
-        let is_large = !is_at_hand && self.is_large(&selected.remaining);
-        let others = || self.run_heads(taken + 1, at_hand, sender);
-        let run = || self.run_head(head.partition(), selected, others, sender);
-        if is_large { priority::run_low(run) } else { run() }
+            self.run_heads(share, sender)
+        })
     }
 
     /// Whether all heads together will take more than some milliseconds, if the others are like this one.
@@ -284,42 +277,15 @@ impl Job {
         of_all(remaining.cells()) > LARGE_CELLS || of_all(remaining.label_sets()) > LARGE_SERIES
     }
 
-    /// Sends the series of one head, has the `others` of this worker run, and sends its samples.
-    fn run_head(
+    /// Sends the series of all these heads, and then their samples.
+    fn run_heads(
         &self,
-        partition: PartitionId,
-        Selected { mut remaining, took: selecting }: Selected<'_>,
-        others: impl FnOnce() -> Result<(), OpError>,
+        mut heads: Vec<Selected<'_>>,
         sender: &Sender<Result<FragmentMessage, Failure>>,
     ) -> Result<(), OpError> {
-        let (rt, started) = (JobRt::new(self, sender), Instant::now());
-        rt.charge(&mut remaining)?;
-        let all = planted::has(Bug::CompleteWithoutWhatLeft);
-        let complete = if all { TimeRange::ALL } else { remaining.complete() };
-        let resume_point = remaining.take_resume_point();
-        let mut sink = JobSink { partition, rt: &rt, resume_point, complete };
-        // Without series there is nothing to compute, as when the caller has all steps.
-        let fragment = remaining.fragment().filter(|_| remaining.has_series());
-        let bound = match fragment {
-            Some(fragment) => Some(BoundFragment::bind(fragment, &remaining, &rt, &mut sink)?),
-            None => sink.roster(SharedRoster::default()).map(|()| None)?,
-        };
-        let binding = selecting + started.elapsed();
-        // The rosters of the other heads come before the samples of this one.
-        others()?;
-        let started = Instant::now();
-        let ended = bound.map(|bound| bound.run(&mut sink)).transpose()?;
-        let FragmentEnd { samples_read, counts } = ended.unwrap_or_default();
-        let (took, annotations) = (binding + started.elapsed(), rt.take_annotations());
-        let (source, store_reads) = (partition.into(), None);
-        sink.send(FragmentMessage::End {
-            source,
-            samples_read,
-            counts,
-            took,
-            annotations,
-            store_reads,
-        })
+        let rts: Vec<_> = heads.iter().map(|_| JobRt::new(self, sender)).collect();
+        let bound = heads.iter_mut().zip(&rts).map(|(head, rt)| BoundHead::bind(head, rt));
+        bound.collect::<Result<Vec<_>, _>>()?.into_iter().try_for_each(BoundHead::run)
     }
 
     fn release(&self, bytes: usize) {

@@ -58,7 +58,7 @@ pub struct GrowthArgs {
     #[arg(long, value_delimiter = ',', default_value = "10,100,1000,5000", value_parser = clap::value_parser!(u32).range(1..=20_000))]
     series: Vec<u32>,
     /// Numbers of partitions.
-    #[arg(long, value_delimiter = ',', default_value = "1,16,256,2048")]
+    #[arg(long, value_delimiter = ',', default_value = "1,16,256,1024,4096")]
     partitions: Vec<u32>,
 }
 

@@ -50,9 +50,11 @@ impl<'a> JobRt<'a> {
         self.annotations.take()
     }
 
-    /// Charges the list of series, and their labels unless only groups matter.
-    pub(super) fn charge(&self, remaining: &mut RemainingFragment<'_>) -> Result<(), OpError> {
-        self.reserve(remaining.series_bytes())?;
+    /// Writes the labels of the series and charges them, unless only groups matter.
+    pub(super) fn write_roster(
+        &self,
+        remaining: &mut RemainingFragment<'_>,
+    ) -> Result<(), OpError> {
         if self.job.fragment.aggregate.is_none() {
             let mut meter = Meter::new(self);
             remaining.write_roster(&mut meter)?;

@@ -81,6 +81,14 @@ async fn the_newest_samples_of_few_series_are_there_at_once() {
 }
 
 #[tokio::test]
+async fn the_stack_does_not_grow_with_the_heads() {
+    let heads: Vec<Arc<Head>> = loaded_heads(41).into_iter().cycle().take(16_384).collect();
+    let stream = run(heads, fragment(NEWEST, None), None, limits());
+    let messages: Vec<FragmentMessage> = stream.try_collect().await.unwrap();
+    assert_eq!(messages.len(), 16_384 * ["roster", "tile", "end"].len());
+}
+
+#[tokio::test]
 async fn a_short_range_needs_no_worker_and_a_long_one_does() {
     let heads = loaded_heads(241);
     let five_minutes = || Window::range(RangeFunction::Rate, 300_000);
