@@ -102,9 +102,12 @@ impl Writer {
         tier: Tier,
         versions: &BTreeMap<Day, DayVersion>,
     ) -> anyhow::Result<()> {
-        // Days are joined once their month is over.
-        let kept = self.kept(tier)?;
-        for days in kept.chunk_by(|a, b| Partition::of(tier, *a) == Partition::of(tier, *b)) {
+        // The days of a month are joined, but not while their samples are kept: late ones may still change them.
+        let changing = self.kept(Tier::Raw)?;
+        let are_joined = |a: &Day, b: &Day| {
+            Partition::of(tier, *a) == Partition::of(tier, *b) && !changing.contains(b)
+        };
+        for days in self.kept(tier)?.chunk_by(are_joined) {
             self.write_rollups(tier, days, versions).await?;
         }
         Ok(())
