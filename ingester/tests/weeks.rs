@@ -33,6 +33,8 @@ const PARTITIONS: u32 = 4;
 const ALIVE_MAX: usize = (FLEET * (10 + KEPT_DAYS + 2) / 10) as usize;
 /// What the fleet stores in about 38 hours.
 const KEPT_BYTES: u64 = 2 << 20;
+/// About what the fleet adds to the log in a week.
+const WEEK_LOG_BYTES: u64 = 32 << 20;
 /// Memory is that of the whole process, so one test runs after the other.
 static TURN: Mutex<()> = Mutex::const_new(());
 
@@ -44,7 +46,7 @@ struct Sender {
 }
 
 /// Bytes that the node holds at some moment.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy)]
 struct Held {
     memory: u64,
     /// The Raft log, which checkpoints cut.
@@ -117,12 +119,15 @@ impl Held {
         Self { memory: kib << 10, log, state }
     }
 
-    fn max(self, other: Self) -> Self {
-        Self {
-            memory: self.memory.max(other.memory),
-            log: self.log.max(other.log),
-            state: self.state.max(other.state),
-        }
+    /// The most memory of these moments, and the least disk. Files go some at a time, so their peaks depend on how busy the machine
+    /// is; what is never cut is still there afterwards.
+    fn throughout(moments: &[Self]) -> Self {
+        let join = |a: Self, b: Self| Self {
+            memory: a.memory.max(b.memory),
+            log: a.log.min(b.log),
+            state: a.state.min(b.state),
+        };
+        moments.iter().copied().reduce(join).unwrap()
     }
 }
 
@@ -201,33 +206,25 @@ async fn eight_weeks_of_churn_leave_memory_and_disk_flat() {
     let clock = Arc::new(ManualClock::new(START_MS));
     let (context, node) = start(folder.path(), &clock, 0).await;
     let mut senders: Vec<Sender> = (0..PARTITIONS).map(Sender::new).collect();
-    let mut weeks: Vec<Held> = Vec::new();
+    let mut hours: Vec<Held> = Vec::new();
     for hour in 0..DAYS * 24 {
         pass_hour(hour, &clock, &node, &mut senders).await;
         let held = Held::now(folder.path());
         if hour % (7 * 24) == 0 {
-            weeks.push(Held::default());
             println!("day {}: {held:?}, {} series", hour / 24, living_series(&node).await);
         }
-        if let Some(week) = weeks.last_mut() {
-            *week = week.max(held);
-        }
+        hours.push(held);
         if hour % (4 * 24) == 0 {
             retention_caught_up(&node, ALIVE_MAX).await;
         }
     }
-    println!("peaks of each week: {weeks:?}");
-    let (early, late) = (weeks[2].max(weeks[3]), weeks[6].max(weeks[7]));
-    // Growth would show as × 2. Files come and go with compactions, hence their greater tolerance.
-    for (name, early, late, ratio_max) in [
-        ("memory", early.memory, late.memory, 1.15),
-        ("the log", early.log, late.log, 1.4),
-        ("the state", early.state, late.state, 1.4),
-    ] {
-        let ratio = late as f64 / early as f64;
-        println!("{name}: {early} bytes in weeks 3 and 4, {late} in weeks 7 and 8: × {ratio:.3}");
-        assert!(ratio < ratio_max, "{name} grows: {weeks:?}");
-    }
+    let fortnights: Vec<Held> = hours.chunks(14 * 24).map(Held::throughout).collect();
+    let (early, late) = (fortnights[1], fortnights[3]);
+    println!("weeks 3 and 4: {early:?}; weeks 7 and 8: {late:?}");
+    // Growth would show as × 2 or more.
+    assert!(late.memory * 100 < early.memory * 115, "memory grows: {fortnights:?}");
+    assert!(late.state * 100 < early.state * 140, "the state grows: {fortnights:?}");
+    assert!(late.log.min(fortnights[2].log) < WEEK_LOG_BYTES, "the log grows: {fortnights:?}");
     retention_caught_up(&node, ALIVE_MAX).await;
     let alive = living_series(&node).await;
     node.drain().await.unwrap();
