@@ -60,7 +60,7 @@ impl Trio {
     async fn leader(&self) -> &Node {
         // One that has just handed over may not know yet that the other one leads, and one that is not the
         // first is about to hand over, if the first is there.
-        let leaders = || self.nodes.iter().filter(|node| node.partition().group.leads());
+        let leaders = || self.nodes.iter().filter(|node| node.is_leader());
         let first_is_there = self.nodes.iter().any(Node::is_first);
         let stays =
             || leaders().count() == 1 && leaders().all(|it| it.is_first() == first_is_there);
@@ -71,7 +71,7 @@ impl Trio {
     /// Waits until a leader that could have others lead goes on when it is asked to. While disks fill up one after
     /// the other, some are still to be found.
     async fn rests(&self) {
-        let leader = || self.nodes.iter().map(Node::partition).find(|local| local.group.leads());
+        let leader = || self.nodes.iter().find_map(Node::led_partition);
         let term =
             || leader().filter(LocalPartition::is_followed).map(|it| it.group.status().vote.term);
         loop {
@@ -108,7 +108,17 @@ impl Node {
 
     /// Whether the node leads the partition, and nobody is to lead it instead.
     fn leads_as_it_should(&self) -> bool {
-        self.partition().group.leads() && self.is_first()
+        self.is_leader() && self.is_first()
+    }
+
+    fn is_leader(&self) -> bool {
+        self.led_partition().is_some()
+    }
+
+    /// The node's part in the partition, if it leads. On a busy machine it has none for a moment now and then, while its
+    /// replica is restarted with another election timeout.
+    fn led_partition(&self) -> Option<LocalPartition> {
+        self.ingester.partition(PARTITION).ok().filter(|local| local.group.leads())
     }
 
     /// The node's part in the partition.
@@ -166,6 +176,25 @@ async fn a_node_starts_without_a_damaged_replica_and_gets_another_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_meets_a_damaged_entry_is_replaced_and_no_follower_gets_it() {
+    for _ in 0..5 {
+        let (trio, damaged) = trio_with_a_damaged_entry().await;
+        let is_met = damaged.group.failure().is_some();
+        if is_met {
+            trio.replaces(damaged.group.id()).await;
+            assert_eq!(trio.nodes[2].samples(), [3; 4]);
+        }
+        drop(damaged);
+        trio.stop().await;
+        if is_met {
+            return;
+        }
+    }
+    panic!("five leaders have had a damaged entry that a follower lacks, and none has noticed it");
+}
+
+/// Three nodes of which the last has just caught up, and the replica that led when it came back, with a damaged entry that it
+/// lacked. On a busy machine another one may have taken over and sent it: then nobody has read the damaged one.
+async fn trio_with_a_damaged_entry() -> (Trio, LocalPartition) {
     let mut trio = Trio::form().await;
     trio.nodes.remove(2).stop().await;
     write(&trio.nodes, 2).await;
@@ -175,14 +204,12 @@ async fn a_leader_that_meets_a_damaged_entry_is_replaced_and_no_follower_gets_it
     }
     trio.nodes = futures::future::join_all((0..2).map(|at| trio.start(at))).await;
     let leader = trio.leader().await;
-    let damaged = leader.partition().group.id();
-    let storage = leader.storage();
-    storage.damage_log(&[flip_bit(storage.log(), damaged)]).unwrap();
+    let (damaged, storage) = (leader.partition(), leader.storage());
+    storage.damage_log(&[flip_bit(storage.log(), damaged.group.id())]).unwrap();
     let node = trio.start(2).await;
+    until("the last node with all samples", || node.samples() == [2; 4]).await;
     trio.nodes.push(node);
-    trio.replaces(damaged).await;
-    assert_eq!(trio.nodes[2].samples(), [3; 4]);
-    trio.stop().await;
+    (trio, damaged)
 }
 
 /// The bug that is planted: a replica applies what no log has told it.
@@ -200,7 +227,7 @@ async fn a_replica_that_differs_from_the_others_is_found_and_made_anew() {
     let trio = Trio::form().await;
     for is_leader in [false, true] {
         let leader = trio.leader().await;
-        let differs = |node: &&Node| node.partition().group.leads() == is_leader;
+        let differs = |node: &&Node| node.is_leader() == is_leader;
         let differs = trio.nodes.iter().find(differs).expect("one leads, two do not").partition();
         apply_alone(&differs);
         let (meta, metrics) = (leader.ingester.meta(), RepairMetrics::default());
@@ -253,16 +280,15 @@ async fn a_leader_whose_chunks_are_damaged_is_replaced_once_a_query_has_met_them
 async fn a_node_with_a_slow_disk_gives_away_what_it_leads_and_is_not_given_it_back() {
     let trio = Trio::form().await;
     let table = trio.nodes[0].ingester.meta().group.machine().table();
-    let leads = |node: &Node| node.partition().group.leads();
     let slow = trio.nodes.iter().find(|node| node.leads_as_it_should()).unwrap();
     slow.storage().disk_latency().simulate(30, Duration::from_millis(300));
     let led = |node: &Node| node.ingester.partitions().iter().any(|local| local.group.leads());
-    until("others lead", || !led(slow) && trio.nodes.iter().any(leads)).await;
-    let leader = trio.nodes.iter().find(|node| leads(node)).expect("one does");
+    until("others lead", || !led(slow) && trio.nodes.iter().any(Node::is_leader)).await;
+    let leader = trio.nodes.iter().find(|node| node.is_leader()).expect("one does");
     let (meta, replace_after) = (leader.ingester.meta(), ClusterConfig::default().replace_after);
     let mut leadership = leadership::Leadership::default();
     partition::lead(&leader.partition(), &table, meta, replace_after, &mut leadership).await;
-    assert!(leads(leader), "it would have been handed back");
+    assert!(leader.is_leader(), "it would have been handed back");
     write(&trio.nodes, 2).await;
     trio.stop().await;
 }
@@ -274,10 +300,7 @@ async fn a_node_whose_clock_is_far_from_the_others_leads_nothing_until_it_is_rig
     let led = |node: &Node| node.ingester.partitions().iter().any(|local| local.group.leads());
     // By this clock, what senders have now lies more than ten minutes ahead.
     wrong.clock.set(NOW_MS - 660_000);
-    until("others lead", || {
-        !led(wrong) && trio.nodes.iter().any(|node| node.partition().group.leads())
-    })
-    .await;
+    until("others lead", || !led(wrong) && trio.nodes.iter().any(Node::is_leader)).await;
     write(&trio.nodes, 2).await;
     let told = wrong.ingester.overview().await.nodes;
     let clocks = told.iter().filter_map(|node| Some((node.node, node.clock_ahead_s?)));
@@ -300,7 +323,7 @@ async fn a_node_with_a_full_disk_leads_nothing_and_gets_no_replicas_unless_all_a
     write(&trio.nodes, 2).await;
     let ids: Vec<u64> = trio.nodes.iter().map(|node| node.ingester.host().node()).collect();
     let plan = [(PartitionId(0), ids)];
-    let planner = &trio.nodes.iter().find(|node| leads(node)).unwrap().ingester;
+    let planner = &trio.nodes.iter().find(|node| node.is_leader()).unwrap().ingester;
     // By this table nobody has a replica yet.
     let unfit = disk::unfit(&plan, &Table::default(), planner.host(), planner.meta()).await;
     assert_eq!(unfit.unable, BTreeSet::from([full.ingester.host().node()]));
