@@ -8,6 +8,7 @@ use chassis::config::{
     RangeError, check_durations_ms, check_numbers, parse_bytes, parse_duration, parse_ms,
 };
 use chassis::limits::{LimitsWatch, TenantLimits};
+use head::IDLE_MS_MIN;
 use serde::Deserialize;
 
 use crate::gate::System;
@@ -59,6 +60,12 @@ pub struct Config {
     /// Resident memory above which writes get 503; 0 for 85 % of what the process may use.
     #[arg(long = "ingester.memory-limit", value_parser = parse_bytes::<u64>, default_value_t = 0)]
     pub memory_limit: u64,
+
+    /// Time without a sample after which a series leaves memory, at least 30m; queries still find it. 0 leaves that to
+    /// retention, which takes four to six hours.
+    #[arg(long = "ingester.idle-series-timeout", default_value = "30m", value_parser = parse_duration)]
+    #[serde(deserialize_with = "duration_field")]
+    pub idle_series_timeout: Duration,
 
     /// How long samples are kept.
     #[arg(long = "storage.retention.time", default_value = "15d", value_parser = parse_duration)]
@@ -150,7 +157,7 @@ impl Config {
     pub fn validate(&self) -> Result<(), RangeError> {
         let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
         check_numbers([
-            ("ingester.partitions", u64::from(self.partitions), 0, 4_096),
+            ("ingester.partitions", u64::from(self.partitions), 0, 10_000),
             ("ingester.checkpoint-interval-ms", self.checkpoint_interval_ms, 1_000, 3_600_000),
             ("ingester.checkpoint-log-bytes", self.checkpoint_log_bytes, MIB, 1 << 40),
             ("ingester.queue-bytes-max", self.queue_bytes_max, MIB, 1 << 31),
@@ -162,7 +169,14 @@ impl Config {
             ("cluster.replication-factor", u64::from(self.cluster.replication_factor), 1, 9),
         ])?;
         let retention_ms = ms(self.retention_time);
+        let idle_ms = Some(ms(self.idle_series_timeout)).filter(|idle_ms| *idle_ms != 0);
         check_durations_ms([
+            (
+                "ingester.idle-series-timeout",
+                idle_ms.unwrap_or(IDLE_MS_MIN),
+                IDLE_MS_MIN,
+                RETENTION_MS_MAX,
+            ),
             ("storage.retention.time", retention_ms, RETENTION_MS_MIN, RETENTION_MS_MAX),
             ("archive.late", ms(self.archive_late), 0, ARCHIVE_LATE_MS_MAX),
         ])
@@ -179,6 +193,7 @@ impl Default for Config {
             write_timeout_ms: 10_000,
             series_max: 0,
             memory_limit: 0,
+            idle_series_timeout: Duration::from_secs(30 * 60),
             retention_time: Duration::from_secs(15 * 24 * 3_600),
             retention_size: 0,
             archive_late: Duration::from_secs(12 * 3_600),

@@ -16,14 +16,15 @@
 //! meanwhile. The log has one line when that begins and one when it ends; `varve_archive_behind_seconds` grows, and before
 //! the disk is full, writes get 503.
 //!
-//! Limits: one shipment at a time, a few hundred series in memory, and a rest after each of them that is three times as
-//! long as the work ([`shipping`]).
+//! Limits: one shipment at a time, the chunks of a few hundred series in memory, and a rest after each of them that is three
+//! times as long as the work ([`shipping`]).
 
 mod archive_state;
 mod damage;
 mod lag;
 mod obstacle;
 mod shipping;
+mod sorted_series;
 pub(crate) mod status;
 mod steps;
 

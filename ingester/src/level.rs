@@ -10,6 +10,7 @@
 //! | 6 | records: `write records` in the log of partition 0, by which rulers keep the state of alerts |
 //! | 7 | forwarding: `forwarded` in the logs of partitions |
 //! | 8 | HA pairs: which replica of each is elected, in the meta group's table |
+//! | 9 | eviction: `seal pages` in the logs of partitions |
 //!
 //! Nodes are upgraded one after the other. A replica that does not know a command skips it, and has another state
 //! than the others from then on. So whatever needs a level is refused until every node has it. Each tells its own
@@ -44,8 +45,10 @@ pub(crate) const RECORDS: u32 = 6;
 pub(crate) const FORWARDING: u32 = 7;
 /// Of senders that scrape the same targets, one can be elected.
 pub(crate) const HA_PAIRS: u32 = 8;
+/// Series that have ended can be sealed early, to leave memory.
+pub(crate) const EVICTION: u32 = 9;
 /// What this version knows.
-pub(crate) const NEWEST: u32 = HA_PAIRS;
+pub(crate) const NEWEST: u32 = EVICTION;
 
 /// A node has no place in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

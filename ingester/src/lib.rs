@@ -10,7 +10,7 @@
 //! ```
 //!
 //! **Duty.** Each partition is a Raft group ([`consensus`]) whose machine is a [`head`]: series, index and open chunks in
-//! memory, sealed chunks in the state store. The meta group, a Raft group too, says which nodes and partitions there are
+//! memory, sealed chunks and series that have ended (`idle_series`) in the state store. The meta group, a Raft group too, says which nodes and partitions there are
 //! and who owns which slot. `opening` starts them, and none that is damaged; `quarantine` says whether the others can do
 //! without it; `recover` cuts what is damaged, on a person's word.
 //!
@@ -56,6 +56,7 @@ mod ha_pairs;
 mod hand_over;
 mod host;
 mod http;
+mod idle_series;
 mod level;
 mod maintenance;
 mod membership;

@@ -223,7 +223,16 @@ impl Collector for IngesterMetrics {
         };
         let stored = self.state.upgrade().map_or(0, |state| state.size_bytes(Column::Chunks));
         for (name, help, value) in [
-            ("varve_ingester_series", "Active series", total(|stats| stats.series)),
+            (
+                "varve_ingester_series",
+                "Series in memory",
+                total(|stats| stats.series - stats.evicted_series),
+            ),
+            (
+                "varve_ingester_evicted_series",
+                "Series that have ended and are only on disk",
+                total(|stats| stats.evicted_series),
+            ),
             (
                 "varve_ingester_samples_stored",
                 "Samples stored since the partitions began",

@@ -63,8 +63,8 @@ struct Mover {
 
 /// Why misplaced series stay where they are for now.
 #[derive(Debug, thiserror::Error)]
-enum MoveError {
-    /// A chunk is damaged.
+pub(crate) enum MoveError {
+    /// A chunk or a page is damaged.
     #[error(transparent)]
     Read(#[from] OpError),
     /// The cluster has nodes that do not know of misplaced series.
@@ -100,8 +100,8 @@ pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
 /// Whether a partition has any series of other slots than `own`.
 ///
 /// # Errors
-/// When the node is stopping.
-pub(crate) async fn has_any(local: &LocalPartition, own: &Arc<SlotSet>) -> Result<bool, GivenUp> {
+/// When the node is stopping, or series cannot be read.
+pub(crate) async fn has_any(local: &LocalPartition, own: &Arc<SlotSet>) -> Result<bool, MoveError> {
     let mut page = 0;
     loop {
         let found = find(local, own, page).await?;
@@ -116,9 +116,9 @@ async fn find(
     local: &LocalPartition,
     own: &Arc<SlotSet>,
     page: u32,
-) -> Result<MisplacedSeries, GivenUp> {
+) -> Result<MisplacedSeries, MoveError> {
     let (head, own) = (Arc::clone(local.group.machine()), Arc::clone(own));
-    blocking::run(move || head.find_misplaced(&own, page, LOOKED_AT)).await
+    Ok(blocking::run(move || head.find_misplaced(&own, page, LOOKED_AT)).await??)
 }
 
 // === impl Mover ===
@@ -272,7 +272,7 @@ async fn copy(
     series: SeriesRef,
 ) -> Result<Option<SeriesVersion>, MoveError> {
     let head = Arc::clone(local.group.machine());
-    let begun = blocking::run(move || SeriesCopy::begin(&head, series)).await?;
+    let begun = blocking::run(move || SeriesCopy::begin(&head, series)).await??;
     let Some(mut copying) = begun else { return Ok(None) };
     loop {
         let (read, frames) = blocking::run(move || {

@@ -24,6 +24,7 @@ use cluster::client::{CachedSteps, Destination, FragmentStream, LABEL_PAIRS_MAX}
 use head::{Head, select};
 use model::{Failure, FailureKind, PartitionId};
 use promql::fragment::Fragment;
+use promql::op::OpError;
 
 use crate::append::no_leader;
 use crate::fragments;
@@ -101,7 +102,7 @@ impl IngesterNode for Ingester {
         self.await_split_end(&heads, &scope).await?;
         let answer = match fragments::at_once(|| answer_at_once(&heads, &question)) {
             Some(answer) => answer,
-            None => answer_on_thread(heads.clone(), question).await?,
+            None => answer_on_thread(heads.clone(), question, self.limits().bytes_max).await?,
         };
         reads::check_not_split(&heads, &scope)?;
         Ok(answer)
@@ -142,12 +143,14 @@ fn answer_at_once(heads: &[Arc<Head>], question: &IndexQuery) -> Option<IndexAns
 /// The answer, off the runtime's workers: it may take a walk over every series.
 ///
 /// # Errors
-/// When that panics, or takes more memory than the question allows.
+/// When that panics, takes more memory than the question or `bytes_max` allows, or series cannot be read.
 async fn answer_on_thread(
     heads: Vec<Arc<Head>>,
     question: IndexQuery,
+    bytes_max: usize,
 ) -> Result<IndexAnswer, Failure> {
-    let answered = blocking::run(move || answer(&heads, &question)).await;
+    let answered =
+        blocking::run(move || answer(&heads, &question, bytes_max).map_err(|it| it.failure)).await;
     answered.map_err(|error| {
         Failure::new(FailureKind::Internal, "err-varve-internal", error.to_string())
     })?
@@ -156,14 +159,15 @@ async fn answer_on_thread(
 fn answer(
     heads: &[Arc<Head>],
     IndexQuery { subject, request }: &IndexQuery,
-) -> Result<IndexAnswer, Failure> {
+    bytes_max: usize,
+) -> Result<IndexAnswer, OpError> {
     let tenant = &request.tenant;
     let mut answer = IndexAnswer::default();
     match subject {
-        IndexQueryKind::Series => answer.series = select::series(heads, request),
-        IndexQueryKind::LabelNames => answer.texts = select::label_names(heads, request),
+        IndexQueryKind::Series => answer.series = select::series(heads, request, bytes_max)?,
+        IndexQueryKind::LabelNames => answer.texts = select::label_names(heads, request)?,
         IndexQueryKind::LabelValues(name) => {
-            answer.texts = select::label_values(heads, name, request);
+            answer.texts = select::label_values(heads, name, request)?;
         }
         IndexQueryKind::Metadata(family) => {
             answer.families = select::metadata(heads, tenant, family.as_deref());

@@ -40,7 +40,7 @@ use crate::reconciler::{Reconciler, ReconcilerTasks};
 use crate::records::{self, LocalRecords};
 use crate::recover::lacks_nothing;
 use crate::scrapers::MetaScrapers;
-use crate::{maintenance, misplaced, scrapers};
+use crate::{idle_series, maintenance, misplaced, scrapers};
 
 pub use error::Error;
 
@@ -177,6 +177,7 @@ impl Ingester {
         }
         ingester.meta.gateways.register(&mut context.metrics.lock());
         misplaced::start(&ingester, &context.tasks);
+        idle_series::start(&ingester, config.idle_series_timeout, &context.tasks);
         scrapers::start(&ingester, &context.tasks);
         Ok(ingester)
     }

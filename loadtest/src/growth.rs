@@ -58,8 +58,10 @@ pub struct GrowthArgs {
     #[arg(long, value_delimiter = ',', default_value = "10,100,1000,5000", value_parser = clap::value_parser!(u32).range(1..=20_000))]
     series: Vec<u32>,
     /// Numbers of partitions.
-    #[arg(long, value_delimiter = ',', default_value = "1,16,256,1024,4096")]
+    #[arg(long, value_delimiter = ',', default_value = "1,16,256,1024,4096,10000")]
     partitions: Vec<u32>,
+    #[command(flatten)]
+    churn: churn::Churn,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -82,7 +84,12 @@ impl GrowthArgs {
             let folder = tempfile::tempdir()?;
             match curve {
                 Curve::Series => self.with_series(folder.path(), out)?,
-                Curve::Churn => churn::run(&self.start(folder.path(), &[])?.0, out)?,
+                Curve::Churn => {
+                    let flags = self.churn.flags();
+                    let (node, _) =
+                        self.start(folder.path(), &flags.each_ref().map(String::as_str))?;
+                    self.churn.run(&node, out)?;
+                }
                 Curve::Partitions => self.with_partitions(folder.path(), out)?,
                 Curve::Archive => self.with_archive(folder.path(), out)?,
             }

@@ -124,7 +124,7 @@ impl Partition {
         let mut objects = Vec::new();
         for shipment in due {
             let (day, span) = (shipment.day, shipment.span);
-            let mut series = self.head.head.closed_series(day);
+            let mut series = head::testing::closed_series(&self.head.head, day).unwrap();
             series.sort_by(|one, other| {
                 let by_labels = compare_series(&one.labels, &other.labels);
                 one.tenant.cmp(&other.tenant).then(by_labels)

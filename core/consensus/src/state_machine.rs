@@ -28,6 +28,8 @@ use crate::types::{
 pub(crate) trait AnyMachine: Debug + Send + Sync + 'static {
     /// [`Machine::apply`].
     fn apply(&self, index: u64, command: &[u8]) -> MachineReply;
+    /// [`Machine::failure`].
+    fn failure(&self) -> Option<&StorageError>;
     /// [`Machine::is_long`].
     fn is_long(&self, command: &[u8]) -> bool;
     /// [`Machine::has_all_of`].
@@ -61,6 +63,10 @@ pub(crate) struct StateMachine {
 impl<M: Machine> AnyMachine for M {
     fn apply(&self, index: u64, command: &[u8]) -> MachineReply {
         MachineReply::new(Machine::apply(self, index, command))
+    }
+
+    fn failure(&self) -> Option<&StorageError> {
+        Machine::failure(self)
     }
 
     fn is_long(&self, command: &[u8]) -> bool {
@@ -151,7 +157,7 @@ struct LogPosition {
 }
 
 /// Has `machine` apply a command. Should it panic, nobody knows what it has changed, and the other replicas panic,
-/// too: this one stops, and the node goes on with its other groups.
+/// too: this one stops, and the node goes on with its other groups. It stops as well if its disk fails it.
 fn apply(
     machine: &dyn AnyMachine,
     store: &dyn StateStore,
@@ -159,11 +165,17 @@ fn apply(
     command: &[u8],
 ) -> io::Result<MachineReply> {
     let applied = catch_unwind(AssertUnwindSafe(|| machine.apply(index, command)));
-    applied.map_err(|_| {
+    let reply = applied.map_err(|_| {
         let (partition, reason) = (group.partition, "the replica panics");
         store.keep_poisoned(&PoisonedEntry { partition, index, command, reason });
         io::Error::other(format!("entry {index} of {group} makes it panic"))
-    })
+    })?;
+    match machine.failure() {
+        Some(why) => {
+            Err(io::Error::other(format!("entry {index} of {group} is not applied: {why}")))
+        }
+        None => Ok(reply),
+    }
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {

@@ -232,7 +232,11 @@ fn ship(c: &mut Criterion) {
     let (head, closed) = (&head.head, head.head.closed().days);
     let (day, known) = closed.iter().next().expect("there are samples");
     let span = ClosedSpan { from: known.received, to: closed.last() };
-    let series: Vec<SeriesRef> = head.closed_series(day).iter().map(|each| each.series).collect();
+    let series: Vec<SeriesRef> = head::testing::closed_series(head, day)
+        .expect("no page is evicted")
+        .iter()
+        .map(|each| each.series)
+        .collect();
     let mut group = c.benchmark_group("head/ship");
     group.sample_size(10).throughput(Throughput::Elements(u64::from(SERIES * ticks)));
     group.bench_function("chunks", |b| {

@@ -14,6 +14,7 @@
 //!
 //! The records are described byte by byte in `docs/formats/head.md`.
 
+pub(crate) mod page_records;
 pub(crate) mod restore;
 mod side_pages;
 

@@ -14,10 +14,11 @@ mod shipped_chunks;
 mod windows;
 
 use model::closed_days::{ClosedDays, Closing, Receipt};
+use model::storage::StorageError;
 use model::{Day, TimeRange, TimestampMs};
 
 use crate::sealed_chunks::{WINDOW_MS, window_hour, window_start_ms};
-use crate::state::State;
+use crate::state::{State, StoreView};
 
 pub use reading::{ClosedPartition, ClosedSeries, UnreadableSamples};
 pub use shipped_chunks::{DamagedChunk, ShippedChunks};
@@ -54,17 +55,24 @@ impl State {
     }
 
     /// Notes what the archive has, and lets go what of that is old enough.
-    pub(crate) fn receive(&mut self, receipt: &Receipt) {
+    ///
+    /// # Errors
+    /// When an evicted page cannot be read.
+    pub(crate) fn receive(
+        &mut self,
+        receipt: &Receipt,
+        store: &StoreView<'_>,
+    ) -> Result<(), StorageError> {
         self.closed.receive(receipt);
         self.sealed.closed.follow(&self.closed);
         let (entry, closed) = (self.counters.applied, &self.closed);
         if !self.sealed.leave(entry, |hour| left_by(closed, hour)) {
-            return;
+            return Ok(());
         }
         self.progress.last_unseen = self.progress.epoch;
         // For whoever has kept an answer nothing has changed: the archive has these samples. From when on they are all
         // here is told to everybody who asks.
-        self.forget_unused();
+        self.forget_unused(store)
     }
 
     /// What of `range` it may have samples of: not what retention has dropped, nor what has left and got no latecomers.

@@ -15,6 +15,7 @@
 //!  kind 16, keep window     start_ms i64 │ { series u32 } …
 //!  kind 17, write records   see `core/model/src/records/codec.rs`
 //!  kind 18, forwarded       { remote storage u64 │ entry u64 } …
+//!  kind 19, seal pages      { page u32 } …
 //! ```
 //!
 //! Integers are little endian. A frame's own bytes are described in [`model::frame`].
@@ -45,6 +46,7 @@ const RECEIPT: u8 = 15;
 const KEEP_WINDOW: u8 = 16;
 const WRITE_RECORDS: u8 = 17;
 const FORWARDED: u8 = 18;
+const SEAL_PAGES: u8 = 19;
 
 /// A command that has been read.
 #[derive(Debug, Clone)]
@@ -92,6 +94,8 @@ pub(crate) enum Command<'a> {
     WriteRecords(RecordWrite),
     /// How far the partition's samples are forwarded. It concerns no other storages from here on.
     Forwarded(ForwardPositions),
+    /// Seal all that the series of these pages hold.
+    SealPages(Vec<u32>),
 }
 
 /// Why a payload is not a command.
@@ -160,8 +164,9 @@ pub(crate) fn has_frames(payload: &[u8]) -> bool {
 
 /// Whether a payload has the head look at many series at once.
 pub(crate) fn is_long(payload: &[u8]) -> bool {
+    let [VERSION, kind, ..] = *payload else { return false };
     asks_for_digest(payload)
-        || matches!(payload, [VERSION, FORGET_FOREIGN | RELEASE | CLOSE | RECEIPT, ..])
+        || matches!(kind, RETENTION | FORGET_FOREIGN | RELEASE | CLOSE | RECEIPT | SEAL_PAGES)
 }
 
 /// The command after which a part of the slots is for another partition.
@@ -238,6 +243,14 @@ pub fn encode_forwarded(positions: &ForwardPositions) -> Vec<u8> {
     out
 }
 
+/// The command that seals all that the series of these pages hold. Needs feature level 9.
+#[must_use]
+pub fn encode_seal_pages(pages: &[u32]) -> Vec<u8> {
+    let mut out = vec![VERSION, SEAL_PAGES];
+    pages.iter().for_each(|page| out.extend_from_slice(&page.to_le_bytes()));
+    out
+}
+
 // === impl Command ===
 
 impl<'a> Command<'a> {
@@ -294,6 +307,10 @@ impl<'a> Command<'a> {
             }
             [VERSION, FORWARDED, fields @ ..] => {
                 ForwardPositions::decode(fields).map(Self::Forwarded).ok_or_else(malformed)
+            }
+            [VERSION, SEAL_PAGES, pages @ ..] => {
+                let (pages, []) = pages.as_chunks::<4>() else { return Err(malformed()) };
+                Ok(Self::SealPages(pages.iter().copied().map(u32::from_le_bytes).collect()))
             }
             [VERSION, FRAMES] | [VERSION] | [] => Err(malformed()),
             [VERSION, kind, ..] => Err(CommandError::Kind(*kind)),

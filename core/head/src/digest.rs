@@ -10,21 +10,23 @@
 //! thread of its own, while reads go on and the partition's next entries wait: by estimate 0.6 µs a series, so 150 ms
 //! for a quarter of a million (the bench `head` has it beside the checkpoint, which costs more and comes every
 //! minute). A hash that is kept along with each sample would cost every write something, and would not notice what
-//! changes without one.
+//! changes without one. Only an evicted page keeps its hash, and is not read.
 
 use std::collections::BTreeSet;
 
 use model::TimestampMs;
 use model::chunk::{XorChunk, xor};
 use model::closed_days::ClosedDays;
+use model::storage::StorageError;
 use xxhash_rust::xxh3::Xxh3Default;
 
+use crate::pages::Page;
 use crate::record::RecordWriter;
-use crate::state::State;
+use crate::state::{State, StoreView};
 
 /// What is hashed, in which order, and how commands arrive at it. A replica that goes by another rule takes no
-/// digest, so that two versions are never compared: up to rule 3, metadata without a sample's time was forgotten.
-pub(crate) const RULE: u8 = 4;
+/// digest, so that two versions are never compared: up to rule 4, pages had no hashes of their own.
+pub(crate) const RULE: u8 = 5;
 
 /// The state after an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,27 +41,13 @@ impl State {
     /// Equal for equal logical states.
     pub(crate) fn digest(&self) -> u64 {
         let mut hash = Xxh3Default::new();
-        let mut samples = Samples::default();
         self.hash_counters(&mut hash);
         self.hash_ownership(&mut hash);
         self.hash_closed(&mut hash);
-        for (number, page) in self.pages.iter() {
-            for (series, at) in page.refs(number) {
-                let (known, open) = (page.series(at), page.open(at));
-                update(
-                    &mut hash,
-                    [
-                        u64::from(series),
-                        known.fingerprint,
-                        i64::from(known.first_hour()).cast_unsigned(),
-                        open.last_ms().cast_unsigned(),
-                        open.last_bits(),
-                        open.samples() as u64,
-                    ],
-                );
-                hash.update(samples.of(open));
-            }
-        }
+        let in_memory = self.pages.iter().map(|(number, page)| hash_page(number, page));
+        let pages = in_memory.chain(self.evicted.iter().map(|page| page.hash()));
+        // A sum, so that it does not matter which of them are evicted.
+        update(&mut hash, [pages.fold(0, u64::wrapping_add)]);
         for (series, late) in self.late.range(0..u32::MAX) {
             update(&mut hash, [u64::from(series), late.len() as u64]);
             for sample in late {
@@ -155,19 +143,41 @@ impl State {
     }
 
     /// As [`State::digest`], with the labels' texts: for tests, which may take their time.
-    pub(crate) fn digest_of_all(&self) -> u64 {
+    pub(crate) fn digest_of_all(&self, store: &StoreView<'_>) -> Result<u64, StorageError> {
         let mut hash = Xxh3Default::new();
         update(&mut hash, [self.digest()]);
-        for (number, page) in self.pages.iter() {
-            for (_, at) in page.refs(number) {
-                for (name, value) in self.index.texts(page.pairs(at)) {
-                    put_bytes(&mut hash, name.as_bytes());
-                    put_bytes(&mut hash, value.as_bytes());
-                }
+        for number in self.next_pages(0, u32::MAX).0 {
+            let Some(page) = self.read_any_page(number, store)? else { continue };
+            for (name, value) in
+                page.refs(number).flat_map(|(_, at)| self.index.texts(page.pairs(at)))
+            {
+                put_bytes(&mut hash, name.as_bytes());
+                put_bytes(&mut hash, value.as_bytes());
             }
         }
-        hash.digest()
+        Ok(hash.digest())
     }
+}
+
+/// The series of a page, and the samples of their open chunks.
+pub(crate) fn hash_page(number: u32, page: &Page) -> u64 {
+    let (mut hash, mut samples) = (Xxh3Default::new(), Samples::default());
+    for (series, at) in page.refs(number) {
+        let (known, open) = (page.series(at), page.open(at));
+        update(
+            &mut hash,
+            [
+                u64::from(series),
+                known.fingerprint,
+                i64::from(known.first_hour()).cast_unsigned(),
+                open.last_ms().cast_unsigned(),
+                open.last_bits(),
+                open.samples() as u64,
+            ],
+        );
+        hash.update(samples.of(open));
+    }
+    hash.digest()
 }
 
 /// The samples of one chunk after the other; buffers are kept.

@@ -10,6 +10,11 @@ use std::ops::Range;
 /// Things in a page.
 pub(crate) const PAGE_LEN: u32 = 256;
 
+/// The refs of a page of series.
+pub(crate) const fn refs_of(page: u32) -> Range<u32> {
+    page.saturating_mul(PAGE_LEN)..page.saturating_add(1).saturating_mul(PAGE_LEN)
+}
+
 /// The epoch of the last change of each page.
 #[derive(Debug)]
 pub(crate) struct DirtyPages {
@@ -44,6 +49,11 @@ impl DirtyPages {
     /// Pages that changed after the epoch that is on disk.
     pub(crate) fn since(&self, durable: u64) -> impl Iterator<Item = u32> {
         (0..).zip(&self.changed).filter(move |(_, epoch)| **epoch > durable).map(|(page, _)| page)
+    }
+
+    /// Whether a page is one of these.
+    pub(crate) fn has_changed(&self, page: u32, durable: u64) -> bool {
+        self.changed.get(page as usize).is_some_and(|epoch| *epoch > durable)
     }
 
     /// The ids of `page`, of `len` ids in all.

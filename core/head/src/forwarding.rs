@@ -153,14 +153,13 @@ impl Head {
     /// The labels of a series; `None` if it is gone, or is another partition's by now.
     #[must_use]
     pub fn forwarded_labels(&self, tenant: &TenantId, series: &ForwardedSeries) -> Option<Labels> {
-        let state = self.read();
         let labels = match series {
-            ForwardedSeries::Known(series) => state.labels(*series)?,
+            ForwardedSeries::Known(series) => self.labels(*series)?,
             ForwardedSeries::New(labels) => labels.clone(),
         };
-        let slots = state.ownership.slots.as_ref();
+        let state = self.read();
         // Its own partition has the same commands, and forwards them.
-        let slots = slots.filter(|_| state.ownership.foreign_from_page.is_some());
+        let slots = state.slots_among_foreign();
         let is_own = slots.is_none_or(|slots| slots.contains(slot_of(tenant, &labels)));
         is_own.then_some(labels)
     }

@@ -1,8 +1,8 @@
 //! One partition's head: the state behind its lock, and the state store beside it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use model::frame::FrameView;
 use model::machine::{Checkpointed, CommandLog, GroupId, Machine};
@@ -14,12 +14,13 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use crate::checkpoint::restore::HeadError;
 use crate::command;
 use crate::digest::StateDigest;
+use crate::evicted::PairReader;
 use crate::extent::{AtomicExtent, Extent};
 use crate::new_series::{ReachedLimit, SeriesLimits};
 use crate::reply::HeadReply;
 use crate::sealed_chunks::{self, ChunkKey, ChunkMap};
 use crate::split::Ownership;
-use crate::state::{State, StoreView};
+use crate::state::{ApplyError, State, StoreView};
 
 /// One partition's head.
 #[derive(Debug)]
@@ -34,6 +35,8 @@ pub struct Head {
     digest: Mutex<Option<StateDigest>>,
     /// A read has found stored bytes that are not what was written.
     is_damaged: AtomicBool,
+    /// Why a command could not be applied.
+    failure: OnceLock<StorageError>,
 }
 
 /// Figures of one head for metrics and gates.
@@ -41,6 +44,8 @@ pub struct Head {
 pub struct HeadStats {
     /// Series that live.
     pub series: u64,
+    /// Those of them that are only on disk.
+    pub evicted_series: u64,
     /// Distinct label pairs.
     pub pairs: u64,
     /// Samples stored since the partition began.
@@ -70,7 +75,8 @@ impl Head {
         let state = State::restore(partition, &view)?;
         let (extent, digest) = (AtomicExtent::new(&state.counters), Mutex::default());
         let (stid, state) = (AtomicU64::new(stid), RwLock::new(state));
-        Ok(Self { partition, stid, store, state, extent, digest, is_damaged })
+        let failure = OnceLock::new();
+        Ok(Self { partition, stid, store, state, extent, digest, is_damaged, failure })
     }
 
     /// Whose head it is.
@@ -103,10 +109,12 @@ impl Head {
         self.state.read()
     }
 
-    /// The labels of a series; `None` when it is not or no longer known.
+    /// The labels of a series; `None` when it is not or no longer known, or cannot be read.
     #[must_use]
     pub fn labels(&self, series: SeriesRef) -> Option<Labels> {
-        self.read().labels(series)
+        let (state, mut reader) = (self.read(), PairReader::new(self));
+        let pairs = reader.pairs(&state, series.0).ok().filter(|pairs| !pairs.is_empty())?;
+        Some(state.index.labels(pairs, &mut Vec::new()))
     }
 
     /// From when to when it has samples. Waits for nobody.
@@ -148,10 +156,10 @@ impl Head {
     /// Whether a series lives.
     #[must_use]
     pub fn has_series(&self, series: SeriesRef) -> bool {
-        self.read().pages.find(series.0).is_some()
+        self.read().has_series(series.0)
     }
 
-    /// The newest timestamp of a series; `None` when it has no samples, or is not known.
+    /// The newest timestamp of a series; `None` when it has no samples, or is not in memory.
     #[must_use]
     pub fn series_newest_ms(&self, series: SeriesRef) -> Option<TimestampMs> {
         let state = self.read();
@@ -159,7 +167,7 @@ impl Head {
         Some(page.open(at).last_ms()).filter(|newest_ms| *newest_ms > TimestampMs::MIN)
     }
 
-    /// Of a frame's new series those that are there already, in the frame's order.
+    /// Of a frame's new series those that are in memory, in the frame's order.
     #[must_use]
     pub fn find_series(&self, tenant: &TenantId, frame: &FrameView<'_>) -> Vec<Option<SeriesRef>> {
         self.read().find_all(tenant, frame)
@@ -183,7 +191,7 @@ impl Head {
         self.read().reached_limits(tenant, frame, limits)
     }
 
-    /// Which of a frame's new series are there already, in the frame's order; `None` when all are.
+    /// Which of a frame's new series are in memory, in the frame's order; `None` when all are.
     #[must_use]
     pub fn knows(&self, tenant: &TenantId, frame: &FrameView<'_>) -> Option<Vec<bool>> {
         self.read().knows(tenant, frame)
@@ -195,6 +203,7 @@ impl Head {
         let state = self.read();
         HeadStats {
             series: u64::from(state.counters.series),
+            evicted_series: u64::from(state.evicted.series()),
             pairs: state.index.pair_count() as u64,
             samples: state.counters.samples,
             newest_ms: state.counters.newest_ms,
@@ -251,8 +260,13 @@ impl Machine for Head {
             (applied, state.sealed.take_full_spill())
         };
         let reply = applied.unwrap_or_else(|error| {
-            let (partition, reason) = (self.partition.0, &error.to_string());
-            self.store.keep_poisoned(&PoisonedEntry { partition, index, command, reason });
+            match error {
+                ApplyError::Storage(error) => _ = self.failure.set(error),
+                ApplyError::Command(error) => {
+                    let (partition, reason) = (self.partition.0, &error.to_string());
+                    self.store.keep_poisoned(&PoisonedEntry { partition, index, command, reason });
+                }
+            }
             HeadReply::default()
         });
         if let Some(chunks) = spill {
@@ -264,6 +278,10 @@ impl Machine for Head {
             *self.digest.lock() = Some(StateDigest { index, hash });
         }
         reply
+    }
+
+    fn failure(&self) -> Option<&StorageError> {
+        self.failure.get()
     }
 
     fn is_long(&self, command: &[u8]) -> bool {
@@ -303,7 +321,10 @@ impl Machine for Head {
     }
 
     fn checkpoint_done(&self, checkpointed: Checkpointed) {
-        let gone = self.state.write().end_epoch(checkpointed);
+        let mut state = self.state.write();
+        let gone = state.end_epoch(checkpointed);
+        state.evict();
+        drop(state);
         let Some(hours) = gone else { return };
         let [from, to] = [hours.start, hours.end].map(|hour| ChunkKey::first(hour, 0));
         let (from, to) = (from.encode(self.stid()), to.encode(self.stid()));

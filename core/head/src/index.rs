@@ -4,7 +4,8 @@
 //! pairs' numbers (4 bytes a label), and a pair is a postings list, so the same numbers lead
 //! from labels to series and from series to labels, and a restart rebuilds every list without
 //! hashing a string. Each series also has its tenant's *root*, the pair of empty texts, which
-//! lists all series of the tenant and tells whose a series is.
+//! lists all series of the tenant and tells whose a series is. Postings have the series in memory. Of
+//! those that are [evicted](crate::evicted), a pair only knows the pages.
 //!
 //! ```text
 //!  tenant ─┐
@@ -12,7 +13,7 @@
 //!  series ──► [root, pair, pair, …] ──► (name, value) texts
 //! ```
 
-mod postings;
+pub(crate) mod postings;
 pub(crate) mod symbols;
 
 use hashbrown::HashTable;
@@ -56,12 +57,14 @@ struct Name {
     pairs: Vec<PairId>,
 }
 
-/// A label pair; unused ids have no postings.
+/// A label pair; unused ids have neither postings nor evicted pages.
 #[derive(Debug)]
 struct Pair {
     name: NameId,
     value: Symbol,
     postings: Postings,
+    /// The numbers of the evicted pages that have it, and perhaps of some that have been loaded again.
+    evicted: Postings,
 }
 
 /// What a checkpoint keeps of a pair.
@@ -71,6 +74,18 @@ pub(crate) struct PairRecord {
     pub(crate) tenant: TenantNumber,
     pub(crate) name: Symbol,
     pub(crate) value: Symbol,
+}
+
+// === impl Pair ===
+
+impl Pair {
+    fn new(name: NameId, value: Symbol) -> Self {
+        Self { name, value, postings: Postings::default(), evicted: Postings::default() }
+    }
+
+    const fn is_used(&self) -> bool {
+        !self.postings.is_empty() || !self.evicted.is_empty()
+    }
 }
 
 // === impl Index: reading ===
@@ -107,6 +122,11 @@ impl Index {
         &self.names[name.0 as usize].pairs
     }
 
+    /// Those of them that series in memory have.
+    pub(crate) fn pairs_in_memory(&self, name: NameId) -> impl Iterator<Item = PairId> {
+        self.pairs_of(name).iter().copied().filter(|pair| !self.postings(*pair).is_empty())
+    }
+
     /// Label names of a tenant, in no particular order.
     pub(crate) fn names(&self, tenant: TenantNumber) -> impl Iterator<Item = NameId> {
         let used = move |name: &Name| name.tenant == tenant && !name.pairs.is_empty();
@@ -131,7 +151,12 @@ impl Index {
         self.symbols.text(self.pairs[pair.0 as usize].value)
     }
 
-    /// The series that have a pair.
+    /// The evicted pages with series that have a pair, and perhaps some that are in memory again.
+    pub(crate) fn evicted_pages(&self, pair: PairId) -> &Postings {
+        &self.pairs[pair.0 as usize].evicted
+    }
+
+    /// The series in memory that have a pair.
     pub(crate) fn postings(&self, pair: PairId) -> &Postings {
         &self.pairs[pair.0 as usize].postings
     }
@@ -174,7 +199,8 @@ impl Index {
     /// Bytes on the heap.
     #[cfg(test)]
     pub(crate) fn heap_bytes(&self) -> usize {
-        let lists: usize = self.pairs.iter().map(|pair| pair.postings.heap_bytes()).sum();
+        let lists = |pair: &Pair| pair.postings.heap_bytes() + pair.evicted.heap_bytes();
+        let lists: usize = self.pairs.iter().map(lists).sum();
         let names: usize = self.names.iter().map(|name| name.pairs.capacity() * 4).sum();
         lists
             + names
@@ -239,10 +265,49 @@ impl Index {
         for id in pairs {
             let pair = &mut self.pairs[*id as usize];
             pair.postings.retain(|series| !is_dead(series));
-            if pair.postings.is_empty() {
+            if !pair.is_used() {
                 emptied.push(*id);
             }
         }
+        self.forget_pairs(&emptied);
+    }
+
+    /// Lists pages that are evicted instead of their series. `pages` are pairs with a page that has each, sorted.
+    pub(crate) fn evict(&mut self, pages: &[(u32, u32)], is_evicted: impl Fn(u32) -> bool) {
+        self.for_each_pair(pages, |pair, pages| {
+            pair.postings.retain(|series| !is_evicted(series));
+            pair.evicted.merge(pages);
+        });
+    }
+
+    /// Lists series again whose pages are loaded. `series` are pairs with a series that has each, sorted.
+    pub(crate) fn load(&mut self, series: &[(u32, u32)]) {
+        self.for_each_pair(series, |pair, series| pair.postings.merge(series));
+    }
+
+    /// Lists only those pages any more that are evicted, and forgets what nothing uses then.
+    pub(crate) fn retain_evicted(&mut self, is_evicted: impl Fn(u32) -> bool) {
+        let mut emptied = Vec::new();
+        for (id, pair) in (0..).zip(&mut self.pairs).filter(|(_, pair)| !pair.evicted.is_empty()) {
+            pair.evicted.retain(&is_evicted);
+            if !pair.is_used() {
+                emptied.push(id);
+            }
+        }
+        self.forget_pairs(&emptied);
+    }
+
+    /// Shows `change` each pair of `sorted` with the numbers that stand beside it.
+    fn for_each_pair(&mut self, sorted: &[(u32, u32)], change: impl Fn(&mut Pair, &[u32])) {
+        let mut numbers = Vec::new();
+        for of_pair in sorted.chunk_by(|one, other| one.0 == other.0) {
+            numbers.clear();
+            numbers.extend(of_pair.iter().map(|(_, number)| *number));
+            change(&mut self.pairs[of_pair[0].0 as usize], &numbers);
+        }
+    }
+
+    fn forget_pairs(&mut self, emptied: &[u32]) {
         emptied.iter().for_each(|id| self.forget_pair(PairId(*id)));
         let mut names: Vec<u32> =
             emptied.iter().map(|id| self.pairs[*id as usize].name.0).collect();
@@ -275,7 +340,7 @@ impl Index {
     fn set_pair(&mut self, id: PairId, name: NameId, value: Symbol) {
         self.symbols.retain(value);
         self.names[name.0 as usize].pairs.push(id);
-        let pair = Pair { name, value, postings: Postings::default() };
+        let pair = Pair::new(name, value);
         let Self { pairs, by_pair, .. } = self;
         match pairs.get_mut(id.0 as usize) {
             Some(unused) => *unused = pair,
@@ -301,7 +366,7 @@ impl Index {
     fn sweep_name(&mut self, id: NameId) {
         let Self { names, pairs, .. } = self;
         let name = &mut names[id.0 as usize];
-        name.pairs.retain(|pair| !pairs[pair.0 as usize].postings.is_empty());
+        name.pairs.retain(|pair| pairs[pair.0 as usize].is_used());
         if name.pairs.capacity() > 2 * name.pairs.len() {
             name.pairs.shrink_to_fit();
         }
@@ -326,7 +391,7 @@ impl Index {
             let name = &self.names[pair.name.0 as usize];
             let (tenant, value) = (name.tenant, pair.value);
             let record = PairRecord { id: PairId(id), tenant, name: name.symbol, value };
-            (!pair.postings.is_empty()).then_some(record)
+            pair.is_used().then_some(record)
         })
     }
 
@@ -341,7 +406,7 @@ impl Index {
         let name = self.name_of(tenant, name).unwrap_or_else(|| self.add_name(tenant, name));
         for unused in next..id.0 as usize {
             // Its name is never asked for: an unused pair is in no list.
-            self.pairs.push(Pair { name, value, postings: Postings::default() });
+            self.pairs.push(Pair::new(name, value));
             self.free_pairs.push(next_id(unused).0);
         }
         self.set_pair(id, name, value);

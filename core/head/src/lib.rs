@@ -7,6 +7,7 @@
 //!                                 │          └► histograms, start_timestamps
 //!                                 ├► exemplars, metadata
 //!                                 ├► records: what rulers must not forget, in one partition
+//!                                 ├► evicted: series that have ended, on disk until somebody needs them
 //!                                 └► retention: old windows go, and series that have nothing else
 //!
 //!  matchers ─► select: matching (postings → refs) ─► scan ─► chunks (memory, store) ─► blocks of samples
@@ -23,7 +24,7 @@
 //! **Guarantees.** Apply is a function of state and command. It happens under the write lock, so a reader sees a
 //! request's samples in this partition all or not at all. A sample's timestamp is stored at most once per series, as a
 //! float or as a histogram; of two values the first committed stays. Refs are never given twice. Memory follows the
-//! living series, not the ones that ever were. A damaged chunk fails the queries that need it, by name, instead of
+//! active series, not the ones that ever were. A damaged chunk fails the queries that need it, by name, instead of
 //! leaving a gap.
 //!
 //! **Limits.** 2^31 series over a partition's life, 2 h of lateness, retention in steps of 2 h.
@@ -36,6 +37,7 @@ mod closed;
 pub mod command;
 mod digest;
 mod dirty_pages;
+mod evicted;
 mod exemplars;
 mod extent;
 pub mod forwarding;
@@ -66,6 +68,7 @@ pub use applied_frame::{AppliedFrame, refusal_text, why_refused};
 pub use checkpoint::restore::HeadError;
 pub use closed::{ClosedPartition, ClosedSeries, DamagedChunk, ShippedChunks, UnreadableSamples};
 pub use digest::StateDigest;
+pub use evicted::IDLE_MS_MIN;
 pub use extent::Extent;
 pub use head::{Head, HeadStats};
 pub use histograms::HistogramSample;

@@ -14,12 +14,16 @@ mod merge;
 use std::ops::ControlFlow;
 
 use model::codec::FieldReader;
+use model::storage::StorageError;
 use model::{SeriesRef, SlotSet, TimestampMs};
+use promql::op::OpError;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use crate::append::{LATE_MS, seal};
+use crate::dirty_pages::PAGE_LEN;
 use crate::head::Head;
 use crate::sealed_chunks::{ChunkKind, SealedChunk, window_hour};
+use crate::select::evicted::unreadable;
 use crate::state::{State, StoreView};
 
 pub use copy::SeriesCopy;
@@ -93,30 +97,33 @@ impl Release {
 
 impl Head {
     /// Looks at the next `count` series or a page more, from a page on, for those of other slots than `own`.
-    #[must_use]
-    pub fn find_misplaced(&self, own: &SlotSet, from_page: u32, count: u32) -> MisplacedSeries {
+    ///
+    /// # Errors
+    /// When an evicted page cannot be read.
+    pub fn find_misplaced(
+        &self,
+        own: &SlotSet,
+        from_page: u32,
+        count: u32,
+    ) -> Result<MisplacedSeries, OpError> {
         let state = self.read();
-        let (mut misplaced, mut looked_at, mut next_page) = (Vec::new(), 0, from_page);
-        for (number, page) in state.pages.iter().skip_while(|(number, _)| *number < from_page) {
-            next_page = number;
-            if looked_at >= count {
-                return MisplacedSeries { series: misplaced, next_page, is_all: false };
-            }
-            for (series, at) in page.refs(number) {
-                looked_at += 1;
-                let is_misplaced =
-                    state.slot(page.pairs(at)).is_some_and(|slot| !own.contains(slot));
-                misplaced.extend(is_misplaced.then_some(SeriesRef(series)));
-            }
+        let ((numbers, next), mut misplaced) = (state.next_pages(from_page, count), Vec::new());
+        for number in &numbers {
+            let page = state.read_any_page(*number, &self.store());
+            let Some(page) = page.map_err(|error| unreadable(&error))? else { continue };
+            let is_misplaced = |at| state.slot(page.pairs(at)).is_some_and(|it| !own.contains(it));
+            let found = page.refs(*number).filter(|(_, at)| is_misplaced(*at));
+            misplaced.extend(found.map(|(series, _)| SeriesRef(series)));
         }
-        MisplacedSeries { series: misplaced, next_page, is_all: true }
+        let next_page = next.or_else(|| numbers.last().copied()).unwrap_or(from_page);
+        Ok(MisplacedSeries { series: misplaced, next_page, is_all: next.is_none() })
     }
 }
 
 // === impl State ===
 
 impl State {
-    /// A series as it is now.
+    /// A series in memory as it is now.
     pub(crate) fn version(&self, series: SeriesRef) -> Option<SeriesVersion> {
         let SeriesRef(series) = series;
         let (page, at) = self.pages.find(series)?;
@@ -136,7 +143,15 @@ impl State {
 
     /// Forgets series that their own partition has by now. One that has changed since it was copied stays, and is
     /// copied again.
-    pub(crate) fn release(&mut self, release: &Release, store: &StoreView<'_>) {
+    ///
+    /// # Errors
+    /// When an evicted page cannot be read.
+    pub(crate) fn release(
+        &mut self,
+        release: &Release,
+        store: &StoreView<'_>,
+    ) -> Result<(), StorageError> {
+        self.load(release.series.iter().map(|known| known.series.0 / PAGE_LEN), store)?;
         let is_same = |known: &&SeriesVersion| {
             self.version(known.series) == Some(**known)
                 && !self.has_late_since(known, release.copied_after, store)
@@ -146,7 +161,7 @@ impl State {
         gone.sort_unstable();
         gone.dedup();
         if gone.is_empty() {
-            return;
+            return Ok(());
         }
         // Queries that have found them read on. What is sealed stays on disk for as long as one may run.
         let index = self.counters.applied;
@@ -159,6 +174,7 @@ impl State {
         self.forget_moved(&gone);
         // Whoever has kept an answer has one with these series.
         self.changes.begin_after(index);
+        Ok(())
     }
 
     /// Whether late samples of a series were sealed after an entry; also when that cannot be read.

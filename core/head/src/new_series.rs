@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::append::RejectReason;
 use model::frame::FrameView;
 use model::labels::{LabelsIter, METRIC_NAME};
+use model::storage::StorageError;
 use model::{SeriesKey, SeriesRef, TenantId};
 
 use crate::index::{PairId, TenantNumber};
 use crate::pages::REF_LIMIT;
-use crate::state::State;
+use crate::state::{State, StoreView};
 
 /// What stands for a series whose labels cannot be read; no ref is as large.
 pub(crate) const NO_SERIES: SeriesRef = SeriesRef(REF_LIMIT);
@@ -44,13 +45,17 @@ struct PreviousSeries<'a> {
 
 impl State {
     /// Refs of a frame's new series, in its order. A series that exists already, because a sender
-    /// tried again or two senders met, keeps its ref.
+    /// tried again or two senders met, keeps its ref. So does one that was evicted.
+    ///
+    /// # Errors
+    /// When an evicted page cannot be read that may have one of them.
     pub(crate) fn resolve(
         &mut self,
         tenant: &TenantId,
         tenant_number: TenantNumber,
         frame: &FrameView<'_>,
-    ) -> Vec<SeriesRef> {
+        store: &StoreView<'_>,
+    ) -> Result<Vec<SeriesRef>, StorageError> {
         let mut neighbour = PreviousSeries::default();
         let mut pairs = Vec::new();
         let mut refs = Vec::with_capacity(frame.new_series());
@@ -60,19 +65,21 @@ impl State {
                 continue;
             };
             let fingerprint = fingerprint(SeriesKey::of_encoded(tenant, encoded));
-            let known = self.find(tenant_number, fingerprint, &labels);
-            refs.push(known.unwrap_or_else(|| {
-                pairs.clear();
-                self.pairs_of(tenant_number, labels, &mut neighbour, &mut pairs);
-                self.create(fingerprint, &pairs)
-            }));
+            if let Some(known) = self.find(tenant_number, fingerprint, &labels) {
+                refs.push(known);
+                continue;
+            }
+            pairs.clear();
+            self.pairs_of(tenant_number, labels, &mut neighbour, &mut pairs);
+            let returning = self.load_returning(fingerprint, &pairs, store)?;
+            refs.push(returning.map_or_else(|| self.create(fingerprint, &pairs), SeriesRef));
         }
-        refs
+        Ok(refs)
     }
 
     /// How many more series a tenant may have here if `series_max` are the most. While some of its series belong to
-    /// another partition, any number: they are not told apart before they are forgotten. Those that are only here for
-    /// their exemplars take no room.
+    /// another partition, any number: they are not told apart before they are forgotten. Those that are evicted, or only
+    /// here for their exemplars, take no room.
     pub(crate) fn room(&self, tenant: &TenantId, series_max: u32) -> usize {
         if self.ownership.foreign_from_page.is_some() {
             return usize::MAX;
@@ -172,13 +179,13 @@ impl State {
         frame.series().map(find).collect()
     }
 
-    /// Whether a series is there. So are those whose labels cannot be read: they never will be.
+    /// Whether a series is in memory. So are those whose labels cannot be read: they never will be.
     fn has(&self, tenant: Option<TenantNumber>, key: SeriesKey, encoded: &[u8]) -> bool {
         let Ok(labels) = LabelsIter::checked(encoded) else { return true };
         tenant.is_some_and(|tenant| self.find(tenant, fingerprint(key), &labels).is_some())
     }
 
-    /// The series with these labels. Fingerprints only lead to it: labels are compared in full.
+    /// The series in memory with these labels. Fingerprints only lead to it: labels are compared in full.
     fn find(
         &self,
         tenant: TenantNumber,

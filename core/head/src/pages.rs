@@ -11,14 +11,14 @@ use crate::dirty_pages::PAGE_LEN;
 /// The most series of a partition; refs are never given twice.
 pub(crate) const REF_LIMIT: u32 = model::SeriesRef::LIMIT;
 
-/// All series of a partition, by ref.
+/// The series of a partition that are in memory, by ref.
 #[derive(Debug, Default)]
 pub(crate) struct Pages {
     pages: Vec<Option<Box<Page>>>,
 }
 
 /// Up to 256 series; `series[i]` and `open[i]` are of the same one.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub(crate) struct Page {
     live: [u64; 4],
     series: Vec<Series>,
@@ -72,16 +72,26 @@ impl Pages {
 
     /// Adds a series without samples, whose ref is greater than all before.
     pub(crate) fn push(&mut self, series: u32, fingerprint: u64, pairs: &[u32]) {
-        let number = (series / PAGE_LEN) as usize;
+        let page = self.slot(series / PAGE_LEN).get_or_insert_default();
+        page.add(series % PAGE_LEN, fingerprint, pairs);
+    }
+
+    /// Adds a page that has been read.
+    pub(crate) fn put(&mut self, number: u32, page: Page) {
+        *self.slot(number) = Some(Box::new(page));
+    }
+
+    /// Takes a page out.
+    pub(crate) fn take(&mut self, number: u32) -> Option<Box<Page>> {
+        self.pages.get_mut(number as usize)?.take()
+    }
+
+    fn slot(&mut self, number: u32) -> &mut Option<Box<Page>> {
+        let number = number as usize;
         if number >= self.pages.len() {
             self.pages.resize_with(number + 1, Option::default);
         }
-        let page = self.pages[number].get_or_insert_default();
-        page.push(
-            series % PAGE_LEN,
-            Series { fingerprint, pairs_end: 0, first_hour: i32::MAX },
-            pairs,
-        );
+        &mut self.pages[number]
     }
 
     /// Pages with their numbers, without those whose series are all gone.
@@ -146,6 +156,29 @@ impl Page {
         (0..PAGE_LEN).filter(live).zip(0..).map(move |(slot, at)| (number * PAGE_LEN + slot, at))
     }
 
+    /// How many series it has.
+    pub(crate) fn len(&self) -> u32 {
+        self.live.iter().map(|word| word.count_ones()).sum()
+    }
+
+    /// Which of its refs live, a bit each.
+    pub(crate) const fn live(&self) -> [u64; 4] {
+        self.live
+    }
+
+    /// The open chunks of all places.
+    pub(crate) fn open_chunks(&self) -> &[XorChunk] {
+        &self.open
+    }
+
+    /// The pairs of all series, ascending, each once.
+    pub(crate) fn distinct_pairs(&self) -> Vec<u32> {
+        let mut pairs = self.pairs.clone();
+        pairs.sort_unstable();
+        pairs.dedup();
+        pairs
+    }
+
     /// The open chunk of a place.
     #[inline]
     pub(crate) fn open(&self, at: usize) -> &XorChunk {
@@ -175,8 +208,14 @@ impl Page {
         *born = hour.min(*born);
     }
 
+    /// Adds a series without samples, behind all others.
+    pub(crate) fn add(&mut self, slot: u32, fingerprint: u64, pairs: &[u32]) {
+        self.push(slot, Series { fingerprint, pairs_end: 0, first_hour: i32::MAX }, pairs);
+    }
+
+    /// The place of the page's ref number `slot`, if that lives.
     #[inline]
-    fn place(&self, slot: u32) -> Option<usize> {
+    pub(crate) fn place(&self, slot: u32) -> Option<usize> {
         if !self.sparse {
             return ((slot as usize) < self.open.len()).then_some(slot as usize);
         }

@@ -14,19 +14,28 @@
 use std::collections::BTreeMap;
 
 use model::chunk::XorChunk;
+use model::storage::StorageError;
 use model::{Day, TimestampMs};
 
 use crate::append::seal;
+use crate::dirty_pages::PAGE_LEN;
 use crate::pages::Page;
 use crate::sealed_chunks::{WINDOW_MS, window_hour, window_start_ms};
-use crate::state::State;
+use crate::state::{State, StoreView};
 
 /// A series is idle when its newest sample is this much older than the partition's newest.
 const IDLE_MS: i64 = 2 * WINDOW_MS;
 
 impl State {
     /// Drops the windows that end at `before_ms` or earlier, and what has nothing else.
-    pub(crate) fn drop_before(&mut self, before_ms: i64) {
+    ///
+    /// # Errors
+    /// When an evicted page cannot be read.
+    pub(crate) fn drop_before(
+        &mut self,
+        before_ms: i64,
+        store: &StoreView<'_>,
+    ) -> Result<(), StorageError> {
         let before_ms = window_start_ms(before_ms).max(self.counters.dropped_before_ms);
         self.counters.dropped_before_ms = before_ms;
         if self.has_archive() {
@@ -43,11 +52,13 @@ impl State {
         self.starts.drop_before(before_ms);
         self.metadata.drop_before(before_ms, self.sample_time_ms(), self.progress.epoch);
         if self.has_archive() {
-            self.forget_unused();
+            self.forget_unused(store)?;
         } else {
+            self.drop_evicted_before(before_ms, store)?;
             self.drop_series(before_ms);
         }
         self.seal_idle();
+        Ok(())
     }
 
     /// Whether samples have left for an archive. Where they never have, older versions may have replicas, which know
@@ -69,7 +80,11 @@ impl State {
     }
 
     /// Forgets the series that have neither samples nor exemplars here, and counts those that stay for exemplars alone.
-    pub(crate) fn forget_unused(&mut self) {
+    ///
+    /// # Errors
+    /// When an evicted page cannot be read.
+    pub(crate) fn forget_unused(&mut self, store: &StoreView<'_>) -> Result<(), StorageError> {
+        self.drop_evicted_unused(store)?;
         let (mut unused, mut without_samples) = (Vec::new(), BTreeMap::new());
         for (number, page) in self.pages.iter() {
             for (series, at) in page.refs(number) {
@@ -87,24 +102,26 @@ impl State {
         if !unused.is_empty() {
             self.forget(&unused);
         }
+        Ok(())
     }
 
     /// Whether a series has samples that have neither left nor been dropped. One that may have latecomers stays until
     /// those have left, too.
-    fn has_samples(&self, series: u32, page: &Page, at: usize) -> bool {
+    pub(crate) fn has_samples(&self, series: u32, page: &Page, at: usize) -> bool {
         let open = page.open(at);
         let (first, last) = (page.series(at).first_hour(), window_hour(open.last_ms()));
         open.last_ms() >= self.counters.dropped_before_ms
             && (last >= self.sealed.closed.left_before()
                 || open.samples() > 0
-                || first <= last && self.sealed.windows().range(first..=last).next().is_some()
+                || self.sealed.has_windows(first, last)
                 || !self.late.of(series).is_empty()
                 || self.histograms.of(series).is_some())
     }
 
-    /// Forgets living series, given in order of ref. What is sealed of them stays on disk until its window
+    /// Forgets series in memory, given in order of ref. What is sealed of them stays on disk until its window
     /// leaves.
     pub(crate) fn forget(&mut self, dead: &[u32]) {
+        self.sweep_evicted();
         let mut pairs = Vec::new();
         let mut fingerprints = Vec::new();
         for (page, at) in dead.iter().filter_map(|series| self.pages.find(*series)) {
@@ -138,6 +155,28 @@ impl State {
         self.histograms.seal_idle(index, &mut self.sealed, is_idle);
         let changed = self.late.seal_idle(index, &mut self.sealed, &mut self.starts, is_idle);
         self.mark_changed(&changed);
+    }
+
+    /// Seals all that the series of these pages hold, so that the pages can be evicted.
+    pub(crate) fn seal_pages(&mut self, mut numbers: Vec<u32>) {
+        numbers.sort_unstable();
+        let index = self.counters.applied;
+        let is_listed = |series: u32| numbers.binary_search(&(series / PAGE_LEN)).is_ok();
+        self.histograms.seal_idle(index, &mut self.sealed, is_listed);
+        self.late.seal_idle(index, &mut self.sealed, &mut self.starts, is_listed);
+        for number in &numbers {
+            let Some(page) = self.pages.page_mut(*number) else { continue };
+            page.changed = self.progress.epoch;
+            for (series, at) in page.refs(*number).collect::<Vec<_>>() {
+                let open = page.open_mut(at);
+                seal(series, open, index, &mut self.sealed, &mut self.starts);
+                if self.starts.of(series).is_some() {
+                    // Only its chunk knows the newest sample's start from now on, so nobody must take the sample from here.
+                    open.pass_over(open.last_ms());
+                    self.starts.remove(&[series]);
+                }
+            }
+        }
     }
 
     /// Seals everything that is older than `before_ms`, which is the end of a window.

@@ -340,6 +340,11 @@ impl SealedChunks {
         &self.windows
     }
 
+    /// Whether a window from the hour `first` to the hour `last` has some.
+    pub(crate) fn has_windows(&self, first: i32, last: i32) -> bool {
+        first <= last && self.windows.range(first..=last).next().is_some()
+    }
+
     /// Takes a window from a checkpoint.
     pub(crate) fn restore_window(&mut self, hour: i32, window: WindowStats) {
         self.windows.insert(hour, window);

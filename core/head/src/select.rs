@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  Selection ─► matching (matchers → refs) ─► scan ─► chunks (memory, store) ─► decode ─► SampleBlock
-//!                                               └► groups (series → groups, by the numbers of their pairs)
+//!                 └► evicted (pages → series) ──┘└► scan_labels ─► roster, or groups (by the numbers of pairs)
 //! ```
 //!
 //! A head is a [`SampleSource`], over which fragments run. [`RemainingFragment`] is what one of them has left to compute
@@ -13,6 +13,7 @@
 mod cardinality;
 pub(crate) mod chunks;
 pub(crate) mod decode;
+pub(crate) mod evicted;
 mod exemplars;
 mod groups;
 mod label_cardinality;
@@ -20,13 +21,17 @@ mod labels;
 mod matching;
 mod remaining;
 pub(crate) mod scan;
+mod scan_labels;
 
+use model::TimeRange;
 use promql::fragment::SeriesPage;
 use promql::op::OpError;
 use promql::source::{SampleScan, SampleSource, Selection};
 
 use crate::head::Head;
 use crate::state::State;
+use evicted::EvictedSelection;
+use matching::Search;
 use scan::HeadScan;
 
 pub use cardinality::{cardinality, partial_cardinality};
@@ -38,53 +43,51 @@ pub use remaining::RemainingFragment;
 // === impl Head ===
 
 impl Head {
-    /// Starts a scan over what `state`, the head's, has of a selection.
-    pub(crate) fn scan(
+    /// Starts a scan over a selection, or over one page of its series.
+    fn scan(
         &self,
-        state: &State,
         selection: &Selection<'_>,
+        page: Option<&SeriesPage>,
         newest_only: bool,
-    ) -> HeadScan<'_> {
-        let refs = find(state, selection);
-        HeadScan::new(self, state, &refs, selection.range, newest_only)
+    ) -> Result<Box<dyn SampleScan + '_>, OpError> {
+        let state = self.read();
+        let search = || Search::new(&state, selection.tenant, selection.matchers);
+        let (mut scan, evicted) =
+            self.begin_scan(&state, search, selection.range, page, newest_only);
+        drop(state);
+        scan.add_evicted(evicted, page, None)?;
+        Ok(Box::new(scan))
     }
 
-    /// As [`Head::scan`], over the series of one page.
-    fn scan_page(
+    /// A scan over what `search` finds in the memory of `state`, the head's, and what is to be added to it.
+    fn begin_scan(
         &self,
         state: &State,
-        selection: &Selection<'_>,
-        page: &SeriesPage,
-    ) -> HeadScan<'_> {
-        let mut refs = find(state, selection);
-        retain_page(state, page, &mut refs);
-        HeadScan::new(self, state, &refs, selection.range, false)
+        search: impl FnOnce() -> Search,
+        range: TimeRange,
+        page: Option<&SeriesPage>,
+        newest_only: bool,
+    ) -> (HeadScan<'_>, EvictedSelection<'_>) {
+        let search = (!state.held(range).is_empty()).then(search);
+        let mut refs = search.as_ref().map_or_else(Vec::new, |search| search.find(state));
+        if let Some(page) = page {
+            refs.retain(|series| page.contains(state.index.texts(state.pages.pairs(*series))));
+        }
+        let evicted = EvictedSelection::new(self, state, search.as_slice(), range);
+        (HeadScan::new(self, state, &refs, range, newest_only), evicted)
     }
-}
-
-/// Refs of the series that may have samples of a selection, ascending.
-fn find(state: &State, selection: &Selection<'_>) -> Vec<u32> {
-    if state.held(selection.range).is_empty() {
-        return Vec::new();
-    }
-    matching::find(state, selection.tenant, selection.matchers)
-}
-
-/// Leaves of `refs` the series of one page.
-fn retain_page(state: &State, page: &SeriesPage, refs: &mut Vec<u32>) {
-    refs.retain(|series| page.contains(state.index.texts(state.pages.pairs(*series))));
 }
 
 impl SampleSource for Head {
     fn select(&self, selection: &Selection<'_>) -> Result<Box<dyn SampleScan + '_>, OpError> {
-        Ok(Box::new(self.scan(&self.read(), selection, false)))
+        self.scan(selection, None, false)
     }
 
     fn select_newest(
         &self,
         selection: &Selection<'_>,
     ) -> Result<Box<dyn SampleScan + '_>, OpError> {
-        Ok(Box::new(self.scan(&self.read(), selection, true)))
+        self.scan(selection, None, true)
     }
 
     fn select_page(
@@ -92,6 +95,6 @@ impl SampleSource for Head {
         selection: &Selection<'_>,
         page: &SeriesPage,
     ) -> Result<Box<dyn SampleScan + '_>, OpError> {
-        Ok(Box::new(self.scan_page(&self.read(), selection, page)))
+        self.scan(selection, Some(page), false)
     }
 }

@@ -10,12 +10,13 @@ use model::closed_days::ClosedDays;
 use model::frame::{FrameRef, FrameView};
 use model::machine::Checkpointed;
 use model::storage::{StateStore, StorageError};
-use model::{Labels, PartitionId, SeriesRef, TenantId, TimestampMs};
+use model::{PartitionId, TenantId, TimestampMs};
 
 use crate::applied_frame::AppliedFrame;
 use crate::changes::Changes;
 use crate::command::{Command, CommandError};
 use crate::dirty_pages::DirtyPages;
+use crate::evicted::EvictedPages;
 use crate::exemplars::{ExemplarOutcome, Exemplars};
 use crate::forwarding::Forwarding;
 use crate::histograms::Histograms;
@@ -37,6 +38,7 @@ pub(crate) struct State {
     pub(crate) partition: PartitionId,
     pub(crate) index: Index,
     pub(crate) pages: Pages,
+    pub(crate) evicted: EvictedPages,
     pub(crate) late: LateSamples,
     pub(crate) histograms: Histograms,
     pub(crate) starts: StartTimestamps,
@@ -51,7 +53,7 @@ pub(crate) struct State {
     pub(crate) changes: Changes,
     /// How many series of a tenant had only exemplars left, when that was last looked at. Each replica's own.
     pub(crate) without_samples: BTreeMap<TenantNumber, u32>,
-    /// Ref by fingerprint.
+    /// Ref by fingerprint, of the series in memory.
     pub(crate) by_fingerprint: HashTable<u32>,
     /// Pages in which series came or went.
     pub(crate) series_dirty: DirtyPages,
@@ -81,7 +83,7 @@ pub(crate) struct Counters {
     pub(crate) applied: u64,
     /// The next new series' ref.
     pub(crate) next_ref: u32,
-    /// Active series.
+    /// Series that live, in memory or evicted.
     pub(crate) series: u32,
     /// The newest timestamp of any sample; `i64::MIN` without samples.
     pub(crate) newest_ms: TimestampMs,
@@ -89,6 +91,17 @@ pub(crate) struct Counters {
     pub(crate) dropped_before_ms: TimestampMs,
     /// Samples stored since the partition began.
     pub(crate) samples: u64,
+}
+
+/// Why a command is not applied.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ApplyError {
+    /// It cannot be read. Nothing has changed then, on any replica.
+    #[error(transparent)]
+    Command(#[from] CommandError),
+    /// This replica cannot read an evicted page that it needs. It may be applied by half.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
 }
 
 // === impl State ===
@@ -99,6 +112,7 @@ impl Default for State {
             partition: PartitionId(0),
             index: Index::default(),
             pages: Pages::default(),
+            evicted: EvictedPages::default(),
             late: LateSamples::default(),
             histograms: Histograms::default(),
             starts: StartTimestamps::default(),
@@ -137,51 +151,57 @@ impl State {
     /// Applies one command.
     ///
     /// # Errors
-    /// When it cannot be read. Nothing has changed then, on any replica.
+    /// When it, or something that it needs, cannot be read.
     pub(crate) fn apply(
         &mut self,
         index: u64,
         payload: &[u8],
         store: &StoreView<'_>,
-    ) -> Result<HeadReply, CommandError> {
+    ) -> Result<HeadReply, ApplyError> {
         self.counters.applied = index;
         match Command::decode(payload)? {
             Command::Frames(frames) => {
                 let applied = frames.iter().map(|frame| self.apply_frame(frame, store));
-                let mut applied: Vec<_> = applied.collect();
+                let mut applied = applied.collect::<Result<Vec<_>, _>>()?;
                 self.forwarding.note(index, &mut applied);
                 return Ok(HeadReply::Frames(applied));
             }
-            Command::Retention { before_ms } => self.drop_before(before_ms),
+            Command::Retention { before_ms } => self.drop_before(before_ms, store)?,
             Command::Limits { exemplars_max } => self.exemplars.set_limit(exemplars_max),
             // The head takes it when this is done.
             Command::Digest => {}
             Command::BeginSplit(split) => self.begin_split(split),
             Command::EndSplit(end) => self.end_split(end),
-            Command::ForgetForeign { series } => self.forget_foreign(series),
-            Command::Release(release) => self.release(&release, store),
+            Command::ForgetForeign { series } => self.forget_foreign(series, store)?,
+            Command::Release(release) => self.release(&release, store)?,
             Command::Close { before_ms } => self.close(before_ms),
-            Command::Receipt(receipt) => self.receive(&receipt),
+            Command::Receipt(receipt) => self.receive(&receipt, store)?,
             Command::KeepWindow { start_ms, series } => self.closed.keep(start_ms, series),
             Command::WriteRecords(write) => {
                 let written = self.records.write(index, write, self.progress.epoch);
                 return Ok(HeadReply::Records(written));
             }
             Command::Forwarded(positions) => self.forwarding.advance(positions),
+            Command::SealPages(pages) => self.seal_pages(pages),
         }
         Ok(HeadReply::default())
     }
 
-    fn apply_frame(&mut self, frame: &FrameView<'_>, store: &StoreView<'_>) -> AppliedFrame {
+    fn apply_frame(
+        &mut self,
+        frame: &FrameView<'_>,
+        store: &StoreView<'_>,
+    ) -> Result<AppliedFrame, StorageError> {
         let Ok(tenant) = TenantId::new(frame.tenant()) else {
             tracing::error!(tenant = frame.tenant(), "a frame without a valid tenant is skipped");
-            return AppliedFrame::default();
+            return Ok(AppliedFrame::default());
         };
+        self.load_known(frame, store)?;
         if self.is_elsewhere(&tenant, frame) {
-            return AppliedFrame { is_elsewhere: true, ..AppliedFrame::default() };
+            return Ok(AppliedFrame { is_elsewhere: true, ..AppliedFrame::default() });
         }
         let tenant_number = self.index.tenant(&tenant);
-        let new_refs = self.resolve(&tenant, tenant_number, frame);
+        let new_refs = self.resolve(&tenant, tenant_number, frame, store)?;
         let mut applied = if frame.is_moved() {
             self.merge(frame, new_refs, store)
         } else {
@@ -207,7 +227,7 @@ impl State {
         for record in frame.metadata() {
             self.metadata.set(tenant_number, &record, self.sample_time_ms(), self.progress.epoch);
         }
-        applied
+        Ok(applied)
     }
 
     /// The newest sample's timestamp; [`NO_TIME_MS`] where retention has left none, or none has come yet.
@@ -259,17 +279,12 @@ impl State {
         self.changes.unchanged_before(self.index.find_tenant(tenant.as_str()), start_ms, entry)
     }
 
-    /// The labels of a series that lives.
-    pub(crate) fn labels(&self, series: SeriesRef) -> Option<Labels> {
-        let pairs = self.pages.pairs(series.0);
-        (!pairs.is_empty()).then(|| self.index.labels(pairs, &mut Vec::new()))
-    }
-
     /// Bytes on the heap, roughly.
     #[cfg(test)]
     pub(crate) fn heap_bytes(&self) -> usize {
         self.index.heap_bytes()
             + self.pages.heap_bytes()
+            + self.evicted.heap_bytes()
             + self.late.heap_bytes()
             + self.histograms.heap_bytes()
             + self.starts.heap_bytes()

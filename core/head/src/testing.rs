@@ -11,10 +11,14 @@ use model::machine::{CommandLog, Machine};
 use model::shard::slot_of;
 use model::storage::memory::MemoryState;
 use model::storage::{StateStore, StorageError};
-use model::{Labels, Matcher, PartitionId, SeriesRef, SlotMap, TenantId, TimeRange, TimestampMs};
+use model::{
+    Day, Failure, Labels, Matcher, PartitionId, SeriesRef, SlotMap, TenantId, TimeRange,
+    TimestampMs,
+};
 use promql::source::{SampleBlock, SampleScan, SampleSource, Selection};
 
 use crate::applied_frame::AppliedFrame;
+use crate::closed::ClosedSeries;
 use crate::command::encode_frames;
 use crate::head::Head;
 use crate::reply::HeadReply;
@@ -210,10 +214,27 @@ pub fn loaded_heads(ticks: i64) -> Vec<Arc<Head>> {
     vec![fill(0), fill(1)]
 }
 
-/// A hash of all that a head has in memory, labels included: equal on every replica that has applied the same commands.
+/// A hash of a head's state, labels included: equal on every replica that has applied the same commands.
+///
+/// # Panics
+/// When an evicted page is damaged.
 #[must_use]
 pub fn digest(head: &Head) -> u64 {
-    head.read().digest_of_all()
+    head.read().digest_of_all(&head.store()).expect("no page is damaged")
+}
+
+/// All series that may have samples of `day`.
+///
+/// # Errors
+/// When an evicted page is damaged.
+pub fn closed_series(head: &Head, day: Day) -> Result<Vec<ClosedSeries>, Failure> {
+    let (mut all, mut next_page) = (Vec::new(), Some(0));
+    while let Some(page) = next_page {
+        let part;
+        (part, next_page) = head.closed_series(day, page)?;
+        all.extend(part);
+    }
+    Ok(all)
 }
 
 /// Everything a head has, read as a query reads it.

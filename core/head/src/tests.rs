@@ -3,6 +3,7 @@
 mod closed;
 mod cuts;
 mod digests;
+mod evicted;
 mod exemplars;
 mod formats;
 mod forwarding;
@@ -35,8 +36,8 @@ use crate::command::{
 use crate::head::Head;
 use crate::sealed_chunks::ChunkKey;
 use crate::testing::{
-    BASE_MS, PARTITION, STID, SamplesBySeries, TestHead, Write, digest, drain, frames, labels,
-    read, restore,
+    BASE_MS, PARTITION, STID, SamplesBySeries, TestHead, Write, closed_series, digest, drain,
+    frames, labels, read, restore,
 };
 
 impl TestHead {

@@ -104,7 +104,7 @@ impl Head {
         let mut batch = self.store.batch();
         self.store.scan(Column::Chunks, &from, &to, &mut |key, _| {
             let series = ChunkKey::decode(key).map(|chunk| chunk.series);
-            if series.is_some_and(|series| self.read().pages.find(series).is_none()) {
+            if series.is_some_and(|series| !self.read().has_series(series)) {
                 batch.delete(Column::Chunks, key);
             }
             ControlFlow::Continue(())

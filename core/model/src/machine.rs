@@ -32,6 +32,12 @@ pub trait Machine: Debug + Send + Sync + 'static {
     /// keys.
     fn apply(&self, index: u64, command: &[u8]) -> Self::Reply;
 
+    /// Why the last command is not applied, or only by half: this replica cannot read what it needs for that, while others
+    /// may. Asked after every command. The replica stops, and is opened from its disk again or made anew.
+    fn failure(&self) -> Option<&StorageError> {
+        None
+    }
+
     /// Whether `command` takes longer to apply than a worker of the runtime should be held up.
     fn is_long(&self, _command: &[u8]) -> bool {
         false

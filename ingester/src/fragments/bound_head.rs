@@ -36,6 +36,7 @@ impl<'a> BoundHead<'a> {
     pub(super) fn bind(selected: &'a mut Selected<'_>, rt: &'a JobRt<'a>) -> Result<Self, OpError> {
         let (Selected { partition, remaining, took }, started) = (selected, Instant::now());
         rt.check()?;
+        remaining.read_evicted(rt)?;
         rt.write_roster(remaining)?;
         let all = planted::has(Bug::CompleteWithoutWhatLeft);
         let complete = if all { TimeRange::ALL } else { remaining.complete() };

@@ -13,7 +13,6 @@ use std::sync::Arc;
 
 use archive::hand_over::{PartitionLog, Shipment};
 use archive::inbox::{Inbox, ShipmentObject, ShipmentWriter, ShippedSeries};
-use archive::raw::compare_series;
 use chassis::blocking;
 use head::command::{encode_keep_window, encode_receipt};
 use head::{ClosedSeries, Head, UnreadableSamples};
@@ -24,6 +23,7 @@ use tracing::{debug, error};
 
 use super::log_of;
 use super::obstacle::HandOverError;
+use super::sorted_series::SortedSeries;
 use crate::partitions::LocalPartition;
 use crate::planted::{self, Bug};
 use crate::quarantine::{RepairPlan, repair_plan};
@@ -85,7 +85,7 @@ pub(super) async fn ship(
         });
         let (read, written, pushed) = pushing.await?;
         (samples, writer) = (read, written);
-        shown.set(samples.written, samples.series.as_ref().map_or(0, Vec::len));
+        shown.set(samples.written, samples.series.count());
         let worked = began.elapsed();
         let sent = match pushed {
             Ok(is_all) => writer.upload().await.map(|()| is_all).map_err(HandOverError::from),
@@ -158,8 +158,7 @@ struct ClosedSamples {
     unreadable: BTreeMap<TimestampMs, UnreadableWindow>,
     day: Day,
     span: ClosedSpan,
-    /// Sorted, once the first are asked for.
-    series: Option<Vec<ClosedSeries>>,
+    series: SortedSeries,
     written: usize,
     /// The chunks of some series, one after the other.
     chunks: Vec<u8>,
@@ -183,7 +182,7 @@ impl ClosedSamples {
             unreadable: BTreeMap::new(),
             day,
             span,
-            series: None,
+            series: SortedSeries::of(day),
             written: 0,
             chunks: Vec::new(),
             places: Vec::new(),
@@ -193,9 +192,7 @@ impl ClosedSamples {
     /// Writes the next series. Returns whether these were the last ones. Blocks.
     fn push_next(&mut self, writer: &mut ShipmentWriter) -> Result<bool, HandOverError> {
         let Self { head, day, span, chunks, places, .. } = self;
-        let all = self.series.get_or_insert_with(|| sorted(head.closed_series(*day)));
-        let rest = all.get(self.written..).unwrap_or_default();
-        let series = rest.get(..SERIES_AT_A_TIME).unwrap_or(rest);
+        let series = self.series.next(head, SERIES_AT_A_TIME)?;
         let refs: Vec<SeriesRef> = series.iter().map(|series| series.series).collect();
         chunks.clear();
         places.clear();
@@ -221,14 +218,6 @@ impl ClosedSamples {
             writer.push(ShippedSeries { tenant, labels, series: *series, chunks: &bytes })?;
         }
         self.written += refs.len();
-        Ok(self.written == all.len())
+        Ok(self.series.is_done())
     }
-}
-
-/// In the order of an object of the inbox.
-fn sorted(mut series: Vec<ClosedSeries>) -> Vec<ClosedSeries> {
-    series.sort_unstable_by(|one, other| {
-        one.tenant.cmp(&other.tenant).then_with(|| compare_series(&one.labels, &other.labels))
-    });
-    series
 }

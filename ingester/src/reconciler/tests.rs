@@ -1,5 +1,6 @@
 //! Whole ingesters that form a cluster over real sockets and folders.
 
+mod eviction;
 mod founding;
 mod ha_pairs;
 mod hand_over;

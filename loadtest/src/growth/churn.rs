@@ -1,74 +1,121 @@
-//! Days of a fleet in which one series in a hundred is replaced each minute: what the node holds at the end of each.
+//! A fleet in which one series in a hundred is replaced each minute: what the node holds as hours and days go by.
 //!
-//! The days are in the past and are sent as fast as the node takes them. After each, the node gets the time to hand over what
+//! They are in the past and are sent as fast as the node takes them. After each day, the node gets the time to hand over what
 //! it would have by then.
 
 use std::collections::VecDeque;
 use std::io::Write;
+use std::thread;
 
+use anyhow::anyhow;
 use model::Day;
 
 use super::{REST, head};
 use crate::backfill::Backfill;
 use crate::clock::{now_ms, pause};
+use crate::counters::Counters;
 use crate::fleet::{Fleet, Shape};
 use crate::identity::Cadence;
 use crate::overview::Overview;
 use crate::process;
-use crate::query::QueryClient;
 use crate::server::ServerProcess;
 use crate::template::{Compression, RequestTemplate};
 use crate::year::load::DAY_MS;
 
-const DAYS: u32 = 6;
-/// Series that begin and end together, and how many such groups are active.
-const GROUP_SERIES: u32 = 1_000;
-const GROUPS: u32 = 10;
-/// A series has a sample a minute. After so many minutes, which one request has, a group is replaced.
-const MINUTES: u32 = 100 / GROUPS;
-const DAY_MINUTES: u32 = 24 * 60;
+/// Series that begin and end together: those of a host.
+const HOST_SERIES: u32 = 1_000;
+/// In a round, a tenth of the hosts is replaced, and each of them sends one request.
+const ROUND_MINUTES: u32 = 10;
+/// Samples of a series in that request. Ended series cost the same however many they have had.
+const ROUND_TICKS: u32 = 2;
+const SENDERS: usize = 4;
+/// The hours of the first day after which there is a row. Later ones have one each.
+const FIRST_ROWS: [u32; 6] = [1, 2, 3, 4, 6, 12];
 
-/// Sends the days to a new node, and prints a row for each.
-pub(super) fn run(node: &ServerProcess, out: &mut impl Write) -> anyhow::Result<()> {
-    head(&["day", "series so far", "series on the node", "at rest, MB", "µs a sample"], out)?;
-    let start_ms = Day::of(now_ms()).end_ms() - i64::from(DAYS + 1) * DAY_MS;
-    let cadence = Cadence { start_ms, step_ms: 60_000 };
-    let (pid, mut sender) = (node.pid()?, Backfill::open(&node.url)?);
-    let mut groups = (0..).map(group);
-    let mut active: VecDeque<RequestTemplate> = groups.by_ref().take(GROUPS as usize - 1).collect();
-    for day in 1..=DAYS {
-        let cpu_s = process::cpu_seconds(pid)?;
-        for minute in ((day - 1) * DAY_MINUTES..day * DAY_MINUTES).step_by(MINUTES as usize) {
-            active.extend(groups.next());
-            for request in &mut active {
-                sender.deliver(request.at(cadence, minute)?)?;
-            }
-            active.pop_front();
-        }
-        // The day before this one is in the archive by now, and so the one before that leaves the node.
-        if day > 2 {
-            Overview::await_left(&node.url, start_ms + i64::from(day - 2) * DAY_MS)?;
-        }
-        pause(REST);
-        let cpu_us = (process::cpu_seconds(pid)? - cpu_s) * 1e6
-            / f64::from(GROUPS * GROUP_SERIES * DAY_MINUTES);
-        let partitions = Overview::ask(&QueryClient::new(&node.url))?.partitions;
-        let held: u64 = partitions.iter().map(|partition| partition.series).sum();
-        let so_far = (day * DAY_MINUTES / MINUTES + GROUPS - 1) * GROUP_SERIES;
-        let memory = process::memory_bytes(pid)? >> 20;
-        writeln!(out, "| {day} | {so_far} | {held} | {memory} | {cpu_us:.2} |")?;
-    }
-    Ok(())
+/// How large the fleet is, and for how long it runs.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(super) struct Churn {
+    /// Active series with churn, in thousands.
+    #[arg(long = "churn-series", default_value_t = 100, value_parser = clap::value_parser!(u32).range(10..=20_000))]
+    hosts: u32,
+    /// Hours of churn.
+    #[arg(long = "churn-hours", default_value_t = 96, value_parser = clap::value_parser!(u32).range(1..=240))]
+    hours: u32,
 }
 
-/// The request of a group: all series of a new host.
-fn group(host: u32) -> RequestTemplate {
-    let (series_per_host, shape) = (GROUP_SERIES, Shape::Scrapes);
+// === impl Churn ===
+
+impl Churn {
+    /// The node's flags. Time runs faster here, and two things go by the clock instead of the samples.
+    pub(super) fn flags(self) -> [String; 2] {
+        // The gateway forgets a series after two rounds at most.
+        let cached = self.hosts * HOST_SERIES * 6 / 5;
+        [
+            format!("--ingester.checkpoint-interval-ms={}", self.hosts.max(1_000)),
+            format!("--gateway.series-cache-entries-max={cached}"),
+        ]
+    }
+
+    /// Sends the hours to a new node, and prints some rows.
+    pub(super) fn run(self, node: &ServerProcess, out: &mut impl Write) -> anyhow::Result<()> {
+        let columns = ["hours", "series so far", "in memory", "evicted", "at rest, MB", "peak, MB"];
+        head(&columns, out)?;
+        let start_ms = Day::of(now_ms()).end_ms() - i64::from(self.hours / 24 + 2) * DAY_MS;
+        let cadence =
+            Cadence { start_ms, step_ms: i64::from(ROUND_MINUTES / ROUND_TICKS) * 60_000 };
+        let (replaced, rounds_an_hour) = (self.hosts * ROUND_MINUTES / 100, 60 / ROUND_MINUTES);
+        let mut hosts = (0..).map(request);
+        let mut active: VecDeque<_> =
+            hosts.by_ref().take((self.hosts - replaced) as usize).collect();
+        for hour in 1..=self.hours {
+            for round in (hour - 1) * rounds_an_hour..hour * rounds_an_hour {
+                active.extend(hosts.by_ref().take(replaced as usize));
+                send(&node.url, active.make_contiguous(), cadence, round * ROUND_TICKS)?;
+                active.drain(..replaced as usize);
+            }
+            // The day before this one is in the archive by now, and so the one before that leaves the node.
+            if hour % 24 == 0 && hour > 48 {
+                Overview::await_left(&node.url, start_ms + i64::from(hour / 24 - 2) * DAY_MS)?;
+            }
+            if hour % 24 == 0 || FIRST_ROWS.contains(&hour) {
+                let so_far = (self.hosts + (hour * rounds_an_hour - 1) * replaced) * HOST_SERIES;
+                writeln!(out, "| {hour} | {so_far} | {} |", held(node)?)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Sends each request once, with samples from `tick` on.
+fn send(url: &str, all: &mut [RequestTemplate], cadence: Cadence, tick: u32) -> anyhow::Result<()> {
+    let send_part = |part: &mut [RequestTemplate]| {
+        let mut sender = Backfill::open(url)?;
+        part.iter_mut().try_for_each(|request| sender.deliver(request.at(cadence, tick)?))
+    };
+    thread::scope(|scope| {
+        let parts = all.chunks_mut(all.len().div_ceil(SENDERS));
+        let senders: Vec<_> = parts.map(|part| scope.spawn(|| send_part(part))).collect();
+        senders
+            .into_iter()
+            .try_for_each(|it| it.join().map_err(|_| anyhow!("a sender has panicked"))?)
+    })
+}
+
+/// The cells of a row that tell what the node holds after a rest.
+fn held(node: &ServerProcess) -> anyhow::Result<String> {
+    pause(REST);
+    let counters = Counters::read(std::slice::from_ref(&node.url))?;
+    let [in_memory, evicted] =
+        ["varve_ingester_series", "varve_ingester_evicted_series"].map(|name| counters.sum(name));
+    let pid = node.pid()?;
+    let (rest, peak) = (process::memory_bytes(pid)? >> 20, process::peak_memory_bytes(pid)? >> 20);
+    Ok(format!("{in_memory} | {evicted} | {rest} | {peak}"))
+}
+
+/// The request of a new host.
+fn request(host: u32) -> RequestTemplate {
+    let (series_per_host, shape) = (HOST_SERIES, Shape::Scrapes);
     let fleet = Fleet { hosts: host + 1, series_per_host, run: "churn".to_owned(), shape };
-    RequestTemplate::of_ticks(
-        &fleet,
-        host * GROUP_SERIES..fleet.n_series(),
-        MINUTES,
-        Compression::Patched,
-    )
+    let series = host * HOST_SERIES..fleet.n_series();
+    RequestTemplate::of_ticks(&fleet, series, ROUND_TICKS, Compression::Patched)
 }

@@ -1,6 +1,7 @@
 //! A one-voter group on a store that loses its unsynced tail.
 
 use std::ops::ControlFlow;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use model::machine::Checkpointed;
@@ -27,6 +28,7 @@ const POISON: &[u8] = b"poison";
 #[derive(Debug, Default)]
 struct Tally {
     inner: Mutex<(u64, Vec<u8>)>,
+    failure: OnceLock<StorageError>,
 }
 
 /// A node's two stores, which outlive its processes.
@@ -57,6 +59,10 @@ impl Machine for Tally {
         inner.0
     }
 
+    fn failure(&self) -> Option<&StorageError> {
+        self.failure.get()
+    }
+
     fn checkpoint(&self, batch: &mut StateBatch) -> Checkpointed {
         let inner = self.inner.lock();
         let value = [&inner.0.to_le_bytes()[..], &inner.1].concat();
@@ -77,7 +83,7 @@ impl Tally {
             return Self::default();
         };
         let (count, last) = value.split_first_chunk::<8>().unwrap();
-        Self { inner: Mutex::new((u64::from_le_bytes(*count), last.to_vec())) }
+        Self { inner: Mutex::new((u64::from_le_bytes(*count), last.to_vec())), ..Self::default() }
     }
 }
 
@@ -225,6 +231,24 @@ async fn a_replica_that_panics_on_an_entry_stops_and_names_it() {
     assert_eq!(disk.state.poisoned_entries(), 1);
     let refused = node.restart().await.unwrap_err().to_string();
     assert!(refused.contains("has applied an entry by half"), "{refused}");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_replica_that_cannot_read_what_an_entry_needs_stops_and_applies_it_when_it_is_opened() {
+    let disk = Disk::default();
+    let node = disk.boot().await;
+    node.execute(b"x").await;
+    let damage =
+        StorageError::Damaged { what: "a page".to_owned(), reason: "it is cut".to_owned() };
+    node.group.machine().failure.set(damage).unwrap();
+    assert!(node.group.execute(Bytes::from_static(b"y")).await.is_err());
+    let stopped = node.group.wait_until(|_| false).await.unwrap_err().to_string();
+    assert!(stopped.contains("is not applied: a page is damaged"), "{stopped}");
+    assert_eq!(disk.state.poisoned_entries(), 0, "nothing is wrong with the entry");
+    node.stop().await;
+    let node = disk.boot().await;
+    assert_eq!(node.execute(b"z").await, 3);
     node.stop().await;
 }
 

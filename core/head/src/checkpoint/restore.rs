@@ -1,24 +1,25 @@
 //! Restore: from the records of a checkpoint back to a head.
 //!
 //! No label is hashed as text but each distinct string once: series are stored with their
-//! fingerprints and by the numbers of their pairs. Sealed chunks stay where they are.
+//! fingerprints and by the numbers of their pairs. Sealed chunks stay where they are. Pages are read a part
+//! after the other, and evicted as they were before, so a start needs no more memory than running does.
 
 use std::ops::ControlFlow;
 
-use model::chunk::{XorChunk, XorState};
 use model::closed_days::ClosedDays;
 use model::codec::FieldReader;
 use model::storage::keys::applied_key;
 use model::storage::{Column, StorageError};
 use model::{PartitionId, TenantId};
 
-use crate::checkpoint::{PAGE_KEY_BYTES, PAIRS, STRINGS, state_key};
+use crate::checkpoint::page_records::{read_open_chunks, read_series};
+use crate::checkpoint::{PAGE_KEY_BYTES, PAIRS, STRINGS, page_key, state_key};
 use crate::closed::ClosedWindows;
+use crate::dirty_pages::PAGE_LEN;
 use crate::forwarding::Forwarding;
 use crate::forwarding::kept_commands::list_key;
 use crate::index::symbols::Symbol;
 use crate::index::{PairId, PairRecord, TenantNumber};
-use crate::late_samples::LateSample;
 use crate::metadata::Family;
 use crate::record::{RecordError, RecordReader};
 use crate::records::RECORDS_TENANT;
@@ -49,7 +50,12 @@ pub(crate) const CONTRADICTION: RecordError =
     RecordError::Malformed("it contradicts another record");
 
 /// There are fewer records than others speak of.
-const MISSING: RecordError = RecordError::Malformed("some of its records are missing");
+pub(crate) const MISSING: RecordError = RecordError::Malformed("some of its records are missing");
+
+/// Pages that are read before those among them are evicted that may be: a quarter of a million series.
+const PAGES_AT_A_TIME: u32 = 1 << 10;
+/// The most series that room is made for beforehand. Of more, most may be evicted.
+const RESERVED_SERIES_MAX: u32 = 1 << 21;
 
 /// How many series or exemplars have records in the side pages, and what else is counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -59,6 +65,12 @@ struct SideRecordCounts {
     exemplars: u64,
     /// Of what is kept beside samples.
     records: u64,
+}
+
+/// Reads the records of one partition.
+struct Reader<'a> {
+    partition: PartitionId,
+    store: &'a StoreView<'a>,
 }
 
 /// Whether a record could be read.
@@ -83,29 +95,18 @@ impl State {
             what: "counters",
             reason,
         })?;
-        type Section = (&'static str, Column, fn(&mut State, &[u8], &[u8]) -> ReadResult);
-        let sections: [Section; 4] = [
-            ("symbols", Column::Symbols, Self::read_symbols),
-            ("series", Column::Series, Self::read_series),
-            ("open chunks", Column::Pages, Self::read_page),
-            ("metadata", Column::Metadata, Self::read_family),
-        ];
-        let mut records = [0; 4];
-        for ((what, column, read), records) in sections.into_iter().zip(&mut records) {
-            store
-                .read_all(column, |key, value| {
-                    *records += usize::from(key.len() == PAGE_KEY_BYTES);
-                    read(&mut state, key, value)
-                })?
-                .map_err(|reason| HeadError::Damaged { partition, what, reason })?;
-        }
+        let reader = Reader { partition, store };
+        reader.all("symbols", Column::Symbols, |key, value| state.read_symbols(key, value))?;
+        let pages_read = state.read_pages(&reader)?;
+        reader.all("metadata", Column::Metadata, |key, value| state.read_family(key, value))?;
         state.forwarding = Forwarding::restore(store)?.map_err(|reason| {
             let what = "what remote storages need";
             HeadError::Damaged { partition, what, reason }
         })?;
         state.index.symbols.restored();
         state.exemplars.restored();
-        state.is_complete(records[2], side_counts).map_err(|what| HeadError::Damaged {
+        state.load(state.pages_with_exemplars().collect::<Vec<_>>(), store)?;
+        state.is_complete(pages_read, side_counts).map_err(|what| HeadError::Damaged {
             partition,
             what,
             reason: MISSING,
@@ -116,17 +117,40 @@ impl State {
         Ok(state)
     }
 
+    /// Reads the series and all that they hold. Returns how many pages have come with their open chunks.
+    fn read_pages(&mut self, reader: &Reader<'_>) -> Result<usize, HeadError> {
+        let (stid, mut pages_read) = (reader.store.stid, 0);
+        let last = self.counters.next_ref / PAGE_LEN;
+        for first in (0..=last).step_by(PAGES_AT_A_TIME as usize) {
+            let from = page_key(stid, first);
+            // Pages of exemplars have numbers of their own. Behind all pages are commands, which nobody needs to start.
+            let to = match first + PAGES_AT_A_TIME {
+                next if next <= last => page_key(stid, next).to_vec(),
+                _ => list_key(stid).to_vec(),
+            };
+            let keys = (&from[..], &to[..]);
+            reader
+                .some("series", Column::Series, keys, |key, value| self.read_series(key, value))?;
+            reader.some("open chunks", Column::Pages, keys, |key, value| {
+                pages_read += usize::from(key.len() == PAGE_KEY_BYTES);
+                self.read_page(key, value)
+            })?;
+            self.evict();
+        }
+        Ok(pages_read)
+    }
+
     /// Whether every series has come, and each page of them with its open chunks.
     fn is_complete(
         &self,
         pages_read: usize,
         expected: SideRecordCounts,
     ) -> Result<(), &'static str> {
-        let series: usize = self.pages.iter().map(|(number, page)| page.refs(number).count()).sum();
-        if series != self.counters.series as usize {
+        let in_memory: u32 = self.pages.iter().map(|(_, page)| page.len()).sum();
+        if in_memory + self.evicted.series() != self.counters.series {
             return Err("series");
         }
-        if pages_read != self.pages.iter().count() {
+        if pages_read != self.pages.iter().count() + self.evicted.iter().count() {
             return Err("open chunks");
         }
         let read = SideRecordCounts {
@@ -161,7 +185,7 @@ impl State {
             let (bytes, late_chunks) = (record.uvarint()?, record.uvarint()?);
             self.sealed.restore_window(hour, WindowStats { bytes, late_chunks });
         }
-        self.reserve(self.counters.series as usize);
+        self.reserve(self.counters.series.min(RESERVED_SERIES_MAX) as usize);
         // Checkpoints of versions without histograms and exemplars end here.
         if record.is_empty() {
             return Ok(SideRecordCounts::default());
@@ -199,23 +223,16 @@ impl State {
         Ok(())
     }
 
-    fn read_series(&mut self, _key: &[u8], record: &[u8]) -> ReadResult {
-        let mut record = RecordReader::open(record)?;
-        let mut pairs = Vec::new();
-        while !record.is_empty() {
-            let series = record.id()?;
-            let fingerprint = record.u64()?;
-            pairs.clear();
-            for _ in 0..record.uvarint()? {
-                pairs.push(record.id()?);
-            }
-            if series >= self.counters.next_ref || !self.index.knows(&pairs) {
+    fn read_series(&mut self, key: &[u8], record: &[u8]) -> ReadResult {
+        let number = page_number(key)?;
+        let page = read_series(number, record)?;
+        for (series, at) in page.refs(number) {
+            if series >= self.counters.next_ref || !self.index.knows(page.pairs(at)) {
                 return Err(CONTRADICTION);
             }
-            self.pages.push(series, fingerprint, &pairs);
-            self.index.add(series, &pairs);
-            self.enter(fingerprint, series);
+            self.index.add(series, page.pairs(at));
         }
+        self.put_page_in_memory(number, page);
         Ok(())
     }
 
@@ -223,37 +240,12 @@ impl State {
         if let Some(kind) = key.get(PAGE_KEY_BYTES) {
             return self.read_side_page(*kind, record);
         }
-        let number = key.get(8..).and_then(|number| number.try_into().ok()).map(u32::from_be_bytes);
-        let number = number.ok_or(RecordError::Malformed("its key is cut"))?;
-        let mut record = RecordReader::open(record)?;
-        let refs: Vec<(u32, usize)> = match self.pages.page(number) {
-            Some(page) => page.refs(number).collect(),
-            None => return Err(CONTRADICTION),
-        };
-        let mut last_ms = 0_i64;
-        for (series, at) in refs {
-            last_ms = last_ms.wrapping_add(record.varint()?);
-            let state = XorState {
-                last_ms,
-                last_bits: record.u64()?,
-                delta_ms: record.uvarint()?,
-                body_bits: record.u16()?,
-                samples: u16::from(record.u8()?),
-                leading: record.u8()?,
-                trailing: record.u8()?,
-            };
-            let first_hour = record.hour()?;
-            let body = record.raw(usize::from(state.body_bits).div_ceil(8))?;
-            let open = XorChunk::resume(state, body).ok_or(CONTRADICTION)?;
-            let late = read_late(&mut record)?;
-            if !late.is_empty() {
-                self.late.restore(series, late);
-            }
-            let page = self.pages.page_mut(number).ok_or(CONTRADICTION)?;
-            *page.open_mut(at) = open;
-            page.include_hour(at, first_hour);
+        let number = page_number(key)?;
+        let page = self.pages.page_mut(number).ok_or(CONTRADICTION)?;
+        for (series, late) in read_open_chunks(number, record, page)? {
+            self.late.restore(series, late);
         }
-        if record.is_empty() { Ok(()) } else { Err(CONTRADICTION) }
+        Ok(())
     }
 
     fn read_family(&mut self, key: &[u8], record: &[u8]) -> ReadResult {
@@ -272,29 +264,38 @@ impl State {
     }
 }
 
-fn read_late(record: &mut RecordReader<'_>) -> Result<Vec<LateSample>, RecordError> {
-    let late = record.uvarint()?;
-    (0..late).map(|_| Ok(LateSample { t: record.i64()?, bits: record.u64()? })).collect()
+fn page_number(key: &[u8]) -> Result<u32, RecordError> {
+    let number = key.get(8..).and_then(|number| number.try_into().ok()).map(u32::from_be_bytes);
+    number.ok_or(RecordError::Malformed("its key is cut"))
 }
 
-impl StoreView<'_> {
-    /// Reads every record of the replica in one column.
-    fn read_all(
+// === impl Reader ===
+
+impl Reader<'_> {
+    /// Shows `read` every record of the replica in one column; `what` names them in an error.
+    fn all(
         &self,
+        what: &'static str,
         column: Column,
+        read: impl FnMut(&[u8], &[u8]) -> ReadResult,
+    ) -> Result<(), HeadError> {
+        let [from, to] = [self.store.stid, self.store.stid + 1].map(u64::to_be_bytes);
+        self.some(what, column, (&from, &to), read)
+    }
+
+    /// As [`Reader::all`], from one key to before another.
+    fn some(
+        &self,
+        what: &'static str,
+        column: Column,
+        (from, to): (&[u8], &[u8]),
         mut read: impl FnMut(&[u8], &[u8]) -> ReadResult,
-    ) -> Result<ReadResult, StorageError> {
+    ) -> Result<(), HeadError> {
         let mut outcome = Ok(());
-        let from = self.stid.to_be_bytes();
-        let to = match column {
-            // Behind the pages are commands, which nobody needs to start.
-            Column::Pages => list_key(self.stid).to_vec(),
-            _ => (self.stid + 1).to_be_bytes().to_vec(),
-        };
-        self.store.scan(column, &from, &to, &mut |key, value| {
+        self.store.store.scan(column, from, to, &mut |key, value| {
             outcome = read(key, value);
             if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
-        Ok(outcome)
+        outcome.map_err(|reason| HeadError::Damaged { partition: self.partition, what, reason })
     }
 }

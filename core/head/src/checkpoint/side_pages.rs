@@ -12,7 +12,7 @@ use model::chunk::histogram::{Columns, decode};
 use model::storage::{Column, StateBatch};
 
 use crate::checkpoint::restore::{CONTRADICTION, ReadResult};
-use crate::dirty_pages::PAGE_LEN;
+use crate::dirty_pages::{PAGE_LEN, refs_of};
 use crate::exemplars::StoredExemplar;
 use crate::histograms::{HistogramSample, SeriesHistograms};
 use crate::index::TenantNumber;
@@ -44,7 +44,7 @@ impl State {
         let changed = self.histograms.dirty.since(durable).chain(self.starts.dirty.since(durable));
         for page in changed.collect::<BTreeSet<u32>>() {
             let key = side_page_key(stid, page, HISTOGRAMS);
-            let refs = page * PAGE_LEN..(page + 1).saturating_mul(PAGE_LEN);
+            let refs = refs_of(page);
             let histograms = self.histograms.range(refs.clone()).map(|(series, _)| series);
             let starts = self.starts.range(refs).map(|(series, _)| series);
             let series: BTreeSet<u32> = histograms.chain(starts).collect();

@@ -1,21 +1,20 @@
 //! Closed samples as shipments need them: the series of a day, and their chunks as they are stored.
 
-use std::ops::{ControlFlow, Range};
+use std::ops::{ControlFlow, Range, RangeInclusive};
 
 use model::closed_days::{ClosedDays, ClosedSpan};
 use model::storage::{Column, StorageError};
-use model::{
-    Day, Failure, FailureKind, Labels, SeriesRef, SlotSet, TenantId, TimeRange, TimestampMs,
-};
+use model::{Day, Failure, Labels, SeriesRef, SlotSet, TenantId, TimeRange, TimestampMs};
 
 use crate::closed::{HOUR_MS, left_by};
 use crate::head::Head;
-use crate::sealed_chunks::{ChunkKey, SealedChunk, window_hour, window_start_ms};
+use crate::sealed_chunks::{ChunkKey, SealedChunk, WINDOW_HOURS, window_hour, window_start_ms};
 use crate::select::chunks::{GAP_MAX, damaged};
+use crate::select::evicted::{EvictedSelection, unreadable, visit_found};
 use crate::select::scan::in_range;
 
-/// Series whose labels are read under one lock.
-const SERIES_UNDER_LOCK: usize = 4096;
+/// Series that are looked at for one part of a day's: some ten milliseconds.
+const SERIES_AT_A_TIME: u32 = 1 << 14;
 
 /// A partition's closed samples at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,10 +68,19 @@ struct FoundChunk {
     end: usize,
 }
 
+/// A series whose chunks are wanted.
+struct WantedSeries {
+    series: u32,
+    /// Where it is in the caller's list.
+    place: usize,
+    /// It has no chunks in other windows.
+    hours: RangeInclusive<i32>,
+}
+
 /// What is wanted of the series.
 struct Wanted<'a> {
-    /// Their refs, ascending, with their places in the caller's list.
-    series: &'a [(u32, usize)],
+    /// Ascending by ref.
+    series: &'a [WantedSeries],
     range: TimeRange,
     span: ClosedSpan,
     /// By this it is known what has left.
@@ -93,31 +101,39 @@ impl Head {
         }
     }
 
-    /// Series that may have samples of `day`; in no order that matters.
-    #[must_use]
-    pub fn closed_series(&self, day: Day) -> Vec<ClosedSeries> {
+    /// Series that may have samples of `day`, in no order that matters: those among the next few thousand from a page on, and
+    /// the page to go on with, unless these were the last. Blocks.
+    ///
+    /// # Errors
+    /// When an evicted page cannot be read.
+    pub fn closed_series(
+        &self,
+        day: Day,
+        from_page: u32,
+    ) -> Result<(Vec<ClosedSeries>, Option<u32>), Failure> {
         let state = self.read();
-        let pages = state.pages.iter().flat_map(|(number, page)| page.refs(number));
-        let mut refs: Vec<u32> = pages.map(|(series, _)| series).collect();
+        let (numbers, next_page) = state.next_pages(from_page, SERIES_AT_A_TIME);
+        let pages =
+            numbers.iter().filter_map(|number| Some(state.pages.page(*number)?.refs(*number)));
+        let mut refs: Vec<u32> = pages.flatten().map(|(series, _)| series).collect();
         let range = state.held(range_of(day));
         refs = in_range(&state, &refs, range).map(|found| found.series).collect();
         state.retain_own(&mut refs);
+        let evicted = EvictedSelection::of_pages(self, &state, numbers, range);
         drop(state);
         let (mut all, mut buffer) = (Vec::with_capacity(refs.len()), Vec::new());
-        for part in refs.chunks(SERIES_UNDER_LOCK) {
-            let state = self.read();
-            all.extend(part.iter().filter_map(|series| {
-                // One that is gone by now has nothing that the archive lacks.
-                let pairs = state.pages.pairs(*series);
-                let tenant = state.index.tenant_of(pairs)?;
-                Some(ClosedSeries {
-                    tenant: state.index.tenants().get(tenant.0 as usize)?.clone(),
-                    labels: state.index.labels(pairs, &mut buffer),
-                    series: SeriesRef(*series),
-                })
+        // One that is gone by now has nothing that the archive lacks.
+        let found = visit_found(self, &refs, evicted, &mut |state, series, pairs| {
+            let tenant = state.index.tenant_of(pairs);
+            let tenant = tenant.and_then(|tenant| state.index.tenants().get(tenant.0 as usize));
+            all.extend(tenant.map(|tenant| ClosedSeries {
+                tenant: tenant.clone(),
+                labels: state.index.labels(pairs, &mut buffer),
+                series: SeriesRef(series),
             }));
-        }
-        all
+            Ok(())
+        });
+        found.map(|()| (all, next_page)).map_err(|error| error.failure)
     }
 
     /// Shows `visit` the chunks with samples of `day` and `span` that these series have: the place in `series`, and the
@@ -135,10 +151,15 @@ impl Head {
         span: ClosedSpan,
         visit: &mut dyn FnMut(usize, &[u8]),
     ) -> Result<Vec<UnreadableSamples>, Failure> {
-        let mut sorted: Vec<(u32, usize)> = (0..).zip(series).map(|(at, s)| (s.0, at)).collect();
-        sorted.sort_unstable();
         let (mut chunks, range) = (FoundChunks::default(), range_of(day));
         let state = self.read();
+        let sorted = (0..).zip(series).map(|(place, SeriesRef(series))| WantedSeries {
+            series: *series,
+            place,
+            hours: state.hours_of(*series),
+        });
+        let mut sorted: Vec<WantedSeries> = sorted.collect();
+        sorted.sort_unstable_by_key(|wanted| wanted.series);
         let (closed, mut hours) = (state.closed.clone(), Vec::new());
         let wanted = Wanted { series: &sorted, range, span, closed: &closed };
         let window_hours = window_hour(range.start_ms)..=window_hour(range.end_ms);
@@ -149,9 +170,8 @@ impl Head {
         }
         // Whoever reports damage takes the lock again.
         drop(state);
-        self.take_stored(&wanted, &hours, &mut chunks).map_err(|error| {
-            Failure::new(FailureKind::Corrupt, "err-varve-storage", error.to_string())
-        })?;
+        self.take_stored(&wanted, &hours, &mut chunks)
+            .map_err(|error| unreadable(&error).failure)?;
         chunks.show(visit);
         let start_of = |key: &ChunkKey| i64::from(key.hour) * HOUR_MS;
         let damaged_keys = chunks.damaged.into_iter().filter(|key| !closed.is_kept(start_of(key)));
@@ -180,7 +200,7 @@ impl Head {
             scanned => return scanned,
         }
         for (hour, _) in hours {
-            for (series, _) in wanted.series {
+            for WantedSeries { series, .. } in wanted.series {
                 let [from, to] =
                     [*series, series + 1].map(|series| encode(ChunkKey::first(*hour, series)));
                 let visit = &mut |key: &[u8], value: &[u8]| chunks.visit(wanted, key, value);
@@ -201,19 +221,20 @@ impl Head {
 
 impl Wanted<'_> {
     /// The keys of the series that are filed under an hour, passing over what lies between refs that are far from each
-    /// other.
+    /// other. With churn, most series have nothing in most windows, and to look there was most of a shipment's time.
     fn runs(&self, hour: i32) -> impl DoubleEndedIterator<Item = Range<ChunkKey>> {
-        let runs = self.series.chunk_by(|(one, _), (next, _)| next - one <= GAP_MAX);
-        runs.map(move |run| {
-            let (first, last) = (run[0].0, run[run.len() - 1].0);
+        let window = hour - hour.rem_euclid(WINDOW_HOURS);
+        let runs = self.series.chunk_by(|one, next| next.series - one.series <= GAP_MAX);
+        runs.filter(move |run| run.iter().any(|it| it.hours.contains(&window))).map(move |run| {
+            let (first, last) = (run[0].series, run[run.len() - 1].series);
             ChunkKey::first(hour, first)..ChunkKey::first(hour, last + 1)
         })
     }
 
     /// Where the chunk's series is in the caller's list, if it is wanted.
     fn place(&self, key: ChunkKey) -> Option<usize> {
-        let at = self.series.binary_search_by_key(&key.series, |(series, _)| *series).ok()?;
-        (key.first_ms <= self.range.end_ms).then_some(self.series[at].1)
+        let at = self.series.binary_search_by_key(&key.series, |wanted| wanted.series).ok()?;
+        (key.first_ms <= self.range.end_ms).then_some(self.series[at].place)
     }
 }
 

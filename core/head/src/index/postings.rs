@@ -1,12 +1,15 @@
 //! Postings: the ascending refs of the series that have one label pair.
 //!
-//! Refs are given in log order, so a list only ever grows at its end: it is kept as varints of
+//! Refs are given in log order, so a list mostly grows at its end: it is kept as varints of
 //! the distances, one byte for most entries. A list of one ref takes no allocation at all, which
-//! is what labels with a value per series need.
+//! is what labels with a value per series need. The numbers of evicted pages are listed in the same way.
 
 use model::varint::put_uvarint;
 
 use crate::record::take_uvarint;
+
+/// Distances that are passed over at once, if each is one byte.
+const SKIPPED_BYTES: usize = 32;
 
 /// Ascending refs, each once.
 #[derive(Debug, Default, Clone)]
@@ -40,11 +43,7 @@ impl Postings {
         debug_assert!(self.len == 0 || series > self.last, "refs ascend");
         if self.len > 0 {
             let first = self.last;
-            let distances = self.distances.get_or_insert_with(|| {
-                let mut distances = Vec::with_capacity(8);
-                put_uvarint(&mut distances, u64::from(first));
-                Box::new(distances)
-            });
+            let distances = self.distances.get_or_insert_with(|| Box::new(encoded(first)));
             if distances.capacity() - distances.len() < 5 {
                 // A quarter more, not twice as much: lists are a large part of the index.
                 distances.reserve_exact(8 + distances.len() / 4);
@@ -53,6 +52,49 @@ impl Postings {
         }
         self.last = series;
         self.len += 1;
+    }
+
+    /// Adds ascending refs, wherever they belong. What is before the first and behind the last of them is copied as it is.
+    pub(crate) fn merge(&mut self, refs: &[u32]) {
+        let (Some(first), Some(last)) = (refs.first(), refs.last()) else { return };
+        if self.last().is_none_or(|own| own < *first) {
+            return refs.iter().for_each(|series| self.push(*series));
+        }
+        let old = self.distances.take().map_or_else(|| encoded(self.last), |old| *old);
+        let (mut rest, mut read) = skip_below(&old, *first);
+        let mut merged = Vec::with_capacity(old.len() + refs.len() + 8);
+        merged.extend_from_slice(&old[..old.len() - rest.len()]);
+        let mut written = read;
+        let mut put = |series: u32| {
+            put_uvarint(&mut merged, u64::from(series - written));
+            written = series;
+        };
+        for series in refs {
+            let mut is_there = false;
+            while let Some((own, tail)) = next_ref(read, rest).filter(|(own, _)| own <= series) {
+                (read, rest, is_there) = (own, tail, own == *series);
+                put(own);
+            }
+            if !is_there {
+                put(*series);
+                self.len += 1;
+            }
+        }
+        if let Some((own, tail)) = next_ref(read, rest) {
+            put(own);
+            merged.extend_from_slice(tail);
+        }
+        self.last = self.last.max(*last);
+        self.distances = Some(Box::new(merged));
+    }
+
+    /// Leaves those of `refs`, which ascend, that are in the list.
+    pub(crate) fn intersect(&self, refs: &mut Vec<u32>) {
+        let mut list = self.iter().peekable();
+        refs.retain(|series| {
+            while list.next_if(|other| other < series).is_some() {}
+            list.peek() == Some(series)
+        });
     }
 
     /// The refs, ascending.
@@ -79,6 +121,35 @@ impl Postings {
     }
 }
 
+/// The distances of a list of one ref.
+fn encoded(series: u32) -> Vec<u8> {
+    let mut distances = Vec::with_capacity(8);
+    put_uvarint(&mut distances, u64::from(series));
+    distances
+}
+
+/// The ref that follows on `at`, and the distances behind it.
+#[inline]
+fn next_ref(at: u32, distances: &[u8]) -> Option<(u32, &[u8])> {
+    let (distance, rest) = take_uvarint(distances)?;
+    Some((at + u32::try_from(distance).ok()?, rest))
+}
+
+/// The distances behind the refs that are less than `series`, and the last of those refs; 0 if there is none.
+fn skip_below(mut distances: &[u8], series: u32) -> (&[u8], u32) {
+    let mut at = 0;
+    loop {
+        let block = distances.split_first_chunk::<SKIPPED_BYTES>().filter(|(it, _)| it.is_ascii());
+        let sum = |block: &[u8]| block.iter().map(|distance| u32::from(*distance)).sum::<u32>();
+        let block = block.map(|(block, rest)| (at + sum(block), rest));
+        let is_below = |(next, _): &(u32, &[u8])| *next < series;
+        match block.filter(is_below).or_else(|| next_ref(at, distances).filter(is_below)) {
+            Some((next, rest)) => (at, distances) = (next, rest),
+            None => return (distances, at),
+        }
+    }
+}
+
 /// The refs of one list, ascending.
 #[derive(Debug, Clone)]
 pub(crate) struct PostingsIter<'a> {
@@ -97,9 +168,7 @@ impl Iterator for PostingsIter<'_> {
         if self.rest.is_empty() {
             return Some(self.single);
         }
-        let (distance, rest) = take_uvarint(self.rest)?;
-        self.rest = rest;
-        self.at += u32::try_from(distance).ok()?;
+        (self.at, self.rest) = next_ref(self.at, self.rest)?;
         Some(self.at)
     }
 
@@ -117,6 +186,20 @@ mod tests {
     use super::*;
 
     proptest! {
+        #[test]
+        fn merged_refs_are_as_if_all_were_pushed(
+            parts in prop::collection::vec((0_u32..900, 1_u32..200, 0_u32..120), 1..6),
+        ) {
+            let (mut postings, mut all) = (Postings::default(), BTreeSet::new());
+            for (first, step, count) in parts {
+                let refs: Vec<u32> = (0..count).map(|i| first * (step % 3) + i * step).collect();
+                postings.merge(&refs);
+                all.extend(refs);
+                prop_assert_eq!(postings.iter().collect::<Vec<_>>(), Vec::from_iter(all.clone()));
+                prop_assert_eq!((postings.len() as usize, postings.last()), (all.len(), all.last().copied()));
+            }
+        }
+
         #[test]
         fn a_list_holds_what_was_pushed(
             refs in prop::collection::btree_set(0_u32..1 << 31, 0..40),

@@ -11,7 +11,7 @@ use promql::source::{SampleBlock, SampleScan, SeriesSamples};
 
 use crate::head::Head;
 use crate::misplaced::SeriesVersion;
-use crate::sealed_chunks::window_hour;
+use crate::select::evicted::unreadable;
 use crate::select::scan::HeadScan;
 use crate::state::State;
 
@@ -45,14 +45,20 @@ struct Frames<'a> {
 
 impl SeriesCopy {
     /// Begins to copy a series as it is now; `None` when it is gone.
-    #[must_use]
-    pub fn begin(head: &Arc<Head>, series: SeriesRef) -> Option<Self> {
-        let state = head.read();
+    ///
+    /// # Errors
+    /// When it is evicted and cannot be read.
+    pub fn begin(head: &Arc<Head>, series: SeriesRef) -> Result<Option<Self>, OpError> {
+        let state = head.read_loaded(series.0).map_err(|error| unreadable(&error))?;
+        Ok(Self::of_loaded(head, &state, series))
+    }
+
+    fn of_loaded(head: &Arc<Head>, state: &State, series: SeriesRef) -> Option<Self> {
         let version = state.version(series)?;
         let tenant = state.index.tenant_of(state.pages.pairs(series.0))?;
         let tenant = state.index.tenants().get(tenant.0 as usize)?.clone();
-        let labels = state.labels(series)?;
-        let parts = parts(&hours(&state, series.0)).into_iter();
+        let labels = state.index.labels(state.pages.pairs(series.0), &mut Vec::new());
+        let parts = parts(&hours(state, series.0)).into_iter();
         Some(Self { head: Arc::clone(head), version, tenant, labels, parts })
     }
 
@@ -76,7 +82,9 @@ impl SeriesCopy {
         let Some(range) = self.parts.next() else { return Ok(None) };
         let SeriesRef(series) = self.version.series;
         let mut frames = Frames::new(&self.tenant, &self.labels);
-        let mut scan = HeadScan::new(&self.head, &self.head.read(), &[series], range, false);
+        let state = self.head.read_loaded(series).map_err(|error| unreadable(&error))?;
+        let mut scan = HeadScan::new(&self.head, &state, &[series], range, false);
+        drop(state);
         let mut block = SampleBlock::default();
         while scan.next(1, &mut block)? {
             for at in 0..block.series.len() {
@@ -151,10 +159,8 @@ impl<'a> Frames<'a> {
 
 /// The windows in which a series may have sealed chunks, ascending by hour.
 fn hours(state: &State, series: u32) -> Vec<i32> {
-    let Some((page, at)) = state.pages.find(series) else { return Vec::new() };
-    let (first, last) = (page.series(at).first_hour(), window_hour(page.open(at).last_ms()));
-    let windows = state.sealed.windows().keys().copied();
-    windows.filter(|hour| (first..=last).contains(hour)).collect()
+    let own = state.hours_of(series);
+    state.sealed.windows().keys().copied().filter(|hour| own.contains(hour)).collect()
 }
 
 /// All of time, cut where some windows begin.

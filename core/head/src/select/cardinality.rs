@@ -1,4 +1,4 @@
-//! What makes the series of a tenant so many, over some heads of a node.
+//! What makes the series of a tenant so many, over some heads of a node. Only those in memory count.
 //!
 //! Label name by label name, so that only the values of one are gathered at a time, and one head's lock is held
 //! no longer than it takes to read them there. [`CardinalityMerger`] puts together what is told here, be it of one node
@@ -62,7 +62,9 @@ fn names(heads: &[Arc<Head>], tenant: &TenantId) -> BTreeSet<String> {
     for head in heads {
         let state = head.read();
         if let Some(tenant) = state.index.find_tenant(tenant.as_str()) {
-            let own = state.index.names(tenant).map(|name| state.index.name_text(name));
+            let own = state.index.names(tenant);
+            let own = own.filter(|name| state.index.pairs_in_memory(*name).next().is_some());
+            let own = own.map(|name| state.index.name_text(name));
             names.extend(own.map(str::to_owned));
         }
     }
@@ -94,10 +96,9 @@ fn gather(state: &State, tenant: &TenantId, name: &str, values: &mut Values) -> 
     let index = &state.index;
     let name = index.find_tenant(tenant.as_str()).and_then(|tenant| index.find_name(tenant, name));
     let mut bytes = 0;
-    for pair in name.map_or(&[][..], |name| index.pairs_of(name)) {
-        let series = u64::from(index.postings(*pair).len());
-        *values.entry_ref(index.value(*pair)).or_default() += series;
-        bytes += index.pair_bytes(*pair);
+    for pair in name.into_iter().flat_map(|name| index.pairs_in_memory(name)) {
+        *values.entry_ref(index.value(pair)).or_default() += u64::from(index.postings(pair).len());
+        bytes += index.pair_bytes(pair);
     }
     bytes
 }

@@ -12,6 +12,7 @@ use crate::closed::left_by;
 use crate::head::Head;
 use crate::sealed_chunks::{ChunkContent, ChunkKey, ChunkKind, SealedChunk, window_hour};
 use crate::select::decode::{Decoder, EncodedChunk};
+use crate::select::evicted::unreadable;
 use crate::select::scan::{LateOfSeries, ScanSnapshot, SelectedSeries};
 use crate::start_timestamps::put_runs;
 use crate::state::State;
@@ -259,7 +260,7 @@ impl Chunks {
         };
         let is_whole = scanned.map_err(|error| {
             store.note(&error);
-            OpError::new(FailureKind::Corrupt, "err-varve-storage", error.to_string())
+            unreadable(&error)
         })?;
         outcome.map_err(|key| damaged(head, key))?;
         self.windows = windows;

@@ -56,18 +56,25 @@ impl<'a> Groups<'a> {
         }
     }
 
-    /// Adds the next series; returns about how many bytes that took. `None` when its labels are needed, and it is gone.
-    pub(crate) fn add(&mut self, state: &State, series: u32) -> Option<usize> {
-        if !self.grouping.is_without && self.grouping.labels.is_empty() {
-            if self.labels.is_empty() {
-                self.labels.push(Labels::empty());
-            }
-            self.of.push(0);
-            return Some(size_of::<u32>());
+    /// Whether all series are in one group, so that no labels are needed.
+    pub(crate) fn is_one(&self) -> bool {
+        !self.grouping.is_without && self.grouping.labels.is_empty()
+    }
+
+    /// Adds the next series where that is so; returns how many bytes that took.
+    pub(crate) fn add_to_the_one(&mut self) -> usize {
+        if self.labels.is_empty() {
+            self.labels.push(Labels::empty());
         }
+        self.of.push(0);
+        size_of::<u32>()
+    }
+
+    /// Adds the next series, which has these pairs; returns about how many bytes that took. `None` when it is gone.
+    pub(crate) fn add(&mut self, state: &State, pairs: &[u32]) -> Option<usize> {
         let mut key = Key::new();
         // The first one is the root.
-        for pair in state.pages.pairs(series).split_first()?.1 {
+        for pair in pairs.split_first()?.1 {
             if self.counts(state, *pair) {
                 key.push(*pair);
             }

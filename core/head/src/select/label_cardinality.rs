@@ -1,4 +1,5 @@
-//! How many values the labels of chosen series have, and how many series have each, over some heads of a node.
+//! How many values the labels of chosen series have, and how many series have each, over some heads of a node. Only
+//! series in memory count; all active ones are.
 //!
 //! Each head is asked by itself, under one lock, and tells names until it has told enough pairs. What all have told is
 //! the answer; whoever asks goes on behind it.
@@ -102,10 +103,10 @@ fn names<'a>(
         let names = index.names(tenant).map(|name| (index.name_text(name), name));
         let names = names.filter(|(text, _)| is_asked_for(text));
         let counted = names.map(|(text, name)| {
-            let pairs = index.pairs_of(name).iter();
-            (text, pairs.map(|pair| (*pair, u64::from(index.postings(*pair).len()))).collect())
+            let count = |pair| (pair, u64::from(index.postings(pair).len()));
+            (text, index.pairs_in_memory(name).map(count).collect::<CountedPairs>())
         });
-        return counted.collect();
+        return counted.filter(|(_, pairs)| !pairs.is_empty()).collect();
     }
     let mut counts = HashMap::<u32, u64>::new();
     for series in selected(state, request) {

@@ -3,85 +3,100 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hashbrown::HashSet;
 use model::metadata::FamilyMetadata;
 use model::series::SeriesRequest;
-use model::{Labels, TenantId, TimeRange};
+use model::{FailureKind, Labels, Matcher, TenantId, TimeRange};
+use promql::op::OpError;
+use promql::roster::labels_bytes;
 
 use crate::head::Head;
 use crate::index::{PairId, TenantNumber};
-use crate::select::matching;
+use crate::select::evicted::{EvictedSelection, SERIES_UNDER_LOCK, visit_found};
+use crate::select::matching::Search;
 use crate::select::scan::in_range;
 use crate::state::State;
-
-/// Series whose labels are read under one lock.
-const SERIES_UNDER_LOCK: usize = 4096;
 
 /// Values that may be looked at for an answer at once, in all heads together. Each takes a tenth of a microsecond or so.
 const VALUES_AT_ONCE_MAX: usize = 1024;
 
+/// Label names or values while they are gathered.
+struct Texts {
+    found: HashSet<String>,
+    /// What the head that is asked now has of the request's range.
+    range: TimeRange,
+    /// Its evicted pages of which only some series are in range, and that may have other texts.
+    unread: BTreeSet<u32>,
+}
+
 /// Labels of the series that a request asks for: sorted, each once.
-pub fn series(heads: &[Arc<Head>], request: &SeriesRequest) -> Vec<Labels> {
-    let mut found = Vec::new();
-    let mut buffer = Vec::new();
+///
+/// # Errors
+/// When those that are gathered at a time take more than `bytes_max`, or an evicted page cannot be read.
+pub fn series(
+    heads: &[Arc<Head>],
+    request: &SeriesRequest,
+    bytes_max: usize,
+) -> Result<Vec<Labels>, OpError> {
+    let (mut found, mut buffer, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let keep_first = |found: &mut Vec<Labels>| {
+        found.sort_unstable();
+        found.dedup();
+        truncate(found, request.limit);
+    };
+    // There may be many more on disk than fit into memory.
+    let gathered_max = request.limit.saturating_mul(2).max(SERIES_UNDER_LOCK);
     for head in heads {
-        let refs = selected(&head.read(), request);
-        for part in refs.chunks(SERIES_UNDER_LOCK) {
-            let state = head.read();
-            let lists = part.iter().map(|series| state.pages.pairs(*series));
-            let live = lists.filter(|pairs| !pairs.is_empty());
-            found.extend(live.map(|pairs| state.index.labels(pairs, &mut buffer)));
-        }
+        let (refs, evicted) = find(head, &head.read(), request);
+        visit_found(head, &refs, evicted, &mut |state, _, pairs| {
+            if request.limit > 0 && found.len() >= gathered_max {
+                keep_first(&mut found);
+                bytes = found.iter().map(labels_bytes).sum();
+            }
+            let labels = state.index.labels(pairs, &mut buffer);
+            bytes += labels_bytes(&labels);
+            found.push(labels);
+            if bytes <= bytes_max { Ok(()) } else { Err(too_many_series(bytes_max)) }
+        })?;
     }
-    found.sort_unstable();
-    found.dedup();
-    truncate(&mut found, request.limit);
-    found
+    keep_first(&mut found);
+    Ok(found)
 }
 
 /// Label names of the series that a request asks for.
-pub fn label_names(heads: &[Arc<Head>], request: &SeriesRequest) -> Vec<String> {
-    gather(heads, request, |state, tenant, names| {
-        if request.matcher_sets.is_empty() {
-            let range = state.held(request.range);
-            for name in state.index.names(tenant) {
-                let mut pairs = state.index.pairs_of(name).iter();
-                let text = state.index.name_text(name);
-                if !names.contains(text) && pairs.any(|pair| is_in_range(state, *pair, range)) {
-                    names.insert(text.to_owned());
-                }
-            }
-            return;
+///
+/// # Errors
+/// When an evicted page cannot be read.
+pub fn label_names(heads: &[Arc<Head>], request: &SeriesRequest) -> Result<Vec<String>, OpError> {
+    let of_index = |state: &State, tenant, names: &mut Texts| {
+        for name in state.index.names(tenant) {
+            names.add_if_in_range(state, state.index.name_text(name), state.index.pairs_of(name));
         }
-        for series in selected(state, request) {
-            for pair in state.pages.pairs(series).iter().skip(1) {
-                let name = state.index.name_text(state.index.name(PairId(*pair)));
-                insert(names, name);
-            }
-        }
+    };
+    gather(heads, request, of_index, |state, pairs, names| {
+        state.index.texts(pairs).for_each(|(name, _)| names.add(name));
     })
 }
 
 /// Values of one label of the series that a request asks for.
-pub fn label_values(heads: &[Arc<Head>], name: &str, request: &SeriesRequest) -> Vec<String> {
-    gather(heads, request, |state, tenant, values| {
-        let Some(name) = state.index.find_name(tenant, name) else { return };
-        if request.matcher_sets.is_empty() {
-            let range = state.held(request.range);
-            for pair in state.index.pairs_of(name) {
-                let value = state.index.value(*pair);
-                // Most values are in every head; one of them answers for all.
-                if !values.contains(value) && is_in_range(state, *pair, range) {
-                    values.insert(value.to_owned());
-                }
-            }
-            return;
+///
+/// # Errors
+/// When an evicted page cannot be read.
+pub fn label_values(
+    heads: &[Arc<Head>],
+    name: &str,
+    request: &SeriesRequest,
+) -> Result<Vec<String>, OpError> {
+    let of_index = |state: &State, tenant, values: &mut Texts| {
+        let name = state.index.find_name(tenant, name);
+        for pair in name.map_or(&[][..], |name| state.index.pairs_of(name)) {
+            values.add_if_in_range(state, state.index.value(*pair), &[*pair]);
         }
-        let mut pairs = BTreeSet::new();
-        for series in selected(state, request) {
-            let of_name = |pair: &&u32| state.index.name(PairId(**pair)) == name;
-            pairs.extend(state.pages.pairs(series).iter().find(of_name));
+    };
+    gather(heads, request, of_index, |state, pairs, values| {
+        if let Some((_, value)) = state.index.texts(pairs).find(|(other, _)| *other == name) {
+            values.add(value);
         }
-        values.extend(pairs.into_iter().map(|pair| state.index.value(PairId(pair)).to_owned()));
     })
 }
 
@@ -136,23 +151,37 @@ pub fn metadata(
     }))
 }
 
-/// Texts of all heads, sorted, each once, as many as wanted.
+/// Texts of all heads, sorted, each once, as many as wanted. Without matchers `of_index` finds most; `of_series` is shown the
+/// pairs of those series that have to be looked at one by one.
 fn gather(
     heads: &[Arc<Head>],
     request: &SeriesRequest,
-    add: impl Fn(&State, TenantNumber, &mut BTreeSet<String>),
-) -> Vec<String> {
-    let mut texts = BTreeSet::new();
+    of_index: impl Fn(&State, TenantNumber, &mut Texts),
+    of_series: impl Fn(&State, &[u32], &mut Texts),
+) -> Result<Vec<String>, OpError> {
+    let mut texts = Texts { found: HashSet::new(), range: request.range, unread: BTreeSet::new() };
     for head in heads {
         let state = head.read();
-        if state.held(request.range).is_empty() {
-            continue;
-        }
-        if let Some(tenant) = state.index.find_tenant(request.tenant.as_str()) {
-            add(&state, tenant, &mut texts);
-        }
+        texts.range = state.held(request.range);
+        let tenant = state.index.find_tenant(request.tenant.as_str());
+        let Some(tenant) = tenant.filter(|_| !texts.range.is_empty()) else { continue };
+        let (refs, evicted) = if request.matcher_sets.is_empty() {
+            of_index(&state, tenant, &mut texts);
+            let unread = std::mem::take(&mut texts.unread);
+            (Vec::new(), EvictedSelection::of_pages(head, &state, unread, request.range))
+        } else {
+            find(head, &state, request)
+        };
+        drop(state);
+        visit_found(head, &refs, evicted, &mut |state, _, pairs| {
+            // Tenants share pages.
+            if state.index.tenant_of(pairs) == Some(tenant) {
+                of_series(state, pairs, &mut texts);
+            }
+            Ok(())
+        })?;
     }
-    listed(texts, request.limit)
+    Ok(listed(texts.found.into_iter().collect(), request.limit))
 }
 
 fn listed(texts: BTreeSet<String>, limit: usize) -> Vec<String> {
@@ -161,27 +190,79 @@ fn listed(texts: BTreeSet<String>, limit: usize) -> Vec<String> {
     texts
 }
 
-/// Refs of the series that a request asks for, ascending.
-pub(super) fn selected(state: &State, request: &SeriesRequest) -> Vec<u32> {
-    let range = state.held(request.range);
-    if range.is_empty() {
-        return Vec::new();
-    }
-    let refs = match &request.matcher_sets[..] {
-        [] => matching::find(state, &request.tenant, &[]),
-        [set] => matching::find(state, &request.tenant, set),
-        sets => {
-            let find = |set: &Vec<_>| matching::find(state, &request.tenant, set);
-            let mut refs: Vec<u32> = sets.iter().flat_map(find).collect();
-            refs.sort_unstable();
-            refs.dedup();
-            refs
-        }
-    };
-    in_range(state, &refs, range).map(|found| found.series).collect()
+/// The series that a request asks for: the refs of those in memory, and those that are evicted.
+fn find<'a>(
+    head: &'a Head,
+    state: &State,
+    request: &SeriesRequest,
+) -> (Vec<u32>, EvictedSelection<'a>) {
+    let searches = searches(state, request);
+    let evicted = EvictedSelection::new(head, state, &searches, request.range);
+    (in_memory(state, &searches, request.range), evicted)
 }
 
-/// Whether any series with the pair has samples in `range`.
+/// Refs of the series in memory that a request asks for, ascending.
+pub(super) fn selected(state: &State, request: &SeriesRequest) -> Vec<u32> {
+    in_memory(state, &searches(state, request), request.range)
+}
+
+/// One for each of a request's sets of matchers; none if the head has nothing of its range.
+fn searches(state: &State, request: &SeriesRequest) -> Vec<Search> {
+    let search = |set: &[Matcher]| Search::new(state, &request.tenant, set);
+    match &request.matcher_sets[..] {
+        _ if state.held(request.range).is_empty() => Vec::new(),
+        [] => vec![search(&[])],
+        sets => sets.iter().map(|set| search(set)).collect(),
+    }
+}
+
+fn in_memory(state: &State, searches: &[Search], range: TimeRange) -> Vec<u32> {
+    let mut refs: Vec<u32> = searches.iter().flat_map(|search| search.find(state)).collect();
+    if searches.len() > 1 {
+        refs.sort_unstable();
+        refs.dedup();
+    }
+    in_range(state, &refs, state.held(range)).map(|found| found.series).collect()
+}
+
+fn too_many_series(bytes_max: usize) -> OpError {
+    let message = format!(
+        "the labels of the series need more than {bytes_max} bytes on this ingester (--ingester.query-bytes-max); \
+         select fewer series, a shorter time, or set limit"
+    );
+    OpError::new(FailureKind::Execution, "err-varve-query-memory", message)
+}
+
+// === impl Texts ===
+
+impl Texts {
+    fn add(&mut self, text: &str) {
+        if !self.found.contains(text) {
+            self.found.insert(text.to_owned());
+        }
+    }
+
+    /// Adds a text if a series with one of `pairs` is in range, or notes the pages that have to be read to tell.
+    fn add_if_in_range(&mut self, state: &State, text: &str, pairs: &[PairId]) {
+        // Most texts are in every head; one of them answers for all.
+        if self.found.contains(text) {
+            return;
+        }
+        let range = self.range;
+        let evicted = pairs.iter().filter(|_| state.evicted.may_overlap(range));
+        let evicted = evicted.flat_map(|pair| state.index.evicted_pages(*pair).iter());
+        let evicted = evicted.filter_map(|number| state.evicted.page(number));
+        if pairs.iter().any(|pair| is_in_range(state, *pair, range))
+            || evicted.clone().any(|page| page.is_all_in(range))
+        {
+            self.found.insert(text.to_owned());
+        } else {
+            self.unread.extend(evicted.filter(|it| it.overlaps(range)).map(|it| it.number()));
+        }
+    }
+}
+
+/// Whether any series in memory with the pair has samples in `range`.
 fn is_in_range(state: &State, pair: PairId, range: TimeRange) -> bool {
     // The others may have ended long ago.
     is_newest_in_range(state, pair, range)
@@ -195,12 +276,6 @@ fn is_newest_in_range(state: &State, pair: PairId, range: TimeRange) -> bool {
 
 fn has_samples(state: &State, series: u32, range: TimeRange) -> bool {
     in_range(state, &[series], range).count() > 0
-}
-
-fn insert(texts: &mut BTreeSet<String>, text: &str) {
-    if !texts.contains(text) {
-        texts.insert(text.to_owned());
-    }
 }
 
 fn truncate<T>(list: &mut Vec<T>, limit: usize) {

@@ -34,8 +34,12 @@ enum PairSet {
     Many(Vec<u64>),
 }
 
-/// The matchers of one selection, looked up in the index.
+/// Conditions in the form in which they are asked about one series after the other: pairs, and whether one of them is wanted.
 #[derive(Debug)]
+pub(crate) struct PairFilter(Vec<(PairSet, bool)>);
+
+/// The matchers of one selection, looked up in the index. The default finds nothing.
+#[derive(Debug, Default)]
 pub(crate) struct Search {
     /// The pair that all series of the tenant have.
     root: Option<PairId>,
@@ -43,7 +47,7 @@ pub(crate) struct Search {
     conditions: Vec<PairCondition>,
 }
 
-/// Refs of the tenant's series that satisfy all matchers, ascending.
+/// Refs of the tenant's series in memory that satisfy all matchers, ascending.
 pub(crate) fn find(state: &State, tenant: &TenantId, matchers: &[Matcher]) -> Vec<u32> {
     Search::new(state, tenant, matchers).find(state)
 }
@@ -59,13 +63,14 @@ impl Search {
     pub(crate) fn new(state: &State, tenant: &TenantId, matchers: &[Matcher]) -> Self {
         let tenant = state.index.find_tenant(tenant.as_str());
         let Some((tenant, root)) = tenant.and_then(|it| Some((it, state.index.root(it)?))) else {
-            return Self { root: None, conditions: vec![] };
+            return Self::default();
         };
         let mut conditions: Vec<PairCondition> =
             matchers.iter().map(|matcher| condition(state, tenant, matcher)).collect();
         conditions.sort_by_key(|condition| match condition {
             PairCondition::Never => 0,
-            PairCondition::Needs { series, .. } => *series,
+            // A pair may have only evicted series.
+            PairCondition::Needs { series, .. } => *series + 1,
             PairCondition::Forbids { .. } | PairCondition::Always => u64::MAX,
         });
         Self { root: Some(root), conditions }
@@ -89,9 +94,65 @@ impl Search {
             all => (union(state, &[root]), all),
         };
         let rest = narrow(state, &mut refs, rest);
-        filter(state, &mut refs, rest);
+        let filter = PairFilter::new(rest);
+        if !filter.0.is_empty() {
+            refs.retain(|series| filter.matches(state.pages.pairs(*series)));
+        }
         state.retain_own(&mut refs);
         refs
+    }
+
+    /// Whether any evicted series may be found. Takes no longer than looking the matchers up did.
+    pub(crate) fn may_find_evicted(&self, state: &State) -> bool {
+        let is_listed = |pair: &PairId| !state.index.evicted_pages(*pair).is_empty();
+        self.needed().is_some_and(|mut needed| needed.all(|pairs| pairs.iter().any(is_listed)))
+    }
+
+    /// The evicted pages that have all pairs that are needed, though perhaps not in one series. Ascending.
+    pub(crate) fn evicted_pages(&self, state: &State) -> Vec<u32> {
+        let list = |pair: &PairId| state.index.evicted_pages(*pair);
+        let all_of = |pairs: &[PairId]| {
+            let mut pages: Vec<u32> = pairs.iter().flat_map(|pair| list(pair).iter()).collect();
+            pages.sort_unstable();
+            pages.dedup();
+            pages
+        };
+        let mut needed: Vec<&[PairId]> = self.needed().into_iter().flatten().collect();
+        needed.sort_by_cached_key(|pairs| {
+            pairs.iter().map(|it| u64::from(list(it).len())).sum::<u64>()
+        });
+        let Some((fewest, others)) = needed.split_first() else { return Vec::new() };
+        let mut pages = all_of(fewest);
+        for pairs in others {
+            match pairs {
+                _ if pages.is_empty() => break,
+                [pair] => list(pair).intersect(&mut pages),
+                _ => {
+                    let listed = all_of(pairs);
+                    pages.retain(|page| listed.binary_search(page).is_ok());
+                }
+            }
+        }
+        pages
+    }
+
+    /// What tells of any series whether it is found, be it another tenant's; `None` if none is.
+    pub(crate) fn filter(&self) -> Option<PairFilter> {
+        let root = self.root.filter(|_| self.needed().is_some())?;
+        let mut filter = PairFilter::new(&self.conditions);
+        filter.0.push((PairSet::One(root.0), true));
+        Some(filter)
+    }
+
+    /// The sets of pairs of each of which a series needs one, with the root; `None` if no series will do.
+    fn needed(&self) -> Option<impl Iterator<Item = &[PairId]>> {
+        let is_never = |condition: &PairCondition| matches!(condition, PairCondition::Never);
+        let root = self.root.as_ref().filter(|_| !self.conditions.iter().any(is_never))?;
+        let needed = self.conditions.iter().filter_map(|condition| match condition {
+            PairCondition::Needs { pairs, .. } => Some(pairs.as_slice()),
+            _ => None,
+        });
+        Some(needed.chain([std::slice::from_ref(root)]))
     }
 }
 
@@ -152,31 +213,28 @@ fn narrow<'a>(
         && let [pair] = pairs.as_slice()
         && *series <= refs.len() as u64 * WALKED_PER_LOOK
     {
-        let mut list = state.index.postings(*pair).iter().peekable();
-        refs.retain(|series| {
-            while list.next_if(|other| other < series).is_some() {}
-            list.peek() == Some(series)
-        });
+        state.index.postings(*pair).intersect(refs);
         rest = others;
     }
     rest
 }
 
-/// Keeps the refs of which all `conditions` are true.
-fn filter(state: &State, refs: &mut Vec<u32>, conditions: &[PairCondition]) {
-    let tests: Vec<(PairSet, bool)> = conditions
-        .iter()
-        .filter_map(|condition| match condition {
+// === impl PairFilter ===
+
+impl PairFilter {
+    fn new(conditions: &[PairCondition]) -> Self {
+        let tests = conditions.iter().filter_map(|condition| match condition {
             PairCondition::Needs { pairs, .. } => Some((PairSet::new(pairs), true)),
             PairCondition::Forbids { pairs } => Some((PairSet::new(pairs), false)),
             PairCondition::Always | PairCondition::Never => None,
-        })
-        .collect();
-    if !tests.is_empty() {
-        refs.retain(|series| {
-            let pairs = state.pages.pairs(*series);
-            tests.iter().all(|(set, wanted)| pairs.iter().any(|pair| set.has(*pair)) == *wanted)
         });
+        Self(tests.collect())
+    }
+
+    /// Whether all conditions are true of a series with these pairs.
+    #[inline]
+    pub(crate) fn matches(&self, pairs: &[u32]) -> bool {
+        self.0.iter().all(|(set, wanted)| pairs.iter().any(|pair| set.has(*pair)) == *wanted)
     }
 }
 

@@ -11,12 +11,12 @@ use model::resume_point::{CachedSteps, PartitionVersion, ResumePoint};
 use model::{Day, TimeRange};
 use promql::fragment::Fragment;
 use promql::meter::Meter;
-use promql::op::OpError;
+use promql::op::{OpError, OperatorRuntime};
 use promql::source::{SampleScan, SampleSource, Selection};
 
 use crate::head::Head;
+use crate::select::evicted::EvictedSelection;
 use crate::select::matching::{self, Search};
-use crate::select::retain_page;
 use crate::select::scan::HeadScan;
 use crate::state::State;
 
@@ -30,6 +30,9 @@ pub struct RemainingFragment<'a> {
     /// `None` when no step is left.
     fragment: Option<Cow<'a, Fragment>>,
     scan: RefCell<Option<HeadScan<'a>>>,
+    /// What the scan lacks until [`RemainingFragment::read_evicted`].
+    evicted: Option<EvictedSelection<'a>>,
+    /// Until then with all series of these pages, which is how much there is to do.
     series: usize,
     /// About how many samples they have, if they are at hand.
     samples: usize,
@@ -41,22 +44,21 @@ pub struct RemainingFragment<'a> {
 
 impl<'a> RemainingFragment<'a> {
     /// Selects what `fragment` needs of `head`, for a caller that has `known`; `None` stands for one that
-    /// keeps nothing.
+    /// keeps nothing. [`RemainingFragment::read_evicted`] has to follow before the fragment runs.
     #[must_use]
     pub fn new(head: &'a Head, fragment: &'a Fragment, known: Option<&[CachedSteps]>) -> Self {
         let state = head.read();
-        let matchers = &fragment.selector.matchers;
-        let find = || matching::find(&state, &fragment.tenant, matchers);
-        Self::of_found(head, &state, fragment, known, find)
+        let search = || Search::new(&state, &fragment.tenant, &fragment.selector.matchers);
+        Self::of_found(head, &state, fragment, known, search)
     }
 
-    /// As [`RemainingFragment::new`], of the series that `find` finds in `state`.
+    /// As [`RemainingFragment::new`], of the series that `search` finds in `state`.
     fn of_found(
         head: &'a Head,
         state: &State,
         fragment: &'a Fragment,
         known: Option<&[CachedSteps]>,
-        find: impl FnOnce() -> Vec<u32>,
+        search: impl FnOnce() -> Search,
     ) -> Self {
         let skipped = known.map_or(0, |known| standing_steps(head, state, fragment, known));
         let fragment = match skipped {
@@ -64,23 +66,16 @@ impl<'a> RemainingFragment<'a> {
             _ if skipped == fragment.grid.steps => None,
             _ => Some(Cow::Owned(fragment.after(skipped))),
         };
-        let scan = fragment.as_ref().map(|fragment| {
-            let is_held = !state.held(fragment.needs()).is_empty();
-            let mut refs = if is_held { find() } else { Vec::new() };
-            if let Some(page) = fragment.page() {
-                retain_page(state, page, &mut refs);
-            }
-            let newest_only = fragment.looks_at_newest_only();
-            HeadScan::new(head, state, &refs, fragment.needs(), newest_only)
+        let begun = fragment.as_ref().map(|rest| {
+            head.begin_scan(state, search, rest.needs(), rest.page(), rest.looks_at_newest_only())
         });
+        let (scan, evicted) = begun.unzip();
+        let evicted = evicted.filter(|evicted| !evicted.is_empty());
         let version =
             PartitionVersion { incarnation: state.incarnation(), applied: state.counters.applied };
-        let resume_point = known.map(|_| {
-            let has_series = fragment.as_ref().is_some_and(|rest| rest.aggregate.is_none());
-            let refs = scan.as_ref().filter(|_| has_series).map(HeadScan::refs);
-            ResumePoint { version, skipped, refs: refs.unwrap_or_default() }
-        });
-        let series = scan.as_ref().map_or(0, HeadScan::series);
+        let resume_point = known.map(|_| ResumePoint { version, skipped, refs: Vec::new() });
+        let series = scan.as_ref().map_or(0, HeadScan::series)
+            + evicted.as_ref().map_or(0, EvictedSelection::series_max);
         let left = state.closed.left();
         let start_ms = match left > Day::NONE {
             true => left.end_ms().saturating_add(1).max(state.counters.dropped_before_ms),
@@ -88,7 +83,8 @@ impl<'a> RemainingFragment<'a> {
             false => TimeRange::ALL.start_ms,
         };
         let complete = TimeRange::new(start_ms, TimeRange::ALL.end_ms);
-        Self { fragment, scan: RefCell::new(scan), series, samples: 0, resume_point, complete }
+        let scan = RefCell::new(scan);
+        Self { fragment, scan, evicted, series, samples: 0, resume_point, complete }
     }
 
     /// As [`RemainingFragment::new`], if all that matters is at hand then: the newest sample of each series, or a few
@@ -109,14 +105,28 @@ impl<'a> RemainingFragment<'a> {
             true => None,
             false => Some(quick_search(&state, fragment, checked_max)?),
         };
-        let find = || search.map_or_else(Vec::new, |search| search.find(&state));
-        let mut remaining = Self::of_found(head, &state, fragment, known, find);
+        let mut remaining =
+            Self::of_found(head, &state, fragment, known, || search.unwrap_or_default());
         // Chunks are gathered under locks of their own.
         drop(state);
         if let Some(scan) = remaining.scan.get_mut() {
             remaining.samples = scan.gather_at_hand(CHUNKS_AT_HAND_MAX)?;
         }
         Some(remaining)
+    }
+
+    /// Reads the series that are evicted, and charges them to `rt`. Blocks, and takes as long as there are many.
+    ///
+    /// # Errors
+    /// When they cannot be read, the query may not go on, or it has to begin anew because some are gone.
+    pub fn read_evicted(&mut self, rt: &dyn OperatorRuntime) -> Result<(), OpError> {
+        let (Some(evicted), Some(scan)) = (self.evicted.take(), self.scan.get_mut()) else {
+            return Ok(());
+        };
+        let (page, bytes) = (self.fragment.as_deref().and_then(Fragment::page), scan.bytes());
+        scan.add_evicted(evicted, page, Some(rt))?;
+        self.series = scan.series();
+        rt.reserve(scan.bytes() - bytes)
     }
 
     /// What has to be run over this source, if anything.
@@ -173,27 +183,34 @@ impl<'a> RemainingFragment<'a> {
         self.complete
     }
 
-    /// What the answer rests on, if the caller keeps it.
+    /// What the answer rests on, if the caller keeps it. Comes before the fragment runs.
     pub fn take_resume_point(&mut self) -> Option<ResumePoint> {
-        self.resume_point.take()
+        let mut resume_point = self.resume_point.take()?;
+        if self.fragment().is_some_and(|rest| rest.aggregate.is_none()) {
+            resume_point.refs =
+                self.scan.get_mut().as_ref().map(HeadScan::refs).unwrap_or_default();
+        }
+        Some(resume_point)
     }
 }
 
 impl SampleSource for RemainingFragment<'_> {
     fn select(&self, _: &Selection<'_>) -> Result<Box<dyn SampleScan + '_>, OpError> {
+        assert!(self.evicted.is_none(), "evicted series are read before a fragment runs");
         let scan = self.scan.take().expect("a fragment runs once and selects once");
         Ok(Box::new(scan))
     }
 }
 
-/// The matchers of `fragment`, if at most `checked_max` series have to be looked at for them, and no values.
+/// The matchers of `fragment`, if at most `checked_max` series have to be looked at for them, no values, and no disk.
 fn quick_search(state: &State, fragment: &Fragment, checked_max: u64) -> Option<Search> {
     let matchers = &fragment.selector.matchers;
     if fragment.page().is_some() || !matching::name_values(matchers) {
         return None;
     }
     let search = Search::new(state, &fragment.tenant, matchers);
-    (search.series_to_check() <= checked_max).then_some(search)
+    let has_evicted = state.evicted.may_overlap(fragment.needs()) && search.may_find_evicted(state);
+    (search.series_to_check() <= checked_max && !has_evicted).then_some(search)
 }
 
 /// How many of the first steps the caller has as they would be computed now.

@@ -8,7 +8,6 @@
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -16,17 +15,20 @@ use model::closed_days::ClosedDays;
 use model::{FailureKind, Labels, SeriesRef, TimeRange, TimestampMs};
 use promql::ast::Grouping;
 use promql::bind::GroupMap;
+use promql::fragment::SeriesPage;
 use promql::meter::Meter;
-use promql::op::OpError;
+use promql::op::{OpError, OperatorRuntime};
 use promql::roster::{Roster, SharedRoster, labels_bytes};
 use promql::source::{SampleBlock, SampleScan};
 
 use crate::head::Head;
 use crate::histograms::HistogramSample;
 use crate::late_samples::LateSample;
+use crate::pages::Page;
 use crate::sealed_chunks::window_hour;
 use crate::select::chunks::{Chunks, GAP_MAX, Reach};
-use crate::select::groups::Groups;
+use crate::select::evicted::EvictedSelection;
+use crate::select::scan_labels::ScanLabels;
 use crate::start_timestamps::{StartRun, start_at};
 use crate::state::State;
 
@@ -34,8 +36,6 @@ use crate::state::State;
 const BATCH_SERIES: usize = 512;
 /// How many floats one histogram stands for where a block's size is limited.
 const HISTOGRAM_FLOATS: usize = 16;
-/// Series whose labels are read under one lock.
-const ROSTER_SERIES: usize = 4096;
 
 /// A running scan over one head.
 #[derive(Debug)]
@@ -50,7 +50,8 @@ pub(crate) struct HeadScan<'a> {
     chunks: Chunks,
     /// Where the series begin whose chunks are gathered, and which of them are still to be decoded.
     gathered: (usize, Range<usize>),
-    roster: OnceCell<SharedRoster>,
+    labels: ScanLabels<'a>,
+    roster: OnceCell<Result<SharedRoster, OpError>>,
 }
 
 /// A series of the selection, as it stood when the scan started.
@@ -103,6 +104,24 @@ impl ScanSnapshot {
 // === impl SelectedSeries ===
 
 impl SelectedSeries {
+    /// The series at a place of its page, if it may have samples in `range`, which is not empty.
+    #[inline]
+    pub(crate) fn of(
+        series: u32,
+        page: &Page,
+        at: usize,
+        range: TimeRange,
+        left_before_ms: TimestampMs,
+    ) -> Option<Self> {
+        let open = page.open(at);
+        let (last_ms, last_bits) = (open.last_ms(), open.last_bits());
+        let overlaps =
+            last_ms >= range.start_ms && page.series(at).first_hour() <= window_hour(range.end_ms);
+        let may_have_left = last_ms < left_before_ms && open.samples() == 0;
+        let newest_is_float = open.newest_is_float() && !may_have_left;
+        overlaps.then_some(Self { series, last_ms, last_bits, newest_is_float })
+    }
+
     /// Whether its newest sample, which is noted here, is the newest one at `at_ms`.
     const fn answers(&self, at_ms: TimestampMs) -> bool {
         self.last_ms <= at_ms && self.newest_is_float
@@ -132,8 +151,42 @@ impl<'a> HeadScan<'a> {
             late,
             chunks: Chunks::default(),
             gathered: (0, 0..0),
+            labels: ScanLabels::new(head),
             roster: OnceCell::new(),
         }
+    }
+
+    /// Adds the series that were evicted at the scan's instant, or those of them that are on `page`. Comes before anything is
+    /// asked of the scan, and after the lock is given up. `rt` is charged while they are read, and no longer.
+    ///
+    /// # Errors
+    /// When they cannot be read, the query may not go on, or it has to begin anew because some are gone.
+    pub(crate) fn add_evicted(
+        &mut self,
+        evicted: EvictedSelection<'_>,
+        page: Option<&SeriesPage>,
+        rt: Option<&dyn OperatorRuntime>,
+    ) -> Result<(), OpError> {
+        if evicted.is_empty() {
+            return Ok(());
+        }
+        let mut meter = rt.map(Meter::new);
+        let check = || rt.map_or(Ok(()), OperatorRuntime::check);
+        let is_whole = evicted.visit(&check, &mut |state, found, pairs| {
+            if page.is_some_and(|page| !page.contains(state.index.texts(pairs))) {
+                return Ok(());
+            }
+            self.series.push(found);
+            let bytes = size_of_val(&found) + self.labels.keep(found.series, pairs);
+            meter.as_mut().map_or(Ok(()), |meter| meter.charge(bytes))
+        });
+        meter.into_iter().for_each(Meter::release);
+        if !is_whole? {
+            return Err(has_moved());
+        }
+        // Two ascending runs, which this sort merges.
+        self.series.sort_by_key(|found| found.series);
+        Ok(())
     }
 
     fn has_more(&self) -> bool {
@@ -218,7 +271,7 @@ impl<'a> HeadScan<'a> {
 
     /// About how much memory the list of series takes, in bytes.
     pub(crate) fn bytes(&self) -> usize {
-        size_of_val(self.series.as_slice())
+        size_of_val(self.series.as_slice()) + self.labels.bytes()
     }
 
     /// Writes down the labels of all series, before anybody asks for them.
@@ -226,38 +279,13 @@ impl<'a> HeadScan<'a> {
     /// # Errors
     /// When the query may not go on, or has to begin anew because a series has moved to another partition.
     pub(crate) fn write_roster(&self, meter: &mut Meter<'_>) -> Result<(), OpError> {
-        let roster = self.build_roster(|part, is_whole| {
+        let roster = self.labels.roster(&self.series, |part, is_whole| {
             part.iter().try_for_each(|labels| meter.series(labels_bytes(labels)))?;
             if is_whole { Ok(()) } else { Err(has_moved()) }
         })?;
         // Nobody has asked yet.
-        _ = self.roster.set(roster);
+        _ = self.roster.set(Ok(roster));
         Ok(())
-    }
-
-    /// Shows `note` the labels, a part after the other, and whether all of its series are still there. One that has left
-    /// since the start has no labels.
-    fn build_roster<E>(
-        &self,
-        mut note: impl FnMut(&[Labels], bool) -> Result<(), E>,
-    ) -> Result<SharedRoster, E> {
-        let mut labels = Vec::with_capacity(self.series.len());
-        let mut buffer = Vec::new();
-        for part in self.series.chunks(ROSTER_SERIES) {
-            let (state, start, mut is_whole) = (self.head.read(), labels.len(), true);
-            labels.extend(part.iter().map(|found| {
-                let pairs = state.pages.pairs(found.series);
-                is_whole &= !pairs.is_empty();
-                if pairs.is_empty() {
-                    Labels::empty()
-                } else {
-                    state.index.labels(pairs, &mut buffer)
-                }
-            }));
-            drop(state);
-            note(&labels[start..], is_whole)?;
-        }
-        Ok(Roster::shared(labels))
     }
 }
 
@@ -268,24 +296,21 @@ impl SampleScan for HeadScan<'_> {
         drops_name: bool,
         meter: &mut Meter<'_>,
     ) -> Result<GroupMap, OpError> {
-        // One lock for all of them: between two, a pair's number could come to mean another pair.
-        let state = self.head.read();
-        let mut groups = Groups::new(grouping, drops_name);
-        for found in &self.series {
-            meter.series(groups.add(&state, found.series).ok_or_else(has_moved)?)?;
-        }
-        Ok(groups.finish())
+        self.labels.groups(&self.series, grouping, drops_name, meter)
     }
 
     fn roster(&self) -> SharedRoster {
-        let build = || {
-            let Ok(roster) = self.build_roster(|_, _| Ok::<(), Infallible>(()));
-            roster
-        };
-        Arc::clone(self.roster.get_or_init(build))
+        match self.roster.get_or_init(|| self.labels.roster(&self.series, |_, _| Ok(()))) {
+            Ok(roster) => Arc::clone(roster),
+            // Whoever asks for samples hears why.
+            Err(_) => Roster::shared(vec![Labels::empty(); self.series.len()]),
+        }
     }
 
     fn next(&mut self, samples_hint: usize, block: &mut SampleBlock) -> Result<bool, OpError> {
+        if let Some(Err(error)) = self.roster.get() {
+            return Err(error.clone());
+        }
         block.clear();
         let is_full = |block: &SampleBlock| {
             let histograms = block.histograms.values.len() * HISTOGRAM_FLOATS;
@@ -341,29 +366,23 @@ fn late_of(state: &State, series: &[SelectedSeries]) -> BTreeMap<u32, LateOfSeri
     all
 }
 
-/// The series of `refs` that may have samples in `range`.
+/// The series of `refs` that are in memory and may have samples in `range`.
 pub(crate) fn in_range(
     state: &State,
     refs: &[u32],
     range: TimeRange,
 ) -> impl Iterator<Item = SelectedSeries> {
-    let end_hour = window_hour(range.end_ms);
     let refs = if range.is_empty() { &[] } else { refs };
     let left_before_ms = state.left_before_ms();
     refs.iter().filter_map(move |series| {
         let (page, at) = state.pages.find(*series)?;
-        let open = page.open(at);
-        let (last_ms, last_bits) = (open.last_ms(), open.last_bits());
-        let overlaps = last_ms >= range.start_ms && page.series(at).first_hour() <= end_hour;
-        let may_have_left = last_ms < left_before_ms && open.samples() == 0;
-        let newest_is_float = open.newest_is_float() && !may_have_left;
-        overlaps.then_some(SelectedSeries { series: *series, last_ms, last_bits, newest_is_float })
+        SelectedSeries::of(*series, page, at, range, left_before_ms)
     })
 }
 
 /// What a query is told that has found a series which its own partition has by now, before its labels were read. It asks
 /// all partitions anew. So it does for one that retention has dropped, which is as rare.
-fn has_moved() -> OpError {
+pub(crate) fn has_moved() -> OpError {
     OpError::new(
         FailureKind::Unavailable,
         "err-varve-routes-changed",

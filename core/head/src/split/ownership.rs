@@ -8,11 +8,12 @@ use model::codec::FieldReader;
 use model::frame::{FrameRef, FrameView};
 use model::labels::{LabelsIter, METRIC_NAME};
 use model::shard::slot_of;
+use model::storage::StorageError;
 use model::{PartitionId, Slot, SlotSet, TenantId};
 
 use crate::record::{RecordError, RecordReader, RecordWriter};
 use crate::split::{Split, SplitEnd};
-use crate::state::State;
+use crate::state::{State, StoreView};
 
 /// Which slots a partition has.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -163,20 +164,26 @@ impl State {
     }
 
     /// Looks at the next `count` series or a page more, and forgets those of other slots.
-    pub(crate) fn forget_foreign(&mut self, count: u32) {
-        let Some(from) = self.ownership.foreign_from_page.take() else { return };
-        let (mut foreign, mut looked_at) = (Vec::new(), 0);
-        for (number, page) in self.pages.iter().skip_while(|(number, _)| *number < from) {
-            if looked_at >= count {
-                self.ownership.foreign_from_page = Some(number);
-                break;
-            }
-            for (series, at) in page.refs(number) {
-                looked_at += 1;
-                foreign.extend((!self.is_own(page.pairs(at))).then_some(series));
-            }
+    ///
+    /// # Errors
+    /// When an evicted page cannot be read.
+    pub(crate) fn forget_foreign(
+        &mut self,
+        count: u32,
+        store: &StoreView<'_>,
+    ) -> Result<(), StorageError> {
+        let Some(from) = self.ownership.foreign_from_page else { return Ok(()) };
+        let (numbers, next) = self.next_pages(from, count);
+        self.load(numbers.iter().copied(), store)?;
+        self.ownership.foreign_from_page = next;
+        let mut foreign = Vec::new();
+        for number in numbers {
+            let Some(page) = self.pages.page(number) else { continue };
+            let others = page.refs(number).filter(|(_, at)| !self.is_own(page.pairs(*at)));
+            foreign.extend(others.map(|(series, _)| series));
         }
         self.forget_moved(&foreign);
+        Ok(())
     }
 
     /// Forgets living series that are elsewhere now, given in order of ref.
@@ -195,13 +202,14 @@ impl State {
 
     /// Leaves those of `refs` that belong to the partition. What is about to leave still does.
     pub(crate) fn retain_own(&self, refs: &mut Vec<u32>) {
-        let Some(slots) =
-            self.ownership.slots.as_ref().filter(|_| self.ownership.foreign_from_page.is_some())
-        else {
-            return;
-        };
+        let Some(slots) = self.slots_among_foreign() else { return };
         let slot = |series: u32| self.slot(self.pages.pairs(series));
         refs.retain(|series| slot(*series).is_none_or(|slot| slots.contains(slot)));
+    }
+
+    /// The partition's slots, as long as it has series of others that nobody must see.
+    pub(crate) fn slots_among_foreign(&self) -> Option<&SlotSet> {
+        self.ownership.slots.as_ref().filter(|_| self.ownership.foreign_from_page.is_some())
     }
 
     /// Whether samples are taken for a series with these pairs.

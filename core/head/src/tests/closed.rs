@@ -119,8 +119,8 @@ fn only(samples: &Mixed, is_wanted: impl Fn(&Labels, i64) -> bool) -> Mixed {
 }
 
 /// What shipments would have of a day.
-fn ship(head: &Head, day: Day, span: ClosedSpan) -> Mixed {
-    let series = head.closed_series(day);
+pub(super) fn ship(head: &Head, day: Day, span: ClosedSpan) -> Mixed {
+    let series = closed_series(head, day).unwrap();
     let refs: Vec<SeriesRef> = series.iter().rev().map(|series| series.series).collect();
     let mut chunks = vec![Vec::new(); refs.len()];
     let mut take = |at: usize, chunk: &[u8]| chunks[at].push(chunk.to_vec());
@@ -360,10 +360,13 @@ fn nobody_is_told_of_a_day_that_has_left() {
     };
     for (range, is_there) in [(hours(0, 24), false), (hours(-99, 1), false), (hours(0, 25), true)] {
         let request = &request(range);
-        assert_eq!(questions::series(&heads, request).len(), usize::from(is_there));
-        assert_eq!(questions::label_names(&heads, request).len(), usize::from(is_there));
         assert_eq!(
-            questions::label_values(&heads, "__name__", request).len(),
+            questions::series(&heads, request, usize::MAX).unwrap().len(),
+            usize::from(is_there)
+        );
+        assert_eq!(questions::label_names(&heads, request).unwrap().len(), usize::from(is_there));
+        assert_eq!(
+            questions::label_values(&heads, "__name__", request).unwrap().len(),
             usize::from(is_there)
         );
         assert_eq!(rig.read(&[], range).len(), usize::from(is_there));
@@ -471,7 +474,7 @@ fn a_shipped_chunk_that_is_not_what_was_sealed_is_noticed() {
     let day = Day(FIRST.0 + 1);
     let span = ClosedSpan { from: Closing::NONE, to: rig.head.closed().days.last() };
     let mut chunks = Vec::new();
-    let series = rig.head.closed_series(day)[0].series;
+    let series = closed_series(&rig.head, day).unwrap()[0].series;
     let mut take = |_, chunk: &[u8]| chunks.push(chunk.to_vec());
     rig.head.closed_chunks(&[series], day, span, &mut take).unwrap();
     let read = |series, chunk: &[u8]| {

@@ -164,7 +164,10 @@ fn a_series_whose_samples_have_left_stays_for_its_exemplars_and_nothing_else() {
         }
         assert_eq!(traces(&rig), "ab");
         assert_eq!(rig.read(&[], range).into_keys().collect::<Vec<_>>(), [series(2)]);
-        assert_eq!(crate::select::series(&[Arc::clone(&rig.head)], &request), [series(2)]);
+        assert_eq!(
+            crate::select::series(&[Arc::clone(&rig.head)], &request, usize::MAX).unwrap(),
+            [series(2)]
+        );
         let reached = |series_max| {
             let limits = SeriesLimits { of_tenant: Some(series_max), of_metric: None };
             rig.head.reached_limits(&tenant, &frame, limits)

@@ -22,14 +22,14 @@ fn all_but(series: usize) -> SlotSet {
 }
 
 fn misplaced(rig: &TestHead) -> Vec<SeriesRef> {
-    let found = rig.head.find_misplaced(&SlotSet::default(), 0, u32::MAX);
+    let found = rig.head.find_misplaced(&SlotSet::default(), 0, u32::MAX).unwrap();
     assert!(found.is_all);
     found.series
 }
 
 /// What a series is, and the frames that tell all of it.
 fn copy(rig: &TestHead, series: SeriesRef) -> (SeriesVersion, Vec<bytes::Bytes>) {
-    let mut copying = SeriesCopy::begin(&rig.head, series).unwrap();
+    let mut copying = SeriesCopy::begin(&rig.head, series).unwrap().unwrap();
     let mut all = Vec::new();
     while let Some(frames) = copying.next_part().unwrap() {
         all.extend(frames);
@@ -145,7 +145,7 @@ fn misplaced_series_are_told_by_their_slots_page_by_page() {
         let own = all_but(series);
         let (mut page, mut found) = (0, Vec::new());
         loop {
-            let some = rig.head.find_misplaced(&own, page, 1);
+            let some = rig.head.find_misplaced(&own, page, 1).unwrap();
             found.extend(some.series);
             if some.is_all {
                 break;

@@ -15,6 +15,7 @@ use proptest::prelude::{ProptestConfig, prop_assert_eq, proptest};
 
 use super::*;
 use crate::misplaced::Release;
+use crate::select::scan::HeadScan;
 use crate::select::{
     RemainingFragment, cardinality, label_names, label_values, label_values_at_once,
     partial_cardinality, series,
@@ -23,7 +24,7 @@ use crate::testing::{load, loaded_heads};
 
 /// A query without limits.
 #[derive(Debug)]
-struct Unlimited;
+pub(super) struct Unlimited;
 
 impl OperatorRuntime for Unlimited {
     fn reserve(&self, _: usize) -> Result<(), OpError> {
@@ -136,13 +137,13 @@ fn request(matcher_sets: Vec<Vec<Matcher>>, range: TimeRange) -> SeriesRequest {
 fn label_questions_are_sorted_deduplicated_and_limited() {
     let heads = loaded_heads(2);
     let all = request(Vec::new(), TimeRange::ALL);
-    assert_eq!(label_names(&heads, &all), ["__name__", "id", "instance"]);
-    assert_eq!(label_values(&heads, "instance", &all), ["host-0", "host-1", "host-2"]);
-    assert_eq!(label_values(&heads, "nope", &all), Vec::<String>::new());
-    assert_eq!(series(&heads, &all).len(), 8);
+    assert_eq!(label_names(&heads, &all).unwrap(), ["__name__", "id", "instance"]);
+    assert_eq!(label_values(&heads, "instance", &all).unwrap(), ["host-0", "host-1", "host-2"]);
+    assert_eq!(label_values(&heads, "nope", &all).unwrap(), Vec::<String>::new());
+    assert_eq!(series(&heads, &all, usize::MAX).unwrap().len(), 8);
     let two = SeriesRequest { limit: 2, ..all.clone() };
-    assert_eq!(label_values(&heads, "id", &two), ["0-0", "0-1"]);
-    assert_eq!(series(&heads, &two).len(), 2);
+    assert_eq!(label_values(&heads, "id", &two).unwrap(), ["0-0", "0-1"]);
+    assert_eq!(series(&heads, &two, usize::MAX).unwrap().len(), 2);
 
     let sets = vec![
         vec![Matcher::equal("id", "0-1")],
@@ -150,17 +151,17 @@ fn label_questions_are_sorted_deduplicated_and_limited() {
         vec![Matcher::equal("id", "0-1")],
     ];
     let some = request(sets, TimeRange::ALL);
-    assert_eq!(series(&heads, &some), [load(0, 1), load(1, 2)]);
-    assert_eq!(label_values(&heads, "instance", &some), ["host-1", "host-2"]);
-    assert_eq!(label_names(&heads, &some), ["__name__", "id", "instance"]);
+    assert_eq!(series(&heads, &some, usize::MAX).unwrap(), [load(0, 1), load(1, 2)]);
+    assert_eq!(label_values(&heads, "instance", &some).unwrap(), ["host-1", "host-2"]);
+    assert_eq!(label_names(&heads, &some).unwrap(), ["__name__", "id", "instance"]);
 
     for range in
         [TimeRange::new(0, BASE_MS - 86_400_000), TimeRange::new(BASE_MS + 60_000, i64::MAX)]
     {
         let none = request(Vec::new(), range);
-        assert_eq!(series(&heads, &none), []);
-        assert_eq!(label_names(&heads, &none), Vec::<String>::new());
-        assert_eq!(label_values(&heads, "id", &none), Vec::<String>::new());
+        assert_eq!(series(&heads, &none, usize::MAX).unwrap(), []);
+        assert_eq!(label_names(&heads, &none).unwrap(), Vec::<String>::new());
+        assert_eq!(label_values(&heads, "id", &none).unwrap(), Vec::<String>::new());
     }
 }
 
@@ -171,7 +172,7 @@ fn few_values_of_living_series_are_told_at_once() {
     for request in [all.clone(), SeriesRequest { limit: 2, ..all.clone() }] {
         for name in ["instance", "id", "nope"] {
             let values = label_values_at_once(&heads, name, &request);
-            assert_eq!(values, Some(label_values(&heads, name, &request)), "{name}");
+            assert_eq!(values, Some(label_values(&heads, name, &request).unwrap()), "{name}");
         }
     }
     let ended = request(Vec::new(), TimeRange::new(BASE_MS + 60_000, i64::MAX));
@@ -188,9 +189,8 @@ fn few_values_of_living_series_are_told_at_once() {
 fn a_query_begins_anew_when_a_series_that_it_has_found_moves_before_its_labels_are_read() {
     let mut rig = TestHead::new();
     rig.write_known(&[(load(0, 0), BASE_MS, 0), (load(0, 1), BASE_MS, 0)]);
-    let (head, tenant) = (Arc::clone(&rig.head), TenantId::anonymous());
-    let selection = Selection { tenant: &tenant, matchers: &[], range: TimeRange::ALL };
-    let scan = head.scan(&head.read(), &selection, false);
+    let head = Arc::clone(&rig.head);
+    let scan = HeadScan::new(&head, &head.read(), &[0, 1], TimeRange::ALL, false);
     let version = head.read().version(SeriesRef(0)).unwrap();
     let copied_after = head.read().counters.applied;
     rig.apply(encode_release(&Release { copied_after, series: vec![version] }));
@@ -241,9 +241,10 @@ fn cardinality_is_counted_over_all_partitions() {
     assert_eq!(shown(&found.series_by_metric), ["load 8"]);
     assert_eq!(shown(&found.values_by_name), ["id 8", "instance 3"]);
     assert_eq!(shown(&found.series_by_pair), ["__name__=load 8", "instance=host-0 4"]);
-    // Lists of more than one series are what takes memory.
-    let largest = &found.bytes_by_name[0];
-    assert!(largest.name == "instance" && (100..1_000).contains(&largest.count), "{largest:?}");
+    // Many values take memory, and so do lists of more than one series.
+    let largest: Vec<&str> = found.bytes_by_name.iter().map(|it| it.name.as_str()).collect();
+    assert_eq!(largest, ["id", "instance"]);
+    assert!(found.bytes_by_name.iter().all(|it| (100..1_000).contains(&it.count)), "{found:?}");
     let other = TenantId::new("other").unwrap();
     assert_eq!(cardinality(&loaded_heads(1), &other, 2), Cardinality::default());
 }

@@ -1,0 +1,228 @@
+//! Eviction: pages of series that have ended leave memory, and are read from the checkpoint when somebody needs them.
+//!
+//! ```text
+//!  idle ─► `seal pages` in the log ─► checkpoint ─► evicted ─┬► read, by a query or a shipment: it stays evicted
+//!                                                            ├► loaded, when one of its series has to change
+//!                                                            └► forgotten, with its last sample
+//! ```
+//!
+//! **What was slow.** A series stayed in memory for as long as the partition had a sample of it: days, with 300 bytes. In a
+//! fleet with churn, those that had ended were most of the memory. Of an evicted series a few bytes stay, and the texts of its
+//! labels.
+//!
+//! **Each replica evicts for itself.** An evicted page is the two records that the checkpoint has of it anyway, so nothing on
+//! disk tells of eviction, and no command's outcome depends on it: a command first loads the pages that it changes.
+//!
+//! **Invariants.** A page is in memory or evicted, never both. An evicted one is as the newest checkpoint has it, gets no new
+//! series, and its series have nothing but sealed chunks. The index lists it under each of their pairs.
+
+mod forgetting;
+mod loading;
+mod page;
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use model::{TimeRange, TimestampMs};
+
+use crate::dirty_pages::{PAGE_LEN, refs_of};
+use crate::head::Head;
+use crate::pages::Page;
+use crate::sealed_chunks::window_hour;
+use crate::state::State;
+
+pub(crate) use loading::PairReader;
+pub(crate) use page::EvictedPage;
+
+/// How much older than the partition's newest sample the newest one of a page is, at least, when it is evicted. Rules and
+/// instant queries hardly look back so far, and no series counts as active for so long.
+pub const IDLE_MS_MIN: i64 = 30 * 60_000;
+
+/// The pages of a partition that are evicted, by number.
+#[derive(Debug)]
+pub(crate) struct EvictedPages {
+    pages: Vec<Option<Arc<EvictedPage>>>,
+    series: u32,
+    /// None has a newer sample.
+    newest_ms: TimestampMs,
+    /// Whether the index lists some that are not evicted any more.
+    is_index_stale: bool,
+}
+
+// === impl EvictedPages ===
+
+impl Default for EvictedPages {
+    fn default() -> Self {
+        Self { pages: Vec::new(), series: 0, newest_ms: TimestampMs::MIN, is_index_stale: false }
+    }
+}
+
+impl EvictedPages {
+    /// How many series they have.
+    pub(crate) const fn series(&self) -> u32 {
+        self.series
+    }
+
+    /// Whether there are none.
+    #[inline]
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.series == 0
+    }
+
+    /// Whether some may have samples in `range`.
+    pub(crate) const fn may_overlap(&self, range: TimeRange) -> bool {
+        !self.is_empty() && !range.is_empty() && range.start_ms <= self.newest_ms
+    }
+
+    /// A page, if it is evicted.
+    #[inline]
+    pub(crate) fn page(&self, number: u32) -> Option<&Arc<EvictedPage>> {
+        self.pages.get(number as usize)?.as_ref()
+    }
+
+    /// The page of a series that lives and is evicted.
+    pub(crate) fn find(&self, series: u32) -> Option<&Arc<EvictedPage>> {
+        self.page(series / PAGE_LEN).filter(|page| page.has(series))
+    }
+
+    /// All of them, ascending.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Arc<EvictedPage>> {
+        self.pages.iter().flatten()
+    }
+
+    fn insert(&mut self, page: EvictedPage) {
+        let number = page.number() as usize;
+        if number >= self.pages.len() {
+            self.pages.resize(number + 1, None);
+        }
+        self.series += page.len();
+        self.newest_ms = self.newest_ms.max(page.last_ms().end_ms);
+        self.pages[number] = Some(Arc::new(page));
+    }
+
+    fn remove(&mut self, number: u32) -> Option<Arc<EvictedPage>> {
+        let page = self.pages.get_mut(number as usize)?.take()?;
+        self.series -= page.len();
+        self.is_index_stale = true;
+        Some(page)
+    }
+
+    /// Bytes on the heap.
+    #[cfg(test)]
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.iter().count() * size_of::<EvictedPage>() + self.pages.capacity() * 8
+    }
+}
+
+// === impl Head ===
+
+impl Head {
+    /// The pages that could be evicted if they were sealed ([`crate::command::encode_seal_pages`]), ascending: their newest
+    /// sample is `idle_ms` older than the partition's.
+    #[must_use]
+    pub fn idle_pages(&self, idle_ms: i64) -> Vec<u32> {
+        let state = self.read();
+        // Old samples may still be coming, from a sender that is behind: so nothing must have come between two checkpoints.
+        let resting = state.pages.iter().filter(|(_, page)| page.changed < state.progress.durable);
+        let idle = resting.filter(|(number, page)| {
+            state.is_idle(*number, page, idle_ms) && !state.is_sealed(*number, page)
+        });
+        idle.map(|(number, _)| number).collect()
+    }
+}
+
+// === impl State ===
+
+impl State {
+    /// Whether a series lives, in memory or evicted.
+    pub(crate) fn has_series(&self, series: u32) -> bool {
+        self.pages.find(series).is_some() || self.evicted.find(series).is_some()
+    }
+
+    /// The first hours of the windows in which a series may have chunks. Those of one that is gone may be anywhere.
+    pub(crate) fn hours_of(&self, series: u32) -> RangeInclusive<i32> {
+        match (self.pages.find(series), self.evicted.find(series)) {
+            (Some((page, at)), _) => {
+                page.series(at).first_hour()..=window_hour(page.open(at).last_ms())
+            }
+            (None, Some(page)) => page.first_hour()..=window_hour(page.last_ms().end_ms),
+            (None, None) => i32::MIN..=i32::MAX,
+        }
+    }
+
+    /// The pages from one on, evicted or not, that have `count` series or a page more; and the next one, if there is one.
+    pub(crate) fn next_pages(&self, from: u32, count: u32) -> (Vec<u32>, Option<u32>) {
+        let (mut numbers, mut series) = (Vec::new(), 0);
+        for number in from..self.counters.next_ref.div_ceil(PAGE_LEN) {
+            let evicted = || self.evicted.page(number).map(|page| page.len());
+            let Some(len) = self.pages.page(number).map(Page::len).or_else(evicted) else {
+                continue;
+            };
+            if series >= count {
+                return (numbers, Some(number));
+            }
+            numbers.push(number);
+            series += len;
+        }
+        (numbers, None)
+    }
+
+    /// Evicts the pages that may be.
+    pub(crate) fn evict(&mut self) {
+        let numbers = self.evictable();
+        let mut pages_of_pairs = Vec::new();
+        for number in &numbers {
+            let Some(page) = self.pages.page(*number) else { continue };
+            pages_of_pairs.extend(page.distinct_pairs().into_iter().map(|pair| (pair, *number)));
+            self.evicted.insert(EvictedPage::of(*number, page));
+            let Some(page) = self.pages.take(*number) else { continue };
+            for (series, at) in page.refs(*number) {
+                self.leave(page.series(at).fingerprint, series);
+            }
+        }
+        pages_of_pairs.sort_unstable();
+        let Self { index, evicted, by_fingerprint, pages, .. } = self;
+        index.evict(&pages_of_pairs, |series| evicted.page(series / PAGE_LEN).is_some());
+        // Not each time: as many new series come as go, and the table would grow again.
+        if !numbers.is_empty() && by_fingerprint.capacity() > 4 * by_fingerprint.len() {
+            by_fingerprint.shrink_to_fit(|series| pages.fingerprint(*series));
+        }
+    }
+
+    fn evictable(&self) -> Vec<u32> {
+        let durable = self.progress.durable;
+        let pages = self.pages.iter().filter(|(number, page)| {
+            page.changed <= durable
+                && !self.series_dirty.has_changed(*number, durable)
+                && self.is_idle(*number, page, IDLE_MS_MIN)
+                && self.is_sealed(*number, page)
+        });
+        let mut numbers: Vec<u32> = pages.map(|(number, _)| number).collect();
+        if !numbers.is_empty() {
+            let with_exemplars: BTreeSet<u32> = self.pages_with_exemplars().collect();
+            numbers.retain(|number| !with_exemplars.contains(number));
+        }
+        numbers
+    }
+
+    /// Pages with series that have exemplars; some more than once. They stay in memory, as exemplars do.
+    pub(crate) fn pages_with_exemplars(&self) -> impl Iterator<Item = u32> {
+        self.exemplars.iter().map(|(_, series, _)| series / PAGE_LEN)
+    }
+
+    /// Whether a page gets no new series, and all of its samples are `idle_ms` older than the partition's newest.
+    fn is_idle(&self, number: u32, page: &Page, idle_ms: i64) -> bool {
+        let before_ms = self.counters.newest_ms.saturating_sub(idle_ms);
+        refs_of(number).end <= self.counters.next_ref
+            && page.open_chunks().iter().all(|open| open.last_ms() < before_ms)
+    }
+
+    /// Whether all samples of a page's series are in sealed chunks.
+    fn is_sealed(&self, number: u32, page: &Page) -> bool {
+        page.open_chunks().iter().all(|open| open.samples() == 0)
+            && self.late.range(refs_of(number)).next().is_none()
+            && self.histograms.range(refs_of(number)).next().is_none()
+            && self.starts.range(refs_of(number)).next().is_none()
+    }
+}
