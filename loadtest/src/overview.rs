@@ -14,6 +14,8 @@ pub(crate) const REPLICAS: usize = 3;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest wait for what was ordered: some copies are of many series.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(600);
+/// Days with millions of series take their time: a node rests three quarters of it.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// What `/api/v1/status/cluster` tells, as far as it matters here.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -93,21 +95,29 @@ impl Overview {
         url: &str,
         wanted: impl Fn(&Self) -> Option<T>,
     ) -> anyhow::Result<T> {
+        Self::await_within(url, CONVERGENCE_TIMEOUT, wanted)
+    }
+
+    fn await_within<T>(
+        url: &str,
+        timeout: Duration,
+        wanted: impl Fn(&Self) -> Option<T>,
+    ) -> anyhow::Result<T> {
         let client = QueryClient::with_timeout(url, TIMEOUT);
         let mut last = String::new();
-        let seen = await_some(CONVERGENCE_TIMEOUT, || {
+        let seen = await_some(timeout, || {
             let now = Self::ask(&client);
             last = format!("{now:?}");
             anyhow::Ok(now.ok().as_ref().and_then(&wanted))
         })?;
         seen.with_context(|| {
-            format!("the cluster is not as it should be after {CONVERGENCE_TIMEOUT:?}: {last}")
+            format!("the cluster is not as it should be after {timeout:?}: {last}")
         })
     }
 
     /// Waits until all samples before `left_ms` have left for the archive.
     pub(crate) fn await_left(url: &str, left_ms: i64) -> anyhow::Result<()> {
-        Self::await_that(url, |now| {
+        Self::await_within(url, HAND_OVER_TIMEOUT, |now| {
             let mut partitions = now.partitions.iter();
             let has_left = partitions.all(|one| one.left_ms.is_some_and(|left| left >= left_ms));
             (has_left && !now.partitions.is_empty()).then_some(())

@@ -39,7 +39,7 @@ pub(super) struct Churn {
     #[arg(long = "churn-series", default_value_t = 100, value_parser = clap::value_parser!(u32).range(10..=20_000))]
     hosts: u32,
     /// Hours of churn.
-    #[arg(long = "churn-hours", default_value_t = 96, value_parser = clap::value_parser!(u32).range(1..=240))]
+    #[arg(long = "churn-hours", default_value_t = 72, value_parser = clap::value_parser!(u32).range(1..=240))]
     hours: u32,
 }
 

@@ -221,7 +221,7 @@ impl Head {
 
 impl Wanted<'_> {
     /// The keys of the series that are filed under an hour, passing over what lies between refs that are far from each
-    /// other. With churn, most series have nothing in most windows, and to look there was most of a shipment's time.
+    /// other. With churn, most series have nothing in most windows: there they are not looked for.
     fn runs(&self, hour: i32) -> impl DoubleEndedIterator<Item = Range<ChunkKey>> {
         let window = hour - hour.rem_euclid(WINDOW_HOURS);
         let runs = self.series.chunk_by(|one, next| next.series - one.series <= GAP_MAX);
