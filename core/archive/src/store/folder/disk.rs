@@ -4,7 +4,7 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use object_store::path::Path as ObjectPath;
 use object_store::{ObjectMeta, PutResult};
@@ -15,15 +15,16 @@ use super::{e_tag, generic, meta};
 /// Where files are written before they are objects. No object's name may begin so.
 pub(super) const UNFINISHED: &str = ".unfinished";
 
-/// How often a folder is made anew that somebody else deleted because it was empty.
+/// How often a folder is made anew that another process deleted because it was empty.
 const NAMINGS_MAX: usize = 8;
 
 /// A folder with objects.
 #[derive(Debug)]
 pub(super) struct Disk {
     root: PathBuf,
-    /// Held while folders are made: who finds one there may rely on it after a power cut.
-    making: Mutex<()>,
+    /// Held while folders are deleted, and from when they are made until they have an object. So who finds one there may rely
+    /// on it after a power cut, and no thread loses the one that it has just made and synced, which takes long.
+    folders: Mutex<()>,
 }
 
 /// What happens when a name is taken.
@@ -58,7 +59,7 @@ impl Disk {
         }
         // Who may not write here learns it now.
         drop(Unfinished::begin(&root)?);
-        Ok(Self { root, making: Mutex::new(()) })
+        Ok(Self { root, folders: Mutex::new(()) })
     }
 
     pub(super) fn root(&self) -> &Path {
@@ -122,6 +123,7 @@ impl Disk {
             _ => {}
         }
         let parents = path.ancestors().skip(1).take_while(|parent| *parent != self.root);
+        let _folders = self.lock_folders();
         for parent in parents {
             if fs::remove_dir(parent).is_err() {
                 break;
@@ -154,12 +156,14 @@ impl Disk {
         let parent = target.parent().unwrap_or(&self.root);
         let mut tries = 0..NAMINGS_MAX;
         loop {
+            let folders = self.lock_folders();
             let named = self.make(parent).and_then(|()| match naming {
                 Naming::Create => fs::hard_link(file, target),
                 Naming::Replace => fs::rename(file, target),
             });
+            drop(folders);
             match named {
-                // Somebody has just deleted the last object there, and the folder with it.
+                // Another process has just deleted the last object there, and the folder with it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && tries.next().is_some() => {
                 }
                 Err(error) => return Err(error),
@@ -168,9 +172,12 @@ impl Disk {
         }
     }
 
+    fn lock_folders(&self) -> MutexGuard<'_, ()> {
+        self.folders.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Makes `folder` and those above it, on disk when this returns. Never the root: where that is gone, a disk is.
     fn make(&self, folder: &Path) -> io::Result<()> {
-        let _one_at_a_time = self.making.lock().unwrap_or_else(PoisonError::into_inner);
         let above = folder.ancestors().take_while(|folder| *folder != self.root);
         let missing: Vec<&Path> = above.take_while(|folder| !folder.is_dir()).collect();
         for folder in missing.into_iter().rev() {
