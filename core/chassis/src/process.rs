@@ -1,8 +1,11 @@
 //! What the kernel and the allocator say about this process: what it may use, and what it does, under the
 //! names every Prometheus client library uses, read at each scrape.
 
+mod cgroup;
+
 use std::fmt;
 use std::fs;
+use std::path::Path;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
@@ -31,10 +34,8 @@ pub fn resident_bytes() -> Option<u64> {
 /// `None` where neither can be told.
 #[must_use]
 pub fn usable_memory_bytes() -> Option<u64> {
-    // A cgroup without a limit says `max`. The second file is where the first version of cgroups has it.
-    let limit = |path| fs::read_to_string(path).ok()?.trim().parse::<u64>().ok();
-    let cgroup = limit("/sys/fs/cgroup/memory.max")
-        .or_else(|| limit("/sys/fs/cgroup/memory/memory.limit_in_bytes"));
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let cgroup = cgroup::memory_limit_bytes(Path::new("/sys/fs/cgroup"), &groups);
     let machine = fs::read_to_string("/proc/meminfo").ok();
     let machine = machine.and_then(|text| field_kib(&text, "MemTotal:"));
     cgroup.into_iter().chain(machine).min()
