@@ -45,6 +45,7 @@ mod head;
 mod histograms;
 mod index;
 mod late_samples;
+mod live_refs;
 mod lookup;
 mod metadata;
 pub mod misplaced;

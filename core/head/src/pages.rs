@@ -7,6 +7,7 @@
 use model::chunk::XorChunk;
 
 use crate::dirty_pages::PAGE_LEN;
+use crate::live_refs::LiveRefs;
 
 /// The most series of a partition; refs are never given twice.
 pub(crate) const REF_LIMIT: u32 = model::SeriesRef::LIMIT;
@@ -20,7 +21,7 @@ pub(crate) struct Pages {
 /// Up to 256 series; `series[i]` and `open[i]` are of the same one.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Page {
-    live: [u64; 4],
+    live: LiveRefs,
     series: Vec<Series>,
     open: Vec<XorChunk>,
     /// The pairs of all series, one after the other.
@@ -152,17 +153,16 @@ impl Series {
 impl Page {
     /// The places of the page's series, with the refs' places in the page.
     pub(crate) fn refs(&self, number: u32) -> impl Iterator<Item = (u32, usize)> {
-        let live = |slot: &u32| self.live[(slot / 64) as usize] >> (slot % 64) & 1 == 1;
-        (0..PAGE_LEN).filter(live).zip(0..).map(move |(slot, at)| (number * PAGE_LEN + slot, at))
+        self.live.slots().zip(0..).map(move |(slot, at)| (number * PAGE_LEN + slot, at))
     }
 
     /// How many series it has.
     pub(crate) fn len(&self) -> u32 {
-        self.live.iter().map(|word| word.count_ones()).sum()
+        self.live.count()
     }
 
-    /// Which of its refs live, a bit each.
-    pub(crate) const fn live(&self) -> [u64; 4] {
+    /// Which of its refs live.
+    pub(crate) const fn live(&self) -> LiveRefs {
         self.live
     }
 
@@ -219,13 +219,7 @@ impl Page {
         if !self.sparse {
             return ((slot as usize) < self.open.len()).then_some(slot as usize);
         }
-        let (word, bit) = ((slot / 64) as usize, slot % 64);
-        if self.live[word] >> bit & 1 == 0 {
-            return None;
-        }
-        let before: u32 = self.live[..word].iter().map(|word| word.count_ones()).sum();
-        let same = self.live[word] & ((1 << bit) - 1);
-        Some((before + same.count_ones()) as usize)
+        self.live.has(slot).then(|| self.live.count_before(slot) as usize)
     }
 
     fn push(&mut self, slot: u32, series: Series, pairs: &[u32]) {
@@ -234,7 +228,7 @@ impl Page {
             self.open.reserve_exact(PAGE_LEN as usize);
         }
         self.sparse |= slot as usize != self.series.len();
-        self.live[(slot / 64) as usize] |= 1 << (slot % 64);
+        self.live.insert(slot);
         self.pairs.extend_from_slice(pairs);
         let pairs_end = u32::try_from(self.pairs.len()).unwrap_or(u32::MAX);
         self.series.push(Series { pairs_end, ..series });
@@ -247,16 +241,11 @@ impl Page {
     fn remove(&mut self, dead: &[u32]) {
         let old = std::mem::take(self);
         self.changed = old.changed;
-        let mut places = (0..old.open.len()).zip(old.open.iter().cloned());
-        for slot in 0..PAGE_LEN {
-            if old.live[(slot / 64) as usize] >> (slot % 64) & 1 == 0 {
-                continue;
-            }
-            let Some((at, open)) = places.next() else { break };
+        for (at, slot) in old.live.slots().enumerate() {
             if dead.iter().all(|series| series % PAGE_LEN != slot) {
                 self.push(slot, old.series[at], old.pairs(at));
                 if let Some(last) = self.open.last_mut() {
-                    *last = open;
+                    last.clone_from(&old.open[at]);
                 }
             }
         }

@@ -10,6 +10,7 @@ use crate::checkpoint::page_records::{read_open_chunks, read_series};
 use crate::checkpoint::restore::{CONTRADICTION, MISSING};
 use crate::digest::hash_page;
 use crate::dirty_pages::PAGE_LEN;
+use crate::live_refs::LiveRefs;
 use crate::pages::Page;
 use crate::record::RecordError;
 use crate::sealed_chunks::window_hour;
@@ -22,8 +23,7 @@ const FILTER_WORDS: usize = 64;
 #[derive(Debug)]
 pub(crate) struct EvictedPage {
     number: u32,
-    /// Which of its refs live, a bit each.
-    live: [u64; 4],
+    live: LiveRefs,
     /// The earliest and the latest of the first hours of its series.
     first_hours: (i32, i32),
     /// The earliest and the latest of their newest samples.
@@ -66,7 +66,7 @@ impl EvictedPage {
 
     /// How many series it has.
     pub(crate) fn len(&self) -> u32 {
-        self.live.iter().map(|word| word.count_ones()).sum()
+        self.live.count()
     }
 
     /// Its part of the state's digest.
@@ -86,8 +86,7 @@ impl EvictedPage {
 
     /// Whether one of its refs lives.
     pub(super) const fn has(&self, series: u32) -> bool {
-        let slot = series % PAGE_LEN;
-        self.live[(slot / 64) as usize] >> (slot % 64) & 1 == 1
+        self.live.has(series % PAGE_LEN)
     }
 
     /// Whether one of its series may have this fingerprint.
