@@ -162,7 +162,7 @@ impl Stages {
             for fingerprint in frames.into_iter().flat_map(|frame| frame.new) {
                 let series = SeriesRef(u32::try_from(next).expect("few series"));
                 let learned = std::iter::once((fingerprint, series));
-                self.cache.learn(&self.routes, position, learned);
+                self.cache.learn(&self.routes, position, None, learned);
                 next += 1;
             }
         }

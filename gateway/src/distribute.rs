@@ -182,7 +182,8 @@ impl Distributor {
         dropped: impl Iterator<Item = Fingerprint>,
     ) {
         let SeriesLocation { position, series } = SeriesLocation::DROPPED;
-        let evicted = self.cache.learn(routes, position, dropped.map(|print| (print, series)));
+        let evicted =
+            self.cache.learn(routes, position, None, dropped.map(|print| (print, series)));
         self.metrics.count_evictions(evicted);
     }
 
@@ -279,7 +280,7 @@ impl Distributor {
             if ack.new_refs.len() == new.len() && known.count() > 0 {
                 let learned = new.into_iter().zip(ack.new_refs.iter().copied());
                 let learned = learned.filter(|(_, known)| known.0 < SeriesRef::LIMIT);
-                let evicted = self.cache.learn(routes, position, learned);
+                let evicted = self.cache.learn(routes, position, newest_ms, learned);
                 self.metrics.count_evictions(evicted);
             }
             merged.merge(ack);

@@ -9,19 +9,21 @@
 //! entries never exceeds the limit; the hash is keyed by a secret that never leaves the process, so
 //! nobody outside can make two series collide.
 
+mod sweep_timer;
 mod table;
 
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 
 use cluster::RoutingTable;
-use model::{SeriesRef, TenantId};
+use model::{SeriesRef, TenantId, TimestampMs};
 use parking_lot::{RwLock, RwLockReadGuard};
 use smallvec::SmallVec;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128_with_secret;
 
-use table::{Key, SWEEP_INTERVAL, Table};
+use sweep_timer::SWEEP_INTERVAL;
+use table::{Key, Table};
 
 /// Parts of the cache with their own lock, table and growth, so that an insert never stops all
 /// readers and only a sixteenth of the cache is twice in memory while it grows.
@@ -257,12 +259,13 @@ impl SeriesCache {
         locations.iter().flatten().count()
     }
 
-    /// Remembers the refs that a partition has given to new series, as far as there is room. Returns how many idle entries
-    /// were forgotten. Does nothing when the cache follows other routes by now.
+    /// Remembers the refs that a partition has given to new series of a request with samples up to `newest_ms`, as far as there
+    /// is room. Returns how many idle entries were forgotten. Does nothing when the cache follows other routes by now.
     pub(crate) fn learn(
         &self,
         routes: &Arc<RoutingTable>,
         position: u16,
+        newest_ms: Option<TimestampMs>,
         learned: impl Iterator<Item = (Fingerprint, SeriesRef)>,
     ) -> usize {
         let current = self.routes.read();
@@ -273,7 +276,7 @@ impl SeriesCache {
         learned
             .map(|(print, series)| {
                 let mut table = self.shards[print.shard()].write();
-                let evicted = table.sweep(now);
+                let evicted = table.sweep(now, newest_ms);
                 table.insert(print.key(), SeriesLocation { position, series });
                 evicted
             })

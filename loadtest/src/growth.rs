@@ -85,9 +85,7 @@ impl GrowthArgs {
             match curve {
                 Curve::Series => self.with_series(folder.path(), out)?,
                 Curve::Churn => {
-                    let flags = self.churn.flags();
-                    let (node, _) =
-                        self.start(folder.path(), &flags.each_ref().map(String::as_str))?;
+                    let (node, _) = self.start(folder.path(), &[&self.churn.flag()])?;
                     self.churn.run(&node, out)?;
                 }
                 Curve::Partitions => self.with_partitions(folder.path(), out)?,

@@ -1,5 +1,5 @@
 //! One part of the cache: an open-addressing table that grows by a quarter and forgets what nobody
-//! has asked for in ten minutes.
+//! has asked for between two sweeps.
 //!
 //! A slot has 20 bytes and a table is between 64 % and 80 % full, so an entry costs 25 to 31 bytes.
 //! (A power-of-two table would need up to twice that, at the worst moment.) A key's home is its
@@ -9,11 +9,11 @@
 //! making room for each newcomer left a table with four fifths of the series a quarter of its hits.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-use model::SeriesRef;
+use model::{SeriesRef, TimestampMs};
 use tokio::time::Instant;
 
+use super::sweep_timer::SweepTimer;
 use super::{CacheSize, SeriesLocation};
 
 /// The part of a fingerprint that is kept.
@@ -25,16 +25,13 @@ const SLOTS_MIN: usize = 64;
 /// Slots that a look-up compares at once.
 const NEAR_SLOTS: usize = 4;
 
-/// The least time between two sweeps. Twice the default lookback, which few series leave without a sample.
-pub(super) const SWEEP_INTERVAL: Duration = Duration::from_mins(10);
-
 /// See the module's documentation.
 #[derive(Debug)]
 pub(super) struct Table {
     slots: Vec<Slot>,
     entries: usize,
     entries_max: usize,
-    next_sweep: Instant,
+    timer: SweepTimer,
 }
 
 #[derive(Debug, Default)]
@@ -51,7 +48,7 @@ struct Slot {
 
 impl Table {
     pub(super) const fn new(entries_max: usize, next_sweep: Instant) -> Self {
-        Self { slots: Vec::new(), entries: 0, entries_max, next_sweep }
+        Self { slots: Vec::new(), entries: 0, entries_max, timer: SweepTimer::new(next_sweep) }
     }
 
     /// Brings the slots where `key` would be into the CPU's cache. They lie in two of its lines, and to wait for the
@@ -108,11 +105,10 @@ impl Table {
     }
 
     /// If it is time for that, forgets what was not hit since the last sweep, and shrinks. Returns how many entries those were.
-    pub(super) fn sweep(&mut self, now: Instant) -> usize {
-        if now < self.next_sweep {
+    pub(super) fn sweep(&mut self, now: Instant, newest_ms: Option<TimestampMs>) -> usize {
+        if !self.timer.is_due(now, newest_ms) {
             return 0;
         }
-        self.next_sweep = now + SWEEP_INTERVAL;
         let was_hit = |slot: &Slot| slot.was_hit.load(Ordering::Relaxed);
         let kept = self.slots.iter().filter(|slot| was_hit(slot)).count();
         let idle = self.entries - kept;

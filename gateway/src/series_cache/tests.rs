@@ -20,7 +20,12 @@ fn routes(epoch: u64, generations: &[u64]) -> Arc<RoutingTable> {
 fn cache(routes: &Arc<RoutingTable>) -> SeriesCache {
     let cache = SeriesCache::new(1_000, Arc::clone(routes));
     for (position, name, series) in [(0, "a", 10), (1, "b", 20)] {
-        cache.learn(routes, position, std::iter::once((print(&cache, name), SeriesRef(series))));
+        cache.learn(
+            routes,
+            position,
+            None,
+            std::iter::once((print(&cache, name), SeriesRef(series))),
+        );
     }
     cache
 }
@@ -79,7 +84,7 @@ fn a_request_that_still_goes_by_old_routes_neither_reads_nor_writes() {
     let cache = cache(&before);
     cache.follow(&after);
     assert_eq!(known(&cache, &before), [None, None, None]);
-    cache.learn(&before, 1, std::iter::once((print(&cache, "b"), SeriesRef(20))));
+    cache.learn(&before, 1, None, std::iter::once((print(&cache, "b"), SeriesRef(20))));
     assert_eq!(known(&cache, &after), [Some((0, 10)), None, None]);
 }
 
@@ -95,12 +100,22 @@ fn tenants_do_not_share_series_and_processes_do_not_share_secrets() {
 
 /// Looks up series in turn and learns those that are missing, as writes do. Returns how many were known.
 fn write(cache: &SeriesCache, routes: &Arc<RoutingTable>, series: Range<u32>) -> usize {
+    write_at(cache, routes, series, None)
+}
+
+/// The same for samples up to `newest_ms`.
+fn write_at(
+    cache: &SeriesCache,
+    routes: &Arc<RoutingTable>,
+    series: Range<u32>,
+    newest_ms: Option<TimestampMs>,
+) -> usize {
     let mut locations = Vec::new();
     let write_one = |i: u32| {
         let print = print(cache, &i.to_string());
         let known = cache.probe(routes, &[print], &mut locations);
         if known == 0 {
-            cache.learn(routes, 0, std::iter::once((print, SeriesRef(i))));
+            cache.learn(routes, 0, newest_ms, std::iter::once((print, SeriesRef(i))));
         }
         known
     };
@@ -127,5 +142,20 @@ async fn with_churn_the_cache_has_the_series_of_the_last_minutes() {
         tokio::time::advance(Duration::from_mins(1)).await;
         assert_eq!(write(&cache, &routes, ended..ended + 1_000), 800);
         assert!(cache.size().entries <= 1_000 + 21 * 200, "{:?}", cache.size());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn hours_of_churn_in_an_instant_leave_room_for_the_living_series() {
+    let routes = routes(1, &[1, 1]);
+    let cache = SeriesCache::new(16_000, Arc::clone(&routes));
+    write_at(&cache, &routes, 0..1_000, Some(0));
+    for minute in 1..200_u32 {
+        let (ended, newest_ms) = (minute * 200, i64::from(minute) * 60_000);
+        assert_eq!(
+            write_at(&cache, &routes, ended..ended + 1_000, Some(newest_ms)),
+            800,
+            "{minute}"
+        );
     }
 }

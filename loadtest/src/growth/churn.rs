@@ -30,7 +30,7 @@ const ROUND_MINUTES: u32 = 10;
 const ROUND_TICKS: u32 = 2;
 const SENDERS: usize = 4;
 /// The hours of the first day after which there is a row. Later ones have one each.
-const FIRST_ROWS: [u32; 6] = [1, 2, 3, 4, 6, 12];
+const FIRST_ROWS: [u32; 8] = [1, 2, 3, 4, 6, 9, 12, 18];
 
 /// How large the fleet is, and for how long it runs.
 #[derive(Debug, Clone, Copy, clap::Args)]
@@ -46,14 +46,9 @@ pub(super) struct Churn {
 // === impl Churn ===
 
 impl Churn {
-    /// The node's flags. Time runs faster here, and two things go by the clock instead of the samples.
-    pub(super) fn flags(self) -> [String; 2] {
-        // The gateway forgets a series after two rounds at most.
-        let cached = self.hosts * HOST_SERIES * 6 / 5;
-        [
-            format!("--ingester.checkpoint-interval-ms={}", self.hosts.max(1_000)),
-            format!("--gateway.series-cache-entries-max={cached}"),
-        ]
+    /// The node's flag. Time runs faster here, and checkpoints go by the clock instead of the samples.
+    pub(super) fn flag(self) -> String {
+        format!("--ingester.checkpoint-interval-ms={}", self.hosts.max(1_000))
     }
 
     /// Sends the hours to a new node, and prints some rows.

@@ -1,10 +1,12 @@
 //! The table against a map, and what it keeps when it is full.
 
 use std::collections::{HashMap, HashSet};
+use std::time::Duration;
 
 use proptest::prelude::{Strategy, any, prop, prop_assert_eq, prop_oneof, proptest};
 
 use super::*;
+use crate::series_cache::sweep_timer::SWEEP_INTERVAL;
 
 fn location(position: u16, series: u32) -> SeriesLocation {
     SeriesLocation { position, series: SeriesRef(series) }
@@ -67,7 +69,7 @@ proptest! {
                         model.retain(|k, _| used.contains(k));
                         used.clear();
                     }
-                    prop_assert_eq!(table.sweep(now), before - model.len());
+                    prop_assert_eq!(table.sweep(now, None), before - model.len());
                 }
             }
             prop_assert_eq!(table.size().entries, model.len());
@@ -94,8 +96,8 @@ fn the_memory_of_forgotten_entries_is_given_back() {
     for i in 0..10_000 {
         table.insert(key(i), location(0, i));
     }
-    assert_eq!(table.sweep(now), 0);
+    assert_eq!(table.sweep(now, None), 0);
     assert_eq!((0..1_000).filter_map(|i| table.find(key(i))).count(), 1_000);
-    assert_eq!(table.sweep(now + SWEEP_INTERVAL), 9_000);
+    assert_eq!(table.sweep(now + SWEEP_INTERVAL, None), 9_000);
     assert_eq!(table.size(), CacheSize { entries: 1_000, bytes: 30_000 });
 }
