@@ -23,8 +23,6 @@ pub(crate) struct Archive {
     pub(crate) turn: Arc<Mutex<()>>,
 }
 
-// === impl Archive ===
-
 impl Archive {
     pub(crate) fn new(store: ArchiveStore, clock: Arc<dyn Clock>) -> Self {
         Self {

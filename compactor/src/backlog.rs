@@ -25,8 +25,6 @@ pub(crate) async fn days_in(table: &DeltaTable) -> Result<BTreeMap<Day, TableDay
     Ok(days_of(snapshot.iter().flat_map(|table| table.files()).map(|file| &**file)))
 }
 
-// === impl Backlog ===
-
 impl Backlog {
     /// Notes that a day was made, or that it cannot be.
     pub(crate) fn note(&mut self, day: Day) {

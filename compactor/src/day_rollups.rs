@@ -17,8 +17,6 @@ pub(crate) struct DayRollups<R> {
     tiers: [RolledValues<R>; 3],
 }
 
-// === impl DayRollups ===
-
 impl<R: SampleRollup> DayRollups<R> {
     /// Makes rollups of the samples of a day by `of`, and forgets what was there.
     pub(crate) fn roll_up(

@@ -31,8 +31,6 @@ pub(crate) trait Bits {
     fn live(&self) -> u64;
 }
 
-// === impl Digest ===
-
 impl Digest {
     /// Adds a series; nothing if it has no samples.
     pub(crate) fn add<V: Bits>(&mut self, labels: &Labels, samples: DaySamples<'_, V>) {

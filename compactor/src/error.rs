@@ -16,8 +16,6 @@ pub(crate) enum MergeError {
     Other(#[from] Failure),
 }
 
-// === impl MergeError ===
-
 impl MergeError {
     /// What went wrong with the input at this place.
     pub(crate) fn of_input(at: usize) -> impl Fn(ArchiveError) -> Self {

@@ -24,8 +24,6 @@ pub(crate) struct History {
     taken: BTreeMap<ShippedSpan, u64>,
 }
 
-// === impl History ===
-
 impl History {
     /// Reads what has ended since.
     pub(crate) async fn follow(&mut self, merges: &Merges) -> Result<(), ArchiveError> {

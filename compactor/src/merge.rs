@@ -60,8 +60,6 @@ struct OpenMerge<'a> {
     is_stuck: bool,
 }
 
-// === impl Merger ===
-
 impl Merger {
     /// Works on `archive`. Nobody looks at its metrics yet.
     pub(crate) fn new(archive: Archive) -> Self {

@@ -23,8 +23,6 @@ pub(crate) struct CompactorMetrics {
     pub(crate) waiting: Gauge,
 }
 
-// === impl CompactorMetrics ===
-
 impl CompactorMetrics {
     /// Registers everything; once a process.
     pub(crate) fn register(&self, registry: &mut Registry) {

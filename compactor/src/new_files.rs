@@ -29,8 +29,6 @@ pub(crate) fn differs(table: &DeltaTable, what: &str) -> Failure {
     Failure::new(FailureKind::Corrupt, "err-varve-archive-file-damaged", text)
 }
 
-// === impl NewFiles ===
-
 impl<T: Table<Value: Bits>> NewFiles<T> {
     pub(crate) fn new(
         archive: &Archive,

@@ -12,8 +12,6 @@ pub(crate) struct NextSeries {
     pub(crate) run: usize,
 }
 
-// === impl NextSeries ===
-
 impl Ord for NextSeries {
     fn cmp(&self, other: &Self) -> Ordering {
         compare_series(&self.labels, &other.labels).then(self.run.cmp(&other.run))

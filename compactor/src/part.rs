@@ -57,8 +57,6 @@ pub(crate) struct Part<'a> {
     pub(crate) distributions: &'a Distributions,
 }
 
-// === impl Part ===
-
 impl Part<'_> {
     /// Whether the tenant's tables have this merge, or a later one.
     pub(crate) async fn is_committed(&self) -> Result<bool, MergeError> {

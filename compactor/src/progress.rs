@@ -31,8 +31,6 @@ pub(crate) struct Progress {
     done: Arc<AtomicU64>,
 }
 
-// === impl Progress ===
-
 impl Progress {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, part: Arc::default(), done: Arc::default() }

@@ -116,8 +116,6 @@ const fn hint(tier: Tier) -> &'static str {
     }
 }
 
-// === impl Retention ===
-
 impl Retention {
     /// What holds unless a configuration file says otherwise: raw samples are kept for `raw`.
     #[must_use]
@@ -245,8 +243,6 @@ fn with(inherited: &Ages, set: &TierAges) -> Result<Ages, Reason> {
     Ok(ages)
 }
 
-// === impl Override ===
-
 impl Override {
     fn read(one: &RetentionOverride, inherited: &Ages, before: &[Self]) -> Result<Self, Reason> {
         let series = ChosenSeries::read(one.tenant.as_deref(), one.selector.as_deref())?;
@@ -262,8 +258,6 @@ impl Override {
     }
 }
 
-// === impl TenantRetention ===
-
 impl TenantRetention<'_> {
     /// What a tier keeps of a day, when `archived` is the newest one, which stays whole.
     pub(crate) fn kept(&self, tier: Tier, day: Day, archived: Day) -> KeptSeries<'_> {
@@ -275,8 +269,6 @@ impl TenantRetention<'_> {
         KeptSeries { selectors: selectors.collect() }
     }
 }
-
-// === impl KeptSeries ===
 
 impl KeptSeries<'_> {
     /// Whether none has to go.

@@ -55,8 +55,6 @@ struct ArchiveWork {
     progress: Progress,
 }
 
-// === impl Compactor ===
-
 impl Compactor {
     /// Begins to work on the archive in `store`, which is this cluster's, until it hears of another one. Ends with the
     /// context's tasks.
@@ -135,8 +133,6 @@ impl Compactor {
     }
 }
 
-// === impl ArchiveWork ===
-
 impl ArchiveWork {
     /// Works on the newest of `stores`. What was begun on another one is broken off, as by a crash.
     async fn follow(&self, mut stores: watch::Receiver<Option<ArchiveStore>>) {
@@ -178,8 +174,6 @@ async fn work(config: Config, merger: Merger) {
         () = upkeep.run() => {}
     }
 }
-
-// === impl Looker ===
 
 impl Looker {
     pub(crate) fn new(merger: Merger) -> Self {

@@ -39,8 +39,6 @@ pub(crate) struct Upkeep {
 /// How many bytes the days of all tables have.
 type DayBytes = BTreeMap<Day, u64>;
 
-// === impl Upkeep ===
-
 impl Upkeep {
     pub(crate) const fn new(config: Config, archive: Archive, metrics: CompactorMetrics) -> Self {
         Self { config, archive, metrics }

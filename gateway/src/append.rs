@@ -45,8 +45,6 @@ struct Position {
     histogram: usize,
 }
 
-// === impl TimeSeriesSource ===
-
 impl<'a> TimeSeriesSource<'a> {
     pub(crate) fn new(series: &'a [TimeSeries], buckets_max: usize) -> Self {
         let (start, next) = Default::default();

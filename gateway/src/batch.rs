@@ -158,8 +158,6 @@ pub(crate) struct SentHistogram {
     pub(crate) value: Histogram,
 }
 
-// === impl Batch ===
-
 impl Batch {
     pub(crate) fn clear(&mut self) {
         self.fingerprints.clear();
@@ -252,8 +250,6 @@ impl Batch {
     }
 }
 
-// === impl BatchSeries ===
-
 impl BatchSeries {
     /// Whether it has samples without starts only, as nearly all have.
     #[inline]
@@ -270,8 +266,6 @@ impl BatchSeries {
         u64::from(self.samples) + u64::from(self.histograms)
     }
 }
-
-// === impl ByteRange ===
 
 impl ByteRange {
     #[inline]

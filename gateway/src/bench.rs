@@ -46,8 +46,6 @@ pub struct Stages {
 #[derive(Debug)]
 pub struct Probes(Vec<Vec<Fingerprint>>);
 
-// === impl Stages ===
-
 impl Stages {
     /// An empty cache over `partitions` partitions, for requests of remote write 1.0.
     #[must_use]

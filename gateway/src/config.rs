@@ -109,8 +109,6 @@ pub struct Config {
     pub limits: Option<LimitsWatch>,
 }
 
-// === impl Config ===
-
 impl Config {
     /// Checks that the settings can work.
     ///

@@ -90,8 +90,6 @@ struct PartitionAck {
     written: Option<Written>,
 }
 
-// === impl Distributor ===
-
 impl Distributor {
     pub(crate) fn new(
         client: Arc<dyn IngesterClient>,
@@ -289,8 +287,6 @@ impl Distributor {
     }
 }
 
-// === impl WriteError ===
-
 impl WriteError {
     /// The failure to answer with.
     pub(crate) fn failure(&self) -> Failure {
@@ -302,8 +298,6 @@ impl WriteError {
         }
     }
 }
-
-// === impl WriteOutcome ===
 
 impl WriteOutcome {
     /// Samples and histograms that the write had.
@@ -332,8 +326,6 @@ impl WriteOutcome {
             };
     }
 }
-
-// === impl PartitionAck ===
 
 impl PartitionAck {
     fn merge(&mut self, ack: AppendAck) {

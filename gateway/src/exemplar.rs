@@ -19,8 +19,6 @@ pub(crate) struct SentExemplar<'a> {
     labels: SmallVec<[SentLabel<'a>; 4]>,
 }
 
-// === impl SentExemplar ===
-
 impl<'a> SentExemplar<'a> {
     pub(crate) fn push_label(&mut self, label: SentLabel<'a>) {
         // More than that cannot be within the limit of characters, since a name has one at least. One too many is

@@ -138,8 +138,6 @@ enum Rest<'p> {
     Protobuf(Box<Families<'p>>),
 }
 
-// === impl PageReader ===
-
 impl<'p> PageReader<'p> {
     pub(crate) fn new(page: &'p [u8], format: Format, forms: HistogramForms) -> Self {
         let rest = match format {

@@ -75,8 +75,6 @@ pub(crate) struct HaSender {
     pub(crate) timestamp_ms: Option<TimestampMs>,
 }
 
-// === impl HaSender ===
-
 impl HaSender {
     /// `None` unless the series has both labels that a tenant's limits name.
     pub(crate) fn of(
@@ -91,8 +89,6 @@ impl HaSender {
         Some(Self { pair, replica: replica.into(), timestamp_ms: first.timestamp_ms })
     }
 }
-
-// === impl HaTracker ===
 
 impl HaTracker {
     pub(crate) fn new(

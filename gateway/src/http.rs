@@ -69,8 +69,6 @@ pub(crate) struct WriteApi {
     pair_detector: PairDetector,
 }
 
-// === impl WriteApi ===
-
 impl WriteApi {
     pub(crate) fn new(
         config: Config,

@@ -63,8 +63,6 @@ pub(crate) enum InvalidLabels<'a> {
 #[derive(Debug)]
 pub(crate) struct CheckedLabels<'a>(SmallVec<[(&'a str, &'a str); USUAL_LABELS]>);
 
-// === impl LabelLimits ===
-
 impl LabelLimits {
     /// Those of one tenant.
     pub(crate) const fn of(limits: &TenantLimits) -> Self {
@@ -75,8 +73,6 @@ impl LabelLimits {
         }
     }
 }
-
-// === impl SentLabels ===
 
 impl<'a> SentLabels<'a> {
     /// Gathers the labels of one series.
@@ -208,8 +204,6 @@ impl fmt::Display for SentLabels<'_> {
     }
 }
 
-// === impl InvalidLabels ===
-
 impl InvalidLabels<'_> {
     /// The reason that metrics count it by.
     pub(crate) const fn reason(&self) -> Reason {
@@ -222,8 +216,6 @@ impl InvalidLabels<'_> {
         }
     }
 }
-
-// === impl CheckedLabels ===
 
 impl CheckedLabels<'_> {
     /// The slot of their series.

@@ -66,8 +66,6 @@ struct LimitedLabels {
 #[derive(Debug)]
 struct CacheSizeCollector(Weak<Distributor>);
 
-// === impl GatewayMetrics ===
-
 impl GatewayMetrics {
     /// Registers everything; once a process.
     pub(crate) fn register(&self, registry: &mut Registry, distributor: &Arc<Distributor>) {

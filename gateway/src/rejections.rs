@@ -66,8 +66,6 @@ pub(crate) enum InvalidHistogram {
     TooMany { limit: usize },
 }
 
-// === impl Reason ===
-
 impl Reason {
     /// The immutable id.
     pub(crate) const fn id(self) -> &'static str {
@@ -111,8 +109,6 @@ impl Reason {
     }
 }
 
-// === impl InvalidHistogram ===
-
 impl InvalidHistogram {
     /// The reason that metrics count it by.
     pub(crate) const fn reason(&self) -> Reason {
@@ -122,8 +118,6 @@ impl InvalidHistogram {
         }
     }
 }
-
-// === impl Rejections ===
 
 impl Rejections {
     /// Counts `n` samples that were refused for one reason. The text is made for the first only: a

@@ -75,8 +75,6 @@ pub(crate) enum DecodeError {
     TooManySamples { limit: usize },
 }
 
-// === impl DecodeError ===
-
 impl DecodeError {
     /// The failure to answer with.
     pub(crate) fn failure(&self) -> Failure {

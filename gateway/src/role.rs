@@ -34,8 +34,6 @@ pub enum Error {
     Config(#[from] RangeError),
 }
 
-// === impl Gateway ===
-
 impl Gateway {
     /// A gateway that sends to `client`; registers its metrics.
     ///

@@ -99,8 +99,6 @@ struct Shared {
     has_tenants: bool,
 }
 
-// === impl Scraper ===
-
 impl Scraper {
     /// Begins to follow the settings, and scrapes.
     pub(crate) fn start(
@@ -139,8 +137,6 @@ impl Scraper {
         Self { shared }
     }
 }
-
-// === impl Shared ===
 
 impl Shared {
     async fn follow(self: &Arc<Self>, mut settings: watch::Receiver<Arc<ScrapeSettings>>) {

@@ -79,8 +79,6 @@ pub(crate) struct CacheSize {
     pub(crate) bytes: usize,
 }
 
-// === impl SeriesLocation ===
-
 impl SeriesLocation {
     /// Of a scraped series that relabeling drops. No partition has this position.
     pub(crate) const DROPPED: Self = Self { position: u16::MAX, series: SeriesRef(0) };
@@ -89,8 +87,6 @@ impl SeriesLocation {
         self.position == Self::DROPPED.position
     }
 }
-
-// === impl CacheView ===
 
 impl<'a> CacheView<'a> {
     /// Hashes the labels of the request's tenant.
@@ -127,8 +123,6 @@ impl<'a> CacheView<'a> {
     }
 }
 
-// === impl LabelHasher ===
-
 impl LabelHasher<'_> {
     /// The fingerprint of one series' label fields.
     #[inline]
@@ -136,8 +130,6 @@ impl LabelHasher<'_> {
         Fingerprint(xxh3_128_with_secret(label_fields, self.secret) ^ self.owner)
     }
 }
-
-// === impl Fingerprint ===
 
 impl Fingerprint {
     /// Some of its bits.
@@ -173,8 +165,6 @@ impl Fingerprint {
         [self.0 as u32, (self.0 >> 32) as u32, (self.0 >> 64) as u32]
     }
 }
-
-// === impl SeriesCache ===
 
 impl SeriesCache {
     /// An empty cache of at most `entries_max` series, which grows as it needs to.

@@ -51,8 +51,6 @@ pub(crate) enum AdminCommand {
     Enable(ClusterFeature),
 }
 
-// === impl AdminCommand ===
-
 impl AdminCommand {
     /// Reads what `POST /api/v1/cluster/{name}` asks for; `None` when there is no such order.
     ///

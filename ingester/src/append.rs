@@ -103,8 +103,6 @@ struct Waiting {
     answer: oneshot::Sender<Result<AppendAck, Failure>>,
 }
 
-// === impl Appender ===
-
 impl Appender {
     /// Starts taking frames.
     pub(crate) fn start(parts: AppenderParts, tasks: &Tasks) -> Arc<Self> {

@@ -18,8 +18,6 @@ pub(crate) struct OwnClock {
     ahead_ms: Arc<AtomicI64>,
 }
 
-// === impl OwnClock ===
-
 impl OwnClock {
     /// Nothing is known to contradict `clock`.
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {

@@ -40,8 +40,6 @@ pub struct MoveProgress {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MoveStatus(Arc<Mutex<Option<MoveProgress>>>);
 
-// === impl ArchiveUse ===
-
 impl ArchiveUse {
     pub(crate) const fn new(config: &Config, topology: TopologyWatch) -> Self {
         Self { is_configured: config.has_archive, topology }
@@ -56,15 +54,11 @@ impl ArchiveUse {
     }
 }
 
-// === impl MoveStatus ===
-
 impl MoveStatus {
     pub(crate) fn get(&self) -> Option<MoveProgress> {
         self.0.lock().clone()
     }
 }
-
-// === impl Ingester ===
 
 impl Ingester {
     /// This node's id.

@@ -121,8 +121,6 @@ pub struct Config {
     pub limits: Option<LimitsWatch>,
 }
 
-// === impl Config ===
-
 impl Config {
     /// Resident memory beyond which writes are refused: as set, or what suits the machine.
     #[must_use]

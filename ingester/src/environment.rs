@@ -20,8 +20,6 @@ pub(crate) struct NodeEnvironment {
     meta: OnceLock<Weak<Meta>>,
 }
 
-// === impl NodeEnvironment ===
-
 impl NodeEnvironment {
     /// Nobody is known to have left yet.
     pub(crate) fn new(topology: TopologyWatch, gate: Gate, metrics: MessageMetrics) -> Self {

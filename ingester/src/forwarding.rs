@@ -90,8 +90,6 @@ enum Obstacle {
     Failure(#[from] Failure),
 }
 
-// === impl Ingester ===
-
 impl Ingester {
     /// Has what this node's partitions store forwarded as `settings` say, also when these change. Once a process.
     pub fn forward(self: &Arc<Self>, settings: watch::Receiver<Arc<ForwardSettings>>) {
@@ -128,8 +126,6 @@ impl Ingester {
     }
 }
 
-// === impl ForwardingTask ===
-
 impl ForwardingTask {
     async fn end(&self) {
         self.stop.cancel();
@@ -145,8 +141,6 @@ impl Drop for ForwardingTask {
         self.stop.cancel();
     }
 }
-
-// === impl Forwarding ===
 
 impl Forwarding {
     async fn run(mut self, stop: CancellationToken) {

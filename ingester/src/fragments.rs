@@ -131,8 +131,6 @@ pub(crate) fn at_once<T>(attempt: impl FnOnce() -> Option<T>) -> Option<T> {
     catch_unwind(AssertUnwindSafe(attempt)).unwrap_or_default()
 }
 
-// === impl QueryLimits ===
-
 impl QueryLimits {
     /// What `config` allows.
     pub(crate) fn of(config: &Config) -> Self {
@@ -145,8 +143,6 @@ impl QueryLimits {
         }
     }
 }
-
-// === impl Job ===
 
 impl Job {
     fn new(
@@ -300,8 +296,6 @@ impl Drop for Job {
         self.fragment.account.release(*self.bytes.get_mut());
     }
 }
-
-// === impl MessageStream ===
 
 impl MessageStream {
     fn stream(mut self) -> FragmentStream {

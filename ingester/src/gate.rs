@@ -104,8 +104,6 @@ struct Figures {
     memory_bytes: Option<u64>,
 }
 
-// === impl Disk ===
-
 impl Disk {
     /// What has to be free for writes.
     fn reserve_bytes(self) -> u64 {
@@ -116,8 +114,6 @@ impl Disk {
         self.free_bytes < self.reserve_bytes()
     }
 }
-
-// === impl Gate ===
 
 impl Gate {
     /// An open gate. `memory_limit_bytes` is the most resident memory.
@@ -224,8 +220,6 @@ impl Gate {
     }
 }
 
-// === impl Shared ===
-
 impl Shared {
     /// The most resident memory with which new series are taken.
     const fn series_limit_bytes(&self) -> u64 {
@@ -237,8 +231,6 @@ fn shortage(used_bytes: Option<u64>, what: &'static str, limit_bytes: u64) -> Op
     let used_bytes = used_bytes.filter(|used_bytes| *used_bytes > limit_bytes)?;
     Some(Shortage { what, used_bytes, limit_bytes })
 }
-
-// === impl System ===
 
 impl System {
     /// Measures the volume of `folder` and this process.

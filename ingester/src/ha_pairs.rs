@@ -37,8 +37,6 @@ pub(crate) struct HeardHaPairs(Arc<Mutex<Option<(Candidate, LiveHaPairs)>>>);
 #[derive(Debug, Clone)]
 pub(crate) struct MetaHaPairs(Weak<Ingester>);
 
-// === impl HeardHaPairs ===
-
 impl HeardHaPairs {
     /// Notes whom a gateway has heard. `leader` is this node, in the term in which it leads.
     fn hear(
@@ -66,8 +64,6 @@ impl HeardHaPairs {
         Some(HaPairStatus { election, silence, newest_ms })
     }
 }
-
-// === impl MetaHaPairs ===
 
 impl MetaHaPairs {
     pub(crate) fn new(ingester: &Arc<Ingester>) -> Self {

@@ -125,8 +125,6 @@ pub(crate) fn start(ingester: &Arc<Ingester>, store: ArchiveStore) -> HandOverTa
     HandOverTask { _is_wanted: is_wanted }
 }
 
-// === impl HandOver ===
-
 impl HandOver {
     /// Hands over what the partitions of `ingester` have to `store`.
     pub(crate) fn new(ingester: &Arc<Ingester>, store: ArchiveStore) -> Self {

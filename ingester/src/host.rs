@@ -60,8 +60,6 @@ pub(crate) struct Host {
     pub(crate) hand_over: HandOverStatus,
 }
 
-// === impl Host ===
-
 impl Host {
     /// Has no replicas yet.
     pub(crate) fn new(

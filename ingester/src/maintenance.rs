@@ -85,8 +85,6 @@ struct Retention {
     archive: ArchiveUse,
 }
 
-// === impl Checkpointing ===
-
 impl Checkpointing {
     async fn run(self) {
         let mut dues = BTreeMap::new();
@@ -133,8 +131,6 @@ async fn checkpoint(local: &LocalPartition, due: Due) -> Option<Due> {
     Some(Due { at: Instant::now() + RETRY_INTERVAL, has_failed: true })
 }
 
-// === impl Due ===
-
 impl Due {
     const fn at(at: Instant) -> Self {
         Self { at, has_failed: false }
@@ -145,8 +141,6 @@ impl Due {
         now >= self.at || has_much && !self.has_failed
     }
 }
-
-// === impl Retention ===
 
 impl Retention {
     async fn run(self) {

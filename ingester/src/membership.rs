@@ -69,8 +69,6 @@ pub(crate) struct Advertised<'a> {
     pub(crate) bound: SocketAddr,
 }
 
-// === impl ClusterMembership ===
-
 impl ClusterMembership {
     /// Listens for other nodes, if there are to be any. `known` is who the node is by its disk: it has to say so
     /// from its first answer on, or a node that lost its disk might take it for one without a cluster, and found
@@ -248,8 +246,6 @@ impl ClusterMembership {
         Advertised { configured, bound: self.server.local_address() }
     }
 }
-
-// === impl Advertised ===
 
 impl Advertised<'_> {
     /// The address to tell others; `own_name` is the node's entry among the peers.

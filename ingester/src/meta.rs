@@ -75,8 +75,6 @@ pub(crate) struct Meta {
     stored_epoch: AtomicU64,
 }
 
-// === impl Meta ===
-
 impl Meta {
     /// The table as the last checkpoint of `stid` has it. Publishes to `topology`.
     ///

@@ -43,8 +43,6 @@ struct RefusedMessage {
     reason: &'static str,
 }
 
-// === impl MessageMetrics ===
-
 impl MessageMetrics {
     /// Registers the metrics.
     pub(crate) fn register(registry: &mut Registry) -> Self {
@@ -109,8 +107,6 @@ struct Repair {
     reason: &'static str,
 }
 
-// === impl Repaired ===
-
 impl Repaired {
     const ALL: [Self; 3] = [Self::Damaged, Self::Diverged, Self::Reverted];
 
@@ -123,8 +119,6 @@ impl Repaired {
         }
     }
 }
-
-// === impl RepairMetrics ===
 
 impl RepairMetrics {
     /// Registers the metrics.
@@ -198,8 +192,6 @@ pub(crate) struct IngesterMetrics {
     partitions: LocalPartitionsView,
     state: Weak<dyn StateStore>,
 }
-
-// === impl IngesterMetrics ===
 
 impl IngesterMetrics {
     /// Registers a collector over `partitions`.

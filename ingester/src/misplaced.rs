@@ -121,8 +121,6 @@ async fn find(
     Ok(blocking::run(move || head.find_misplaced(&own, page, LOOKED_AT)).await??)
 }
 
-// === impl Mover ===
-
 impl Mover {
     async fn run(mut self) {
         let mut pause = FIRST;
@@ -198,8 +196,6 @@ impl Mover {
         obstacle.map_or(Ok(()), Err)
     }
 }
-
-// === impl MoveError ===
 
 impl MoveError {
     /// Whether other series would fare no better at this moment.

@@ -33,8 +33,6 @@ use crate::planted::{self, Bug};
 use crate::role::Ingester;
 use crate::split::reads;
 
-// === impl Ingester ===
-
 impl Ingester {
     /// A caller with older routes may lack a partition that has taken over some of the series.
     fn check_epoch(&self, epoch: u64) -> Result<(), NodeError> {

@@ -137,8 +137,6 @@ pub(crate) async fn open(
     Ok(Opened { opener, meta, partitions, membership })
 }
 
-// === impl Opener ===
-
 impl Opener {
     async fn open_meta(
         &self,

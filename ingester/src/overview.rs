@@ -178,8 +178,6 @@ pub(crate) fn report(local: &LocalPartition) -> ReplicaReport {
     }
 }
 
-// === impl Overview ===
-
 impl Overview {
     /// Asks every node what it has; `node` is this one, and has `here`.
     pub(crate) async fn gather(meta: &MetaAccess, node: u64, here: &[LocalPartition]) -> Self {
@@ -256,8 +254,6 @@ impl Overview {
         }
     }
 }
-
-// === impl PartitionOverview ===
 
 impl PartitionOverview {
     fn new(partition: &Partition, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> Self {

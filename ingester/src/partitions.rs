@@ -41,16 +41,12 @@ pub(crate) struct ArchiveProgress {
 #[derive(Debug, Clone)]
 pub(crate) struct LocalPartitionsView(Weak<ArcSwap<BTreeMap<PartitionId, LocalPartition>>>);
 
-// === impl LocalPartition ===
-
 impl LocalPartition {
     /// Whether it is a copy of another partition, which has all of it as well.
     pub(crate) fn is_copy(&self) -> bool {
         self.group.id().partition != self.id.0 || self.group.machine().is_copy()
     }
 }
-
-// === impl ArchiveProgress ===
 
 impl ArchiveProgress {
     /// What the partition's log says.
@@ -63,8 +59,6 @@ impl ArchiveProgress {
         }
     }
 }
-
-// === impl LocalPartitionsView ===
 
 impl LocalPartitionsView {
     /// Those that are here at this moment.
@@ -80,8 +74,6 @@ impl LocalPartitionsView {
         extents.fold(Extent::NONE, Extent::join)
     }
 }
-
-// === impl LocalPartitions ===
 
 impl LocalPartitions {
     /// One partition, if it is here.

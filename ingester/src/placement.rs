@@ -140,8 +140,6 @@ fn set(nodes: &[u64]) -> BTreeSet<u64> {
     nodes.iter().copied().collect()
 }
 
-// === impl Nodes ===
-
 impl<'a> Nodes<'a> {
     fn new(table: &'a Table, presence: &'a Presence) -> Self {
         let serves =

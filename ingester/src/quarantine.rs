@@ -57,8 +57,6 @@ pub(crate) struct Backoff {
     last: Option<(Instant, Duration)>,
 }
 
-// === impl Backoff ===
-
 impl Backoff {
     /// Whether it is time for an attempt. If so, a rest begins with it.
     pub(crate) fn may_try(&mut self, now: Instant) -> bool {
@@ -87,8 +85,6 @@ impl Backoff {
         self.last.is_some_and(|(end, _)| now - end < WELL)
     }
 }
-
-// === impl Quarantine ===
 
 impl Quarantine {
     /// What is to become of a replica; `None` when it is not closed.

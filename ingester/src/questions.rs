@@ -41,8 +41,6 @@ struct OpenQuestion {
     awaited: BTreeSet<Arc<str>>,
 }
 
-// === impl Questions ===
-
 impl Questions {
     /// Whether the process `name` has a stream.
     pub(crate) fn has_session(&self, name: &str) -> bool {
@@ -97,8 +95,6 @@ impl Questions {
         Ok(replies.boxed())
     }
 }
-
-// === impl State ===
 
 impl State {
     /// Returns the question's id, and what brings the answers; `None` when too many are open.

@@ -76,8 +76,6 @@ pub(crate) struct ReconcilerTasks {
     duties: Mutex<Vec<JoinHandle<()>>>,
 }
 
-// === impl ReconcilerTasks ===
-
 impl ReconcilerTasks {
     fn begin(
         &self,
@@ -102,8 +100,6 @@ impl ReconcilerTasks {
         }
     }
 }
-
-// === impl Reconciler ===
 
 impl Reconciler {
     /// Starts looking after the replicas of `host`.

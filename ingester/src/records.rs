@@ -80,8 +80,6 @@ pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) -> LocalRecords {
     records
 }
 
-// === impl LocalRecords ===
-
 impl LocalRecords {
     fn ingester(&self) -> Result<Arc<Ingester>, NodeError> {
         self.ingester.upgrade().ok_or_else(not_leading)
@@ -180,8 +178,6 @@ impl RecordsNode for LocalRecords {
         })
     }
 }
-
-// === impl Follower ===
 
 impl Follower {
     /// What has changed, as soon as something has; after a while, that nothing has.

@@ -107,8 +107,6 @@ fn look_through(storage_path: &Path, apply: bool, remedy: Remedy) -> Result<Reco
     Ok(recovery)
 }
 
-// === impl Recovery ===
-
 impl Recovery {
     fn examine(&mut self, storage: &OfflineStorage) -> Result<(), StorageError> {
         // Before anything is cut from the log: without its checkpoints it leads nowhere.

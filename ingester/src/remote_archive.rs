@@ -38,8 +38,6 @@ pub(crate) fn archive_of(node: u64, topology: TopologyWatch, dialer: Dialer) -> 
     ArchiveStore::of_node(&format!("on node {node}"), Arc::new(folder))
 }
 
-// === impl NodeFolder ===
-
 impl NodeFolder {
     /// The cluster's id, and a client of the node.
     fn client(&self) -> Result<(Bytes, ArchiveClient<Channel>), Failure> {

@@ -89,8 +89,6 @@ fn by_size(windows: &BTreeMap<i32, u64>, bytes: u64) -> Option<TimestampMs> {
     first_too_many.map(|(hour, _)| (i64::from(*hour) + i64::from(WINDOW_HOURS)) * HOUR_MS)
 }
 
-// === impl RetentionLimits ===
-
 impl RetentionLimits {
     /// What the flags say.
     pub(crate) fn of(config: &Config) -> Self {
@@ -100,8 +98,6 @@ impl RetentionLimits {
         }
     }
 }
-
-// === impl Horizon ===
 
 impl fmt::Display for Horizon {
     /// Why older samples are not taken, and what to do about it.
@@ -120,8 +116,6 @@ impl fmt::Display for Horizon {
         }
     }
 }
-
-// === impl Held ===
 
 impl Held {
     /// Adds what one head holds.

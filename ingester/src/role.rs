@@ -66,8 +66,6 @@ pub struct Ingester {
     pub(crate) forwarding: Mutex<Option<ForwardingTask>>,
 }
 
-// === impl Ingester ===
-
 impl Ingester {
     /// Opens the storage under `storage_path`, replays what the last checkpoints do not hold, and
     /// takes reads and writes from then on.

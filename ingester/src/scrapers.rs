@@ -78,8 +78,6 @@ pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
     });
 }
 
-// === impl EnlistedGateways ===
-
 impl EnlistedGateways {
     /// Registers the metric.
     pub(crate) fn register(&self, registry: &mut Registry) {
@@ -145,8 +143,6 @@ impl EnlistedGateways {
         enlisted.obstacle = obstacle;
     }
 }
-
-// === impl Scheduler ===
 
 impl Scheduler {
     async fn run(mut self) {

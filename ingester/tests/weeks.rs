@@ -55,8 +55,6 @@ struct Held {
     state: u64,
 }
 
-// === impl Sender ===
-
 impl Sender {
     fn new(partition: u32) -> Self {
         let instances = FLEET / PARTITIONS;
@@ -107,8 +105,6 @@ impl Sender {
         }
     }
 }
-
-// === impl Held ===
 
 impl Held {
     fn now(folder: &Path) -> Self {

@@ -20,8 +20,6 @@ pub struct AccessArgs {
     rounds: u32,
 }
 
-// === impl AccessArgs ===
-
 impl AccessArgs {
     /// Measures, says meanwhile what goes on, and prints a table.
     ///

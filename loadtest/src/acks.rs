@@ -24,8 +24,6 @@ pub(crate) struct Acks {
     failed: Option<RequestSpan>,
 }
 
-// === impl Acks ===
-
 impl Acks {
     /// Those of a ledger that need not be there yet.
     pub(crate) fn new(ledger: &Path) -> Self {

@@ -74,8 +74,6 @@ struct Sinks {
     mail: MailSink,
 }
 
-// === impl AlertsArgs ===
-
 impl AlertsArgs {
     /// Measures, says meanwhile what goes on, and prints a table.
     ///

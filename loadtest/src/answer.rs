@@ -60,8 +60,6 @@ pub fn read(body: &str) -> Result<QueryResult, String> {
     })
 }
 
-// === impl ResponseBody ===
-
 impl ResponseBody {
     fn into_value(self) -> Result<QueryValue, String> {
         Ok(match self {

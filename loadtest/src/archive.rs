@@ -67,8 +67,6 @@ pub struct ArchiveArgs {
 /// What was sent, and what is there.
 type LoadResult = (BlastReport, VerifyReport);
 
-// === impl ArchiveArgs ===
-
 impl ArchiveArgs {
     /// Runs both parts. Says whether every acked sample was there once.
     ///

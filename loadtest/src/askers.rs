@@ -33,8 +33,6 @@ pub(crate) struct Waits {
     pub(crate) failures: usize,
 }
 
-// === impl Askers ===
-
 impl Askers {
     /// Asks all questions.
     pub(crate) fn run(&self) -> anyhow::Result<Waits> {
@@ -62,8 +60,6 @@ impl Askers {
         })
     }
 }
-
-// === impl Waits ===
 
 impl Waits {
     /// The wait that so many of a hundred do not exceed, in milliseconds.

@@ -24,8 +24,6 @@ pub(crate) struct Backfill {
     connection: HttpConnection,
 }
 
-// === impl Backfill ===
-
 impl Backfill {
     pub(crate) fn open(url: &str) -> anyhow::Result<Self> {
         let endpoint = Endpoint::new(url, "/api/v1/write")?;

@@ -144,8 +144,6 @@ struct Tally {
     latencies_us: Vec<u32>,
 }
 
-// === impl Pace ===
-
 impl Default for Pace {
     /// As fast as the server takes it, over a few connections.
     fn default() -> Self {
@@ -173,8 +171,6 @@ impl Pace {
         }
     }
 }
-
-// === impl Blast ===
 
 impl Blast {
     /// `load` for the server at `url`, at the usual pace, without a ledger.
@@ -254,8 +250,6 @@ impl Blast {
         starts.map(group).collect()
     }
 }
-
-// === impl Run ===
 
 impl Run<'_> {
     fn send_all(&self) -> anyhow::Result<Tally> {
@@ -405,8 +399,6 @@ impl Run<'_> {
     }
 }
 
-// === impl Tally ===
-
 impl Tally {
     fn add(&mut self, other: Self) {
         self.samples_acked += other.samples_acked;
@@ -417,8 +409,6 @@ impl Tally {
         }
     }
 }
-
-// === impl Latency ===
 
 impl Latency {
     fn of(mut latencies_us: Vec<u32>) -> Self {

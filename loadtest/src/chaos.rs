@@ -76,8 +76,6 @@ pub struct ChaosArgs {
     pub rate: u32,
 }
 
-// === impl ChaosArgs ===
-
 impl ChaosArgs {
     /// Runs the schedules one after the other. Says whether all of them passed.
     ///

@@ -19,8 +19,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, Copy)]
 pub struct Stopwatch(Instant);
 
-// === impl Stopwatch ===
-
 impl Stopwatch {
     /// Starts now.
     #[must_use]

@@ -48,8 +48,6 @@ pub struct ClusterArgs {
     pub tls: bool,
 }
 
-// === impl ClusterArgs ===
-
 impl ClusterArgs {
     /// Forms a cluster in a folder of its own, loads each node alike, and tells what it took. Then kills all
     /// nodes, and has a partition of another cluster move.

@@ -57,8 +57,6 @@ pub(crate) fn differing(urls: &[String]) -> anyhow::Result<Vec<Comparison>> {
     Ok(differing)
 }
 
-// === impl Comparison ===
-
 impl Comparison {
     fn is_alike(&self) -> bool {
         let mut hashes = self.hashes.values();

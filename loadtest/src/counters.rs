@@ -8,8 +8,6 @@ use crate::query::QueryClient;
 #[derive(Debug, Default)]
 pub(crate) struct Counters(BTreeMap<String, f64>);
 
-// === impl Counters ===
-
 impl Counters {
     pub(crate) fn read(urls: &[String]) -> anyhow::Result<Self> {
         let mut counters = Self::default();

@@ -62,8 +62,6 @@ enum Slot {
 /// Labels of a series, sorted by name.
 pub type LabelPairs = Vec<(&'static str, String)>;
 
-// === impl Fleet ===
-
 impl Fleet {
     /// Number of series of the whole fleet.
     #[must_use]

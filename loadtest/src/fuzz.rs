@@ -53,8 +53,6 @@ enum Oracle {
     Prometheus,
 }
 
-// === impl FuzzArgs ===
-
 impl FuzzArgs {
     /// Compares, tells how far it is, and writes down what differs.
     ///
@@ -126,8 +124,6 @@ impl FuzzArgs {
         Ok(())
     }
 }
-
-// === impl Oracle ===
 
 impl Oracle {
     const fn language(self) -> Language {

@@ -72,8 +72,6 @@ enum Curve {
     Archive,
 }
 
-// === impl GrowthArgs ===
-
 impl GrowthArgs {
     /// Measures, and prints each row when it has it.
     ///

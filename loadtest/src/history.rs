@@ -34,8 +34,6 @@ pub(crate) struct LookBack {
     pub(crate) step_hours: i64,
 }
 
-// === impl History ===
-
 impl<'a> History<'a> {
     /// Has `writer` write the old days of `load` into a new `folder`.
     pub(crate) fn write(load: YearLoad, writer: &Path, folder: &'a Path) -> anyhow::Result<Self> {
@@ -81,8 +79,6 @@ impl<'a> History<'a> {
         back.ask(client, &query, self.load.end_ms)
     }
 }
-
-// === impl LookBack ===
 
 impl LookBack {
     /// Asks a query that has one series with a value at each step; returns how long that took, in milliseconds.

@@ -68,8 +68,6 @@ pub struct HttpResponse {
     pub is_kept: bool,
 }
 
-// === impl Endpoint ===
-
 impl Endpoint {
     /// Reads `http://host:port[/base]` and appends `path`.
     ///
@@ -92,8 +90,6 @@ impl Endpoint {
         })
     }
 }
-
-// === impl HttpConnection ===
 
 impl HttpConnection {
     /// Connects.

@@ -48,8 +48,6 @@ pub struct Cadence {
     pub step_ms: i64,
 }
 
-// === impl Cadence ===
-
 impl Cadence {
     /// Timestamp of sample `q`.
     #[must_use]

@@ -47,8 +47,6 @@ pub struct KillArgs {
     pub seed: Option<u64>,
 }
 
-// === impl KillArgs ===
-
 impl KillArgs {
     /// Runs the load through all kills and reads everything back.
     ///

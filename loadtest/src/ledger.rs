@@ -93,8 +93,6 @@ pub struct Ledger {
     pub n_requests: u64,
 }
 
-// === impl Line ===
-
 impl Line {
     /// Reads a line.
     pub(crate) fn read(line: &str) -> anyhow::Result<Self> {
@@ -113,8 +111,6 @@ impl Line {
         Ok(Self::Settled { request: request.parse()?, at_ms: at_ms.parse()?, outcome })
     }
 }
-
-// === impl LedgerWriter ===
 
 impl LedgerWriter {
     /// Creates the file and writes the first line.
@@ -175,8 +171,6 @@ impl LedgerWriter {
     }
 }
 
-// === impl LedgerFile ===
-
 impl LedgerFile {
     fn append(&mut self, line: &str) -> anyhow::Result<()> {
         self.file.write_all(line.as_bytes())?;
@@ -198,8 +192,6 @@ pub const fn outcome_of(status: u16) -> RequestOutcome {
         _ => RequestOutcome::Refused,
     }
 }
-
-// === impl Ledger ===
 
 impl Ledger {
     /// Reads a ledger, whose last line may be torn.

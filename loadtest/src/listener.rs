@@ -49,8 +49,6 @@ struct Shared {
 
 type AnswerFn = dyn Fn(usize, &str) -> ServedPage + Send + Sync;
 
-// === impl PageListener ===
-
 impl PageListener {
     /// Starts a server on each address. `answer` is told which one was asked, and the request: its head, an empty line,
     /// and its body.
@@ -102,8 +100,6 @@ impl Drop for PageListener {
     }
 }
 
-// === impl ServedPage ===
-
 impl ServedPage {
     /// An answer with a status such as `200 OK`, and the media type of its body.
     #[must_use]
@@ -127,8 +123,6 @@ impl ServedPage {
         Self { bytes: [head.as_bytes(), body].concat().into(), is_last: false }
     }
 }
-
-// === impl Shared ===
 
 impl Shared {
     fn listen(self: Arc<Self>, listener: &TcpListener, server: usize) {

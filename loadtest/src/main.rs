@@ -253,8 +253,6 @@ const fn verdict(is_clean: bool) -> ExitCode {
     if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-// === impl BlastArgs ===
-
 impl BlastArgs {
     fn blast(&self) -> anyhow::Result<Blast> {
         let n = u64::from(self.hosts) * u64::from(self.series_per_host);

@@ -64,8 +64,6 @@ struct Tenant {
     queries_per_second: u32,
 }
 
-// === impl NeighborsArgs ===
-
 impl NeighborsArgs {
     /// Measures, says meanwhile what goes on, and prints a table.
     ///
@@ -146,8 +144,6 @@ impl NeighborsArgs {
         Ok(())
     }
 }
-
-// === impl Tenant ===
 
 impl Tenant {
     fn load(self, node: &ServerProcess, ticks: u32, start_ms: i64) -> anyhow::Result<Blast> {

@@ -38,8 +38,6 @@ pub(crate) fn trust(varve: &Path, folder: &Path, is_tls: bool) -> anyhow::Result
     Ok(format!("--cluster.certificates={}", certificates.display()))
 }
 
-// === impl Nodes ===
-
 impl Nodes {
     /// Starts nodes, as [`Nodes::prepare`] has them.
     pub(crate) fn start(

@@ -82,8 +82,6 @@ pub(crate) enum ReplicaState {
     Silent,
 }
 
-// === impl Overview ===
-
 impl Overview {
     /// Asks a node.
     pub(crate) fn ask(client: &QueryClient) -> anyhow::Result<Self> {
@@ -141,8 +139,6 @@ impl Overview {
         self.nodes.iter().find(|node| node.node == id)
     }
 }
-
-// === impl Partition ===
 
 impl Partition {
     fn is_whole(&self) -> bool {

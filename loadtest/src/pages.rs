@@ -119,8 +119,6 @@ pub struct PageServer {
     scrapes: Arc<AtomicU64>,
 }
 
-// === impl PageServer ===
-
 impl PageServer {
     /// Starts the targets.
     ///

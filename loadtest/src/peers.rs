@@ -127,8 +127,6 @@ pub struct Figures {
     pub rules: Vec<RulesFigure>,
 }
 
-// === impl PeersArgs ===
-
 impl PeersArgs {
     /// Measures, prints the table, writes the JSON.
     ///

@@ -33,8 +33,6 @@ struct Counts {
     executions: usize,
 }
 
-// === impl SuiteArgs ===
-
 impl SuiteArgs {
     /// Runs the scripts through each engine that was asked for, or through `all`.
     ///

@@ -69,8 +69,6 @@ struct QueryAnswer<T> {
     result: Vec<T>,
 }
 
-// === impl QueryClient ===
-
 impl QueryClient {
     /// A client of the server at the base URL `url`.
     #[must_use]

@@ -12,8 +12,6 @@ pub(crate) struct Report {
     figures: Vec<[String; 3]>,
 }
 
-// === impl Report ===
-
 impl Default for Report {
     fn default() -> Self {
         Self { watch: Stopwatch::start(), figures: Vec::new() }

@@ -46,8 +46,6 @@ pub struct ScrapeArgs {
     pub gateways: bool,
 }
 
-// === impl ScrapeArgs ===
-
 impl ScrapeArgs {
     /// Runs it. Says whether all that had to be stored is there.
     ///

@@ -19,8 +19,6 @@ pub struct ServedEngine {
     running: Option<(ServerProcess, TempDir)>,
 }
 
-// === impl ServedEngine ===
-
 impl ServedEngine {
     /// A server of `product`, whose program is `binary`.
     #[must_use]

@@ -53,8 +53,6 @@ pub struct ServerProcess {
     child: Option<Child>,
 }
 
-// === impl Product ===
-
 impl fmt::Display for Product {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -111,8 +109,6 @@ impl Product {
         }
     }
 }
-
-// === impl Server ===
 
 impl ServerProcess {
     /// A server that does not run yet, on a port that was free a moment ago.

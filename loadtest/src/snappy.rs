@@ -59,8 +59,6 @@ struct Encoder<'a> {
     block: Block,
 }
 
-// === impl Encoder ===
-
 impl Encoder<'_> {
     /// Finds copies for a stretch that holds no fixed byte.
     fn compress_stretch(&mut self, stretch: Range<usize>) {

@@ -43,8 +43,6 @@ pub struct RequestTemplate {
     compressed: Vec<u8>,
 }
 
-// === impl RequestTemplate ===
-
 impl RequestTemplate {
     /// Encodes the request for `series`.
     #[must_use]

@@ -104,8 +104,6 @@ enum Shown<'a> {
     Histogram(&'a HistogramAnswer),
 }
 
-// === impl Shown ===
-
 impl Shown<'_> {
     /// Whether it is sample `q` of series `s`.
     fn is(self, lane: Lane, s: u32, q: u32) -> bool {
@@ -121,8 +119,6 @@ impl Shown<'_> {
         }
     }
 }
-
-// === impl VerifyReport ===
 
 impl VerifyReport {
     /// Whether nothing is wrong and there was something to be wrong.
@@ -141,8 +137,6 @@ impl VerifyReport {
     }
 }
 
-// === impl Violation ===
-
 impl Violation {
     const fn word(self) -> &'static str {
         match self {
@@ -154,8 +148,6 @@ impl Violation {
         }
     }
 }
-
-// === impl Page ===
 
 impl<'a> Page<'a> {
     fn new(ledger: &'a Ledger, host: u32, q_from: u32, q_to: u32) -> Self {

@@ -30,8 +30,6 @@ pub struct WebhookSink {
     _listener: PageListener,
 }
 
-// === impl ReceivedNotification ===
-
 impl ReceivedNotification {
     fn read(request: &str) -> Self {
         Self {
@@ -54,8 +52,6 @@ impl ReceivedNotification {
         alerts.filter(move |alert| alert["status"] == status)
     }
 }
-
-// === impl WebhookSink ===
 
 impl WebhookSink {
     /// A webhook that is content with everything.

@@ -50,8 +50,6 @@ struct Link {
     held_bytes: AtomicU64,
 }
 
-// === impl Wires ===
-
 impl Wires {
     /// Links between `nodes` nodes, all of them whole.
     pub(crate) fn new(nodes: usize) -> anyhow::Result<Self> {
@@ -106,8 +104,6 @@ impl Drop for Wires {
         }
     }
 }
-
-// === impl Shared ===
 
 impl Shared {
     fn link(&self, from: usize, to: usize) -> &Link {

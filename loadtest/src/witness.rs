@@ -22,8 +22,6 @@ pub(crate) struct Witness<'a> {
     has_ended: &'a AtomicBool,
 }
 
-// === impl Witness ===
-
 impl<'a> Witness<'a> {
     /// A witness of loads with these ledgers, on [`CONNECTIONS`] each.
     pub(crate) fn new(ledgers: &[PathBuf], has_ended: &'a AtomicBool) -> Self {

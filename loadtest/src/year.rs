@@ -59,8 +59,6 @@ pub struct YearArgs {
     pub hosts: u32,
 }
 
-// === impl YearArgs ===
-
 impl YearArgs {
     /// Runs it. Says whether all answers were right.
     ///

@@ -28,8 +28,6 @@ struct Bench {
     _folder: tempfile::TempDir,
 }
 
-// === impl Bench ===
-
 impl Bench {
     fn new() -> Self {
         Self::with(&[])

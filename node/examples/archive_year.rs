@@ -63,8 +63,6 @@ fn in_runtime<T>(work: impl AsyncFnOnce() -> anyhow::Result<T>) -> anyhow::Resul
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work())
 }
 
-// === impl Writer ===
-
 impl Writer {
     fn new(archive: &Config, load: &YearLoad) -> anyhow::Result<Self> {
         let url = archive.place().context("--archive.url is missing")?;

@@ -78,8 +78,6 @@ pub(crate) struct ArchiveArgs {
     config: Config,
 }
 
-// === impl Archive ===
-
 impl Archive {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         if let Self::Move(order) = self {
@@ -137,8 +135,6 @@ impl Archive {
     }
 }
 
-// === impl MoveArgs ===
-
 impl MoveArgs {
     fn run(self) -> anyhow::Result<()> {
         match &self.to {
@@ -161,8 +157,6 @@ fn escape(text: &str) -> String {
     });
     escaped.collect()
 }
-
-// === impl ArchiveArgs ===
 
 impl ArchiveArgs {
     /// The archive, if there is one at the URL.

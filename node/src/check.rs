@@ -87,8 +87,6 @@ pub(crate) enum Check {
     Healthy(Server),
 }
 
-// === impl Check ===
-
 impl Check {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self {

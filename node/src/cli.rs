@@ -101,8 +101,6 @@ enum Command {
 #[error("exit code {0}")]
 pub(crate) struct ExitWith(pub(crate) u8);
 
-// === impl Cli ===
-
 impl Cli {
     /// What this process was called with; prints help or a mistake, and ends the process, like
     /// [`Parser::parse`].

@@ -120,8 +120,6 @@ pub(crate) enum Cluster {
     Recover(Remains),
 }
 
-// === impl Cluster ===
-
 impl Cluster {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self {

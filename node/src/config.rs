@@ -93,8 +93,6 @@ pub struct Config {
     pub(crate) prometheus: PrometheusFlags,
 }
 
-// === impl Config ===
-
 impl Config {
     /// How often the node looks whether its configuration has changed. Prometheus 2 had a feature for it.
     pub(crate) fn auto_reload(&self) -> Option<Duration> {

@@ -86,8 +86,6 @@ struct Stage {
     begun: Instant,
 }
 
-// === impl Demo ===
-
 impl Demo {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         let folder = DemoFolder::open(self.storage_path.as_deref())?;
@@ -171,8 +169,6 @@ impl Demo {
         Ok(nodes)
     }
 }
-
-// === impl Stage ===
 
 impl Stage {
     /// Says what is done, and how long that took since the start.

@@ -63,8 +63,6 @@ struct DevNode {
     ready: watch::Sender<BTreeMap<u16, String>>,
 }
 
-// === impl Dev ===
-
 impl Dev {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -117,8 +115,6 @@ impl Dev {
         Ok((1..).zip(&addresses).map(node).collect())
     }
 }
-
-// === impl DevNode ===
 
 impl DevNode {
     /// Runs the node until all are told to stop, and starts it again when it ends before.

@@ -20,8 +20,6 @@ pub(crate) struct HashPassword {
     token: bool,
 }
 
-// === impl HashPassword ===
-
 impl HashPassword {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         if self.token {

@@ -81,8 +81,6 @@ pub(crate) fn web_ui() -> WebUi {
     WebUi { routes, home: "query" }
 }
 
-// === impl Asset ===
-
 impl Asset {
     fn new(media_type: &'static str, contents: &'static [u8]) -> Arc<Self> {
         let etag = format!("W/\"{:016x}\"", xxh3_64(contents));

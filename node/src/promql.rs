@@ -28,8 +28,6 @@ pub(crate) struct Format {
     query: String,
 }
 
-// === impl Promql ===
-
 impl Promql {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self {
@@ -37,8 +35,6 @@ impl Promql {
         }
     }
 }
-
-// === impl Format ===
 
 impl Format {
     fn text(self) -> anyhow::Result<String> {

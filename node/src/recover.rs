@@ -29,15 +29,11 @@ pub(crate) struct Remains {
     apply: bool,
 }
 
-// === impl Recover ===
-
 impl Recover {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         print(&ingester::recover(&self.storage.storage_path, self.apply)?.to_string())
     }
 }
-
-// === impl Remains ===
 
 impl Remains {
     pub(crate) fn go_on(self) -> anyhow::Result<()> {

@@ -106,8 +106,6 @@ struct ReloadMetrics {
     success_s: Gauge<f64, AtomicU64>,
 }
 
-// === impl Reloader ===
-
 impl Reloader {
     /// Begins with `file` and `limits`, which the node starts with.
     pub(crate) fn start(
@@ -206,8 +204,6 @@ impl Reloader {
         self.forwarding.clone()
     }
 }
-
-// === impl ReloadTask ===
 
 impl ReloadTask {
     async fn run(
@@ -323,8 +319,6 @@ impl ReloadTask {
     }
 }
 
-// === impl NewSettings ===
-
 impl NewSettings {
     /// Reads the files. One that is not valid, or names what cannot work, changes nothing.
     fn read(
@@ -387,8 +381,6 @@ pub(crate) fn log_warnings(path: &Path, file: &ConfigFile, forwarding: &ForwardS
         warn!(file = %path.display(), "{line}");
     }
 }
-
-// === impl ReloadMetrics ===
 
 impl ReloadMetrics {
     fn register(context: &Context) -> Self {

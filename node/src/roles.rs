@@ -135,8 +135,6 @@ pub enum StopError {
     Tasks(#[from] DrainTimeout),
 }
 
-// === impl Target ===
-
 impl Target {
     fn has(&self, role: Role) -> bool {
         self.0.contains(&role)
@@ -192,8 +190,6 @@ impl FromStr for Target {
     }
 }
 
-// === impl Role ===
-
 impl Role {
     const ALL: [Self; 5] =
         [Self::Gateway, Self::Ingester, Self::Querier, Self::Compactor, Self::Ruler];
@@ -210,8 +206,6 @@ impl Role {
         }
     }
 }
-
-// === impl Node ===
 
 impl Node {
     /// Listens, then builds the roles one on the other; returns when the node is ready.

@@ -54,8 +54,6 @@ struct Branch {
     below: Vec<Self>,
 }
 
-// === impl Routes ===
-
 impl Routes {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self {
@@ -67,8 +65,6 @@ impl Routes {
         }
     }
 }
-
-// === impl File ===
 
 impl File {
     fn routes(&self) -> anyhow::Result<RouteTree> {
@@ -84,8 +80,6 @@ fn read_routes(name: &str, text: &str) -> anyhow::Result<RouteTree> {
     let config = config.map_err(|mistake| anyhow::anyhow!(mistake.line))?;
     Ok(RouteTree::new(&config.route))
 }
-
-// === impl Test ===
 
 impl Test {
     fn run(self) -> anyhow::Result<()> {
@@ -162,8 +156,6 @@ fn receiver(route: &RouteNode) -> String {
     };
     format!("  receiver: {}{grouping}", route.receiver)
 }
-
-// === impl Branch ===
 
 impl Branch {
     /// Below a dot, as amtool draws trees.

@@ -21,8 +21,6 @@ pub(crate) enum Rules {
     Backfill(Backfill),
 }
 
-// === impl Rules ===
-
 impl Rules {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self {

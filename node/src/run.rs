@@ -132,8 +132,6 @@ pub(crate) struct Stop {
     terminate: Signal,
 }
 
-// === impl Stop ===
-
 impl Stop {
     pub(crate) fn listen() -> anyhow::Result<Self> {
         Ok(Self {

@@ -64,8 +64,6 @@ struct Sent {
     body: Bytes,
 }
 
-// === impl Server ===
-
 impl Server {
     /// The node at `url`.
     #[cfg(test)]
@@ -194,8 +192,6 @@ async fn send(
     let text = String::from_utf8(body).with_context(|| format!("{shown} answered no text"))?;
     Ok(Response { url: shown, status, text })
 }
-
-// === impl Response ===
 
 impl Response {
     /// Refuses an answer that is no success.

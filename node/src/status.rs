@@ -107,8 +107,6 @@ struct Notification {
     active: bool,
 }
 
-// === impl Status ===
-
 impl Status {
     /// The status of a node that starts now with `config`.
     pub(crate) fn new(config: &Config, reloader: &Reloader, clock: Arc<dyn Clock>) -> Self {

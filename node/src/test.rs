@@ -60,8 +60,6 @@ struct Shown {
     debug: bool,
 }
 
-// === impl Test ===
-
 impl Test {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         let Self::Rules(tests) = self;
@@ -71,8 +69,6 @@ impl Test {
         }
     }
 }
-
-// === impl RuleTests ===
 
 impl RuleTests {
     /// Runs the tests of every file. Returns whether all have passed.

@@ -50,8 +50,6 @@ struct Switch {
     target: PageListener,
 }
 
-// === impl Switch ===
-
 impl Switch {
     fn start() -> Self {
         let is_on = Arc::<AtomicBool>::default();

@@ -91,8 +91,6 @@ struct Target {
     silence: String,
 }
 
-// === impl Target ===
-
 impl Target {
     /// Calls amtool, with no settings but these.
     fn amtool(&self, command: &str) -> Said {

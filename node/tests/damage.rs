@@ -35,8 +35,6 @@ enum End {
     Reported,
 }
 
-// === impl Blow ===
-
 impl Blow {
     fn strike(self, path: &Path) {
         let mut bytes = fs::read(path).expect("the file is readable");

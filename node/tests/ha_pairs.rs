@@ -56,8 +56,6 @@ struct Replica {
     child: Child,
 }
 
-// === impl Replica ===
-
 impl Replica {
     fn start(name: &'static str, folder: &Path, exporter: &str, varve: &str) -> Self {
         let folder = folder.join(name);

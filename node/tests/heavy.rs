@@ -33,8 +33,6 @@ struct Loaded {
     _folder: TempDir,
 }
 
-// === impl Loaded ===
-
 impl Loaded {
     fn new(hosts: u32, variables: &[(&str, &str)]) -> Self {
         let folder = tempfile::tempdir().expect("there is room");

@@ -42,8 +42,6 @@ struct Block {
     commands: Vec<String>,
 }
 
-// === impl Room ===
-
 impl Room {
     /// Nothing runs yet, and all have the certificates that `page` makes.
     fn new(page: &str) -> Self {

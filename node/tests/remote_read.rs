@@ -59,8 +59,6 @@ struct Reader {
 /// A series, its numbers and its histograms.
 type Raw = (LabelMap, Vec<(f64, String)>, Vec<(f64, HistogramAnswer)>);
 
-// === impl Reader ===
-
 impl Reader {
     fn start(folder: &Path, configuration: &str) -> Self {
         let address = free_address();

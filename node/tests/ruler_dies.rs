@@ -90,8 +90,6 @@ struct Trap {
     url: String,
 }
 
-// === impl Fault ===
-
 impl Fault {
     fn begin(self, process: u32, url: &str) {
         match self {
@@ -122,8 +120,6 @@ impl Fault {
     }
 }
 
-// === impl Trap ===
-
 impl Trap {
     /// Springs if a notification is about its alert.
     fn meet(trap: &Mutex<Option<Self>>, notification: &ReceivedNotification) {
@@ -133,8 +129,6 @@ impl Trap {
         }
     }
 }
-
-// === impl Stage ===
 
 impl Stage {
     fn new(folder: &Path, sink: WebhookSink) -> Self {
@@ -213,8 +207,6 @@ impl Stage {
         (0..self.nodes.len()).find(|node| self.metrics(*node).contains(&series))
     }
 }
-
-// === impl FirstAlerts ===
 
 impl FirstAlerts {
     /// Has one more alert of each rule, whose series `node` stores. People hear of the one that fires, and of nothing

@@ -31,8 +31,6 @@ struct CountingTarget {
     listener: PageListener,
 }
 
-// === impl CountingTarget ===
-
 impl CountingTarget {
     fn start() -> Self {
         let served = Arc::new(AtomicUsize::new(0));

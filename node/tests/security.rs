@@ -41,8 +41,6 @@ impl Drop for Running {
 /// A node with logins in a folder of its own. `NAME` logs in with the password `canary-NAME`.
 struct Site(Terminal);
 
-// === impl Site ===
-
 impl Site {
     fn start() -> Self {
         let mut site = Self(Terminal::new());

@@ -101,8 +101,6 @@ pub(crate) struct ActiveQuery<'a> {
     outcome: &'static str,
 }
 
-// === impl QueryActivity ===
-
 impl QueryActivity {
     pub(crate) fn new(slow: Duration) -> Self {
         let top = TopQueries::new(Instant::now());
@@ -158,8 +156,6 @@ impl QueryActivity {
     }
 }
 
-// === impl Origin ===
-
 impl Origin {
     pub(crate) fn of(headers: &HeaderMap) -> Self {
         let value = |name: &str| headers.get(name).map(plain);
@@ -167,15 +163,11 @@ impl Origin {
     }
 }
 
-// === impl AskedQuery ===
-
 impl AskedQuery {
     fn is_of(&self, tenants: &Tenants) -> bool {
         self.tenants.ids().iter().all(|tenant| tenants.ids().contains(tenant))
     }
 }
-
-// === impl ActiveQuery ===
 
 impl ActiveQuery<'_> {
     /// Waits for the query's `answer`, unless somebody cancels it first.
@@ -216,8 +208,6 @@ impl Drop for ActiveQuery<'_> {
         }
     }
 }
-
-// === impl SlowQuery ===
 
 impl SlowQuery {
     fn log(&self) {

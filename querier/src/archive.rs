@@ -67,8 +67,6 @@ enum ArchiveAccess {
     Open(ArchiveReader),
 }
 
-// === impl Archive ===
-
 impl Archive {
     /// From now on queries read `reader`.
     pub fn set(&self, reader: ArchiveReader) {

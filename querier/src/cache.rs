@@ -87,8 +87,6 @@ pub(crate) struct CacheUse {
     steps: AtomicUsize,
 }
 
-// === impl Cache ===
-
 impl Cache {
     /// An empty cache in front of `client`, of at most `bytes_max`; 0 turns it off.
     pub(crate) fn new(
@@ -254,8 +252,6 @@ fn is_worth_keeping(fragment: &Fragment) -> bool {
         && fragment.reads_samples
         && fragment.counted.is_none()
 }
-
-// === impl CacheUse ===
 
 impl CacheUse {
     /// The header `Cache-Status` (RFC 9211) of the query's answer; `None` when nothing was looked up.

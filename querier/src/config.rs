@@ -116,8 +116,6 @@ pub struct Config {
     pub limits: Option<LimitsWatch>,
 }
 
-// === impl Config ===
-
 impl Config {
     /// Memory of all queries together: as set, or what suits the machine.
     pub(crate) fn total_memory_bytes(&self) -> usize {

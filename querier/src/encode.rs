@@ -68,8 +68,6 @@ pub(crate) enum AnswerFormat {
     Arrow,
 }
 
-// === impl AnswerFormat ===
-
 impl AnswerFormat {
     /// The media type of this form.
     pub(crate) const fn media_type(self) -> &'static str {
@@ -221,8 +219,6 @@ pub(crate) fn put_labels(out: &mut Vec<u8>, labels: &Labels) {
     }
     out.push(b'}');
 }
-
-// === impl JsonChunks ===
 
 impl JsonChunks {
     /// Writes rows until `out` is a chunk, and the tail behind the last row.

@@ -127,8 +127,6 @@ struct PlannedQuery {
     _place: Option<QueryPlace>,
 }
 
-// === impl QueryRequest ===
-
 impl QueryRequest {
     const fn is_range(&self) -> bool {
         self.range_end_ms.is_some()
@@ -150,8 +148,6 @@ impl QueryRequest {
         })
     }
 }
-
-// === impl QueryEngine ===
 
 impl QueryEngine {
     /// An engine with its own DataFusion runtime.

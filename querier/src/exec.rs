@@ -76,8 +76,6 @@ struct Running {
     yield_timer: YieldTimer,
 }
 
-// === impl PromqlExec ===
-
 impl PromqlExec {
     /// A plan of `stage` over `fragments`. As everywhere in `promql::tile`, tiles without histograms lack the schema's
     /// last column.
@@ -188,8 +186,6 @@ impl ExecutionPlan for PromqlExec {
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), tiles)))
     }
 }
-
-// === impl Running ===
 
 impl Running {
     /// The next tile of the result.

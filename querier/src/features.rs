@@ -18,8 +18,6 @@ pub(crate) struct Features {
     pub(crate) counters: CounterSign,
 }
 
-// === impl Features ===
-
 impl Features {
     /// The features with these names. Unknown ones are logged and ignored, so that Prometheus' flags can be used
     /// unchanged.

@@ -48,8 +48,6 @@ pub(crate) struct QueryApi {
     pub(crate) clock: Arc<dyn Clock>,
 }
 
-// === impl QueryApi ===
-
 impl QueryApi {
     /// Whose series a request is about.
     fn tenants(&self, request: &Request) -> Result<Tenants, Failure> {

@@ -66,8 +66,6 @@ pub(crate) enum CacheOutcome {
 #[derive(Debug)]
 struct PoolCollector(Weak<dyn MemoryPool>);
 
-// === impl QuerierMetrics ===
-
 impl QuerierMetrics {
     /// Registers everything; once a process.
     pub(crate) fn register(&self, registry: &mut Registry, pool: &Arc<dyn MemoryPool>) {

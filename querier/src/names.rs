@@ -30,8 +30,6 @@ pub(crate) enum Escaping {
     Values,
 }
 
-// === impl NameKind ===
-
 impl NameKind {
     /// Whether `name` can stand without quotes.
     pub(crate) fn is_plain(self, name: &str) -> bool {
@@ -66,8 +64,6 @@ fn unescape_values(mut rest: &str) -> Option<String> {
     name.push_str(rest);
     Some(name)
 }
-
-// === impl Escaping ===
 
 impl Escaping {
     /// All ways.

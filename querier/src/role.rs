@@ -30,8 +30,6 @@ pub enum Error {
     Runtime(#[from] datafusion::error::DataFusionError),
 }
 
-// === impl Querier ===
-
 impl Querier {
     /// A querier over the ingesters of `client`, and over the archive of what has left them. Registers its metrics.
     ///

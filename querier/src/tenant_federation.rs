@@ -43,8 +43,6 @@ pub(crate) struct TenantFragment {
     pub(crate) is_labeled: bool,
 }
 
-// === impl FederatedTenant ===
-
 impl FederatedTenant {
     /// All of `tenants`.
     pub(crate) fn all(tenants: &Tenants) -> impl Iterator<Item = Self> {

@@ -148,8 +148,6 @@ pub(crate) fn labels(pairs: &[(&str, &str)]) -> Labels {
     Labels::from_pairs(pairs.iter().copied())
 }
 
-// === impl MemoryIngesters ===
-
 impl MemoryIngesters {
     /// Spreads `series` over so many partitions.
     pub(crate) fn new(n: u32, series: impl IntoIterator<Item = Series>) -> Self {
@@ -418,8 +416,6 @@ impl IngesterClient for MemoryIngesters {
         Ok(counted::labels(&self.matching(&request.series), &request, all))
     }
 }
-
-// === impl Partition ===
 
 impl Partition {
     /// What an answer rests on, for a caller that has `known`.

@@ -90,8 +90,6 @@ pub(crate) enum ResultRow<'a> {
     },
 }
 
-// === impl Value ===
-
 impl Value {
     /// Drops all series but the first `limit`. Returns whether there were more.
     pub(crate) fn truncate(&mut self, limit: usize) -> bool {
@@ -107,8 +105,6 @@ impl Value {
         }
     }
 }
-
-// === impl ResultRows ===
 
 impl ResultRows {
     /// The rows of `set`; in their own order if that `is_ordered`.

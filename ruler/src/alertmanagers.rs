@@ -78,8 +78,6 @@ pub(crate) struct AlertmanagerQueues {
     queues: Mutex<BTreeMap<QueueId, Arc<AlertQueue>>>,
 }
 
-// === impl AlertmanagerQueues ===
-
 impl AlertmanagerQueues {
     pub(crate) fn new(parts: &RulerParts, metrics: &Arc<RulerMetrics>) -> Arc<Self> {
         Arc::new(Self {
@@ -170,8 +168,6 @@ impl AlertmanagerQueues {
         }
     }
 }
-
-// === impl SentAlert ===
 
 impl SentAlert {
     /// The alert with the external labels that it does not have itself.

@@ -46,8 +46,6 @@ pub(crate) struct HeldGroup {
     pub(crate) query_offset_ms: i64,
 }
 
-// === impl RuleBook ===
-
 impl RuleBook {
     /// Begins to follow the groups. The second part does it, and never completes.
     pub(crate) fn new(
@@ -115,8 +113,6 @@ async fn follow(
         sender.send_replace(Some(Arc::new(groups)));
     }
 }
-
-// === impl HeldGroup ===
 
 impl HeldGroup {
     fn read(record: &Record, options: &RuleFileOptions) -> Result<Self, String> {

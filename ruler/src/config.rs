@@ -146,8 +146,6 @@ fn parse_tenant(name: &str) -> Result<String, TenantIdError> {
     TenantId::new(name).map(|tenant| tenant.to_string())
 }
 
-// === impl Config ===
-
 impl Config {
     /// Whose the rules and the configuration of this node's files are.
     #[must_use]
@@ -215,15 +213,11 @@ impl Default for Config {
     }
 }
 
-// === impl QueueConfig ===
-
 impl Default for QueueConfig {
     fn default() -> Self {
         Self { alerts_max: 10_000, batch_alerts_max: 256 }
     }
 }
-
-// === impl NotificationConfig ===
 
 impl Default for NotificationConfig {
     fn default() -> Self {

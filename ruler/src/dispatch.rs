@@ -100,8 +100,6 @@ struct OwnedTenant {
     _running: oneshot::Sender<()>,
 }
 
-// === impl Dispatcher ===
-
 impl Dispatcher {
     /// Begins to follow the records, to notify the people of tenants that this process owns, and to have this node's
     /// `alertmanager.yml` hold.

@@ -74,8 +74,6 @@ pub(crate) enum EvaluationFailure {
     Failed(String),
 }
 
-// === impl EvaluationFailure ===
-
 impl From<Failure> for EvaluationFailure {
     fn from(failure: Failure) -> Self {
         Self::Failed(failure.message.into_owned())
@@ -94,8 +92,6 @@ impl From<TooManyAlerts> for EvaluationFailure {
     }
 }
 
-// === impl RuleState ===
-
 impl RuleState {
     /// That of a rule whose alerts are recorded, and which this process has not evaluated yet.
     pub(crate) fn of_alerts(alerts: BTreeMap<Fingerprint, Alert>) -> Self {
@@ -110,8 +106,6 @@ impl RuleState {
         Some(states.max().unwrap_or(AlertState::Inactive))
     }
 }
-
-// === impl RuleEvaluation ===
 
 impl RuleEvaluation<'_> {
     /// Evaluates a rule of the group, by its number. `state` is what came of it last. `false` if the group has another

@@ -72,8 +72,6 @@ pub(crate) fn router(api: &Arc<RulesApi>) -> Routes {
         .with_state(Arc::clone(api))
 }
 
-// === impl RulesApi ===
-
 impl RulesApi {
     /// Whose rules a request is about.
     fn tenant(&self, request: &Request) -> Result<TenantId, Failure> {

@@ -20,8 +20,6 @@ pub(crate) struct MeasuredRecords {
     writes: Histogram,
 }
 
-// === impl MeasuredRecords ===
-
 impl MeasuredRecords {
     /// Registers the metric; once a process.
     pub(crate) fn new(records: &Arc<dyn Records>, registry: &mut Registry) -> Arc<Self> {

@@ -69,8 +69,6 @@ struct GroupLabel {
 #[derive(Debug)]
 struct GroupCollector(Weak<Schedule>);
 
-// === impl RulerMetrics ===
-
 impl Default for RulerMetrics {
     fn default() -> Self {
         Self {
@@ -126,8 +124,6 @@ impl RulerMetrics {
         self.differing_files.remove(&FileLabel { file: file.to_owned() });
     }
 }
-
-// === impl NotificationMetrics ===
 
 impl Default for NotificationMetrics {
     fn default() -> Self {
@@ -233,15 +229,11 @@ fn gauge(count: usize) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
 
-// === impl AlertmanagerLabel ===
-
 impl AlertmanagerLabel {
     fn new(url: &str) -> Self {
         Self { alertmanager: url.to_owned() }
     }
 }
-
-// === impl GroupCounters ===
 
 impl GroupCounters {
     /// An evaluation begins, before which so many instants were missed.
@@ -250,8 +242,6 @@ impl GroupCounters {
         self.missed.inc_by(missed);
     }
 }
-
-// === impl GroupCollector ===
 
 impl Collector for GroupCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {

@@ -52,8 +52,6 @@ pub struct SettingsSource<'a> {
     pub requests: u64,
 }
 
-// === impl RulerSettings ===
-
 impl RulerSettings {
     /// Reads the files that the configuration names. This blocks. Returns also what is wrong with them, a line each: what it
     /// concerns is left out.

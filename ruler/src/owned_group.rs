@@ -59,8 +59,6 @@ struct Leftovers {
     series: HashSet<Labels>,
 }
 
-// === impl OwnedGroup ===
-
 impl OwnedGroup {
     pub(crate) fn new(group: &Arc<HeldGroup>, term: u64) -> Self {
         let state = GroupState {
@@ -160,8 +158,6 @@ impl OwnedGroup {
     }
 }
 
-// === impl GroupState ===
-
 impl GroupState {
     /// Gives each rule of a changed group the state that it had, and keeps what the others have left.
     fn follow(&mut self, group: &HeldGroup) {
@@ -187,8 +183,6 @@ impl GroupState {
         series.chain(&self.leftovers.series).cloned().collect()
     }
 }
-
-// === impl Leftovers ===
 
 impl Leftovers {
     fn is_empty(&self) -> bool {

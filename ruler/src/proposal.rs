@@ -106,8 +106,6 @@ struct Plan {
     differing: BTreeSet<String>,
 }
 
-// === impl Proposer ===
-
 impl Proposer {
     /// Has the node's files hold whenever it is time. `files` finds them in the settings. Never completes as long as
     /// there are any.
@@ -263,8 +261,6 @@ impl Proposer {
         }
     }
 }
-
-// === impl Plan ===
 
 impl Plan {
     /// Has `records` take the place of those that hold.

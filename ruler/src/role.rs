@@ -70,8 +70,6 @@ pub enum Error {
     Config(#[from] RangeError),
 }
 
-// === impl Ruler ===
-
 impl Ruler {
     /// Begins to evaluate the rules that this process owns, to notify, and to have the files of this node hold. Registers
     /// metrics, so there is one in a process.

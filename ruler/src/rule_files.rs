@@ -47,8 +47,6 @@ pub(crate) struct GroupDefaults {
     pub(crate) query_offset_ms: u64,
 }
 
-// === impl GroupDefaults ===
-
 impl GroupDefaults {
     pub(crate) fn new(file: &ConfigFile) -> Self {
         let global = file.sections().global.as_ref().map(|Checked(global)| global);
@@ -69,8 +67,6 @@ impl GroupDefaults {
         group.query_offset.unwrap_or(Duration::from_millis(self.query_offset_ms))
     }
 }
-
-// === impl GroupRecord ===
 
 impl GroupRecord {
     /// The record's value.

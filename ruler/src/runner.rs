@@ -29,8 +29,6 @@ pub(crate) struct RuleRunner {
     turns: Semaphore,
 }
 
-// === impl RuleRunner ===
-
 impl RuleRunner {
     pub(crate) fn new(
         parts: &RulerParts,

@@ -57,8 +57,6 @@ struct Scheduled {
     lost_ms: Option<TimestampMs>,
 }
 
-// === impl Schedule ===
-
 impl Schedule {
     pub(crate) fn new(runner: &Arc<RuleRunner>, book: &RuleBook) -> Arc<Self> {
         Arc::new(Self {

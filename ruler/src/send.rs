@@ -113,8 +113,6 @@ struct Failure {
     retry_after: Option<Duration>,
 }
 
-// === impl Sender ===
-
 impl Sender {
     /// Prepares the ways to all receivers.
     ///
@@ -273,8 +271,6 @@ impl Sender {
     }
 }
 
-// === impl Service ===
-
 impl Service {
     fn new(integration: &Integration, context: &Context) -> Result<Self, String> {
         match integration {
@@ -287,8 +283,6 @@ impl Service {
         }
     }
 }
-
-// === impl Failure ===
 
 impl Failure {
     /// For a connection that fails, which says nothing of the message.

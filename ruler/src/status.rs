@@ -72,8 +72,6 @@ pub(crate) struct TenantStatus {
     pub(crate) warnings: Vec<String>,
 }
 
-// === impl Schedule ===
-
 impl Schedule {
     /// How the groups are that this process owns.
     pub(crate) fn statuses(&self, tenant: &TenantId) -> GroupStatuses {
@@ -98,8 +96,6 @@ impl Schedule {
     }
 }
 
-// === impl RulesApi ===
-
 impl RulesApi {
     /// Answers a question of another process.
     ///
@@ -117,8 +113,6 @@ impl RulesApi {
         }
     }
 }
-
-// === impl TenantStatus ===
 
 impl TenantStatus {
     /// Asks everybody. `own` is what this process knows itself.

@@ -73,15 +73,11 @@ pub(crate) struct RulerSite {
 #[derive(Debug)]
 struct Unlimited;
 
-// === impl TestClock ===
-
 impl Clock for TestClock {
     fn now_ms(&self) -> TimestampMs {
         START_MS + i64::try_from(self.0.elapsed().as_millis()).expect("tests are short")
     }
 }
-
-// === impl MemorySamples ===
 
 impl MemorySamples {
     /// Adds a number to the series `name{job="a"}` for every 15 seconds from one second after the start to another.
@@ -232,8 +228,6 @@ impl OperatorRuntime for Unlimited {
         Ok(())
     }
 }
-
-// === impl RulerSite ===
 
 impl RulerSite {
     /// A ruler alone, whose node has a file with these rules.

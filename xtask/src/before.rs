@@ -38,8 +38,6 @@ pub(crate) fn build(cargo: &Cargo, commit: &str) -> Result<PathBuf> {
     Ok(program)
 }
 
-// === impl Worktree ===
-
 impl Worktree {
     fn add(commit: &str) -> Result<Self> {
         let name = format!("varve-{}-{}", &commit[..12], std::process::id());

@@ -51,8 +51,6 @@ struct Subject {
     instructions: bool,
 }
 
-// === impl Bench ===
-
 impl Bench {
     /// Measures it.
     ///

@@ -17,8 +17,6 @@ pub(crate) struct Cargo {
     target_dir: Option<PathBuf>,
 }
 
-// === impl Cargo ===
-
 impl Cargo {
     pub(crate) const fn new(target_dir: Option<PathBuf>) -> Self {
         Self { target_dir }

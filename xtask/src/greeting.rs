@@ -23,8 +23,6 @@ pub(crate) struct Greet {
     pid: u32,
 }
 
-// === impl Greet ===
-
 impl Greet {
     #[expect(clippy::disallowed_methods, reason = "a program of its own, with nothing else to do")]
     pub(crate) fn run(&self) -> Result<()> {

@@ -20,8 +20,6 @@ pub(crate) struct Entry {
     line: String,
 }
 
-// === impl Entry ===
-
 impl Entry {
     /// That of a campaign that tries what is checked out now.
     pub(crate) fn begin() -> Self {

@@ -130,8 +130,6 @@ pub(crate) fn provide(needs: &[&[Need]]) -> Result<()> {
     }
 }
 
-// === impl Sign ===
-
 impl Sign {
     fn is_there(self) -> bool {
         match self {

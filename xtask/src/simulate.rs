@@ -52,8 +52,6 @@ struct Totals {
     acked: u64,
 }
 
-// === impl Simulate ===
-
 impl Simulate {
     /// Runs the simulations, and fails if one of them has lost something, or not found a bug.
     ///
@@ -126,8 +124,6 @@ fn now_ms() -> u64 {
     u64::try_from(since.as_millis()).unwrap_or_default()
 }
 
-// === impl Simulated ===
-
 impl Simulated {
     /// Reads a line such as `simulated 7 92 14 5031 12 300 ok`, with tabs.
     fn read(line: &str) -> Option<Self> {
@@ -145,8 +141,6 @@ impl Simulated {
         })
     }
 }
-
-// === impl Totals ===
 
 impl Totals {
     fn add(&mut self, one: Simulated) {

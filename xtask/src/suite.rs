@@ -47,8 +47,6 @@ pub(crate) fn run(cargo: &Cargo) -> Result<()> {
     if status.success() { Ok(()) } else { bail!("the tests did not all pass ({status})") }
 }
 
-// === impl Totals ===
-
 impl Totals {
     /// Takes in one line; most say nothing of interest.
     fn read(&mut self, line: &str) {

@@ -66,8 +66,6 @@ pub(crate) struct Dev {
     args: Vec<String>,
 }
 
-// === impl Up ===
-
 impl Up {
     /// Returns only if something goes wrong: the node takes over this process, so that Ctrl-C, and
     /// whoever started this, reach the node itself and see it drain.
@@ -129,8 +127,6 @@ fn reachable(address: &str) -> String {
         _ => address.to_owned(),
     }
 }
-
-// === impl Dev ===
 
 impl Dev {
     /// Returns only if it does not compile or start.

@@ -45,8 +45,6 @@ struct NewKind<S: Table, R: Table> {
     rollups: DayRollups<R::Value>,
 }
 
-// === impl NewDay ===
-
 impl<'a> NewDay<'a> {
     pub(super) fn new(part: Part<'a>, columns: &LabelColumns, wanted: WantedRollups) -> Self {
         let (tables, tenant) = (&part.archive.tables, part.tenant);
@@ -88,8 +86,6 @@ impl<'a> NewDay<'a> {
         Ok((DayFiles { numbers, histograms }, of_numbers + of_histograms))
     }
 }
-
-// === impl NewKind ===
 
 impl<S, R> NewKind<S, R>
 where

@@ -48,8 +48,6 @@ pub(crate) struct SeriesMerge {
     pub(crate) read: u64,
 }
 
-// === impl Run ===
-
 impl Run {
     pub(crate) fn shipment(at: usize, reader: ShipmentReader) -> Self {
         Self::Shipment { at, reader: Box::new(reader), row: None }
@@ -99,8 +97,6 @@ impl Run {
         Ok(())
     }
 }
-
-// === impl SeriesMerge ===
 
 impl SeriesMerge {
     /// Opens the runs. Only samples in `range` are taken.

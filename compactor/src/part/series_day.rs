@@ -30,8 +30,6 @@ struct Place {
     at: usize,
 }
 
-// === impl SeriesDay ===
-
 impl SeriesDay {
     /// Forgets the samples.
     pub(crate) fn clear(&mut self) {

@@ -79,8 +79,6 @@ pub(super) async fn is_committed(part: &Part<'_>) -> Result<bool, MergeError> {
     Ok(TableState::read(numbers).await?.merge() >= Some(number))
 }
 
-// === impl PartTables ===
-
 impl PartTables {
     pub(super) async fn read(part: &Part<'_>) -> Result<Self, MergeError> {
         let (tables, tenant) = (&part.archive.tables, part.tenant);
@@ -171,8 +169,6 @@ impl PartTables {
     }
 }
 
-// === impl KindTables ===
-
 impl KindTables {
     async fn read(part: &Part<'_>, table: impl Fn(Tier) -> DeltaTable) -> Result<Self, MergeError> {
         let (plan, samples) = (part.plan, TableState::read(table(Tier::Raw)).await?);
@@ -200,8 +196,6 @@ impl KindTables {
         Some(LeftSamples { version: rolled.version, kept: Vec::new() })
     }
 }
-
-// === impl TableState ===
 
 impl TableState {
     async fn read(table: DeltaTable) -> Result<Self, MergeError> {

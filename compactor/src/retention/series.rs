@@ -26,8 +26,6 @@ pub(crate) fn satisfies(labels: &Labels, matchers: &[Matcher]) -> bool {
     matchers.iter().all(|it| it.matches(labels.get(it.name()).unwrap_or_default()))
 }
 
-// === impl ChosenSeries ===
-
 impl ChosenSeries {
     pub(super) fn read(tenant: Option<&str>, selector: Option<&str>) -> Result<Self, Reason> {
         let tenant = tenant.map(TenantId::new).transpose()?;
@@ -66,8 +64,6 @@ impl fmt::Display for ChosenSeries {
         }
     }
 }
-
-// === impl Distributions ===
 
 impl Distributions {
     pub(super) fn read(settings: &[SeriesSetting]) -> Result<Self, RetentionError> {

@@ -42,8 +42,6 @@ pub(super) struct Partition {
     slots: SlotSet,
 }
 
-// === impl Sent ===
-
 impl Sent {
     pub(super) fn number(series: &str, t: TimestampMs, value: f64) -> Self {
         Self::new(series, t, Value::Number(value))
@@ -60,8 +58,6 @@ impl Sent {
     }
 }
 
-// === impl Value ===
-
 impl Value {
     pub(super) fn to_text(&self, start_ms: TimestampMs) -> String {
         match self {
@@ -75,8 +71,6 @@ impl Value {
         }
     }
 }
-
-// === impl Partition ===
 
 impl Partition {
     /// The one of `partitions` with this number.

@@ -72,8 +72,6 @@ pub(crate) fn next_join(sets: &[DaySet], changing: Day) -> Option<Vec<&DaySet>> 
     None
 }
 
-// === impl DaySet ===
-
 impl DaySet {
     /// The newest day.
     pub(crate) fn last(&self) -> Day {

@@ -64,8 +64,6 @@ pub(super) fn tables_of(tables: &SampleTables, tenant: &TenantId) -> [[KeptTable
     ]
 }
 
-// === impl TenantUpkeep ===
-
 impl TenantUpkeep<'_> {
     /// Takes whole days out of all tables, and deletes files that no reader needs any more.
     pub(super) async fn delete_days(&self) -> Result<(), Failure> {
@@ -183,8 +181,6 @@ fn application(sets: &[Vec<Matcher>]) -> String {
     }
     format!("{APPLICATION}-{:016x}", hash.digest())
 }
-
-// === impl KeptTable ===
 
 impl KeptTable {
     /// The tables of all tiers, finest first.

@@ -80,8 +80,6 @@ pub enum AlertState {
     Firing,
 }
 
-// === impl Alert ===
-
 impl Alert {
     /// An alert whose series has just appeared in the result.
     #[must_use]
@@ -156,8 +154,6 @@ impl Alert {
 fn seconds(at_ms: TimestampMs) -> f64 {
     at_ms.div_euclid(1000) as f64
 }
-
-// === impl AlertState ===
 
 impl AlertState {
     /// Prometheus' word.

@@ -59,8 +59,6 @@ pub enum AlertMatcherError {
     Regex(#[from] model::matcher::MatcherError),
 }
 
-// === impl AlertMatchers ===
-
 impl AlertMatchers {
     /// In the order of routes and filters: by name, then by value.
     #[must_use]
@@ -137,8 +135,6 @@ impl<'de> Deserialize<'de> for AlertMatchers {
         matchers.collect::<Result<_, _>>().map(Self).map_err(de::Error::custom)
     }
 }
-
-// === impl MatcherFields ===
 
 impl MatcherFields {
     /// The matcher that they describe.

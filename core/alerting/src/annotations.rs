@@ -13,8 +13,6 @@ use serde::{Serialize, Serializer};
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Annotations(Arc<[(Box<str>, Box<str>)]>);
 
-// === impl Annotations ===
-
 impl Annotations {
     /// Names and texts, in the order of the names.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {

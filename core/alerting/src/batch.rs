@@ -19,8 +19,6 @@ pub struct Batch {
     pub first_flush_ms: TimestampMs,
 }
 
-// === impl Batch ===
-
 impl Batch {
     /// A group begins with its first alert. It waits for others, unless the alert is older than that wait already.
     #[must_use]

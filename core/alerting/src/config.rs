@@ -85,8 +85,6 @@ struct Checker<'a> {
     file: &'a str,
 }
 
-// === impl AlertmanagerConfig ===
-
 impl AlertmanagerConfig {
     /// Reads a file with its path, in whose folder relative paths begin.
     ///
@@ -158,8 +156,6 @@ impl AlertmanagerConfig {
     }
 }
 
-// === impl Sections ===
-
 impl Sections {
     /// Warns of what is there and has no effect.
     fn unused(&self) -> Vec<String> {
@@ -173,8 +169,6 @@ impl Sections {
             .collect()
     }
 }
-
-// === impl Checker ===
 
 impl Checker<'_> {
     fn at<T>(&self, place: &Spanned<T>, reason: &str) -> Mistake {

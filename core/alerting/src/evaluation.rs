@@ -177,8 +177,6 @@ fn take_changed(
     changed
 }
 
-// === impl AlertingStep ===
-
 impl AlertingStep<'_> {
     /// Evaluates the rule.
     ///

@@ -84,8 +84,6 @@ pub struct RuleText {
     template: Option<Template>,
 }
 
-// === impl RuleGroup ===
-
 impl RuleGroup {
     /// A key for each rule, unique in the group, under which its alerts are kept. Rules with the same name and labels
     /// are counted in their order, so a change of anything else keeps the alerts, as in Prometheus.
@@ -104,8 +102,6 @@ impl RuleGroup {
         keys.collect()
     }
 }
-
-// === impl Rule ===
 
 impl Rule {
     /// The name of the metric or of the alert.
@@ -150,8 +146,6 @@ impl Rule {
         hasher.digest()
     }
 }
-
-// === impl RuleText ===
 
 impl RuleText {
     /// Reads a text of the alerting rule `alert`.

@@ -36,8 +36,6 @@ struct Source {
     is_target: bool,
 }
 
-// === impl InhibitionIndex ===
-
 impl InhibitionIndex {
     /// The rules of a configuration, while nothing fires.
     #[must_use]
@@ -78,8 +76,6 @@ impl InhibitionIndex {
         self.rules.iter().find_map(|rule| rule.inhibited_by(labels, now_ms))
     }
 }
-
-// === impl IndexedRule ===
 
 impl IndexedRule {
     fn new(rule: &InhibitRule) -> Self {

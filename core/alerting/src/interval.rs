@@ -21,8 +21,6 @@ pub struct TimeIntervals {
     named: BTreeMap<String, Vec<TimeInterval>>,
 }
 
-// === impl TimeIntervals ===
-
 impl TimeIntervals {
     /// Those of a configuration.
     #[must_use]
@@ -47,8 +45,6 @@ impl TimeIntervals {
         route.mute_time_intervals.iter().filter(is_now).cloned().collect()
     }
 }
-
-// === impl TimeInterval ===
 
 impl TimeInterval {
     /// Whether a time lies in it.

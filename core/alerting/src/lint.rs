@@ -12,8 +12,6 @@ pub struct DuplicateRules {
     rules: Vec<(String, BTreeMap<String, String>)>,
 }
 
-// === impl DuplicateRules ===
-
 impl DuplicateRules {
     /// Those among all groups of a file; `None` if all rules differ.
     #[must_use]

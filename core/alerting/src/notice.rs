@@ -55,8 +55,6 @@ pub struct NoticeUpdate {
     pub notice: Notice,
 }
 
-// === impl Notice ===
-
 impl Notice {
     /// Whether nobody needs its record any longer.
     #[must_use]
@@ -74,8 +72,6 @@ impl Notice {
         self.at_ms.saturating_add(terms.timings.repeat_interval_ms) <= now_ms
     }
 }
-
-// === impl NoticeTerms ===
 
 impl NoticeTerms {
     /// How long a notice counts at least: until the next one is due, and once more in case that fails.

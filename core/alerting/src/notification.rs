@@ -40,8 +40,6 @@ pub enum NotificationReason {
     Repeat,
 }
 
-// === impl NotificationReason ===
-
 impl NotificationReason {
     /// Alertmanager's words.
     #[must_use]

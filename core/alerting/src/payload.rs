@@ -168,16 +168,12 @@ fn hex_digest(texts: &[&str]) -> String {
     hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-// === impl PayloadContext ===
-
 impl fmt::Debug for PayloadContext<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut shown = f.debug_struct("PayloadContext");
         shown.field("integration", &self.integration).finish_non_exhaustive()
     }
 }
-
-// === impl HttpMessage ===
 
 impl HttpMessage {
     /// A JSON message with no headers of its own.

@@ -28,8 +28,6 @@ pub struct PostedAlert {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Fingerprint(pub u64);
 
-// === impl PostedAlert ===
-
 impl PostedAlert {
     /// Whether it has ended by `now_ms`.
     #[must_use]
@@ -43,8 +41,6 @@ impl PostedAlert {
         Fingerprint::of(&self.labels)
     }
 }
-
-// === impl Fingerprint ===
 
 impl Fingerprint {
     /// FNV-1a over names and values, each with a byte behind it that no text has.

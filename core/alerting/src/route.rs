@@ -84,8 +84,6 @@ pub struct RouteMatch<'a> {
     pub group_id: String,
 }
 
-// === impl RouteTree ===
-
 impl RouteTree {
     /// The tree below the root of a configuration.
     #[must_use]
@@ -147,8 +145,6 @@ impl RouteTree {
     }
 }
 
-// === impl RouteNode ===
-
 impl RouteNode {
     fn new(route: &Route, parent: Option<&Self>, place: usize) -> Self {
         let matchers = AlertMatchers::sorted(route.conditions());
@@ -186,8 +182,6 @@ impl RouteNode {
     }
 }
 
-// === impl GroupBy ===
-
 impl GroupBy {
     fn new(names: &[String]) -> Self {
         match names.iter().any(|name| name == ALL_LABELS) {
@@ -204,8 +198,6 @@ impl GroupBy {
         }
     }
 }
-
-// === impl RouteTimings ===
 
 impl RouteTimings {
     /// Alertmanager's defaults.

@@ -55,8 +55,6 @@ pub struct Place {
     pub column: u64,
 }
 
-// === impl RuleFile ===
-
 impl RuleFile {
     /// Reads the text of the file `name`.
     ///
@@ -78,8 +76,6 @@ impl RuleFile {
         reader.finish(Self { groups, warnings: warnings.into_iter().collect() })
     }
 }
-
-// === impl RuleGroup ===
 
 impl RuleGroup {
     /// Reads a text with one group, as [`RuleGroup::to_yaml`] writes it and as the API for editing rules takes it.
@@ -106,8 +102,6 @@ pub(crate) fn read_document(name: &str, text: &str) -> Result<Document, Vec<Rule
     })
 }
 
-// === impl RuleFileError ===
-
 impl RuleFileError {
     fn whole(file: &str, text: &str) -> Self {
         Self { file: file.to_owned(), places: vec![], text: text.to_owned() }
@@ -128,8 +122,6 @@ impl fmt::Display for RuleFileError {
         f.write_str(&self.text)
     }
 }
-
-// === impl Place ===
 
 impl fmt::Display for Place {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -53,8 +53,6 @@ pub enum SilenceState {
     Expired,
 }
 
-// === impl Silence ===
-
 impl Silence {
     /// How far it is at a time.
     #[must_use]

@@ -110,8 +110,6 @@ static RULE: RecordKind = RecordKind {
 /// The variables of such a template, in the same order.
 const RULE_VARIABLES: [&str; 4] = ["$labels", "$externalLabels", "$externalURL", "$value"];
 
-// === impl TemplateSet ===
-
 impl TemplateSet {
     /// Without definitions, and with the functions of Alertmanager.
     #[must_use]
@@ -155,8 +153,6 @@ impl TemplateSet {
         Ok(Template { is_html: true, ..template })
     }
 }
-
-// === impl Template ===
 
 impl Template {
     /// Parses a text of a rule: a label or an annotation.
@@ -236,8 +232,6 @@ impl Template {
         }
     }
 }
-
-// === impl QueryAnswers ===
 
 impl QueryAnswers {
     /// Adds what the query of `expression` gave.

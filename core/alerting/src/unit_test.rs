@@ -115,8 +115,6 @@ pub struct UnitTestOutcome {
     storage: TestStorage,
 }
 
-// === impl UnitTestFile ===
-
 impl UnitTestFile {
     /// Reads the text of the file `name`.
     ///
@@ -142,8 +140,6 @@ impl UnitTestFile {
         TestRun::new(&self.settings, test, groups, shows_differences).finish()
     }
 }
-
-// === impl UnitTestOutcome ===
 
 impl UnitTestOutcome {
     /// All series that there were at the end, those of the test and those of the rules, with their samples.

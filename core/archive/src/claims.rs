@@ -69,8 +69,6 @@ struct Try {
     has_failed: bool,
 }
 
-// === impl Claims ===
-
 impl Claims {
     /// The claims of the archive in `store`.
     #[must_use]
@@ -205,8 +203,6 @@ fn failures(tries: &Tries, is_running: bool) -> u32 {
     let failures = count(true) + deaths / DEATHS_OF_A_FAILURE as usize;
     u32::try_from(failures).unwrap_or(u32::MAX)
 }
-
-// === impl Claim ===
 
 impl Claim {
     /// Does the work, and renews the claim meanwhile.

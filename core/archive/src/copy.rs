@@ -55,8 +55,6 @@ enum Stage {
     Merges,
 }
 
-// === impl ArchiveCopy ===
-
 impl ArchiveCopy {
     /// Copies from one store to another, which is nobody else's.
     #[must_use]
@@ -198,8 +196,6 @@ impl ArchiveCopy {
         Ok(checksum)
     }
 }
-
-// === impl Stage ===
 
 impl Stage {
     /// When an object is copied; `None` if it is not.

@@ -80,8 +80,6 @@ pub struct DayReader<T: Table> {
     samples: Option<SeriesReader<T>>,
 }
 
-// === impl DayWriter ===
-
 impl<T: Table> DayWriter<T> {
     /// Begins files of `table`, whose labels stand in these columns. No reader sees one before it is committed.
     #[must_use]
@@ -167,8 +165,6 @@ fn not_written(object: &Path) -> impl Fn(object_store::Error) -> ArchiveError {
     ArchiveError::store("write", object)
 }
 
-// === impl OpenFile ===
-
 impl<T: Table> OpenFile<T> {
     fn new(day: &DayWriter<T>) -> Result<Self, ArchiveError> {
         let path = day.path_of_next();
@@ -189,8 +185,6 @@ impl<T: Table> OpenFile<T> {
         self.upload.put(Bytes::from(part)).await.map_err(not_written(&self.object))
     }
 }
-
-// === impl DayReader ===
 
 impl<T: Table> DayReader<T> {
     /// Reads the samples in `files`, which are all of a day and a table, or some that a [`DayWriter`] has written.

@@ -68,8 +68,6 @@ enum LogObject {
     Checkpoint(u64),
 }
 
-// === impl DeltaTable ===
-
 impl DeltaTable {
     /// The table in the folder `path` of a store. It need not exist: the first commit creates it.
     #[must_use]
@@ -99,8 +97,6 @@ impl DeltaTable {
         self.log().join(name)
     }
 }
-
-// === impl LogObject ===
 
 impl LogObject {
     /// Its file name.

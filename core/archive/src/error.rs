@@ -65,8 +65,6 @@ pub enum ArchiveError {
     },
 }
 
-// === impl ArchiveError ===
-
 impl ArchiveError {
     /// Whether the object itself is bad, and will be at every try.
     #[must_use]

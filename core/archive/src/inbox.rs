@@ -69,8 +69,6 @@ pub struct ShippedSeries<'a> {
     pub chunks: &'a [&'a [u8]],
 }
 
-// === impl Inbox ===
-
 impl Inbox {
     /// The inbox of the archive in `store`.
     #[must_use]

@@ -37,8 +37,6 @@ struct Entry<V> {
 #[derive(Debug)]
 pub(crate) struct LoadingCache<K, V>(LruCache<K, Arc<OnceCell<V>>>);
 
-// === impl LruCache ===
-
 impl<K: Clone + Eq + Hash, V: Clone> LruCache<K, V> {
     /// An empty cache of at most `bytes_max`.
     pub(crate) fn new(bytes_max: usize) -> Self {
@@ -64,8 +62,6 @@ impl<K: Clone + Eq + Hash, V: Clone> LruCache<K, V> {
         self.entries.lock().remove(key);
     }
 }
-
-// === impl LoadingCache ===
 
 impl<K: Clone + Eq + Hash + Send + Sync, V: Clone + Send + Sync> LoadingCache<K, V> {
     /// An empty cache of at most `bytes_max`.
@@ -111,8 +107,6 @@ impl<K: Clone + Eq + Hash + Send + Sync, V: Clone + Send + Sync> LoadingCache<K,
         }
     }
 }
-
-// === impl Entries ===
 
 impl<K: Clone + Eq + Hash, V> Entries<K, V> {
     fn touch(&mut self, key: &K) -> Option<&Entry<V>> {

@@ -76,8 +76,6 @@ pub struct MergeInput {
     pub span: ClosedSpan,
 }
 
-// === impl Merges ===
-
 impl Merges {
     /// The merges of the archive in `store`.
     #[must_use]

@@ -99,8 +99,6 @@ pub struct Config {
 /// The URL of those who want no archive.
 const NONE: &str = "none";
 
-// === impl Config ===
-
 impl Config {
     /// The URL, if it names a place.
     #[must_use]
@@ -159,8 +157,6 @@ enum StoreKind {
     /// The same, and nobody else writes there.
     OwnFolder,
 }
-
-// === impl ArchiveStore ===
 
 impl ArchiveStore {
     /// Opens the store at `url` with the credentials that `config` names; `value_of` gives variables of the

@@ -51,8 +51,6 @@ pub struct Partition {
     first: Day,
 }
 
-// === impl SampleTables ===
-
 impl SampleTables {
     /// The tables of the archive in `store`.
     #[must_use]
@@ -108,8 +106,6 @@ pub const fn histogram_table(tier: Tier) -> &'static str {
         Tier::OneDay => "histograms_1d",
     }
 }
-
-// === impl Partition ===
 
 impl Partition {
     /// Where the table of a tier has this day.

@@ -58,8 +58,6 @@ struct Objects {
     answers: AtomicU64,
 }
 
-// === impl TestStore ===
-
 impl TestStore {
     /// The store, as an archive has it.
     #[must_use]
@@ -124,8 +122,6 @@ impl TestStore {
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
-
-// === impl Objects ===
 
 impl Default for Objects {
     fn default() -> Self {

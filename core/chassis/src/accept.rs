@@ -10,8 +10,6 @@ pub struct Accepted<'a> {
     parameters: Vec<(&'a str, &'a str)>,
 }
 
-// === impl Accepted ===
-
 impl<'a> Accepted<'a> {
     /// All media types in `headers`, by preference; equal ones in the order in which they are written.
     #[must_use]

@@ -44,8 +44,6 @@ pub struct Login {
     pub scope: Scope,
 }
 
-// === impl Right ===
-
 impl Right {
     /// All of them.
     pub const ALL: [Self; 5] = [Self::Write, Self::Read, Self::Rules, Self::Admin, Self::Cluster];
@@ -63,8 +61,6 @@ impl Right {
     }
 }
 
-// === impl Scope ===
-
 impl Scope {
     /// Whether it has the data of `tenant`.
     #[must_use]
@@ -75,8 +71,6 @@ impl Scope {
         }
     }
 }
-
-// === impl Login ===
 
 impl Login {
     /// Who calls where nobody has to log in: they may do everything.

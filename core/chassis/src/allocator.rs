@@ -107,8 +107,6 @@ pub(crate) fn uses() -> Vec<(&'static str, usize)> {
     uses().unwrap_or_default()
 }
 
-// === impl Pages ===
-
 impl Pages {
     fn count() -> Option<Self> {
         epoch::advance().ok()?;

@@ -42,8 +42,6 @@ pub struct AuditRecord {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditDetail(String);
 
-// === impl AuditRecord ===
-
 impl AuditRecord {
     /// Something that came by no HTTP request. `who` is like `SIGHUP`; `result` has the id of an error.
     #[must_use]
@@ -52,8 +50,6 @@ impl AuditRecord {
         Self { who: who.to_owned(), from: None, action: action.into(), result: result.to_owned() }
     }
 }
-
-// === impl AuditDetail ===
 
 impl AuditDetail {
     /// Adds `detail` to what the audit log says of the request that `response` answers.

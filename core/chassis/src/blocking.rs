@@ -72,8 +72,6 @@ pub(crate) fn is_in_turn() -> bool {
     Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread
 }
 
-// === impl Outlet ===
-
 impl<T> Outlet<T> {
     /// Puts `piece` there, and waits for room if need be. `Break` when nobody takes it.
     pub fn put(&self, piece: T) -> ControlFlow<()> {

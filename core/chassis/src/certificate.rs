@@ -28,8 +28,6 @@ pub(crate) struct CertificateNames {
     pub(crate) common: Option<String>,
 }
 
-// === impl CertificateNames ===
-
 impl CertificateNames {
     /// Reads them; none from what is no certificate.
     pub(crate) fn of(certificate: &CertificateDer<'_>) -> Self {

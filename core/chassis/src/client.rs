@@ -112,8 +112,6 @@ struct UnreadBody {
     server: String,
 }
 
-// === impl HttpClient ===
-
 impl HttpClient {
     /// A client for these settings. The files that they name are read when they are needed, and again when they change,
     /// so one that is missing fails requests until it is there.
@@ -180,8 +178,6 @@ impl fmt::Debug for HttpClient {
         f.debug_struct("HttpClient").finish_non_exhaustive()
     }
 }
-
-// === impl Inner ===
 
 impl Inner {
     /// One request and its answer, whatever that is.
@@ -280,8 +276,6 @@ fn may_repeat(method: &Method, error: &hyper::Error) -> bool {
     error.is_canceled() || (is_broken && method.is_safe())
 }
 
-// === impl ClientResponse ===
-
 impl ClientResponse {
     /// The status with its words, as the server has them: `404 Not Found`.
     #[must_use]
@@ -311,8 +305,6 @@ impl fmt::Debug for ClientResponse {
         shown.field("status", &self.status).field("headers", &self.headers).finish_non_exhaustive()
     }
 }
-
-// === impl UnreadBody ===
 
 impl UnreadBody {
     fn poll_chunk(&mut self, cx: &mut TaskContext<'_>) -> Poll<Result<Option<Bytes>, ClientError>> {

@@ -10,8 +10,6 @@ use model::{Clock, TimestampMs};
 #[derive(Debug, Clone, Copy, Default)]
 pub struct SystemClock;
 
-// === impl SystemClock ===
-
 impl Clock for SystemClock {
     #[expect(clippy::disallowed_methods, reason = "this is the one Clock that reads the machine's")]
     fn now_ms(&self) -> TimestampMs {

@@ -106,8 +106,6 @@ pub enum Error {
     },
 }
 
-// === impl ConfigFile ===
-
 impl ConfigFile {
     /// Reads a file to start a node with, and those with jobs that it names. What is wrong in them is left out, and told by
     /// [`Self::scrape_errors`], [`Self::forward_errors`] and [`Self::warnings`].
@@ -308,8 +306,6 @@ impl ConfigFile {
         mistakes.chain(missing).chain(self.unused.iter().cloned()).chain(of_jobs).collect()
     }
 }
-
-// === impl Error ===
 
 impl Error {
     pub(crate) fn invalid<'a>(

@@ -30,8 +30,6 @@ pub struct Context {
     pub log_level: Option<LogLevel>,
 }
 
-// === impl Context ===
-
 impl Context {
     /// A context with its own registry and tasks, on the given clock.
     #[must_use]

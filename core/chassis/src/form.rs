@@ -31,8 +31,6 @@ pub struct Form {
 #[derive(Debug, Clone)]
 pub(crate) struct LongQuery(pub(crate) Bytes);
 
-// === impl Form ===
-
 impl Form {
     /// Reads the parameters of `request`. What is malformed is passed over, and missed by those who need it.
     ///

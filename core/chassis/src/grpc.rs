@@ -114,8 +114,6 @@ pub struct MutualTls {
 #[derive(Debug, Clone)]
 struct Calls(Tasks);
 
-// === impl GrpcServer ===
-
 impl GrpcServer {
     /// Listens at once; until [`GrpcServer::install`], every call is told to come again. Without `tls`
     /// everybody is heard.
@@ -191,8 +189,6 @@ impl GrpcServer {
         self.listener.drain(deadline).await
     }
 }
-
-// === impl Calls ===
 
 impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Calls {
     fn execute(&self, future: F) {

@@ -94,8 +94,6 @@ pub fn random_token() -> Result<String, HashError> {
     Ok(BASE64_URL_SAFE_NO_PAD.encode(bytes))
 }
 
-// === impl PasswordHash ===
-
 impl PasswordHash {
     /// Hashes a password.
     ///
@@ -162,8 +160,6 @@ impl fmt::Debug for PasswordHash {
         f.debug_struct("PasswordHash").field("cost", &self.cost).finish_non_exhaustive()
     }
 }
-
-// === impl TokenHash ===
 
 impl TokenHash {
     /// Hashes a token.

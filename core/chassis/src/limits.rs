@@ -137,8 +137,6 @@ tenant_limits! {
     alertmanager_max_silence_size_bytes: usize = 16 << 10,
 }
 
-// === impl TenantLimits ===
-
 impl TenantLimits {
     /// The most buckets of a native histogram.
     #[must_use]
@@ -163,8 +161,6 @@ impl TenantLimits {
         Ok(())
     }
 }
-
-// === impl LimitsWatch ===
 
 impl LimitsWatch {
     /// Has the same limits for all tenants, until a table replaces them.
@@ -210,8 +206,6 @@ impl PartialEq for LimitsWatch {
 }
 
 impl Eq for LimitsWatch {}
-
-// === impl LimitValue ===
 
 impl LimitValue for usize {
     fn read<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Self, A::Error> {

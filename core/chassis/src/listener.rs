@@ -64,8 +64,6 @@ pub(crate) struct Accepting {
     pub(crate) room: Arc<Semaphore>,
 }
 
-// === impl Listener ===
-
 impl Listener {
     /// Takes what comes in through `socket`. For each connection, `greet` finds out who it is, and `serve`
     /// makes an HTTP connection of it.
@@ -130,8 +128,6 @@ struct Accept<L> {
     stop: CancellationToken,
     cut: CancellationToken,
 }
-
-// === impl Accept ===
 
 impl<L: Socket> Accept<L> {
     /// Accepts until told to stop, then waits for the open connections.
@@ -199,8 +195,6 @@ impl<L: Socket> Accept<L> {
         }
     }
 }
-
-// === impl Socket ===
 
 impl Socket for TcpListener {
     type Stream = TcpStream;

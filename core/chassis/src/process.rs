@@ -77,8 +77,6 @@ struct Reading {
     allocated_bytes: Option<u64>,
 }
 
-// === impl Process ===
-
 impl Collector for Process {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let now = Reading::take();
@@ -99,8 +97,6 @@ impl Collector for Process {
         gauge(&mut encoder, "varve_memory_allocated", help, Some(&bytes), now.allocated_bytes)
     }
 }
-
-// === impl Reading ===
 
 impl Reading {
     fn take() -> Self {

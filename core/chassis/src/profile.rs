@@ -38,8 +38,6 @@ pub(crate) struct StackFrame {
 /// What is counted, and its unit.
 pub(crate) type Kind = (&'static str, &'static str);
 
-// === impl Profile ===
-
 impl Profile {
     /// An empty profile whose samples have a value of each kind.
     pub(crate) fn new(kinds: &[Kind]) -> Self {

@@ -40,8 +40,6 @@ pub struct Readiness {
     worry: Arc<Mutex<Option<String>>>,
 }
 
-// === impl Phase ===
-
 impl Phase {
     /// One line for a person: `replaying the log (3/17)`.
     #[must_use]
@@ -54,8 +52,6 @@ impl Phase {
         }
     }
 }
-
-// === impl Readiness ===
 
 impl Readiness {
     /// A node that has just begun to start.

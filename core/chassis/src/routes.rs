@@ -55,8 +55,6 @@ pub enum Requirement {
     Right(Right),
 }
 
-// === impl RouteAccess ===
-
 impl RouteAccess {
     /// Everybody, also where others have to log in. For the two probes: `/-/healthy` and `/-/ready`.
     pub(crate) const EVERYBODY: Self = Self::of(Requirement::Nothing, Requirement::Nothing);
@@ -105,8 +103,6 @@ impl From<Right> for RouteAccess {
     }
 }
 
-// === impl RouteTable ===
-
 impl RouteTable {
     /// Who may call the route at `path`, as axum writes it; `None` if there is none.
     #[must_use]
@@ -129,8 +125,6 @@ impl RouteTable {
         assert_eq!(known, access, "two parts of a node disagree about who may call {path}");
     }
 }
-
-// === impl Routes ===
 
 impl<S: Clone + Send + Sync + 'static> Routes<S> {
     /// None yet.

@@ -205,8 +205,6 @@ struct Shared {
     read_timeout: Duration,
 }
 
-// === impl Config ===
-
 impl Config {
     /// How the URLs of a server with this configuration begin, before it listens. If its file cannot be read, there is
     /// no server either.
@@ -217,8 +215,6 @@ impl Config {
         scheme(config.is_some_and(|config| config.tls().is_some()))
     }
 }
-
-// === impl Server ===
 
 impl Server {
     /// Listens at once; until [`Server::install`], all but the management routes answer 503.

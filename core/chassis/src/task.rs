@@ -51,8 +51,6 @@ struct Running {
     name: &'static str,
 }
 
-// === impl Tasks ===
-
 impl Tasks {
     /// An empty set; a panic in one of its tasks aborts the process.
     #[must_use]
@@ -191,8 +189,6 @@ impl fmt::Debug for Tasks {
         f.debug_struct("Tasks").field("running", &*self.inner.running.lock()).finish()
     }
 }
-
-// === impl Running ===
 
 impl Running {
     fn new(tasks: &Tasks, name: &'static str) -> Self {

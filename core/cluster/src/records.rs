@@ -86,8 +86,6 @@ pub trait RulerLease: Debug + Send + Sync + 'static {
     async fn ask(&self, question: Bytes) -> Vec<(String, Result<Bytes, Failure>)>;
 }
 
-// === impl RecordWriteError ===
-
 impl From<RecordRefusal> for RecordWriteError {
     fn from(refusal: RecordRefusal) -> Self {
         match refusal {

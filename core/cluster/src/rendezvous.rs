@@ -18,8 +18,6 @@ struct Candidate {
     seed: u64,
 }
 
-// === impl Rendezvous ===
-
 impl Rendezvous {
     /// The processes.
     pub fn names(&self) -> impl Iterator<Item = &Arc<str>> {

@@ -12,8 +12,6 @@ pub struct PreferenceRing {
     ring: HashRing<(u64, u32)>,
 }
 
-// === impl PreferenceRing ===
-
 impl PreferenceRing {
     /// A ring over `nodes`.
     #[must_use]

@@ -34,8 +34,6 @@ pub struct RoutingTableWatch {
     wanted: Arc<AtomicU64>,
 }
 
-// === impl RoutingTable ===
-
 impl RoutingTable {
     /// Where a frame for `partition`, one of these routes, goes.
     #[must_use]
@@ -44,8 +42,6 @@ impl RoutingTable {
         Destination { partition: id, generation, epoch, newest_ms: None, covered_ms: None }
     }
 }
-
-// === impl RoutingTableWatch ===
 
 impl RoutingTableWatch {
     /// Starts with `routes`.

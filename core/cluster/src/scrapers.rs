@@ -50,8 +50,6 @@ pub trait ScrapersOfCluster: Debug + Send + Sync + 'static {
     async fn ask(&self, question: Bytes) -> Vec<(String, Result<Bytes, Failure>)>;
 }
 
-// === impl ScraperList ===
-
 impl ScraperList {
     /// A list of gateways by name, from some instant on.
     #[must_use]
@@ -77,8 +75,6 @@ impl ScraperList {
         self.gateways.owner(target).map(|name| &**name)
     }
 }
-
-// === impl ScraperSchedule ===
 
 impl ScraperSchedule {
     /// One gateway scrapes everything, always.

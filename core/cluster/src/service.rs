@@ -55,8 +55,6 @@ pub struct IngesterService {
     watchers: Arc<Semaphore>,
 }
 
-// === impl IngesterService ===
-
 impl IngesterService {
     /// A service to be mounted with [`chassis::grpc::mount`]. `topology` tell which cluster it belongs to,
     /// and who leads what the node does not.

@@ -107,8 +107,6 @@ pub(crate) struct MemoryNode {
 /// Counts a call for as long as somebody waits for it.
 struct Waiting(Arc<AtomicUsize>);
 
-// === impl Outbox ===
-
 impl FragmentSink for Outbox {
     fn roster(&mut self, roster: SharedRoster) -> Result<(), OpError> {
         let (source, complete) = (self.partition.into(), TimeRange::ALL);
@@ -122,8 +120,6 @@ impl FragmentSink for Outbox {
         Ok(())
     }
 }
-
-// === impl Limited ===
 
 impl OperatorRuntime for Limited {
     fn reserve(&self, bytes: usize) -> Result<(), OpError> {
@@ -202,8 +198,6 @@ fn is_selected(series: &MemorySeries, matchers: &[Matcher]) -> bool {
     matchers.iter().all(|matcher| matcher.matches(value(matcher.name())))
 }
 
-// === impl MemoryNode ===
-
 impl MemoryNode {
     /// Notes a call, and misbehaves if it is to.
     async fn called(&self, partitions: &[PartitionId]) -> Result<Mood, NodeError> {
@@ -276,8 +270,6 @@ impl IngesterNode for MemoryNode {
         })
     }
 }
-
-// === impl Waiting ===
 
 impl Waiting {
     fn new(count: &Arc<AtomicUsize>) -> Self {

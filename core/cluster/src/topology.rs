@@ -87,8 +87,6 @@ pub struct Leader {
 #[derive(Debug, Clone)]
 pub struct TopologyWatch(watch::Sender<Arc<Topology>>);
 
-// === impl Topology ===
-
 impl Topology {
     /// One partition, if it is known.
     #[must_use]
@@ -154,16 +152,12 @@ impl Topology {
     }
 }
 
-// === impl PartitionReplicas ===
-
 impl PartitionReplicas {
     /// Whether there is news of who leads since the place was `before`.
     pub(crate) fn has_elected_since(&self, before: &Self) -> bool {
         (self.leader, self.term) != (before.leader, before.term)
     }
 }
-
-// === impl TopologyWatch ===
 
 impl TopologyWatch {
     /// Starts with `topology`.

@@ -68,8 +68,6 @@ pub(crate) enum MessageError {
     },
 }
 
-// === impl MessageError ===
-
 impl MessageError {
     fn newer(what: impl Into<String>) -> Self {
         Self::Newer { what: what.into() }

@@ -79,8 +79,6 @@ impl Machine for Nothing {
     }
 }
 
-// === impl Groups ===
-
 impl Groups {
     /// Opens `count` groups under `folder`, and waits until each leads and has replayed its log.
     async fn open(folder: &Path, count: u32) -> Self {

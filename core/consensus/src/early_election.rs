@@ -41,8 +41,6 @@ pub(crate) struct HeartbeatStream {
     tasks: Tasks,
 }
 
-// === impl HeartbeatStream ===
-
 impl HeartbeatStream {
     /// One that has begun.
     pub(crate) const fn new(replicas: Replicas, tasks: Tasks) -> Self {

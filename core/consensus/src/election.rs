@@ -42,8 +42,6 @@ pub(crate) struct VoteTimes(Arc<Mutex<Option<(Duration, Instant)>>>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ElectionTimeout(u32);
 
-// === impl VoteTimes ===
-
 impl VoteTimes {
     /// Notes how long a vote took that made a majority.
     pub(crate) fn note(&self, now: Instant, took: Duration) {
@@ -61,8 +59,6 @@ impl VoteTimes {
             .map_or(Duration::ZERO, |(took, _)| took)
     }
 }
-
-// === impl ElectionTimeout ===
 
 impl ElectionTimeout {
     /// Long enough for a node's disk, and for the votes of the others.

@@ -33,8 +33,6 @@ pub struct Fork {
     pub members: Vec<ReplicaLocation>,
 }
 
-// === impl RaftNode ===
-
 impl RaftNode {
     /// Begins a group with what the replica `fork.from` has, which does not run any more: `machine` is its own, and its
     /// last checkpoint covers exactly the entry where the groups part.
@@ -74,8 +72,6 @@ impl RaftNode {
         self.start(parts).await
     }
 }
-
-// === impl Fork ===
 
 impl Fork {
     /// The log with which each replica of the new group begins, byte for byte alike: after the entry

@@ -141,8 +141,6 @@ pub enum GroupError {
     },
 }
 
-// === impl Group ===
-
 impl<M: Machine> Group<M> {
     /// Starts the replica. One that is the only voter leads and has applied everything in its log when this
     /// returns; with more voters, or none yet, that is for the others to say.
@@ -446,8 +444,6 @@ impl<M> fmt::Debug for Group<M> {
     }
 }
 
-// === impl Leadership ===
-
 impl Leadership {
     fn set_leads(&self, leads: bool) {
         if self.leads.swap(leads, Ordering::AcqRel) != leads {
@@ -458,8 +454,6 @@ impl Leadership {
         }
     }
 }
-
-// === impl Proposal ===
 
 impl<R: Default + 'static> Proposal<R> {
     /// The machine's reply, once the command is committed and applied.

@@ -31,8 +31,6 @@ pub struct NodeIdentity {
     pub node: u64,
 }
 
-// === impl NodeIdentity ===
-
 impl NodeIdentity {
     /// The identity that the log has; `None` if the log is empty.
     ///

@@ -133,8 +133,6 @@ pub fn inspect(
     Ok(health)
 }
 
-// === impl ReplicaHealth ===
-
 impl ReplicaHealth {
     /// The last entry that the replica has, in its log or in its checkpoint; `None` if it never had any.
     #[must_use]
@@ -260,8 +258,6 @@ impl fmt::Display for ReplicaHealth {
         }
     }
 }
-
-// === impl Damage ===
 
 impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -116,8 +116,6 @@ enum End {
     Failed(StorageError),
 }
 
-// === impl LogWriter ===
-
 impl LogWriter {
     /// Starts the writer's thread over `store`.
     ///
@@ -246,8 +244,6 @@ impl LogWriter {
     }
 }
 
-// === impl ProposalCount ===
-
 impl ProposalCount {
     /// One more entry is on its way to the log.
     pub(crate) fn add(&self) {
@@ -259,15 +255,11 @@ impl ProposalCount {
     }
 }
 
-// === impl Handle ===
-
 impl Drop for Handle {
     fn drop(&mut self) {
         self.shared.end(&End::Closed);
     }
 }
-
-// === impl Shared ===
 
 impl Shared {
     fn new(
@@ -398,8 +390,6 @@ impl Shared {
         }
     }
 }
-
-// === impl Queue ===
 
 impl Queue {
     /// The next batch, in order.

@@ -12,8 +12,6 @@ pub(crate) struct LogMetrics {
     pub(crate) batch_bytes: Histogram,
 }
 
-// === impl LogMetrics ===
-
 impl LogMetrics {
     /// Registers the metrics.
     pub(crate) fn register(registry: &mut Registry) -> Self {

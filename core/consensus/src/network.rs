@@ -72,8 +72,6 @@ pub(crate) struct Peer {
 type Failed = RPCError<TypeConfig>;
 type Appended = Result<StreamAppendResult<TypeConfig>, Failed>;
 
-// === impl Network ===
-
 impl Network {
     /// What `group` reaches through `transport`.
     pub(crate) fn new(group: GroupId, transport: Transport) -> Self {
@@ -104,8 +102,6 @@ impl RaftNetworkFactory<TypeConfig> for Network {
         self.peer(target, member, true)
     }
 }
-
-// === impl Peer ===
 
 impl Peer {
     fn way(&self) -> proto::raft::Way {

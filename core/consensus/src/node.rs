@@ -34,8 +34,6 @@ pub struct RaftNode {
     pub(crate) replicas: Replicas,
 }
 
-// === impl RaftNode ===
-
 impl RaftNode {
     /// The node that `identity` names, on its `storage`. It has no replicas yet, and votes for nobody for a moment: its
     /// last process may have promised something.

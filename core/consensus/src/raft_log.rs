@@ -74,8 +74,6 @@ struct Inner {
     cache: EntryCache,
 }
 
-// === impl GroupLog ===
-
 impl GroupLog {
     /// The log of `group` as the writer's store has it; `held` is dropped with the last clone.
     ///
@@ -359,8 +357,6 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
     }
 }
 
-// === impl Shared ===
-
 impl Shared {
     /// As [`Inner::push`].
     ///
@@ -394,8 +390,6 @@ impl Shared {
         ]
     }
 }
-
-// === impl Inner ===
 
 impl Inner {
     /// Caches `entries` and returns the number of this append.

@@ -31,8 +31,6 @@ pub fn seed(seed: u64) {
     chassis::jitter::seed(seed);
 }
 
-// === impl SimulatedRng ===
-
 impl SimulatedRng {
     fn draw<T>(draw: impl FnOnce(&mut dyn Rng) -> T) -> T {
         SEEDED.with_borrow_mut(|seeded| match seeded {
@@ -58,8 +56,6 @@ impl TryRng for SimulatedRng {
         Ok(())
     }
 }
-
-// === impl Runtime ===
 
 impl AsyncRuntime for Runtime {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;

@@ -72,8 +72,6 @@ pub struct Cut {
     pub is_reset: bool,
 }
 
-// === impl OfflineStorage ===
-
 impl OfflineStorage {
     /// The storage in `folder`, if there is some.
     #[must_use]
@@ -173,8 +171,6 @@ pub fn last_known_members(log: &dyn LogRead, state: &dyn StateStore, replica: Gr
     log.read(replica, 0..u64::MAX, &mut visit).ok();
     Members::of(&membership)
 }
-
-// === impl Cut ===
 
 impl Cut {
     /// The cut that mends `damage`.

@@ -94,8 +94,6 @@ pub(crate) enum MessageRefusal {
     Silent,
 }
 
-// === impl Replicas ===
-
 impl Replicas {
     /// None yet, on a node of `cluster` that has just opened its storage.
     pub(crate) fn new(cluster: [u8; 16], environment: Arc<dyn Environment>) -> Self {
@@ -278,8 +276,6 @@ impl Replicas {
     }
 }
 
-// === impl LocalReplica ===
-
 impl LocalReplica {
     /// openraft's stream of answers borrows the core; here they are kept together.
     fn append<S>(self, requests: S) -> impl Stream<Item = Appended> + Send + use<S>
@@ -310,8 +306,6 @@ impl std::fmt::Debug for LocalReplica {
             .finish_non_exhaustive()
     }
 }
-
-// === impl MessageRefusal ===
 
 impl MessageRefusal {
     /// For the metric's label.

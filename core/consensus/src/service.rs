@@ -44,8 +44,6 @@ pub struct RaftService {
     last_failure: Arc<Mutex<String>>,
 }
 
-// === impl RaftService ===
-
 impl RaftService {
     /// The service, ready to be mounted.
     pub(crate) fn server(replicas: Replicas, tasks: Tasks) -> RaftServer<Self> {

@@ -36,8 +36,6 @@ pub use logs::{
 pub use memory_log::MemoryLog;
 pub use slow_sync::SlowSync;
 
-// === impl Storage ===
-
 impl Storage {
     /// Storage on stores of a test's own. When the log fails, the test does.
     ///
@@ -76,8 +74,6 @@ impl Storage {
         log.sync()
     }
 }
-
-// === impl DiskLatency ===
 
 impl DiskLatency {
     /// Has a disk seem slow: `count` syncs took so long, one after the other.

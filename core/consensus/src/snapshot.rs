@@ -108,8 +108,6 @@ pub(crate) struct SnapshotBuilder {
     pub(super) held: watch::Sender<()>,
 }
 
-// === impl StateIds ===
-
 impl StateIds {
     /// Gives out `first` next.
     pub(crate) fn from(first: u64) -> Self {
@@ -121,8 +119,6 @@ impl StateIds {
         self.0.fetch_add(1, Ordering::Relaxed)
     }
 }
-
-// === impl Checkpoints ===
 
 impl Checkpoints {
     /// The checkpoints of the replica whose state id is `stid`, and what the last one covers. `ids`
@@ -262,8 +258,6 @@ pub(super) fn meta(applied: &Applied) -> SnapshotMeta {
     Meta { last_log_id: applied.log_id, last_membership: applied.membership.clone() }
 }
 
-// === impl SnapshotBuilder ===
-
 impl SnapshotBuilder {
     fn finish(
         checkpoints: &Checkpoints,
@@ -323,8 +317,6 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         Ok(Snapshot { meta: covered, snapshot: self.checkpoints.view() })
     }
 }
-
-// === impl SnapshotView ===
 
 impl fmt::Debug for SnapshotView {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

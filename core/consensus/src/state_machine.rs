@@ -58,8 +58,6 @@ pub(crate) struct StateMachine {
     held: watch::Sender<()>,
 }
 
-// === impl AnyMachine ===
-
 impl<M: Machine> AnyMachine for M {
     fn apply(&self, index: u64, command: &[u8]) -> MachineReply {
         MachineReply::new(Machine::apply(self, index, command))
@@ -93,8 +91,6 @@ impl<M: Machine> AnyMachine for M {
         Machine::reload(self, stid)
     }
 }
-
-// === impl StateMachine ===
 
 impl StateMachine {
     /// The state of `machine`, which was restored from the last of `checkpoints`, covering

@@ -85,8 +85,6 @@ pub enum OpenError {
     Group(#[from] GroupError),
 }
 
-// === impl Storage ===
-
 impl Storage {
     /// Opens the databases under `folder`, or makes empty ones, and deletes what belongs to no replica any more.
     ///

@@ -43,8 +43,6 @@ struct Replicas {
     ids: StateIds,
 }
 
-// === impl Replicas ===
-
 impl Replicas {
     fn new(state: impl StateStore) -> Self {
         Self { state: Arc::new(state), ids: StateIds::from(1) }

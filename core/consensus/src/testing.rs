@@ -53,8 +53,6 @@ pub(crate) fn raft_node(
     RaftNode::new(identity, storage, environment, Dialer::new(tasks.clone(), None))
 }
 
-// === impl Journal ===
-
 impl Journal {
     /// The one that stands under `stid`.
     pub(crate) fn restore(stid: u64, store: Arc<dyn StateStore>) -> Result<Self, StorageError> {
@@ -99,8 +97,6 @@ impl Machine for Journal {
         Ok(())
     }
 }
-
-// === impl Surroundings ===
 
 impl Surroundings {
     /// How many messages were refused for a reason.

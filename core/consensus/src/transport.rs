@@ -76,8 +76,6 @@ pub enum TransportError {
     },
 }
 
-// === impl Transport ===
-
 impl Transport {
     /// Connections of a node of `cluster` to wherever `environment` says that the others are.
     pub(crate) fn new(
@@ -153,8 +151,6 @@ impl Transport {
         Ok(link)
     }
 }
-
-// === impl PeerLink ===
 
 impl PeerLink {
     fn new(address: String, dialer: &Dialer) -> Result<Self, grpc::Error> {

@@ -50,8 +50,6 @@ pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, Mem
 /// What a snapshot covers.
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, Member>;
 
-// === impl TypeConfig ===
-
 impl RaftTypeConfig for TypeConfig {
     type D = Command;
     type R = MachineReply;
@@ -74,8 +72,6 @@ impl RaftTypeConfig for TypeConfig {
     type ErrorSource = BoxedErrorSource;
 }
 
-// === impl Command ===
-
 impl fmt::Debug for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -88,8 +84,6 @@ impl fmt::Display for Command {
         write!(f, "command of {} bytes", self.0.len())
     }
 }
-
-// === impl MachineReply ===
 
 impl MachineReply {
     /// The reply to an entry that no machine saw.

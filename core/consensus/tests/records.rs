@@ -63,8 +63,6 @@ async fn until(what: &str, is_so: impl Fn() -> bool + Send + Sync) {
     within(what, wait).await;
 }
 
-// === impl Node ===
-
 impl Node {
     /// Starts node `id` on what is in `folder`. Node 1 founds the group; the others wait until it takes them in.
     async fn start(id: u64, folder: &Path, addresses: &Arc<Addresses>) -> Self {
@@ -107,8 +105,6 @@ impl Node {
         context.tasks.drain(SOON).await.unwrap();
     }
 }
-
-// === impl Cluster ===
 
 impl Cluster {
     async fn form() -> Self {

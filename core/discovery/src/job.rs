@@ -33,8 +33,6 @@ pub(crate) struct JobGroups {
     targets: JobTargets,
 }
 
-// === impl JobGroups ===
-
 impl JobGroups {
     pub(crate) fn new(
         settings: &Discovery,

@@ -70,8 +70,6 @@ pub struct FoundOnce {
     pub failures: Vec<String>,
 }
 
-// === impl Discovery ===
-
 impl Discovery {
     /// Finds nothing yet. Registers metrics, so there is one in a process.
     #[must_use]

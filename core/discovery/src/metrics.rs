@@ -48,8 +48,6 @@ struct ProviderLabels {
     config: String,
 }
 
-// === impl DiscoveryMetrics ===
-
 impl DiscoveryMetrics {
     /// Registers everything; once a process.
     pub(crate) fn register(&self, registry: &mut Registry) {
@@ -83,15 +81,11 @@ impl DiscoveryMetrics {
     }
 }
 
-// === impl JobLabels ===
-
 impl JobLabels {
     fn new(job: &str) -> Self {
         Self { name: "scrape", config: job.to_owned() }
     }
 }
-
-// === impl JobTargets ===
 
 impl JobTargets {
     pub(crate) fn show(&self, targets: usize) {
@@ -111,8 +105,6 @@ impl Drop for JobTargets {
         }
     }
 }
-
-// === impl ProviderFailures ===
 
 impl ProviderFailures {
     /// No longer shows them.

@@ -87,8 +87,6 @@ pub(crate) struct Found {
     logged_at: Option<Instant>,
 }
 
-// === impl Environment ===
-
 impl Environment {
     pub(crate) fn new(context: &Context) -> Self {
         let variables = std::env::vars_os().filter_map(|(name, value)| {
@@ -106,8 +104,6 @@ impl Environment {
         HttpClient::new(settings, &self.context).map_err(|error| error.to_string())
     }
 }
-
-// === impl GroupSender ===
 
 impl GroupSender {
     pub(crate) fn new(found: watch::Sender<Found>, failures: ProviderFailures) -> Self {
@@ -190,8 +186,6 @@ impl GroupSender {
     }
 }
 
-// === impl Found ===
-
 impl Found {
     pub(crate) fn groups(&self) -> impl Iterator<Item = &Arc<TargetGroup>> {
         self.groups.values()
@@ -264,8 +258,6 @@ pub(crate) fn every(interval: Duration) -> Interval {
     times.set_missed_tick_behavior(MissedTickBehavior::Delay);
     times
 }
-
-// === impl Refreshed ===
 
 impl<L: Listing> Provider for Refreshed<L> {
     async fn run(mut self, groups: GroupSender) {

@@ -28,8 +28,6 @@ pub(crate) enum Section {
     Ec2(Http<Ec2>),
 }
 
-// === impl Section ===
-
 impl Section {
     /// The sections of a job that need a provider. Lists in the configuration itself do not.
     pub(crate) fn all(settings: &Discovery) -> Vec<Self> {

@@ -24,8 +24,6 @@ struct Open {
 #[derive(Debug, Clone)]
 pub struct Delivery(Arc<AtomicUsize>);
 
-// === impl Deliveries ===
-
 impl Deliveries {
     /// Begins the next entry. It is open until [`Delivery::settle`] has been called for it, and for each of its samples.
     #[must_use]
@@ -51,8 +49,6 @@ impl Deliveries {
         self.0.lock().entries.iter().all(|(_, delivery)| delivery.is_done())
     }
 }
-
-// === impl Delivery ===
 
 impl Delivery {
     /// One more sample is on its way.

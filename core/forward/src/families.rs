@@ -52,8 +52,6 @@ struct Known {
     misses: u32,
 }
 
-// === impl FamilyMap ===
-
 impl FamilyMap {
     pub(crate) fn new(families: Vec<FamilyMetadata>) -> Self {
         Self(families.into_iter().map(|family| (family.family.clone(), family)).collect())
@@ -65,8 +63,6 @@ impl FamilyMap {
         std::iter::once(name).chain(stems).find_map(|name| self.0.get(name))
     }
 }
-
-// === impl KnownFamilies ===
 
 impl KnownFamilies {
     pub(crate) fn new(source: Arc<dyn FamilySource>) -> Self {
@@ -109,8 +105,6 @@ impl KnownFamilies {
         tenants.get(tenant).map(|known| Arc::clone(&known.families)).unwrap_or_default()
     }
 }
-
-// === impl Known ===
 
 impl Known {
     /// Whether to ask; if so, nobody else does meanwhile.

@@ -148,8 +148,6 @@ type CounterOf = fn(&KindMetrics) -> &Counter;
 /// A metric of each storage: its name behind the prefix, what it tells, its value.
 type Shows<T> = (&'static str, &'static str, fn(&StorageMetrics) -> T);
 
-// === impl ForwardMetrics ===
-
 impl ForwardMetrics {
     /// Has `registry` show them; once a process.
     pub fn register(registry: &mut Registry) -> Self {
@@ -259,8 +257,6 @@ fn capital(name: &str) -> String {
     name[..1].to_uppercase() + &name[1..]
 }
 
-// === impl StorageMetrics ===
-
 impl StorageMetrics {
     fn new(settings: &Arc<RemoteStorageSettings>, all: ForwardMetrics) -> Self {
         Self {
@@ -342,8 +338,6 @@ impl StorageMetrics {
         }
     }
 }
-
-// === impl Counts ===
 
 impl Counts {
     /// A sample with its exemplars.

@@ -15,8 +15,6 @@ pub(crate) struct SeriesRules {
     rules: Arc<[LabelRule]>,
 }
 
-// === impl SeriesRules ===
-
 impl SeriesRules {
     pub(crate) fn new(external_labels: Labels, rules: Arc<[LabelRule]>) -> Self {
         Self { external_labels, rules }

@@ -59,8 +59,6 @@ pub(crate) enum Outcome {
     KnowsV1Only,
 }
 
-// === impl Requests ===
-
 impl Requests {
     /// # Errors
     /// When the section asks for a client that cannot be.

@@ -55,8 +55,6 @@ struct Backoff {
     max: Duration,
 }
 
-// === impl Sender ===
-
 impl Sender {
     /// Sends samples of one tenant, and again until the server has taken or refused them. `Break` if the storage is stopped
     /// before.
@@ -222,8 +220,6 @@ fn compress(message: &[u8]) -> Result<Vec<u8>, Outcome> {
         written: Counts::default(),
     })
 }
-
-// === impl Backoff ===
 
 impl Backoff {
     fn new(queue: &QueueSettings) -> Self {

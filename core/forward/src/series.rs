@@ -16,8 +16,6 @@ struct Identity {
     hash: u64,
 }
 
-// === impl SentSeries ===
-
 impl SentSeries {
     pub(crate) fn new(tenant: &TenantId, labels: Labels) -> Self {
         let (tenant, hash) = (tenant.clone(), labels.prometheus_hash());

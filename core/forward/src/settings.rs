@@ -123,8 +123,6 @@ struct Inherited {
     has_tenants: bool,
 }
 
-// === impl ForwardSettings ===
-
 impl ForwardSettings {
     /// What `file` says. With tenants, each request has the samples of one, and names it.
     #[must_use]
@@ -170,8 +168,6 @@ impl ForwardSettings {
         }
     }
 }
-
-// === impl RemoteStorageSettings ===
 
 impl RemoteStorageSettings {
     fn new(section: &Http<RemoteWrite>, id: u64, inherited: &Inherited) -> Result<Self, String> {
@@ -238,8 +234,6 @@ fn shown_url(section: &Http<RemoteWrite>) -> String {
     url.as_str().unwrap_or_default().to_owned()
 }
 
-// === impl SentContent ===
-
 impl SentContent {
     fn new(own: &RemoteWrite) -> Self {
         let none = Metadata::default();
@@ -258,8 +252,6 @@ impl SentContent {
         }
     }
 }
-
-// === impl QueueSettings ===
 
 impl QueueSettings {
     /// With Prometheus' defaults.

@@ -43,8 +43,6 @@ struct Shard {
     task: JoinHandle<()>,
 }
 
-// === impl Shards ===
-
 impl Shards {
     pub(crate) fn new(sender: Arc<Sender>, tasks: Tasks) -> Self {
         let sizing = Sizing::new(&sender.settings.queue);

@@ -57,8 +57,6 @@ struct Load {
     delay_s: f64,
 }
 
-// === impl Sizing ===
-
 impl Sizing {
     pub(crate) fn new(queue: &QueueSettings) -> Self {
         Self {
@@ -98,8 +96,6 @@ impl Sizing {
     }
 }
 
-// === impl Throughput ===
-
 impl Throughput {
     /// A shard has taken so long for so many samples.
     pub(crate) fn add(&self, samples: usize, took: Duration) {
@@ -108,8 +104,6 @@ impl Throughput {
         self.busy_ms.fetch_add(took_ms, Ordering::Relaxed);
     }
 }
-
-// === impl Load ===
 
 impl Load {
     /// How many shards are desired, and how many there should be: not every change is worth it.
@@ -128,8 +122,6 @@ impl Load {
         (desired, wanted.unwrap_or(max))
     }
 }
-
-// === impl Rate ===
 
 impl Rate {
     /// Adds what has happened in one interval.

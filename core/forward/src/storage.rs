@@ -52,8 +52,6 @@ pub struct ForwardParts {
 #[error("the remote storage is stopped")]
 pub struct StorageStopped;
 
-// === impl RemoteStorage ===
-
 impl RemoteStorage {
     /// Begins to send.
     ///

@@ -27,8 +27,6 @@ struct State {
     metadata_told: Option<Instant>,
 }
 
-// === impl Trouble ===
-
 impl Trouble {
     pub(crate) fn new(name: String) -> Self {
         Self { name, state: Mutex::default() }

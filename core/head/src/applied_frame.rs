@@ -52,8 +52,6 @@ pub(crate) enum SampleOutcome {
     Unsure,
 }
 
-// === impl AppliedFrame ===
-
 impl AppliedFrame {
     /// The series that a sample of the frame belongs to.
     #[inline]
@@ -124,8 +122,6 @@ impl AppliedFrame {
         }
     }
 }
-
-// === impl RejectedSample ===
 
 impl RejectedSample {
     fn text(&self, labels: Option<&Labels>) -> String {

@@ -62,8 +62,6 @@ struct Stair {
     from_ms: TimestampMs,
 }
 
-// === impl Changes ===
-
 impl Default for Changes {
     fn default() -> Self {
         let (incarnation, _) = Uuid::new_v4().as_u64_pair();
@@ -129,8 +127,6 @@ impl Changes {
         staircase.map_or(TimestampMs::MAX, |staircase| staircase.unchanged_before(entry))
     }
 }
-
-// === impl Staircase ===
 
 impl Staircase {
     fn note(&mut self, entry: u64, touched_ms: TimestampMs) {

@@ -34,8 +34,6 @@ pub(crate) fn left_by(closed: &ClosedDays, hour: i32) -> u64 {
     if leaving.before_ms >= start_ms + WINDOW_MS { leaving.entry } else { 0 }
 }
 
-// === impl State ===
-
 impl State {
     /// Closes the windows that end at `before_ms` or earlier. Not while the partition is split, since its copy would go
     /// on with them; whoever proposed this tries again.

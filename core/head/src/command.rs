@@ -251,8 +251,6 @@ pub fn encode_seal_pages(pages: &[u32]) -> Vec<u8> {
     out
 }
 
-// === impl Command ===
-
 impl<'a> Command<'a> {
     /// Reads a payload.
     pub(crate) fn decode(payload: &'a [u8]) -> Result<Self, CommandError> {

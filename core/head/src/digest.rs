@@ -189,8 +189,6 @@ struct Samples {
     bytes: Vec<[u8; 8]>,
 }
 
-// === impl Samples ===
-
 impl Samples {
     fn of(&mut self, open: &XorChunk) -> &[u8] {
         let Self { chunk, timestamps_ms, values, bytes } = self;

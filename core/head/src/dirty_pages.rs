@@ -23,8 +23,6 @@ pub(crate) struct DirtyPages {
     changed: Vec<u64>,
 }
 
-// === impl DirtyPages ===
-
 impl Default for DirtyPages {
     fn default() -> Self {
         Self { epoch: 1, changed: Vec::new() }

@@ -50,8 +50,6 @@ pub(crate) struct EvictedPages {
     is_index_stale: bool,
 }
 
-// === impl EvictedPages ===
-
 impl Default for EvictedPages {
     fn default() -> Self {
         Self { pages: Vec::new(), series: 0, newest_ms: TimestampMs::MIN, is_index_stale: false }
@@ -115,8 +113,6 @@ impl EvictedPages {
     }
 }
 
-// === impl Head ===
-
 impl Head {
     /// The pages that could be evicted if they were sealed ([`crate::command::encode_seal_pages`]), ascending: their newest
     /// sample is `idle_ms` older than the partition's.
@@ -131,8 +127,6 @@ impl Head {
         idle.map(|(number, _)| number).collect()
     }
 }
-
-// === impl State ===
 
 impl State {
     /// Whether a series lives, in memory or evicted.

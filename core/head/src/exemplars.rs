@@ -66,8 +66,6 @@ pub(crate) struct Exemplars {
     pub(crate) dirty: DirtyPages,
 }
 
-// === impl Exemplars ===
-
 impl Exemplars {
     /// The most of one tenant.
     pub(crate) const fn limit(&self) -> u32 {
@@ -249,8 +247,6 @@ impl Exemplars {
     }
 }
 
-// === impl Ring ===
-
 impl Ring {
     fn push(&mut self, series: u32, exemplar: StoredExemplar) {
         self.order.push_back(series);
@@ -267,8 +263,6 @@ impl Ring {
         gone
     }
 }
-
-// === impl StoredExemplar ===
 
 impl StoredExemplar {
     /// How this one stands to another of the same series.

@@ -22,8 +22,6 @@ pub(crate) struct AtomicExtent {
     newest_ms: AtomicI64,
 }
 
-// === impl Extent ===
-
 impl Extent {
     /// Without samples.
     pub const NONE: Self =
@@ -38,8 +36,6 @@ impl Extent {
         }
     }
 }
-
-// === impl AtomicExtent ===
 
 impl AtomicExtent {
     pub(crate) const fn new(counters: &Counters) -> Self {

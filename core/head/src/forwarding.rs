@@ -68,8 +68,6 @@ pub(crate) struct Forwarding {
     pub(crate) unstored: UnstoredSamples,
 }
 
-// === impl ForwardPositions ===
-
 impl ForwardPositions {
     /// Appends `{ storage u64 │ entry u64 } …`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
@@ -92,8 +90,6 @@ impl ForwardPositions {
         self.0.values().min().copied()
     }
 }
-
-// === impl Forwarding ===
 
 impl Forwarding {
     /// Whether samples are forwarded to anybody.
@@ -118,8 +114,6 @@ impl Forwarding {
         }
     }
 }
-
-// === impl Head ===
 
 impl Head {
     /// How far each remote storage has got.
@@ -195,8 +189,6 @@ impl Head {
         Ok(())
     }
 }
-
-// === impl State ===
 
 impl State {
     /// What the partition's digest has of this; nothing where nobody is forwarded to, as in older versions.

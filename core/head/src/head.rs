@@ -58,8 +58,6 @@ pub struct HeadStats {
     pub sealed_bytes: u64,
 }
 
-// === impl Head ===
-
 impl Head {
     /// The head that the newest checkpoint under `stid` wrote; an empty one when there is none.
     ///

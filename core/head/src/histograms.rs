@@ -53,8 +53,6 @@ pub(crate) struct Histograms {
     pub(crate) dirty: DirtyPages,
 }
 
-// === impl SeriesHistograms ===
-
 impl SeriesHistograms {
     /// The open chunk with its first timestamp, unless it is empty.
     pub(crate) fn open(&self) -> Option<(TimestampMs, &[u8])> {
@@ -138,8 +136,6 @@ impl SeriesHistograms {
         self.open.samples() == 0 && self.late.is_empty()
     }
 }
-
-// === impl Histograms ===
 
 impl Histograms {
     /// Series that have some.

@@ -76,8 +76,6 @@ pub(crate) struct PairRecord {
     pub(crate) value: Symbol,
 }
 
-// === impl Pair ===
-
 impl Pair {
     fn new(name: NameId, value: Symbol) -> Self {
         Self { name, value, postings: Postings::default(), evicted: Postings::default() }
@@ -87,8 +85,6 @@ impl Pair {
         !self.postings.is_empty() || !self.evicted.is_empty()
     }
 }
-
-// === impl Index: reading ===
 
 impl Index {
     /// The number of a tenant that has written here.
@@ -227,8 +223,6 @@ impl Index {
         self.by_pair.find(mix(name.0, value.0), same).map(|id| PairId(*id))
     }
 }
-
-// === impl Index: writing ===
 
 impl Index {
     /// The number of a tenant, new or not.
@@ -380,8 +374,6 @@ impl Index {
         }
     }
 }
-
-// === impl Index: checkpoint and restore ===
 
 impl Index {
     /// The used pairs of one page, ascending.

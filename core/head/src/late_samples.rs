@@ -32,8 +32,6 @@ pub(crate) struct LateSamples {
     buffers: BTreeMap<u32, Vec<LateSample>>,
 }
 
-// === impl LateSamples ===
-
 impl LateSamples {
     /// The late samples of a series.
     pub(crate) fn of(&self, series: u32) -> &[LateSample] {

@@ -6,8 +6,6 @@ use crate::dirty_pages::PAGE_LEN;
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LiveRefs([u64; 4]);
 
-// === impl LiveRefs ===
-
 impl LiveRefs {
     /// How many live.
     pub(crate) fn count(&self) -> u32 {

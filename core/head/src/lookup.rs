@@ -22,8 +22,6 @@ pub(crate) enum StoredValue {
     Histogram(Arc<Histogram>),
 }
 
-// === impl StoredValue ===
-
 impl StoredValue {
     /// Whether both are the same data. Start timestamps and hints are not.
     pub(crate) fn is_same(&self, other: &Self) -> bool {

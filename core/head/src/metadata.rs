@@ -40,8 +40,6 @@ pub(crate) struct Metadata {
     changed: BTreeMap<FamilyKey, u64>,
 }
 
-// === impl Metadata ===
-
 impl Metadata {
     /// Takes a record of a frame.
     pub(crate) fn set(

@@ -63,8 +63,6 @@ pub struct Release {
     pub series: Vec<SeriesVersion>,
 }
 
-// === impl Release ===
-
 impl Release {
     /// Appends `copied after u64 │ { series u32 │ newest ms i64 │ late hash u64 } …`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
@@ -93,8 +91,6 @@ impl Release {
     }
 }
 
-// === impl Head ===
-
 impl Head {
     /// Looks at the next `count` series or a page more, from a page on, for those of other slots than `own`.
     ///
@@ -119,8 +115,6 @@ impl Head {
         Ok(MisplacedSeries { series: misplaced, next_page, is_all: next.is_none() })
     }
 }
-
-// === impl State ===
 
 impl State {
     /// A series in memory as it is now.

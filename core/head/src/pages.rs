@@ -43,8 +43,6 @@ pub(crate) struct Series {
     pub(crate) first_hour: i32,
 }
 
-// === impl Pages ===
-
 impl Pages {
     /// The page and the place in it of a series that lives.
     #[inline]
@@ -140,8 +138,6 @@ impl Pages {
         self.iter().map(|(_, page)| page_bytes(page)).sum::<usize>() + self.pages.capacity() * 8
     }
 }
-
-// === impl Page ===
 
 impl Series {
     /// The first hour that may have samples.

@@ -33,8 +33,6 @@ pub(crate) struct RecordWriter(Vec<u8>);
 #[derive(Debug)]
 pub(crate) struct RecordReader<'a>(&'a [u8]);
 
-// === impl RecordWriter ===
-
 impl RecordWriter {
     /// Starts the next record.
     pub(crate) fn start(&mut self) -> &mut Self {
@@ -95,8 +93,6 @@ impl RecordWriter {
         &self.0
     }
 }
-
-// === impl RecordReader ===
 
 impl<'a> RecordReader<'a> {
     /// Checks version and checksum.

@@ -26,8 +26,6 @@ pub(crate) struct ReplicatedRecords {
     changed: BTreeMap<Arc<str>, u64>,
 }
 
-// === impl ReplicatedRecords ===
-
 impl ReplicatedRecords {
     /// Applies the write at `index` of the log, which becomes its revision.
     pub(crate) fn write(

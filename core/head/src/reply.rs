@@ -13,8 +13,6 @@ pub enum HeadReply {
     Records(Result<u64, RecordRefusal>),
 }
 
-// === impl HeadReply ===
-
 impl Default for HeadReply {
     fn default() -> Self {
         Self::Frames(Vec::new())

@@ -123,8 +123,6 @@ pub const fn window_start_ms(timestamp_ms: TimestampMs) -> TimestampMs {
     timestamp_ms.saturating_sub(timestamp_ms.rem_euclid(WINDOW_MS))
 }
 
-// === impl ChunkKey ===
-
 impl ChunkKey {
     /// The key of a chunk that begins at `first_ms`.
     pub(crate) fn new(series: u32, first_ms: TimestampMs) -> Self {
@@ -188,8 +186,6 @@ impl ChunkKey {
     }
 }
 
-// === impl ChunkOrigin ===
-
 impl ChunkOrigin {
     /// The byte that stands for kind and content.
     const fn encoding(self) -> u8 {
@@ -216,8 +212,6 @@ impl ChunkOrigin {
         Some(Self { kind, content, sealed_at })
     }
 }
-
-// === impl SealedChunk ===
 
 impl<'a> SealedChunk<'a> {
     /// Reads a stored value and verifies it against its key; `None` when it is damaged.
@@ -246,8 +240,6 @@ impl<'a> SealedChunk<'a> {
         Arc::from(value)
     }
 }
-
-// === impl SealedChunks ===
 
 impl SealedChunks {
     /// Adds a chunk that `write` writes in the form of its content.

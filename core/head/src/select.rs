@@ -40,8 +40,6 @@ pub use label_cardinality::label_cardinality;
 pub use labels::{label_names, label_values, label_values_at_once, metadata, series};
 pub use remaining::RemainingFragment;
 
-// === impl Head ===
-
 impl Head {
     /// Starts a scan over a selection, or over one page of its series.
     fn scan(

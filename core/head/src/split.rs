@@ -49,8 +49,6 @@ pub struct SplitEnd {
     pub slots: SlotSet,
 }
 
-// === impl Split ===
-
 impl Split {
     /// Appends `to u32 │ replicas │ slots`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
@@ -68,8 +66,6 @@ impl Split {
         Ok(Self { to, replicas, slots: SlotSet::decode(fields)? })
     }
 }
-
-// === impl SplitEnd ===
 
 impl SplitEnd {
     /// Appends `split's entry u64 │ epoch u64 │ slots`.

@@ -41,8 +41,6 @@ pub(crate) struct StartTimestamps {
     pub(crate) dirty: DirtyPages,
 }
 
-// === impl StartTimestamps ===
-
 impl StartTimestamps {
     /// Series that have some.
     pub(crate) fn len(&self) -> usize {

@@ -104,8 +104,6 @@ pub(crate) enum ApplyError {
     Storage(#[from] StorageError),
 }
 
-// === impl State ===
-
 impl Default for State {
     fn default() -> Self {
         Self {
@@ -303,8 +301,6 @@ pub(crate) struct StoreView<'a> {
     /// Something in it is not what was written.
     pub(crate) is_damaged: &'a AtomicBool,
 }
-
-// === impl StoreView ===
 
 impl StoreView<'_> {
     /// Notes why a read has failed, if that is damage.

@@ -52,8 +52,6 @@ pub struct TestHead {
 /// A log as its machine sees it.
 struct TestLog<'a>(&'a [(u64, Vec<u8>)]);
 
-// === impl TestHead ===
-
 impl Default for TestHead {
     fn default() -> Self {
         Self::new()

@@ -22,8 +22,6 @@ struct LeftChunks {
     sealed_by: u64,
 }
 
-// === impl State ===
-
 impl State {
     /// The next window of which chunks have left.
     fn next_left(&self) -> Option<LeftChunks> {
@@ -45,8 +43,6 @@ impl State {
         self.progress.durable >= self.progress.last_unseen
     }
 }
-
-// === impl Head ===
 
 impl Head {
     /// Since when there have been chunks to delete; `None` when there are none. It is the number of a checkpoint, and

@@ -56,8 +56,6 @@ pub enum RejectReason {
     ExemplarsDisabled,
 }
 
-// === impl Written ===
-
 impl Add for Written {
     type Output = Self;
 
@@ -69,8 +67,6 @@ impl Add for Written {
         }
     }
 }
-
-// === impl RejectReason ===
 
 impl RejectReason {
     /// All of them.

@@ -108,8 +108,6 @@ struct Largest {
     heap: BinaryHeap<Reverse<(u64, Reverse<String>)>>,
 }
 
-// === impl CardinalityMerger ===
-
 impl CardinalityMerger {
     /// Has counted nothing yet; each list will have the `top` largest.
     #[must_use]
@@ -161,8 +159,6 @@ impl CardinalityMerger {
         }
     }
 }
-
-// === impl LabelPages ===
 
 impl LabelPages {
     /// The names that all of `answers` have told, each with everything about it, and the last of them if there are
@@ -217,8 +213,6 @@ fn hull(left: Option<TimeRange>, right: Option<TimeRange>) -> Option<TimeRange> 
     let (Some(a), Some(b)) = (left, right) else { return left.or(right) };
     Some(TimeRange::new(a.start_ms.min(b.start_ms), a.end_ms.max(b.end_ms)))
 }
-
-// === impl Largest ===
 
 impl Largest {
     fn new(top: usize) -> Self {

@@ -15,8 +15,6 @@ pub trait Clock: Debug + Send + Sync + 'static {
 #[derive(Debug, Default)]
 pub struct ManualClock(AtomicI64);
 
-// === impl ManualClock ===
-
 impl ManualClock {
     /// A clock that shows `now_ms`.
     #[must_use]

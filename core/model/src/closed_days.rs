@@ -94,8 +94,6 @@ pub struct ClosedDays {
     days: BTreeMap<Day, ClosedDay>,
 }
 
-// === impl Closing ===
-
 impl Closing {
     /// Without any sample.
     pub const NONE: Self = Self { entry: 0, before_ms: TimestampMs::MIN };
@@ -121,8 +119,6 @@ impl Closing {
     }
 }
 
-// === impl ClosedSpan ===
-
 impl ClosedSpan {
     /// Whether it has the sample at `t` that came with `entry`.
     #[must_use]
@@ -130,8 +126,6 @@ impl ClosedSpan {
         self.to.has(entry, t) && !self.from.has(entry, t)
     }
 }
-
-// === impl ClosedDays ===
 
 impl ClosedDays {
     /// Applies the `close` at `entry`. `days` are those with samples from the last closed instant up to `before_ms`. A
@@ -279,8 +273,6 @@ impl Default for ClosedDays {
         }
     }
 }
-
-// === impl ClosedDay ===
 
 impl ClosedDay {
     fn is_received(self, day: Day) -> bool {

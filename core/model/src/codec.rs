@@ -26,8 +26,6 @@ pub enum CodecError {
 #[derive(Debug)]
 pub struct FieldReader<'a>(pub &'a [u8]);
 
-// === impl FieldReader ===
-
 impl FieldReader<'_> {
     /// The next `N` bytes.
     ///

@@ -24,8 +24,6 @@ pub struct Day(
     pub i64,
 );
 
-// === impl Day ===
-
 impl Day {
     /// Before all others: where nothing has happened yet.
     pub const NONE: Self = Self(i64::MIN / DAY_MS - 2);

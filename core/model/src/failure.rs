@@ -49,8 +49,6 @@ pub struct Failure {
     pub message: Cow<'static, str>,
 }
 
-// === impl FailureKind ===
-
 impl FailureKind {
     /// All of them.
     pub const ALL: [Self; 13] = [
@@ -69,8 +67,6 @@ impl FailureKind {
         Self::Internal,
     ];
 }
-
-// === impl Failure ===
 
 impl Failure {
     /// A failure of `kind` with its immutable `id`.

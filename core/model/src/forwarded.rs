@@ -32,8 +32,6 @@ pub enum ForwardedValue {
     Histogram(Arc<Histogram>),
 }
 
-// === impl ForwardedSample ===
-
 impl<S> ForwardedSample<S> {
     /// The same sample of a series that has another name.
     pub fn of_series<T>(&self, series: T) -> ForwardedSample<T> {

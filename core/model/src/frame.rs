@@ -104,8 +104,6 @@ pub struct MetadataRecord<'a> {
     pub unit: &'a str,
 }
 
-// === impl FrameRef ===
-
 impl FrameRef {
     /// The ref as it stands in section B.
     #[must_use]

@@ -107,8 +107,6 @@ pub struct Histogram {
     pub custom_bounds: Arc<[f64]>,
 }
 
-// === impl Side ===
-
 impl Clone for Side {
     fn clone(&self) -> Self {
         Self { spans: self.spans.clone(), counts: self.counts.clone() }
@@ -119,8 +117,6 @@ impl Clone for Side {
         self.counts.clone_from(&source.counts);
     }
 }
-
-// === impl Histogram ===
 
 impl Clone for Histogram {
     fn clone(&self) -> Self {

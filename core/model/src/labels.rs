@@ -32,8 +32,6 @@ pub enum LabelsError {
     NotSorted,
 }
 
-// === impl Labels ===
-
 impl Labels {
     /// No labels at all.
     #[must_use]
@@ -222,8 +220,6 @@ pub fn is_legacy_name(name: &str) -> bool {
 #[derive(Debug, Clone)]
 pub struct LabelsIter<'a>(&'a [u8]);
 
-// === impl LabelsIter ===
-
 impl<'a> LabelsIter<'a> {
     /// The pairs of bytes in [`Labels`]' encoding, which are checked and not copied.
     ///
@@ -319,8 +315,6 @@ pub fn put_text(out: &mut Vec<u8>, text: &str) {
 pub struct LabelsBuilder {
     pairs: Vec<(String, String)>,
 }
-
-// === impl LabelsBuilder ===
 
 impl LabelsBuilder {
     /// Starts from `labels`.

@@ -113,8 +113,6 @@ pub struct ReplicaLocation {
     pub node: u64,
 }
 
-// === impl GroupId ===
-
 impl GroupId {
     /// The partition number of the meta group.
     pub const META_PARTITION: u32 = u32::MAX;
@@ -134,8 +132,6 @@ impl std::fmt::Display for GroupId {
         }
     }
 }
-
-// === impl ReplicaLocation ===
 
 impl ReplicaLocation {
     /// Appends `n u16 │ { id u64 │ node u64 } …`, in little endian.

@@ -61,8 +61,6 @@ pub struct MatcherError {
 /// The largest compiled regular expression of a query, in bytes.
 const REGEX_BYTES_MAX: usize = 1 << 20;
 
-// === impl MatchOp ===
-
 impl MatchOp {
     /// All of them.
     pub const ALL: [Self; 4] = [Self::Equal, Self::NotEqual, Self::Regex, Self::NotRegex];
@@ -78,8 +76,6 @@ impl MatchOp {
         }
     }
 }
-
-// === impl Matcher ===
 
 impl Matcher {
     /// A matcher; compiles the expression when `op` is a regex one.
@@ -191,8 +187,6 @@ impl PartialEq for Matcher {
 }
 
 impl Eq for Matcher {}
-
-// === impl ValueRegex ===
 
 impl ValueRegex {
     fn new(text: &str, bytes_max: usize) -> Result<Self, MatcherError> {

@@ -119,8 +119,6 @@ pub fn owner_key(unit: &str) -> String {
     format!("{OWNER_PREFIX}{unit}")
 }
 
-// === impl RecordWrite ===
-
 impl RecordWrite {
     /// Whether it has neither values nor keys.
     #[must_use]

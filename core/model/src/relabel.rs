@@ -125,8 +125,6 @@ pub fn relabel_steps(rules: &[LabelRule], mut labels: LabelMap) -> Vec<RelabelSt
     steps.collect()
 }
 
-// === impl RuleSettings ===
-
 impl Default for RuleSettings {
     fn default() -> Self {
         Self {
@@ -141,8 +139,6 @@ impl Default for RuleSettings {
         }
     }
 }
-
-// === impl RelabelAction ===
 
 impl RelabelAction {
     /// All of them in their order, each with its name in a configuration.
@@ -166,8 +162,6 @@ impl fmt::Display for RelabelAction {
         f.write_str(Self::NAMED[*self as usize].0)
     }
 }
-
-// === impl LabelRule ===
 
 impl LabelRule {
     /// Compiles a rule.

@@ -74,8 +74,6 @@ pub struct Rollup {
     pub is_stale: bool,
 }
 
-// === impl Rollup ===
-
 impl Rollup {
     /// Of nothing.
     pub const EMPTY: Self = Self {

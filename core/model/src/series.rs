@@ -33,8 +33,6 @@ pub struct SeriesRequest {
     pub limit: usize,
 }
 
-// === impl SeriesRef ===
-
 impl SeriesRef {
     /// One more than the largest ref.
     pub const LIMIT: u32 = 1 << 31;
@@ -45,8 +43,6 @@ impl SeriesRef {
         self.0 as usize
     }
 }
-
-// === impl SeriesKey ===
 
 impl SeriesKey {
     /// The key of `labels` for `tenant`.

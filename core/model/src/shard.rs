@@ -65,8 +65,6 @@ pub struct SlotMap {
     owners: Arc<[PartitionId]>,
 }
 
-// === impl SlotMap ===
-
 impl SlotMap {
     /// Gives the slots in equal runs to `partitions` partitions numbered from 0.
     #[must_use]

@@ -19,8 +19,6 @@ struct Run {
     last: u16,
 }
 
-// === impl SlotSet ===
-
 impl SlotSet {
     /// Those that `id` owns, by the owners in order of slot.
     #[must_use]
@@ -123,8 +121,6 @@ impl fmt::Display for SlotSet {
         })
     }
 }
-
-// === impl Run ===
 
 impl Run {
     fn count(self) -> usize {

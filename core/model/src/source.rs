@@ -13,8 +13,6 @@ pub enum SourceId {
     Archive,
 }
 
-// === impl SourceId ===
-
 impl SourceId {
     /// The partition, if it is one.
     #[must_use]

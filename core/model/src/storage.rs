@@ -266,8 +266,6 @@ pub trait BatchOps: Send {
     fn into_any(self: Box<Self>) -> Box<dyn std::any::Any>;
 }
 
-// === impl Column ===
-
 impl Column {
     /// Every column, in a fixed order.
     pub const ALL: [Self; 6] =
@@ -300,8 +298,6 @@ impl Column {
     }
 }
 
-// === impl StorageError ===
-
 impl StorageError {
     /// Whether something that was stored is not there as it was written.
     #[must_use]
@@ -309,8 +305,6 @@ impl StorageError {
         matches!(self, Self::Damaged { .. } | Self::Unreadable { .. })
     }
 }
-
-// === impl StateBatch ===
 
 impl StateBatch {
     /// A batch of an engine.

@@ -56,8 +56,6 @@ pub enum TenantIdError {
     },
 }
 
-// === impl TenantId ===
-
 impl TenantId {
     /// Checks and keeps `id`.
     ///
@@ -89,8 +87,6 @@ impl TenantId {
         &self.0
     }
 }
-
-// === impl Tenants ===
 
 impl Tenants {
     /// Reads one id, or several with `|` between them, as Mimir's `X-Scope-OrgID` has them.

@@ -16,8 +16,6 @@ pub enum Tier {
 const MINUTE_MS: i64 = 60_000;
 const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
 
-// === impl Tier ===
-
 impl Tier {
     /// All tiers, finest first.
     pub const ALL: [Self; 4] = [Self::Raw, Self::FiveMinutes, Self::OneHour, Self::OneDay];

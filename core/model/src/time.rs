@@ -17,8 +17,6 @@ pub struct TimeRange {
     pub end_ms: TimestampMs,
 }
 
-// === impl TimeRange ===
-
 impl TimeRange {
     /// All of time.
     pub const ALL: Self = Self { start_ms: i64::MIN, end_ms: i64::MAX };

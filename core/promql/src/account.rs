@@ -11,8 +11,6 @@ use crate::op::{OpError, OperatorRuntime};
 #[derive(Clone, Default)]
 pub struct Account(Option<Arc<dyn OperatorRuntime>>);
 
-// === impl Account ===
-
 impl Account {
     /// Nobody pays, and nobody stops the work.
     #[must_use]

@@ -38,8 +38,6 @@ pub struct Annotation {
     pub span: Option<Span>,
 }
 
-// === impl Annotation ===
-
 impl Annotation {
     /// A warning about `span`.
     #[must_use]

@@ -270,8 +270,6 @@ pub enum ValueType {
     Matrix,
 }
 
-// === impl Span ===
-
 impl Span {
     /// Bytes `start..end`.
     #[must_use]
@@ -285,8 +283,6 @@ impl Span {
         Self { start: self.start, end: other.end }
     }
 }
-
-// === impl Expr ===
 
 impl Expr {
     /// This expression without the parentheses around it.
@@ -319,8 +315,6 @@ impl Expr {
         }
     }
 }
-
-// === impl BinaryOp ===
 
 impl BinaryOp {
     /// Its spelling.
@@ -371,8 +365,6 @@ impl BinaryOp {
     }
 }
 
-// === impl AggregateOp ===
-
 impl AggregateOp {
     /// Its spelling.
     #[must_use]
@@ -415,8 +407,6 @@ impl AggregateOp {
         matches!(self, Self::Limitk | Self::LimitRatio)
     }
 }
-
-// === impl ValueType ===
 
 impl fmt::Display for ValueType {
     /// The name that Prometheus' documentation gives the type.

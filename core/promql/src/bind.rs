@@ -54,8 +54,6 @@ pub(crate) struct KeyIndex {
     hasher: DefaultHashBuilder,
 }
 
-// === impl GroupMap ===
-
 impl GroupMap {
     /// Groups the series of `roster`; as if they had lost their names, if `drops_name`.
     ///
@@ -123,8 +121,6 @@ impl GroupMap {
         Ok((Roster::shared(merged), maps))
     }
 }
-
-// === impl KeyIndex ===
 
 impl KeyIndex {
     /// The number of `key`; the next free one when it is new.

@@ -28,8 +28,6 @@ struct Checker<'a, 'text> {
     log: &'a mut ErrorLog<'text>,
 }
 
-// === impl Checker ===
-
 impl Checker<'_, '_> {
     /// Checks an expression; returns its type.
     fn expr(&mut self, expr: &Expr) -> ValueType {

@@ -43,8 +43,6 @@ pub struct InfoJoin {
     pub data: Vec<Matcher>,
 }
 
-// === impl Derivation ===
-
 impl Derivation {
     /// The series that are made of `set`; `sets` is what the stages before have left. They are charged
     /// by `meter`, and so is what is needed to make them.

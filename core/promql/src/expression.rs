@@ -11,8 +11,6 @@ pub struct Expression {
     expr: Expr,
 }
 
-// === impl Expression ===
-
 impl Expression {
     /// Parses `text`.
     ///

@@ -181,8 +181,6 @@ pub enum Duplicates {
     Refuse,
 }
 
-// === impl Fragment ===
-
 impl Fragment {
     /// A fragment of a window alone.
     #[must_use]
@@ -303,8 +301,6 @@ impl Fragment {
     }
 }
 
-// === impl Selector ===
-
 impl Selector {
     /// Without modifiers.
     #[must_use]
@@ -320,8 +316,6 @@ impl Selector {
         }
     }
 }
-
-// === impl Edges ===
 
 impl Edges {
     /// How far before a window samples matter, in milliseconds.
@@ -342,8 +336,6 @@ impl Edges {
         }
     }
 }
-
-// === impl MapStep ===
 
 impl MapStep {
     /// Whether the result is another metric: all of them but comparisons that filter.

@@ -13,8 +13,6 @@ pub struct Grid {
     pub steps: usize,
 }
 
-// === impl Grid ===
-
 impl Grid {
     /// One instant.
     #[must_use]

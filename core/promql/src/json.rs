@@ -240,8 +240,6 @@ fn texts(values: &[String]) -> Json {
     Json::List(values.iter().map(text).collect())
 }
 
-// === impl Json ===
-
 impl Display for Json {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {

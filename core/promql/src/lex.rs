@@ -59,8 +59,6 @@ enum Colon {
 /// The lexer cannot go on; the message is for the user.
 struct LexError(String);
 
-// === impl Lexer ===
-
 impl<'a> Lexer<'a> {
     pub(crate) const fn new(text: &'a str) -> Self {
         Self {

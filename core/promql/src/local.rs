@@ -65,8 +65,6 @@ struct Inbox {
     tiles: Vec<RecordBatch>,
 }
 
-// === impl Local ===
-
 impl Local<'_> {
     /// Runs `program`.
     ///

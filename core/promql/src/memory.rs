@@ -35,8 +35,6 @@ struct MemoryScan<'a> {
     range: TimeRange,
 }
 
-// === impl MemorySeries ===
-
 impl MemorySeries {
     /// A series of numbers.
     #[must_use]
@@ -85,8 +83,6 @@ fn within<T>(samples: &[(TimestampMs, T)], range: TimeRange) -> &[(TimestampMs, 
     let length = samples[start..].partition_point(|(t, _)| *t <= range.end_ms);
     &samples[start..start + length]
 }
-
-// === impl MemorySource ===
 
 impl MemorySource {
     /// Series of numbers.

@@ -27,8 +27,6 @@ pub struct Meter<'a> {
     pending_bytes: usize,
 }
 
-// === impl Meter ===
-
 impl<'a> Meter<'a> {
     /// A meter for the query of `rt`.
     #[must_use]

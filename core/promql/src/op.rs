@@ -51,8 +51,6 @@ pub struct OpError {
     pub span: Option<Span>,
 }
 
-// === impl OpError ===
-
 impl OpError {
     /// An error of `kind` that no part of the query is to blame for.
     #[must_use]

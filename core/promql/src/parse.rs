@@ -154,8 +154,6 @@ struct Parser<'a> {
     refused_range: Option<Span>,
 }
 
-// === impl ParseOptions ===
-
 impl ParseOptions {
     /// Everything is on.
     #[must_use]
@@ -189,8 +187,6 @@ impl Default for ParseOptions {
         Self::none().with(Feature::DurationExpressions)
     }
 }
-
-// === impl Parser ===
 
 impl<'a> Parser<'a> {
     fn new(text: &'a str, options: ParseOptions) -> Self {

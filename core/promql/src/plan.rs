@@ -173,8 +173,6 @@ pub struct PlanContext<'a> {
     pub rt: &'a dyn OperatorRuntime,
 }
 
-// === impl Program ===
-
 impl Program {
     /// Plans `expr`, which has passed the checks and was parsed from `text`.
     ///

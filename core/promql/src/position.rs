@@ -46,8 +46,6 @@ pub(crate) struct ErrorLog<'a> {
     errors: Vec<ParseError>,
 }
 
-// === impl Position ===
-
 impl Position {
     /// Where nothing is; displayed as `unknown position`, as in Prometheus.
     pub const UNKNOWN: Self = Self { line: 0, column: 0 };
@@ -77,8 +75,6 @@ impl fmt::Display for Position {
     }
 }
 
-// === impl ParseErrors ===
-
 impl ParseErrors {
     /// The error that is shown.
     #[must_use]
@@ -99,8 +95,6 @@ impl fmt::Display for ParseErrors {
 }
 
 impl std::error::Error for ParseErrors {}
-
-// === impl ErrorLog ===
 
 impl<'a> ErrorLog<'a> {
     pub(crate) const fn new(text: &'a str) -> Self {

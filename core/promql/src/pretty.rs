@@ -34,8 +34,6 @@ struct LineWriter {
 /// Blanks before the text of a level.
 struct Indent(usize);
 
-// === impl Pretty ===
-
 impl<'a> Pretty<'a> {
     /// In lines of 100 bytes, as Prometheus.
     #[must_use]
@@ -53,8 +51,6 @@ impl Display for Pretty<'_> {
         ExprLine { expr: self.expr, level: 0, line_bytes_max: self.line_bytes_max }.fmt(f)
     }
 }
-
-// === impl ExprLine ===
 
 impl Display for ExprLine<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -122,16 +118,12 @@ impl<'a> ExprLine<'a> {
     }
 }
 
-// === impl LineWriter ===
-
 impl Write for LineWriter {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.bytes_left = self.bytes_left.checked_sub(text.len()).ok_or(fmt::Error)?;
         Ok(())
     }
 }
-
-// === impl Indent ===
 
 impl Display for Indent {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {

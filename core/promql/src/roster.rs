@@ -29,8 +29,6 @@ pub enum NameRemoval {
 /// A roster that several operators share.
 pub type SharedRoster = Arc<Roster>;
 
-// === impl Roster ===
-
 impl Roster {
     /// The number of series.
     #[must_use]

@@ -68,8 +68,6 @@ pub enum Value {
     Histogram(Arc<Histogram>),
 }
 
-// === impl Row ===
-
 impl Row {
     /// A row without a value.
     #[must_use]
@@ -127,8 +125,6 @@ impl Row {
     }
 }
 
-// === impl RowRef ===
-
 impl<'a> RowRef<'a> {
     /// Whether there is a value at any step.
     #[must_use]
@@ -149,8 +145,6 @@ impl<'a> RowRef<'a> {
         }
     }
 }
-
-// === impl RowMut ===
 
 impl RowMut<'_> {
     /// Whether there is a value at any step.
@@ -189,8 +183,6 @@ impl RowMut<'_> {
         self.histograms.push(StepHistogram { step: series_index(step), value });
     }
 }
-
-// === impl StepHistogram ===
 
 impl StepHistogram {
     /// About how much memory it holds, in bytes.

@@ -78,8 +78,6 @@ pub struct BoundFragment<'a> {
     table_bytes: usize,
 }
 
-// === impl BoundFragment ===
-
 impl<'a> BoundFragment<'a> {
     /// Selects the series of `fragment` in `source`, and tells `out` their roster if it is known yet.
     ///
@@ -198,8 +196,6 @@ struct Blocks<'a> {
     bytes: usize,
 }
 
-// === impl Blocks ===
-
 impl Blocks<'_> {
     fn next(&mut self) -> Result<bool, OpError> {
         self.rt.check()?;
@@ -238,8 +234,6 @@ struct FragmentRows<'a> {
     meter: Meter<'a>,
     rt: &'a dyn OperatorRuntime,
 }
-
-// === impl FragmentRows ===
 
 impl<'a> FragmentRows<'a> {
     fn new(fragment: &'a Fragment, rt: &'a dyn OperatorRuntime) -> Self {

@@ -32,8 +32,6 @@ pub enum ScalarFunction {
     Greatest,
 }
 
-// === impl SeriesSet ===
-
 impl SeriesSet {
     /// `scalar(v)`: at each step the only number, or NaN when there is none or several.
     ///
@@ -58,8 +56,6 @@ impl SeriesSet {
         Ok(ScalarOperand::per_step(values))
     }
 }
-
-// === impl ScalarFunction ===
 
 impl ScalarFunction {
     /// Its value at each of `steps` steps; neither operand is a slot.

@@ -190,8 +190,6 @@ pub trait SampleScan {
     fn next(&mut self, samples_hint: usize, block: &mut SampleBlock) -> Result<bool, OpError>;
 }
 
-// === impl SampleBlock ===
-
 impl SampleBlock {
     /// Forgets all samples and keeps the buffers.
     pub fn clear(&mut self) {
@@ -289,8 +287,6 @@ impl SampleBlock {
     }
 }
 
-// === impl RollupColumns ===
-
 impl<R: Clone> RollupColumns<R> {
     /// Appends rollups of the series that is closed next.
     pub fn extend(&mut self, series: &RolledValues<R>) {
@@ -324,8 +320,6 @@ impl<R> RollupColumns<R> {
     }
 }
 
-// === impl SeriesRollups ===
-
 impl<R> Clone for SeriesRollups<'_, R> {
     fn clone(&self) -> Self {
         *self
@@ -339,8 +333,6 @@ impl<R> Default for SeriesRollups<'_, R> {
         Self { ends_ms: &[], rollups: &[] }
     }
 }
-
-// === impl SeriesSamples ===
 
 impl<'a> SeriesSamples<'a> {
     /// Its numbers alone.
@@ -371,8 +363,6 @@ impl<'a> SeriesSamples<'a> {
         }
     }
 }
-
-// === impl HistogramColumns ===
 
 impl HistogramColumns {
     /// The histograms of `all` that are no stale markers, kept here.

@@ -330,8 +330,6 @@ struct WindowKind {
     roster: SharedRoster,
 }
 
-// === impl FinalStage ===
-
 impl FinalStage {
     /// Visits every scalar operand, those of the operands included.
     pub fn scalars_mut(&mut self, visit: &mut dyn FnMut(&mut ScalarOperand)) {
@@ -410,8 +408,6 @@ impl FinalStage {
     }
 }
 
-// === impl BoundNode ===
-
 impl BoundNode {
     /// The cells that it works with beside rows that it keeps: a row of its own, and the times and
     /// values of one that windows look at.
@@ -423,8 +419,6 @@ impl BoundNode {
     }
 }
 
-// === impl LeafKind ===
-
 impl LeafKind {
     /// The fragment that it reads.
     const fn fragment(&self) -> Option<usize> {
@@ -434,8 +428,6 @@ impl LeafKind {
         }
     }
 }
-
-// === impl BoundStage ===
 
 impl BoundStage {
     /// The series that output tiles number.

@@ -106,8 +106,6 @@ pub struct TileView<'a> {
     histograms: Option<HistogramsView<'a>>,
 }
 
-// === impl TileBuilder ===
-
 impl TileBuilder {
     /// For series tiles.
     #[must_use]
@@ -221,8 +219,6 @@ impl TileBuilder {
         RecordBatch::try_new(schema, columns).map_err(|e| malformed(&e))
     }
 }
-
-// === impl TileView ===
 
 impl<'a> TileView<'a> {
     /// Reads `tile`, whose grid has `steps` steps.

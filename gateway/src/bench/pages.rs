@@ -30,8 +30,6 @@ pub struct Pages {
     at_ms: i64,
 }
 
-// === impl Pages ===
-
 impl Pages {
     /// A gateway that sends to `client`, and a target that exposes `text`, compressed.
     #[must_use]

@@ -49,8 +49,6 @@ pub(super) enum BufferedSeries<'a> {
     New { labels: &'a [u8], fingerprint: Fingerprint, in_frame: Option<FrameRef> },
 }
 
-// === impl PartitionBuffer ===
-
 impl PartitionBuffer {
     /// Forgets what was gathered before.
     pub(super) fn start(&mut self, tenant: &TenantId) {

@@ -35,8 +35,6 @@ pub(super) struct SeriesWriter<'a> {
     pub(super) rejections: &'a mut Rejections,
 }
 
-// === impl RemainingBatch ===
-
 impl<'a> RemainingBatch<'a> {
     pub(super) fn of(batch: &'a Batch) -> Self {
         let Batch { samples, starts, histograms, exemplars, .. } = batch;
@@ -66,8 +64,6 @@ fn split_off<'a, T>(list: &mut &'a [T], n: u32) -> &'a [T] {
     *list = rest;
     own
 }
-
-// === impl SeriesWriter ===
 
 impl SeriesWriter<'_> {
     pub(super) fn write(

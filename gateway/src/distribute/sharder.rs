@@ -57,8 +57,6 @@ struct NewSeries<'a> {
     data: SeriesSamples<'a>,
 }
 
-// === impl Sharder ===
-
 impl Sharder<'_> {
     /// Fills `buffers` with all that `source` has.
     ///
@@ -219,8 +217,6 @@ impl Sharder<'_> {
             .ok_or(WriteError::NoOwner { slot: slot.0, partition: owner.0 })
     }
 }
-
-// === impl PartitionBuffers ===
 
 impl PartitionBuffers {
     /// Forgets what was gathered before.

@@ -73,8 +73,6 @@ enum Part {
     Created,
 }
 
-// === impl CustomBuckets ===
-
 impl CustomBuckets {
     pub(super) fn new(keeps_lines: bool) -> Self {
         Self { keeps_lines, ..Self::default() }
@@ -191,8 +189,6 @@ impl CustomBuckets {
         })))
     }
 }
-
-// === impl HistogramSeries ===
 
 impl HistogramSeries {
     /// The series that a text is without its `le`, and that if it is a bound.

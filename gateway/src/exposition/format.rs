@@ -18,8 +18,6 @@ pub(crate) enum Format {
 /// What the best format is asked for with, in tenths. It is more than there are formats, so that none gets zero.
 const WEIGHT_MAX: usize = 6;
 
-// === impl Format ===
-
 impl Format {
     /// The format that a `Content-Type` names, or `fallback`'s. An empty one is a missing header.
     ///

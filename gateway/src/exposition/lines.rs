@@ -30,8 +30,6 @@ pub(super) struct Fault {
     pub(super) what: Cow<'static, str>,
 }
 
-// === impl Lines ===
-
 impl<'p> Lines<'p> {
     pub(super) const fn new(page: &'p [u8]) -> Self {
         Self { cursor: Cursor::new(page), kind: MetricKind::Unknown }
@@ -91,8 +89,6 @@ pub(super) const fn is_name_start(byte: u8) -> bool {
 pub(super) const fn is_name_byte(byte: u8) -> bool {
     is_name_start(byte) || byte.is_ascii_digit()
 }
-
-// === impl Cursor ===
 
 impl<'p> Cursor<'p> {
     pub(super) const fn new(bytes: &'p [u8]) -> Self {
@@ -176,8 +172,6 @@ impl<'p> Cursor<'p> {
         Fault { at: Some(self.at), what: what.into() }
     }
 }
-
-// === impl Fault ===
 
 impl Fault {
     /// One that is not at a place.

@@ -130,8 +130,6 @@ fn family_of<'a>(name: &'a str, families: &BTreeMap<String, Family>) -> &'a str 
     name
 }
 
-// === impl Family ===
-
 impl Family {
     fn problems(&self, name: &str) -> Vec<String> {
         let mut problems = self.name_problems(name);

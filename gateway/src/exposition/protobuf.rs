@@ -107,8 +107,6 @@ enum Part {
     Bucket(f64),
 }
 
-// === impl Families ===
-
 impl<'p> Families<'p> {
     pub(super) fn new(page: &'p [u8], forms: HistogramForms) -> Self {
         let none = MessageReader::new(&[], 0);
@@ -237,8 +235,6 @@ impl<'p> Families<'p> {
     }
 }
 
-// === impl TextBudget ===
-
 impl TextBudget {
     /// Writes a series, if there is room for it.
     fn put(
@@ -261,8 +257,6 @@ impl TextBudget {
     }
 }
 
-// === impl NumberLabels ===
-
 impl NumberLabels {
     /// The label for the metric's next number.
     fn next(&mut self, name: &str, number: f64) -> &[u8] {
@@ -277,8 +271,6 @@ impl NumberLabels {
         self.labels.get(at).map_or(&[], |(_, label)| label)
     }
 }
-
-// === impl Metric ===
 
 impl Metric {
     fn read(
@@ -372,8 +364,6 @@ impl Metric {
         }
     }
 }
-
-// === impl Fault ===
 
 impl From<ProtobufError> for Fault {
     fn from(error: ProtobufError) -> Self {

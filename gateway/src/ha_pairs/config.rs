@@ -72,8 +72,6 @@ pub struct HaTrackerConfig {
     pub held_bytes_max: usize,
 }
 
-// === impl HaTrackerConfig ===
-
 impl HaTrackerConfig {
     /// Checks that the settings can work.
     pub(crate) fn validate(&self) -> Result<(), RangeError> {

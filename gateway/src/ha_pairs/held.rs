@@ -26,8 +26,6 @@ pub(crate) struct HeldRequest {
     pub(crate) came_at: Instant,
 }
 
-// === impl HeldRequest ===
-
 impl HeldRequest {
     /// Whether the elected replica has brought all of its times.
     pub(super) fn is_covered(&self, newest_ms: Option<TimestampMs>) -> bool {

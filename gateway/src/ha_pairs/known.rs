@@ -111,16 +111,12 @@ struct Elected {
     heard_at: Instant,
 }
 
-// === impl HaTimeouts ===
-
 impl HaTimeouts {
     /// How long after a word of the elected replica others can be sure that it still is elected.
     fn lease(self) -> Duration {
         self.failover * 3 / 4
     }
 }
-
-// === impl KnownPairs ===
 
 impl KnownPairs {
     pub(super) fn new(timeouts: HaTimeouts, held_bytes_max: usize) -> Self {
@@ -274,8 +270,6 @@ impl KnownPairs {
         self.held_bytes
     }
 }
-
-// === impl KnownPair ===
 
 impl KnownPair {
     const fn new(now: Instant) -> Self {

@@ -34,8 +34,6 @@ struct OutcomeLabel {
     outcome: &'static str,
 }
 
-// === impl HaPairMetrics ===
-
 impl HaPairMetrics {
     /// Registers everything in the gateway's part of the registry.
     pub(crate) fn register(&self, gateway: &mut Registry) {
@@ -73,8 +71,6 @@ impl HaPairMetrics {
         self.held_bytes.set(i64::try_from(bytes).unwrap_or(i64::MAX));
     }
 }
-
-// === impl HaOutcome ===
 
 impl HaOutcome {
     const ALL: [Self; 5] =

@@ -18,8 +18,6 @@ pub(crate) struct WithoutReplicaLabel<'a> {
     covered_ms: Option<TimestampMs>,
 }
 
-// === impl WithoutReplicaLabel ===
-
 impl<'a> WithoutReplicaLabel<'a> {
     /// What `source` has, without `label`. `covered_ms` is as in [`cluster::Destination`].
     pub(crate) const fn new(

@@ -53,8 +53,6 @@ pub(crate) struct Suspicion {
     cluster: &'static str,
 }
 
-// === impl PairDetector ===
-
 impl PairDetector {
     pub(crate) fn new() -> Self {
         let (hasher, replicas) = (RandomState::new(), HashMap::new());
@@ -113,8 +111,6 @@ impl PairDetector {
         }
     }
 }
-
-// === impl Suspicion ===
 
 impl Suspicion {
     /// Whether all series of a request have the label with the same value.

@@ -37,8 +37,6 @@ struct Bench {
     gateway: Gateway,
 }
 
-// === impl Leader ===
-
 impl Leader {
     /// Another replica takes over in cluster `a`.
     fn elect(&self, replica: &str, covered_ms: i64) {
@@ -80,8 +78,6 @@ impl HaPairsNode for Leader {
         Ok(self.elections.lock().iter().map(status).collect())
     }
 }
-
-// === impl Bench ===
 
 impl Bench {
     fn new() -> Self {

@@ -26,8 +26,6 @@ pub(super) struct Lease<'a> {
     held: Option<SemaphorePermit<'a>>,
 }
 
-// === impl Lease ===
-
 impl<'a> Lease<'a> {
     /// Nothing yet, of `all_bytes`.
     pub(super) const fn new(all: &'a Semaphore, all_bytes: usize) -> Self {

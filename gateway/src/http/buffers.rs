@@ -42,8 +42,6 @@ pub(super) struct Loan<'a> {
     buffers: RequestBuffers,
 }
 
-// === impl BufferPool ===
-
 impl BufferPool {
     /// The buffers that were used last, which are the likeliest to be in the CPU's caches.
     pub(super) fn borrow(&self) -> Loan<'_> {
@@ -51,8 +49,6 @@ impl BufferPool {
         Loan { pool: self, buffers: RequestBuffers { is_decompressed: false, ..buffers } }
     }
 }
-
-// === impl RequestBuffers ===
 
 impl RequestBuffers {
     /// Returns how many bytes the decompressed body has, if that is no more than `bytes_max`.
@@ -79,8 +75,6 @@ impl RequestBuffers {
             + self.partitions.kept_bytes()
     }
 }
-
-// === impl Loan ===
 
 impl Deref for Loan<'_> {
     type Target = RequestBuffers;

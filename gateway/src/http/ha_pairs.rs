@@ -73,8 +73,6 @@ struct ShownPairs {
     pairs: Vec<ShownPair>,
 }
 
-// === impl WriteApi ===
-
 impl WriteApi {
     /// Finds out how the request is to be stored whose body is in `buffers`.
     pub(super) async fn admit(
@@ -201,16 +199,12 @@ impl WriteApi {
     }
 }
 
-// === impl WriteOutcome ===
-
 impl WriteOutcome {
     /// What a sender is told of a request that another replica has brought.
     pub(super) fn of_duplicate(sent: Written) -> Self {
         Self { sent, written: Some(sent), rejections: Rejections::default() }
     }
 }
-
-// === impl ShownPair ===
 
 impl ShownPair {
     fn new((pair, status): (HaPair, HaPairStatus), now_ms: TimestampMs) -> Self {

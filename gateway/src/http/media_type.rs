@@ -33,8 +33,6 @@ pub(super) enum MediaError {
     Encoding { got: String },
 }
 
-// === impl MediaError ===
-
 impl MediaError {
     pub(super) fn failure(&self) -> Failure {
         let id = match self {

@@ -51,16 +51,12 @@ pub(super) struct TooFast {
     pub(super) wait_s: u64,
 }
 
-// === impl TooFast ===
-
 impl TooFast {
     /// For parts of this process. Senders are told by a status of its own.
     pub(super) fn failure(&self) -> Failure {
         Failure::new(FailureKind::Unavailable, TOO_FAST, self.to_string())
     }
 }
-
-// === impl Rates ===
 
 impl Rates {
     /// Full buckets for everybody.
@@ -106,8 +102,6 @@ impl Rates {
         }
     }
 }
-
-// === impl Bucket ===
 
 impl Bucket {
     /// Samples that it lacks by now, if it is filled at `rate`.

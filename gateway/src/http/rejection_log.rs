@@ -63,8 +63,6 @@ pub(super) struct RejectionLog {
     write: fn(&Trouble, &Tally),
 }
 
-// === impl Sender ===
-
 impl Sender {
     /// The sender of `request`, by the address that it comes from; that of a proxy if there is one.
     pub(super) fn of(request: &Request, tenant: Option<TenantId>) -> Self {
@@ -72,8 +70,6 @@ impl Sender {
         Self { address: address.map(|address| address.0.ip().to_canonical()), tenant }
     }
 }
-
-// === impl RejectionLog ===
 
 impl RejectionLog {
     pub(super) fn new(tasks: Tasks) -> Self {
@@ -130,8 +126,6 @@ impl fmt::Debug for RejectionLog {
         f.debug_struct("RejectionLog").field("troubles", &self.troubles.lock().len()).finish()
     }
 }
-
-// === impl Tally ===
 
 impl Tally {
     fn add(&mut self, other: Self) {

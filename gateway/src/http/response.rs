@@ -46,8 +46,6 @@ pub(super) enum RequestError {
     Failure(Failure),
 }
 
-// === impl RequestError ===
-
 impl RequestError {
     /// The immutable id, and the text for the sender; `None` when it was not a write.
     pub(super) fn reason(&self) -> Option<(&'static str, String)> {

@@ -95,8 +95,6 @@ async fn config(State(gateways): State<Arc<TargetsApi>>, request: Request) -> Re
     })
 }
 
-// === impl TargetsApi ===
-
 impl TargetsApi {
     async fn targets(&self, request: Request) -> Result<TargetsReport, Failure> {
         let tenants = TenantFilter::from(tenant::visible(&request, self.tenancy_enabled)?);
@@ -201,8 +199,6 @@ impl TargetsApi {
         self.ask(question).await.given.pop().ok_or_else(|| no_pool(pool))
     }
 }
-
-// === impl Answers ===
 
 impl<T> Default for Answers<T> {
     fn default() -> Self {

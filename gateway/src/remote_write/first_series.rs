@@ -24,8 +24,6 @@ pub(crate) struct FirstSeries<'a> {
     pub(crate) timestamp_ms: Option<TimestampMs>,
 }
 
-// === impl FirstSeries ===
-
 impl<'a> FirstSeries<'a> {
     /// Reads the first series of a decompressed request, or of its beginning. `None` when there is none, not the whole of it,
     /// or one with more labels than anybody has.

@@ -87,8 +87,6 @@ pub(crate) fn read(
     Ok(checked.map(sent).map_err(InvalidHistogram::Malformed))
 }
 
-// === impl RawHistogram ===
-
 impl RawHistogram {
     fn read(mut message: MessageReader<'_>, bounded: &mut Bounded) -> Result<Self, ProtobufError> {
         let mut raw = Self::default();
@@ -166,8 +164,6 @@ impl RawHistogram {
         Ok(histogram)
     }
 }
-
-// === impl Bounded ===
 
 impl Bounded {
     pub(crate) fn push<T>(&mut self, list: &mut Vec<T>, item: T) {

@@ -55,8 +55,6 @@ pub(crate) struct Tag {
     offset: usize,
 }
 
-// === impl MessageReader ===
-
 impl<'a> MessageReader<'a> {
     /// A reader of `bytes`, which begin at `base` of the body.
     #[inline]
@@ -233,8 +231,6 @@ impl<'a> MessageReader<'a> {
         Ok(*chunk)
     }
 }
-
-// === impl Tag ===
 
 impl Tag {
     /// As the tag that each item of a packed list of fixed 64-bit numbers would have alone.

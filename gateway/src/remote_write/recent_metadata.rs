@@ -41,8 +41,6 @@ pub(crate) struct MetadataPrint {
     pub(crate) content: Fingerprint,
 }
 
-// === impl RecentMetadata ===
-
 impl RecentMetadata {
     /// What was stored within the last minute, for a request that begins now.
     pub(crate) fn view(&self) -> RecentView<'_> {
@@ -79,8 +77,6 @@ impl Default for RecentMetadata {
     }
 }
 
-// === impl RecentView ===
-
 impl RecentView<'_> {
     /// Whether this was stored, and nothing else of its family since.
     pub(crate) fn has(self, metadata: MetadataPrint) -> bool {
@@ -93,8 +89,6 @@ impl RecentView<'_> {
         self.recent.add(metadata);
     }
 }
-
-// === impl MetadataPrint ===
 
 impl MetadataPrint {
     const fn hash(&self) -> u64 {

@@ -47,8 +47,6 @@ pub(crate) struct DecoderV1<'a> {
     samples_left: usize,
 }
 
-// === impl DecoderV1 ===
-
 impl<'a> DecoderV1<'a> {
     /// Begins at the front of a decompressed body of less than 4 GiB.
     pub(crate) const fn new(body: &'a [u8], limits: RequestLimits) -> Self {

@@ -98,8 +98,6 @@ struct SentMetadata {
     unit: u32,
 }
 
-// === impl DecoderV2 ===
-
 impl<'a> DecoderV2<'a> {
     /// Begins at the front of a decompressed body of less than 4 GiB. `reserve` sets memory aside for its symbols.
     ///
@@ -371,8 +369,6 @@ impl DecoderV2<'_> {
     }
 }
 
-// === impl BuffersV2 ===
-
 impl BuffersV2 {
     /// Bytes that are kept between requests, roughly.
     pub(crate) const fn kept_bytes(&self) -> usize {
@@ -381,8 +377,6 @@ impl BuffersV2 {
             + self.metadata.capacity() * size_of::<MetadataPrint>()
     }
 }
-
-// === impl SentMetadata ===
 
 impl SentMetadata {
     fn read(&mut self, mut message: MessageReader<'_>) -> Result<(), ProtobufError> {

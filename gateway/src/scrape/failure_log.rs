@@ -24,8 +24,6 @@ struct Line<'a> {
     target: &'a str,
 }
 
-// === impl FailureLogs ===
-
 impl FailureLogs {
     /// Opens all files anew when they are needed next. Each reload does that, so that they can be rotated.
     pub(super) fn reopen(&self) {

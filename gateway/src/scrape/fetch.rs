@@ -43,8 +43,6 @@ pub(super) struct BodyLease<'a> {
     beyond: Option<MutexGuard<'a, ()>>,
 }
 
-// === impl BodyRoom ===
-
 impl BodyRoom {
     pub(super) fn new(page_bytes_max: usize) -> Self {
         let bytes = Semaphore::new(BODY_BYTES_MAX);
@@ -55,8 +53,6 @@ impl BodyRoom {
         BodyLease { room: self, held: None, beyond: None }
     }
 }
-
-// === impl BodyLease ===
 
 impl BodyLease<'_> {
     /// Waits until there is room for so many bytes more. Bodies that have half of what they need cannot block each other,
@@ -110,8 +106,6 @@ struct BodyLimit {
     bytes_max: u64,
     is_gzip: bool,
 }
-
-// === impl BodyLimit ===
 
 impl BodyLimit {
     /// Whether a body of which so much has come is too long, whatever it unpacks to. As many bytes as the limit are too

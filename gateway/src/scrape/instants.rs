@@ -66,8 +66,6 @@ pub(super) enum Action {
     },
 }
 
-// === impl Grid ===
-
 impl Grid {
     /// The grid of the target with this key: the same in the whole cluster, and after a restart.
     pub(super) fn new(key: &str, cluster: [u8; 16], interval_ms: i64) -> Self {
@@ -102,8 +100,6 @@ impl Grid {
         if 0 <= late_ms && late_ms * LATE_PARTS <= self.interval_ms { at_ms } else { begun_ms }
     }
 }
-
-// === impl Instants ===
 
 impl Instants {
     /// Has something done at an instant.
@@ -146,8 +142,6 @@ impl Instants {
     }
 }
 
-// === impl Queue ===
-
 impl Queue {
     /// What is due, or how long to wait.
     fn take(&mut self, now_ms: TimestampMs) -> Result<Due, Duration> {
@@ -176,8 +170,6 @@ impl Queue {
         self.due = all.collect();
     }
 }
-
-// === impl Due ===
 
 impl Ord for Due {
     fn cmp(&self, other: &Self) -> Ordering {

@@ -25,8 +25,6 @@ pub(super) struct ActiveJob {
     over_limit: Mutex<Option<String>>,
 }
 
-// === impl ActiveJob ===
-
 impl ActiveJob {
     pub(super) fn new(settings: Arc<ScrapeJob>, context: &Context) -> Self {
         let (client, over_limit) = (Mutex::default(), Mutex::default());

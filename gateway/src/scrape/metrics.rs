@@ -45,8 +45,6 @@ struct JobLabel {
 #[derive(Debug)]
 struct TargetCounter(Weak<Shared>);
 
-// === impl ScrapeMetrics ===
-
 impl ScrapeMetrics {
     pub(super) fn new() -> Self {
         let without_buckets: fn() -> Histogram = || Histogram::new(NO_BUCKETS);
@@ -114,8 +112,6 @@ impl ScrapeMetrics {
         self.over_limit.inc();
     }
 }
-
-// === impl JobLabel ===
 
 impl JobLabel {
     fn new(job: &str) -> Self {

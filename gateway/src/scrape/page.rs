@@ -151,8 +151,6 @@ enum PageError {
     BucketLimit,
 }
 
-// === impl PageStore ===
-
 impl PageStore {
     /// A store that sends to `distributor`; registers its metrics. Pages that are being read or sent take their bytes from
     /// `in_flight`.
@@ -243,8 +241,6 @@ impl PageStore {
     }
 }
 
-// === impl TargetMemory ===
-
 impl TargetMemory {
     /// Nothing is known of the target. `labels` are its own, after relabeling; hidden ones are ignored.
     pub(crate) fn new(tenant: TenantId, labels: &LabelMap, settings: &PageSettings) -> Self {
@@ -305,8 +301,6 @@ impl TargetMemory {
         }
     }
 }
-
-// === impl Report ===
 
 impl Report {
     /// Markers for the report series of a target.

@@ -77,8 +77,6 @@ struct Gone {
     end_ms: TimestampMs,
 }
 
-// === impl Pool ===
-
 impl Pool {
     /// Begins to look for the targets of a job.
     pub(super) fn start(job: &Arc<ScrapeJob>, shared: &Arc<Shared>) -> Self {
@@ -120,8 +118,6 @@ impl Pool {
         self.job.borrow().is_none() && targets.active.is_empty() && has_ended
     }
 }
-
-// === impl TargetList ===
 
 impl TargetList {
     fn current(&self) -> Arc<PoolTargets> {
@@ -224,8 +220,6 @@ impl TargetList {
     }
 }
 
-// === impl PoolTargets ===
-
 impl PoolTargets {
     /// Lists the targets of all groups, equal ones once.
     fn collect(&mut self) {
@@ -265,8 +259,6 @@ impl PoolTargets {
     }
 }
 
-// === impl ActiveTarget ===
-
 impl ActiveTarget {
     /// The target's labels before relabeling, by today's configuration.
     pub(super) fn discovered_labels(&self) -> LabelMap {
@@ -275,8 +267,6 @@ impl ActiveTarget {
             .unwrap_or_default()
     }
 }
-
-// === impl Gone ===
 
 impl Gone {
     /// Prometheus waits for the next two instants and a tenth of the interval: by then a target that has come back was

@@ -91,8 +91,6 @@ pub(crate) struct ShownRule {
     action: String,
 }
 
-// === impl Scraper ===
-
 impl Scraper {
     /// Answers a question of another gateway.
     ///
@@ -179,8 +177,6 @@ impl Scraper {
     }
 }
 
-// === impl MetadataFilter ===
-
 impl MetadataFilter {
     /// The matchers of `match_target`.
     pub(crate) fn matchers(&self) -> Result<Vec<Matcher>, Failure> {
@@ -203,8 +199,6 @@ impl MetadataFilter {
         })
     }
 }
-
-// === impl ShownRule ===
 
 impl ShownRule {
     fn new(rule: &RuleSettings) -> Self {

@@ -77,8 +77,6 @@ pub(crate) struct DroppedTarget {
     pub(crate) scrape_pool: String,
 }
 
-// === impl TenantFilter ===
-
 impl TenantFilter {
     /// Whether the targets of `tenant` are shown.
     pub(super) fn shows(&self, tenant: &TenantId) -> bool {
@@ -99,8 +97,6 @@ impl From<Scope> for TenantFilter {
         }
     }
 }
-
-// === impl TargetsReport ===
 
 impl TargetsReport {
     /// What this gateway knows. Each gateway finds all targets, and knows the health of its own.
@@ -169,8 +165,6 @@ impl TargetsReport {
         Self { active_targets, dropped_targets: dropped, dropped_target_counts: counts }
     }
 }
-
-// === impl TargetReport ===
 
 impl TargetReport {
     fn new(shared: &Shared, active: &ActiveTarget, now_ms: i64) -> Self {

@@ -68,8 +68,6 @@ pub(super) struct Health {
     pub(super) families: u64,
 }
 
-// === impl Target ===
-
 impl Target {
     pub(super) fn new(
         job: &Arc<ActiveJob>,

@@ -53,8 +53,6 @@ pub(super) struct Pages {
     pub(super) requests: Arc<Mutex<Vec<String>>>,
 }
 
-// === impl Site ===
-
 impl Site {
     /// Begins to scrape what a configuration says, as the gateway `name`.
     pub(super) fn start(name: &str, yaml: &str) -> Self {
@@ -142,8 +140,6 @@ impl ScrapersOfCluster for Others {
         answers
     }
 }
-
-// === impl Pages ===
 
 impl Pages {
     pub(super) async fn start(context: &Context) -> Self {

@@ -24,8 +24,6 @@ pub(super) struct SweepTimer {
     swept_ms: Option<TimestampMs>,
 }
 
-// === impl SweepTimer ===
-
 impl SweepTimer {
     /// One whose first sweep is at `next`, at the latest.
     pub(super) const fn new(next: Instant) -> Self {

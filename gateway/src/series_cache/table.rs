@@ -44,8 +44,6 @@ struct Slot {
     was_hit: AtomicBool,
 }
 
-// === impl Table ===
-
 impl Table {
     pub(super) const fn new(entries_max: usize, next_sweep: Instant) -> Self {
         Self { slots: Vec::new(), entries: 0, entries_max, timer: SweepTimer::new(next_sweep) }

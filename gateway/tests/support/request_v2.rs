@@ -53,8 +53,6 @@ pub(crate) fn request_v2(request: &WriteRequest) -> Request {
     Request { symbols: symbols.texts, timeseries }
 }
 
-// === impl Symbols ===
-
 impl Symbols {
     fn number(&mut self, text: &str) -> u32 {
         let next = u32::try_from(self.texts.len()).expect("few texts");

@@ -70,8 +70,6 @@ fn invalid(error: &impl ToString) -> Failure {
     Failure::new(FailureKind::Invalid, "err-varve-bad-frame", error.to_string())
 }
 
-// === impl Terms ===
-
 impl Terms<'_> {
     /// Takes out of a frame what is too old or lies in the future; `None` when nothing does.
     fn cut_untimely(&self, view: &FrameView<'_>, tenant: &TenantId) -> Option<(Bytes, Refused)> {

@@ -36,8 +36,6 @@ pub(super) struct Bounds {
     latest_ms: TimestampMs,
 }
 
-// === impl Bounds ===
-
 impl Bounds {
     /// Those of a frame whose histograms have been checked; `None` when everything keeps to them.
     pub(super) fn broken_by(view: &FrameView<'_>, moment: &Moment) -> Option<Self> {

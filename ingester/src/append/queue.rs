@@ -28,8 +28,6 @@ struct Inner {
     is_closed: bool,
 }
 
-// === impl Queue ===
-
 impl Queue {
     /// An empty queue for at most `bytes_max`; one frame may always wait.
     pub(super) fn new(bytes_max: usize) -> Self {

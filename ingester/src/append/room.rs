@@ -40,8 +40,6 @@ pub(super) enum NoRoom {
     Metric { series_max: usize },
 }
 
-// === impl Room ===
-
 impl Room<'_> {
     /// Why new series of a frame do not fit, in its order; `None` for one that does, and in place of the list when all
     /// do.

@@ -91,8 +91,6 @@ pub(super) fn sift(
     (rest.builder.finish(), rest.refused)
 }
 
-// === impl SiftedFrame ===
-
 impl<'a> SiftedFrame<'a> {
     fn new(view: &FrameView<'a>, tenant: &TenantId) -> Self {
         let mut builder = FrameBuilder::default();
@@ -115,8 +113,6 @@ impl<'a> SiftedFrame<'a> {
         sample.reason.count_in(&mut self.refused.by_reason);
     }
 }
-
-// === impl Refused ===
 
 impl Refused {
     /// The same, as something that is stored already.

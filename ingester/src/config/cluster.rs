@@ -69,8 +69,6 @@ pub struct ClusterConfig {
     pub loss_memory: Duration,
 }
 
-// === impl ClusterConfig ===
-
 impl ClusterConfig {
     /// Where an ingester listens for others; `None` for one that is a cluster of its own.
     ///

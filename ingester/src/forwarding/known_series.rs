@@ -24,8 +24,6 @@ pub(super) struct KnownSeries {
     since: Instant,
 }
 
-// === impl KnownSeries ===
-
 impl Default for KnownSeries {
     fn default() -> Self {
         Self { series: HashMap::new(), since: Instant::now() }

@@ -62,8 +62,6 @@ enum ReadError {
     Stopped(#[from] StorageStopped),
 }
 
-// === impl LogReader ===
-
 impl LogReader {
     /// Reads until the storage is stopped.
     pub(super) async fn run(mut self) {

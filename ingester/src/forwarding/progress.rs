@@ -42,8 +42,6 @@ pub(super) struct StorageProgress {
     partitions: Mutex<BTreeMap<PartitionId, Deliveries>>,
 }
 
-// === impl StorageProgress ===
-
 impl StorageProgress {
     pub(super) fn new(remote: RemoteStorage) -> Self {
         Self { remote, partitions: Mutex::default() }
@@ -74,8 +72,6 @@ impl StorageProgress {
         }
     }
 }
-
-// === impl ForwardingProgress ===
 
 impl ForwardingProgress {
     /// What others are told.

@@ -56,8 +56,6 @@ pub(super) enum LogError {
     GivenUp(#[from] GivenUp),
 }
 
-// === impl SharedLogs ===
-
 impl SharedLogs {
     /// What comes at `from`: in the log, or kept from it.
     pub(super) async fn read(
@@ -90,8 +88,6 @@ impl SharedLogs {
         self.0.lock().retain(|_, recent| recent.since.elapsed() < AGE_MAX);
     }
 }
-
-// === impl LogRead ===
 
 impl LogRead {
     fn new(group: &Group<Head>, from: u64) -> Result<Self, StorageError> {

@@ -45,8 +45,6 @@ struct Node {
     _settings: watch::Sender<Arc<ForwardSettings>>,
 }
 
-// === impl Receiver ===
-
 impl Receiver {
     async fn start(context: &Context) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -86,8 +84,6 @@ async fn take(State(server): State<Server>, body: Bytes) -> StatusCode {
     }
     if is_taken { StatusCode::NO_CONTENT } else { StatusCode::SERVICE_UNAVAILABLE }
 }
-
-// === impl Node ===
 
 impl Node {
     /// Starts a node that forwards to `url`, and waits until its partitions know.

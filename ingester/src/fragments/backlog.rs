@@ -22,8 +22,6 @@ struct State {
     is_over: bool,
 }
 
-// === impl Backlog ===
-
 impl Backlog {
     /// Adds a tile of so many bytes if there is room; whether there was.
     pub(super) fn put(&self, bytes: usize) -> bool {
@@ -57,8 +55,6 @@ impl Backlog {
         self.has_changed.notify_all();
     }
 }
-
-// === impl State ===
 
 impl State {
     const fn is_full(&self) -> bool {

@@ -29,8 +29,6 @@ pub(super) struct BoundHead<'a> {
     took: Duration,
 }
 
-// === impl BoundHead ===
-
 impl<'a> BoundHead<'a> {
     /// Sends the series that are `selected`.
     pub(super) fn bind(selected: &'a mut Selected<'_>, rt: &'a JobRt<'a>) -> Result<Self, OpError> {

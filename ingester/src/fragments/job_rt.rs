@@ -38,8 +38,6 @@ pub(super) struct JobSink<'a> {
     pub(super) complete: TimeRange,
 }
 
-// === impl JobRt ===
-
 impl<'a> JobRt<'a> {
     pub(super) fn new(job: &'a Job, sender: &'a Sender<Result<FragmentMessage, Failure>>) -> Self {
         Self { job, sender, annotations: AnnotationSet::default(), label_bytes: 0.into() }
@@ -135,8 +133,6 @@ impl OperatorRuntime for JobRt<'_> {
         self.annotations.add(annotation);
     }
 }
-
-// === impl JobSink ===
 
 impl JobSink<'_> {
     pub(super) fn send(&self, message: FragmentMessage) -> Result<(), OpError> {

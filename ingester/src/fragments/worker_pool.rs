@@ -28,8 +28,6 @@ pub(crate) struct WorkerPool {
     workers: Arc<Semaphore>,
 }
 
-// === impl WorkerPool ===
-
 impl WorkerPool {
     /// A pool of which so many may wait. Half of them are first workers at least: a fragment can do without
     /// the others.

@@ -33,8 +33,6 @@ pub(crate) struct Ballast {
     path: PathBuf,
 }
 
-// === impl Ballast ===
-
 impl Ballast {
     /// That of the node which stores in `folder`.
     pub(crate) fn of(folder: &Path) -> Self {

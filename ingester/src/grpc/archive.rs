@@ -27,8 +27,6 @@ pub(crate) struct ArchiveService {
     topology: TopologyWatch,
 }
 
-// === impl SharedFolder ===
-
 impl SharedFolder {
     /// Others may read it from now on, also after the archive has moved: its records say so.
     pub(crate) fn set(&self, store: ArchiveStore) {
@@ -36,8 +34,6 @@ impl SharedFolder {
         _ = self.0.set(store);
     }
 }
-
-// === impl ArchiveService ===
 
 impl ArchiveService {
     /// The service, ready to be mounted.

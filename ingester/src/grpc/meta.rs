@@ -54,8 +54,6 @@ struct Membership {
     lacks_copies: AtomicBool,
 }
 
-// === impl MembershipService ===
-
 impl MembershipService {
     /// A node without a cluster that was told to form one with `peers`.
     pub(crate) fn new(boot: u64, peers: Vec<String>, dialer: Dialer) -> Self {

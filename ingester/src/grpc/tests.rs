@@ -91,8 +91,6 @@ struct Refusal<'a> {
 #[derive(Debug, Clone, Copy)]
 struct Raw;
 
-// === impl Raw ===
-
 impl Codec for Raw {
     type Encode = Vec<u8>;
     type Decode = Vec<u8>;
@@ -126,8 +124,6 @@ impl Decoder for Raw {
         Ok(Some(from.copy_to_bytes(from.remaining()).into()))
     }
 }
-
-// === impl Wrong ===
 
 impl Wrong {
     fn new(method: &'static str, message: &impl Message, refusal: Refusal<'_>) -> Self {
@@ -163,8 +159,6 @@ impl Wrong {
 
 /// What calls could change: the table, how far each log is with a digest of what it made, and the checkpoints on disk.
 type Holdings = (Table, Vec<(Option<u64>, u64)>, Vec<u64>);
-
-// === impl Node ===
 
 impl Node {
     async fn start() -> Self {

@@ -53,8 +53,6 @@ struct Room<'a> {
     forgettable: Vec<(&'a HaPair, u64)>,
 }
 
-// === impl LiveHaPairs ===
-
 impl LiveHaPairs {
     pub(super) fn new(since: Instant) -> Self {
         Self { since, pairs: HashMap::new() }
@@ -160,8 +158,6 @@ impl LiveHaPairs {
     }
 }
 
-// === impl LivePair ===
-
 impl LivePair {
     /// When the replica was last heard that was elected in `term`: if that is news, when it was proposed.
     const fn heard_at_in(&self, term: u64) -> Instant {
@@ -169,15 +165,11 @@ impl LivePair {
     }
 }
 
-// === impl HaChanges ===
-
 impl HaChanges {
     pub(super) const fn is_empty(&self) -> bool {
         self.elections.is_empty()
     }
 }
-
-// === impl Room ===
 
 impl<'a> Room<'a> {
     /// Takes room for another pair of a tenant, if there is some, or one can be forgotten.

@@ -21,8 +21,6 @@ pub(super) struct ArchiveState {
     received: BTreeMap<(PartitionLog, Day, ClosedSpan), u64>,
 }
 
-// === impl ArchiveState ===
-
 impl ArchiveState {
     /// Reads it anew, with the merges after `known`, which some partition knows last.
     ///

@@ -23,8 +23,6 @@ pub struct DamagedWindow {
     pub error: &'static str,
 }
 
-// === impl Ingester ===
-
 impl Ingester {
     /// All of them, by partition and time.
     #[must_use]

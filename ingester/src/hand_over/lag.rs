@@ -20,8 +20,6 @@ pub(crate) struct ArchiveLag {
     pub(crate) late_ms: i64,
 }
 
-// === impl ArchiveLag ===
-
 impl ArchiveLag {
     /// As a node sees it that has these partitions.
     pub(crate) fn of(partitions: &LocalPartitionsView, archived: Day, late_ms: i64) -> Self {

@@ -39,16 +39,12 @@ pub(super) enum HandOverError {
 #[derive(Debug, Default)]
 pub(super) struct Obstacle(Option<(Discriminant<HandOverError>, String)>);
 
-// === impl HandOverError ===
-
 impl HandOverError {
     /// Whether other partitions would fare no better at this moment.
     pub(super) const fn concerns_all(&self) -> bool {
         matches!(self, Self::Archive(_) | Self::Level(_) | Self::GivenUp(_))
     }
 }
-
-// === impl Obstacle ===
 
 impl Obstacle {
     /// Whether there is one.

@@ -45,8 +45,6 @@ pub(super) struct LeaderView {
     pub(super) ownership_epoch: u64,
 }
 
-// === impl LeaderView ===
-
 impl LeaderView {
     /// How it is at this moment; `None` if another node leads.
     pub(super) fn of(ingester: &Ingester, local: &LocalPartition) -> Option<Self> {
@@ -165,8 +163,6 @@ struct ClosedSamples {
     /// Whose they are, by place, and where.
     places: Vec<(usize, Range<usize>)>,
 }
-
-// === impl ClosedSamples ===
 
 impl ClosedSamples {
     fn new(ingester: &Ingester, local: &LocalPartition, shipment: &Shipment) -> Self {

@@ -31,8 +31,6 @@ pub(super) struct SortedSeries {
     count: usize,
 }
 
-// === impl SortedSeries ===
-
 impl SortedSeries {
     pub(super) const fn of(day: Day) -> Self {
         Self::in_runs_of(day, RUN_SERIES)

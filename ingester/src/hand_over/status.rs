@@ -58,8 +58,6 @@ struct LagMetric {
     late_ms: i64,
 }
 
-// === impl HandOverStatus ===
-
 impl HandOverStatus {
     /// Registers the metrics of a node with these partitions.
     pub(crate) fn register(
@@ -145,8 +143,6 @@ impl HandOverStatus {
         Day(self.archived.load(Ordering::Relaxed))
     }
 }
-
-// === impl ShownShipment ===
 
 impl ShownShipment<'_> {
     /// So many of its series were looked at.

@@ -33,8 +33,6 @@ pub(super) struct PartitionInputs<'a> {
     pub(super) is_splitting: bool,
 }
 
-// === impl PartitionInputs ===
-
 impl PartitionInputs<'_> {
     pub(super) fn next(&self) -> HandOverStep {
         let Self { log, closed, archive, .. } = self;

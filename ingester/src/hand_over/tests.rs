@@ -58,8 +58,6 @@ impl Measure for Volume {
     }
 }
 
-// === impl Witness ===
-
 impl StoreConditions for Witness {
     fn fate(&self) -> RequestFate {
         self.seen.lock().extend(self.status.get().and_then(HandOverStatus::shipment));
@@ -70,8 +68,6 @@ impl StoreConditions for Witness {
         NOW_MS
     }
 }
-
-// === impl Node ===
 
 impl Node {
     async fn start(folder: &Path, archive: &TestArchive) -> Self {

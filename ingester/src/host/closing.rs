@@ -28,8 +28,6 @@ struct Closed {
     head: Weak<Head>,
 }
 
-// === impl Closing ===
-
 impl Closing {
     /// Looks after a group that was told to stop.
     pub(crate) fn add(&self, group: &Arc<Group<Head>>) {
@@ -66,8 +64,6 @@ impl Closing {
         all.iter().any(|closed| closed.replica == replica && is_so(closed))
     }
 }
-
-// === impl Closed ===
 
 impl Closed {
     fn holds_storage(&self) -> bool {

@@ -33,8 +33,6 @@ struct Opening {
     opened: Option<OpeningResult>,
 }
 
-// === impl Openings ===
-
 impl Openings {
     /// Whether no replica is being opened.
     pub(super) fn is_empty(&self) -> bool {

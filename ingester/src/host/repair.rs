@@ -23,8 +23,6 @@ use crate::role::Error;
 /// How long a look waits for a replica that it closes.
 const CLOSING_TIMEOUT: Duration = Duration::from_millis(500);
 
-// === impl Host ===
-
 impl Host {
     /// Closes replicas that have stopped by themselves, to be checked and opened again, and those whose
     /// place on this node another one has taken.

@@ -31,16 +31,12 @@ pub(super) struct Revival {
     progress: Readiness,
 }
 
-// === impl Revival ===
-
 impl Revival {
     /// Nothing has stopped yet.
     pub(super) fn new(progress: Readiness) -> Self {
         Self { rest: Arc::default(), progress }
     }
 }
-
-// === impl Host ===
 
 impl Host {
     /// Has the meta group's replica run again, if it has stopped and it is time for an attempt.

@@ -36,8 +36,6 @@ pub struct Observer {
     dialer: Dialer,
 }
 
-// === impl Observer ===
-
 impl Observer {
     /// Asks the nodes that `topology` know.
     #[must_use]

@@ -20,8 +20,6 @@ use crate::partitions::{LocalPartition, LocalPartitions};
 /// Between two looks.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-// === impl ClusterMembership ===
-
 impl ClusterMembership {
     /// Waits until the cluster may take its first write, unless it has taken some.
     pub(crate) async fn await_copies(

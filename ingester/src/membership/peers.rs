@@ -60,8 +60,6 @@ enum Next {
     Wait(String),
 }
 
-// === impl Peers ===
-
 impl Peers {
     /// The peers that `config` names.
     ///

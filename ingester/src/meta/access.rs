@@ -62,8 +62,6 @@ pub(crate) enum AccessError {
     },
 }
 
-// === impl MetaAccess ===
-
 impl MetaAccess {
     /// Has `command` executed. All commands may be repeated.
     ///
@@ -85,8 +83,6 @@ impl MetaAccess {
         Ok(MetaReply::from(answer.into_inner()))
     }
 }
-
-// === impl MetaReply ===
 
 impl From<ExecuteAnswer> for MetaReply {
     fn from(answer: ExecuteAnswer) -> Self {

@@ -18,8 +18,6 @@ const NOWHERE: u8 = 0;
 const AT_URL: u8 = 1;
 const ON_NODE: u8 = 2;
 
-// === impl Table ===
-
 impl Table {
     /// The cluster has an archive there, unless it has one already.
     pub(super) fn found_archive(&mut self, location: ArchiveLocation) -> Change {

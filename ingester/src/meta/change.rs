@@ -224,8 +224,6 @@ fn survive(table: &mut Table, cluster: [u8; 16], node: u64) -> Change {
     Change::RoutingTable
 }
 
-// === impl Table ===
-
 impl Table {
     fn partition_mut(&mut self, id: PartitionId) -> Option<&mut Partition> {
         self.partitions.iter_mut().find(|known| known.id == id)

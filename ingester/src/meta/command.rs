@@ -178,8 +178,6 @@ pub(crate) enum MetaCommand {
     },
 }
 
-// === impl MetaCommand ===
-
 impl MetaCommand {
     /// The command as the log carries it: version u8, kind u8, fields in little endian.
     pub(crate) fn encode(&self) -> Bytes {

@@ -21,8 +21,6 @@ pub(crate) const PAIRS_MAX: usize = 10_000;
 /// The elected replica of each pair.
 pub(crate) type HaElections = BTreeMap<HaPair, HaElection>;
 
-// === impl Table ===
-
 impl Table {
     /// Elects replicas, and forgets pairs whose election is still the one of this term.
     pub(super) fn elect_ha_replicas(

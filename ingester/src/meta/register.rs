@@ -6,8 +6,6 @@ use consensus::GroupId;
 use super::Meta;
 use super::table::{META_REPLICA, Table};
 
-// === impl Table ===
-
 impl Table {
     /// Whether a replica has left its group for good, or has never belonged to it. Replica ids are given in order
     /// and none twice: one that the table has given out and does not list will never be listed again, however old
@@ -30,8 +28,6 @@ impl Table {
         })
     }
 }
-
-// === impl Meta ===
 
 impl Meta {
     /// As [`Table::has_left`], by the table of now.

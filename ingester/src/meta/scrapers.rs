@@ -24,8 +24,6 @@ pub(crate) enum ClusterFeature {
     Forwarding,
 }
 
-// === impl ClusterFeature ===
-
 impl ClusterFeature {
     /// All of them.
     pub(crate) const ALL: [Self; 3] = [Self::Scraping, Self::Rules, Self::Forwarding];
@@ -73,8 +71,6 @@ impl ClusterFeature {
         }
     }
 }
-
-// === impl Table ===
 
 impl Table {
     /// Whether the cluster does so from the start, because its founder knew the feature.

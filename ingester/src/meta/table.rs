@@ -107,8 +107,6 @@ pub(crate) struct Partition {
     pub(crate) leaving: Vec<ReplicaLocation>,
 }
 
-// === impl Table ===
-
 impl Table {
     /// Whether it is as new as the admission of each of `members`. Replica ids are given in order, by the
     /// command that lists them: one that it has not given out shows that it is old.
@@ -294,8 +292,6 @@ impl Default for Table {
     }
 }
 
-// === impl Duty ===
-
 impl Duty {
     /// Its number on disk and in commands.
     pub(crate) const fn number(self) -> u8 {
@@ -316,8 +312,6 @@ impl Duty {
         }
     }
 }
-
-// === impl Partition ===
 
 impl Partition {
     /// The replica that belongs on `node`.

@@ -16,8 +16,6 @@ use crate::meta::MetaCommand;
 use crate::meta::access::MetaAccess;
 use crate::role::Error;
 
-// === impl Opener ===
-
 impl Opener {
     /// Deletes the chunks that the lost entries have sealed. The replica MUST NOT run yet.
     ///

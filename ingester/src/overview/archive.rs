@@ -41,8 +41,6 @@ pub(crate) fn report(status: &MoveStatus) -> Option<ArchiveCopy> {
     })
 }
 
-// === impl ArchiveOverview ===
-
 impl ArchiveOverview {
     pub(super) fn new(
         archive: &ClusterArchive,
@@ -72,8 +70,6 @@ impl ArchiveOverview {
         })
     }
 }
-
-// === impl Overview ===
 
 impl Overview {
     /// The node that has the only copy of the archive in its folder, although there are others.

@@ -17,8 +17,6 @@ pub struct ForwardingOverview {
     pub trouble: Option<String>,
 }
 
-// === impl ForwardingOverview ===
-
 impl ForwardingOverview {
     pub(super) fn all(reports: &BTreeMap<u64, ReportAnswer>) -> Vec<Self> {
         let mut storages = BTreeMap::<&str, Self>::new();

@@ -26,8 +26,6 @@ pub struct RulerOverview {
     pub units: u32,
 }
 
-// === impl RulesOverview ===
-
 impl RulesOverview {
     /// By the word of whoever leads the partition of the records; `None` when nobody has any rules.
     pub(super) fn new(table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> Option<Self> {

@@ -26,8 +26,6 @@ pub struct GatewayOverview {
     pub jobs: String,
 }
 
-// === impl ScrapingOverview ===
-
 impl ScrapingOverview {
     /// By the word of the meta group's leader; `None` when no gateway has jobs.
     pub(super) fn new(table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> Option<Self> {

@@ -35,15 +35,11 @@ pub enum Unit {
     Bytes,
 }
 
-// === impl Task ===
-
 impl Task {
     pub(super) const fn new(task: String, unit: Unit, done: u64, total: u64) -> Self {
         Self { task, unit, done, total, left: total.saturating_sub(done) }
     }
 }
-
-// === impl Overview ===
 
 impl Overview {
     /// All that goes on.
@@ -100,8 +96,6 @@ impl Overview {
         tasks
     }
 }
-
-// === impl ReplicaOverview ===
 
 impl ReplicaOverview {
     /// How many of `total` entries it has. Of a checkpoint that is on its way, what has come counts as its share of

@@ -147,8 +147,6 @@ fn newcomers((id, nodes): &Placement, table: &Table) -> Vec<u64> {
     nodes.iter().copied().filter(|node| !has_one(*node)).collect()
 }
 
-// === impl Volunteers ===
-
 impl Volunteers<'_> {
     async fn relieve<M: Machine>(&mut self, group: &Group<M>) {
         if !group.leads() {

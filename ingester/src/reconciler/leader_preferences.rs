@@ -20,8 +20,6 @@ pub(super) struct LeaderPreferences {
     chosen: Vec<PartitionId>,
 }
 
-// === impl LeaderPreferences ===
-
 impl LeaderPreferences {
     /// Finds new wishes in the table, and returns all, the last one last.
     pub(super) fn update(&mut self, table: &Table) -> Vec<PartitionId> {

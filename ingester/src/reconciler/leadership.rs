@@ -22,8 +22,6 @@ pub(super) struct Leadership {
     hand_overs: Vec<Instant>,
 }
 
-// === impl Leadership ===
-
 impl Leadership {
     /// Forgets what has nothing to do any more with the partitions that are led here.
     pub(super) fn update(&mut self, partitions: &LocalPartitions) {

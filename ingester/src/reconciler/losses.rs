@@ -24,8 +24,6 @@ pub(super) struct Losses {
     spared: BTreeSet<u64>,
 }
 
-// === impl Losses ===
-
 impl Losses {
     /// None yet.
     pub(super) const fn new(memory: Duration) -> Self {

@@ -36,8 +36,6 @@ pub(super) struct MetaLeader {
     preferences: LeaderPreferences,
 }
 
-// === impl MetaLeader ===
-
 impl MetaLeader {
     /// Remembers nothing yet. A node that was given up counts for `loss_memory`.
     pub(super) fn new(loss_memory: Duration) -> Self {
@@ -187,8 +185,6 @@ fn next(table: &Table, members: &Members, candidates: &Candidates<'_>) -> MetaGr
     let stray = members.learners.iter().find(is_stray);
     stray.map_or(MetaGroupStep::Done, |(replica, _)| MetaGroupStep::RemoveLearner(*replica))
 }
-
-// === impl Candidates ===
 
 impl Candidates<'_> {
     /// An odd number of replicas: this one, then those that vote already, then whoever has caught up, from

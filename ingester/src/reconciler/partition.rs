@@ -146,8 +146,6 @@ async fn propose(meta: &MetaAccess, partition: PartitionId, command: MetaCommand
     }
 }
 
-// === impl PartitionInputs ===
-
 impl PartitionInputs<'_> {
     /// What to do next.
     pub(super) fn next(&self) -> PartitionStep {

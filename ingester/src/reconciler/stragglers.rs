@@ -31,8 +31,6 @@ pub(super) struct Stragglers {
     nodes: BTreeMap<u64, Instant>,
 }
 
-// === impl Stragglers ===
-
 impl Stragglers {
     /// Adds to `presence` who is behind.
     pub(super) async fn find(

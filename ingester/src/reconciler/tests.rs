@@ -67,8 +67,6 @@ async fn until(what: &str, is_so: impl Fn() -> bool + Send + Sync) {
     tokio::time::timeout(SOON, wait).await.unwrap_or_else(|_| panic!("{what}: not in {SOON:?}"));
 }
 
-// === impl Volume ===
-
 impl Volume {
     fn fill(&self) {
         self.0.store(true, Ordering::Relaxed);
@@ -85,8 +83,6 @@ impl Measure for Volume {
         None
     }
 }
-
-// === impl Node ===
 
 impl Node {
     async fn start(folder: &Path, cluster: ClusterConfig) -> Self {

@@ -69,8 +69,6 @@ struct Ruler {
     list: WorkList,
 }
 
-// === impl Leases ===
-
 impl Leases {
     /// Nobody is known yet. The numbers of lists go on after `last_list`.
     pub(super) fn new(now: Instant, return_time: Duration, last_list: u64) -> Self {
@@ -215,8 +213,6 @@ impl Leases {
         staying.map(|ruler| (&ruler.sign.name, ruler.list.units.len()))
     }
 }
-
-// === impl Ruler ===
 
 impl Ruler {
     /// Whether it is the process that owns something.

@@ -78,8 +78,6 @@ struct Handover {
     to: BTreeSet<String>,
 }
 
-// === impl EnlistedRulers ===
-
 impl EnlistedRulers {
     /// Brings questions to the rulers.
     pub(super) fn questions(&self) -> &Questions {
@@ -177,8 +175,6 @@ impl EnlistedRulers {
         }
     }
 }
-
-// === impl LocalRecords ===
 
 impl LocalRecords {
     /// A ruler was there at `heard`.
@@ -286,8 +282,6 @@ impl LocalRecords {
         Ok(())
     }
 }
-
-// === impl Leadership ===
 
 impl Leadership {
     /// What has to be written so that each unit has the owner that it should have, as far as that can be now.

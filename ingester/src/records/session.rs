@@ -34,8 +34,6 @@ pub(super) struct Session {
     told: u64,
 }
 
-// === impl Session ===
-
 impl Session {
     /// Takes a ruler in that has something to say.
     ///

@@ -46,8 +46,6 @@ pub(super) struct Assignment {
     pub(super) to: Owner,
 }
 
-// === impl UnitTable ===
-
 impl UnitTable {
     /// Takes over what has changed. Tells whether anything has.
     pub(super) fn catch_up(&mut self, records: &RecordMap, revision: u64) -> bool {

@@ -86,8 +86,6 @@ pub enum Error {
     },
 }
 
-// === impl Error ===
-
 impl Error {
     /// Names the folder whose content is at fault, and what else can be done with it if there are others.
     pub(super) fn at(self, path: &Path, has_others: bool) -> Self {

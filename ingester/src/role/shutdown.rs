@@ -15,8 +15,6 @@ const CALLS_DEADLINE: Duration = Duration::from_millis(200);
 /// Longer than any last checkpoint takes.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(60 * 60);
 
-// === impl Ingester ===
-
 impl Ingester {
     /// Takes a last checkpoint of everything, so that the next start has nothing to replay, and
     /// stops. Writes that come later are refused.

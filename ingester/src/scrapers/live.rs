@@ -65,8 +65,6 @@ struct Heard {
     sign: SignOfLife,
 }
 
-// === impl LiveGateways ===
-
 impl LiveGateways {
     /// None yet. Those that were listed before may take until after `return_time`.
     pub(crate) const fn new(now: Instant, return_time: Duration) -> Self {
@@ -162,8 +160,6 @@ impl LiveGateways {
         self.gateways.values().map(|heard| heard.ahead_ms).max().unwrap_or(0).max(0)
     }
 }
-
-// === impl Heard ===
 
 impl Heard {
     fn is_silent(&self, now: Instant) -> bool {

@@ -40,8 +40,6 @@ struct Session {
     questions: mpsc::Receiver<Question>,
 }
 
-// === impl MetaScrapers ===
-
 impl MetaScrapers {
     /// `has_others` tells whether there may be other gateways than that of this process.
     pub(crate) const fn new(meta: MetaAccess, has_others: bool) -> Self {
@@ -135,8 +133,6 @@ impl ScraperRegistry for MetaScrapers {
         self.meta.gateways.questions.ask(&request)
     }
 }
-
-// === impl Session ===
 
 impl Session {
     /// The next thing that the gateway hears: an answer to its last word, or a question.

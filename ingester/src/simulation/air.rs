@@ -14,8 +14,6 @@ pub(super) struct Air;
 
 struct Listener(TcpListener);
 
-// === impl Air ===
-
 impl Network for Air {
     fn listen(&self, address: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Incoming>>> {
         async move {
@@ -33,8 +31,6 @@ impl Network for Air {
         .boxed()
     }
 }
-
-// === impl Listener ===
 
 impl Incoming for Listener {
     fn local_address(&self) -> io::Result<SocketAddr> {

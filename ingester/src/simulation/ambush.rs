@@ -38,8 +38,6 @@ pub(super) struct Ambush {
     strike: Option<(usize, Duration)>,
 }
 
-// === impl Moment ===
-
 impl Moment {
     /// All of them.
     pub(super) const ALL: [Self; 3] = [Self::Vote, Self::Purge, Self::Leave];
@@ -53,8 +51,6 @@ impl Moment {
         })
     }
 }
-
-// === impl Ambush ===
 
 impl Ambush {
     /// Waits for a node to do this from now on, and lets so many others pass.

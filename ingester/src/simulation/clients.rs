@@ -95,8 +95,6 @@ pub(super) fn slot(labels: &Labels) -> Slot {
     slot_of(&TenantId::anonymous(), labels)
 }
 
-// === impl Writer ===
-
 impl Writer {
     /// Sends samples until somebody says what became of each. As a gateway, it looks at the newest routes before
     /// each try: some may belong to another partition by now.

@@ -20,8 +20,6 @@ pub(super) struct HastyLog {
     owes_sync: AtomicBool,
 }
 
-// === impl HastyLog ===
-
 impl HastyLog {
     pub(super) fn new(log: Arc<MemoryLog>) -> Self {
         Self { log, has_vote: AtomicBool::default(), owes_sync: AtomicBool::default() }

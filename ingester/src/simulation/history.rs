@@ -69,8 +69,6 @@ pub(super) struct History {
     pub(super) course: String,
 }
 
-// === impl History ===
-
 impl History {
     /// Notes what happens at this moment of simulated time.
     pub(super) fn note(&mut self, what: &str) {
@@ -158,8 +156,6 @@ impl History {
         }
     }
 }
-
-// === impl Expected ===
 
 impl Expected {
     /// Everything that was acked.

@@ -29,8 +29,6 @@ pub(super) struct Invariants {
     looked: Duration,
 }
 
-// === impl Invariants ===
-
 impl Invariants {
     /// Follows the cluster to `now`, where it has to be called after each step of the simulation.
     ///

@@ -38,8 +38,6 @@ pub(super) struct Logs {
     committed: BTreeMap<(Life, u64), Candidate>,
 }
 
-// === impl Logs ===
-
 impl Logs {
     /// Notes a partition that copies another one with these replicas.
     pub(super) fn begin(&mut self, partition: &Partition) {

@@ -54,8 +54,6 @@ pub(super) async fn write(id: usize, seed: u64, shared: Shared) -> turmoil::Resu
     Ok(())
 }
 
-// === impl Prometheus ===
-
 impl Prometheus {
     /// Sends samples until somebody says what became of them.
     async fn send(&mut self, samples: &[Sample]) {

@@ -22,8 +22,6 @@ pub(super) struct Promises {
     entries: Vec<(GroupId, u64)>,
 }
 
-// === impl Promises ===
-
 impl Promises {
     /// Those of the replicas of one node. `all` are the whole cluster's, whose leaders know what others have.
     pub(super) fn of(node: &[Running], all: &[Running]) -> Self {

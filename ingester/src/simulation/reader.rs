@@ -94,8 +94,6 @@ pub(super) async fn add_archived(
     Ok(())
 }
 
-// === impl Reader ===
-
 impl Reader {
     async fn look_for_series(&self, way: usize) -> Result<(), Failure> {
         let seen = self.history.borrow().seen();

@@ -69,8 +69,6 @@ pub(super) async fn count(name: &'static str, shared: Shared, counts: Counts) ->
     Ok(())
 }
 
-// === impl Counts ===
-
 impl Counts {
     /// All counts of this moment.
     pub(super) fn all(&self) -> Counted {
@@ -105,8 +103,6 @@ impl Counts {
         Ok(())
     }
 }
-
-// === impl Ruler ===
 
 impl Ruler {
     async fn put_units(&self) -> Result<u64, RecordWriteError> {

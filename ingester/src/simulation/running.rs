@@ -25,8 +25,6 @@ pub(super) struct Running {
 #[derive(Debug, Default)]
 pub(super) struct Watch(BTreeMap<GroupId, Running>);
 
-// === impl Running ===
-
 impl Running {
     /// What the replica of `group` says.
     pub(super) fn of<M: Machine>(group: &Arc<Group<M>>) -> Self {
@@ -44,8 +42,6 @@ impl Running {
         before.now.vote <= self.now.vote && before.now.committed <= self.now.committed
     }
 }
-
-// === impl Watch ===
 
 impl Watch {
     /// Looks at replicas that run.

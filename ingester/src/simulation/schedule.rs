@@ -336,8 +336,6 @@ fn draw_skew_s(dice: &mut SmallRng) -> i64 {
     if far_s % 4 == 0 { far_s } else { far_s % 15 }
 }
 
-// === impl Fault ===
-
 impl Fault {
     /// The nodes that nothing else may happen to meanwhile, of those that are there.
     fn concerned(self, here: &[usize]) -> Vec<usize> {

@@ -18,8 +18,6 @@ pub(super) struct Shape {
     pub(super) has_archive: bool,
 }
 
-// === impl Shape ===
-
 impl Shape {
     /// Mostly three nodes and three replicas: there every failure counts. Every other seed has an archive.
     pub(super) fn draw(seed: u64, dice: &mut SmallRng) -> Self {

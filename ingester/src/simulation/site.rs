@@ -95,8 +95,6 @@ pub(super) struct SimulatedClock {
 #[derive(Debug)]
 struct Volume(Arc<AtomicBool>);
 
-// === impl Site ===
-
 impl Site {
     /// Node `at` (from 0) of a cluster, with an empty disk.
     pub(super) fn new(
@@ -337,8 +335,6 @@ pub(super) fn address(at: usize) -> String {
     format!("node-{}:{PORT}", at + 1)
 }
 
-// === impl SimulatedClock ===
-
 impl Clock for SimulatedClock {
     fn now_ms(&self) -> TimestampMs {
         let elapsed = turmoil::sim_elapsed().unwrap_or_default();
@@ -346,8 +342,6 @@ impl Clock for SimulatedClock {
         EPOCH_MS + elapsed_ms + self.off_by_ms.load(Ordering::Relaxed)
     }
 }
-
-// === impl Volume ===
 
 impl Measure for Volume {
     fn disk(&self) -> Option<Disk> {

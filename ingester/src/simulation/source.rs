@@ -50,8 +50,6 @@ pub(super) struct Source {
     newest: BTreeMap<Labels, i64>,
 }
 
-// === impl SampleTime ===
-
 impl SampleTime {
     /// They are new, or run through days that can be archived.
     pub(super) const fn new(has_archive: bool) -> Self {
@@ -67,8 +65,6 @@ impl SampleTime {
         self.factor * STEP_MS
     }
 }
-
-// === impl Source ===
 
 impl Source {
     pub(super) fn new(

@@ -58,14 +58,10 @@ pub(super) async fn compact(store: ArchiveStore, clock: Arc<dyn Clock>) {
     }
 }
 
-// === impl StoreTrouble ===
-
 impl StoreTrouble {
     /// All kinds.
     pub(super) const ALL: [Self; 3] = [Self::Away, Self::Slow, Self::Fails];
 }
-
-// === impl SharedStore ===
 
 impl SharedStore {
     /// The archive in it.

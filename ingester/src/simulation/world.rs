@@ -112,8 +112,6 @@ pub(super) fn run(seed: u64, length: Duration) -> Report {
     world.report(faults)
 }
 
-// === impl World ===
-
 impl World<'_> {
     /// A cluster of this shape that has not begun to form.
     fn new(seed: u64, shape: Shape, mut dice: SmallRng) -> Self {

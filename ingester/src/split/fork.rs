@@ -12,8 +12,6 @@ use model::machine::Machine;
 use crate::opening::{Opener, run_blocking};
 use crate::role::Error;
 
-// === impl Opener ===
-
 impl Opener {
     /// Opens the replica of a partition that still copies `origin`: as a listener there, or as the first of
     /// its own group if it has everything.

@@ -9,8 +9,6 @@ use crate::host::Host;
 use crate::meta::table::Table;
 use crate::partitions::LocalPartition;
 
-// === impl Host ===
-
 impl Host {
     /// Whether a replica here has come to the entry at which a partition is split, and not yet further.
     pub(crate) fn is_at_split(&self) -> bool {

@@ -22,8 +22,6 @@ const SPLIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two looks.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-// === impl Ingester ===
-
 impl Ingester {
     /// Waits until `heads` have nothing that callers by the routes of `scope` find elsewhere.
     pub(crate) async fn await_split_end(

@@ -153,8 +153,6 @@ async fn after_misplaced(
     }
 }
 
-// === impl SplitInputs ===
-
 impl SplitInputs<'_> {
     fn next(&self) -> SplitStep {
         let id = self.partition.id;
@@ -239,8 +237,6 @@ impl SplitInputs<'_> {
         })
     }
 }
-
-// === impl SplitWaits ===
 
 impl SplitWaits {
     /// What to do instead of waiting for too long: have the table give the new partition other replicas,

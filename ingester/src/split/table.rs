@@ -33,8 +33,6 @@ pub(crate) struct SplitOrigin {
     pub(crate) is_copied: bool,
 }
 
-// === impl Table ===
-
 impl Table {
     /// The partition that `id` still copies.
     pub(crate) fn copied_by(&self, id: PartitionId) -> Option<PartitionId> {

@@ -135,8 +135,6 @@ fn with_tls(varve: &Path, folder: &Path) -> anyhow::Result<MeasuredNode> {
     MeasuredNode::connect(node, endpoint)
 }
 
-// === impl MeasuredNode ===
-
 impl MeasuredNode {
     fn plain(node: ServerProcess, headers: &'static str) -> anyhow::Result<Self> {
         let endpoint = Endpoint { headers, ..Endpoint::new(&node.url, "/api/v1/write")? };

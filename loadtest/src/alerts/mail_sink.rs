@@ -26,8 +26,6 @@ pub(super) struct Mail {
     pub(super) subject: String,
 }
 
-// === impl MailSink ===
-
 impl MailSink {
     pub(super) fn start() -> anyhow::Result<Self> {
         let address = free_address()?;

@@ -25,8 +25,6 @@ enum Running {
     Together(Nodes),
 }
 
-// === impl AlertingSite ===
-
 impl AlertingSite {
     /// Starts nodes with these flags, whose data are below `folder`.
     pub(super) fn start(

@@ -43,8 +43,6 @@ struct Told {
     waits_ms: Vec<i64>,
 }
 
-// === impl Storm ===
-
 impl Storm<'_> {
     pub(super) fn run(&self, report: &mut Report) -> anyhow::Result<()> {
         let per_host = self.alerts.div_ceil(STORM_HOSTS);
@@ -99,8 +97,6 @@ impl Storm<'_> {
         mails.filter_map(|mail| Some(mail.at_ms - mail.subject.parse::<i64>().ok()?)).collect()
     }
 }
-
-// === impl Told ===
 
 impl Told {
     fn add(&mut self, notifications: Vec<ReceivedNotification>) {

@@ -48,8 +48,6 @@ pub(crate) struct ObjectStore {
     child: Option<Child>,
 }
 
-// === impl ObjectStore ===
-
 impl ObjectStore {
     /// One that does not run yet, and keeps its data in `folder`.
     pub(crate) fn new(

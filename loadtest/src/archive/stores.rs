@@ -43,8 +43,6 @@ pub struct StoresArgs {
     pub folder: PathBuf,
 }
 
-// === impl StoresArgs ===
-
 impl StoresArgs {
     /// Tries all of them. Says whether every acked sample was there once.
     ///

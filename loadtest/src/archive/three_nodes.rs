@@ -38,8 +38,6 @@ struct Stage {
     store: ObjectStore,
 }
 
-// === impl Fault ===
-
 impl Fault {
     fn draw(seed: u64, nth: u64) -> Self {
         let random = mix(mix(seed) ^ nth);

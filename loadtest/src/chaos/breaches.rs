@@ -7,8 +7,6 @@ use std::fmt;
 #[derive(Debug, Default)]
 pub(super) struct Breaches(BTreeMap<&'static str, (u64, String)>);
 
-// === impl Breaches ===
-
 impl Breaches {
     /// Counts one, in a few words that are the same each time.
     pub(super) fn note(&mut self, what: &'static str, example: impl FnOnce() -> String) {

@@ -37,8 +37,6 @@ pub(super) struct Fault {
     random: u64,
 }
 
-// === impl Fault ===
-
 impl Fault {
     /// The `nth` fault of a schedule, one of `names`.
     pub(super) fn draw(seed: u64, nth: u64, nodes: usize, names: &[&'static str]) -> Self {

@@ -83,8 +83,6 @@ pub(super) fn read(loads: &[Blast], seed: u64, stop: &AtomicBool) -> anyhow::Res
     Ok(reader.readings)
 }
 
-// === impl Reader ===
-
 impl Reader<'_> {
     /// Asks a node for sample `q` of a series, which is acked.
     fn ask(&mut self, load: usize, s: u32, q: u32, node: usize, random: u64) {

@@ -77,8 +77,6 @@ struct Event {
     to_ms: i64,
 }
 
-// === impl Schedule ===
-
 impl Schedule<'_> {
     /// Runs it.
     pub(super) fn run(&self) -> anyhow::Result<ScheduleResult> {
@@ -207,8 +205,6 @@ impl Schedule<'_> {
         Ok(Event { fault, from_ms, to_ms: now_ms() })
     }
 }
-
-// === impl ScheduleResult ===
 
 impl ScheduleResult {
     /// Whether every acked sample was there once, as it was sent, and at all times.

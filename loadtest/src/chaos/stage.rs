@@ -26,8 +26,6 @@ pub(super) struct Stage<'a> {
     pub(super) witness: Witness<'a>,
 }
 
-// === impl Stage ===
-
 impl Stage<'_> {
     /// Waits until the cluster has all of its nodes and replicas, and each node takes writes.
     pub(super) fn await_well(&mut self) -> anyhow::Result<()> {

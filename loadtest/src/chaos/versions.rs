@@ -11,8 +11,6 @@ pub(super) struct Versions<'a> {
     pub(super) before: Option<&'a Path>,
 }
 
-// === impl Versions ===
-
 impl<'a> Versions<'a> {
     /// What nodes are started with at first.
     pub(super) fn first(self) -> &'a Path {

@@ -41,8 +41,6 @@ struct Move {
     to: u64,
 }
 
-// === impl Relocation ===
-
 impl Relocation<'_> {
     /// Does it, and tells what was felt of it.
     pub(super) fn run(&self, out: &mut impl Write) -> anyhow::Result<()> {
@@ -85,8 +83,6 @@ impl Relocation<'_> {
         print(series, &moved, &drained, out)
     }
 }
-
-// === impl Move ===
 
 impl Move {
     /// From its leader to the node at `newcomer`, once that has what it gets by itself.

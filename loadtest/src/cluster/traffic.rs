@@ -56,8 +56,6 @@ pub(super) struct Felt {
     pub(super) complaint: Option<String>,
 }
 
-// === impl Traffic ===
-
 impl Traffic {
     /// Sends a sample of each of so many series, or some more, through these nodes. During changes they get `rate`
     /// samples a second.

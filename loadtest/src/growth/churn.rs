@@ -43,8 +43,6 @@ pub(super) struct Churn {
     hours: u32,
 }
 
-// === impl Churn ===
-
 impl Churn {
     /// The node's flag. Time runs faster here, and checkpoints go by the clock instead of the samples.
     pub(super) fn flag(self) -> String {

@@ -62,8 +62,6 @@ pub(crate) struct Node {
     log_bytes: usize,
 }
 
-// === impl Recipe ===
-
 impl Recipe {
     /// A node that does not run yet. It listens on one address, and is known to the others by another.
     pub(super) fn node(
@@ -103,8 +101,6 @@ impl Recipe {
         })
     }
 }
-
-// === impl Node ===
 
 impl Node {
     /// Where it is asked.

@@ -107,8 +107,6 @@ struct LoadCost {
     cpu_ns: f64,
 }
 
-// === impl OldSamplesBench ===
-
 impl OldSamplesBench<'_> {
     /// Measures it.
     ///

@@ -94,8 +94,6 @@ fn measure(server: &ServerProcess, vmalert: Option<&Vmalert>) -> anyhow::Result<
     Ok(RulesFigure { product, cpu_us: used_s * 1e6 / counted })
 }
 
-// === impl Vmalert ===
-
 impl Vmalert {
     /// Its program is beside that of the server.
     fn start(binary: &Path, server: &ServerProcess, rules: &Path) -> anyhow::Result<Self> {

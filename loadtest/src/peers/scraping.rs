@@ -55,8 +55,6 @@ pub struct ScrapeFigure {
     pub late_p99_ms: Option<f64>,
 }
 
-// === impl ScrapeLoad ===
-
 impl fmt::Display for ScrapeLoad {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

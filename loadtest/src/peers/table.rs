@@ -35,8 +35,6 @@ struct Cell {
     noise: Option<f64>,
 }
 
-// === impl Table ===
-
 impl Table {
     /// Adds what one server came to in one round.
     pub(super) fn add(&mut self, name: &str, better: Better, product: Product, value: Option<f64>) {
@@ -69,8 +67,6 @@ impl Table {
         Ok(())
     }
 }
-
-// === impl Row ===
 
 impl Row {
     /// None unless the server has succeeded in each of its rounds.

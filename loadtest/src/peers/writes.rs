@@ -62,8 +62,6 @@ pub struct WriteFigure {
     pub ready_after_kill_s: f64,
 }
 
-// === impl WriteLoad ===
-
 impl fmt::Display for WriteLoad {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

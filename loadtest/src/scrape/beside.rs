@@ -162,8 +162,6 @@ fn report(
     Ok(count == 0)
 }
 
-// === impl Exporter ===
-
 impl Exporter {
     /// Starts it, and waits until it answers.
     fn start(command: &mut Command, address: SocketAddr) -> anyhow::Result<Self> {

@@ -110,8 +110,6 @@ pub(super) fn run(args: &ScrapeArgs, out: &mut impl Write) -> anyhow::Result<boo
     Ok(found.violations.is_empty())
 }
 
-// === impl Stage ===
-
 impl Stage {
     /// Has a new cluster scrape.
     fn form(args: &ScrapeArgs) -> anyhow::Result<Self> {

@@ -47,8 +47,6 @@ struct Asked {
     pages: BTreeMap<usize, ServedPage>,
 }
 
-// === impl TwinTargets ===
-
 impl TwinTargets {
     /// Starts a target for each source.
     pub(super) fn start(sources: &[PageSource]) -> anyhow::Result<Self> {
@@ -72,8 +70,6 @@ impl TwinTargets {
         self.targets[target].lock().at_ms.clone()
     }
 }
-
-// === impl TwinTarget ===
 
 impl TwinTarget {
     fn lock(&self) -> std::sync::MutexGuard<'_, Asked> {
@@ -101,8 +97,6 @@ impl TwinTarget {
         page
     }
 }
-
-// === impl PageSource ===
 
 impl PageSource {
     fn page(self, number: usize, head: &str) -> ServedPage {

@@ -45,8 +45,6 @@ pub(super) fn encode(fleet: &Fleet, series: Range<u32>) -> Message {
     Message { bytes: [symbols.fields, fields].concat(), places, ticks: 1 }
 }
 
-// === impl Symbols ===
-
 impl Symbols {
     fn number(&mut self, text: &str) -> u64 {
         let next = self.numbers.len() as u64;

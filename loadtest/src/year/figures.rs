@@ -59,8 +59,6 @@ const SETTLE: Duration = Duration::from_secs(15);
 #[derive(Debug)]
 pub(super) struct FigureTable(Vec<String>);
 
-// === impl FigureTable ===
-
 impl FigureTable {
     /// Measures all of them at the querier `url`, with samples up to `end_ms`.
     pub(super) fn of_varve(url: &str, store: &ObjectStore, end_ms: i64) -> anyhow::Result<Self> {
@@ -97,8 +95,6 @@ impl FigureTable {
         Ok(writeln!(out, "{}", self.0.join("\n"))?)
     }
 }
-
-// === impl Figure ===
 
 impl Figure {
     fn median_ms(&self, client: &QueryClient, end_ms: i64) -> anyhow::Result<f64> {

@@ -60,8 +60,6 @@ struct Panel {
     end_s: i64,
 }
 
-// === impl Sides ===
-
 impl Sides<'_> {
     /// Asks everything. Says whether all answers were right.
     pub(super) fn compare(self, out: &mut impl Write) -> anyhow::Result<bool> {
@@ -98,8 +96,6 @@ fn tell(what: &str, judged: anyhow::Result<()>, out: &mut impl Write) -> anyhow:
     }
     Ok(())
 }
-
-// === impl Panel ===
 
 impl Panel {
     /// Grafana begins and ends with a full step.

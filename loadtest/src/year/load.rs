@@ -52,8 +52,6 @@ pub struct YearLoad {
     pub end_ms: i64,
 }
 
-// === impl YearLoad ===
-
 impl YearLoad {
     /// Ends with the last full hour before `now_ms`. So many hosts have 100 series each that are measured.
     pub(crate) fn new(now_ms: i64, hosts: u32) -> Self {

@@ -38,8 +38,6 @@ pub(crate) struct Liar {
     store: Arc<Mutex<Store>>,
 }
 
-// === impl Liar ===
-
 impl Liar {
     pub(crate) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
@@ -85,8 +83,6 @@ fn serve(mut stream: &TcpStream, store: &Mutex<Store>) -> Option<()> {
     let head = format!("HTTP/1.1 {status} .\r\nContent-Length: {}\r\n\r\n", body.len());
     stream.write_all((head + &body).as_bytes()).ok()
 }
-
-// === impl Store ===
 
 impl Store {
     /// The samples of the n-th series whose name begins with `name`.

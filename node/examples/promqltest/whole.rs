@@ -70,8 +70,6 @@ pub(crate) struct Whole {
     _folder: TempDir,
 }
 
-// === impl Whole ===
-
 impl Whole {
     /// Starts partitions on a new folder.
     pub(crate) fn start(setup: Setup, name_removal: MetricNameRemoval) -> anyhow::Result<Self> {

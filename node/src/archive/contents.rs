@@ -121,8 +121,6 @@ pub(super) struct ArchivedFile {
     pub(super) tail: Option<FileTail>,
 }
 
-// === impl Contents ===
-
 impl Contents {
     pub(super) fn new(store: ArchiveStore, owner: Uuid) -> Self {
         let tables = SampleTables::new(store.clone(), Context::system().clock);
@@ -224,8 +222,6 @@ impl Contents {
         Ok(files)
     }
 }
-
-// === impl ArchivedFile ===
 
 impl ArchivedFile {
     fn of(

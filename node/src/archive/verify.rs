@@ -88,8 +88,6 @@ async fn read(contents: &Contents, file: &ArchivedFile) -> Result<(), FileError>
     raw::verify(bytes, tail).await.map(drop)
 }
 
-// === impl Verified ===
-
 impl Verified {
     /// Notes a file. A store that does not answer says nothing about its files, so that ends it all.
     fn add(&mut self, file: ArchivedFile, found: Result<(), FileError>) -> anyhow::Result<()> {
@@ -126,8 +124,6 @@ impl Verified {
         lines.join("\n")
     }
 }
-
-// === impl ProgressLine ===
 
 impl ProgressLine {
     fn add(&mut self, bytes: u64) {

@@ -62,8 +62,6 @@ pub(crate) const fn options(ignores_unknown_keys: bool) -> RuleFileOptions {
     RuleFileOptions { promql: ParseOptions::all(), ignores_unknown_keys }
 }
 
-// === impl Rules ===
-
 impl Rules {
     pub(super) fn run(self) -> anyhow::Result<()> {
         match self.check(&mut io::stdout(), &mut io::stderr())? {

@@ -33,8 +33,6 @@ pub(crate) struct Certificates {
     authority: Option<PathBuf>,
 }
 
-// === impl Certificates ===
-
 impl Certificates {
     /// Makes them. What is there already is not touched.
     pub(super) fn make(&self) -> anyhow::Result<()> {

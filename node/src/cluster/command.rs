@@ -62,8 +62,6 @@ struct Progress {
     tasks: Vec<Task>,
 }
 
-// === impl CommandArgs ===
-
 impl CommandArgs {
     /// Gives a command.
     pub(super) fn give(&self, command: &str) -> anyhow::Result<()> {
@@ -83,8 +81,6 @@ impl CommandArgs {
         })
     }
 }
-
-// === impl WaitArgs ===
 
 impl WaitArgs {
     /// The node that is told.
@@ -153,8 +149,6 @@ impl WaitArgs {
         })
     }
 }
-
-// === impl Executed ===
 
 impl Executed {
     fn said(&self, output: Output) -> serde_json::Result<String> {

@@ -33,8 +33,6 @@ pub(super) enum StatusSection {
     Partitions,
 }
 
-// === impl StatusArgs ===
-
 impl StatusArgs {
     /// Shows a part of the cluster.
     pub(super) fn show(&self, part: StatusSection) -> anyhow::Result<()> {
@@ -81,8 +79,6 @@ impl StatusArgs {
         if self.watch { redraw(&picture) } else { print(&picture) }
     }
 }
-
-// === impl StatusSection ===
 
 impl StatusSection {
     fn of(self, now: &Overview, output: Output) -> serde_json::Result<String> {

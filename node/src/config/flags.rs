@@ -19,8 +19,6 @@ pub(crate) struct Flags {
     unused: Vec<String>,
 }
 
-// === impl Flags ===
-
 impl Flags {
     /// Prometheus' flags that were given and have no effect, as they were given.
     pub(crate) fn unused(&self) -> Option<String> {

@@ -76,8 +76,6 @@ const VALUES: [&str; 32] = [
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PrometheusFlags;
 
-// === impl PrometheusFlags ===
-
 impl Args for PrometheusFlags {
     fn augment_args(command: Command) -> Command {
         let command = command.mut_args(|flag| {

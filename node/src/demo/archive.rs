@@ -116,8 +116,6 @@ async fn record(store: &ArchiveStore, number: u64, archived: Day) -> anyhow::Res
     Ok(())
 }
 
-// === impl RollupWriter ===
-
 impl RollupWriter {
     fn new(store: ArchiveStore, clock: Arc<dyn Clock>, mut series: Vec<DemoSeries>) -> Self {
         series.sort_by(|a, b| compare_series(&a.labels, &b.labels));

@@ -33,8 +33,6 @@ struct Wave {
     peak_s: f64,
 }
 
-// === impl Curve ===
-
 impl Curve {
     /// As people are awake. The noise follows from `hash`.
     pub(super) fn daily(hash: u64) -> Self {
@@ -65,8 +63,6 @@ impl Curve {
         t_s + waves.sum::<f64>()
     }
 }
-
-// === impl Wave ===
 
 impl Wave {
     fn angle(&self, t_s: f64) -> f64 {

@@ -158,15 +158,11 @@ pub(super) fn instances(seed: u64) -> anyhow::Result<Vec<DemoInstance>> {
     Ok(metrics.jobs.iter().flat_map(of_job).collect())
 }
 
-// === impl DemoInstance ===
-
 impl DemoInstance {
     pub(super) fn series(&self) -> impl Iterator<Item = &DemoSeries> {
         self.families.iter().flat_map(|family| &family.series)
     }
 }
-
-// === impl Job ===
 
 impl Job {
     fn instance(&self, name: &str, number: u32, seed: u64) -> DemoInstance {
@@ -183,8 +179,6 @@ impl Job {
         }
     }
 }
-
-// === impl Family ===
 
 impl Family {
     fn of(&self, origin: Origin<'_>) -> DemoFamily {
@@ -262,8 +256,6 @@ impl Family {
     }
 }
 
-// === impl Kind ===
-
 impl Kind {
     const fn name(self) -> &'static str {
         match self {
@@ -273,8 +265,6 @@ impl Kind {
         }
     }
 }
-
-// === impl Part ===
 
 impl<'a> Part<'a> {
     /// The same with some `name=value`.
@@ -291,8 +281,6 @@ impl<'a> Part<'a> {
         }
     }
 }
-
-// === impl Origin ===
 
 impl Origin<'_> {
     fn labels(&self, name: &str, part: &Part<'_>, le: Option<&str>) -> Labels {

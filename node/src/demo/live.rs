@@ -50,8 +50,6 @@ pub(super) struct Visitor {
     instances: Arc<[DemoInstance]>,
 }
 
-// === impl Visitor ===
-
 impl Visitor {
     /// One that talks to the node at `url`.
     ///
@@ -127,8 +125,6 @@ impl Visitor {
         Ok(())
     }
 }
-
-// === impl Panel ===
 
 impl Panel {
     /// What Grafana would ask. Equal steps at equal times let the cache of results help.

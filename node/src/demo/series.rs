@@ -47,8 +47,6 @@ pub(super) struct Starts {
     pub(super) period_s: f64,
 }
 
-// === impl DemoSeries ===
-
 impl DemoSeries {
     /// The samples at these times.
     pub(super) fn samples(
@@ -84,8 +82,6 @@ impl DemoSeries {
 fn flowed(flows: &[Flow], t_s: f64) -> f64 {
     flows.iter().map(|flow| flow.level * flow.curve.flowed(t_s)).sum()
 }
-
-// === impl Starts ===
 
 impl Starts {
     fn last(&self, t_s: f64) -> f64 {

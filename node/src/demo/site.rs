@@ -46,8 +46,6 @@ pub(super) struct DemoFolder {
     temporary: Option<TempDir>,
 }
 
-// === impl DemoFolder ===
-
 impl DemoFolder {
     /// A temporary folder, or the one at `path`.
     ///

@@ -22,8 +22,6 @@ pub(crate) struct LifecycleApi {
     pub(crate) is_enabled: bool,
 }
 
-// === impl LifecycleApi ===
-
 impl LifecycleApi {
     /// The routes, with Prometheus' answers.
     pub(crate) fn router(self) -> Routes {

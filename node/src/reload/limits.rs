@@ -35,8 +35,6 @@ pub(crate) struct LimitsSource {
     is_successful: Gauge,
 }
 
-// === impl LimitsSource ===
-
 impl LimitsSource {
     /// Reads the file for a node that starts.
     ///

@@ -16,8 +16,6 @@ pub(super) struct RuleSource {
     external_url: String,
 }
 
-// === impl RuleSource ===
-
 impl RuleSource {
     pub(super) fn new(config: &Config) -> Self {
         // One without a host is a path alone.

@@ -19,8 +19,6 @@ struct Site {
     reloader: Reloader,
 }
 
-// === impl Site ===
-
 impl Site {
     fn new(args: &[&str], text: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();

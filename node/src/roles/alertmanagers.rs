@@ -126,8 +126,6 @@ fn read(
     (rules, entries)
 }
 
-// === impl Entry ===
-
 impl Entry {
     fn new(
         number: usize,

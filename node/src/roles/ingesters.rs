@@ -38,8 +38,6 @@ pub(crate) enum Ingesters {
     },
 }
 
-// === impl Ingesters ===
-
 impl Ingesters {
     /// Waits until a member of the cluster answers.
     pub(super) async fn follow(

@@ -59,8 +59,6 @@ pub(super) struct NodeArchive {
 #[derive(Debug, Clone, Default)]
 pub(super) struct RunningCompactor(Arc<OnceLock<Compactor>>);
 
-// === impl NodeArchive ===
-
 impl NodeArchive {
     /// Opens the store that `config` names, if it names one. It is not asked anything yet. The node has an archive of its
     /// own if it `is_alone` and nothing else was said.
@@ -129,8 +127,6 @@ impl NodeArchive {
         });
     }
 }
-
-// === impl RunningCompactor ===
 
 impl RunningCompactor {
     /// What it merges at the moment.

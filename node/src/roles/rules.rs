@@ -33,8 +33,6 @@ pub(super) struct RunningRuler {
     membership: Arc<RulerMembership>,
 }
 
-// === impl RulerPlan ===
-
 impl RulerPlan {
     /// Starts the ruler. Returns it if it takes part, and its routes.
     pub(super) fn start(
@@ -72,8 +70,6 @@ impl RulerPlan {
         Ok((Some(RunningRuler { ruler, membership }), routes))
     }
 }
-
-// === impl RunningRuler ===
 
 impl RunningRuler {
     /// Ends what the ruler has begun, and gives its groups to others.

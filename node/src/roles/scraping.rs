@@ -17,8 +17,6 @@ pub(super) struct EnlistedGateway {
     scraping: Scraping,
 }
 
-// === impl EnlistedGateway ===
-
 impl EnlistedGateway {
     /// Enlists the gateway of this process, which answers on `port`.
     pub(super) fn new(

@@ -17,8 +17,6 @@ pub(super) struct Settings {
     pub(super) compactor: compactor::Config,
 }
 
-// === impl Settings ===
-
 impl Settings {
     /// Checks them before anything is opened: a wrong flag costs no start of a store. Each role checks its own once
     /// more.

@@ -65,8 +65,6 @@ async fn tasks(
     Ok(cluster.chain(shipment.into_iter().chain(merge).map(ShownTask::Process)).collect())
 }
 
-// === impl ProcessTask ===
-
 impl ProcessTask {
     fn of_shipment(shipment: &ShipmentProgress) -> Self {
         let ShipmentProgress { partition, day, done, total, since_ms } = *shipment;

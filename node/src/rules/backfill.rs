@@ -83,8 +83,6 @@ struct Filled {
     refusal: Option<String>,
 }
 
-// === impl Backfill ===
-
 impl Backfill {
     pub(super) fn run(&self, now_ms: TimestampMs, out: &mut impl Write) -> anyhow::Result<()> {
         let latest_ms = now_ms - AGE_MIN_MS;
@@ -225,8 +223,6 @@ impl Backfill {
         Ok(StoredSamples::new(self.server.ask("/api/v1/query", &form)?))
     }
 }
-
-// === impl Instants ===
 
 impl Instants {
     /// Those of a group in a range; `None` if there are none.

@@ -32,8 +32,6 @@ struct UserLimits<'a> {
     limits: &'a TenantLimits,
 }
 
-// === impl UserLimitsApi ===
-
 impl UserLimitsApi {
     pub(super) fn new(config: &Config, limits: &LimitsWatch) -> Self {
         Self {

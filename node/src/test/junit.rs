@@ -44,15 +44,11 @@ pub(super) struct Case {
     error: Option<String>,
 }
 
-// === impl Report ===
-
 impl Report {
     pub(super) fn to_xml(&self) -> anyhow::Result<String> {
         quick_xml::se::to_string(self).context("the results cannot be written as XML")
     }
 }
-
-// === impl Suite ===
 
 impl Suite {
     /// A file whose tests begin now.
@@ -85,8 +81,6 @@ impl Suite {
         self.cases.iter().flat_map(|case| case.failures.iter().chain(&case.error))
     }
 }
-
-// === impl Case ===
 
 impl Case {
     /// A test that ran.

@@ -21,8 +21,6 @@ pub(crate) struct Alertmanager {
     child: Child,
 }
 
-// === impl Alertmanager ===
-
 impl Alertmanager {
     /// Starts one with this `alertmanager.yml`, and all that it writes below `folder`; waits until it is ready.
     pub(crate) fn start(folder: &Path, config: &str, external_url: &str) -> Self {

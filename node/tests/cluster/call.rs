@@ -38,8 +38,6 @@ pub(crate) fn read(text: &str) -> Vec<Call> {
     text.split("\n# ").skip(1).map(Call::read).collect()
 }
 
-// === impl Call ===
-
 impl Call {
     fn read(text: &str) -> Self {
         let mut lines = text.lines().filter(|line| !line.is_empty());

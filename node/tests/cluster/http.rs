@@ -29,8 +29,6 @@ pub(crate) fn send(address: &str, request: &[u8]) -> HttpResponse {
     HttpResponse::read(&answer)
 }
 
-// === impl HttpResponse ===
-
 impl HttpResponse {
     fn read(answer: &[u8]) -> Self {
         let end = answer.windows(4).position(|four| four == b"\r\n\r\n").expect("a head ends");

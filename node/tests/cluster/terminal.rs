@@ -24,8 +24,6 @@ pub(crate) struct Terminal {
     node: Option<Child>,
 }
 
-// === impl Terminal ===
-
 impl Terminal {
     pub(crate) fn new() -> Self {
         let folder = tempfile::tempdir().expect("there is room");

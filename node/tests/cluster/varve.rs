@@ -47,8 +47,6 @@ pub(crate) struct Exit {
     pub(crate) log: String,
 }
 
-// === impl Varve ===
-
 impl Varve {
     /// A node on `folder` that does not run yet.
     pub(crate) fn new(folder: &Path) -> Self {

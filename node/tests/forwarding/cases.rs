@@ -67,8 +67,6 @@ pub(crate) fn failed(requests: &[Arc<Received>], now_ms: i64) -> Vec<&'static st
     cases().filter(|case| !holds(case)).map(|(name, ..)| name).collect()
 }
 
-// === impl Sent ===
-
 impl Sent<'_> {
     /// The last time that a series came.
     fn one(&self, name: &str) -> Option<&SentSeries> {

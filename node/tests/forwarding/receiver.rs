@@ -65,8 +65,6 @@ pub(crate) struct SentExemplar {
     pub(crate) timestamp: i64,
 }
 
-// === impl Receiver ===
-
 impl Receiver {
     pub(crate) fn start() -> Self {
         let (runtime, shared) = (Runtime::new().expect("there are threads"), Arc::default());
@@ -110,8 +108,6 @@ async fn take(State(shared): State<Arc<Shared>>, request: Request) -> (StatusCod
     headers.insert("x-prometheus-remote-write-samples-written", count.into());
     (StatusCode::NO_CONTENT, headers)
 }
-
-// === impl Received ===
 
 impl Received {
     fn read(head: Parts, compressed: Bytes, message: &[u8]) -> Result<Self, prost::DecodeError> {
@@ -162,8 +158,6 @@ impl Received {
         }
     }
 }
-
-// === impl SentSeries ===
 
 impl SentSeries {
     pub(crate) fn label(&self, name: &str) -> &str {

@@ -37,8 +37,6 @@ pub(crate) struct Bucket {
     access: Arc<Mutex<Access>>,
 }
 
-// === impl Bucket ===
-
 impl Bucket {
     /// Creates it, unless it is to be missing.
     pub(crate) fn start(name: &'static str, access: Access) -> Self {

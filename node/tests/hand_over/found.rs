@@ -33,8 +33,6 @@ pub(crate) struct ArchivePlace {
     pub(crate) variables: Vec<(&'static str, &'static str)>,
 }
 
-// === impl ArchivePlace ===
-
 impl ArchivePlace {
     /// What `varve archive ls` says. None while it says nothing, as when there is no archive yet.
     pub(crate) fn ls(&self) -> Option<Json> {

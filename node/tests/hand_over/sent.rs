@@ -71,8 +71,6 @@ pub(crate) struct FiveDays {
 #[derive(Default)]
 struct Symbols(Vec<String>, HashMap<String, u32>);
 
-// === impl SentSample ===
-
 impl SentSample {
     const fn number(timestamp_ms: i64, value: f64) -> Self {
         Self { timestamp_ms, start_ms: 0, value: Value::Number(value) }
@@ -89,8 +87,6 @@ impl SentSample {
         }
     }
 }
-
-// === impl SentSeries ===
 
 impl SentSeries {
     fn new<'a>(
@@ -134,8 +130,6 @@ impl SentSeries {
     }
 }
 
-// === impl Symbols ===
-
 impl Symbols {
     fn number(&mut self, text: &str) -> u32 {
         let next = u32::try_from(self.0.len()).expect("few texts");
@@ -145,8 +139,6 @@ impl Symbols {
         })
     }
 }
-
-// === impl FiveDays ===
 
 impl FiveDays {
     /// Those that end at `end_ms`.

@@ -50,8 +50,6 @@ struct Target {
     instance: i64,
 }
 
-// === impl House ===
-
 impl House {
     async fn start(folder: &Path) -> Self {
         let clock = Arc::new(ManualClock::new(T0_MS));

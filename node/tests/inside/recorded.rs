@@ -27,8 +27,6 @@ struct Rules {
     appender: Arc<dyn Append>,
 }
 
-// === impl Rules ===
-
 impl Rules {
     /// Stores the result of `expression` as the metric `name`.
     async fn record(&self, name: &str, expression: &str) -> Appended {

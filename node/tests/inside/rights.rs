@@ -30,8 +30,6 @@ struct Caller {
     address: SocketAddr,
 }
 
-// === impl Caller ===
-
 impl Caller {
     /// Status and error id of the answer to the login with `right`, or to somebody without one.
     async fn call(&self, method: &Method, path: &str, right: Option<Right>) -> (u16, String) {

@@ -237,8 +237,6 @@ rules:
     )
 }
 
-// === impl Site ===
-
 impl Site {
     /// Has a tenant store one thing of each kind.
     fn fill(&mut self, of: Caller, tenant: &str) {

@@ -42,8 +42,6 @@ struct Reader {
     start_ms: i64,
 }
 
-// === impl Reader ===
-
 impl Reader {
     /// One who has credentials for the bucket, and knows where the archive will be.
     fn new() -> Self {

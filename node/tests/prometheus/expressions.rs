@@ -11,8 +11,6 @@ pub(crate) enum Closeness {
     Variance,
 }
 
-// === impl Closeness ===
-
 impl Closeness {
     pub(crate) fn holds(self, theirs: f64, ours: f64) -> bool {
         let apart = (theirs - ours).abs();

@@ -30,8 +30,6 @@ pub(crate) struct Prometheus {
     child: Child,
 }
 
-// === impl Exporter ===
-
 impl Exporter {
     pub(crate) fn start() -> Self {
         let address = free_address();
@@ -66,8 +64,6 @@ impl Drop for Exporter {
         end(&mut self.child);
     }
 }
-
-// === impl Prometheus ===
 
 impl Prometheus {
     pub(crate) fn start(folder: &Path, exporter: &str, varve: &str) -> Self {

@@ -62,8 +62,6 @@ pub(crate) fn labels(pairs: &[(&str, &str)]) -> Labels {
     pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
-// === impl Series ===
-
 impl Series {
     pub(crate) fn float(pairs: &[(&str, &str)], value: f64) -> Self {
         Self { labels: labels(pairs), value: Value::Float(value), ..Self::default() }
@@ -195,8 +193,6 @@ fn time_series(series: &Series, now_ms: i64, symbols: &mut Symbols) -> TimeSerie
 
 /// Texts, and their numbers.
 struct Symbols(Vec<String>, HashMap<String, u32>);
-
-// === impl Symbols ===
 
 impl Symbols {
     fn number(&mut self, text: &str) -> u32 {

@@ -20,8 +20,6 @@ pub(crate) struct Block {
     series: Vec<Series>,
 }
 
-// === impl Block ===
-
 impl Block {
     /// Reads a stream; each frame must have the checksum that stands before it.
     pub(crate) fn read(mut stream: &[u8]) -> Self {

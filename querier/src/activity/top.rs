@@ -47,8 +47,6 @@ pub(crate) struct QueryTotals {
     pub(crate) took_max: Duration,
 }
 
-// === impl TopQueries ===
-
 impl TopQueries {
     pub(super) fn new(now: Instant) -> Self {
         Self { current: Period { began: now, totals: HashMap::new() }, past: VecDeque::new() }
@@ -92,15 +90,11 @@ fn dearest<Q>(all: impl Iterator<Item = (Q, QueryTotals)>, count: usize) -> Vec<
     all
 }
 
-// === impl Period ===
-
 impl Period {
     fn counts_at(&self, now: Instant) -> bool {
         now - self.began < TOP_WINDOW
     }
 }
-
-// === impl QueryTotals ===
 
 impl QueryTotals {
     pub(super) fn of_one(took: Duration, has_failed: bool) -> Self {

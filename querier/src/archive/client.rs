@@ -40,8 +40,6 @@ pub(crate) struct ArchiveClient {
     pub(super) runs: LocalRuns,
 }
 
-// === impl ArchiveClient ===
-
 impl ArchiveClient {
     pub(crate) fn new(partitions: Arc<dyn IngesterClient>, archive: Archive) -> Self {
         Self {

@@ -15,8 +15,6 @@ pub(crate) const SAMPLES_ARCHIVED: &str = "err-varve-samples-archived";
 #[derive(Debug, Clone)]
 pub(super) struct Completeness(Arc<AtomicI64>);
 
-// === impl Completeness ===
-
 impl Default for Completeness {
     /// The first answers tell more.
     fn default() -> Self {

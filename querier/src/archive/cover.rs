@@ -78,8 +78,6 @@ enum Loss {
     Thinned,
 }
 
-// === impl Cover ===
-
 impl Cover {
     /// The best that the archive's `days` allow. On `late` days partitions have samples, too, which no rollup knows.
     pub(super) fn new(demand: &Demand, days: &TierDays, late: &BTreeSet<Day>) -> Self {
@@ -192,8 +190,6 @@ fn is_looked_at(cuts: &CutGrid, t: TimestampMs) -> bool {
     cuts.width_ms == 0
         || ends.next(t).is_some_and(|end_ms| end_ms.saturating_sub(cuts.width_ms) < t)
 }
-
-// === impl Demand ===
 
 impl Demand {
     /// Whether a tier may be of use, if it has all days.

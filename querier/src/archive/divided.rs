@@ -53,8 +53,6 @@ struct Padding {
     rt: Arc<LocalRuntime>,
 }
 
-// === impl DividedFragment ===
-
 impl DividedFragment {
     /// Divides `fragment` between this process and partitions that have every sample in `complete`.
     ///
@@ -163,8 +161,6 @@ pub(crate) fn without_names(fragment: &Fragment, messages: FragmentStream) -> Fr
     });
     messages.boxed()
 }
-
-// === impl Padding ===
 
 impl Padding {
     fn pad(

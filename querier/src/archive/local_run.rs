@@ -151,8 +151,6 @@ pub(super) fn pass_on(
     messages.boxed()
 }
 
-// === impl LocalRun ===
-
 impl LocalRun {
     fn run(self, open: OpenSource) {
         let sender = self.messages.sender.clone();
@@ -181,8 +179,6 @@ impl LocalRun {
     }
 }
 
-// === impl LocalRuns ===
-
 impl Default for LocalRuns {
     fn default() -> Self {
         Self(Arc::new(Semaphore::new(RUNS_MAX)))
@@ -204,8 +200,6 @@ impl LocalRuns {
         })
     }
 }
-
-// === impl LocalRuntime ===
 
 impl LocalRuntime {
     /// What a fragment needs whose query has `account`.
@@ -245,8 +239,6 @@ impl Drop for LocalRuntime {
         self.account.release(*self.bytes.get_mut());
     }
 }
-
-// === impl MessageSender ===
 
 impl MessageSender {
     fn send(&self, message: FragmentMessage) -> Result<(), OpError> {

@@ -32,8 +32,6 @@ struct AnsweredPartition {
     has_ended: bool,
 }
 
-// === impl PartitionAnswers ===
-
 impl PartitionAnswers {
     /// Answers of `sources` that have done nothing.
     pub(super) fn empty(sources: impl IntoIterator<Item = SourceId>) -> Self {
@@ -136,8 +134,6 @@ impl PartitionAnswers {
         Ok(())
     }
 }
-
-// === impl AnsweredPartition ===
 
 impl AnsweredPartition {
     /// One that has sent its roster.

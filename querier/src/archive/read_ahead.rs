@@ -112,8 +112,6 @@ pub(super) fn bytes_each(range: TimeRange, interval_ms: i64, bytes: usize) -> us
     usize::try_from(intervals).unwrap_or(usize::MAX).saturating_add(1).saturating_mul(bytes)
 }
 
-// === impl ArchivePages ===
-
 impl<R: SeriesReader> ArchivePages<R> {
     /// Reads until nothing is left, or nobody waits any more. A failure is the last page.
     pub(super) async fn read(mut self) {
@@ -137,8 +135,6 @@ impl<R: SeriesReader> ArchivePages<R> {
         Ok(ChargedPage { page, bytes, cost })
     }
 }
-
-// === impl PageReader ===
 
 impl<P: SeriesPage> PageReader<P> {
     /// The page with the next series. Blocks until it is there.

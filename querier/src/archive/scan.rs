@@ -58,8 +58,6 @@ struct SentHistograms {
     values: Vec<Arc<Histogram>>,
 }
 
-// === impl JoinedSamples ===
-
 impl JoinedSamples {
     /// Its series, in the order of the archive.
     pub(super) const fn roster(&self) -> &SharedRoster {
@@ -128,8 +126,6 @@ impl SampleScan for JoinedScan<'_> {
         Ok(!block.series.is_empty())
     }
 }
-
-// === impl JoinedScan ===
 
 impl JoinedScan<'_> {
     /// Appends the samples of the next series.

@@ -25,8 +25,6 @@ struct SeriesNumbers {
     numbers: HashMap<Labels, u32>,
 }
 
-// === impl SeriesUnion ===
-
 impl SeriesUnion {
     /// Joins the series with those of `others`. Those of the archive come in its order, each once.
     ///
@@ -51,8 +49,6 @@ impl SeriesUnion {
         Ok(Self { roster, archived: places, others: numbers })
     }
 }
-
-// === impl SeriesNumbers ===
 
 impl SeriesNumbers {
     /// These series have the first numbers.

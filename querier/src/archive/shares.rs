@@ -75,8 +75,6 @@ fn append_cut<R: Shares>(
     }
 }
 
-// === impl Share ===
-
 impl Share {
     fn before(cut_ms: TimestampMs, (first_ms, last_ms): (TimestampMs, TimestampMs)) -> Self {
         Self((cut_ms - first_ms) as f64 / (last_ms - first_ms) as f64)

@@ -87,8 +87,6 @@ fn happens(seed: i64, labels: &Labels, t: TimestampMs, every: i64) -> bool {
     (mixed >> 33).rem_euclid(every) == 0
 }
 
-// === impl History ===
-
 impl History {
     /// Some samples are missing, and some series end for a while.
     fn new(seed: i64) -> Self {
@@ -175,8 +173,6 @@ fn histogram(observations: i64) -> Histogram {
         ..Histogram::default()
     }
 }
-
-// === impl Sides ===
 
 impl Sides {
     /// Nothing has left yet.

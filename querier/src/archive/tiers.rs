@@ -249,8 +249,6 @@ fn demand(
     Demand { range, cuts: needs.map(|needs| needs.cuts), coarsest, spread, tolerance_ms }
 }
 
-// === impl Sent ===
-
 impl Sent {
     /// The days of which partitions have latecomers.
     fn late_days(&self) -> Result<BTreeSet<Day>, OpError> {
@@ -269,8 +267,6 @@ impl Sent {
         Ok(days)
     }
 }
-
-// === impl ArchivePlan ===
 
 impl ArchivePlan {
     fn new(
@@ -310,8 +306,6 @@ impl ArchivePlan {
         Ok(Self { cover, samples, rollups, form: Some(form) })
     }
 }
-
-// === impl Selected ===
 
 impl Selected {
     /// The series that `fragment` looks at, and their part of `sent` that the archive has to add.

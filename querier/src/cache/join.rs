@@ -123,8 +123,6 @@ pub(super) fn annotations(
     (is_whole && rest.is_empty()).then(|| kept.to_vec())
 }
 
-// === impl Side ===
-
 impl<'a> Side<'a> {
     fn new(
         part: &'a SourceAnswer,
@@ -170,8 +168,6 @@ impl<'a> Side<'a> {
         Ok(())
     }
 }
-
-// === impl SeriesUnion ===
 
 impl SeriesUnion {
     fn of_series(parts: [&SourceAnswer; 2]) -> Self {
@@ -224,8 +220,6 @@ impl SeriesUnion {
         places
     }
 }
-
-// === impl AnswerBuilder ===
 
 impl AnswerBuilder {
     fn new(steps: usize, columns: &[&str]) -> Self {

@@ -35,8 +35,6 @@ pub(super) struct Overlap {
     pub(super) steps: usize,
 }
 
-// === impl KeyedFragment ===
-
 impl KeyedFragment {
     /// The key of `fragment`, which must have several steps.
     pub(super) fn new(fragment: &Fragment) -> Self {

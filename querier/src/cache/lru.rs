@@ -44,8 +44,6 @@ struct Entry {
     used: u64,
 }
 
-// === impl LruCache ===
-
 impl LruCache {
     /// An empty cache of at most `bytes_max`.
     pub(super) fn new(bytes_max: usize, metrics: Arc<QuerierMetrics>) -> Self {
@@ -93,8 +91,6 @@ impl LruCache {
         self.metrics.cache_bytes.set(i64::try_from(entries.bytes).unwrap_or(i64::MAX));
     }
 }
-
-// === impl Entries ===
 
 impl Entries {
     fn remove(&mut self, key: &CacheKey) {

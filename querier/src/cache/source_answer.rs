@@ -36,8 +36,6 @@ pub(super) struct AnswerCollector {
     bytes_left: usize,
 }
 
-// === impl SourceAnswer ===
-
 impl SourceAnswer {
     /// About how much memory it holds.
     pub(super) fn bytes(&self) -> usize {
@@ -57,8 +55,6 @@ impl SourceAnswer {
         std::iter::once(roster).chain(tiles).chain(std::iter::once(end))
     }
 }
-
-// === impl AnswerCollector ===
 
 impl AnswerCollector {
     /// Collects the answers of so many `partitions`, which may take `bytes_max` together.

@@ -51,8 +51,6 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-// === impl Fixture ===
-
 impl Fixture {
     fn new(config: Config) -> Self {
         let ingesters = Arc::new(MemoryIngesters::new(2, Vec::<Series>::new()));

@@ -61,8 +61,6 @@ pub(crate) enum Syntax {
     Protobuf,
 }
 
-// === impl Syntax ===
-
 impl Syntax {
     /// Writes series that are sorted by metric name. Those that lack some of the `external` labels get them. Series without
     /// a name are left out, and so are native histograms in text.
@@ -91,8 +89,6 @@ impl Syntax {
         out
     }
 }
-
-// === impl Style ===
 
 impl<'a> Style<'a> {
     fn new(syntax: Syntax, escaping: Escaping, external: &'a Labels) -> Self {
@@ -138,8 +134,6 @@ impl<'a> Style<'a> {
 fn family<'a>(series: &ExposedSeries<'a>) -> (&'a str, MetricType) {
     (series.labels.metric_name(), series.value.kind())
 }
-
-// === impl ExposedValue ===
 
 impl ExposedValue {
     /// Whether it says that the series has ended.

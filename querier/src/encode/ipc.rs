@@ -112,8 +112,6 @@ pub(crate) fn scalar_body(
     encode().map(Body::from).map_err(|error| refused(&error))
 }
 
-// === impl Batches ===
-
 impl Batches {
     /// The next batch, and the end behind the last one.
     fn encode(&mut self, mut encoder: StreamEncoder) -> Result<Vec<u8>, Failure> {
@@ -144,8 +142,6 @@ impl Iterator for Batches {
     }
 }
 
-// === impl Ends ===
-
 impl Ends {
     fn close(&mut self, elements: usize) {
         self.0.push(i32::try_from(elements).expect("a batch has far fewer than 2^31 elements"));
@@ -156,8 +152,6 @@ impl Ends {
         OffsetBuffer::new(ScalarBuffer::from(offsets))
     }
 }
-
-// === impl Columns ===
 
 impl Columns {
     fn is_full(&self) -> bool {
@@ -215,8 +209,6 @@ impl Columns {
     }
 }
 
-// === impl HistogramColumns ===
-
 impl HistogramColumns {
     fn push<'a>(&mut self, histograms: impl Iterator<Item = (TimestampMs, &'a Histogram)>) {
         for (t, histogram) in histograms {
@@ -242,8 +234,6 @@ impl HistogramColumns {
         ])
     }
 }
-
-// === impl BucketColumns ===
 
 impl BucketColumns {
     fn push(&mut self, histogram: &Histogram) {

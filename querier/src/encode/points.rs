@@ -16,8 +16,6 @@ pub(super) struct GridTimestamps {
     ends: Vec<usize>,
 }
 
-// === impl GridTimestamps ===
-
 impl GridTimestamps {
     pub(super) fn of(grid: &Grid) -> Self {
         let mut stamps = Self::default();

@@ -64,8 +64,6 @@ struct Waiter<'a> {
     admitted: Receiver<()>,
 }
 
-// === impl Admission ===
-
 impl Admission {
     pub(crate) fn new(running_max: usize, queued_max: usize, metrics: Arc<QuerierMetrics>) -> Self {
         let tenants = VecDeque::new();
@@ -146,8 +144,6 @@ fn gauge(count: usize) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
 
-// === impl WaitQueue ===
-
 impl WaitQueue {
     fn push(&mut self, tenants: &Tenants) -> (u64, Receiver<()>) {
         let (sender, receiver) = channel();
@@ -206,16 +202,12 @@ impl WaitQueue {
     }
 }
 
-// === impl AdmissionPermit ===
-
 impl Drop for AdmissionPermit {
     fn drop(&mut self) {
         self.0.0.metrics.running.dec();
         self.0.pass_on();
     }
 }
-
-// === impl Waiter ===
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {

@@ -91,8 +91,6 @@ struct Computed {
     bytes: usize,
 }
 
-// === impl Execution ===
-
 impl Execution {
     /// Runs `program`.
     pub(super) async fn run(mut self, program: Program) -> Result<Executed, Failure> {

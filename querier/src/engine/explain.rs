@@ -51,8 +51,6 @@ pub(crate) struct ExplainedFragment {
     pub(crate) series: Vec<usize>,
 }
 
-// === impl Execution ===
-
 impl Execution {
     /// Explains `program`.
     pub(super) async fn explain(mut self, program: Program) -> Result<Explanation, Failure> {

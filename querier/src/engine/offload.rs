@@ -19,8 +19,6 @@ use crate::exec::limiter::canceled;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Offload(Arc<AtomicBool>);
 
-// === impl Offload ===
-
 impl Offload {
     /// Continues on a thread of its own. Does nothing when the query is there already.
     pub(super) async fn begin(&self) {

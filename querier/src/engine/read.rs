@@ -86,8 +86,6 @@ struct Listed {
     is_continued: bool,
 }
 
-// === impl QueryEngine ===
-
 impl QueryEngine {
     /// Runs `work` under the rules of a query: it waits for admission, and has the limits and the time of one.
     ///
@@ -247,8 +245,6 @@ fn runs_of(page: &[u32]) -> Vec<&[u32]> {
     runs
 }
 
-// === impl StoredSelection ===
-
 impl StoredSelection {
     /// What each tenant is asked, whose series are not known yet.
     fn parts(&self) -> Vec<TenantPart> {
@@ -272,8 +268,6 @@ impl StoredSelection {
     }
 }
 
-// === impl TenantPart ===
-
 impl TenantPart {
     /// Asks for its series.
     fn request(&self) -> SeriesRequest {
@@ -282,8 +276,6 @@ impl TenantPart {
         SeriesRequest { tenant, matcher_sets, range: *range, limit: 0 }
     }
 }
-
-// === impl Pages ===
 
 impl Pages {
     /// Whether all series have been read.

@@ -73,8 +73,6 @@ pub(crate) struct Trace {
     pub(crate) children: Vec<Self>,
 }
 
-// === impl Statistics ===
-
 impl Statistics {
     /// Those of a query at the steps of `grid`, of which `counts` has the samples of each.
     pub(crate) fn new(
@@ -99,8 +97,6 @@ impl Statistics {
         }
     }
 }
-
-// === impl Trace ===
 
 impl Trace {
     /// A phase without parts.

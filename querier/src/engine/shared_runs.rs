@@ -52,8 +52,6 @@ struct Waiter<'a, K: Eq + Hash, T> {
 /// The map's reference to a line, and that of one request.
 const ALONE: usize = 2;
 
-// === impl SharedRuns ===
-
 impl<K: Eq + Hash + Send + Sync, T: Clone + Send> SharedRuns<K, T> {
     /// The answer of a run that begins after this call: that of `run`, or of another caller with an equal key.
     /// `run` waits for an earlier run until `wait_until` at most. An answer that is not `for_all` stays with whoever has run.
@@ -94,8 +92,6 @@ impl<K, T> Default for SharedRuns<K, T> {
     }
 }
 
-// === impl Line ===
-
 impl<T> Line<T> {
     /// Lets nobody join `run` any more. It may have begun before, for a request that gave up.
     fn begin(&self, run: &Arc<Run<T>>) {
@@ -105,8 +101,6 @@ impl<T> Line<T> {
         }
     }
 }
-
-// === impl Waiter ===
 
 impl<K: Eq + Hash, T> Drop for Waiter<'_, K, T> {
     fn drop(&mut self) {

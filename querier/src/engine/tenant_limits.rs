@@ -28,8 +28,6 @@ pub(crate) struct QueryPlace {
     tenants: Vec<TenantId>,
 }
 
-// === impl QueryAllowance ===
-
 impl QueryAllowance {
     pub(crate) fn new(limits: LimitsWatch) -> Self {
         Self { limits, counts: Some(Counts::default()) }
@@ -104,8 +102,6 @@ impl QueryAllowance {
         limits.filter(|limit| *limit > 0).min().unwrap_or(usize::MAX)
     }
 }
-
-// === impl QueryPlace ===
 
 impl Drop for QueryPlace {
     fn drop(&mut self) {

@@ -36,8 +36,6 @@ struct TenantAnswer {
     open: OpenFragment,
 }
 
-// === impl FragmentAnswers ===
-
 impl FragmentAnswers {
     /// Sends `fragment` to those of `tenants` that its matchers choose, and waits for the rosters.
     ///
@@ -103,8 +101,6 @@ impl FragmentAnswers {
         self.answers.into_iter().map(|answer| answer.open).collect()
     }
 }
-
-// === impl TenantAnswer ===
 
 impl TenantAnswer {
     /// The series as the query sees them.

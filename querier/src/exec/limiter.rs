@@ -55,8 +55,6 @@ struct ChargedAnswer {
     _memory: MemoryReservation,
 }
 
-// === impl QueryLimiter ===
-
 impl QueryLimiter {
     /// The limiter of a query that was admitted; its memory is taken from the pool of `context`.
     pub(crate) fn new(

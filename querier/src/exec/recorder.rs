@@ -17,8 +17,6 @@ pub(crate) struct QueryRecorder {
     archive: Mutex<Vec<ArchivePart>>,
 }
 
-// === impl QueryRecorder ===
-
 impl QueryRecorder {
     /// An empty record of a query at the steps of `grid`.
     pub(crate) fn new(grid: Grid) -> Self {

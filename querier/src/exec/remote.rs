@@ -101,8 +101,6 @@ struct SourceReader {
     shared: Arc<Mutex<Option<OpenFragment>>>,
 }
 
-// === impl OpenFragment ===
-
 impl OpenFragment {
     /// Sends `fragment` to all sources and waits for their rosters. When a partition is split in the meantime, or gives
     /// samples to the archive, it is sent again: nothing of the answer has been used yet. Traces name `tenant`, if
@@ -274,15 +272,11 @@ impl OpenFragment {
     }
 }
 
-// === impl Source ===
-
 impl Source {
     const fn new(id: SourceId) -> Self {
         Self { id, roster: None, queued: VecDeque::new(), rows: 0, has_ended: false }
     }
 }
-
-// === impl RemoteFragmentExec ===
 
 impl RemoteFragmentExec {
     /// A plan that reads `answers`, which are those to `fragment`.
@@ -389,8 +383,6 @@ impl ExecutionPlan for RemoteFragmentExec {
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), tiles)))
     }
 }
-
-// === impl SourceReader ===
 
 impl SourceReader {
     async fn next(&mut self) -> std::result::Result<Option<RecordBatch>, Failure> {

@@ -15,8 +15,6 @@ const YIELD_AFTER: Duration = Duration::from_micros(100);
 #[derive(Debug)]
 pub(crate) struct YieldTimer(Instant);
 
-// === impl YieldTimer ===
-
 impl YieldTimer {
     /// Starts to measure.
     pub(crate) fn start() -> Self {

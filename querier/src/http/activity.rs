@@ -101,8 +101,6 @@ pub(super) async fn top(State(api): State<Arc<QueryApi>>, request: Request) -> R
     }))
 }
 
-// === impl ShownQuery ===
-
 impl ShownQuery {
     fn of(asked: &AskedQuery) -> Self {
         Self {
@@ -112,8 +110,6 @@ impl ShownQuery {
         }
     }
 }
-
-// === impl ShownRun ===
 
 impl ShownRun {
     fn of(run: &QueryRun, took: Duration) -> Self {

@@ -141,8 +141,6 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Response, Failu
     Ok(typed(HeaderValue::from_static("application/json"), listed.await?))
 }
 
-// === impl CardinalityRequest ===
-
 impl CardinalityRequest {
     async fn read(api: &QueryApi, request: Request) -> Result<Self, Failure> {
         let tenant = tenant::of(&request, api.config.tenancy_enabled)?;

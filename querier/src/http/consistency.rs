@@ -36,8 +36,6 @@ pub(super) struct ReadSettings {
     omissions: Option<Arc<Omissions>>,
 }
 
-// === impl ConsistencyHeader ===
-
 impl ConsistencyHeader {
     pub(super) fn of(headers: &HeaderMap) -> Self {
         Self(headers.get(CONSISTENCY_HEADER).cloned())
@@ -53,8 +51,6 @@ impl ConsistencyHeader {
         })
     }
 }
-
-// === impl ReadSettings ===
 
 impl ReadSettings {
     /// The parameter counts more than the header.

@@ -134,8 +134,6 @@ fn all_of<'a>(cut: &[&'a str], lacking: &'a [String]) -> Vec<&'a str> {
     cut.iter().copied().chain(lacking.iter().map(String::as_str)).collect()
 }
 
-// === impl LabelQuery ===
-
 impl LabelQuery {
     /// Reads the parameters that all three have in common. Only `/api/v1/series` names the parameter of a wrong
     /// selector.

@@ -204,8 +204,6 @@ async fn chunks(
     Ok(Body::from_stream(stream::iter(first).chain(frames)))
 }
 
-// === impl ChunkedAnswer ===
-
 impl ChunkedAnswer {
     /// The frames of the next page. Each page is a query of its own, and so is the list of series: a slow
     /// reader holds that list, and what it has not taken yet, but no admission permit.

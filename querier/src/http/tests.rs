@@ -38,8 +38,6 @@ struct Fixture {
     context: Context,
 }
 
-// === impl Fixture ===
-
 impl Fixture {
     fn new(ingesters: MemoryIngesters) -> Self {
         Self::with_config(ingesters, Config::default())

@@ -96,8 +96,6 @@ fn lists_bytes(found: &Cardinality) -> usize {
     counts.map(|count| size_of::<Count>() + count.name.len()).sum()
 }
 
-// === impl Tsdb ===
-
 impl From<Cardinality> for Tsdb {
     fn from(found: Cardinality) -> Self {
         // A head without samples begins after its end, as in Prometheus.

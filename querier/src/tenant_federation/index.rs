@@ -26,8 +26,6 @@ pub(crate) struct SeriesQuery {
     pub(crate) limit: usize,
 }
 
-// === impl FederatedIndex ===
-
 impl FederatedIndex<'_> {
     /// Labels of the series: sorted, each once.
     ///

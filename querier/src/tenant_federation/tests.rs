@@ -71,8 +71,6 @@ struct Sides {
     ingesters: Arc<TenantIngesters>,
 }
 
-// === impl Sides ===
-
 impl Sides {
     fn new(partitions: u32) -> Self {
         let of = |tenant: &str| MemoryIngesters::new(partitions, stored(tenant));

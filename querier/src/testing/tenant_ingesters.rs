@@ -23,8 +23,6 @@ pub(crate) struct TenantIngesters {
     asked: Mutex<BTreeSet<String>>,
 }
 
-// === impl TenantIngesters ===
-
 impl TenantIngesters {
     /// They need the same number of partitions.
     pub(crate) fn new<'a>(tenants: impl IntoIterator<Item = (&'a str, MemoryIngesters)>) -> Self {

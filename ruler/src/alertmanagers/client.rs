@@ -17,8 +17,6 @@ pub struct AlertmanagerClient {
     pub timeout: Duration,
 }
 
-// === impl AlertmanagerClient ===
-
 impl AlertmanagerClient {
     /// Sends a request, once.
     ///

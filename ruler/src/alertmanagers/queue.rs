@@ -51,8 +51,6 @@ struct Batch {
     client: AlertmanagerClient,
 }
 
-// === impl AlertQueue ===
-
 impl AlertQueue {
     /// An empty queue, and the task that empties it.
     pub(super) fn start(

@@ -36,8 +36,6 @@ pub(super) async fn tidy_records(teller: Teller, over: Vec<Condition>) {
     }
 }
 
-// === impl TenantAlerts ===
-
 impl TenantAlerts {
     /// The records that are over, with their revisions where somebody else may change them. `batches` are the keys of the
     /// groups that go on.

@@ -56,8 +56,6 @@ pub(super) struct Services {
     pub(super) metrics: Arc<SenderMetrics>,
 }
 
-// === impl Services ===
-
 impl Services {
     /// Only checks whether receivers could be reached.
     pub(super) fn unreachable(context: Context) -> Self {

@@ -56,8 +56,6 @@ pub(super) struct FlushMessage {
     pub(super) update: NoticeUpdate,
 }
 
-// === impl TenantAlerts ===
-
 impl TenantAlerts {
     /// What a group's receiver has to be told. `None` if the group has ended: nothing fires, and everybody knows.
     pub(super) fn flush(&self, id: &GroupId, terms: FlushTerms) -> Option<Flush> {
@@ -180,8 +178,6 @@ impl TenantAlerts {
         RecordKind::Notice.key(&self.tenant, &[&group.hash, &receiver.name, &integration])
     }
 }
-
-// === impl Flush ===
 
 impl Flush {
     pub(super) fn receiver(&self) -> Option<&Receiver> {

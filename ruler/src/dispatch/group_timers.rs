@@ -37,8 +37,6 @@ pub(super) struct DueGroup {
     pub(super) first_flush_ms: TimestampMs,
 }
 
-// === impl GroupTimers ===
-
 impl GroupTimers {
     pub(super) fn has(&self, id: &GroupId) -> bool {
         self.timers.contains_key(id)

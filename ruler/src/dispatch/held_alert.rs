@@ -33,8 +33,6 @@ pub(super) struct Source {
     pub(super) revision: u64,
 }
 
-// === impl HeldAlert ===
-
 impl HeldAlert {
     pub(super) fn new(key: &Arc<str>, source: Source, groups: Box<[GroupId]>) -> Self {
         Self {

@@ -26,8 +26,6 @@ struct OwnNotice {
     is_unwritten: bool,
 }
 
-// === impl NoticeLog ===
-
 impl NoticeLog {
     pub(super) fn get(&self, key: &str) -> Option<&Notice> {
         let logged = self.0.get(key)?;

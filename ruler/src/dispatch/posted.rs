@@ -37,8 +37,6 @@ pub(crate) enum Change {
     Record,
 }
 
-// === impl PostedRecord ===
-
 impl PostedRecord {
     /// What is written of an alert.
     pub(crate) fn new(alert: &PostedAlert, times_out: bool) -> Self {

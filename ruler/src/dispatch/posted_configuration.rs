@@ -39,8 +39,6 @@ pub(crate) struct HeldConfiguration {
     pub(crate) shown: PostedConfiguration,
 }
 
-// === impl PostedConfiguration ===
-
 impl PostedConfiguration {
     /// Checks everything, and returns the value of the record that has it hold. Alerts of the tenant's rules get
     /// `external_labels`. This may take a while.
@@ -78,8 +76,6 @@ impl PostedConfiguration {
         Ok(value)
     }
 }
-
-// === impl HeldConfiguration ===
 
 impl HeldConfiguration {
     /// Reads the value of a record. `None` if nobody has configured anything.

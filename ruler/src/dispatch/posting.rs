@@ -55,8 +55,6 @@ struct Posting {
     renewals: BTreeMap<Fingerprint, (TimestampMs, TimestampMs)>,
 }
 
-// === impl Dispatcher ===
-
 impl Dispatcher {
     /// Takes over alerts that somebody has posted.
     ///
@@ -132,8 +130,6 @@ impl Dispatcher {
         Ok(revision)
     }
 }
-
-// === impl Posting ===
 
 impl Posting {
     fn new(known: &TenantAlerts, alerts: &[PostedRecord], now_ms: TimestampMs) -> Self {

@@ -50,8 +50,6 @@ struct Waiting {
     due_ms: TimestampMs,
 }
 
-// === impl RenewalRecord ===
-
 impl RenewalRecord {
     /// The alerts with their new ends.
     pub(super) fn alerts(&self) -> impl Iterator<Item = (Fingerprint, TimestampMs)> {
@@ -64,8 +62,6 @@ impl RenewalRecord {
         self.ends.last_key_value().map_or(0, |(ends_at_ms, _)| *ends_at_ms)
     }
 }
-
-// === impl Renewals ===
 
 impl Renewals {
     /// Has an alert end at `ends_at_ms`. All others know that it ends at `known_ms`.

@@ -78,8 +78,6 @@ pub(crate) struct Routing {
     route_labels: Vec<BTreeMap<String, Template>>,
 }
 
-// === impl AlertmanagerFile ===
-
 impl AlertmanagerFile {
     /// Reads the file at `path`, and what it names. This blocks.
     ///
@@ -133,8 +131,6 @@ fn read_text(path: &Path) -> Result<String, String> {
     }
     fs::read_to_string(path).map_err(|error| format!("cannot read {name}: {error}"))
 }
-
-// === impl Routing ===
 
 impl Routing {
     /// By what the alerts of a tenant go who has no record.
@@ -219,8 +215,6 @@ impl Routing {
         Labels::from_pairs(labels.iter().filter_map(expand))
     }
 }
-
-// === impl RoutingRecord ===
 
 impl RoutingRecord {
     fn unconfigured() -> Self {

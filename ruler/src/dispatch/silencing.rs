@@ -29,8 +29,6 @@ pub(crate) enum SilencingError {
     Failed(#[from] Failure),
 }
 
-// === impl Dispatcher ===
-
 impl Dispatcher {
     /// Makes or edits a silence. Returns its id.
     ///

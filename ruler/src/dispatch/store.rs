@@ -71,8 +71,6 @@ pub(crate) struct Tenant {
 /// The revisions of the records that have arrived, by key.
 type Known = HashMap<Arc<str>, u64>;
 
-// === impl AlertStore ===
-
 impl AlertStore {
     pub(super) fn new(parts: &DispatcherParts) -> Self {
         Self {
@@ -255,8 +253,6 @@ impl AlertStore {
         }
     }
 }
-
-// === impl RecordKind ===
 
 impl RecordKind {
     const ALL: [Self; 7] = [

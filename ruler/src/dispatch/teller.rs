@@ -59,8 +59,6 @@ pub(super) struct Teller {
     pub(super) fence: Fence,
 }
 
-// === impl Teller ===
-
 impl Teller {
     pub(super) fn now_ms(&self) -> TimestampMs {
         self.parts.context.clock.now_ms()
@@ -171,8 +169,6 @@ impl Teller {
         async move { self.parts.records.write(write).await }.boxed()
     }
 }
-
-// === impl Telling ===
 
 impl Future for Telling {
     type Output = Told;

@@ -69,8 +69,6 @@ pub(crate) struct AlertGroup {
     pub(super) alerts: BTreeSet<Fingerprint>,
 }
 
-// === impl TenantAlerts ===
-
 impl TenantAlerts {
     /// Knows nothing yet.
     pub(super) fn new(tenant: TenantId, routing: Arc<Routing>) -> Self {

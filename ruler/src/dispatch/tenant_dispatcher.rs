@@ -77,8 +77,6 @@ enum Standing {
 /// Flushes that go on.
 type Flushes = FuturesUnordered<BoxFuture<'static, FlushEnd>>;
 
-// === impl TenantDispatcher ===
-
 impl TenantDispatcher {
     pub(super) fn new(teller: Teller) -> Self {
         Self {

@@ -82,8 +82,6 @@ struct Receiving {
     is_in_line: bool,
 }
 
-// === impl RuntimeClock ===
-
 impl RuntimeClock {
     fn now_s(self) -> f64 {
         self.0.elapsed().as_secs_f64()
@@ -95,8 +93,6 @@ impl Clock for RuntimeClock {
         START_MS + i64::try_from(self.0.elapsed().as_millis()).expect("tests are short")
     }
 }
-
-// === impl Site ===
 
 impl Site {
     /// A ruler alone, with this `alertmanager.yml`.
@@ -208,8 +204,6 @@ pub(crate) fn at_ms(seconds: f64) -> TimestampMs {
     START_MS + (seconds * 1e3).round() as i64
 }
 
-// === impl Told ===
-
 impl Told {
     fn line(&self) -> String {
         let Self { at_s, integration, notification } = self;
@@ -233,8 +227,6 @@ fn shown(alert: &PostedAlert) -> String {
         }
     }
 }
-
-// === impl Receiving ===
 
 impl Connect for Receiving {
     fn connect(

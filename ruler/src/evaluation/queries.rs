@@ -13,8 +13,6 @@ use super::{EvaluationFailure, RuleEvaluation};
 /// Queries that the templates of a rule may have at one instant, for all of its alerts together.
 const TEMPLATE_QUERIES_MAX: usize = 1_000;
 
-// === impl RuleEvaluation ===
-
 impl RuleEvaluation<'_> {
     /// The result of an expression at one instant.
     pub(super) async fn query(

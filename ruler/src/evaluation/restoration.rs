@@ -15,8 +15,6 @@ use tracing::{info, warn};
 
 use super::RuleEvaluation;
 
-// === impl RuleEvaluation ===
-
 impl RuleEvaluation<'_> {
     /// Has the alerts of a rule that is evaluated for the first time begin when their series say.
     pub(super) async fn restore(&self, rule: &AlertingRule, evaluated: &mut EvaluatedAlerts) {

@@ -80,8 +80,6 @@ pub(super) async fn alertmanagers(State(rules): State<Arc<RulesApi>>) -> Respons
     }))
 }
 
-// === impl ShownAlert ===
-
 impl ShownAlert {
     pub(super) fn new(alert: &Alert) -> Self {
         let labels = alert.labels.iter();

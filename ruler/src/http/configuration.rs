@@ -89,8 +89,6 @@ fn invalid(text: String) -> Failure {
     Failure::new(FailureKind::Invalid, "err-varve-bad-alertmanager-config", text)
 }
 
-// === impl RulesApi ===
-
 impl RulesApi {
     /// What a tenant has, with the revision of its record.
     async fn configuration(
@@ -132,8 +130,6 @@ impl RulesApi {
         }
     }
 }
-
-// === impl ConfigurationError ===
 
 impl From<Failure> for ConfigurationError {
     fn from(failure: Failure) -> Self {

@@ -151,8 +151,6 @@ async fn delete_namespace(
     api.delete(&tenant, keys).await
 }
 
-// === impl RulesApi ===
-
 impl RulesApi {
     /// Whose rules a request changes. Pages of other sites could silence everything.
     pub(super) fn writer(&self, request: &Request) -> Result<TenantId, Failure> {
@@ -278,8 +276,6 @@ pub(super) fn yaml_text(text: String) -> Response {
     response.headers_mut().insert(header::CONTENT_TYPE, yaml);
     response
 }
-
-// === impl EditError ===
 
 impl From<Failure> for EditError {
     fn from(failure: Failure) -> Self {

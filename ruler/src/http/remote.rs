@@ -116,8 +116,6 @@ async fn answer(
     Err(Failure::new(FailureKind::Unavailable, "err-varve-rules-unknown", text))
 }
 
-// === impl RulesApi ===
-
 impl RulesApi {
     /// Answers a request if that is for this ruler to do: the owner of the first group does it.
     pub(crate) async fn show(self: &Arc<Self>, remote: RemoteRequest) -> Option<RemoteAnswer> {

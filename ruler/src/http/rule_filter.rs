@@ -38,8 +38,6 @@ pub(super) struct Page {
     pub(super) token: String,
 }
 
-// === impl RuleFilter ===
-
 impl RuleFilter {
     pub(super) fn read(form: &Form) -> Result<Self, Failure> {
         let all = |name: &str| form.all(name).map(str::to_owned).collect();
@@ -95,8 +93,6 @@ impl RuleFilter {
         self.selectors.iter().any(|selector| selector.iter().all(matches))
     }
 }
-
-// === impl Page ===
 
 impl Page {
     fn read(limit: &str, token: &str) -> Result<Option<Self>, Failure> {

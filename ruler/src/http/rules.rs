@@ -117,8 +117,6 @@ fn select(groups: &[ShownGroup], filter: &RuleFilter) -> Result<RuleGroups, Fail
     Ok(shown)
 }
 
-// === impl GroupEntry ===
-
 impl GroupEntry {
     fn new(group: &ShownGroup, filter: &RuleFilter) -> Self {
         let ShownGroup { held, status } = group;
@@ -138,8 +136,6 @@ impl GroupEntry {
         }
     }
 }
-
-// === impl RuleEntry ===
 
 impl RuleEntry {
     fn new(rule: &Rule, status: &RuleStatus, excludes_alerts: bool) -> Self {
@@ -167,8 +163,6 @@ impl RuleEntry {
         }
     }
 }
-
-// === impl AlertTimes, RuleHealth ===
 
 impl AlertTimes {
     fn new(rule: &AlertingRule) -> Self {

@@ -32,8 +32,6 @@ pub(super) struct HttpService {
     access_token: Mutex<Option<(String, Instant)>>,
 }
 
-// === impl HttpService ===
-
 impl HttpService {
     pub(super) fn new(integration: &Integration, context: &Context) -> Result<Self, String> {
         let usual = ClientSettings::default();

@@ -33,8 +33,6 @@ struct FailureLabels {
     reason: &'static str,
 }
 
-// === impl SenderMetrics ===
-
 impl SenderMetrics {
     /// Registers everything; once a process.
     pub(crate) fn register(&self, registry: &mut Registry) {

@@ -68,8 +68,6 @@ struct SharedConnection {
     greeting: &'static [u8],
 }
 
-// === impl MailServer ===
-
 impl MailServer {
     pub(super) fn new(email: &Email, context: &Context) -> Result<Self, String> {
         let tls = email.tls_config.as_ref().map(|tls| &tls.0);
@@ -200,8 +198,6 @@ pub(super) fn with_crlf(text: &str) -> String {
     text.replace("\r\n", "\n").replace('\n', "\r\n")
 }
 
-// === impl Failure ===
-
 impl From<SmtpError> for Failure {
     fn from(error: SmtpError) -> Self {
         if error.is_permanent() {
@@ -212,8 +208,6 @@ impl From<SmtpError> for Failure {
         Self { reason, ..Self::passing(error) }
     }
 }
-
-// === impl SharedConnection ===
 
 impl SharedConnection {
     fn new(stream: Box<dyn Connection>, greeting: &'static [u8]) -> (Self, Lendable) {

@@ -37,8 +37,6 @@ struct Seen {
     body: Value,
 }
 
-// === impl Sink ===
-
 impl Sink {
     /// `answer` gets the number of each request, from 0.
     async fn start<F, A>(answer: F) -> Self

@@ -53,8 +53,6 @@ pub(crate) struct FlawedRecords {
     units: watch::Sender<Arc<Units>>,
 }
 
-// === impl FlawedRecords ===
-
 impl FlawedRecords {
     pub(crate) fn new(records: &MemoryRecords, flaws: &[Flaw]) -> Arc<Self> {
         let (records, flaws) = (records.clone(), flaws.to_vec());

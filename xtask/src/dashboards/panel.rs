@@ -84,8 +84,6 @@ pub(super) fn panels(rows: &[DashboardRow]) -> Vec<Value> {
     placed
 }
 
-// === impl PanelSource ===
-
 impl PanelSource {
     fn size(&self) -> (u32, u32) {
         let (width, height) = if self.kind == PanelKind::Stat { (4, 4) } else { (12, 8) };
@@ -199,8 +197,6 @@ impl PanelSource {
         }
     }
 }
-
-// === impl PanelKind ===
 
 impl PanelKind {
     /// As Grafana calls it.

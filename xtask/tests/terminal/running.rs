@@ -22,8 +22,6 @@ pub(crate) struct Running {
     _folder: TempDir,
 }
 
-// === impl Running ===
-
 impl Running {
     /// Starts `cargo xtask` with `command`, on an empty folder and a free port.
     pub(crate) fn start(command: &[&str]) -> Self {

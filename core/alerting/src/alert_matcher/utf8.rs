@@ -25,8 +25,6 @@ pub(super) fn read_list(text: &str) -> Option<Vec<Matcher>> {
 /// What has not been read yet.
 struct Reader<'a>(&'a str);
 
-// === impl Reader ===
-
 impl<'a> Reader<'a> {
     /// Whether no matcher can follow.
     fn is_at_end(&self) -> bool {

@@ -65,8 +65,6 @@ pub struct Global {
 /// Alertmanager's default for `resolve_timeout`.
 const RESOLVE_TIMEOUT: Period = Period { ms: 300_000 };
 
-// === impl Global ===
-
 impl Global {
     /// How long an alert without an end lasts after it was last posted.
     #[must_use]

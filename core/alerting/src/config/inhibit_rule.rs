@@ -29,8 +29,6 @@ pub struct InhibitRule {
     pub equal: Option<Vec<String>>,
 }
 
-// === impl InhibitRule ===
-
 impl InhibitRule {
     /// The conditions of the source, however they are written.
     #[must_use]

@@ -56,8 +56,6 @@ pub(super) fn all(
     values.chain(regexes).chain(lines.flat_map(|line| line.matchers.iter().cloned())).collect()
 }
 
-// === impl ValueMatchers ===
-
 impl<'de> Deserialize<'de> for ValueMatchers {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let labels = LabelSet::deserialize(deserializer)?;
@@ -65,8 +63,6 @@ impl<'de> Deserialize<'de> for ValueMatchers {
         Ok(Self(labels))
     }
 }
-
-// === impl RegexMatchers ===
 
 impl<'de> Deserialize<'de> for RegexMatchers {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -92,8 +88,6 @@ fn check_name<E: de::Error>(name: &str) -> Result<(), E> {
         false => Err(refused(&format!("invalid label name {name:?}"))),
     }
 }
-
-// === impl MatcherLines ===
 
 impl MatcherLines {
     /// What to write instead of lines that the newer grammar cannot read, or reads differently.

@@ -149,8 +149,6 @@ macro_rules! by_http {
     };
 }
 
-// === impl Receiver ===
-
 impl Receiver {
     /// What notices and metrics call an integration: its kind, and its number among those of the kind, as `webhook[0]`.
     #[must_use]
@@ -201,8 +199,6 @@ impl Serialize for Receiver {
         Section::from(self).serialize(serializer)
     }
 }
-
-// === impl Section ===
 
 /// Adds settings to the list of their kind.
 fn push<T>(list: &mut Option<Vec<Checked<T>>>, settings: &T)
@@ -293,8 +289,6 @@ impl Check for Section {
         }
     }
 }
-
-// === impl Integration ===
 
 impl Integration {
     /// Alertmanager's name of its kind, as metrics have it.

@@ -43,8 +43,6 @@ pub struct Route {
 /// What stands for all labels in `group_by`.
 pub const ALL_LABELS: &str = "...";
 
-// === impl Route ===
-
 impl Route {
     /// The conditions, however they are written.
     #[must_use]

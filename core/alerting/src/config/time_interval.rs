@@ -116,8 +116,6 @@ const MONTH_DAYS_MIN: i32 = 28;
 /// The days that a month may have.
 const MONTH_DAYS_MAX: i32 = 31;
 
-// === impl NamedIntervals ===
-
 impl NamedIntervals {
     /// What routes call them.
     #[must_use]
@@ -125,8 +123,6 @@ impl NamedIntervals {
         self.name.as_deref().unwrap_or_default()
     }
 }
-
-// === impl DayTimes ===
 
 /// How a file has them.
 #[derive(Deserialize, Serialize)]
@@ -175,8 +171,6 @@ fn minute_of_day(text: &str) -> Option<u32> {
     is_time.then_some(hour * 60 + minute)
 }
 
-// === impl Location ===
-
 impl FromStr for Location {
     type Err = String;
 
@@ -208,8 +202,6 @@ impl Serialize for Location {
         serializer.collect_str(self)
     }
 }
-
-// === ranges ===
 
 fn weekdays(text: &str) -> Result<WrittenRange, String> {
     let number = |day: &str| {

@@ -18,8 +18,6 @@ const BATCH_RULES_MAX: usize = 64;
 /// The labels that are known of series before they are written.
 type KnownLabels<'a> = Vec<(&'a str, &'a str)>;
 
-// === impl RuleGroup ===
-
 impl RuleGroup {
     /// The rules, cut so that those of one piece may be evaluated at the same time. If the pieces are evaluated one
     /// after the other, the results are those of all rules in their order.

@@ -26,8 +26,6 @@ pub struct RuleGroupId {
     pub name: String,
 }
 
-// === impl RuleGroupId ===
-
 impl RuleGroupId {
     /// The key of the group's record, which is also the unit that a ruler owns.
     #[must_use]

@@ -39,8 +39,6 @@ struct RuleKeys<'a> {
     annotations: BTreeMap<&'a str, &'a str>,
 }
 
-// === impl RuleGroup ===
-
 impl RuleGroup {
     /// The group in the form of rule files. Its labels are among those of its rules.
     #[must_use]
@@ -55,8 +53,6 @@ impl RuleGroup {
         serde_saphyr::to_string(&group).expect("texts and numbers have a form in YAML")
     }
 }
-
-// === impl RuleKeys ===
 
 impl<'a> RuleKeys<'a> {
     fn new(rule: &'a Rule) -> Self {

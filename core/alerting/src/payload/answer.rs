@@ -196,8 +196,6 @@ pub(super) fn shown(text: &str) -> String {
     text.trim_end().chars().take(BODY_CHARS_MAX).collect()
 }
 
-// === impl FailureReason ===
-
 impl FailureReason {
     /// All there are.
     pub const ALL: [Self; 6] = [

@@ -129,8 +129,6 @@ fn domain(address: &str) -> String {
     if domain.is_empty() { "localhost".to_owned() } else { domain }
 }
 
-// === impl SmtpLogin ===
-
 impl SmtpLogin {
     /// What the mechanism PLAIN sends.
     #[must_use]

@@ -218,8 +218,6 @@ fn refused(text: String) -> Rejection {
     Rejection { text, may_pass: false, reason: FailureReason::Other }
 }
 
-// === impl Issue ===
-
 impl Issue {
     fn post(&self, path: &str, body: &Value) -> HttpMessage {
         in_english(HttpMessage::post(format!("{}/issue{path}", self.api_url), body))

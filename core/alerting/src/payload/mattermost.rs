@@ -137,8 +137,6 @@ fn with_defaults(attachment: MattermostAttachment) -> MattermostAttachment {
     }
 }
 
-// === impl Attachment ===
-
 impl Attachment {
     fn new(settings: &MattermostAttachment, texts: &Texts<'_>) -> Result<Self, PayloadError> {
         let get =
@@ -172,8 +170,6 @@ impl Attachment {
         })
     }
 }
-
-// === impl Priority ===
 
 impl Priority {
     /// What Mattermost knows no priority for is `standard`, and asks for nothing.

@@ -133,8 +133,6 @@ fn responders(
     Ok(responders)
 }
 
-// === impl Alert ===
-
 impl<'a> Alert<'a> {
     fn new(opsgenie: &Opsgenie, texts: &Texts<'_>, alias: &'a str) -> Result<Self, PayloadError> {
         let message = r#"{{ template "opsgenie.default.message" . }}"#;

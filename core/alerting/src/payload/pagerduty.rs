@@ -142,8 +142,6 @@ fn key(name: &str, key: String) -> Result<String, PayloadError> {
     }
 }
 
-// === impl Event ===
-
 impl Event {
     fn new(
         pagerduty: &PagerDuty,
@@ -202,8 +200,6 @@ fn links(pagerduty: &PagerDuty, texts: &Texts<'_>) -> Result<Vec<Value>, Payload
     }
     Ok(links)
 }
-
-// === impl Event1 ===
 
 impl Event1 {
     fn new(

@@ -35,8 +35,6 @@ pub(super) trait Dialogue: Send {
     }
 }
 
-// === impl Requests ===
-
 impl<'a> Requests<'a> {
     /// Prepares the requests to a service, with all their texts. Mail has none.
     ///

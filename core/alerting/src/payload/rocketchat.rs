@@ -109,8 +109,6 @@ pub(super) fn judge(body: &str) -> Result<(), Rejection> {
     }
 }
 
-// === impl Attachment ===
-
 impl Attachment {
     fn new(rocketchat: &RocketChat, texts: &Texts<'_>) -> Result<Self, PayloadError> {
         let get = |key, own: &Option<String>| texts.get(key, own.as_ref(), "");

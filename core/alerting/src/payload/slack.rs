@@ -116,8 +116,6 @@ fn usual(texts: &Texts<'_>, key: &str, own: Option<&String>) -> Result<String, P
     texts.get(key, own, &format!(r#"{{{{ template "slack.default.{name}" . }}}}"#))
 }
 
-// === impl Attachment ===
-
 impl Attachment {
     fn new(slack: &Slack, texts: &Texts<'_>) -> Result<Self, PayloadError> {
         let fields = slack.fields.iter().flatten();
@@ -144,8 +142,6 @@ impl Attachment {
         })
     }
 }
-
-// === impl Field ===
 
 impl Field {
     fn new(

@@ -15,8 +15,6 @@ pub(super) struct Texts<'a> {
     data: NotificationScope,
 }
 
-// === impl Texts ===
-
 impl<'a> Texts<'a> {
     pub(super) fn new(notification: &Notification, context: &'a PayloadContext<'a>) -> Self {
         Self { context, data: NotificationScope::new(notification, context.external_url) }

@@ -93,8 +93,6 @@ pub(super) fn judge(body: &str) -> Result<(), Rejection> {
     }
 }
 
-// === impl WaitingMessage ===
-
 impl WaitingMessage {
     /// The message, once there is a token.
     fn send(&mut self) -> Option<HttpMessage> {

@@ -64,8 +64,6 @@ enum Parsed {
     Map(Vec<(Spanned<String>, Spanned<Self>)>),
 }
 
-// === impl Document ===
-
 impl Document {
     /// Fails with the place and the reason if the text is not YAML.
     pub(crate) fn read(text: &str) -> Result<Self, (Option<Place>, String)> {
@@ -93,8 +91,6 @@ fn limits() -> Options {
         with_snippet: false,
     }
 }
-
-// === impl Node ===
 
 impl Node {
     fn new(parsed: Spanned<Parsed>, text: &str) -> Self {
@@ -136,15 +132,11 @@ fn spelled(location: Location, text: &str) -> &str {
     text.get(start..start.saturating_add(length)).unwrap_or_default().trim()
 }
 
-// === impl Place ===
-
 impl From<Location> for Place {
     fn from(location: Location) -> Self {
         Self { line: location.line(), column: location.column() }
     }
 }
-
-// === impl Parsed ===
 
 impl<'de> Deserialize<'de> for Parsed {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

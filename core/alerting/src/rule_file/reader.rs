@@ -55,8 +55,6 @@ pub(crate) type Text<'n> = (Place, &'n str);
 /// Texts by name, each with the place of its name.
 pub(crate) type Texts<'n> = BTreeMap<&'n str, Text<'n>>;
 
-// === impl Reader: the parts of a file ===
-
 impl<'a> Reader<'a> {
     pub(crate) fn new(file: &'a str, options: &'a RuleFileOptions) -> Self {
         let (context, group_names) = (String::new(), HashSet::new());
@@ -200,8 +198,6 @@ impl<'a> Reader<'a> {
         templates
     }
 }
-
-// === impl Reader: values ===
 
 impl Reader<'_> {
     pub(crate) fn note(&mut self, places: &[Place], text: &str) {

@@ -37,8 +37,6 @@ pub struct AlertSilences {
     version: u64,
 }
 
-// === impl SilenceIndex ===
-
 impl SilenceIndex {
     /// Adds a silence, or replaces the one with its id.
     pub fn put(&mut self, silence: Silence) {
@@ -106,8 +104,6 @@ impl SilenceIndex {
         filed.map(Vec::len).sum::<usize>() + values.len()
     }
 }
-
-// === impl AlertSilences ===
 
 impl AlertSilences {
     /// Looks for the silences of an alert with these labels, if any silence has changed since the last look. An alert is always

@@ -103,8 +103,6 @@ pub enum SilenceError {
     },
 }
 
-// === impl PostedSilence ===
-
 impl PostedSilence {
     /// What to record: first the posted silence, with its own id or `new_id`, then the one that ends because of it, if any.
     ///
@@ -166,8 +164,6 @@ impl PostedSilence {
         })
     }
 }
-
-// === impl SilenceLimits ===
 
 impl SilenceLimits {
     fn check_size(self, silence: &Silence) -> Result<(), SilenceError> {

@@ -161,8 +161,6 @@ pub(crate) fn duration_text(ns: i64) -> String {
     }
 }
 
-// === impl Layout ===
-
 impl<'l> Iterator for Layout<'l> {
     type Item = Part<'l>;
 

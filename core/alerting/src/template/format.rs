@@ -68,8 +68,6 @@ pub(super) fn printf(sink: &mut Sink, format: &str, values: &[Value]) {
     scan::printf(sink, format, values);
 }
 
-// === impl Flags ===
-
 impl Flags {
     const fn has(self, flag: Flag) -> bool {
         self.0 & flag as u8 != 0
@@ -83,8 +81,6 @@ impl Flags {
         Self(self.0 & !(flag as u8))
     }
 }
-
-// === impl Verb ===
 
 impl Verb {
     fn write(self, sink: &mut Sink, value: &Value) {

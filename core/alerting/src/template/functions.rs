@@ -94,8 +94,6 @@ pub(super) struct Environment<'t> {
     searches: BTreeMap<Arc<str>, GoSearch>,
 }
 
-// === impl FunctionSet ===
-
 impl FunctionSet {
     pub(super) fn find(self, name: &str) -> Option<&'static Function> {
         let own = match self {
@@ -105,8 +103,6 @@ impl FunctionSet {
         own.iter().chain(builtin::FUNCTIONS).find(|function| function.name == name)
     }
 }
-
-// === impl Function ===
 
 impl Function {
     /// A function with these parameters.
@@ -129,8 +125,6 @@ impl Function {
         self.parameters.get(at).copied().or(self.rest)
     }
 }
-
-// === impl Parameter ===
 
 impl Parameter {
     /// What Go calls it.
@@ -178,8 +172,6 @@ impl Parameter {
     }
 }
 
-// === impl Problem ===
-
 impl From<String> for Problem {
     fn from(text: String) -> Self {
         Self::Failure(text)
@@ -191,8 +183,6 @@ impl From<&str> for Problem {
         Self::Failure(text.to_owned())
     }
 }
-
-// === impl Environment ===
 
 impl<'t> Environment<'t> {
     pub(super) fn new(limits: Limits, now_ms: TimestampMs, answers: &'t QueryAnswers) -> Self {

@@ -108,8 +108,6 @@ pub(super) enum Piece {
 /// Takes pieces of HTML. Comments are left out.
 type Emit<'e> = &'e mut dyn FnMut(Piece, &str);
 
-// === impl Place: texts of the template ===
-
 impl Place {
     /// Where one is behind `html`, whose pieces go to `emit`.
     pub(super) fn after(mut self, html: &str, emit: Emit<'_>) -> Self {
@@ -226,8 +224,6 @@ impl Place {
     }
 }
 
-// === impl Place: values ===
-
 impl Place {
     /// A value as it has to be written here.
     pub(super) fn escaped(self, value: &Value, limits: Limits) -> Result<String, Problem> {
@@ -285,8 +281,6 @@ impl Place {
     }
 }
 
-// === impl Element ===
-
 impl Element {
     const SPECIAL: [Self; 4] = [Self::Script, Self::Style, Self::Textarea, Self::Title];
 
@@ -306,8 +300,6 @@ impl Element {
         }
     }
 }
-
-// === impl Attribute ===
 
 impl Attribute {
     fn named(name: &str) -> Self {

@@ -105,8 +105,6 @@ pub(super) fn lex(text: &str) -> Vec<Token<'_>> {
     lexer.tokens
 }
 
-// === impl Token ===
-
 impl Token<'_> {
     /// How error texts show it.
     pub(super) fn shown(&self) -> String {
@@ -122,8 +120,6 @@ impl Token<'_> {
         }
     }
 }
-
-// === impl Keyword ===
 
 impl Keyword {
     fn named(word: &str) -> Option<Self> {
@@ -143,8 +139,6 @@ impl Keyword {
         })
     }
 }
-
-// === impl Lexer ===
 
 impl<'t> Lexer<'t> {
     fn run(&mut self) -> Lexed {

@@ -37,8 +37,6 @@ pub(super) struct Meter {
     steps_max: usize,
 }
 
-// === impl Limits ===
-
 impl Limits {
     /// Each result of each rule expands its labels and annotations at each evaluation.
     pub(super) const RULE: Self = Self { bytes: 64 << 10, steps: 100_000 };
@@ -46,8 +44,6 @@ impl Limits {
     /// A notification must reach people however many alerts it tells of.
     pub(super) const NOTIFICATION: Self = Self { bytes: 16 << 20, steps: 20_000_000 };
 }
-
-// === impl Sink ===
 
 impl Sink {
     pub(super) fn new(limits: Limits) -> Self {
@@ -97,8 +93,6 @@ impl fmt::Write for Sink {
         Ok(())
     }
 }
-
-// === impl Meter ===
 
 impl Meter {
     pub(super) fn new(limits: Limits) -> Self {

@@ -21,8 +21,6 @@ enum Unit {
     Char(char),
 }
 
-// === impl Number ===
-
 impl Number {
     /// Reads a number.
     pub(super) fn read(text: &str) -> Result<Self, String> {

@@ -52,8 +52,6 @@ const fn field(name: &'static str, json: &'static str) -> Field {
     Field { name, json }
 }
 
-// === impl NotificationScope ===
-
 impl NotificationScope {
     /// What `notification` says. `external_url` is where users reach this cluster.
     #[must_use]

@@ -15,8 +15,6 @@ pub(super) struct Output {
     place: Option<Place>,
 }
 
-// === impl Output ===
-
 impl Output {
     pub(super) fn new(limits: Limits, is_html: bool) -> Self {
         let place = is_html.then(Place::default);

@@ -77,8 +77,6 @@ enum Item {
 
 type Result<T> = std::result::Result<T, TemplateError>;
 
-// === impl Parser ===
-
 impl Parser<'_> {
     fn root(&mut self) -> Result<Vec<Node>> {
         let mut body = Vec::new();
@@ -274,8 +272,6 @@ impl Parser<'_> {
     }
 }
 
-// === impl Parser: tokens ===
-
 impl<'t> Parser<'t> {
     fn peek(&mut self) -> Token<'t> {
         let next = self.next.min(self.tokens.len() - 1);
@@ -346,8 +342,6 @@ impl<'t> Parser<'t> {
         TemplateError(format!("template: {}:{line}: {problem}", self.source.name))
     }
 }
-
-// === impl ListEnd ===
 
 impl ListEnd {
     const fn shown(self) -> &'static str {

@@ -48,8 +48,6 @@ pub(super) enum Spot<'t> {
 
 type Done<T = ()> = Result<T, Stop>;
 
-// === impl Run ===
-
 impl<'t> Run<'t> {
     /// Executes the whole template.
     pub(super) fn execute(&mut self, data: &Value) -> Done {
@@ -174,8 +172,6 @@ impl<'t> Run<'t> {
         Ok(())
     }
 
-    // === values ===
-
     fn pipeline(&mut self, dot: &Value, pipeline: &'t Pipeline) -> Done<Value> {
         self.spot = Spot::Pipeline(pipeline);
         let mut last = None;
@@ -206,8 +202,6 @@ impl<'t> Run<'t> {
         }
         Ok(())
     }
-
-    // === limits and errors ===
 
     fn deeper<T>(&mut self, inside: impl FnOnce(&mut Self) -> Done<T>) -> Done<T> {
         if self.depth == DEPTH_MAX {

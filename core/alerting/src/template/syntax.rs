@@ -114,16 +114,12 @@ pub(super) enum WordKind {
     },
 }
 
-// === impl Definition ===
-
 impl Definition {
     /// Whether it gives only space.
     pub(super) fn is_blank(&self) -> bool {
         self.body.iter().all(|node| matches!(node, Node::Text(text) if text.trim().is_empty()))
     }
 }
-
-// === impl Source ===
 
 impl Source {
     /// `name:line:column`, as Go counts: lines from 1, columns from 0.
@@ -134,8 +130,6 @@ impl Source {
         format!("{}:{line}:{column}", self.name)
     }
 }
-
-// === impl Node ===
 
 impl Node {
     /// Where it is; `None` of what cannot fail.

@@ -116,16 +116,12 @@ pub(super) static PAIR: RecordKind =
 /// How deep the records of a notification are: it has alerts, and these have labels.
 const RECORD_DEPTH: usize = 3;
 
-// === impl Field ===
-
 impl Field {
     /// A field that JSON calls as Go does.
     pub(super) const fn new(name: &'static str) -> Self {
         Self { name, json: name }
     }
 }
-
-// === impl Value ===
 
 impl Value {
     pub(super) fn text(text: &str) -> Self {
@@ -287,8 +283,6 @@ impl From<Cow<'_, str>> for Value {
     }
 }
 
-// === impl ListKind ===
-
 impl ListKind {
     pub(super) const fn go_type(self) -> &'static str {
         match self {
@@ -301,16 +295,12 @@ impl ListKind {
     }
 }
 
-// === impl List ===
-
 impl List {
     /// A part of it.
     pub(super) fn slice(&self, range: Range<usize>) -> Self {
         Self { items: self.items[range].into(), ..*self }
     }
 }
-
-// === impl Record ===
 
 impl Record {
     pub(super) fn get(&self, field: &str) -> Option<&Value> {

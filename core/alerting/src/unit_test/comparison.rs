@@ -34,8 +34,6 @@ enum ShownValue {
     Histogram(String),
 }
 
-// === impl Comparison ===
-
 impl Comparison {
     /// Shows how alerts differ; `None` if they do not. Both lists are sorted.
     pub(super) fn of_alerts(
@@ -138,15 +136,11 @@ fn texts(texts: &BTreeMap<String, String>) -> String {
     format!("{{{}}}", texts.iter().map(pair).collect::<Vec<_>>().join(", "))
 }
 
-// === impl ShownAlert ===
-
 impl fmt::Display for ShownAlert {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Labels:{} Annotations:{}", texts(&self.labels), texts(&self.annotations))
     }
 }
-
-// === impl ShownSample ===
 
 impl ShownSample {
     /// Reads what a test expects. Fails with a reason for people.

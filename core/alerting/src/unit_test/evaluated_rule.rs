@@ -34,8 +34,6 @@ struct TemplateScope<'a> {
     storage: &'a TestStorage,
 }
 
-// === impl EvaluatedRule ===
-
 impl<'a> EvaluatedRule<'a> {
     /// A rule of `group` before its first evaluation.
     pub(super) fn new(group: &'a RuleGroup, rule: &'a Rule) -> Self {
@@ -119,8 +117,6 @@ impl<'a> EvaluatedRule<'a> {
         }
     }
 }
-
-// === impl TemplateScope ===
 
 impl TemplateScope<'_> {
     fn answer(&self, query: &str) -> Result<Vec<QuerySample>, String> {

@@ -29,8 +29,6 @@ struct Samples {
     samples: Vec<TimedValue>,
 }
 
-// === impl PendingSamples ===
-
 impl PendingSamples {
     /// Reads the series of a test. One that is written twice has the values that come last.
     pub(super) fn read(test: &UnitTest) -> Result<Self, String> {
@@ -64,8 +62,6 @@ impl PendingSamples {
         }
     }
 }
-
-// === impl Samples ===
 
 impl Samples {
     fn add(&mut self, run: &ValueRun<'_>) -> Result<(), String> {

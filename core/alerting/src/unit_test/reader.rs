@@ -88,8 +88,6 @@ pub(super) fn read(
     reader.finish(UnitTestFile { rule_files, tests, settings })
 }
 
-// === impl Reader: the parts of a test file ===
-
 impl Reader<'_> {
     fn group_order(&mut self, fields: &Fields<'_>) -> Vec<String> {
         let (mut names, mut seen) = (vec![], HashSet::new());
@@ -172,8 +170,6 @@ impl Reader<'_> {
         Some(ExpressionTest { after_ms, expression, expected: samples.collect() })
     }
 }
-
-// === impl Reader: values ===
 
 impl Reader<'_> {
     /// Empty if there is none.

@@ -27,8 +27,6 @@ pub(super) struct TestRun<'a> {
     failures: Vec<String>,
 }
 
-// === impl TestRun ===
-
 impl<'a> TestRun<'a> {
     pub(super) fn new(
         settings: &'a TestSettings,

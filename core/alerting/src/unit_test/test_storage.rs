@@ -37,8 +37,6 @@ pub(super) struct TestStorage {
 #[derive(Debug)]
 struct Unlimited;
 
-// === impl TestStorage ===
-
 impl TestStorage {
     pub(super) fn new(subquery_step_ms: i64) -> Self {
         Self { source: MemorySource::default(), places: HashMap::new(), subquery_step_ms }
@@ -112,8 +110,6 @@ impl fmt::Display for TestStorage {
         Ok(())
     }
 }
-
-// === impl Unlimited ===
 
 impl OperatorRuntime for Unlimited {
     fn reserve(&self, _: usize) -> Result<(), OpError> {

@@ -112,8 +112,6 @@ pub(super) struct Provenance {
     pub(super) checksum: String,
 }
 
-// === impl Protocol ===
-
 impl Protocol {
     /// What our tables need.
     pub(super) const fn ours() -> Self {
@@ -132,8 +130,6 @@ impl fmt::Display for Protocol {
         write!(f, "version {reader} of the Delta protocol for readers, {writer} for writers")
     }
 }
-
-// === impl TableMetadata ===
 
 impl TableMetadata {
     pub(super) fn new(metadata: &Metadata) -> Self {
@@ -156,8 +152,6 @@ impl TableMetadata {
         })
     }
 }
-
-// === impl Add ===
 
 impl Add {
     pub(super) fn new(file: &DataFile, data_change: bool) -> Self {

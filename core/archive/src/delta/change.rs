@@ -143,8 +143,6 @@ pub enum ChangeError {
     },
 }
 
-// === impl TableChange ===
-
 impl TableChange {
     /// The commit that makes this change to `table`, or creates it. `id` tells the commit from all others.
     pub(super) fn plan(
@@ -228,8 +226,6 @@ impl TableChange {
         Ok(())
     }
 }
-
-// === impl TableOperation ===
 
 impl TableOperation {
     /// Delta's name for it.

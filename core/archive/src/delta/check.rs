@@ -13,8 +13,6 @@ use super::snapshot::TableSnapshot;
 /// Files that are looked at at a time.
 const CHECKS_AT_ONCE: usize = 16;
 
-// === impl DeltaTable ===
-
 impl DeltaTable {
     /// Looks for each file of a snapshot, and compares its size. What is in the files is not read.
     ///

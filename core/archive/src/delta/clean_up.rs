@@ -44,8 +44,6 @@ fn ends(log: &[(LogObject, i64)], now_ms: i64) -> Vec<u64> {
     ends
 }
 
-// === impl DeltaTable ===
-
 impl DeltaTable {
     /// Deletes what no reader needs any more. Any number of nodes may do so at a time, while others read and commit.
     ///

@@ -55,8 +55,6 @@ pub(super) enum ObjectError {
     Newer { feature: String },
 }
 
-// === impl Commit ===
-
 impl Commit {
     /// This program and its version.
     pub(super) fn engine() -> String {
@@ -146,8 +144,6 @@ impl Commit {
         Ok(())
     }
 }
-
-// === impl ObjectError ===
 
 impl From<String> for ObjectError {
     fn from(damage: String) -> Self {

@@ -94,8 +94,6 @@ pub enum DeltaError {
     },
 }
 
-// === impl DeltaError ===
-
 impl DeltaError {
     /// Turns the store's own errors into ours.
     pub(crate) fn store(

@@ -72,8 +72,6 @@ pub(super) fn from_uri(uri: &str) -> Result<Path, object_store::path::Error> {
     Path::from_url_path(uri)
 }
 
-// === impl FileStatistics ===
-
 impl FileStatistics {
     /// Statistics of a file with `rows` rows, whose metric names lie between these two.
     #[must_use]

@@ -41,8 +41,6 @@ struct LogListing {
     checkpoints: Vec<u64>,
 }
 
-// === impl DeltaTable ===
-
 impl DeltaTable {
     /// The newest snapshot; `None` if there was no commit yet.
     ///

@@ -107,8 +107,6 @@ pub enum Contradiction {
     },
 }
 
-// === impl TableSnapshot ===
-
 impl TableSnapshot {
     /// The number of the newest commit in it.
     #[must_use]

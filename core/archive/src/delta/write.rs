@@ -45,8 +45,6 @@ struct Progress {
     tried: Option<u64>,
 }
 
-// === impl DeltaTable ===
-
 impl DeltaTable {
     /// Makes a change, whole and once, and returns a snapshot that has it. The first one creates the table.
     ///

@@ -119,8 +119,6 @@ fn whole_through(archived: Day, inbox: &[Shipment]) -> Day {
     archived
 }
 
-// === impl Progress ===
-
 impl Progress {
     fn of(archived: Day, mut shipments: Vec<&Shipment>) -> Self {
         shipments.sort_unstable_by_key(|shipment| shipment.day);
@@ -141,8 +139,6 @@ impl Progress {
     }
 }
 
-// === impl Shipment ===
-
 impl Shipment {
     /// The order in which a merge takes shipments: of two values for one timestamp the first one stays, and before all
     /// of them what the day has already. `merge` is the finished one that names it, if a tenant was set aside by that.
@@ -154,8 +150,6 @@ impl Shipment {
         (merge.unwrap_or(u64::MAX), Reverse(self.log.generation), self.span)
     }
 }
-
-// === impl FinishedMerge ===
 
 impl FinishedMerge {
     /// What it tells the partition with this log.

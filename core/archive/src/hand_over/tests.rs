@@ -55,8 +55,6 @@ enum Bug {
 #[derive(Debug)]
 struct Dice(u64);
 
-// === impl Dice ===
-
 impl Dice {
     fn below(&mut self, count: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);

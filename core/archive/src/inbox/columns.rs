@@ -67,8 +67,6 @@ pub(super) fn properties() -> Result<WriterProperties, ParquetError> {
         .build())
 }
 
-// === impl RowsBuilder ===
-
 impl Default for RowsBuilder {
     fn default() -> Self {
         let text = DataType::Dictionary(DataType::Int32.into(), DataType::Utf8.into());
@@ -128,8 +126,6 @@ impl RowsBuilder {
         RecordBatch::try_new(Arc::clone(&self.schema), columns)
     }
 }
-
-// === impl Rows ===
 
 impl Rows {
     /// Looks at rows that were read; `None` if a column is missing, or holds something else.

@@ -58,8 +58,6 @@ pub struct ShippedRow {
     pub chunks: Vec<Bytes>,
 }
 
-// === impl ShipmentFile ===
-
 impl ShipmentFile {
     pub(super) async fn open(
         store: &ArchiveStore,
@@ -169,8 +167,6 @@ fn count(names: &mut BTreeMap<String, u64>, name: &str) {
         names.insert(name.to_owned(), 1);
     }
 }
-
-// === impl ShipmentReader ===
 
 impl ShipmentReader {
     /// The next series; `None` after the last one.

@@ -42,8 +42,6 @@ pub struct ShipmentWriter {
     sent: usize,
 }
 
-// === impl ShipmentWriter ===
-
 impl ShipmentWriter {
     pub(super) fn new(
         store: ArchiveStore,

@@ -24,8 +24,6 @@ pub struct HeldMerge {
     pub is_left: bool,
 }
 
-// === impl Merges ===
-
 impl Merges {
     /// Keeps merges from beginning, until the archive is at `to`. `version` tells this move from others. Returns `None`
     /// while a merge is under way; it is the last one.

@@ -76,8 +76,6 @@ fn encode(path: &Path, merge: impl Serialize) -> Result<Vec<u8>, ArchiveError> {
     Ok(object)
 }
 
-// === impl Hold ===
-
 impl Hold {
     pub(super) fn encode(&self, path: &Path) -> Result<Vec<u8>, ArchiveError> {
         encode(path, self)
@@ -135,8 +133,6 @@ struct SpanJson {
     from: (u64, TimestampMs),
     to: (u64, TimestampMs),
 }
-
-// === impl SpanJson ===
 
 impl SpanJson {
     fn new(log: PartitionLog, span: ClosedSpan) -> Self {

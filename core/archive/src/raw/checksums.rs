@@ -53,8 +53,6 @@ pub(super) struct BlockSums {
     sums: Bytes,
 }
 
-// === impl FileTail ===
-
 impl FileTail {
     /// Where the data ends.
     #[must_use]
@@ -62,8 +60,6 @@ impl FileTail {
         self.file_bytes.saturating_sub(self.tail_bytes)
     }
 }
-
-// === impl SummedWrite ===
 
 impl<W> SummedWrite<W> {
     pub(crate) const fn new(out: W) -> Self {
@@ -119,8 +115,6 @@ impl<W: Write> Write for SummedWrite<W> {
         self.out.flush()
     }
 }
-
-// === impl BlockSums ===
 
 impl BlockSums {
     /// Takes the checksums from the tail of a file, which is checked first.

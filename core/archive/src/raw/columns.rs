@@ -65,8 +65,6 @@ pub(super) fn dictionary() -> DataType {
     DataType::Dictionary(DataType::Int32.into(), DataType::Utf8.into())
 }
 
-// === impl SeriesColumns ===
-
 impl SeriesColumns {
     pub(super) fn new(names: LabelColumns) -> Self {
         let (key, value) = (|| "key".to_owned(), || "value".to_owned());
@@ -133,8 +131,6 @@ impl fmt::Debug for SeriesColumns {
     }
 }
 
-// === impl TimeColumns ===
-
 impl Default for TimeColumns {
     fn default() -> Self {
         Self {
@@ -191,8 +187,6 @@ impl TimeColumns {
         ]
     }
 }
-
-// === impl TimeArrays ===
 
 impl TimeArrays {
     pub(super) fn of(batch: &RecordBatch) -> Result<Self, ColumnMissing> {

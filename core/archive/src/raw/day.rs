@@ -25,8 +25,6 @@ pub struct DayBuffer<V> {
     pub starts_ms: Vec<TimestampMs>,
 }
 
-// === impl DaySamples ===
-
 impl<V> Clone for DaySamples<'_, V> {
     fn clone(&self) -> Self {
         *self
@@ -55,8 +53,6 @@ impl<V> DaySamples<'_, V> {
             && self.timestamps_ms.is_sorted_by(|a, b| a < b)
     }
 }
-
-// === impl DayBuffer ===
 
 impl<V> Default for DayBuffer<V> {
     fn default() -> Self {

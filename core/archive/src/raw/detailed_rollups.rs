@@ -58,8 +58,6 @@ struct SketchArrays {
     counts: Int32Array,
 }
 
-// === impl DetailedRollups ===
-
 impl Table for DetailedRollups {
     type Value = DetailedRollup;
     type Builder = DetailedRowsBuilder;
@@ -126,8 +124,6 @@ fn is_whole(of: &DetailedRollup) -> bool {
     values == of.rollup.count && values > 0
 }
 
-// === impl DetailedRowsBuilder ===
-
 impl Default for DetailedRowsBuilder {
     fn default() -> Self {
         let [entry, key, value] = ["key_value", "key", "value"].map(str::to_owned);
@@ -185,8 +181,6 @@ impl DetailedRowsBuilder {
     }
 }
 
-// === impl DetailedArrays ===
-
 impl DetailedArrays {
     /// How the values of a row are spread, as far as its columns were read; `None` when they contradict each other.
     fn distribution(&self, row: usize) -> Option<Option<Distribution>> {
@@ -199,8 +193,6 @@ impl DetailedArrays {
         Some(Some(Distribution { variance: variance.unwrap_or_default(), buckets }))
     }
 }
-
-// === impl SketchArrays ===
 
 impl SketchArrays {
     fn of(batch: &RecordBatch, name: &'static str) -> Result<Self, ColumnMissing> {

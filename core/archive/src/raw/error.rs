@@ -73,8 +73,6 @@ pub enum FileError {
     },
 }
 
-// === impl FileError ===
-
 impl FileError {
     /// What a reader of `file` says of an error of the Parquet library, through which errors of ours come back, too.
     pub(crate) fn of_reader(file: &Arc<str>, error: ParquetError) -> Self {

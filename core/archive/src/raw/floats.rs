@@ -32,8 +32,6 @@ pub struct FloatArrays {
     floats: Lists<Float64Type>,
 }
 
-// === impl Floats ===
-
 impl SampleTable for Floats {
     type Value = f64;
     type ValueArrays = FloatArrays;

@@ -73,8 +73,6 @@ pub struct HistogramRollupArrays {
     values: <Histograms as SampleTable>::ValueArrays,
 }
 
-// === impl HistogramRollups ===
-
 impl Table for HistogramRollups {
     type Value = HistogramRollup;
     type Builder = HistogramRollupRowsBuilder;
@@ -147,8 +145,6 @@ impl Table for HistogramRollups {
     }
 }
 
-// === impl RowKind ===
-
 impl RowKind {
     const ALL: [Self; 5] = [Self::Only, Self::First, Self::Last, Self::Sum, Self::Corrections];
 
@@ -205,8 +201,6 @@ fn numbers_of(end_ms: TimestampMs, rollup: &HistogramRollup) -> Option<[i32; 5]>
     let is_inside = first_age_ms >= last_age_ms && last_age_ms >= 0;
     is_inside.then_some([int(*count)?, first_age_ms, last_age_ms, int(*resets)?, int(*changes)?])
 }
-
-// === impl HistogramRollupRowsBuilder ===
 
 impl RowsBuilder for HistogramRollupRowsBuilder {
     type Value = HistogramRollup;
@@ -279,8 +273,6 @@ impl HistogramRollupRowsBuilder {
         self.values.append_row(&values);
     }
 }
-
-// === impl HistogramRollupArrays ===
 
 impl HistogramRollupArrays {
     /// Adds what a row says of the windows in `range`; `None` when its columns contradict each other.

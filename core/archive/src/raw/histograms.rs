@@ -60,8 +60,6 @@ enum Counts<'a> {
     Fractional([&'a [f64]; 3]),
 }
 
-// === impl Histograms ===
-
 impl SampleTable for Histograms {
     type Value = Arc<Histogram>;
     type ValueArrays = HistogramArrays;
@@ -207,8 +205,6 @@ impl SampleTable for Histograms {
     }
 }
 
-// === impl Histograms, its rows ===
-
 impl Histograms {
     /// Takes the numbers of a row: a value of each sample, then of the next column or bucket.
     fn gather(&mut self, values: &[Arc<Histogram>]) {
@@ -229,8 +225,6 @@ impl Histograms {
         }
     }
 }
-
-// === impl HistogramArrays ===
 
 impl HistogramArrays {
     /// A histogram of the row's layout whose counts are all 0.
@@ -254,8 +248,6 @@ impl HistogramArrays {
         Some(Counts::Fractional([counts?, zeros?, buckets?]))
     }
 }
-
-// === impl Counts ===
 
 impl Counts<'_> {
     fn lengths(self) -> [usize; 3] {

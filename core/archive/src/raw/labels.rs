@@ -74,8 +74,6 @@ const OUR_COLUMNS: &[&str] = &[
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LabelColumns(Vec<Arc<str>>);
 
-// === impl LabelColumns ===
-
 impl Default for LabelColumns {
     /// The metric name alone.
     fn default() -> Self {

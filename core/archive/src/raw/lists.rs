@@ -26,8 +26,6 @@ pub(super) fn list_field(name: &str, of: DataType) -> Field {
 #[derive(Debug)]
 pub(super) struct ListsBuilder<T: ArrowPrimitiveType>(ListBuilder<PrimitiveBuilder<T>>);
 
-// === impl ListsBuilder ===
-
 impl<T: ArrowPrimitiveType> Default for ListsBuilder<T> {
     fn default() -> Self {
         Self::of(T::DATA_TYPE)
@@ -82,8 +80,6 @@ pub(super) struct Lists<T: ArrowPrimitiveType> {
     lists: ListArray,
     numbers: PrimitiveArray<T>,
 }
-
-// === impl Lists ===
 
 impl<T: ArrowPrimitiveType> Lists<T> {
     pub(super) fn of(batch: &RecordBatch, name: &'static str) -> Result<Self, ColumnMissing> {

@@ -24,8 +24,6 @@ pub(crate) struct Scale {
     pub(crate) div: f64,
 }
 
-// === impl Scale ===
-
 impl Scale {
     /// Appends the integers of `values`; `None`, and nothing appended, if some value has none.
     pub(crate) fn split(values: &[f64], ints: &mut Vec<i64>) -> Option<Self> {

@@ -66,8 +66,6 @@ struct Rows<T: Table> {
     arrays: T::Arrays,
 }
 
-// === impl TableFile ===
-
 impl TableFile {
     /// Opens a file by what the table's log says of its tail.
     ///
@@ -205,8 +203,6 @@ fn with_dictionaries(file: &CheckedFile) -> parquet::errors::Result<ArrowReaderM
     ArrowReaderMetadata::try_new(Arc::clone(file.metadata()), options().with_schema(schema.into()))
 }
 
-// === impl SeriesReader ===
-
 impl<T: Table> SeriesReader<T> {
     /// Reads all chosen rows of the next series into `samples`, which are forgotten before. Returns its number in the
     /// file; `None` after the last one.
@@ -236,8 +232,6 @@ impl<T: Table> SeriesReader<T> {
         Ok(FetchedSamples { file: Arc::clone(&self.file), batches, rows: None, row: 0 })
     }
 }
-
-// === impl FetchedSamples ===
 
 impl<T: Table> FetchedSamples<T> {
     /// As [`SeriesReader::next`], but only samples in `range`.
@@ -312,8 +306,6 @@ impl<T: Table> fmt::Debug for FetchedSamples<T> {
         f.debug_struct("FetchedSamples").field("file", &self.file).finish_non_exhaustive()
     }
 }
-
-// === impl Rows ===
 
 impl<T: Table> Rows<T> {
     /// Looks at rows that have all columns but those of labels. Fails with the one that is missing.

@@ -109,8 +109,6 @@ struct Cells<'a, N> {
     first_row: usize,
 }
 
-// === impl Rollups ===
-
 impl Table for Rollups {
     type Value = Rollup;
     type Builder = RollupRowsBuilder;
@@ -191,8 +189,6 @@ impl Table for Rollups {
     }
 }
 
-// === impl RollupNumber ===
-
 impl RollupNumber {
     /// All of them.
     pub const ALL: [Self; 8] = [
@@ -250,8 +246,6 @@ fn never_falls(rollup: &Rollup) -> bool {
         && min.to_bits() == first.to_bits()
         && max.to_bits() == last.to_bits()
 }
-
-// === impl RollupRowsBuilder ===
 
 impl Default for RollupRowsBuilder {
     fn default() -> Self {
@@ -348,8 +342,6 @@ impl RollupRowsBuilder {
     }
 }
 
-// === impl RollupArrays ===
-
 impl RollupArrays {
     /// Appends what `value` makes of some rows in `range`, and of their rollups; `None` when columns contradict each other.
     #[inline]
@@ -372,8 +364,6 @@ impl RollupArrays {
         Some(())
     }
 }
-
-// === impl RollupCells ===
 
 impl<'a> RollupCells<'a> {
     fn of(arrays: &'a RollupArrays, rows: Range<usize>) -> Self {
@@ -432,8 +422,6 @@ impl<'a> RollupCells<'a> {
         })
     }
 }
-
-// === impl Cells ===
 
 impl<'a, N: ArrowNativeType> Cells<'a, N> {
     fn of<T: ArrowPrimitiveType<Native = N>>(

@@ -36,8 +36,6 @@ pub(super) struct DividedDay<'a, V> {
     pub(super) stale_starts_ms: &'a [TimestampMs],
 }
 
-// === impl RowDivider ===
-
 impl<V> Default for RowDivider<V> {
     fn default() -> Self {
         Self {

@@ -77,8 +77,6 @@ impl<T: SampleTable> Table for T {
     }
 }
 
-// === impl SampleRowsBuilder ===
-
 impl<T: SampleTable> Default for SampleRowsBuilder<T> {
     fn default() -> Self {
         Self {
@@ -142,8 +140,6 @@ impl<T: SampleTable> SampleRowsBuilder<T> {
         Ok(())
     }
 }
-
-// === impl SampleArrays ===
 
 impl<T: SampleTable> SampleArrays<T> {
     /// Adds the samples of a row that are in `range` to others of the same series.

@@ -57,8 +57,6 @@ struct RestColumn<'a> {
     values: &'a StringArray,
 }
 
-// === impl FetchedLabels ===
-
 impl FetchedLabels {
     /// Reads the bytes of all columns that [`FetchedLabels::decode`] looks at, together.
     pub(super) async fn fetch(
@@ -224,15 +222,11 @@ pub(super) fn rows_of_first(numbers: &[i32]) -> usize {
     numbers.iter().take_while(|number| **number == numbers[0]).count()
 }
 
-// === impl LabelColumn ===
-
 impl<'a> LabelColumn<'a> {
     fn get(&self, row: usize) -> Option<&'a str> {
         Some(self.values.value(self.places.key(row)?))
     }
 }
-
-// === impl RestColumn ===
 
 impl<'a> RestColumn<'a> {
     fn of(rows: &'a RecordBatch) -> Option<Self> {

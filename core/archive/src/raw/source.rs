@@ -48,8 +48,6 @@ pub struct CheckedFile {
     metadata: Arc<ParquetMetaData>,
 }
 
-// === impl FileBytes ===
-
 impl FileBytes {
     fn name(&self) -> Arc<str> {
         match self {
@@ -89,8 +87,6 @@ impl FileBytes {
         }
     }
 }
-
-// === impl CheckedFile ===
 
 impl CheckedFile {
     /// Opens a file by what the table's log says of its tail, which is one read.

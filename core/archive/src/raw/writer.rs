@@ -69,8 +69,6 @@ pub struct FileContents {
     pub metrics: (String, String),
 }
 
-// === impl TableWriter ===
-
 impl<W: Write + Send, T: Table> TableWriter<W, T> {
     /// Begins a file whose labels stand in these columns.
     ///
@@ -174,8 +172,6 @@ impl<W: Write + Send, T: Table> TableWriter<W, T> {
         Ok((out, FileContents { tail, ..contents }))
     }
 }
-
-// === impl LabelledFile ===
 
 impl<W: Write + Send> LabelledFile<W> {
     /// Gives rows of the next series their labels.

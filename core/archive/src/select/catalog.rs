@@ -94,8 +94,6 @@ struct Look<T> {
     seen: Option<Result<T, Failure>>,
 }
 
-// === impl Catalog ===
-
 impl Catalog {
     /// Keeps tables in memory, at most `cache_bytes` beside those that are in use.
     pub(super) fn new(store: &ArchiveStore, clock: Arc<dyn Clock>, cache_bytes: usize) -> Self {
@@ -177,8 +175,6 @@ impl Catalog {
     }
 }
 
-// === impl Archived ===
-
 impl Archived {
     /// Fails if one of these days was set aside for `tenant`.
     pub(super) fn check(
@@ -207,8 +203,6 @@ impl From<crate::hand_over::FinishedMerge> for Archived {
         Self { merge: merge.number, day: merge.archived, set_aside: Arc::new(merge.set_aside) }
     }
 }
-
-// === impl TableFiles ===
 
 impl TableFiles {
     /// Each file once, as the table's log has it.
@@ -244,8 +238,6 @@ impl TableFiles {
         self.by_day.values().map(Vec::len).sum::<usize>() * FILE_BYTES
     }
 }
-
-// === impl SharedLook ===
 
 impl<T> Default for SharedLook<T> {
     fn default() -> Self {

@@ -26,8 +26,6 @@ struct Texts {
     bytes: usize,
 }
 
-// === impl ArchiveSnapshot ===
-
 impl ArchiveSnapshot {
     /// The labels of the series asked for, ascending. A series counts for whole days.
     ///
@@ -136,8 +134,6 @@ fn find(index: &SeriesIndex, matcher_sets: &[Vec<Matcher>]) -> Vec<u32> {
         }
     }
 }
-
-// === impl Texts ===
 
 impl Texts {
     fn add(&mut self, text: &str) -> Result<(), Failure> {

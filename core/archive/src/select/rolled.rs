@@ -89,8 +89,6 @@ pub struct RollupReader<T: Table<Value: SampleRollup<Sample = f64>> = Rollups>(
 #[derive(Debug)]
 struct RowsAs<T>(RolledSelection, PhantomData<fn() -> T>);
 
-// === impl ArchiveSnapshot ===
-
 impl ArchiveSnapshot {
     /// The series that satisfy all matchers, and may have samples in the stretches of `cover`, which ascend and do not
     /// overlap.
@@ -128,8 +126,6 @@ impl ArchiveSnapshot {
         })
     }
 }
-
-// === impl RolledSelection ===
 
 impl RolledSelection {
     /// In the order of [`crate::raw::compare_series`], each once.
@@ -169,8 +165,6 @@ impl RolledSelection {
         RowReader::new(reader, &self.shared, &self.selected, wanted)
     }
 }
-
-// === impl RollupReader ===
 
 impl<T: Table<Value: SampleRollup<Sample = f64>>> RollupReader<T> {
     /// The rollups of the next series; of at most so many, and of none at the end. What it took is added to `cost`.
@@ -275,8 +269,6 @@ impl RolledSelection {
     }
 }
 
-// === impl RolledPage ===
-
 impl<R: SampleRollup> RolledPage<R> {
     /// Appends the rollups of the next series to others, in time order. `false` if no series is left.
     pub fn take(
@@ -332,8 +324,6 @@ impl<R: SampleRollup> RolledPage<R> {
         self.parts.iter().map(rollups).sum()
     }
 }
-
-// === impl FlatRollups ===
 
 impl<R: SampleRollup> FlatRollups<R> {
     /// Appends those of one series to others, of which the series' own begin at `start`.

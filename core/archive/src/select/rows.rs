@@ -122,8 +122,6 @@ struct OpenPiece<F> {
     decoder: Decoder<F>,
 }
 
-// === impl RowReader ===
-
 impl<R: ReadRows> RowReader<R> {
     /// Reads the series in `wanted`, whose ranges ascend and do not overlap.
     pub(super) fn new(
@@ -252,8 +250,6 @@ impl<R: ReadRows> fmt::Debug for RowReader<R> {
     }
 }
 
-// === impl PieceFetcher ===
-
 impl<R: ReadRows> PieceFetcher<R> {
     async fn fetch(&self, piece: ClosedPiece) -> Result<OpenPiece<R::Found>, FileError> {
         let ClosedPiece { group: place, rows, together } = piece;
@@ -271,8 +267,6 @@ impl<R: ReadRows> PieceFetcher<R> {
         Ok(OpenPiece { group: place, rows, read: 0, decoder })
     }
 }
-
-// === impl OpenPiece ===
 
 impl<F> OpenPiece<F> {
     /// What it has of the series up to `last`.
@@ -313,8 +307,6 @@ fn cut(
     }
     pieces
 }
-
-// === impl GroupRows ===
 
 impl GroupRows<'_> {
     /// Reads their bytes.

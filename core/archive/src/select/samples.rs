@@ -37,8 +37,6 @@ pub struct ReadCost {
     pub samples: u64,
 }
 
-// === impl ReadCost ===
-
 impl ReadCost {
     /// What both have taken.
     #[must_use]
@@ -52,8 +50,6 @@ impl ReadCost {
     }
 }
 
-// === impl ArchivedSeries ===
-
 impl ArchivedSeries {
     /// Reads the samples of some of them, whose ranges ascend and do not overlap.
     #[must_use]
@@ -61,8 +57,6 @@ impl ArchivedSeries {
         SampleReader(RowReader::new(self.clone(), &self.shared, &self.selected, wanted))
     }
 }
-
-// === impl SampleReader ===
 
 impl SampleReader {
     /// The samples of the next series, in time order, cut to the range; of at most so many, and of none at the end. What it

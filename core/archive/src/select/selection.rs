@@ -57,8 +57,6 @@ pub(super) struct Selection {
     bytes: usize,
 }
 
-// === impl Selection ===
-
 impl Selection {
     /// Adds series of the row group at place `group`.
     pub(super) fn add(
@@ -127,8 +125,6 @@ impl Selection {
     }
 }
 
-// === impl SelectedSeries ===
-
 impl SelectedSeries {
     /// In the order of [`compare_series`], each once.
     pub(super) fn series(&self) -> &[Labels] {
@@ -141,8 +137,6 @@ impl SelectedSeries {
         &self.rows[end(series.start)..end(series.end)]
     }
 }
-
-// === impl ArchivedSeries ===
 
 impl ArchivedSeries {
     pub(super) fn new(shared: Arc<Shared>, selected: SelectedSeries) -> Self {

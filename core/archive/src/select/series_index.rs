@@ -48,8 +48,6 @@ struct PairCondition {
     matches_absent: bool,
 }
 
-// === impl SeriesIndex ===
-
 impl SeriesIndex {
     /// The `series` of a row group, in the order of its rows.
     pub(super) fn new(series: &[RowSeries]) -> Self {
@@ -202,8 +200,6 @@ impl SeriesIndex {
     }
 }
 
-// === impl Texts ===
-
 impl Texts {
     fn push(&mut self, text: &str) {
         self.text.push_str(text);
@@ -223,8 +219,6 @@ impl Texts {
         self.text.capacity() + self.ends.capacity() * size_of::<usize>()
     }
 }
-
-// === impl PairCondition ===
 
 impl PairCondition {
     fn new(index: &SeriesIndex, matcher: &Matcher) -> Self {

@@ -40,8 +40,6 @@ pub struct ArchiveSnapshot {
     pub(super) archived: Archived,
 }
 
-// === impl ArchiveReader ===
-
 impl ArchiveReader {
     /// Reads `store`, and keeps at most `cache_bytes` of it in memory.
     #[must_use]
@@ -88,8 +86,6 @@ impl ArchiveReader {
         Ok(ArchiveSnapshot { shared: Arc::clone(&self.0), archived })
     }
 }
-
-// === impl ArchiveSnapshot ===
 
 impl ArchiveSnapshot {
     /// The newest day that it has; [`Day::NONE`] without any.

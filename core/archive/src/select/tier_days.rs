@@ -17,8 +17,6 @@ pub struct TierDays {
     without_distributions: BTreeSet<Day>,
 }
 
-// === impl ArchiveSnapshot ===
-
 impl ArchiveSnapshot {
     /// Which days each tier has of the series that satisfy these matchers. Rollups of a day count only if they come from
     /// all of its samples, and a tier that keeps some series longer than others only for queries that name these.
@@ -69,8 +67,6 @@ impl ArchiveSnapshot {
         Ok(TierDays { without_distributions, ..whole })
     }
 }
-
-// === impl TierDays ===
 
 impl TierDays {
     /// Whether a tier has all that the archive has of a day. Where it has nothing, each tier has that.

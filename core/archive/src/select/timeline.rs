@@ -33,8 +33,6 @@ pub struct DaySpan {
     pub bytes: u64,
 }
 
-// === impl ArchiveSnapshot ===
-
 impl ArchiveSnapshot {
     /// What each tier has of a tenant, the finest first. Only the tables' logs are read.
     ///

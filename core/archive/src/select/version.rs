@@ -23,8 +23,6 @@ pub struct ArchiveVersion {
     days: BTreeMap<(Day, TableKind), TableDay>,
 }
 
-// === impl ArchiveSnapshot ===
-
 impl ArchiveSnapshot {
     /// What the samples of `tenant` in `range` rest on. Costs no request unless there is a new merge.
     ///
@@ -52,8 +50,6 @@ impl ArchiveSnapshot {
         Ok(ArchiveVersion { first, archived, days: found })
     }
 }
-
-// === impl ArchiveVersion ===
 
 impl ArchiveVersion {
     /// Before which instant the archive has what it had at an `earlier` moment, as far as this version reaches back. Days

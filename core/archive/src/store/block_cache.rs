@@ -32,8 +32,6 @@ pub(super) struct BlockCache {
     metrics: ReadMetrics,
 }
 
-// === impl BlockCache ===
-
 impl BlockCache {
     pub(super) fn new(cache: ReadCache) -> Self {
         let ReadCache { memory_bytes, disk, metrics } = cache;

@@ -58,8 +58,6 @@ pub(super) struct Access<'a> {
     pub(super) connections: Connections,
 }
 
-// === impl Access ===
-
 impl Access<'_> {
     /// The bucket of a server that speaks S3.
     pub(super) fn s3(&self, bucket: &Bucket) -> Result<Arc<dyn ObjectStore>, Error> {

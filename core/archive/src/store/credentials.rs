@@ -50,8 +50,6 @@ struct Seen<T> {
 /// Inode, size, and the time of the last change: replaced files differ, whatever their own times say.
 type Version = (u64, u64, i64, i64);
 
-// === impl Discreet ===
-
 #[async_trait]
 impl<T> CredentialProvider for Discreet<T> {
     type Credential = T;
@@ -66,8 +64,6 @@ impl<T> fmt::Debug for Discreet<T> {
         f.debug_struct("Discreet").finish_non_exhaustive()
     }
 }
-
-// === impl CredentialsFile ===
 
 impl<T: Send + Sync + 'static> CredentialsFile<T> {
     fn open(path: &Path, parse: Parse<T>) -> Result<Self, String> {
@@ -111,8 +107,6 @@ impl<T> fmt::Debug for CredentialsFile<T> {
         f.debug_struct("CredentialsFile").field("path", &self.path).finish_non_exhaustive()
     }
 }
-
-// === impl Seen ===
 
 impl<T> Seen<T> {
     fn read(path: &Path, parse: Parse<T>) -> Result<Self, String> {

@@ -45,8 +45,6 @@ pub struct DiskCache {
     writes: Arc<Semaphore>,
 }
 
-// === impl DiskCache ===
-
 impl DiskCache {
     /// Opens the cache in `folder`, which is made if it is not there. It has what it had when it was last open, and
     /// takes at most `bytes_max`: by default 10 GiB, or a tenth of what is free if that is less. This blocks.

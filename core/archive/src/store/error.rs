@@ -177,8 +177,6 @@ pub enum Error {
     },
 }
 
-// === impl Error ===
-
 impl Error {
     /// What `error` of the store `archive` means for whoever runs it.
     #[must_use]

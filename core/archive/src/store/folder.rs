@@ -50,8 +50,6 @@ pub(super) struct Folder {
     disk: Arc<Disk>,
 }
 
-// === impl Folder ===
-
 impl Folder {
     /// Opens the folder at `root`, makes it if it is not there, and deletes what others left unfinished.
     pub(super) fn open(root: &Path) -> io::Result<Self> {

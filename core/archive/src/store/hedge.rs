@@ -53,8 +53,6 @@ struct LatestReads {
     saved: usize,
 }
 
-// === impl HedgedStore ===
-
 impl HedgedStore {
     pub(super) fn new(objects: Arc<dyn ObjectStore>, hedges: Counter) -> Self {
         Self { objects, latest: Mutex::default(), hedges }
@@ -151,8 +149,6 @@ impl fmt::Display for HedgedStore {
         self.objects.fmt(f)
     }
 }
-
-// === impl LatestReads ===
 
 impl LatestReads {
     /// How long a read may take before it is sent again; for ever while nothing is known.

@@ -77,8 +77,6 @@ trait Duplex: AsyncRead + AsyncWrite + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Send> Duplex for T {}
 
-// === impl Connections ===
-
 impl Connections {
     /// Without `trust`, only servers that speak plain HTTP can be reached.
     pub(super) const fn new(trust: Option<Arc<ClientConfig>>) -> Self {
@@ -103,8 +101,6 @@ impl HttpConnector for Connections {
         Ok(HttpClient::new(Requests(client)))
     }
 }
-
-// === impl Requests ===
 
 #[async_trait]
 impl HttpService for Requests {
@@ -160,8 +156,6 @@ fn silent(limit: Duration) -> HttpError {
     HttpError::new(HttpErrorKind::Timeout, io::Error::new(io::ErrorKind::TimedOut, text))
 }
 
-// === impl Dial ===
-
 impl Dial {
     async fn connect(self, uri: Uri) -> io::Result<TokioIo<Wire>> {
         let is_plain = uri.scheme_str() == Some("http");
@@ -198,8 +192,6 @@ impl Service<Uri> for Dial {
         Box::pin(async { timeout(CONNECT_TIMEOUT, connecting).await? })
     }
 }
-
-// === impl Wire ===
 
 impl Connection for Wire {
     fn connected(&self) -> Connected {

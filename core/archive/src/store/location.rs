@@ -49,8 +49,6 @@ pub(super) struct Container {
     pub(super) endpoint: Option<Url>,
 }
 
-// === impl Location ===
-
 impl Location {
     /// Reads `text`.
     pub(super) fn parse(text: &str) -> Result<Self, Error> {
@@ -115,8 +113,6 @@ impl fmt::Display for Location {
     }
 }
 
-// === impl Bucket ===
-
 impl Bucket {
     fn of(url: &Url) -> Result<Self, Error> {
         let name = url.host_str().filter(|name| !name.is_empty());
@@ -138,8 +134,6 @@ impl Bucket {
         Ok(bucket)
     }
 }
-
-// === impl Container ===
 
 impl Container {
     /// `az://container/prefix?account=name`, or `abfs://container@name.dfs.core.windows.net/prefix` as Hadoop has it.

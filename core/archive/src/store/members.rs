@@ -38,8 +38,6 @@ pub struct Member {
     pub has_handed_over: bool,
 }
 
-// === impl ArchiveStore ===
-
 impl ArchiveStore {
     /// Makes sure that the store is `member`'s cluster's, that each node has found it, and that one of several writers
     /// wins there. Takes two requests once that is known.

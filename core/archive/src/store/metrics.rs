@@ -27,8 +27,6 @@ pub(super) struct Lookups {
     pub(super) misses: u64,
 }
 
-// === impl ReadMetrics ===
-
 impl ReadMetrics {
     /// Registers everything; once a process.
     pub fn register(registry: &mut Registry) -> Self {

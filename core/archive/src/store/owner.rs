@@ -24,8 +24,6 @@ struct Owner {
     owner: Value,
 }
 
-// === impl ArchiveStore ===
-
 impl ArchiveStore {
     /// Claims the store for `owner`, if it is nobody's yet.
     ///

@@ -23,8 +23,6 @@ const RACE_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long cleaning up may take.
 const CLEAN_TIMEOUT: Duration = Duration::from_secs(30);
 
-// === impl ArchiveStore ===
-
 impl ArchiveStore {
     /// Has writers race for objects, and deletes these. Takes as long as a store needs for 80 small requests, at most
     /// two and a half minutes; nothing but the first commit has to wait for it.

@@ -41,8 +41,6 @@ pub(crate) struct Requests {
     pub(crate) bytes: AtomicU64,
 }
 
-// === impl ObjectReader ===
-
 impl ObjectReader {
     /// Keeps nothing if it may not keep anything in memory.
     pub(crate) fn new(objects: Arc<dyn ObjectStore>, cache: ReadCache) -> Self {
@@ -105,8 +103,6 @@ impl ObjectReader {
         }
     }
 }
-
-// === impl Requests ===
 
 impl Requests {
     /// Adds what somebody has counted apart.

@@ -91,8 +91,6 @@ pub struct ObjectList {
 #[derive(Debug, Clone)]
 struct RemoteStore(Arc<dyn RemoteFolder>);
 
-// === impl ArchiveStore ===
-
 impl ArchiveStore {
     /// The archive in the folder of another node. Errors call it `name`.
     #[must_use]
@@ -150,8 +148,6 @@ impl ArchiveStore {
     }
 }
 
-// === impl RemoteObject ===
-
 impl From<ObjectMeta> for RemoteObject {
     fn from(meta: ObjectMeta) -> Self {
         Self {
@@ -176,8 +172,6 @@ impl RemoteObject {
         })
     }
 }
-
-// === impl RemoteStore ===
 
 impl RemoteStore {
     async fn part(&self, path: &ObjectPath, range: Range<u64>) -> object_store::Result<ObjectPart> {

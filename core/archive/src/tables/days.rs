@@ -97,8 +97,6 @@ fn read_matchers(text: &str) -> Option<Vec<Vec<Matcher>>> {
     sets.iter().map(|set| set.iter().map(matcher).collect()).collect()
 }
 
-// === impl DayVersion ===
-
 impl DayVersion {
     /// That of samples in these files, which are all of a day.
     pub fn of<'a>(files: impl IntoIterator<Item = &'a DataFile>) -> Self {
@@ -120,8 +118,6 @@ impl fmt::Display for DayVersion {
         write!(f, "{:08x}", self.0)
     }
 }
-
-// === impl TableDay ===
 
 impl TableDay {
     fn of(day: Day, files: &[&DataFile]) -> Self {

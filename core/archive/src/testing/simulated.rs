@@ -65,8 +65,6 @@ fn failure(what: &str) -> Error {
     Error::Generic { store: "simulated", source: what.into() }
 }
 
-// === impl SimulatedStore ===
-
 impl SimulatedStore {
     /// Sends a request.
     async fn send<T>(&self, request: impl Future<Output = Result<T>>) -> Result<T> {
@@ -162,8 +160,6 @@ impl ObjectStore for SimulatedStore {
         self.write(to, self.memory.copy_opts(from, to, options)).await
     }
 }
-
-// === impl SimulatedUpload ===
 
 #[async_trait]
 impl MultipartUpload for SimulatedUpload {

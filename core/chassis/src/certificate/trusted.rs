@@ -32,8 +32,6 @@ struct Validity {
     not_after: UnixTime,
 }
 
-// === impl TrustedAuthorities ===
-
 impl TrustedAuthorities {
     /// Reads the certificates in `pem`; `None` if there are none.
     pub(crate) fn read(pem: &[u8], source: String) -> Option<Self> {
@@ -74,8 +72,6 @@ impl TrustedAuthorities {
     }
 }
 
-// === impl TrustedAuthority ===
-
 impl TrustedAuthority {
     /// `None` for what is no certificate, which is passed over as in Go.
     fn read(certificate: CertificateDer<'static>) -> Option<Self> {
@@ -85,8 +81,6 @@ impl TrustedAuthority {
         Some(Self { certificate, store: Arc::new(store), validity })
     }
 }
-
-// === impl Validity ===
 
 impl Validity {
     /// webpki does not show it, but says by how much a certificate misses another time: the first and the last.

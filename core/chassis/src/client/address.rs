@@ -16,8 +16,6 @@ pub(super) struct Address {
     pub(super) is_tls: bool,
 }
 
-// === impl Address ===
-
 impl Address {
     pub(super) fn read(url: &str) -> Result<Self, String> {
         let uri = Uri::try_from(url).or_else(|_| escaped(url))?;

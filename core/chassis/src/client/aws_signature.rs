@@ -164,8 +164,6 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-// === impl AwsCredentials ===
-
 impl AwsCredentials {
     /// Credentials, if there are both keys. An empty text is none.
     #[must_use]
@@ -186,8 +184,6 @@ impl fmt::Debug for AwsCredentials {
         f.debug_struct("AwsCredentials").field("key_id", &self.key_id).finish_non_exhaustive()
     }
 }
-
-// === impl AwsError ===
 
 impl AwsError {
     /// Reads the XML that services answer.

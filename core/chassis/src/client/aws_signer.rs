@@ -60,8 +60,6 @@ struct AccountSources {
     files: Vec<PathBuf>,
 }
 
-// === impl AwsSigner ===
-
 impl AwsSigner {
     /// A signer for `service`, unless the section names another one.
     ///
@@ -134,8 +132,6 @@ impl fmt::Debug for AwsSigner {
 fn environment_variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
-
-// === impl AccountSources ===
 
 impl AccountSources {
     fn new(settings: &SigV4, variables: HashMap<&'static str, String>) -> Self {

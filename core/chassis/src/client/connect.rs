@@ -58,8 +58,6 @@ pub(super) struct Route<'a> {
     pub(super) tls: Option<Arc<ClientConfig>>,
 }
 
-// === impl Connector ===
-
 impl Connector {
     pub(super) fn new(tls: Tls, proxies: Proxies, context: &Context) -> Self {
         let lookups = Semaphore::new(LOOKUPS_MAX);

@@ -30,8 +30,6 @@ pub(super) struct Connection {
     pub(super) tls: Option<Arc<ClientConfig>>,
 }
 
-// === impl Connection ===
-
 impl Connection {
     pub(super) async fn start(
         stream: Stream,

@@ -47,8 +47,6 @@ struct HeaderSource {
     is_secret: bool,
 }
 
-// === impl Credentials ===
-
 impl Credentials {
     pub(super) fn new(settings: &Settings, context: &Context) -> Result<Self, String> {
         Ok(Self {
@@ -89,8 +87,6 @@ impl Credentials {
     }
 }
 
-// === impl Login ===
-
 impl Login {
     fn new(settings: &Settings, context: &Context) -> Result<Self, String> {
         if let Some(basic_auth) = &settings.basic_auth {
@@ -112,8 +108,6 @@ impl Login {
         }
     }
 }
-
-// === impl HeaderSource ===
 
 impl HeaderSource {
     fn read(&self) -> Result<SetHeader, String> {

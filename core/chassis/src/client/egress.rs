@@ -59,8 +59,6 @@ const NAT64: [u16; 6] = [0x64, 0xff9b, 0, 0, 0, 0];
 /// 6to4: the 32 bits behind the first 16 are an address of IPv4.
 const SIX_TO_FOUR: u16 = 0x2002;
 
-// === impl Egress ===
-
 impl Egress {
     /// The addresses of a host that may be connected to.
     pub(super) fn select(self, addresses: Vec<SocketAddr>) -> Result<Vec<SocketAddr>, String> {

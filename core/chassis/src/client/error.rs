@@ -26,8 +26,6 @@ pub struct ClientError {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ends(pub(super) SocketAddr, pub(super) SocketAddr);
 
-// === impl ClientError ===
-
 impl ClientError {
     pub(super) fn new(text: impl Into<String>) -> Self {
         Self { text: text.into() }

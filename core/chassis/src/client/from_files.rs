@@ -42,8 +42,6 @@ pub(super) enum Source {
     File(PathBuf),
 }
 
-// === impl FromFiles ===
-
 impl<T: Clone> FromFiles<T> {
     pub(super) fn new<'a>(
         sources: impl IntoIterator<Item = &'a Source>,
@@ -90,8 +88,6 @@ impl<T: Clone> FromFiles<T> {
         self.paths.iter().map(stamp).collect()
     }
 }
-
-// === impl Source ===
 
 impl Source {
     /// What the settings `NAME`, `NAME_file` and `NAME_ref` say.

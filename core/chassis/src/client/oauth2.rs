@@ -76,8 +76,6 @@ struct Answer {
     error_description: String,
 }
 
-// === impl OAuth2 ===
-
 impl OAuth2 {
     pub(super) fn new(settings: &Settings, context: &Context) -> Result<Self, String> {
         let proxy = ProxySettings {
@@ -216,8 +214,6 @@ fn cannot(why: &dyn std::fmt::Display) -> String {
     format!("oauth2: cannot fetch token: {why}")
 }
 
-// === impl Grant ===
-
 impl Grant {
     const fn name(&self) -> &'static str {
         match self {
@@ -235,8 +231,6 @@ impl Grant {
         secret.map_err(|why| format!("unable to read oauth2 client secret: {why}"))
     }
 }
-
-// === impl Answer ===
 
 impl Answer {
     /// Reads JSON, or a form as some servers send it, whatever they call it.

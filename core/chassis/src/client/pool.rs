@@ -43,8 +43,6 @@ struct IdleConnection {
     since: Instant,
 }
 
-// === impl Pool ===
-
 impl Pool {
     pub(super) fn new(tasks: Tasks) -> Arc<Self> {
         Arc::new(Self { tasks, idle: Mutex::default() })
@@ -100,8 +98,6 @@ impl Pool {
         self.idle.lock().count
     }
 }
-
-// === impl Idle ===
 
 impl Idle {
     fn take(&mut self, server: &str) -> Option<Connection> {

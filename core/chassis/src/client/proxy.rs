@@ -45,8 +45,6 @@ pub(super) struct ProxySettings<'a> {
     pub(super) connect_headers: Option<&'a BTreeMap<String, Vec<Secret>>>,
 }
 
-// === impl Proxies ===
-
 impl Proxies {
     pub(super) fn new(settings: &ProxySettings<'_>) -> Result<Self, String> {
         if settings.is_from_environment {
@@ -88,8 +86,6 @@ fn environment_variable(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
 
-// === impl ProxySettings ===
-
 impl<'a> From<&'a Settings> for ProxySettings<'a> {
     fn from(settings: &'a Settings) -> Self {
         Self {
@@ -100,8 +96,6 @@ impl<'a> From<&'a Settings> for ProxySettings<'a> {
         }
     }
 }
-
-// === impl Proxy ===
 
 impl Proxy {
     /// `None` for an empty URL. Without a scheme it is that of an HTTP proxy.

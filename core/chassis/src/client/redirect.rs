@@ -22,8 +22,6 @@ pub(super) struct Redirects {
     is_elsewhere: bool,
 }
 
-// === impl Redirects ===
-
 impl Redirects {
     pub(super) fn of(request: &ClientRequest) -> Self {
         let (method, url) = (request.method.clone(), request.url.clone());

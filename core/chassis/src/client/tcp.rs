@@ -15,8 +15,6 @@ pub struct TcpClient {
     connector: Connector,
 }
 
-// === impl TcpClient ===
-
 impl TcpClient {
     /// A client with these settings. Files that they name are read when they are needed.
     ///

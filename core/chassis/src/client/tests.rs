@@ -41,11 +41,7 @@ struct Site {
     context: Context,
 }
 
-// === impl OnlyClient ===
-
 impl Check<Settings> for OnlyClient {}
-
-// === impl Site ===
 
 impl Site {
     async fn start(routes: Router) -> Self {

@@ -37,8 +37,6 @@ struct Parts {
     trusts_anybody: bool,
 }
 
-// === impl Tls ===
-
 impl Tls {
     pub(super) fn new(settings: Option<&Settings>) -> Result<Self, String> {
         let parts = settings.map_or_else(|| Ok(Parts::default()), Parts::new)?;
@@ -69,8 +67,6 @@ impl Tls {
         Ok(Box::new(stream.map_err(|error| tls_text(&error))?))
     }
 }
-
-// === impl Parts ===
 
 impl Default for Parts {
     fn default() -> Self {

@@ -22,8 +22,6 @@ pub trait Named {
 #[serde(transparent)]
 pub struct Distinct<T>(pub Vec<T>);
 
-// === impl Distinct ===
-
 impl<'de, T: Deserialize<'de> + Named> Deserialize<'de> for Distinct<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_seq(List(PhantomData)).map(Self)

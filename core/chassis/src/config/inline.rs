@@ -72,8 +72,6 @@ macro_rules! inline_settings {
 }
 pub(crate) use inline_settings;
 
-// === impl Checked ===
-
 impl<'de, T: Deserialize<'de> + Check> Deserialize<'de> for Checked<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let section = T::deserialize(deserializer)?;
@@ -81,8 +79,6 @@ impl<'de, T: Deserialize<'de> + Check> Deserialize<'de> for Checked<T> {
         Ok(Self(section))
     }
 }
-
-// === impl With ===
 
 impl<'de, I: Inline + Check, T: Deserialize<'de> + Check<I>> Deserialize<'de> for With<I, T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

@@ -52,8 +52,6 @@ struct Rest<'a, 'g> {
     next: &'a mut usize,
 }
 
-// === impl JobReader ===
-
 impl<'g> JobReader<'g> {
     /// Goes on behind the `jobs` that are known.
     pub(super) fn new(global: &'g Global, jobs: Vec<Arc<ScrapeJob>>) -> Self {
@@ -110,8 +108,6 @@ impl<'g> JobReader<'g> {
         Ok(shown)
     }
 }
-
-// === impl Rest ===
 
 impl<'de> DeserializeSeed<'de> for Rest<'_, '_> {
     type Value = ();

@@ -77,8 +77,6 @@ struct WrittenLogin {
 #[derive(Debug)]
 struct Tenant(TenantId);
 
-// === impl LoginFile ===
-
 impl LoginFile {
     /// Reads a file.
     ///
@@ -110,8 +108,6 @@ fn twice(logins: &[LoginSettings]) -> Option<String> {
         other.map(|other| format!("{other:?} and {:?} have the same {what}", login.name))
     })
 }
-
-// === impl WrittenLogin ===
 
 impl WrittenLogin {
     fn settings(self) -> LoginSettings {
@@ -160,8 +156,6 @@ impl Named for Checked<WrittenLogin> {
         Some(&self.0.name.0)
     }
 }
-
-// === impl Tenant ===
 
 impl<'de> Deserialize<'de> for Tenant {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

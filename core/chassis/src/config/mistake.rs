@@ -16,8 +16,6 @@ pub struct Mistake {
     snippet: String,
 }
 
-// === impl Mistake ===
-
 impl Mistake {
     /// A mistake that is not in one line: settings that exclude each other, or the whole file.
     #[must_use]

@@ -17,8 +17,6 @@ pub(super) struct NamedFiles {
     jobs: Vec<PathBuf>,
 }
 
-// === impl NamedFiles ===
-
 impl NamedFiles {
     pub(super) fn new(sections: &Sections) -> Self {
         let paths = |files: &Option<Vec<PathPattern>>| {

@@ -57,8 +57,6 @@ struct Global {
     metric_name_escaping_scheme: Option<IgnoredAny>,
 }
 
-// === impl Outline ===
-
 impl Outline {
     /// The external labels as they are written.
     pub(super) fn external_labels(&self) -> impl Iterator<Item = (&str, &str)> {

@@ -130,8 +130,6 @@ pub struct HistogramSettings {
     pub converts_classic: bool,
 }
 
-// === impl ScrapeJob ===
-
 impl ScrapeJob {
     /// The job that a section describes, which inherits from `global`.
     pub(super) fn new(mut job: Job, global: &Global) -> Result<Self, String> {

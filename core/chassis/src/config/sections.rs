@@ -64,8 +64,6 @@ struct ArchiveOf<T> {
     archive: Option<T>,
 }
 
-// === impl Sections ===
-
 impl Sections {
     /// Reads the sections that are `present` in a file, but for the jobs. Returns the valid ones, and the first mistake in
     /// each of the others, with its key.
@@ -185,8 +183,6 @@ impl<'de, S: DeserializeSeed<'de>> Visitor<'de> for Only<S> {
         Ok(section)
     }
 }
-
-// === impl PathPattern ===
 
 impl<'de> Deserialize<'de> for PathPattern {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

@@ -102,15 +102,11 @@ pub fn join_folder(folder: &Path, path: &mut String) {
     }
 }
 
-// === impl Text ===
-
 impl<'de> Deserialize<'de> for Text {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Ok(Self(Option::deserialize(deserializer)?.unwrap_or_default()))
     }
 }
-
-// === impl NonEmpty ===
 
 impl FromStr for NonEmpty {
     type Err = String;
@@ -123,8 +119,6 @@ impl FromStr for NonEmpty {
     }
 }
 
-// === impl Parameters ===
-
 impl Serialize for Parameters {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let is_secret = |name: &str| {
@@ -136,8 +130,6 @@ impl Serialize for Parameters {
         }))
     }
 }
-
-// === impl Period ===
 
 impl FromStr for Period {
     type Err = String;
@@ -163,8 +155,6 @@ impl Serialize for Period {
     }
 }
 
-// === impl Size ===
-
 impl FromStr for Size {
     type Err = String;
 
@@ -179,8 +169,6 @@ impl Serialize for Size {
     }
 }
 
-// === impl Count ===
-
 impl FromStr for Count {
     type Err = String;
 
@@ -190,8 +178,6 @@ impl FromStr for Count {
         count.map(Self).ok_or_else(|| format!("not a whole number from 0: {text:?}"))
     }
 }
-
-// === impl Pattern ===
 
 impl FromStr for Pattern {
     type Err = String;
@@ -204,8 +190,6 @@ impl FromStr for Pattern {
         }
     }
 }
-
-// === impl Url ===
 
 impl Url {
     fn scheme(&self) -> &str {
@@ -275,8 +259,6 @@ impl Serialize for Url {
     }
 }
 
-// === impl HttpUrl ===
-
 impl fmt::Display for HttpUrl {
     /// With its password covered.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -302,8 +284,6 @@ impl FromStr for HttpUrl {
         }
     }
 }
-
-// === impl Secret ===
 
 impl AsRef<str> for Secret {
     fn as_ref(&self) -> &str {

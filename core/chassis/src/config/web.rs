@@ -83,8 +83,6 @@ pub struct GoDuration(pub Duration);
 #[error("{0}")]
 pub struct WebFileError(String);
 
-// === impl WebConfig ===
-
 impl WebConfig {
     /// Reads a file. Relative paths in it begin where it is.
     ///
@@ -118,8 +116,6 @@ pub(super) fn read_file<T: DeserializeOwned + Default>(path: &Path) -> Result<T,
     Ok(read?.unwrap_or_default())
 }
 
-// === impl ResponseHeaders ===
-
 impl ResponseHeaders {
     fn checked(headers: &BTreeMap<String, Text>) -> Result<Self, String> {
         let mut all = Vec::new();
@@ -148,8 +144,6 @@ impl<'de> Deserialize<'de> for ResponseHeaders {
         Self::checked(&headers).map_err(|reason| refused(&reason))
     }
 }
-
-// === impl GoDuration ===
 
 impl FromStr for GoDuration {
     type Err = String;
@@ -191,8 +185,6 @@ impl<'de> Deserialize<'de> for GoDuration {
         text.parse().map_err(|reason: String| refused(&reason))
     }
 }
-
-// === impl WebFileError ===
 
 impl WebFileError {
     /// What is wrong with the file at `path`.

@@ -39,8 +39,6 @@ pub enum AuthorityError {
     Unusable(&'static str),
 }
 
-// === impl Authority ===
-
 impl Authority {
     /// A new one. Members of its cluster are called `cluster`, which no other cluster should be.
     ///
@@ -113,8 +111,6 @@ impl fmt::Debug for Authority {
         f.debug_struct("Authority").field("cluster", &self.cluster).finish_non_exhaustive()
     }
 }
-
-// === impl Signed ===
 
 impl fmt::Debug for Signed {
     /// Without the key.

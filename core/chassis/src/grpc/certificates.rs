@@ -59,8 +59,6 @@ pub enum CertificateError {
     },
 }
 
-// === impl Certificates ===
-
 impl Certificates {
     /// Reads them from `folder`, in PEM.
     ///

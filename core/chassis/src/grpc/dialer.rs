@@ -31,8 +31,6 @@ pub struct Dialer {
     network: Option<Arc<dyn Network>>,
 }
 
-// === impl Dialer ===
-
 impl Dialer {
     /// Connections do their work in `tasks`. Without certificates nothing is encrypted.
     #[must_use]

@@ -30,8 +30,6 @@ pub struct Identity {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Caller(Option<Arc<Identity>>);
 
-// === impl Identity ===
-
 impl Identity {
     /// What a certificate says; `None` when it was made before certificates said anything.
     ///
@@ -72,8 +70,6 @@ impl fmt::Display for Identity {
         }
     }
 }
-
-// === impl Caller ===
 
 impl Caller {
     /// Whoever reaches a port on which nobody has to prove anything.

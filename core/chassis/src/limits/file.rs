@@ -65,8 +65,6 @@ trait EntryReader {
 /// A mapping, which may be left empty, for whoever reads its entries.
 struct Mapping<'a, R>(&'a mut R);
 
-// === impl LimitsFile ===
-
 impl LimitsFile {
     /// Reads the file at `path`. What it leaves out of a tenant's limits is as in `default`.
     ///
@@ -104,8 +102,6 @@ impl LimitsFile {
     }
 }
 
-// === impl Sections ===
-
 impl EntryReader for Sections<'_> {
     fn read<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> Result<(), A::Error> {
         if key != "overrides" {
@@ -119,8 +115,6 @@ impl EntryReader for Sections<'_> {
     }
 }
 
-// === impl Tenants ===
-
 impl EntryReader for Tenants<'_> {
     fn read<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> Result<(), A::Error> {
         let id = TenantId::new(key).map_err(|error| refused(&error.to_string()))?;
@@ -130,8 +124,6 @@ impl EntryReader for Tenants<'_> {
         Ok(())
     }
 }
-
-// === impl Tenant ===
 
 impl EntryReader for Tenant<'_> {
     fn read<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> Result<(), A::Error> {
@@ -167,8 +159,6 @@ fn skip<'de, A: MapAccess<'de>>(
     unused.insert(name);
     map.next_value::<IgnoredAny>().map(drop)
 }
-
-// === impl Mapping ===
 
 impl<'de, R: EntryReader> DeserializeSeed<'de> for Mapping<'_, R> {
     type Value = ();

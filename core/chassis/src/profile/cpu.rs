@@ -17,8 +17,6 @@ const SPARED: [&str; 4] = ["libc", "libgcc", "pthread", "vdso"];
 /// Records stacks until it is dropped. A process can have one.
 pub(crate) struct Sampling(ProfilerGuard<'static>);
 
-// === impl Sampling ===
-
 impl Sampling {
     /// Starts to record. The first time, it reads the program's unwinding tables.
     ///

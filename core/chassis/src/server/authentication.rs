@@ -76,8 +76,6 @@ enum Credentials {
     Password { user: String, password: Vec<u8> },
 }
 
-// === impl Authenticator ===
-
 impl Authenticator {
     pub(super) fn new(rules: AccessRules, prefix: &str) -> Self {
         Self {
@@ -168,8 +166,6 @@ impl Authenticator {
     }
 }
 
-// === impl Credentials ===
-
 impl Credentials {
     /// `None` without exactly one header that can be read.
     fn read(headers: &HeaderMap) -> Option<Self> {
@@ -190,8 +186,6 @@ impl Credentials {
         Some(Self::Password { user, password: password[1..].to_vec() })
     }
 }
-
-// === impl Refusal ===
 
 impl Refusal {
     const fn id(self) -> &'static str {

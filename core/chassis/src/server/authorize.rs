@@ -31,8 +31,6 @@ pub(super) struct ServedRoutes {
 /// A request that changes something. It is in the audit log even if its caller hangs up before there is an answer.
 struct AuditedRequest(AuditRecord);
 
-// === impl ServedRoutes ===
-
 impl ServedRoutes {
     pub(super) fn new(table: RouteTable, reach: &Reach) -> Self {
         Self { table, reach: reach.clone() }
@@ -120,8 +118,6 @@ fn refuse(failure: &Failure, needed: Requirement, path: &str) -> Response {
         status::api_error(failure)
     }
 }
-
-// === impl AuditedRequest ===
 
 impl AuditedRequest {
     fn new(request: &Request) -> Self {

@@ -28,8 +28,6 @@ pub(super) struct Deadlined {
     exchange: Arc<Exchange>,
 }
 
-// === impl Deadlined ===
-
 impl Deadlined {
     pub(super) fn new(body: Incoming, timeout: Duration, exchange: Arc<Exchange>) -> Self {
         let deadline = Instant::now() + timeout;

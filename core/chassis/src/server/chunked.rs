@@ -31,8 +31,6 @@ enum Next {
     Malformed,
 }
 
-// === impl ChunkedBody ===
-
 impl ChunkedBody {
     /// Takes what belongs to the body from the beginning of `bytes`, and tells how many bytes that is.
     pub(super) fn take(&mut self, bytes: &[u8]) -> usize {

@@ -26,8 +26,6 @@ pub struct CorsOrigin {
     pattern: Arc<Regex>,
 }
 
-// === impl CorsOrigin ===
-
 impl CorsOrigin {
     /// Whether the operator has named `origin`. The default, by which everybody may read, names nobody.
     #[must_use]

@@ -53,8 +53,6 @@ pub(super) struct AnswerBody {
     exchange: Arc<Exchange>,
 }
 
-// === impl Exchange ===
-
 impl Exchange {
     /// The state of a new connection, which is idle.
     pub(super) fn new() -> Self {
@@ -91,8 +89,6 @@ impl Exchange {
         self.state.lock().idle_since
     }
 }
-
-// === impl AnswerBody ===
 
 impl AnswerBody {
     pub(super) const fn new(body: Body, exchange: Arc<Exchange>) -> Self {

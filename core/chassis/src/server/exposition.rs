@@ -19,8 +19,6 @@ pub(super) enum ExpositionFormat {
     OpenMetrics1,
 }
 
-// === impl ExpositionFormat ===
-
 impl ExpositionFormat {
     /// The format that the client prefers, chosen as Prometheus' client library does (`expfmt`).
     pub(super) fn negotiate(headers: &HeaderMap) -> Self {

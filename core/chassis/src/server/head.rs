@@ -88,8 +88,6 @@ struct RequestLine<'a> {
     version: &'a [u8],
 }
 
-// === impl Head ===
-
 impl Head {
     /// Reads a whole head, with the empty line at its end.
     pub(super) fn read(head: &[u8]) -> Result<Self, HeadError> {
@@ -127,8 +125,6 @@ pub(super) fn head_end(received: &[u8], searched: usize) -> Option<usize> {
 pub(super) fn is_token(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte)
 }
-
-// === impl RequestLine ===
 
 impl<'a> RequestLine<'a> {
     fn read(line: &'a [u8]) -> Result<Self, HeadError> {
@@ -259,8 +255,6 @@ fn lossy(text: &[u8]) -> String {
     String::from_utf8_lossy(&text[..text.len().min(64)]).into_owned()
 }
 
-// === impl BodyLength ===
-
 impl BodyLength {
     /// Takes what belongs to the body from the beginning of `bytes`, and tells how many bytes that is.
     pub(super) fn take(&mut self, bytes: &[u8]) -> usize {
@@ -291,8 +285,6 @@ impl BodyLength {
         }
     }
 }
-
-// === impl HeadError ===
 
 impl HeadError {
     /// The answer's status and body. No [`FailureKind`] stands for 431 and 505, which only this part of a node needs.

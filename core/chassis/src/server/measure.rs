@@ -56,8 +56,6 @@ struct RouteLabels {
     handler: String,
 }
 
-// === impl HttpMetrics ===
-
 impl HttpMetrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let (requests, errors) = (Family::default(), Family::default());

@@ -143,8 +143,6 @@ async fn no_trace() -> Response {
     status::text(&Failure::new(FailureKind::NotFound, "err-varve-no-such-path", NO_TRACE))
 }
 
-// === impl Numbers ===
-
 impl Numbers {
     fn of_tasks(running: BTreeMap<&'static str, usize>) -> Self {
         let numbers = running.into_iter().map(|(name, count)| (name.to_owned(), count as i64));

@@ -74,8 +74,6 @@ pub(super) struct IdleLimits {
     pub(super) room: Arc<Semaphore>,
 }
 
-// === impl Requests ===
-
 impl<S: AsyncRead + AsyncWrite + Unpin> Requests<S> {
     pub(super) fn new(stream: S, idle: IdleLimits) -> Self {
         Self {

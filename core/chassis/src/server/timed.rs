@@ -19,8 +19,6 @@ pub(super) struct Timed<S> {
     timer: Option<Pin<Box<Sleep>>>,
 }
 
-// === impl Timed ===
-
 impl<S> Timed<S> {
     /// Fails after `timeout` without any progress.
     pub(super) const fn new(stream: S, timeout: Duration) -> Self {

@@ -55,8 +55,6 @@ pub(super) enum Greeted<S> {
     Plain { stream: S, first: Bytes },
 }
 
-// === impl ServerTls ===
-
 impl ServerTls {
     /// Reads the certificates and keys that the settings name.
     ///

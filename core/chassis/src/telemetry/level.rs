@@ -29,8 +29,6 @@ pub enum LevelError {
     TooLong,
 }
 
-// === impl LogLevel ===
-
 impl LogLevel {
     /// The filter to log through, and what changes it.
     pub(crate) fn new(

@@ -20,8 +20,6 @@ struct Pairs<'a, 'w> {
     is_message: bool,
 }
 
-// === impl Logfmt ===
-
 impl<S, N> FormatEvent<S, N> for Logfmt
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
@@ -47,8 +45,6 @@ where
         writeln!(writer)
     }
 }
-
-// === impl Pairs ===
 
 impl Visit for Pairs<'_, '_> {
     fn record_str(&mut self, field: &Field, value: &str) {

@@ -56,8 +56,6 @@ pub(super) enum Cluster {
     Many(Arc<PartitionRouter>),
 }
 
-// === impl ClusterClient ===
-
 impl ClusterClient {
     /// A client that follows `routes` and `topology`. `local` is this node's ingester with the node's id, if
     /// it has one; `dialer` reaches the others.

@@ -65,8 +65,6 @@ struct Member {
     obstacle: String,
 }
 
-// === impl Enlistment ===
-
 impl Enlistment {
     /// Enlists the gateway `name` for as long as `settings` have jobs.
     #[must_use]
@@ -144,8 +142,6 @@ impl Enlistment {
         }
     }
 }
-
-// === impl Member ===
 
 impl Member {
     async fn run(mut self) {

@@ -83,8 +83,6 @@ pub async fn follow(
     Ok((routes, topology))
 }
 
-// === impl Follower ===
-
 impl Follower {
     async fn run(mut self, followed: Followed) {
         loop {
@@ -148,15 +146,11 @@ impl Follower {
     }
 }
 
-// === impl ClusterView ===
-
 impl ClusterView {
     const fn epoch(&self) -> u64 {
         self.routes.slots.epoch()
     }
 }
-
-// === impl Followed ===
 
 impl Followed {
     /// A node that lags behind, or has no replica of a partition, must not turn the clock back.

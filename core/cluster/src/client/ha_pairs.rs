@@ -68,8 +68,6 @@ struct RemoteHaPairs {
     calls: Calls<Channel>,
 }
 
-// === impl HaPairsClient ===
-
 impl HaPairsClient {
     /// A client that follows `topology`. `local` is this node with its id, if it is one; `dialer` reaches the others.
     #[must_use]
@@ -151,15 +149,11 @@ impl HaPairsClient {
     }
 }
 
-// === impl HaPairsError ===
-
 impl From<HaPairsError> for Failure {
     fn from(error: HaPairsError) -> Self {
         Self::new(FailureKind::Unavailable, "err-varve-no-ha-election", error.to_string())
     }
 }
-
-// === impl RemoteHaPairs ===
 
 #[async_trait]
 impl HaPairsNode for RemoteHaPairs {

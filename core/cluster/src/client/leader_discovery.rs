@@ -33,8 +33,6 @@ pub(super) struct LeaderDiscovery {
     next: Mutex<BTreeMap<PartitionId, Instant>>,
 }
 
-// === impl LeaderDiscovery ===
-
 impl LeaderDiscovery {
     pub(super) const fn new() -> Self {
         Self { next: Mutex::new(BTreeMap::new()) }

@@ -39,8 +39,6 @@ pub fn not_leader(leader: Option<u64>) -> Status {
     status
 }
 
-// === impl MetaLeader ===
-
 impl MetaLeader {
     /// Follows `topology`. `local` is this node, if it is one; `dialer` reaches the others.
     pub(super) fn new(topology: TopologyWatch, local: Option<u64>, dialer: Dialer) -> Self {

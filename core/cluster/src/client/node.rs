@@ -136,8 +136,6 @@ pub enum NodeError {
     Final(Failure),
 }
 
-// === impl IndexAnswer ===
-
 impl IndexAnswer {
     /// Answers of several nodes to one question, which wants at most `limit` entries (0 for all). What they say
     /// of cardinality is for a [`CardinalityMerger`](super::CardinalityMerger) instead.
@@ -176,8 +174,6 @@ fn sort_some<T: Ord>(list: &mut Vec<T>, limit: usize) {
         list.truncate(limit);
     }
 }
-
-// === impl NodeError ===
 
 impl NodeError {
     /// What the user is told if nothing helps.

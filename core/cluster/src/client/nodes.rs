@@ -32,8 +32,6 @@ pub(super) struct Peer {
     address: String,
 }
 
-// === impl Nodes ===
-
 impl Nodes {
     pub(super) fn new(local: Option<(u64, Arc<dyn IngesterNode>)>, dialer: Dialer) -> Self {
         let local = local.map(|(id, node)| {

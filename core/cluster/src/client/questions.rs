@@ -21,8 +21,6 @@ type AnswerFn = dyn Fn(Bytes) -> BoxFuture<'static, Result<Bytes, Failure>> + Se
 #[derive(Clone, Default)]
 pub(super) struct Answerer(Arc<OnceLock<Box<AnswerFn>>>);
 
-// === impl Answerer ===
-
 impl Answerer {
     /// Has `answer` answer from now on. The first one stays: a process has one of each kind.
     pub(super) fn answer_with(

@@ -49,8 +49,6 @@ pub struct SourceResolution {
 #[derive(Debug, Default)]
 pub struct Omissions(Mutex<Vec<(PartitionId, Failure)>>);
 
-// === impl Consistency ===
-
 impl FromStr for Consistency {
     type Err = ConsistencyError;
 
@@ -64,16 +62,12 @@ impl FromStr for Consistency {
     }
 }
 
-// === impl SourceResolution ===
-
 impl Default for SourceResolution {
     /// As coarsely as results stay exact.
     fn default() -> Self {
         Self { coarsest: Tier::OneDay, is_fast: false }
     }
 }
-
-// === impl Omissions ===
 
 impl Omissions {
     /// Writes down that an answer lacks `partitions`.

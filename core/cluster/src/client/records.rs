@@ -94,8 +94,6 @@ struct Follower {
     news: Option<RecordNews>,
 }
 
-// === impl RecordsClient ===
-
 impl RecordsClient {
     /// Makes `call` at the leader. It must be safe to repeat.
     ///
@@ -165,8 +163,6 @@ impl Records for RecordsClient {
         events.boxed()
     }
 }
-
-// === impl Follower ===
 
 impl Follower {
     /// The next event that changes something.

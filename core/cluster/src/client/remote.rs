@@ -44,8 +44,6 @@ struct RunReplies {
     replies: Streaming<pb::RunReply>,
 }
 
-// === impl RemoteNode ===
-
 impl RemoteNode {
     /// Node `id` of `cluster`, which `channel` leads to.
     #[must_use]
@@ -144,8 +142,6 @@ impl IngesterNode for RemoteNode {
         Some(Arc::new(self.records.clone()))
     }
 }
-
-// === impl RunReplies ===
 
 impl RunReplies {
     /// The next message; `None` after every partition has said everything.

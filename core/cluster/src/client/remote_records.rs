@@ -32,8 +32,6 @@ pub(super) struct RemoteRecords {
 /// A stream with a name: in the future of a call, the compiler does not see how long a bare trait object lives.
 struct Requests(BoxStream<'static, pb::LeaseRequest>);
 
-// === impl RemoteRecords ===
-
 impl RemoteRecords {
     /// Those of node `node` of `cluster`, which `channel` leads to.
     pub(super) fn new(node: u64, cluster: ClusterId, channel: Channel) -> Self {

@@ -38,8 +38,6 @@ struct Tripped {
     topology: Arc<Topology>,
 }
 
-// === impl RetryBudget ===
-
 impl RetryBudget {
     /// A full one.
     pub(super) const fn new() -> Self {
@@ -62,8 +60,6 @@ impl RetryBudget {
         is_enough
     }
 }
-
-// === impl CircuitBreaker ===
 
 impl CircuitBreaker {
     /// Whether the node is worth a call again.

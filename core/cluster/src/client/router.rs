@@ -52,16 +52,12 @@ pub(super) struct Routed<T> {
     refusal: Option<Failure>,
 }
 
-// === impl Routed ===
-
 impl<T> Routed<T> {
     /// Why the answers lack some partitions.
     pub(super) fn failure(&self) -> Failure {
         self.refusal.clone().unwrap_or_else(|| no_leader(&self.lacking))
     }
 }
-
-// === impl PartitionRouter ===
 
 impl PartitionRouter {
     pub(super) const fn new(topology: TopologyWatch, nodes: Nodes, timeout: Duration) -> Self {

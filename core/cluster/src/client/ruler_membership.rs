@@ -84,8 +84,6 @@ struct Session {
     known_list: u64,
 }
 
-// === impl RulerMembership ===
-
 impl RulerMembership {
     /// Has the ruler `name` of this process take part from now on: it should be ready to work. After a restart it mostly gets
     /// its units back by its name.
@@ -163,8 +161,6 @@ impl RulerLease for RulerMembership {
         self.client.ask_rulers(&self.name, question).await
     }
 }
-
-// === impl Member ===
 
 impl Member {
     async fn run(mut self) {

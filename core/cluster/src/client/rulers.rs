@@ -20,8 +20,6 @@ use crate::records::RulerLease;
 /// How long the leader may take to ask all rulers. It waits for less.
 const ANSWERS_TIMEOUT: Duration = Duration::from_secs(8);
 
-// === impl RecordsClient ===
-
 impl RecordsClient {
     /// Asks all rulers but the one called `name`.
     pub(super) async fn ask_rulers(

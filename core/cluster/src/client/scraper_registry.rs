@@ -69,8 +69,6 @@ struct RemoteRegistry(Calls<Channel>);
 /// A stream with a name: in the future of a call, the compiler does not see how long a bare trait object lives.
 struct Requests(BoxStream<'static, pb::EnlistRequest>);
 
-// === impl ScrapersClient ===
-
 impl ScrapersClient {
     /// A client that follows `topology`. `local` is this node with its id, if it is one; `dialer` reaches the others.
     #[must_use]

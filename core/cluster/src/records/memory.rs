@@ -43,8 +43,6 @@ struct Follower {
     known: Option<u64>,
 }
 
-// === impl MemoryRecords ===
-
 impl Default for MemoryRecords {
     fn default() -> Self {
         Self(Arc::new(Shared {
@@ -141,8 +139,6 @@ impl RulerLease for MemoryRecords {
         Vec::new()
     }
 }
-
-// === impl Follower ===
 
 impl Follower {
     async fn next(mut self) -> Option<(RecordEvent, Self)> {

@@ -19,8 +19,6 @@ pub struct HaPairsService {
     topology: TopologyWatch,
 }
 
-// === impl HaPairsService ===
-
 impl HaPairsService {
     /// A service to be mounted with [`chassis::grpc::mount`]. `topology` tells which cluster it belongs to.
     #[must_use]

@@ -34,8 +34,6 @@ pub struct RecordsService {
     topology: TopologyWatch,
 }
 
-// === impl RecordsService ===
-
 impl RecordsService {
     /// A service to be mounted with [`chassis::grpc::mount`]. `topology` tells which cluster it belongs to, and who leads what
     /// the node does not.

@@ -17,8 +17,6 @@ use crate::client::questions::MESSAGE_BYTES_MAX;
 #[derive(Debug, Clone)]
 pub struct ScrapersService(Arc<dyn ScraperRegistry>);
 
-// === impl ScrapersService ===
-
 impl ScrapersService {
     /// A service to be mounted with [`chassis::grpc::mount`].
     #[must_use]

@@ -83,8 +83,6 @@ pub(crate) fn decode_units(list: pb::UnitList) -> BTreeMap<Arc<str>, u64> {
     list.units.into_iter().map(|unit| (unit.key.into(), unit.term)).collect()
 }
 
-// === impl Pages ===
-
 impl Iterator for Pages {
     type Item = pb::RecordPage;
 
@@ -109,8 +107,6 @@ impl Iterator for Pages {
         Some(pb::RecordPage { puts, deletes, revision, is_all, has_more })
     }
 }
-
-// === impl RecordPageReader ===
 
 impl RecordPageReader {
     /// Takes the next piece. Returns the news once it is complete.

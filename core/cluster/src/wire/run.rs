@@ -162,8 +162,6 @@ pub(super) fn pieces(
     })
 }
 
-// === impl RunReplyDecoder ===
-
 impl RunReplyDecoder {
     /// A decoder for `partitions`, which run `fragment` for a caller that has `known`, if it caches answers.
     ///
@@ -214,8 +212,6 @@ impl RunReplyDecoder {
     }
 }
 
-// === impl PartitionReply ===
-
 impl PartitionReply {
     fn take(
         &mut self,
@@ -265,8 +261,6 @@ impl PartitionReply {
         }
     }
 }
-
-// === impl RosterPart ===
 
 impl RosterPart {
     fn add(&mut self, piece: pb::Roster) -> Result<(), MessageError> {

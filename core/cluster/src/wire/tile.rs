@@ -65,8 +65,6 @@ pub(super) fn decode_tile(
     RecordBatch::try_new(SchemaRef::clone(schema), columns).map_err(|e| damaged(&e))
 }
 
-// === impl Parts ===
-
 impl Parts {
     /// The next array, with those inside it; they lie one behind the other in that order.
     fn array(&mut self, field: &Field) -> Result<ArrayData, MessageError> {

@@ -63,8 +63,6 @@ struct Follower {
     answers: bool,
 }
 
-// === impl Group ===
-
 impl<M: Machine> Group<M> {
     /// Looks how the followers get on; whoever looks after the group does so all the time. A silent node is waited for
     /// `replace_after`.
@@ -101,8 +99,6 @@ impl<M: Machine> Group<M> {
     }
 }
 
-// === impl FollowerLags ===
-
 impl FollowerLags {
     /// Takes note of all `followers`, now that so many entries are `committed`.
     fn look(
@@ -132,8 +128,6 @@ impl FollowerLags {
         self.stragglers = late.map(|(replica, _)| *replica).collect();
     }
 }
-
-// === impl CatchUp ===
 
 impl CatchUp {
     /// Whether the follower is not there yet, and gets what it lacks in the same way as before.

@@ -13,8 +13,6 @@ use super::stop::RELEASE_TIMEOUT;
 use super::{Group, GroupError};
 use crate::election::{ElectionTimeout, is_turn};
 
-// === impl Group ===
-
 impl<M: Machine> Group<M> {
     /// Why the replica has stopped although nobody told it to, if it has.
     #[must_use]

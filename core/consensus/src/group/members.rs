@@ -36,8 +36,6 @@ pub struct Members {
     pub is_proposed: bool,
 }
 
-// === impl Members ===
-
 impl Members {
     pub(crate) fn of(membership: &StoredMembership) -> Self {
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
@@ -61,8 +59,6 @@ impl Members {
         self.voters.get(&replica).or_else(|| self.learners.get(&replica)).copied()
     }
 }
-
-// === impl Group ===
 
 impl<M: Machine> Group<M> {
     /// Who belongs to the group.

@@ -12,8 +12,6 @@ use crate::raft_log::commands::LoggedCommands;
 /// Entries that a follower may lack although it keeps up: about what a busy group logs in a second.
 const LAG_MAX: u64 = 1_000;
 
-// === impl Group ===
-
 impl<M: Machine> Group<M> {
     /// The replicas that lack more than what is just on its way to them. None unless this one leads.
     pub fn lagging(&self) -> Vec<u64> {

@@ -64,8 +64,6 @@ pub(super) struct Run {
     pub(super) storage_use: watch::Receiver<()>,
 }
 
-// === impl Run ===
-
 impl Run {
     /// Begins one. Nobody else MUST run the replica.
     ///

@@ -46,8 +46,6 @@ pub struct ReplicaStatus {
     pub matched: Option<BTreeMap<u64, Option<EntryId>>>,
 }
 
-// === impl Group ===
-
 impl<M: Machine> Group<M> {
     /// What the replica says of itself at this moment.
     #[must_use]
@@ -70,8 +68,6 @@ impl<M: Machine> Group<M> {
     }
 }
 
-// === impl Candidate ===
-
 impl From<LeaderId> for Candidate {
     fn from(LeaderId { term, node_id }: LeaderId) -> Self {
         Self { term, replica: node_id }
@@ -83,8 +79,6 @@ impl fmt::Display for Candidate {
         write!(f, "replica {} in term {}", self.replica, self.term)
     }
 }
-
-// === impl EntryId ===
 
 impl From<LogId> for EntryId {
     fn from(LogId { leader_id, index }: LogId) -> Self {

@@ -13,8 +13,6 @@ use super::Group;
 /// How long a stop waits for them.
 pub(super) const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
-// === impl Group ===
-
 impl<M: Machine> Group<M> {
     /// Stops the replica; what it acknowledged is on disk. Mostly nothing of it holds the storage any more:
     /// [`Group::storage_use`] tells.

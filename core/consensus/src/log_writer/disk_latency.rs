@@ -48,8 +48,6 @@ struct SyncTimes {
     avoids_leading_until: Option<Instant>,
 }
 
-// === impl DiskLatency ===
-
 impl DiskLatency {
     /// A sync begins, unless it has already.
     pub(crate) fn begin(&self, now: Instant) {

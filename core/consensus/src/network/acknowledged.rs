@@ -26,8 +26,6 @@ struct Acknowledgements {
     reverted: BTreeSet<u64>,
 }
 
-// === impl Acknowledged ===
-
 impl Acknowledged {
     /// The replica leads by `vote`. What it heard as the leader of an earlier term does not count any more.
     pub(super) fn lead_by(&self, vote: &Vote) {

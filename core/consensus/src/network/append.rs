@@ -54,8 +54,6 @@ pub(crate) struct SendWindow(Arc<Semaphore>);
 /// The room that each unanswered request takes, on its call and to its node; the oldest comes first.
 type Unanswered = Arc<Mutex<VecDeque<[OwnedSemaphorePermit; 2]>>>;
 
-// === impl SendWindow ===
-
 impl SendWindow {
     /// An empty one.
     pub(crate) fn new() -> Self {

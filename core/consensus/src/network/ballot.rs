@@ -24,8 +24,6 @@ struct Count {
     granted: usize,
 }
 
-// === impl Ballots ===
-
 impl Ballots {
     /// The replica asks one more voter for `vote`.
     pub(super) fn ask(&self, vote: &Vote) -> Ballot {
@@ -39,8 +37,6 @@ impl Ballots {
         ballot
     }
 }
-
-// === impl Ballot ===
 
 impl Ballot {
     /// Counts a vote that was granted. Tells whether it makes the majority.

@@ -50,8 +50,6 @@ where
     ))
 }
 
-// === impl Pace ===
-
 impl Pace {
     fn note_entries(&mut self, now: Instant) {
         self.is_busy = self.last.replace(now).is_some_and(|last| now - last <= HOLD);

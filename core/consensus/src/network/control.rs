@@ -48,8 +48,6 @@ struct PendingCall<'a> {
     number: u64,
 }
 
-// === impl ControlStream ===
-
 impl ControlStream {
     /// Begins to connect.
     pub(crate) fn open(channel: Channel, tasks: &Tasks) -> Self {
@@ -82,8 +80,6 @@ impl ControlStream {
         answer.await.map_err(|_| StreamLost)
     }
 }
-
-// === impl PendingCall ===
 
 impl Drop for PendingCall<'_> {
     fn drop(&mut self) {

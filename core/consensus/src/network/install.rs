@@ -33,8 +33,6 @@ const BYTES_PER_S: f64 = (64 << 20) as f64;
 #[derive(Debug, Clone)]
 pub(crate) struct SendRate(Arc<Mutex<Instant>>);
 
-// === impl SendRate ===
-
 impl SendRate {
     /// A limit of which nothing is used yet.
     pub(crate) fn new() -> Self {

@@ -45,8 +45,6 @@ struct Cached {
     bytes: usize,
 }
 
-// === impl EntryCache ===
-
 impl EntryCache {
     /// An empty cache that shares `budget` with those of other groups.
     pub(super) fn new(budget: Arc<CacheBudget>, applied: AppliedEnd) -> Self {
@@ -123,15 +121,11 @@ impl Drop for EntryCache {
     }
 }
 
-// === impl CacheBudget ===
-
 impl CacheBudget {
     fn release(&self, cached: Option<&Cached>) {
         self.0.fetch_sub(cached.map_or(0, |cached| cached.bytes), Ordering::Relaxed);
     }
 }
-
-// === impl AppliedEnd ===
 
 impl AppliedEnd {
     /// Notes that `index` and everything before it is applied.

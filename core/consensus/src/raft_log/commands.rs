@@ -29,8 +29,6 @@ pub struct LoggedCommands {
 #[derive(Debug, Clone)]
 pub(crate) struct CommandReader(Weak<Shared>);
 
-// === impl GroupLog ===
-
 impl GroupLog {
     /// Reads its commands, and does not hold it.
     pub(crate) fn command_reader(&self) -> CommandReader {
@@ -63,8 +61,6 @@ impl CommandLog for GroupLog {
         Ok(())
     }
 }
-
-// === impl CommandReader ===
 
 impl CommandReader {
     /// What was applied from entry `from` on: about `bytes`, and at least one entry. Nothing if the log has been cut behind

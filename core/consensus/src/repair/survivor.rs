@@ -23,8 +23,6 @@ pub struct Survivor {
     ops: Vec<LogOp>,
 }
 
-// === impl Survivor ===
-
 impl Survivor {
     /// A node that is the first of a new cluster. Groups that it has nothing of begin anew.
     #[must_use]

@@ -57,15 +57,11 @@ struct Trio {
     nodes: Vec<Node>,
 }
 
-// === impl Disk ===
-
 impl Disk {
     fn log(&self) -> Arc<dyn LogStore> {
         Arc::<MemoryLog>::clone(&self.log)
     }
 }
-
-// === impl Node ===
 
 impl Node {
     async fn start(node: u64) -> Self {
@@ -129,8 +125,6 @@ fn introduce(nodes: &[Node]) {
         nodes.iter().for_each(|other| node.meet(other));
     }
 }
-
-// === impl Trio ===
 
 impl Trio {
     async fn form() -> Self {

@@ -30,8 +30,6 @@ struct Gate {
     flush_failure: Option<StorageError>,
 }
 
-// === impl HeldState ===
-
 impl HeldState {
     /// Lets everything through to `inner`, for now.
     #[must_use]

@@ -34,8 +34,6 @@ struct LogImage {
     marks: BTreeMap<(GroupId, Mark), Vec<u8>>,
 }
 
-// === impl MemoryLog ===
-
 impl MemoryLog {
     /// Loses everything that was written after the last sync.
     pub fn crash(&self) {
@@ -122,8 +120,6 @@ impl LogStore for MemoryLog {
         self.sync()
     }
 }
-
-// === impl LogImage ===
 
 impl LogImage {
     fn apply(&mut self, op: &LogOp) {

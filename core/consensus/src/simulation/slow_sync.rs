@@ -15,8 +15,6 @@ pub struct SlowSync {
     delay: Duration,
 }
 
-// === impl SlowSync ===
-
 impl SlowSync {
     /// Delays the syncs of `inner` by `delay`.
     #[must_use]

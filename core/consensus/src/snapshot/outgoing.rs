@@ -22,8 +22,6 @@ pub(super) struct OutgoingSnapshot {
     since: Instant,
 }
 
-// === impl Checkpoints ===
-
 impl Checkpoints {
     /// As [`Checkpoints::view`], of a checkpoint that covers `covers`. As long as the view is there, the entries behind
     /// that are.

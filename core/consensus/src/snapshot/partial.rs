@@ -42,8 +42,6 @@ pub(super) struct PartialSnapshot {
     pub(super) since: Instant,
 }
 
-// === impl Checkpoints ===
-
 impl Checkpoints {
     /// What is left of the last checkpoint that `sender` began to send.
     pub(crate) fn kept_of(&self, sender: u64) -> Option<KeptRows> {
@@ -122,8 +120,6 @@ impl Checkpoints {
         }
     }
 }
-
-// === impl PartialSnapshot ===
 
 impl PartialSnapshot {
     fn is_old(&self) -> bool {

@@ -11,8 +11,6 @@ use super::Checkpoints;
 #[derive(Debug)]
 pub(crate) struct InstallProgress(Arc<Checkpoints>);
 
-// === impl Checkpoints ===
-
 impl Checkpoints {
     /// Begins to count what comes.
     pub(crate) fn begin_install(self: &Arc<Self>) -> InstallProgress {
@@ -33,8 +31,6 @@ impl Checkpoints {
         }
     }
 }
-
-// === impl InstallProgress ===
 
 impl Drop for InstallProgress {
     fn drop(&mut self) {

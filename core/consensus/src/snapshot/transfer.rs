@@ -101,8 +101,6 @@ struct RowPacker<'a> {
     take: &'a mut dyn FnMut(Piece) -> ControlFlow<()>,
 }
 
-// === impl SnapshotView ===
-
 impl SnapshotView {
     /// Where its rows stand.
     pub(crate) const fn stid(&self) -> u64 {
@@ -158,8 +156,6 @@ impl SnapshotView {
     }
 }
 
-// === impl RowPacker ===
-
 impl RowPacker<'_> {
     fn add(&mut self, column: Column, key: &[u8], value: &[u8]) -> ControlFlow<()> {
         if column != self.column || self.rows.len() >= PIECE_BYTES {
@@ -185,8 +181,6 @@ impl RowPacker<'_> {
         (self.take)(Piece::Rows(SnapshotRows { column, rows, checksum, before }))
     }
 }
-
-// === impl SnapshotReceiver ===
 
 impl SnapshotReceiver {
     /// Begins to receive what `head` announces, for the replica of `checkpoints`. Blocks.

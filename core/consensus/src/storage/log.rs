@@ -141,8 +141,6 @@ pub trait LogStore: LogRead {
     fn flush(&self) -> Result<(), StorageError>;
 }
 
-// === impl Mark ===
-
 impl Mark {
     /// The last byte of the mark's key.
     pub(crate) const fn tag(self) -> u8 {
@@ -157,8 +155,6 @@ impl Mark {
         }
     }
 }
-
-// === impl LogOp ===
 
 impl LogOp {
     /// How many entries it stores.

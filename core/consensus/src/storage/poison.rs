@@ -25,8 +25,6 @@ pub(crate) struct Poison {
     count: AtomicU64,
 }
 
-// === impl Poison ===
-
 impl Poison {
     /// Puts copies into `folder`, which is made when there is one.
     pub(crate) const fn kept_in(folder: PathBuf) -> Self {

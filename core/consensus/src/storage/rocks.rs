@@ -45,8 +45,6 @@ const NO_ROOM: &str = "No space left on device";
 #[derive(Clone)]
 pub(crate) struct BlockCache(Cache);
 
-// === impl BlockCache ===
-
 impl BlockCache {
     /// An empty cache.
     pub(crate) fn new() -> Self {

@@ -39,8 +39,6 @@ pub(crate) fn set(name: &str, text: &str) -> Bytes {
     Bytes::from(format!("{name}={text}"))
 }
 
-// === impl Records ===
-
 impl Records {
     /// Those that stand under `stid`.
     pub(crate) fn restore(stid: u64, store: Arc<dyn StateStore>) -> Result<Self, StorageError> {

@@ -64,8 +64,6 @@ struct Server {
     headers: HeaderMap,
 }
 
-// === impl ConsulServices ===
-
 impl ConsulServices {
     pub(crate) fn new(settings: &Http<Consul>, environment: &Environment) -> Result<Self, String> {
         let (settings, mut client) = (settings.own.clone(), settings.inline.clone());
@@ -275,8 +273,6 @@ fn add_given(url: &mut Url, name: &str, value: Option<&String>) {
         url.query_pairs_mut().append_pair(name, value);
     }
 }
-
-// === impl Server ===
 
 impl Server {
     fn new(settings: &Consul) -> Result<Self, String> {

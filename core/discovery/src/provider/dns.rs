@@ -25,8 +25,6 @@ pub(crate) struct DnsNames {
     resolver: Resolver,
 }
 
-// === impl DnsNames ===
-
 impl DnsNames {
     pub(crate) fn new(settings: &Dns) -> Self {
         let record_type = match settings.r#type.as_deref().map(str::to_ascii_uppercase).as_deref() {

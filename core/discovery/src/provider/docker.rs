@@ -30,8 +30,6 @@ pub(crate) struct DockerContainers {
     timeout: Duration,
 }
 
-// === impl DockerContainers ===
-
 impl DockerContainers {
     pub(crate) fn new(
         settings: &Http<Docker>,

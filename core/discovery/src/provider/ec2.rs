@@ -36,8 +36,6 @@ pub(crate) struct Ec2Instances {
     zones: Option<HashMap<String, String>>,
 }
 
-// === impl Ec2Instances ===
-
 impl Ec2Instances {
     /// # Errors
     /// When the HTTP client's settings do not work.

@@ -49,8 +49,6 @@ struct Read {
     unlisted: Vec<String>,
 }
 
-// === impl FileLists ===
-
 impl FileLists {
     pub(crate) fn new(settings: &File) -> Self {
         let interval = period(settings.refresh_interval, Duration::from_secs(300));
@@ -107,8 +105,6 @@ fn update(groups: &GroupSender, known: &mut BTreeMap<PathBuf, usize>, read: Read
 fn source(path: &Path, i: usize) -> String {
     format!("{}:{i}", path.display())
 }
-
-// === impl Reader ===
 
 impl Reader {
     fn new(patterns: Vec<String>, changed: &Arc<Notify>) -> Self {

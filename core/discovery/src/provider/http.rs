@@ -25,8 +25,6 @@ pub(crate) struct HttpLists {
     interval: Duration,
 }
 
-// === impl HttpLists ===
-
 impl HttpLists {
     pub(crate) fn new(
         settings: &Http<HttpList>,

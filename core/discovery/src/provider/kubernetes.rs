@@ -90,8 +90,6 @@ struct Uses {
     seen: HashMap<Arc<str>, HashSet<ObjectId>>,
 }
 
-// === impl KubernetesTargets ===
-
 impl KubernetesTargets {
     /// # Errors
     /// When the section's login does not work on this machine.
@@ -186,8 +184,6 @@ impl Provider for KubernetesTargets {
     }
 }
 
-// === impl Scope ===
-
 impl<T: TargetObject> Scope<T> {
     async fn follow(mut self, groups: &GroupSender) {
         let mut changed = HashSet::new();
@@ -230,8 +226,6 @@ impl<T: TargetObject> Scope<T> {
         self.uses.set(key, lookup.into_seen());
     }
 }
-
-// === impl Uses ===
 
 impl Uses {
     /// Says what a group has looked at this time.

@@ -76,8 +76,6 @@ fn put_labels<'a>(out: &mut MessageWriter, labels: &'a Labels, symbols: &mut Sym
     out.packed(1, numbers.into_iter());
 }
 
-// === impl Symbols ===
-
 impl<'a> Symbols<'a> {
     fn new() -> Self {
         Self { texts: vec![""], numbers: HashMap::from([("", 0)]) }

@@ -14,8 +14,6 @@ enum WireType {
 #[derive(Debug, Default)]
 pub(super) struct MessageWriter(pub(super) Vec<u8>);
 
-// === impl MessageWriter ===
-
 impl MessageWriter {
     fn key(&mut self, field: u32, wire_type: WireType) {
         put_uvarint(&mut self.0, u64::from(field << 3 | wire_type as u32));

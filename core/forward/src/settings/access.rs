@@ -38,8 +38,6 @@ pub(crate) struct StorageAccess {
     sigv4: Option<SigV4>,
 }
 
-// === impl StorageAccess ===
-
 impl StorageAccess {
     /// # Errors
     /// When the section asks for a login that Varve cannot have.

@@ -48,8 +48,6 @@ struct Server {
     requests: mpsc::Sender<Received>,
 }
 
-// === impl Receiver ===
-
 impl Receiver {
     /// Answers the first requests as told, and takes all others.
     pub(super) async fn start(answers: &[Answer], context: &Context) -> Self {
@@ -91,8 +89,6 @@ async fn answer(
         Some(Answer::Never) => std::future::pending().await,
     }
 }
-
-// === impl Received ===
 
 impl Received {
     pub(super) fn header(&self, name: &str) -> &str {

@@ -98,8 +98,6 @@ pub(super) async fn report(keys: &str, replies: impl IntoIterator<Item = Reply>)
     }
 }
 
-// === impl Report ===
-
 impl Report {
     /// The server had the first batch at once.
     pub(super) fn is_taken(&self) -> bool {
@@ -133,16 +131,12 @@ impl Report {
     }
 }
 
-// === impl Asked ===
-
 impl Asked {
     pub(super) fn header(&self, name: &str) -> &str {
         let mut lines = self.head.lines().filter_map(|line| line.split_once(": "));
         lines.find(|(known, _)| known.eq_ignore_ascii_case(name)).map_or("", |(_, value)| value)
     }
 }
-
-// === impl Server ===
 
 impl Network for Server {
     fn listen(

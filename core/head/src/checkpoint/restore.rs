@@ -269,8 +269,6 @@ fn page_number(key: &[u8]) -> Result<u32, RecordError> {
     number.ok_or(RecordError::Malformed("its key is cut"))
 }
 
-// === impl Reader ===
-
 impl Reader<'_> {
     /// Shows `read` every record of the replica in one column; `what` names them in an error.
     fn all(

@@ -87,8 +87,6 @@ struct Wanted<'a> {
     closed: &'a ClosedDays,
 }
 
-// === impl Head ===
-
 impl Head {
     /// What is closed at this moment.
     #[must_use]
@@ -217,8 +215,6 @@ impl Head {
     }
 }
 
-// === impl Wanted ===
-
 impl Wanted<'_> {
     /// The keys of the series that are filed under an hour, passing over what lies between refs that are far from each
     /// other. With churn, most series have nothing in most windows: there they are not looked for.
@@ -237,8 +233,6 @@ impl Wanted<'_> {
         (key.first_ms <= self.range.end_ms).then_some(self.series[at].place)
     }
 }
-
-// === impl FoundChunks ===
 
 impl FoundChunks {
     /// Takes what the store has for a key, if it is wanted.

@@ -26,8 +26,6 @@ pub struct ShippedChunks {
     decoder: Decoder,
 }
 
-// === impl ShippedChunks ===
-
 impl ShippedChunks {
     /// Appends the samples in `range` of one series to `block`, ascending, each timestamp once. Does not close the
     /// series there.

@@ -56,8 +56,6 @@ pub(crate) enum WindowChange {
     All,
 }
 
-// === impl ClosedWindows ===
-
 impl Default for ClosedWindows {
     fn default() -> Self {
         Self {

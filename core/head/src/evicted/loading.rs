@@ -21,8 +21,6 @@ pub(crate) struct PairReader<'a> {
     last: Option<((u64, u32), Page)>,
 }
 
-// === impl PairReader ===
-
 impl<'a> PairReader<'a> {
     pub(crate) const fn new(head: &'a Head) -> Self {
         Self { head, last: None }
@@ -58,8 +56,6 @@ impl<'a> PairReader<'a> {
     }
 }
 
-// === impl Head ===
-
 impl Head {
     /// The state, with the page of `series` in memory.
     ///
@@ -79,8 +75,6 @@ impl Head {
         Ok(RwLockWriteGuard::downgrade(state))
     }
 }
-
-// === impl State ===
 
 impl State {
     /// A page as it is now, in memory or not; `None` if it has no series.

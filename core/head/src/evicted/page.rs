@@ -35,8 +35,6 @@ pub(crate) struct EvictedPage {
     loaded: OnceLock<Box<Page>>,
 }
 
-// === impl EvictedPage ===
-
 impl EvictedPage {
     pub(super) fn of(number: u32, page: &Page) -> Self {
         let mut evicted = Self {

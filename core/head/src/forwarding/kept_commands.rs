@@ -54,8 +54,6 @@ pub(crate) struct KeptCommands {
     is_swept: bool,
 }
 
-// === impl KeptCommands ===
-
 impl Default for KeptCommands {
     fn default() -> Self {
         let (entries, gone) = (VecDeque::new(), Vec::new());
@@ -164,8 +162,6 @@ impl KeptCommands {
         self.is_stored = is_on || !self.entries.is_empty();
     }
 }
-
-// === impl State ===
 
 impl State {
     /// Puts how far remote storages have got, and which commands are kept for them.

@@ -47,8 +47,6 @@ struct FrameReader<'a> {
     newest: Option<HashMap<ForwardedSeries, Option<usize>>>,
 }
 
-// === impl ForwardedCommand ===
-
 impl ForwardedCommand {
     /// What it has stored, frame by frame.
     #[must_use]
@@ -67,8 +65,6 @@ impl ForwardedCommand {
         read.collect()
     }
 }
-
-// === impl FrameReader ===
 
 impl<'a> FrameReader<'a> {
     fn read(frame: &FrameView<'_>, unstored: &'a [u32]) -> Vec<ForwardedSample<ForwardedSeries>> {

@@ -33,8 +33,6 @@ pub(crate) struct UnstoredSamples {
     size: usize,
 }
 
-// === impl UnstoredSamples ===
-
 impl UnstoredSamples {
     /// Notes what became of the frames of one command.
     pub(crate) fn note(&mut self, entry: u64, applied: &mut [AppliedFrame]) {

@@ -21,8 +21,6 @@ pub(crate) struct Postings {
     distances: Option<Box<Vec<u8>>>,
 }
 
-// === impl Postings ===
-
 impl Postings {
     /// The number of refs.
     pub(crate) const fn len(&self) -> u32 {

@@ -34,8 +34,6 @@ struct Entry {
     users: u32,
 }
 
-// === impl Symbols ===
-
 impl Symbols {
     /// The symbol of `text`, if there is one.
     pub(crate) fn find(&self, text: &str) -> Option<Symbol> {

@@ -41,8 +41,6 @@ struct Frames<'a> {
     done: Vec<Bytes>,
 }
 
-// === impl SeriesCopy ===
-
 impl SeriesCopy {
     /// Begins to copy a series as it is now; `None` when it is gone.
     ///
@@ -97,8 +95,6 @@ impl SeriesCopy {
         Ok(Some(frames.finish()))
     }
 }
-
-// === impl Frames ===
 
 impl<'a> Frames<'a> {
     fn new(tenant: &TenantId, labels: &'a Labels) -> Self {

@@ -29,8 +29,6 @@ struct OlderSamples {
     starts: Vec<StartRun>,
 }
 
-// === impl OlderSamples ===
-
 impl OlderSamples {
     /// Adds a sample that is newer than those before; its start is 0 when it is not known.
     fn push(&mut self, sample: LateSample, start_ms: TimestampMs) {
@@ -47,8 +45,6 @@ impl OlderSamples {
         }
     }
 }
-
-// === impl State ===
 
 impl State {
     /// Stores what a frame has that its series lack.

@@ -58,8 +58,6 @@ struct Chunk {
     bytes: Range<usize>,
 }
 
-// === impl Chunks ===
-
 impl Chunks {
     /// Gathers the chunks that may have samples in the snapshot. `false` when some lie beyond `reach`: what was
     /// gathered is of no use then.

@@ -55,8 +55,6 @@ struct GatheredHistogram {
     part: u32,
 }
 
-// === impl Decoder ===
-
 impl Default for Decoder {
     fn default() -> Self {
         Self {

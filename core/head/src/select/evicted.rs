@@ -38,8 +38,6 @@ pub(crate) struct EvictedSelection<'a> {
 pub(crate) type SeriesVisitor<'a> =
     dyn FnMut(&State, SelectedSeries, &[u32]) -> Result<(), OpError> + 'a;
 
-// === impl EvictedSelection ===
-
 impl<'a> EvictedSelection<'a> {
     /// The series in `range` that any of `searches` finds in `state`, the head's.
     pub(crate) fn new(

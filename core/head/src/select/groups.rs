@@ -41,8 +41,6 @@ pub(crate) struct Groups<'a> {
     buffer: Vec<u8>,
 }
 
-// === impl Groups ===
-
 impl<'a> Groups<'a> {
     pub(crate) fn new(grouping: &'a Grouping, drops_name: bool) -> Self {
         Self {

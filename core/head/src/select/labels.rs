@@ -233,8 +233,6 @@ fn too_many_series(bytes_max: usize) -> OpError {
     OpError::new(FailureKind::Execution, "err-varve-query-memory", message)
 }
 
-// === impl Texts ===
-
 impl Texts {
     fn add(&mut self, text: &str) {
         if !self.found.contains(text) {

@@ -57,8 +57,6 @@ pub(crate) fn name_values(matchers: &[Matcher]) -> bool {
     matchers.iter().all(|matcher| matcher.op() == MatchOp::Equal && !matcher.matches_empty())
 }
 
-// === impl Search ===
-
 impl Search {
     pub(crate) fn new(state: &State, tenant: &TenantId, matchers: &[Matcher]) -> Self {
         let tenant = state.index.find_tenant(tenant.as_str());
@@ -219,8 +217,6 @@ fn narrow<'a>(
     rest
 }
 
-// === impl PairFilter ===
-
 impl PairFilter {
     fn new(conditions: &[PairCondition]) -> Self {
         let tests = conditions.iter().filter_map(|condition| match condition {
@@ -237,8 +233,6 @@ impl PairFilter {
         self.0.iter().all(|(set, wanted)| pairs.iter().any(|pair| set.has(*pair)) == *wanted)
     }
 }
-
-// === impl PairSet ===
 
 impl PairSet {
     fn new(pairs: &[PairId]) -> Self {

@@ -40,8 +40,6 @@ pub struct RemainingFragment<'a> {
     complete: TimeRange,
 }
 
-// === impl RemainingFragment ===
-
 impl<'a> RemainingFragment<'a> {
     /// Selects what `fragment` needs of `head`, for a caller that has `known`; `None` stands for one that
     /// keeps nothing. [`RemainingFragment::read_evicted`] has to follow before the fragment runs.

@@ -88,8 +88,6 @@ pub(crate) struct ScanSnapshot {
     pub(crate) applied: u64,
 }
 
-// === impl ScanSnapshot ===
-
 impl ScanSnapshot {
     fn new(state: &State, range: TimeRange) -> Self {
         let range = state.held(range);
@@ -100,8 +98,6 @@ impl ScanSnapshot {
         Self { range, closed, applied: state.counters.applied }
     }
 }
-
-// === impl SelectedSeries ===
 
 impl SelectedSeries {
     /// The series at a place of its page, if it may have samples in `range`, which is not empty.
@@ -127,8 +123,6 @@ impl SelectedSeries {
         self.last_ms <= at_ms && self.newest_is_float
     }
 }
-
-// === impl HeadScan ===
 
 impl<'a> HeadScan<'a> {
     /// Starts a scan over `refs`, which `state` has just found.

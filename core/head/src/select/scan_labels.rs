@@ -25,8 +25,6 @@ pub(crate) struct ScanLabels<'a> {
     pairs: Vec<u32>,
 }
 
-// === impl ScanLabels ===
-
 impl<'a> ScanLabels<'a> {
     /// For a scan that begins now, under the head's lock.
     pub(crate) fn new(head: &'a Head) -> Self {

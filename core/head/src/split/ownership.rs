@@ -39,8 +39,6 @@ pub struct CurrentSplit {
     pub split: Split,
 }
 
-// === impl Ownership ===
-
 impl Ownership {
     /// Whether anything is not for this partition.
     const fn is_partial(&self) -> bool {
@@ -108,8 +106,6 @@ impl Ownership {
         })
     }
 }
-
-// === impl State ===
 
 impl State {
     /// Whether `frame` has anything that another partition should get. Then nothing of it is applied, since

@@ -44,8 +44,6 @@ pub struct LabelCardinalityMerger {
     top: usize,
 }
 
-// === impl LabelCardinalityMerger ===
-
 impl LabelCardinalityMerger {
     /// Has counted nothing yet; each name will have its `top` largest values.
     #[must_use]
@@ -76,8 +74,6 @@ impl LabelCardinalityMerger {
     }
 }
 
-// === impl PartialCardinality ===
-
 impl PartialCardinality {
     /// Joins what the partitions of a node have. The answer ends with the first name with which one of theirs does.
     #[must_use]
@@ -97,8 +93,6 @@ impl PartialCardinality {
         values.chain(names).sum::<usize>() as u64
     }
 }
-
-// === impl CountedLabel ===
 
 impl CountedLabel {
     fn new(label: LabelCardinality, top: usize) -> Self {

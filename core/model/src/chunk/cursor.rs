@@ -8,8 +8,6 @@ pub(super) struct Cursor<'a> {
     rest: &'a [u8],
 }
 
-// === impl Cursor ===
-
 impl<'a> Cursor<'a> {
     pub(super) const fn new(rest: &'a [u8]) -> Self {
         Self { rest }

@@ -69,8 +69,6 @@ struct State {
     hint: ResetHint,
 }
 
-// === impl HistogramChunk ===
-
 impl Default for HistogramChunk {
     fn default() -> Self {
         Self { bytes: vec![VERSION, 0, 0], state: State::default() }
@@ -210,8 +208,6 @@ const fn hint_bits(hint: ResetHint) -> u8 {
         ResetHint::Gauge => 3,
     }
 }
-
-// === impl State ===
 
 impl State {
     fn has_layout_of(&self, histogram: &Histogram) -> bool {

@@ -83,8 +83,6 @@ pub struct PendingBytes {
     len: usize,
 }
 
-// === impl XorChunk ===
-
 impl Default for XorChunk {
     fn default() -> Self {
         Self {
@@ -352,8 +350,6 @@ impl XorChunk {
         self.buffer = larger;
     }
 }
-
-// === impl PendingBytes ===
 
 impl PendingBytes {
     /// At most 16 bytes as the word that begins with them.

@@ -13,8 +13,6 @@ use crate::codec::{CodecError, FieldReader};
 use crate::day::Day;
 use crate::series::SeriesRef;
 
-// === impl Closing ===
-
 impl Closing {
     fn encode(self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.entry.to_le_bytes());
@@ -25,8 +23,6 @@ impl Closing {
         Ok(Self { entry: fields.u64()?, before_ms: signed(fields)? })
     }
 }
-
-// === impl Receipt ===
 
 impl Receipt {
     /// Appends it to `out`.
@@ -55,8 +51,6 @@ impl Receipt {
         Ok(Self { merge, generation, day, spans, leaves })
     }
 }
-
-// === impl ClosedDays ===
 
 impl ClosedDays {
     /// Appends them to `out`.

@@ -29,8 +29,6 @@ pub struct FrameBuilder {
     exemplars: Vec<u8>,
 }
 
-// === impl FrameBuilder ===
-
 impl FrameBuilder {
     /// Starts a frame of `tenant`, forgetting what was gathered before.
     pub fn start(&mut self, tenant: &TenantId) {

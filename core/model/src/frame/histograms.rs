@@ -29,8 +29,6 @@ pub struct HistogramRun<'a> {
     pub chunk: &'a [u8],
 }
 
-// === impl HistogramsBuilder ===
-
 impl HistogramsBuilder {
     pub(super) fn clear(&mut self) {
         self.closed.clear();
@@ -79,8 +77,6 @@ impl HistogramsBuilder {
         }
     }
 }
-
-// === impl HistogramRun ===
 
 impl HistogramRun<'_> {
     /// Samples in the chunk, by its own word.

@@ -26,8 +26,6 @@ pub struct Refs<'a> {
     left: usize,
 }
 
-// === impl RefsBuilder ===
-
 impl RefsBuilder {
     #[inline]
     pub(super) fn push(&mut self, raw: u32) {
@@ -75,8 +73,6 @@ impl RefsBuilder {
         (run, len)
     }
 }
-
-// === impl Refs ===
 
 impl<'a> Refs<'a> {
     pub(super) const fn new(section: &'a [u8], samples: usize) -> Self {

@@ -25,8 +25,6 @@ pub struct FrameView<'a> {
     exemplars: &'a [u8],
 }
 
-// === impl FrameView ===
-
 impl<'a> FrameView<'a> {
     /// Checks the shape of `bytes`: every section is whole, runs add up, new refs point into
     /// section A, texts are UTF-8.

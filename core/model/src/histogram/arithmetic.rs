@@ -18,8 +18,6 @@ pub struct CombineWarnings {
     pub bounds_reconciled: bool,
 }
 
-// === impl CombineWarnings ===
-
 impl CombineWarnings {
     /// What either of two combinations gives reason to warn about.
     #[must_use]
@@ -30,8 +28,6 @@ impl CombineWarnings {
         }
     }
 }
-
-// === impl Histogram ===
 
 impl Histogram {
     /// Adds `other`. Empty buckets and adjacent spans may be left: see [`Histogram::compact`].

@@ -18,8 +18,6 @@ pub struct Bucket {
     pub count: f64,
 }
 
-// === impl Histogram ===
-
 impl Histogram {
     /// The upper bound of positive bucket `index`, or of custom bucket `index`.
     #[inline]

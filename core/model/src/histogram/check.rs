@@ -154,8 +154,6 @@ pub enum HistogramError {
     ExponentialBounds,
 }
 
-// === impl SideName ===
-
 impl std::fmt::Display for SideName {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
@@ -165,8 +163,6 @@ impl std::fmt::Display for SideName {
         })
     }
 }
-
-// === impl Histogram ===
 
 impl Histogram {
     /// Checks that spans, counts and bounds fit together and that no count is negative. The count

@@ -52,8 +52,6 @@ pub struct ClassicHistogram {
     sum: f64,
 }
 
-// === impl ClassicHistogram ===
-
 impl ClassicHistogram {
     /// Adds the bucket `le` with the number of observations up to it. A bound that is already
     /// there keeps its count.

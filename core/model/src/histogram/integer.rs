@@ -38,8 +38,6 @@ pub struct IntegerHistogram {
     pub custom_bounds: Arc<[f64]>,
 }
 
-// === impl DeltaSide ===
-
 impl DeltaSide {
     /// Absolute counts, and their sum.
     fn into_side(self, name: SideName) -> Result<(Side, u64), HistogramError> {
@@ -70,8 +68,6 @@ impl DeltaSide {
         Some((Self { spans: side.spans.clone(), deltas }, total))
     }
 }
-
-// === impl IntegerHistogram ===
 
 impl IntegerHistogram {
     /// The same histogram with float counts, which are exact up to 2^53, and at a resolution that is
@@ -107,8 +103,6 @@ impl IntegerHistogram {
         }
     }
 }
-
-// === impl Histogram ===
 
 impl Histogram {
     /// The same histogram with integer counts. Only those have one whose counts are whole, at most

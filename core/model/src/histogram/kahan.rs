@@ -11,8 +11,6 @@ fn add_to(sum: &mut f64, compensation: &mut f64, x: f64) {
     (*sum, *compensation) = add(*sum, *compensation, x);
 }
 
-// === impl Histogram ===
-
 impl Histogram {
     /// A compensation for this histogram: the same layout without any observation.
     #[must_use]

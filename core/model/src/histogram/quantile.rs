@@ -21,8 +21,6 @@ pub enum NanEffect {
     Excluded,
 }
 
-// === impl Histogram ===
-
 impl Histogram {
     /// Mean of the observations.
     #[must_use]
@@ -179,8 +177,6 @@ fn reach(buckets: impl Iterator<Item = Bucket>, rank: f64) -> (Bucket, f64) {
     }
     (last, count)
 }
-
-// === impl Bucket ===
 
 impl Bucket {
     /// Whether 0 is in the bucket or a bound of it.

@@ -4,8 +4,6 @@ use super::arithmetic::shared_bounds;
 use super::side::join;
 use super::{Histogram, ResetHint, Side};
 
-// === impl Histogram ===
-
 impl Histogram {
     /// Whether both hold the same data: numbers by their bits, populated buckets by their indexes.
     /// Hints are not data. Nor are empty buckets: in a chunk of Prometheus' all samples have the same.

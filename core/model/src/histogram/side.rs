@@ -29,8 +29,6 @@ pub(super) struct SideWriter {
     next: i32,
 }
 
-// === impl IndexedBuckets ===
-
 impl<'a> IndexedBuckets<'a> {
     fn new(side: &'a Side) -> Self {
         let first = side.spans.first().copied().unwrap_or_default();
@@ -89,8 +87,6 @@ fn end_of(spans: &[BucketSpan]) -> i32 {
     })
 }
 
-// === impl Merged ===
-
 impl Iterator for Merged<'_> {
     type Item = (i32, f64);
 
@@ -125,8 +121,6 @@ pub(super) const fn coarser_index(index: i32, shift: u32) -> i32 {
     (index.wrapping_sub(1) >> shift).wrapping_add(1)
 }
 
-// === impl SideWriter ===
-
 impl SideWriter {
     pub(super) fn with_capacity(buckets: usize) -> Self {
         let side = Side { spans: Vec::with_capacity(2), counts: Vec::with_capacity(buckets) };
@@ -157,8 +151,6 @@ impl SideWriter {
         self.side
     }
 }
-
-// === impl Side ===
 
 impl Side {
     /// A side with one span of buckets, the first of which has the index `offset`.

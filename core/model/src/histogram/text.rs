@@ -47,8 +47,6 @@ pub struct GoFloat(pub f64);
 #[derive(Debug, Clone, Copy)]
 pub struct OpenMetricsFloat(pub f64);
 
-// === impl Histogram ===
-
 impl FromStr for Histogram {
     type Err = LiteralError;
 
@@ -190,8 +188,6 @@ fn go_list(numbers: &[f64]) -> String {
     format!("[{}]", texts.join(" "))
 }
 
-// === impl GoFloat ===
-
 impl Display for GoFloat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         /// The powers of ten that Go writes without an exponent.
@@ -213,8 +209,6 @@ impl Display for GoFloat {
         write!(f, "{digits}e{sign}{:02}", exponent.unsigned_abs())
     }
 }
-
-// === impl OpenMetricsFloat ===
 
 impl Display for OpenMetricsFloat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -32,8 +32,6 @@ struct Cut {
     is_custom: bool,
 }
 
-// === impl Histogram ===
-
 impl Histogram {
     /// Removes the observations on the other side of `at`. Count and sum become those of the
     /// buckets that are left, unless nothing was removed.
@@ -90,8 +88,6 @@ impl Histogram {
         KeptObservations { count, middle: f64::midpoint(from, to) }
     }
 }
-
-// === impl Cut ===
 
 impl Cut {
     fn rest(self, bucket: &Bucket, is_positive: bool) -> KeptObservations {

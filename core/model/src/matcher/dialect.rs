@@ -65,8 +65,6 @@ fn refusal(reason: &str, culprit: &str) -> String {
     format!("{reason}: `{culprit}`")
 }
 
-// === impl Level ===
-
 impl Level {
     /// Adds a part in which something is repeated so often.
     fn push(&mut self, repeats: u32) {
@@ -83,8 +81,6 @@ impl Level {
         self.repeats.max(self.last.unwrap_or(1))
     }
 }
-
-// === impl Translator ===
 
 impl<'a> Translator<'a> {
     fn run(&mut self) -> Result<(), String> {

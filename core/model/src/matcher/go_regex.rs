@@ -57,8 +57,6 @@ static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(r"\$(?:\$|\{([\pL\p{Nd}_]+)\}|([\pL\p{Nd}_]+))").expect("it is a constant")
 });
 
-// === impl GoRegex ===
-
 impl GoRegex {
     /// Compiles `text`.
     ///
@@ -134,8 +132,6 @@ impl GoRegex {
         }
     }
 }
-
-// === impl GoCaptures ===
 
 impl GoCaptures<'_> {
     /// A template of the same expression with these parts.

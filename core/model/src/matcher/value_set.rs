@@ -63,8 +63,6 @@ struct Reader<'a> {
     room: usize,
 }
 
-// === impl ValueSet ===
-
 impl ValueSet {
     /// The set that `expression` lists, in Go's dialect and matching whole values; `None` when it is no list, or not
     /// valid.
@@ -117,8 +115,6 @@ impl ValueSet {
     }
 }
 
-// === impl DottedMembers ===
-
 impl DottedMembers {
     fn contain(&self, value: &str) -> bool {
         let mut dots = self.dots.iter().peekable();
@@ -128,8 +124,6 @@ impl DottedMembers {
         self.texts.binary_search_by(|member| (**member).cmp(&text)).is_ok()
     }
 }
-
-// === impl Reader ===
 
 impl Reader<'_> {
     /// What stands between two parentheses, or the whole expression.

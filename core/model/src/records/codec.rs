@@ -14,8 +14,6 @@ use bytes::Bytes;
 use super::{Condition, Fence, RecordWrite};
 use crate::codec::{CodecError, FieldReader};
 
-// === impl RecordWrite ===
-
 impl RecordWrite {
     /// Appends the write to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {

@@ -50,8 +50,6 @@ pub enum RecordLimit {
     },
 }
 
-// === impl RecordWrite ===
-
 impl RecordWrite {
     /// Refuses a write that is too large, whatever there is.
     ///
@@ -81,8 +79,6 @@ impl RecordWrite {
         Ok(())
     }
 }
-
-// === impl RecordMap ===
 
 impl RecordMap {
     /// Refuses a write for which there is no room. One that adds nothing always has some.

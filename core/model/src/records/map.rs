@@ -35,8 +35,6 @@ struct Stored {
     revision: u64,
 }
 
-// === impl RecordMap ===
-
 impl RecordMap {
     /// Applies a write at `revision`, which is greater than that of every write before. Returns the keys that have changed.
     ///
@@ -198,8 +196,6 @@ impl RecordMap {
         has_changed.then_some(RecordEvent::Changed { puts, deletes, revision })
     }
 }
-
-// === impl Stored ===
 
 impl Stored {
     fn record(&self, key: &Arc<str>) -> Record {

@@ -157,8 +157,6 @@ fn write() -> impl Strategy<Value = RecordWrite> {
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Naive(BTreeMap<String, (Bytes, u64)>);
 
-// === impl Naive ===
-
 impl Naive {
     fn revision(&self, key: &str) -> u64 {
         self.0.get(key).map_or(0, |(_, revision)| *revision)

@@ -22,8 +22,6 @@ pub struct CutGrid {
     pub width_ms: i64,
 }
 
-// === impl CutGrid ===
-
 impl CutGrid {
     /// The first cut at or after `t`; `None` behind the last one.
     #[must_use]

@@ -15,8 +15,6 @@ pub struct DetailedRollup {
     pub distribution: Option<Arc<Distribution>>,
 }
 
-// === impl DetailedRollup ===
-
 impl DetailedRollup {
     /// About how much memory it takes, in bytes.
     #[must_use]

@@ -44,8 +44,6 @@ pub struct SketchBucket {
     pub count: u32,
 }
 
-// === impl Distribution ===
-
 impl Distribution {
     /// Of values without stale markers.
     #[must_use]
@@ -94,8 +92,6 @@ fn join(mut buckets: Vec<SketchBucket>) -> Vec<SketchBucket> {
     }
     buckets
 }
-
-// === impl SketchBucket ===
 
 impl SketchBucket {
     /// The number of the bucket that has `value`.

@@ -37,8 +37,6 @@ pub struct HistogramRollup {
     pub is_stale: bool,
 }
 
-// === impl HistogramRollup ===
-
 impl HistogramRollup {
     /// Of one sample, which may be a stale marker.
     #[must_use]

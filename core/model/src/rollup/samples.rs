@@ -63,8 +63,6 @@ struct Lanes {
     changes: [u64; LANES],
 }
 
-// === impl Lanes ===
-
 impl Lanes {
     fn of(first: f64, v: &[f64]) -> Self {
         let mut lanes = Self {

@@ -18,8 +18,6 @@ pub struct RolledValues<R> {
     pub rollups: Vec<R>,
 }
 
-// === impl RolledValues ===
-
 impl<R: SampleRollup> RolledValues<R> {
     /// Forgets all rollups and keeps the buffers.
     pub fn clear(&mut self) {

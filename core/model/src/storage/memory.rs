@@ -45,8 +45,6 @@ enum StateOp {
 #[derive(Debug, Default)]
 struct MemoryBatch(Vec<StateOp>);
 
-// === impl MemoryState ===
-
 impl MemoryState {
     /// Loses everything that was written after the last flush.
     pub fn crash(&self) {
@@ -198,8 +196,6 @@ fn apply_state_op(image: &mut StateImage, op: &StateOp) {
         }
     }
 }
-
-// === impl MemoryBatch ===
 
 impl BatchOps for MemoryBatch {
     fn put(&mut self, column: Column, key: &[u8], value: &[u8]) {

@@ -55,8 +55,6 @@ pub fn queries() -> Vec<String> {
     queries
 }
 
-// === impl Demo ===
-
 impl Demo {
     /// An hour that ends shortly before `end_ms`.
     #[must_use]
@@ -84,8 +82,6 @@ impl Demo {
         instances.flat_map(|it| [it.gauges(), it.counters(), it.histograms()].concat()).collect()
     }
 }
-
-// === impl Instance ===
 
 impl Instance {
     fn gauges(self) -> Vec<Series> {

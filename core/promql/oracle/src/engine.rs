@@ -141,8 +141,6 @@ pub const fn is_stale(number: f64) -> bool {
     number.to_bits() == stale_marker().to_bits()
 }
 
-// === impl SampleValue ===
-
 impl SampleValue {
     /// The number, if it is one.
     #[must_use]
@@ -177,8 +175,6 @@ impl From<FloatHistogram> for SampleValue {
         Self::Histogram(Arc::new(histogram))
     }
 }
-
-// === impl QueryRange ===
 
 impl QueryRange {
     /// One time.

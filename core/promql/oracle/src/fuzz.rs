@@ -111,8 +111,6 @@ pub struct Mismatch {
     pub difference: String,
 }
 
-// === impl CaseGenerator ===
-
 impl CaseGenerator {
     /// Cases for engines of that language.
     #[must_use]
@@ -156,8 +154,6 @@ fn query(language: Language) -> BoxedStrategy<TimedQuery> {
         })
         .boxed()
 }
-
-// === impl Fuzzer ===
 
 impl Fuzzer {
     /// Asks everyone every query of a seed, up to the first that one answers otherwise than the oracle.
@@ -253,8 +249,6 @@ fn try_out(
 fn load(engine: &mut dyn Engine, series: &[Series]) -> anyhow::Result<()> {
     engine.clear().and_then(|()| engine.load(series)).map_err(anyhow::Error::msg)
 }
-
-// === impl Mismatch ===
 
 impl Mismatch {
     /// The case as a script that expects what the oracle says.

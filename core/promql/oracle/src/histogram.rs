@@ -82,8 +82,6 @@ pub struct Reconciliation {
 #[error("exponential and custom buckets cannot be combined")]
 pub struct IncompatibleSchemas;
 
-// === impl FloatHistogram ===
-
 impl FloatHistogram {
     /// Whether its bounds are its own.
     #[must_use]

@@ -23,8 +23,6 @@ enum Condition {
     NotLike(Regex),
 }
 
-// === impl LabelSet ===
-
 impl LabelSet {
     /// Labels from pairs in any order.
     pub fn from_pairs<N: AsRef<str>, V: AsRef<str>>(
@@ -107,8 +105,6 @@ pub(crate) fn is_plain_name(name: &str) -> bool {
     let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_';
     name.starts_with(is_letter) && name.chars().all(|c| is_letter(c) || c.is_ascii_digit())
 }
-
-// === impl Matchers ===
 
 impl Matchers {
     /// Compiles the matchers of a selector.

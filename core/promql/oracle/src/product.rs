@@ -43,8 +43,6 @@ struct Unlimited {
     annotations: AnnotationSet,
 }
 
-// === impl LocalEngine ===
-
 impl LocalEngine {
     /// An engine without series.
     #[must_use]

@@ -63,8 +63,6 @@ pub struct ReferenceEngine {
     rounding_seed: Option<u64>,
 }
 
-// === impl ReferenceEngine ===
-
 impl ReferenceEngine {
     /// An evaluator without series.
     #[must_use]

@@ -102,8 +102,6 @@ struct Liar {
     answers: usize,
 }
 
-// === impl Liar ===
-
 impl Engine for Liar {
     fn clear(&mut self) -> Result<(), String> {
         self.honest.clear()

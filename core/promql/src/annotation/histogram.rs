@@ -16,8 +16,6 @@ pub enum Operation {
     Aggregation,
 }
 
-// === impl Operation ===
-
 impl Operation {
     const fn as_str(self) -> &'static str {
         match self {

@@ -15,8 +15,6 @@ pub struct Monotonicity {
     samples: usize,
 }
 
-// === impl Monotonicity ===
-
 impl Monotonicity {
     /// Of one histogram at one time.
     #[must_use]

@@ -12,8 +12,6 @@ const OPERATOR_ANNOTATIONS_MAX: usize = 1_000;
 #[derive(Debug, Default)]
 pub struct AnnotationSet(Mutex<Vec<Annotation>>);
 
-// === impl AnnotationSet ===
-
 impl AnnotationSet {
     /// Keeps `annotation` unless the same was said before, of whatever place, as in Prometheus.
     pub fn add(&self, annotation: Annotation) {

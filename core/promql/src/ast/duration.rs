@@ -56,8 +56,6 @@ pub enum DurationOp {
     MaxOf,
 }
 
-// === impl DurationOp ===
-
 impl DurationOp {
     /// Its spelling.
     #[must_use]

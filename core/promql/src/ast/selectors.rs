@@ -4,8 +4,6 @@ use model::Matcher;
 
 use super::{Expr, ExprKind};
 
-// === impl Expr ===
-
 impl Expr {
     /// The matchers of every selector in the expression, in the order in which they are written.
     #[must_use]

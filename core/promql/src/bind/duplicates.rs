@@ -27,8 +27,6 @@ pub(crate) struct DuplicateMap {
 /// least half full, and its place.
 const SERIES_BYTES: usize = 2 * (size_of::<u32>() + 1) + size_of::<u32>();
 
-// === impl DuplicateMap ===
-
 impl DuplicateMap {
     /// Looks for equal labels in `roster`; `None` when there are none.
     ///

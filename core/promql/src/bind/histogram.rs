@@ -51,8 +51,6 @@ pub(crate) struct Twin {
     pub(crate) classic: u32,
 }
 
-// === impl BucketMap ===
-
 impl BucketMap {
     /// Finds the histograms in `roster`. Metrics of different names are different histograms,
     /// even though the result loses the name. There is a result for each of `variants`, with

@@ -69,8 +69,6 @@ struct Naming<'a> {
     drops_name: bool,
 }
 
-// === impl MatchGroup ===
-
 impl MatchGroup {
     /// Whether each side has exactly one series, so that nothing can be ambiguous.
     pub(crate) fn is_simple(&self) -> bool {
@@ -100,8 +98,6 @@ impl MatchGroup {
         self.missing + series_index(variant)
     }
 }
-
-// === impl MatchTable ===
 
 impl MatchTable {
     /// Matches the series of two rosters.
@@ -201,8 +197,6 @@ impl MatchTable {
 fn is_swapped(matching: &Matching) -> bool {
     matching.cardinality == MatchCardinality::OneToMany
 }
-
-// === impl Naming ===
 
 /// For each variant of each group, what is copied from it.
 type Copied = Vec<SmallVec<[Vec<String>; 1]>>;

@@ -32,8 +32,6 @@ pub enum Relabel {
     },
 }
 
-// === impl Relabel ===
-
 impl Relabel {
     /// `label_replace(…, destination, replacement, source, pattern)`
     ///

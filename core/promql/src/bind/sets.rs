@@ -30,8 +30,6 @@ pub(crate) struct Sides {
     pub(crate) has_right: bool,
 }
 
-// === impl SetTable ===
-
 impl SetTable {
     /// Compares the series of two rosters.
     pub(crate) fn bind(

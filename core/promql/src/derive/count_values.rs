@@ -33,8 +33,6 @@ pub(crate) struct ValueCounts<'a> {
     rows: Vec<Vec<f64>>,
 }
 
-// === impl ValueCounts ===
-
 impl<'a> ValueCounts<'a> {
     /// Of `groups`, which `grouping` has made.
     pub(crate) fn new(

@@ -138,8 +138,6 @@ fn known<'a>(
     Ok(all)
 }
 
-// === impl Newest ===
-
 impl Newest {
     /// Keeps the newest.
     fn offer(
@@ -167,8 +165,6 @@ impl Newest {
         Ok(())
     }
 }
-
-// === impl Enriched ===
 
 impl Enriched<'_> {
     /// The name at a step; `None` when there is no info although the matchers ask for one.
@@ -214,8 +210,6 @@ fn check_numbers(infos: &SeriesSet, base: &[&Labels]) -> Result<(), OpError> {
 /// Which info series are looked at: those whose identifying labels have values that occur in the
 /// base, be it in different series.
 struct Wanted<'a>(Vec<(&'static str, Vec<&'a str>)>);
-
-// === impl Wanted ===
 
 impl<'a> Wanted<'a> {
     fn by(base: &[&'a Labels]) -> Self {
@@ -280,8 +274,6 @@ struct Results {
     leaving: Vec<bool>,
     rows: Vec<Row>,
 }
-
-// === impl Results ===
 
 impl Results {
     fn put(

@@ -94,8 +94,6 @@ pub enum MapFunction {
     HistogramStdvar,
 }
 
-// === impl MapFunction ===
-
 impl MapFunction {
     /// The function that PromQL calls `name`.
     #[must_use]

@@ -65,8 +65,6 @@ pub enum RangeFunction {
     DoubleExponentialSmoothing,
 }
 
-// === impl RangeFunction ===
-
 impl RangeFunction {
     /// The function that PromQL calls `name`, if it takes a window.
     #[must_use]

@@ -16,8 +16,6 @@ pub struct RollupNeeds {
     pub distributions: bool,
 }
 
-// === impl Fragment ===
-
 impl Fragment {
     /// What the fragment needs of rollups; `None` if its values do not follow from any.
     #[must_use]
@@ -40,8 +38,6 @@ impl Fragment {
         Some(RollupNeeds { cuts: CutGrid { first_ms, step_ms, steps, width_ms }, distributions })
     }
 }
-
-// === impl RangeFunction ===
 
 impl RangeFunction {
     /// Whether the function of a window follows from a [`model::Rollup`] of its samples.

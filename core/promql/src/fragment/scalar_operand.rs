@@ -15,8 +15,6 @@ pub enum ScalarOperand {
     Slot(usize),
 }
 
-// === impl ScalarOperand ===
-
 impl ScalarOperand {
     /// The value at step `step`.
     #[must_use]

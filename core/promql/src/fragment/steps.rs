@@ -19,8 +19,6 @@ use model::{TimeRange, TimestampMs};
 use super::{Fragment, ScalarOperand, Window};
 use crate::grid::Grid;
 
-// === impl Fragment ===
-
 impl Fragment {
     /// The steps that look only at samples in `complete`: a source that has all of these can answer them alone.
     #[must_use]

@@ -23,8 +23,6 @@ pub struct SeriesPage {
     pub until: Option<Labels>,
 }
 
-// === impl Fragment ===
-
 impl Fragment {
     /// Whether stored samples are sent with the time since when each has been counted.
     #[must_use]
@@ -41,8 +39,6 @@ impl Fragment {
         }
     }
 }
-
-// === impl SeriesPage ===
 
 impl SeriesPage {
     /// Whether a series belongs here. `labels` are sorted by name.

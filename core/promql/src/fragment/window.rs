@@ -66,8 +66,6 @@ pub enum SampleTime {
     Start,
 }
 
-// === impl Window ===
-
 impl Window {
     /// Whether samples or their rollups are sent, with which the receiver computes.
     #[must_use]

@@ -72,8 +72,6 @@ pub fn state_parts(op: AggregateOp) -> Result<&'static [&'static str], OpError> 
     }
 }
 
-// === impl GroupStates ===
-
 impl GroupStates {
     /// Empty states, charged to the query; whoever owns them releases [`GroupStates::bytes`].
     ///
@@ -207,8 +205,6 @@ impl GroupStates {
 struct GroupState<'a> {
     parts: [&'a mut [f64]; STATE_PARTS_MAX],
 }
-
-// === impl GroupState ===
 
 impl GroupState<'_> {
     /// A series with a value at every step, onto a group with one at every step. Returns whether

@@ -83,8 +83,6 @@ enum AnnotatedNames {
     ByType { roster: Option<SharedRoster>, said: HashMap<Labels, WindowAnnotations> },
 }
 
-// === impl SeriesAnnotations ===
-
 impl SeriesAnnotations {
     /// For the series of `fragment`.
     pub(crate) fn of_fragment(fragment: &Fragment) -> Self {
@@ -155,8 +153,6 @@ impl SeriesAnnotations {
     }
 }
 
-// === impl WindowAnnotations ===
-
 impl WindowAnnotations {
     /// Notices something.
     #[inline]
@@ -222,8 +218,6 @@ impl fmt::Debug for WindowAnnotations {
         f.debug_list().entries(noticed).entries(quantiles).finish()
     }
 }
-
-// === impl WindowAnnotation ===
 
 impl WindowAnnotation {
     fn shown(self, span: Span, name: &str, kind: Option<&str>) -> Option<Annotation> {

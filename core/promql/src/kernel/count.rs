@@ -22,8 +22,6 @@ pub(crate) struct WindowCounter {
     sums: Vec<u64>,
 }
 
-// === impl WindowCounter ===
-
 impl WindowCounter {
     /// For `window`s that end at the steps of `reference`, moved back by `offset_ms`, and are
     /// evaluated at those of `grid`.

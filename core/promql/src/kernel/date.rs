@@ -29,8 +29,6 @@ const DAY_S: u64 = 86_400;
 /// ones far in the future.
 const GO_EPOCH_DAYS: i64 = 292_277_022_400 / 400 * ERA_DAYS + EPOCH_DAYS;
 
-// === impl Date ===
-
 impl Date {
     /// The date of a number of seconds since 1970. The fraction does not count; what is no 64-bit
     /// number is what a processor of Intel's makes of it, the smallest one.

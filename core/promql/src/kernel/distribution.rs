@@ -46,8 +46,6 @@ struct Parts<'a> {
     values: &'a [f64],
 }
 
-// === impl DistributionWindows ===
-
 impl DistributionWindows<'_> {
     /// Fills the row of one series, whose stale markers have been left out; returns how many steps have a value.
     pub(super) fn run(
@@ -107,8 +105,6 @@ fn quantile(
     scratch.sketch.quantile(phi, window.extremes())
 }
 
-// === impl Parts ===
-
 impl<'a> Parts<'a> {
     fn slice(&self, rolled: &Range<usize>, sampled: &Range<usize>) -> Self {
         Self { rollups: &self.rollups[rolled.clone()], values: &self.values[sampled.clone()] }
@@ -146,8 +142,6 @@ impl<'a> Parts<'a> {
         })
     }
 }
-
-// === impl SlidingSketch ===
 
 impl SlidingSketch {
     fn start(&mut self) {

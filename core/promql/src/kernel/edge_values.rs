@@ -15,8 +15,6 @@ pub(crate) struct EdgeValues {
     edges: Edges,
 }
 
-// === impl EdgeValues ===
-
 impl EdgeValues {
     /// `None` when the selector shows its samples as they are.
     pub(crate) fn of_fragment(fragment: &Fragment) -> Option<Self> {

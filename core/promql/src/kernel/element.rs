@@ -76,8 +76,6 @@ pub struct WithScalar<'a> {
     pub scalar: &'a ScalarOperand,
 }
 
-// === impl WithScalar ===
-
 impl WithScalar<'_> {
     /// `row op scalar` or `scalar op row`, into `row`. A comparison that is not `bool` keeps the
     /// row's value where it holds.
@@ -106,8 +104,6 @@ impl WithScalar<'_> {
         }
     }
 }
-
-// === impl OperatorAnnotations ===
 
 impl OperatorAnnotations {
     /// Whether there is none.
@@ -141,8 +137,6 @@ impl OperatorAnnotations {
         made.into_iter().map(move |annotation| annotation.shown(op, span))
     }
 }
-
-// === impl OperatorAnnotation ===
 
 impl OperatorAnnotation {
     fn shown(self, op: BinaryOp, span: Span) -> Annotation {

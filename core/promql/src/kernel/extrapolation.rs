@@ -26,8 +26,6 @@ pub(super) struct Extrapolation {
     pub(super) to_end: f64,
 }
 
-// === impl Extrapolation ===
-
 impl Extrapolation {
     /// Of samples at these positions.
     #[inline]

@@ -32,8 +32,6 @@ struct Extremes {
     has_nan: bool,
 }
 
-// === impl Extremes ===
-
 impl Extremes {
     fn of(parameter: &ScalarOperand, steps: usize) -> Self {
         let none = Self { least: f64::MAX, greatest: f64::MIN, has_nan: false };
@@ -44,8 +42,6 @@ impl Extremes {
         })
     }
 }
-
-// === impl Limit ===
 
 impl Limit {
     /// `k` of `topk` and its like; wrong when it is NaN or no integer of Go at any step. Texts of

@@ -53,8 +53,6 @@ pub(super) struct MixedWindows<'a> {
     pub(super) evaluated: Grid,
 }
 
-// === impl MixedWindows ===
-
 impl MixedWindows<'_> {
     /// Fills the row of one series, whose stale markers have been left out.
     pub(super) fn run(

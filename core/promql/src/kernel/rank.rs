@@ -55,8 +55,6 @@ pub struct TopSeries {
     starts: Vec<usize>,
 }
 
-// === impl TopSeries ===
-
 impl TopSeries {
     /// What each entry takes, in the rankings and here.
     pub const ENTRY_BYTES: usize = size_of::<Entry>() + size_of::<(usize, Entry)>();
@@ -84,8 +82,6 @@ impl TopSeries {
     }
 }
 
-// === impl RankBy ===
-
 impl RankBy {
     fn is_worse(self, a: Entry, b: Entry) -> bool {
         let is_later = a.series > b.series;
@@ -100,8 +96,6 @@ impl RankBy {
         }
     }
 }
-
-// === impl Rankings ===
 
 impl Rankings {
     /// Nothing yet.

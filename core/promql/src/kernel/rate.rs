@@ -18,8 +18,6 @@ pub struct RateFunction {
     pub(super) per_s: Option<f64>,
 }
 
-// === impl RateFunction ===
-
 impl RateFunction {
     /// `function`, one of the three, over windows of this width.
     #[must_use]
@@ -108,8 +106,6 @@ struct WindowExtrapolation {
     extrapolation: Extrapolation,
 }
 
-// === impl WindowExtrapolation ===
-
 impl WindowExtrapolation {
     /// Whether a counter may have been zero on the way to the start. That is rare enough to be ruled out without a
     /// division.
@@ -133,8 +129,6 @@ pub(super) struct ExtrapolatedWindows {
     /// How many windows have two samples at least.
     present: usize,
 }
-
-// === impl ExtrapolatedWindows ===
 
 impl ExtrapolatedWindows {
     /// Makes these the windows over samples at `t`.

@@ -36,8 +36,6 @@ pub(super) struct SlidingRollup<R = Rollup> {
     past: usize,
 }
 
-// === impl SlidingRollup ===
-
 impl<R: SampleRollup> SlidingRollup<R> {
     fn start(&mut self) {
         self.front.clear();

@@ -68,8 +68,6 @@ pub(super) struct Scratch {
     pub(super) sketch: SlidingSketch,
 }
 
-// === impl WindowKernel ===
-
 impl WindowKernel {
     /// For `window` at the steps of `grid`, moved back by `offset_ms`. Windows of samples have no row;
     /// they are treated as instant selection.
@@ -279,8 +277,6 @@ impl WindowKernel {
     }
 }
 
-// === impl LiveSamples ===
-
 impl LiveSamples {
     /// `samples` without stale markers, and without start timestamps unless they are used.
     fn of<'a>(&'a mut self, samples: SeriesSamples<'a>, uses_starts: bool) -> SeriesSamples<'a> {
@@ -405,8 +401,6 @@ struct StepwiseFunction<'a> {
     args: &'a [ScalarOperand],
     evaluated: Grid,
 }
-
-// === impl StepwiseFunction ===
 
 impl StepwiseFunction<'_> {
     fn run(

@@ -25,8 +25,6 @@ pub(crate) struct HistogramStats {
     columns: HistogramColumns,
 }
 
-// === impl HistogramStats ===
-
 impl HistogramStats {
     /// For the series of `fragment`.
     pub(crate) fn of_fragment(fragment: &Fragment) -> Self {

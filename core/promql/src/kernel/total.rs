@@ -34,8 +34,6 @@ pub(super) struct Added {
     pub(super) is_reconciled: bool,
 }
 
-// === impl Total ===
-
 impl Total {
     pub(super) fn of(first: &Histogram) -> Self {
         let seen = Self::of_hint(first.hint);

@@ -38,8 +38,6 @@ pub(super) struct Cursor {
     stride: usize,
 }
 
-// === impl Windows ===
-
 impl Windows {
     /// The windows of `width_ms` at the steps of `grid`.
     #[must_use]
@@ -116,8 +114,6 @@ impl Windows {
     }
 }
 
-// === impl Cursor ===
-
 impl Cursor {
     /// Moves on to the first sample after `limit_ms`.
     #[inline]
@@ -143,8 +139,6 @@ fn passed_over(timestamps_ms: &[TimestampMs], limit_ms: TimestampMs) -> usize {
         None => few.len() + timestamps_ms[few.len()..].partition_point(|t| *t <= limit_ms),
     }
 }
-
-// === impl WindowSamples ===
 
 impl WindowSamples {
     /// How many samples are inside.

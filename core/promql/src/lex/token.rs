@@ -156,8 +156,6 @@ pub(crate) const fn preprocessor(word: &[u8]) -> Option<Preprocessor> {
     })
 }
 
-// === impl TokenKind ===
-
 impl TokenKind {
     /// Whether the token can be a metric's name (`metric_identifier` of the grammar).
     pub(crate) const fn is_metric_name(self) -> bool {
@@ -197,8 +195,6 @@ impl TokenKind {
         }
     }
 }
-
-// === impl Token ===
 
 impl Token {
     /// The token's text.

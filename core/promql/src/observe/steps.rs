@@ -39,8 +39,6 @@ pub struct StepCounts {
     pub read: Vec<u64>,
 }
 
-// === impl StepMapping ===
-
 impl StepMapping {
     /// Of the query itself.
     #[must_use]
@@ -82,8 +80,6 @@ impl StepMapping {
         usize::try_from(steps).map_or(self.last(), |step| step.min(self.last()))
     }
 }
-
-// === impl StepCounts ===
 
 impl StepCounts {
     /// Nothing yet, of an expression of this mapping.

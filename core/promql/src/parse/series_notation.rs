@@ -64,8 +64,6 @@ pub struct SeriesNotationError {
     pub reason: String,
 }
 
-// === impl SeriesNotation ===
-
 impl<'a> SeriesNotation<'a> {
     /// Reads a metric with its values.
     ///
@@ -76,8 +74,6 @@ impl<'a> SeriesNotation<'a> {
         Ok(Self { labels: labels(metric)?, runs: value_runs(values)? })
     }
 }
-
-// === impl ValueRun ===
 
 impl ValueRun<'_> {
     /// How many places it takes, with samples or without.
@@ -90,8 +86,6 @@ impl ValueRun<'_> {
         }
     }
 }
-
-// === impl SeriesNotationError ===
 
 impl SeriesNotationError {
     fn new(text: &str, reason: impl Into<String>) -> Self {

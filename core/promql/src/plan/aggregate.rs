@@ -5,8 +5,6 @@ use crate::ast::{Aggregate, AggregateOp, Grouping, Span};
 use crate::fragment::{PartialAggregate, PartialTopk};
 use crate::stage::FinalStage;
 
-// === impl Planner ===
-
 impl Planner<'_> {
     pub(super) fn aggregate(&mut self, aggregate: &Aggregate, span: Span) -> Planned {
         let (op, grouping) = (aggregate.op, aggregate.grouping.clone());

@@ -6,8 +6,6 @@ use crate::fragment::MapStep;
 use crate::series_set::ScalarFunction;
 use crate::stage::FinalStage;
 
-// === impl Planner ===
-
 impl Planner<'_> {
     pub(super) fn binary(&mut self, binary: &Binary, span: Span) -> Planned {
         let (op, is_bool) = (binary.op, binary.is_bool);

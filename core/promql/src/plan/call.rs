@@ -16,8 +16,6 @@ use crate::series_set::ScalarFunction;
 use crate::stage::{FinalStage, HistogramFunction, SortBy};
 use crate::tile::ABSENT;
 
-// === impl Planner ===
-
 impl Planner<'_> {
     /// A call of the function `name`, which stands at `span`.
     pub(super) fn call(&mut self, name: &str, args: &[Expr], span: Span) -> Planned {

@@ -22,8 +22,6 @@ struct LookupTime {
     offset_ms: i64,
 }
 
-// === impl Planner ===
-
 impl Planner<'_> {
     /// `count_values(label, inner)`, in the partitions if that hides nothing. It is always a stage of
     /// its own: the series of the result are known when everything has been read, and the other

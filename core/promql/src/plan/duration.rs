@@ -4,8 +4,6 @@ use super::PlanError;
 use super::planner::Planner;
 use crate::ast::{DurationExpr, DurationKind, DurationOp};
 
-// === impl Planner ===
-
 impl Planner<'_> {
     /// An offset in milliseconds; 0 without one.
     pub(super) fn offset_ms(&self, offset: Option<&DurationExpr>) -> Result<i64, PlanError> {

@@ -38,8 +38,6 @@ pub enum PlanError {
     },
 }
 
-// === impl PlanError ===
-
 impl PlanError {
     /// What the user of the query `text` is told.
     #[must_use]

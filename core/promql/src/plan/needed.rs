@@ -15,8 +15,6 @@ pub(super) enum Needed {
     AlwaysWhole,
 }
 
-// === impl Needed ===
-
 impl Needed {
     /// What is needed below `expr`.
     pub(super) fn below(self, expr: &Expr) -> Self {

@@ -45,8 +45,6 @@ pub(super) struct Planner<'a> {
     pub(super) looks: usize,
 }
 
-// === impl Planner ===
-
 impl<'a> Planner<'a> {
     pub(super) fn new(context: &'a PlanContext<'a>) -> Self {
         Self {

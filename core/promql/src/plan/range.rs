@@ -5,8 +5,6 @@ use super::{PlanError, ResultPlan};
 use crate::ast::{Expr, ExprKind, RangeExtension, Span, Subquery, ValueType};
 use crate::fragment::{RangeFunction, Window};
 
-// === impl Planner ===
-
 impl Planner<'_> {
     /// A function with one range vector among its arguments, and scalars.
     pub(super) fn range_call(

@@ -7,8 +7,6 @@ use crate::ast::{BinaryOp, Expr};
 use crate::fragment::ScalarOperand;
 use crate::series_set::ScalarFunction;
 
-// === impl Planner ===
-
 impl Planner<'_> {
     /// Plans a scalar.
     pub(super) fn scalar(&mut self, expr: &Expr) -> Result<ScalarOperand, PlanError> {

@@ -6,8 +6,6 @@ use crate::ast::{At, RangeExtension, Span, VectorSelector};
 use crate::fragment::{Edges, Fragment, Selector, Window};
 use model::TimestampMs;
 
-// === impl Planner ===
-
 impl Planner<'_> {
     /// A fragment over `selector` alone, which stands at `span`.
     pub(super) fn fragment(

@@ -7,8 +7,6 @@ use crate::annotation::Annotation;
 use crate::ast::{Expr, ExprKind, Span};
 use crate::stage::{FinalStage, SortBy};
 
-// === impl Planner ===
-
 impl Planner<'_> {
     pub(super) fn sort(&mut self, by: SortBy, inner: &Expr, span: Span) -> Planned {
         if self.grid.steps > 1 && !is_steady(inner) {
@@ -44,8 +42,6 @@ pub(super) fn text_of(arg: &Expr) -> Result<String, PlanError> {
         _ => Err(unsupported(arg.span, "a computed string")),
     }
 }
-
-// === impl FinalStage ===
 
 impl FinalStage {
     /// Whether its series come in an order that means something.

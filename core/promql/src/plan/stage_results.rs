@@ -17,8 +17,6 @@ pub struct StageResults {
     sets: Vec<Option<Arc<SeriesSet>>>,
 }
 
-// === impl StageResults ===
-
 impl StageResults {
     /// Whatever needs no data of `stage` is done; else returns what has to be run.
     ///

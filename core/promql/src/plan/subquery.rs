@@ -8,8 +8,6 @@ use crate::fragment::Window;
 use crate::grid::Grid;
 use crate::stage::FinalStage;
 
-// === impl Planner ===
-
 impl Planner<'_> {
     /// `window` over the values of a subquery.
     pub(super) fn subquery(

@@ -12,8 +12,6 @@ pub(super) struct AbsentNode {
     pub(super) has_value: Vec<bool>,
 }
 
-// === impl AbsentNode ===
-
 impl RowNode for AbsentNode {
     fn take(
         &mut self,

@@ -25,8 +25,6 @@ pub(super) struct AggregateNode {
     pub(super) annotations: AggregateAnnotations,
 }
 
-// === impl AggregateNode ===
-
 impl RowNode for AggregateNode {
     fn take(
         &mut self,

@@ -61,8 +61,6 @@ pub(super) struct Pair {
     pub(super) variant: usize,
 }
 
-// === impl Operator ===
-
 impl Operator {
     /// `many op one`, or `one op many` if the sides are swapped, into `many`.
     pub(super) fn apply(
@@ -81,8 +79,6 @@ impl Operator {
         }
     }
 }
-
-// === impl BinaryNode ===
 
 impl BinaryNode {
     pub(super) fn new(operator: Operator, table: Arc<MatchTable>, steps: usize) -> Self {

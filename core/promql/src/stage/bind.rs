@@ -44,16 +44,12 @@ enum Source {
     Node(usize),
 }
 
-// === impl Producer ===
-
 impl Producer {
     /// The same rows, of other series.
     fn with_rows(self, rows: usize) -> Self {
         Self { rows, ..self }
     }
 }
-
-// === impl Binder ===
 
 impl<'a> Binder<'a> {
     pub(super) fn new(context: &'a BindContext<'a>, rt: &'a dyn OperatorRuntime) -> Self {

@@ -12,8 +12,6 @@ pub(super) struct BroadcastNode {
     pub(super) steps: usize,
 }
 
-// === impl BroadcastNode ===
-
 impl RowNode for BroadcastNode {
     fn take(
         &mut self,

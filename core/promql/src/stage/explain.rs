@@ -17,8 +17,6 @@ pub struct Operator {
     pub operands: Vec<Self>,
 }
 
-// === impl BoundStage ===
-
 impl BoundStage {
     /// All operators, the last one on top.
     #[must_use]
@@ -48,8 +46,6 @@ impl BoundStage {
         found.into_iter().map(|(_, operator)| operator).collect()
     }
 }
-
-// === impl Operator ===
 
 impl Operator {
     fn reading(name: &str, fragment: Option<usize>) -> Self {

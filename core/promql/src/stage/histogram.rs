@@ -74,8 +74,6 @@ pub(super) struct HistogramNode {
     last: Option<(NanEffect, u32)>,
 }
 
-// === impl HistogramFunction ===
-
 impl HistogramFunction {
     pub(super) fn scalars_mut(&mut self, visit: &mut dyn FnMut(&mut ScalarOperand)) {
         match self {
@@ -88,8 +86,6 @@ impl HistogramFunction {
         }
     }
 }
-
-// === impl HistogramStatistic ===
 
 impl HistogramStatistic {
     /// Warns about a φ that makes no sense.
@@ -120,8 +116,6 @@ impl HistogramStatistic {
         }
     }
 }
-
-// === impl HistogramNode ===
 
 impl HistogramNode {
     pub(super) fn new(

@@ -24,8 +24,6 @@ pub(super) struct Join {
     reserved_bytes: usize,
 }
 
-// === impl Join ===
-
 impl Join {
     /// Whether at some step two series of the one side have values and equal matching labels.
     ///

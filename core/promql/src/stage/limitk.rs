@@ -34,8 +34,6 @@ pub(super) struct LimitRatioNode {
     pub(super) series: SharedRoster,
 }
 
-// === impl LimitkNode ===
-
 impl LimitkNode {
     /// # Errors
     /// When the state does not fit the query's memory limit.
@@ -134,8 +132,6 @@ impl RowNode for LimitkNode {
         rt.release(std::mem::take(&mut self.reserved_bytes));
     }
 }
-
-// === impl LimitRatioNode ===
 
 impl RowNode for LimitRatioNode {
     fn take(

@@ -67,8 +67,6 @@ pub(super) struct Rows {
 #[derive(Debug)]
 pub(super) struct MapNode(pub(super) MapStep);
 
-// === impl Rows ===
-
 impl Rows {
     pub(super) fn new(steps: usize, series: usize) -> Self {
         Self {
@@ -169,8 +167,6 @@ impl Rows {
         *self = Self::new(self.steps, 0);
     }
 }
-
-// === impl MapNode ===
 
 impl RowNode for MapNode {
     fn take(

@@ -33,8 +33,6 @@ pub(super) struct QuantileNode {
     sorted: Vec<f64>,
 }
 
-// === impl QuantileNode ===
-
 impl QuantileNode {
     pub(super) fn new(phi: ScalarOperand, span: Span, map: Arc<GroupMap>, steps: usize) -> Self {
         Self {

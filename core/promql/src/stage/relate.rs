@@ -15,8 +15,6 @@ use crate::meter::Meter;
 use crate::op::OpError;
 use crate::roster::SharedRoster;
 
-// === impl Binder ===
-
 impl Binder<'_> {
     pub(super) fn bind_binary(
         &mut self,

@@ -52,8 +52,6 @@ struct RunningNode {
     node: Box<dyn RowNode>,
 }
 
-// === impl Merging ===
-
 impl Merging {
     /// Merges the groups of a state tile into those that `group_of` names.
     fn merge(
@@ -76,8 +74,6 @@ impl Merging {
         Ok(())
     }
 }
-
-// === impl RunningStage ===
 
 impl RunningStage {
     pub(super) fn start(bound: Arc<Bound>, rt: &dyn OperatorRuntime) -> Result<Self, OpError> {

@@ -29,8 +29,6 @@ pub(super) struct SetNode {
     reserved_bytes: usize,
 }
 
-// === impl SetNode ===
-
 impl SetNode {
     pub(super) fn new(op: BinaryOp, table: Arc<SetTable>, steps: usize) -> Self {
         let waiting = if op == BinaryOp::Or { table.right.len() } else { table.left.len() };

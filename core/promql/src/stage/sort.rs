@@ -38,8 +38,6 @@ pub(super) struct SortNode {
     steps: usize,
 }
 
-// === impl SortBy ===
-
 impl fmt::Display for SortBy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -52,8 +50,6 @@ impl fmt::Display for SortBy {
         }
     }
 }
-
-// === impl SortNode ===
 
 impl SortNode {
     pub(super) fn new(by: SortBy, names: SharedRoster, steps: usize) -> Self {

@@ -27,8 +27,6 @@ use crate::meter::Meter;
 use crate::op::{OpError, OperatorRuntime};
 use crate::roster::SharedRoster;
 
-// === impl NodeKind ===
-
 impl NodeKind {
     /// Starts one instance of the operator.
     ///

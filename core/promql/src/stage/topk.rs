@@ -26,8 +26,6 @@ pub(super) struct TopkNode {
     reserved_bytes: usize,
 }
 
-// === impl TopkNode ===
-
 impl TopkNode {
     /// # Errors
     /// When `k` is wrong, or the state does not fit the query's memory limit.

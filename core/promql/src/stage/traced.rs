@@ -13,8 +13,6 @@ pub(super) struct TracedNode {
     report: OperatorReport,
 }
 
-// === impl TracedNode ===
-
 impl TracedNode {
     pub(super) fn new(number: usize, node: Box<dyn RowNode>) -> Self {
         let report = OperatorReport { number, rows_in: 0, rows_out: 0, took: Duration::ZERO };

@@ -27,8 +27,6 @@ pub(super) struct UniqueNode {
     pub(super) firsts: HashMap<u32, (usize, bool)>,
 }
 
-// === impl UniqueNode ===
-
 impl RowNode for UniqueNode {
     fn take(
         &mut self,

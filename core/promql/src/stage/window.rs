@@ -31,8 +31,6 @@ pub(super) struct WindowNode {
     histograms: HistogramColumns,
 }
 
-// === impl WindowNode ===
-
 impl WindowNode {
     pub(super) fn new(kind: Arc<WindowKind>, steps: usize) -> Self {
         let counter = kind.counted.map(|mapping| {

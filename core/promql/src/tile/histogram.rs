@@ -45,8 +45,6 @@ pub(super) struct HistogramsView<'a> {
     values: &'a BinaryArray,
 }
 
-// === impl HistogramsBuilder ===
-
 impl HistogramsBuilder {
     pub(super) const fn is_empty(&self) -> bool {
         self.histograms.is_empty()
@@ -73,8 +71,6 @@ impl HistogramsBuilder {
         Ok(Arc::new(list.map_err(|e| malformed(&e))?))
     }
 }
-
-// === impl HistogramsView ===
 
 impl<'a> HistogramsView<'a> {
     /// Reads `column`; `None` when no row has a histogram.

@@ -35,8 +35,6 @@ enum TileKind {
     Rollups,
 }
 
-// === impl TileBuilder ===
-
 impl TileBuilder {
     /// For the tiles of `fragment`, which are not samples tiles.
     ///
@@ -50,8 +48,6 @@ impl TileBuilder {
         })
     }
 }
-
-// === impl TileLayout ===
 
 impl TileLayout {
     /// The layout of `fragment`'s tiles.

@@ -38,8 +38,6 @@ pub struct RollupsView<'a> {
     stale: &'a BooleanArray,
 }
 
-// === impl RollupsBuilder ===
-
 impl RollupsBuilder {
     /// Whether there is no rollup yet.
     #[must_use]
@@ -79,8 +77,6 @@ impl RollupsBuilder {
         RecordBatch::try_new(schema(), columns).map_err(|e| malformed(&e))
     }
 }
-
-// === impl RollupsView ===
 
 impl<'a> RollupsView<'a> {
     /// Reads a rollup tile.

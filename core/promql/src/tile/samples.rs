@@ -65,8 +65,6 @@ struct HistogramListsView<'a> {
     values: &'a BinaryArray,
 }
 
-// === impl SamplesBuilder ===
-
 impl SamplesBuilder {
     /// A builder of tiles that say since when samples have been counted, if `has_starts`.
     #[must_use]
@@ -139,8 +137,6 @@ impl SamplesBuilder {
             .map_err(|e| malformed(&e))
     }
 }
-
-// === impl SamplesView ===
 
 impl<'a> SamplesView<'a> {
     /// Reads a samples tile.
@@ -240,8 +236,6 @@ impl<'a> SamplesView<'a> {
         range_of(lists.ends, i).map(of).collect()
     }
 }
-
-// === impl HistogramListsView ===
 
 impl<'a> HistogramListsView<'a> {
     fn new(columns: &'a [ArrayRef]) -> Option<Self> {

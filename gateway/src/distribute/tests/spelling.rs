@@ -23,8 +23,6 @@ enum LabelForm {
     NameTwice,
 }
 
-// === impl Spelling ===
-
 impl Spelling {
     /// A `TimeSeries` with one sample.
     fn encode(&self, timestamp: i64) -> Vec<u8> {

@@ -22,8 +22,6 @@ use crate::remote_write::protobuf::MessageReader;
 /// Points before the buckets: count and sum.
 const TOTALS: usize = 2;
 
-// === impl Metric ===
-
 impl Metric {
     pub(super) fn histogram(
         &mut self,

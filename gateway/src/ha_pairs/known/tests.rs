@@ -21,8 +21,6 @@ struct Gateway {
     known: KnownPairs,
 }
 
-// === impl Gateway ===
-
 impl Gateway {
     fn new() -> Self {
         Self { begun: Instant::now(), known: KnownPairs::new(TIMEOUTS, 10_000) }

@@ -16,8 +16,6 @@ pub(super) struct InvalidSeries<'a> {
     pub(super) unit: u32,
 }
 
-// === impl InvalidSeries ===
-
 impl InvalidSeries<'_> {
     pub(super) fn describe(&self, symbols: &SymbolTable, body: &[u8]) -> String {
         let size = symbols.len();

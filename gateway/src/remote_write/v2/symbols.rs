@@ -34,8 +34,6 @@ const HASHES_BYTES_MAX: usize = 1 << 14;
 #[derive(Debug, Clone)]
 pub(super) struct Refs<'a>(MessageReader<'a>);
 
-// === impl SymbolTable ===
-
 impl SymbolTable {
     /// Reads the table of a body, wherever its parts stand. Returns where something else begins.
     pub(super) fn read(&mut self, body: &[u8], reserve: Reserve<'_>) -> Result<usize, Failure> {
@@ -189,8 +187,6 @@ impl SymbolTable {
             + self.hashes.capacity() * size_of::<Fingerprint>()
     }
 }
-
-// === impl Refs ===
 
 impl<'a> Refs<'a> {
     /// The numbers in a packed field.

@@ -81,8 +81,6 @@ pub(super) struct PageComparer {
     idle: IdleBuffers,
 }
 
-// === impl PageComparer ===
-
 impl PageComparer {
     pub(super) fn new(
         distributor: Arc<Distributor>,
@@ -272,8 +270,6 @@ impl PageComparer {
         }
     }
 }
-
-// === impl PendingScrape ===
 
 impl PendingScrape {
     /// Bytes that it takes while it waits, roughly.

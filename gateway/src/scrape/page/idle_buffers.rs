@@ -25,8 +25,6 @@ pub(super) struct PageBuffers {
     pub(super) rows: Vec<SampleRow>,
 }
 
-// === impl IdleBuffers ===
-
 impl IdleBuffers {
     /// The buffers that were used last, or new ones.
     pub(super) fn take(&self) -> PageBuffers {
@@ -47,8 +45,6 @@ impl IdleBuffers {
         }
     }
 }
-
-// === impl PageBuffers ===
 
 impl PageBuffers {
     fn bytes(&self) -> usize {

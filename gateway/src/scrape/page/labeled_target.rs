@@ -31,8 +31,6 @@ pub(super) struct LabeledTarget {
     pub(super) identity: Vec<u8>,
 }
 
-// === impl LabeledTarget ===
-
 impl LabeledTarget {
     pub(super) fn new(tenant: TenantId, labels: &LabelMap, settings: &PageSettings) -> Self {
         let labels: LabelMap = labels

@@ -22,8 +22,6 @@ pub(crate) struct PageMetrics {
     held_bytes: Gauge,
 }
 
-// === impl PageMetrics ===
-
 impl PageMetrics {
     /// Registers everything; once a process.
     pub(crate) fn register(&self, registry: &mut Registry) {

@@ -96,8 +96,6 @@ pub(super) async fn read(
     walk.finish(order)
 }
 
-// === impl PageWalk ===
-
 impl PageWalk<'_> {
     /// Reads the next entries; says whether there may be more.
     ///

@@ -106,8 +106,6 @@ pub(super) struct PageExemplar {
     pub(super) labels: ByteRange,
 }
 
-// === impl PrintHasher ===
-
 impl Hasher for PrintHasher {
     fn write(&mut self, bytes: &[u8]) {
         self.0 = bytes.first_chunk().copied().map_or(0, u64::from_le_bytes);
@@ -118,14 +116,10 @@ impl Hasher for PrintHasher {
     }
 }
 
-// === impl RowSeries ===
-
 impl RowSeries {
     /// Of a series that nothing is known of.
     pub(super) const NEW: Self = Self::New(ByteRange { start: 0, end: 0 });
 }
-
-// === impl TargetSamples ===
 
 impl TargetSamples {
     pub(super) const fn new(target: Arc<LabeledTarget>, at_ms: TimestampMs) -> Self {

@@ -92,8 +92,6 @@ struct WaitingScrapes {
     is_sending: bool,
 }
 
-// === impl SampleSender ===
-
 impl SampleSender {
     pub(super) fn new(parts: SenderParts) -> Self {
         Self {

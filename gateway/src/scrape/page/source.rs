@@ -30,8 +30,6 @@ pub(super) struct SamplesSource<'a> {
     stored: Vec<MetadataPrint>,
 }
 
-// === impl SamplesSource ===
-
 impl<'a> SamplesSource<'a> {
     pub(super) fn new(
         targets: Vec<&'a TargetSamples>,

@@ -46,8 +46,6 @@ enum Thing {
     Exemplar(u8, TimestampMs),
 }
 
-// === impl Thing ===
-
 impl Thing {
     const fn parts(self) -> (u8, TimestampMs) {
         match self {

@@ -22,8 +22,6 @@ const TILES: usize = 24;
 #[derive(Debug, Default)]
 struct Ledger(AtomicUsize);
 
-// === impl Ledger ===
-
 impl Ledger {
     async fn await_bytes(&self, is_so: fn(usize) -> bool) {
         while !is_so(self.0.load(Ordering::Relaxed)) {

@@ -47,8 +47,6 @@ fn certificates(authority: &Authority, role: &str) -> Certificates {
     Certificates::load(folder.path()).unwrap()
 }
 
-// === impl Guarded ===
-
 impl Guarded {
     async fn start(certificates: Option<&Certificates>) -> Self {
         let context = Context::system();

@@ -38,8 +38,6 @@ struct Leader {
     table: Table,
 }
 
-// === impl Leader ===
-
 impl Leader {
     fn new() -> Self {
         let begun = Instant::now();
@@ -171,8 +169,6 @@ struct World {
     /// When gateways have heard each replica, as far as they have said so.
     last_heard: [u64; 3],
 }
-
-// === impl World ===
 
 impl World {
     fn new(mistake: Option<Mistake>) -> Self {

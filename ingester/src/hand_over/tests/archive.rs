@@ -19,8 +19,6 @@ pub(crate) struct TestArchive {
     pub(crate) samples: SamplesBySeries,
 }
 
-// === impl TestArchive ===
-
 impl TestArchive {
     /// An empty one at `url`.
     pub(crate) fn new(url: &str) -> Self {

@@ -14,8 +14,6 @@ use crate::level;
 const SERIES: u32 = 17 * 256 + 10;
 const ENDED_MS: i64 = NOW_MS - 3_600_000;
 
-// === impl Node ===
-
 impl Node {
     fn evicted_series(&self) -> u64 {
         let partitions = self.ingester.partitions();

@@ -25,8 +25,6 @@ struct Cluster {
     written: SamplesBySeries,
 }
 
-// === impl Cluster ===
-
 impl Cluster {
     async fn form() -> Self {
         let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();

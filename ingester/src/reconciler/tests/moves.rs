@@ -42,8 +42,6 @@ struct Model {
     copies_min: usize,
 }
 
-// === impl Model ===
-
 impl Model {
     /// Nodes from 1 on that have found their places.
     fn new(nodes: u64, replication: u16) -> Self {

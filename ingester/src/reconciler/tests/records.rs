@@ -20,8 +20,6 @@ struct Ruler {
     membership: Arc<RulerMembership>,
 }
 
-// === impl Ruler ===
-
 impl Ruler {
     fn start(name: &str, node: &Node) -> Self {
         let context = Context::new(Arc::<ManualClock>::clone(&node.clock));

@@ -23,8 +23,6 @@ struct Trio {
     nodes: Vec<Node>,
 }
 
-// === impl Trio ===
-
 impl Trio {
     async fn form() -> Self {
         let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
@@ -93,8 +91,6 @@ impl Trio {
     }
 }
 
-// === impl Node ===
-
 impl Node {
     fn storage(&self) -> &Storage {
         self.ingester.host().storage()
@@ -126,8 +122,6 @@ impl Node {
         self.ingester.partition(PARTITION).expect("every node has a replica")
     }
 }
-
-// === impl LocalPartition ===
 
 impl LocalPartition {
     /// Whether this leader could have any of the others lead.

@@ -4,8 +4,6 @@ use consensus::GroupId;
 
 use super::*;
 
-// === impl Node ===
-
 impl Node {
     /// The replicas of partitions that run here.
     fn replicas(&self) -> Vec<GroupId> {

@@ -21,8 +21,6 @@ struct Gateway {
     settings: watch::Sender<Arc<ScrapeSettings>>,
 }
 
-// === impl Gateway ===
-
 impl Gateway {
     fn start(name: &'static str, node: &Node) -> Self {
         let context = Context::new(Arc::<ManualClock>::clone(&node.clock));

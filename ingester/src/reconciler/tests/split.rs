@@ -37,8 +37,6 @@ fn series(kind: &str, i: u32) -> Labels {
     Labels::from_pairs([("__name__", "split"), (kind, &*i.to_string())])
 }
 
-// === impl Load ===
-
 impl Load {
     async fn write(&self) {
         let mut round = 0;
@@ -135,8 +133,6 @@ fn frame(series: &[Labels], t: TimestampMs, value: f64) -> Bytes {
     }
     builder.finish()
 }
-
-// === impl Node ===
 
 impl Node {
     fn has_split(&self) -> bool {

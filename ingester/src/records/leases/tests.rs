@@ -79,8 +79,6 @@ enum Step {
     Leave(usize),
 }
 
-// === impl World ===
-
 impl World {
     fn new(rulers: usize) -> Self {
         let now = Instant::now();

@@ -42,8 +42,6 @@ struct Cluster {
     schedules: Vec<(i64, ScraperSchedule)>,
 }
 
-// === impl Cluster ===
-
 impl Cluster {
     fn now(&self, at_ms: i64) -> ClockReading {
         let since = Duration::from_millis(at_ms.unsigned_abs());
@@ -63,8 +61,6 @@ impl Cluster {
         }
     }
 }
-
-// === impl Gateway ===
 
 impl Gateway {
     fn has(&self, end: End, at_ms: i64) -> bool {

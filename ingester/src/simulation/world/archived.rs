@@ -9,8 +9,6 @@ use model::{Day, TimeRange, TimestampMs};
 use super::World;
 use crate::simulation::reader;
 
-// === impl World ===
-
 impl World<'_> {
     /// Whether the archive has all days that every partition has closed, and all of them but the newest have left.
     /// Latecomers stay until the next close.

@@ -26,8 +26,6 @@ pub(in crate::simulation) fn deafen_a_leader(seed: u64) -> Result<Duration, Stri
     if violations.is_empty() { replaced_after } else { Err(violations) }
 }
 
-// === impl World ===
-
 impl World<'_> {
     fn deafen_a_leader(&mut self) -> Result<Duration, String> {
         self.form()?;

@@ -14,8 +14,6 @@ use crate::simulation::running::Running;
 use crate::simulation::schedule::Fault;
 use crate::simulation::site::{Site, address};
 
-// === impl World ===
-
 impl World<'_> {
     pub(super) fn begin(&mut self, fault: Fault) {
         match fault {

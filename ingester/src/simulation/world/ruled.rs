@@ -34,8 +34,6 @@ pub(in crate::simulation) fn rule_while_leaders_fail(seed: u64) -> Result<Durati
     if violations.is_empty() { longest_pause } else { Err(violations) }
 }
 
-// === impl World ===
-
 impl World<'_> {
     fn rule_while_leaders_fail(&mut self) -> Result<Duration, String> {
         self.form()?;

@@ -32,8 +32,6 @@ pub(in crate::simulation) fn silence_a_leader(seed: u64) -> Result<Duration, Str
     if violations.is_empty() { found_after } else { Err(violations) }
 }
 
-// === impl World ===
-
 impl World<'_> {
     fn silence_a_leader(&mut self, seed: u64) -> Result<Duration, String> {
         self.form()?;

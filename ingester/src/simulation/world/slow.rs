@@ -43,8 +43,6 @@ pub(in crate::simulation) fn serve_on_slow_disks(
     if violations.is_empty() { service } else { Err(violations) }
 }
 
-// === impl World ===
-
 impl World<'_> {
     fn serve_on_slow_disks(&mut self) -> Result<Service, String> {
         self.form()?;

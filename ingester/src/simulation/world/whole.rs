@@ -11,8 +11,6 @@ use crate::meta::table::{Duty, Partition, Table};
 use crate::partitions::LocalPartition;
 use crate::simulation::site::Site;
 
-// === impl World ===
-
 impl World<'_> {
     /// What the cluster has agreed on, as far as a node that runs knows.
     pub(super) fn table(&self) -> Table {

@@ -22,8 +22,6 @@ pub(super) struct QueryCache {
     metrics: ReadMetrics,
 }
 
-// === impl QueryCache ===
-
 impl QueryCache {
     /// Takes at most `disk_bytes_max` in `folder`: nothing with 0, and by default what suits the disk. A process
     /// without queries has no folder.

@@ -44,8 +44,6 @@ struct Refusal {
     is_final: bool,
 }
 
-// === impl Follower ===
-
 impl Follower {
     pub(super) async fn run(self) {
         let mut topology = self.ingesters.topology().subscribe();
@@ -260,8 +258,6 @@ fn unknown_place() -> Refusal {
     Refusal { failure, is_final: true }
 }
 
-// === impl Situation ===
-
 impl Situation {
     fn of(topology: &Topology) -> Self {
         let has_one_copy = topology.lone_archive_node().is_some();
@@ -270,8 +266,6 @@ impl Situation {
         Self { location, former_clusters, has_one_copy }
     }
 }
-
-// === impl Refusal ===
 
 impl From<store::Error> for Refusal {
     fn from(error: store::Error) -> Self {

@@ -51,8 +51,6 @@ struct Move {
     version: u64,
 }
 
-// === impl Mover ===
-
 impl Mover {
     pub(super) const fn new(ingester: Arc<Ingester>, stores: Stores) -> Self {
         Self { ingester, stores }
@@ -211,8 +209,6 @@ impl Mover {
         })
     }
 }
-
-// === impl Move ===
 
 impl Move {
     /// Refuses a place where the archive cannot be.

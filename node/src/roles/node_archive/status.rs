@@ -63,8 +63,6 @@ struct Reason {
     reason: &'static str,
 }
 
-// === impl ArchiveStatus ===
-
 impl ArchiveStatus {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let up = Family::<Reason, Gauge>::default();

@@ -21,8 +21,6 @@ pub(super) struct ConfiguredStore {
     pub(super) store: ArchiveStore,
 }
 
-// === impl Stores ===
-
 impl Stores {
     /// Opens what `config` names.
     pub(super) fn open(config: &store::Config, folder: &Path) -> Result<Self, Error> {

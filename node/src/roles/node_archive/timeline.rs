@@ -43,8 +43,6 @@ struct ShownSpan {
     bytes: u64,
 }
 
-// === impl TimelineApi ===
-
 impl TimelineApi {
     pub(in crate::roles) fn router(self) -> Routes {
         let show = async move |request: Request| match tenant::of(&request, self.tenancy_enabled) {

@@ -33,8 +33,6 @@ pub(super) type RecordedSample = ForwardedSample<Labels>;
 #[derive(Debug)]
 pub(super) struct StoredSamples(HashSet<(Labels, TimestampMs)>);
 
-// === impl StoredSamples ===
-
 impl StoredSamples {
     pub(super) fn new(matrix: Matrix) -> Self {
         let samples =

@@ -59,8 +59,6 @@ struct PartitionStates {
     standing: usize,
 }
 
-// === impl ArchiveClient ===
-
 impl ArchiveClient {
     /// As [`cluster::IngesterClient::run_since`], also of what the archive has a part in. `earlier` came with the answer
     /// that the caller has.
@@ -143,8 +141,6 @@ fn annotated(messages: FragmentStream, annotation: Option<Annotation>) -> Fragme
     messages.boxed()
 }
 
-// === impl ArchiveBasis ===
-
 impl ArchiveBasis {
     /// How many of the first steps of `fragment` are what they were by `earlier`, as far as the partitions do not know it.
     fn standing_steps(&self, fragment: &Fragment, earlier: &Self) -> usize {
@@ -160,8 +156,6 @@ impl ArchiveBasis {
         size_of::<Self>() + self.archive.bytes()
     }
 }
-
-// === impl PartitionStates ===
 
 impl PartitionStates {
     /// Has the rosters of `messages` say what their answers rest on, which lack the first `skipped` steps.

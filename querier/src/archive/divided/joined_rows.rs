@@ -83,8 +83,6 @@ pub(super) async fn join(
     Ok(stream::iter([Ok(roster)]).chain(pass_on(rest, rt)).boxed())
 }
 
-// === impl RowJoiner ===
-
 impl RowJoiner {
     fn take(
         &mut self,
@@ -142,8 +140,6 @@ impl RowJoiner {
         Ok(())
     }
 }
-
-// === impl NewerRows ===
 
 impl NewerRows {
     fn new(

@@ -13,8 +13,6 @@ pub(super) struct RowWriter<'a> {
     rt: &'a LocalRuntime,
 }
 
-// === impl RowWriter ===
-
 impl<'a> RowWriter<'a> {
     /// Gathers rows in tiles of an empty `builder`.
     pub(super) const fn new(builder: TileBuilder, rt: &'a LocalRuntime) -> Self {

@@ -37,8 +37,6 @@ pub(super) struct FilledArchive {
     files: Vec<Path>,
 }
 
-// === impl FilledArchive ===
-
 impl FilledArchive {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
         let (store, archived) = (empty_archive(), Day::NONE);

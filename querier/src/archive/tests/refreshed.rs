@@ -80,8 +80,6 @@ fn day(number: i64) -> Day {
     Day(Day::of(MIDNIGHT * 1000 + 1).0 + number)
 }
 
-// === impl World ===
-
 impl World {
     /// After some days. The archive has all but the last of them, and the partitions only the last two.
     async fn new(partitions: u32, days: i64) -> Self {

@@ -58,8 +58,6 @@ struct ThinnedSamples<V> {
     values: Vec<V>,
 }
 
-// === impl ExpiredSource ===
-
 impl ExpiredSource {
     /// Joins the series of the archive's tiers, which are read by `rolled`, with those that have `samples` in `range`.
     /// `gone` is when only the tiers have any.
@@ -128,8 +126,6 @@ impl SampleScan for ExpiredScan<'_> {
     }
 }
 
-// === impl ExpiredScan ===
-
 impl ExpiredScan<'_> {
     /// Appends what there is of a series. Returns how many buckets its distributions have.
     fn append(&mut self, series: u32, block: &mut SampleBlock) -> Result<usize, OpError> {
@@ -171,8 +167,6 @@ fn part_of<'a>(samples: &SeriesSamples<'a>, range: TimeRange) -> SeriesSamples<'
     };
     samples.slice(places(samples.timestamps_ms), places(samples.histograms.timestamps_ms))
 }
-
-// === impl Thinned ===
 
 impl Thinned {
     fn clear(&mut self) {
@@ -233,8 +227,6 @@ fn without_neighbour(histogram: &Arc<Histogram>) -> Arc<Histogram> {
         }
     }
 }
-
-// === impl ThinnedSamples ===
 
 impl<V> ThinnedSamples<V> {
     fn clear(&mut self) {

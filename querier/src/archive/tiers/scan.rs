@@ -104,8 +104,6 @@ struct JoinedRollups<R> {
     part: RolledValues<R>,
 }
 
-// === impl TierSource ===
-
 impl TierSource {
     /// Joins the series of all parts.
     ///
@@ -173,8 +171,6 @@ impl SampleScan for TierScan<'_> {
     }
 }
 
-// === impl TierScan ===
-
 impl<'a> TierScan<'a> {
     /// Appends what there is of a series.
     fn append(&mut self, series: u32, block: &mut SampleBlock) -> Result<(), OpError> {
@@ -225,8 +221,6 @@ fn sent<'a>(
     })
 }
 
-// === impl SampleCursor ===
-
 impl<'a> SampleCursor<'a> {
     /// Scans `samples`, whose roster is the last one of `union`.
     pub(super) fn new(
@@ -253,8 +247,6 @@ impl<'a> SampleCursor<'a> {
         Ok(self.block.series_samples(self.at - 1))
     }
 }
-
-// === impl JoinedRollups ===
 
 impl<R: Shares> JoinedRollups<R> {
     /// Makes `all` of what the tiers have, of samples, and of what partitions have sent.

@@ -23,8 +23,6 @@ pub(super) struct ExternalLabels {
     left: Vec<Matcher>,
 }
 
-// === impl ExternalLabels ===
-
 impl ExternalLabels {
     pub(super) const fn new(labels: Labels) -> Self {
         Self { labels, left: Vec::new() }

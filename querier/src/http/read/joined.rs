@@ -14,8 +14,6 @@ pub(super) struct MergedSamples {
     histograms: Vec<(TimestampMs, Histogram)>,
 }
 
-// === impl MergedSamples ===
-
 impl MergedSamples {
     /// If several have a sample at the same time, that of the first of `rows` is taken.
     pub(super) fn new(rows: Vec<ResultRow<'_>>) -> Self {

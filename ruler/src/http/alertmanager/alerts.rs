@@ -84,8 +84,6 @@ pub(super) async fn list(
     Ok(json(&shown))
 }
 
-// === impl ShownAlert ===
-
 impl ShownAlert {
     pub(super) fn new(
         alerts: &TenantAlerts,
@@ -110,15 +108,11 @@ impl ShownAlert {
     }
 }
 
-// === impl ShownReceiver ===
-
 impl ShownReceiver {
     pub(super) fn new(receiver: &Receiver) -> Self {
         Self { labels: receiver_labels(receiver), name: receiver.name.clone() }
     }
 }
-
-// === impl AlertStatus ===
 
 impl AlertStatus {
     pub(super) fn new(alerts: &TenantAlerts, held: &HeldAlert, now_ms: TimestampMs) -> Self {

@@ -59,8 +59,6 @@ pub(super) fn json(answer: &impl Serialize) -> Response {
     response
 }
 
-// === impl Refusal ===
-
 impl Refusal {
     const BAD_REQUEST: &str = "err-varve-bad-alertmanager-request";
 

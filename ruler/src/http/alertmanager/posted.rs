@@ -101,8 +101,6 @@ fn check_media_type(headers: &HeaderMap) -> Result<(), Refusal> {
     }
 }
 
-// === impl PostableAlert ===
-
 impl PostableAlert {
     /// Checks what the description of the API says.
     fn check(&self, index: usize) -> Result<(), Refusal> {

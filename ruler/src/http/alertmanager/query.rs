@@ -30,8 +30,6 @@ pub(super) struct ShownAlerts {
     pub(super) muted: bool,
 }
 
-// === impl AlertQuery ===
-
 impl AlertQuery {
     /// Reads the parameters.
     ///

@@ -167,8 +167,6 @@ fn check_id(id: &str) -> Result<String, Refusal> {
     Ok(parsed.to_string())
 }
 
-// === impl ShownSilence ===
-
 impl<'a> ShownSilence<'a> {
     fn new(silence: &'a Silence, now_ms: TimestampMs) -> Self {
         Self {
@@ -185,8 +183,6 @@ impl<'a> ShownSilence<'a> {
     }
 }
 
-// === impl ShownMatcher ===
-
 impl<'a> ShownMatcher<'a> {
     fn new(matcher: &'a Matcher) -> Self {
         Self {
@@ -197,8 +193,6 @@ impl<'a> ShownMatcher<'a> {
         }
     }
 }
-
-// === impl PostableSilence ===
 
 impl PostableSilence {
     /// Checks what the description of the API says, in the order of Alertmanager.

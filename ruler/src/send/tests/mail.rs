@@ -28,8 +28,6 @@ struct Abilities {
     is_tls_implicit: bool,
 }
 
-// === impl MailSink ===
-
 impl MailSink {
     async fn start(abilities: Abilities) -> Self {
         let (context, heard) = (Context::system(), Arc::new(Mutex::new(Vec::new())));

@@ -26,8 +26,6 @@ pub struct Discord {
     pub avatar_url: Option<String>,
 }
 
-// === impl Discord ===
-
 impl Check for Discord {
     fn check(&self, (): &()) -> Result<(), String> {
         let is_inline = is_given(self.webhook_url.as_ref());

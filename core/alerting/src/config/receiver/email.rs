@@ -64,8 +64,6 @@ pub(crate) fn canonical_name(name: &str) -> String {
     spelled.collect()
 }
 
-// === impl Email ===
-
 impl Email {
     /// Whether encryption begins at once, and not by `STARTTLS`.
     #[must_use]

@@ -26,8 +26,6 @@ pub struct IncidentIo {
     pub timeout: Option<Period>,
 }
 
-// === impl IncidentIo ===
-
 impl IncidentIo {
     fn has_token(&self) -> bool {
         is_given(self.alert_source_token.as_ref())

@@ -88,8 +88,6 @@ enum WrittenLabels {
 /// Which kind of Jira it may be; Atlassian's own searches by another call.
 const KINDS: [&str; 3] = ["auto", "cloud", "datacenter"];
 
-// === impl Jira ===
-
 impl Jira {
     /// Whether it is Atlassian's own.
     #[must_use]
@@ -133,8 +131,6 @@ impl Settings for Jira {
         }
     }
 }
-
-// === impl JiraText, JiraLabels ===
 
 impl From<WrittenText> for JiraText {
     fn from(written: WrittenText) -> Self {

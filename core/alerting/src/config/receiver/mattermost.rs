@@ -96,8 +96,6 @@ pub struct MattermostPriority {
     pub persistent_notifications: Option<bool>,
 }
 
-// === impl Mattermost ===
-
 impl Mattermost {
     /// The attachment that is described beside the other settings.
     #[must_use]
@@ -144,8 +142,6 @@ impl Settings for Mattermost {
         }
     }
 }
-
-// === impl MattermostField ===
 
 impl Check for MattermostField {
     fn check(&self, (): &()) -> Result<(), String> {

@@ -53,8 +53,6 @@ pub struct OpsgenieResponder {
 /// What a responder may be. `teams` is a list of names with commas between them.
 const RESPONDER_TYPES: [&str; 5] = ["team", "teams", "user", "escalation", "schedule"];
 
-// === impl Opsgenie ===
-
 impl Check for Opsgenie {
     fn check(&self, (): &()) -> Result<(), String> {
         let keys = [is_given(self.api_key.as_ref()), is_given(self.api_key_file.as_ref())];
@@ -82,8 +80,6 @@ impl Settings for Opsgenie {
         }
     }
 }
-
-// === impl OpsgenieResponder ===
 
 impl OpsgenieResponder {
     fn check(&self) -> Result<(), String> {

@@ -63,8 +63,6 @@ pub struct PagerDutyLink {
     pub text: Option<String>,
 }
 
-// === impl PagerDuty ===
-
 impl PagerDuty {
     /// Whether events have the old form.
     #[must_use]

@@ -37,8 +37,6 @@ pub struct Pushover {
     pub monospace: Option<bool>,
 }
 
-// === impl Pushover ===
-
 impl Check for Pushover {
     fn check(&self, (): &()) -> Result<(), String> {
         one_of("user_key", is_given(self.user_key.as_ref()), self.user_key_file.as_ref())?;

@@ -66,8 +66,6 @@ pub struct RocketChatAction {
     pub msgprocessingtype: Option<Value>,
 }
 
-// === impl RocketChat ===
-
 impl Check for RocketChat {
     fn check(&self, (): &()) -> Result<(), String> {
         let token = [is_given(self.token.as_ref()), is_given(self.token_file.as_ref())];

@@ -92,8 +92,6 @@ const POST_METHOD: &str = "/chat.postMessage";
 /// The method beside it that changes messages.
 const UPDATE_METHOD: &str = "/chat.update";
 
-// === impl Slack ===
-
 impl Slack {
     /// Where a message is changed that was posted to `url`.
     #[must_use]
@@ -184,8 +182,6 @@ impl Settings for Slack {
         }
     }
 }
-
-// === impl SlackField, SlackAction, SlackConfirmation ===
 
 impl Check for SlackField {
     fn check(&self, (): &()) -> Result<(), String> {

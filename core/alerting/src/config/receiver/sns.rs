@@ -31,8 +31,6 @@ pub struct Sns {
     pub use_aws_http_client: Option<bool>,
 }
 
-// === impl Sns ===
-
 impl Check for Sns {
     fn check(&self, (): &()) -> Result<(), String> {
         self.sigv4.as_ref().map_or(Ok(()), |sigv4| sigv4.check(&()))?;

@@ -36,8 +36,6 @@ pub struct TeamsV2 {
     pub text: Option<String>,
 }
 
-// === impl Teams, TeamsV2 ===
-
 impl Check for Teams {
     fn check(&self, (): &()) -> Result<(), String> {
         let is_inline = is_given(self.webhook_url.as_ref());

@@ -46,8 +46,6 @@ pub enum ParseMode {
     Html,
 }
 
-// === impl Telegram ===
-
 impl Check for Telegram {
     fn check(&self, (): &()) -> Result<(), String> {
         let token = [is_given(self.bot_token.as_ref()), is_given(self.bot_token_file.as_ref())];

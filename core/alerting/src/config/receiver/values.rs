@@ -70,11 +70,7 @@ pub(crate) fn set_tls_folder(tls: &mut TlsConfig, folder: &Path) {
     paths.into_iter().flatten().for_each(|path| join_folder(folder, path));
 }
 
-// === impl NothingElse ===
-
 impl Check<HttpClient> for NothingElse {}
-
-// === impl SecretUrl ===
 
 impl AsRef<str> for SecretUrl {
     fn as_ref(&self) -> &str {
@@ -113,8 +109,6 @@ impl Serialize for SecretUrl {
     }
 }
 
-// === impl TemplateUrl ===
-
 impl AsRef<str> for TemplateUrl {
     fn as_ref(&self) -> &str {
         self.0.as_ref()
@@ -137,8 +131,6 @@ impl Serialize for TemplateUrl {
         serializer.serialize_str(COVERED_URL)
     }
 }
-
-// === impl HostPort ===
 
 impl AsRef<str> for HostPort {
     fn as_ref(&self) -> &str {

@@ -42,8 +42,6 @@ const OWN_FIELDS: [&str; 7] = [
     "entity_state",
 ];
 
-// === impl VictorOps ===
-
 impl Check for VictorOps {
     fn check(&self, (): &()) -> Result<(), String> {
         if !is_given(self.routing_key.as_ref()) {

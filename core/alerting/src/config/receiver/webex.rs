@@ -21,8 +21,6 @@ pub struct Webex {
     pub room_id: Option<String>,
 }
 
-// === impl Webex ===
-
 impl Check for Webex {
     fn check(&self, (): &()) -> Result<(), String> {
         if !is_given(self.room_id.as_ref()) {

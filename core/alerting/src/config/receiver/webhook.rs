@@ -25,8 +25,6 @@ pub struct Webhook {
     pub payload: Option<Value>,
 }
 
-// === impl Webhook ===
-
 impl Check for Webhook {
     fn check(&self, (): &()) -> Result<(), String> {
         one_of("url", is_given(self.url.as_ref()), self.url_file.as_ref())

@@ -30,8 +30,6 @@ pub struct WeChat {
     pub message_type: Option<String>,
 }
 
-// === impl WeChat ===
-
 impl Check for WeChat {
     fn check(&self, (): &()) -> Result<(), String> {
         let kind = self.message_type.as_deref().unwrap_or_default();

@@ -40,8 +40,6 @@ pub(super) fn groups(rules: &str) -> Vec<RuleGroup> {
     RuleFile::read("rules.yml", rules, &RuleFileOptions::default()).unwrap().groups
 }
 
-// === impl Simulation ===
-
 impl Simulation {
     /// `load` has series in the notation of Prometheus' tests.
     pub(super) fn new(rules: &str, load: &str) -> Self {

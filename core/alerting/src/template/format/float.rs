@@ -16,8 +16,6 @@ pub(in crate::template) fn short_float(value: f64) -> String {
     general(value.abs(), Some(4), 'e').signed(value, "")
 }
 
-// === impl Digits ===
-
 impl Digits {
     fn signed(self, value: f64, plus: &str) -> String {
         let sign = match value {
@@ -30,8 +28,6 @@ impl Digits {
         format!("{sign}{}", self.0)
     }
 }
-
-// === impl Verb ===
 
 impl Verb {
     pub(super) fn float(self, sink: &mut Sink, value: f64) {

@@ -59,8 +59,6 @@ pub(super) fn printf(sink: &mut Sink, format: &str, values: &[Value]) {
     sink.push(')');
 }
 
-// === impl Scan ===
-
 impl Scan<'_> {
     /// What follows a `%`.
     fn directive(&mut self, sink: &mut Sink) {
@@ -185,8 +183,6 @@ impl Scan<'_> {
         rest.is_some()
     }
 }
-
-// === impl Flags ===
 
 impl Flags {
     /// With `to` instead of `from`.

@@ -13,8 +13,6 @@ enum Basic<'v> {
     Other,
 }
 
-// === impl Basic ===
-
 impl<'v> Basic<'v> {
     fn of(value: &'v Value) -> Self {
         match value {

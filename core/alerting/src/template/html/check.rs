@@ -47,8 +47,6 @@ pub(in crate::template) fn check(
     Ok(())
 }
 
-// === impl Check ===
-
 impl Check<'_> {
     fn nodes(
         &mut self,

@@ -7,8 +7,6 @@ use crate::template::lexer::{Keyword, TokenKind};
 use crate::template::literal::{Number, unquote};
 use crate::template::syntax::{Command, Pipeline, Word, WordKind};
 
-// === impl Parser ===
-
 impl Parser<'_> {
     /// A pipeline up to `end`, which is read, too.
     pub(super) fn pipeline(&mut self, context: &str, end: TokenKind) -> Result<Pipeline> {
@@ -175,8 +173,6 @@ impl Parser<'_> {
     }
 }
 
-// === impl TokenKind ===
-
 impl TokenKind {
     fn begins_operand(self) -> bool {
         matches!(
@@ -195,8 +191,6 @@ impl TokenKind {
         )
     }
 }
-
-// === impl Command ===
 
 impl Command {
     /// Whether it is a value that takes nothing from the command before it.

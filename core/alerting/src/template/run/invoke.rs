@@ -19,8 +19,6 @@ struct Arguments<'t> {
     at: Spot<'t>,
 }
 
-// === impl Arguments ===
-
 impl<'t> Arguments<'t> {
     const fn none(word: &'t Word) -> Self {
         Self { words: &[], last: None, at: Spot::Word(word) }
@@ -30,8 +28,6 @@ impl<'t> Arguments<'t> {
         self.words.is_empty() && self.last.is_none()
     }
 }
-
-// === impl Run ===
 
 impl<'t> Run<'t> {
     /// What a command gives; `last` comes from the command before it.

@@ -18,8 +18,6 @@ use crate::delta::file::{self, DataFile};
 
 type Texts = BTreeMap<String, String>;
 
-// === writing ===
-
 pub(super) fn protocols(actions: &[Protocol]) -> Result<StructArray, ArrowError> {
     let versions = |version: fn(&Protocol) -> i32| -> ArrayRef {
         Arc::new(Int32Array::from_iter_values(actions.iter().map(version)))
@@ -112,8 +110,6 @@ fn maps<'a>(values: impl Iterator<Item = &'a Texts>) -> Result<ArrayRef, ArrowEr
     }
     Ok(Arc::new(maps.finish()))
 }
-
-// === reading ===
 
 /// The column of one kind of action.
 pub(super) fn of_kind<'a>(rows: &'a RecordBatch, kind: &str) -> Result<&'a StructArray, String> {

@@ -72,8 +72,6 @@ pub(super) enum History {
     Cut,
 }
 
-// === impl Key ===
-
 impl Key {
     pub(super) fn slot(self) -> Slot {
         Slot(self.series * (u16::MAX / SERIES))
@@ -84,8 +82,6 @@ impl Key {
         Self { t: range.start_ms, series: 0 }..=Self { t: range.end_ms, series: u16::MAX }
     }
 }
-
-// === impl Head ===
 
 impl Head {
     pub(super) fn new(slots: SlotSet) -> Self {
@@ -158,8 +154,6 @@ impl Head {
         samples.map(|(key, held)| (key, held.value)).collect()
     }
 }
-
-// === impl Partition ===
 
 impl Partition {
     pub(super) fn new(log: PartitionLog, head: Head) -> Self {

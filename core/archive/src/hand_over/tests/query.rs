@@ -40,15 +40,11 @@ struct ArchiveView {
     set_aside: BTreeSet<(TenantId, Day)>,
 }
 
-// === impl OpenQuery ===
-
 impl OpenQuery {
     fn is_unsure(&self, slot: Slot) -> bool {
         self.unsure.iter().any(|slots| slots.contains(slot))
     }
 }
-
-// === impl World ===
 
 impl World {
     /// Asks for some range, and goes on with a long query that is under way.

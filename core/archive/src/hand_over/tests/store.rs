@@ -61,8 +61,6 @@ pub(super) fn tenant_of(key: Key) -> TenantId {
     TenantId::new(if key.series.is_multiple_of(3) { "a" } else { "b" }).unwrap()
 }
 
-// === impl Store ===
-
 impl Store {
     pub(super) fn put(&mut self, shipment: Shipment, samples: BTreeMap<Key, u8>) {
         self.next_id += 1;

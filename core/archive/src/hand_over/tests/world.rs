@@ -58,8 +58,6 @@ pub(super) struct World {
     pub(super) wrong: Option<String>,
 }
 
-// === impl World ===
-
 impl World {
     pub(super) fn new(bug: Option<Bug>) -> Self {
         let owners = vec![PartitionId(0); SLOT_COUNT];

@@ -37,8 +37,6 @@ pub(super) enum Value {
     Histogram(Arc<Histogram>),
 }
 
-// === impl Value ===
-
 impl Value {
     pub(super) fn number(&self) -> Option<f64> {
         match self {
@@ -76,8 +74,6 @@ pub(super) struct World {
 /// Irregular numbers.
 pub(super) struct Random(pub(super) u64);
 
-// === impl Random ===
-
 impl Random {
     pub(super) fn next(&mut self) -> u64 {
         self.0 =
@@ -96,8 +92,6 @@ impl Random {
         i64::try_from(self.next() % end).unwrap()
     }
 }
-
-// === impl World ===
 
 impl World {
     /// An empty archive in memory, whose files will have at most `file_series`.

@@ -35,8 +35,6 @@ struct Slot {
     is_used: bool,
 }
 
-// === impl Entry ===
-
 impl Entry {
     pub(super) fn length(&self) -> usize {
         usize::try_from(self.length).unwrap_or(usize::MAX)
@@ -65,8 +63,6 @@ impl Entry {
         (1..=BLOCK_LENGTH).contains(&entry.length()).then_some(entry)
     }
 }
-
-// === impl Index ===
 
 impl Index {
     /// So many slots, at least one, with what the entries of an earlier start say. Whether that is true shows when a

@@ -51,8 +51,6 @@ pub(super) struct Slots {
     writing: Mutex<()>,
 }
 
-// === impl Volume ===
-
 impl Volume {
     /// Asks the operating system.
     pub(super) fn of(file: &File) -> io::Result<Self> {
@@ -70,8 +68,6 @@ impl Volume {
         Err(io::Error::new(io::ErrorKind::StorageFull, text))
     }
 }
-
-// === impl Slots ===
 
 impl Slots {
     pub(super) fn open(

@@ -43,8 +43,6 @@ pub(super) struct Unfinished {
     file: File,
 }
 
-// === impl Disk ===
-
 impl Disk {
     pub(super) fn open(root: &Path) -> io::Result<Self> {
         let missing: Vec<&Path> = root.ancestors().take_while(|folder| !folder.is_dir()).collect();
@@ -191,8 +189,6 @@ impl Disk {
         Ok(())
     }
 }
-
-// === impl Unfinished ===
 
 impl Unfinished {
     fn begin(root: &Path) -> io::Result<Self> {

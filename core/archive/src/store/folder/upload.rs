@@ -19,8 +19,6 @@ pub(super) struct Upload {
     end: u64,
 }
 
-// === impl Upload ===
-
 impl Upload {
     pub(super) fn new(folder: Folder, location: ObjectPath, unfinished: Unfinished) -> Self {
         Self { folder, location, unfinished: Arc::new(unfinished), end: 0 }

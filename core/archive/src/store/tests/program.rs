@@ -15,8 +15,6 @@ pub(super) struct Server {
     _shell: Child,
 }
 
-// === impl Server ===
-
 impl Server {
     /// Starts `program`, which `cargo xtask test` installs, and waits until it says that it listens on a port of the
     /// loopback.

@@ -52,16 +52,12 @@ struct Message {
     body: Vec<u8>,
 }
 
-// === impl Fault ===
-
 impl Fault {
     /// Come again: the store has too much to do.
     pub(crate) const BUSY: Self = Self::Refused("503 Slow Down", "SlowDown");
     /// Another request for the same object is being done, and may fail.
     const CONFLICT: Self = Self::Refused("409 Conflict", "ConditionalRequestConflict");
 }
-
-// === impl Faults ===
 
 impl Faults {
     fn draw(&self, request: &Message) -> Fault {
@@ -85,8 +81,6 @@ impl Faults {
         })
     }
 }
-
-// === impl Proxy ===
 
 impl Proxy {
     /// Stands before the server at `upstream`; `always` happens to every request, and with `tls` the proxy is spoken to
@@ -174,8 +168,6 @@ fn finish(client: &mut impl Write, answer: &[u8]) -> io::Result<()> {
     client.write_all(answer)?;
     client.flush()
 }
-
-// === impl Message ===
 
 impl Message {
     /// Reads a request, whose length the client always tells.

@@ -33,8 +33,6 @@ pub(super) struct Assertion {
     clock: Arc<dyn Clock>,
 }
 
-// === impl Assertion ===
-
 impl Assertion {
     pub(super) fn new(
         settings: &Settings,

@@ -29,8 +29,6 @@ enum Host {
     },
 }
 
-// === impl Exceptions ===
-
 impl Exceptions {
     pub(super) fn read(list: &str) -> Self {
         let list = list.to_lowercase();
@@ -48,8 +46,6 @@ impl Exceptions {
         is_here || self.has_all || self.rules.iter().any(|rule| rule.has(&host, ip, port))
     }
 }
-
-// === impl Rule ===
 
 impl Rule {
     /// `None` for what has no host in it.

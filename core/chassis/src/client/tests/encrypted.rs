@@ -27,8 +27,6 @@ struct Pair {
     key: String,
 }
 
-// === impl Authority ===
-
 impl Authority {
     pub(super) fn new() -> Self {
         Self::until(4000)

@@ -34,8 +34,6 @@ enum Trusted {
     Authorities(TrustedAuthorities),
 }
 
-// === impl ServerVerifier ===
-
 impl ServerVerifier {
     pub(super) const fn of_anybody(provider: &CryptoProvider) -> Self {
         let algorithms = provider.signature_verification_algorithms;

@@ -38,8 +38,6 @@ pub enum ApiVersion {
     V2,
 }
 
-// === impl Alertmanager ===
-
 impl Check<Targets> for Alertmanager {
     fn check(&self, targets: &Targets) -> Result<(), String> {
         let logins = [targets.client.has_login(), self.sigv4.is_some()];

@@ -179,8 +179,6 @@ pub fn at_most_one(names: &str, are_given: &[bool]) -> Result<(), String> {
     }
 }
 
-// === impl HttpClient ===
-
 impl HttpClient {
     /// Reads a file with nothing but these settings, as `promtool --http.config.file` has it. Relative paths in it begin
     /// in its folder.
@@ -282,8 +280,6 @@ fn check_proxy(
     }
     .map_err(str::to_owned)
 }
-
-// === impl BasicAuth, Authorization, OAuth2, TlsConfig ===
 
 impl Check for BasicAuth {
     fn check(&self, (): &()) -> Result<(), String> {

@@ -57,8 +57,6 @@ inline_settings! {
     }
 }
 
-// === impl Discovery ===
-
 impl Discovery {
     /// The addresses that the file itself lists.
     pub fn addresses(&self) -> impl Iterator<Item = &str> {

@@ -93,8 +93,6 @@ pub fn check_protocols(protocols: Option<&Vec<ScrapeProtocol>>) -> Result<(), St
     }
 }
 
-// === impl ScrapeProtocol ===
-
 impl ScrapeProtocol {
     /// What targets are asked for unless the file says otherwise. Only protobuf has native histograms.
     pub fn usual(has_native_histograms: bool) -> Vec<Self> {
@@ -108,8 +106,6 @@ impl ScrapeProtocol {
     }
 }
 
-// === impl ValidationScheme ===
-
 impl ValidationScheme {
     /// How targets are asked to write names that are not valid.
     pub const fn escaping(self) -> EscapingScheme {
@@ -119,8 +115,6 @@ impl ValidationScheme {
         }
     }
 }
-
-// === impl Global ===
 
 impl Global {
     /// The interval of jobs that have none of their own. As in Prometheus, zero stands for the default.

@@ -32,8 +32,6 @@ pub enum TranslationStrategy {
     NoTranslation,
 }
 
-// === impl Otlp ===
-
 impl Check for Otlp {
     fn check(&self, (): &()) -> Result<(), String> {
         let all = self.promote_all_resource_attributes == Some(true);

@@ -81,15 +81,11 @@ fn in_any_case<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Acti
     Ok(Some(Action(action)))
 }
 
-// === impl Action ===
-
 impl Serialize for Action {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(&self.0)
     }
 }
-
-// === impl RelabelRule ===
 
 impl Check for RelabelRule {
     fn check(&self, (): &()) -> Result<(), String> {

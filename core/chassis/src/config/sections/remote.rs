@@ -117,8 +117,6 @@ pub struct RemoteRead {
     pub filter_external_labels: Option<bool>,
 }
 
-// === impl RemoteWrite ===
-
 impl Check<HttpClient> for RemoteWrite {
     fn check(&self, client: &HttpClient) -> Result<(), String> {
         let logins = [
@@ -142,8 +140,6 @@ impl Named for Http<RemoteWrite> {
     }
 }
 
-// === impl SigV4 ===
-
 impl Check for SigV4 {
     fn check(&self, (): &()) -> Result<(), String> {
         match is_given(self.access_key.as_ref()) == is_given(self.secret_key.as_ref()) {
@@ -154,8 +150,6 @@ impl Check for SigV4 {
         }
     }
 }
-
-// === impl RemoteRead ===
 
 impl Check<HttpClient> for RemoteRead {
     fn check(&self, _: &HttpClient) -> Result<(), String> {

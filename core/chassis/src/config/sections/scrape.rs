@@ -71,8 +71,6 @@ pub enum Scheme {
     Https,
 }
 
-// === impl Targets ===
-
 impl Targets {
     /// Refuses URLs where addresses belong, as long as no rule can make addresses of them.
     pub fn check_addresses(&self, rules: Option<&Rules>) -> Result<(), String> {
@@ -109,8 +107,6 @@ impl Check for Targets {
         self.client.check(&())
     }
 }
-
-// === impl JobSettings ===
 
 impl JobSettings {
     /// Has relative paths begin in `folder`.

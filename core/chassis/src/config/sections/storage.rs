@@ -97,8 +97,6 @@ pub struct Exemplars {
     pub max_exemplars: Option<i64>,
 }
 
-// === impl Storage ===
-
 impl Storage {
     /// Whether it has nothing but the part that has an effect.
     pub const fn is_archive_all(&self) -> bool {
@@ -117,8 +115,6 @@ impl Check for Storage {
     }
 }
 
-// === impl Archive ===
-
 impl Archive {
     /// What it says, for whoever acts on it.
     pub fn retention(&self) -> ArchiveRetention {
@@ -129,15 +125,11 @@ impl Archive {
     }
 }
 
-// === impl TierPeriods ===
-
 impl TierPeriods {
     fn ages(&self) -> TierAges {
         ages([None, self.five_minutes, self.one_hour, self.one_day])
     }
 }
-
-// === impl Override ===
 
 impl Override {
     fn read(&self) -> RetentionOverride {
@@ -148,8 +140,6 @@ impl Override {
         }
     }
 }
-
-// === impl ChosenSeries ===
 
 impl ChosenSeries {
     fn read(&self) -> SeriesSetting {

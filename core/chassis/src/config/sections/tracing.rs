@@ -36,8 +36,6 @@ pub enum Compression {
     Gzip,
 }
 
-// === impl Tracing ===
-
 impl Check for Tracing {
     fn check(&self, (): &()) -> Result<(), String> {
         check_headers(self.headers.iter().flat_map(|headers| headers.0.keys()))

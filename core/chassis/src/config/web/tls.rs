@@ -92,8 +92,6 @@ macro_rules! by_name {
 }
 by_name!(ClientAuthentication, CipherSuite, KeyExchange);
 
-// === impl TlsServerConfig ===
-
 impl TlsServerConfig {
     /// Whether it says who signs the certificates of clients.
     #[must_use]
@@ -151,8 +149,6 @@ impl Check for TlsServerConfig {
     }
 }
 
-// === impl ClientAuthentication ===
-
 impl ClientAuthentication {
     /// Whether nobody may call without a certificate.
     #[must_use]
@@ -187,8 +183,6 @@ impl FromStr for ClientAuthentication {
     }
 }
 
-// === impl CipherSuite ===
-
 impl FromStr for CipherSuite {
     type Err = String;
 
@@ -210,8 +204,6 @@ impl FromStr for CipherSuite {
         })
     }
 }
-
-// === impl KeyExchange ===
 
 impl FromStr for KeyExchange {
     type Err = String;

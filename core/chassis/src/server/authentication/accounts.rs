@@ -22,8 +22,6 @@ pub(super) struct Accounts {
     nobody: PasswordHash,
 }
 
-// === impl Accounts ===
-
 impl Accounts {
     /// `users` are those of `basic_auth_users`. They may do everything, as in Prometheus, unless a login has the same
     /// name: then what that one says holds for both.

@@ -19,8 +19,6 @@ pub(super) struct FailedCalls {
     noted: Mutex<HashMap<Option<IpAddr>, Instant>>,
 }
 
-// === impl FailedCalls ===
-
 impl FailedCalls {
     /// Whether a failed call of `caller` is worth a line.
     pub(super) fn is_noted(&self, caller: Option<SocketAddr>) -> bool {

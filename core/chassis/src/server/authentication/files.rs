@@ -24,8 +24,6 @@ pub(crate) struct AccessFiles {
     logins: Option<WatchedFile<LoginFile>>,
 }
 
-// === impl AccessFiles ===
-
 impl AccessFiles {
     /// Reads the files; `None` if there are none to be read.
     ///

@@ -18,8 +18,6 @@ struct Guard {
     remedy: &'static str,
 }
 
-// === impl Guards ===
-
 impl Guards {
     pub(super) fn of(config: &WebConfig) -> Self {
         let policy = config.tls().and_then(|tls| tls.client_auth_type);

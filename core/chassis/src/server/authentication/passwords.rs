@@ -54,8 +54,6 @@ struct KnownResult {
     used: u64,
 }
 
-// === impl PasswordChecks ===
-
 impl PasswordChecks {
     pub(super) fn new() -> Self {
         let key = hmac::Key::generate(hmac::HMAC_SHA256, &SystemRandom::new());
@@ -119,8 +117,6 @@ impl fmt::Debug for PasswordChecks {
         f.debug_struct("PasswordChecks").finish_non_exhaustive()
     }
 }
-
-// === impl KnownResults ===
 
 impl KnownResults {
     /// The result under `key`, which may have yet to come.

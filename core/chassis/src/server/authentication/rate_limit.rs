@@ -21,8 +21,6 @@ struct Bucket {
     as_of: Instant,
 }
 
-// === impl RateLimiter ===
-
 impl RateLimiter {
     /// `None` if the settings set no limit. The bucket is full at first.
     pub(super) fn new(settings: RateLimit) -> Option<Self> {

@@ -37,8 +37,6 @@ pub(super) struct WebFile {
     guards: Guards,
 }
 
-// === impl AccessRules ===
-
 impl AccessRules {
     pub(super) fn new(web: Option<&WebFile>, logins: Option<&LoginFile>) -> Self {
         let nothing = WebFile::default();
@@ -69,8 +67,6 @@ impl AccessRules {
         )
     }
 }
-
-// === impl WebFile ===
 
 impl WebFile {
     /// Reads a file, and the certificates and keys that it names.

@@ -50,8 +50,6 @@ struct FileVersion {
     inode: u64,
 }
 
-// === impl WatchedFile ===
-
 impl<T> WatchedFile<T> {
     /// Reads a file for the first time.
     ///
@@ -113,8 +111,6 @@ impl<T> WatchedFile<T> {
         }
     }
 }
-
-// === impl Version ===
 
 impl<T> Version<T> {
     /// Reads a file until it is known which others to look at, and how these were before.

@@ -44,8 +44,6 @@ struct TlsClient {
     certificate: Option<&'static str>,
 }
 
-// === impl Files ===
-
 impl Files {
     /// `ca.pem` has signed `server`, `client` and `expired`. `foreign` is somebody else's, and `own` its own.
     fn new() -> Self {
@@ -140,8 +138,6 @@ impl Files {
     }
 }
 
-// === impl Signer ===
-
 impl Signer {
     fn new(name: &str) -> Self {
         let mut params = CertificateParams::default();
@@ -150,8 +146,6 @@ impl Signer {
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
     }
 }
-
-// === impl TlsClient ===
 
 impl TlsClient {
     #[expect(deprecated, reason = "what would also stand up to quantum computers needs CMake")]

@@ -42,8 +42,6 @@ enum Authorities {
     Listed(TrustedAuthorities),
 }
 
-// === impl ClientVerifier ===
-
 impl ClientVerifier {
     /// `None` if clients are not asked for certificates.
     pub(super) fn new(

@@ -93,8 +93,6 @@ impl IngesterNode for Leader {
     }
 }
 
-// === impl Conversation ===
-
 impl Conversation {
     async fn hear(&mut self) -> pb::LeaseRequest {
         self.requests.next().await.unwrap()

@@ -32,8 +32,6 @@ struct Heard {
     annotations: BTreeSet<String>,
 }
 
-// === impl Heard ===
-
 impl Heard {
     fn of(fragment: &Fragment, partition: &MemorySource) -> Self {
         let mut heard = Self { steps: fragment.grid.steps, ..Self::default() };

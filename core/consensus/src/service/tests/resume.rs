@@ -24,8 +24,6 @@ struct BadWire {
     breaks: AtomicUsize,
 }
 
-// === impl BadWire ===
-
 impl BadWire {
     /// Takes connections, and passes on what comes to `target`.
     async fn listen(self: &Arc<Self>, target: SocketAddr, context: &Context) -> String {

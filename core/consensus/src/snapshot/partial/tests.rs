@@ -49,8 +49,6 @@ fn rows(store: &MemoryState, stid: u64) -> Rows {
     rows
 }
 
-// === impl Leader ===
-
 impl Leader {
     /// Writes a checkpoint that covers `index`: an immutable row at each of the keys, written there, and one row in
     /// every other column that no other checkpoint has.

@@ -16,8 +16,6 @@ use super::{LogOp, LogRead, Mark};
 #[derive(Debug, Default)]
 pub(crate) struct LogEnds(BTreeMap<GroupId, Option<u64>>);
 
-// === impl LogEnds ===
-
 impl LogEnds {
     /// Follows `ops`, which are about to be written to `store`. Those before them may not be there yet, since one batch
     /// takes many.

@@ -56,8 +56,6 @@ pub(crate) struct RocksLog {
     _copy: Option<CopiedLog>,
 }
 
-// === impl RocksLog ===
-
 impl RocksLog {
     /// Opens or creates the database in `path`.
     ///

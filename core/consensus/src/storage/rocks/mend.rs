@@ -31,8 +31,6 @@ pub(super) struct CopiedLog(PathBuf);
 #[derive(Debug, Default)]
 struct Groups(BTreeSet<GroupId>);
 
-// === impl CopiedLog ===
-
 impl CopiedLog {
     /// Copies the database in `folder`, which nobody has open, beside it. What RocksDB never writes again is shared: it
     /// takes no room.

@@ -39,8 +39,6 @@ struct RocksBatch {
     batch: WriteBatch,
 }
 
-// === impl RocksState ===
-
 impl RocksState {
     /// Opens or creates the database in `path`.
     ///
@@ -254,8 +252,6 @@ fn last_before(to: &[u8]) -> Option<Vec<u8>> {
     }
     Some(key)
 }
-
-// === impl RocksBatch ===
 
 impl BatchOps for RocksBatch {
     fn reserve(&mut self, bytes: usize) {

@@ -65,8 +65,6 @@ pub(super) struct Fragment {
     pub(super) end: usize,
 }
 
-// === impl TornTail ===
-
 impl TornTail {
     /// Looks for one in the database in `folder`, which may not be there yet.
     ///
@@ -104,8 +102,6 @@ impl fmt::Display for TornTail {
         write!(f, "{} bytes of {} from byte {} on", self.bytes, self.file.display(), self.offset)
     }
 }
-
-// === impl DamagedWal ===
 
 impl DamagedWal {
     /// Looks for some behind which there are newer ones. RocksDB may have no use for them any more.
@@ -212,8 +208,6 @@ fn is_partial(wal: &[u8], at: usize) -> bool {
     let is_empty = |sector: &[u8]| sector.iter().all(|byte| *byte == 0);
     is_empty(first) || others.chunks(SECTOR_BYTES).any(is_empty)
 }
-
-// === impl Fragment ===
 
 impl Fragment {
     /// The one that begins at `at`, if there is one and it is what was written. RocksDB has other kinds, which it does

@@ -71,8 +71,6 @@ struct HealthCheck {
     status: String,
 }
 
-// === impl Instance ===
-
 impl Instance {
     pub(super) fn labels(&self, tag_separator: &str) -> LabelMap {
         let Self { node, service, checks } = self;

@@ -41,8 +41,6 @@ pub(super) struct ResolvConf {
     pub(super) attempts: u32,
 }
 
-// === impl Resolver ===
-
 impl Resolver {
     /// All records of the answer. There are none if the name does not exist.
     pub(super) async fn look_up(
@@ -166,8 +164,6 @@ fn answer_to(question: &Message, bytes: &[u8]) -> Option<Result<Message, String>
 fn is_truncated(bytes: &[u8]) -> bool {
     bytes.get(2).is_some_and(|flags| flags & 0b10 != 0)
 }
-
-// === impl ResolvConf ===
 
 impl ResolvConf {
     pub(super) fn parse(text: &str) -> Self {

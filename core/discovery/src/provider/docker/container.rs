@@ -86,8 +86,6 @@ pub(super) struct ContainerTargets {
     pub(super) takes_first_network: bool,
 }
 
-// === impl ContainerTargets ===
-
 impl ContainerTargets {
     pub(super) fn of(&self, containers: &[Container], networks: &[Network]) -> Vec<LabelMap> {
         let by_id: HashMap<_, _> =
@@ -171,8 +169,6 @@ fn endpoints<'a>(
     owner.network_settings.networks.values().flatten()
 }
 
-// === impl Container ===
-
 impl Container {
     fn labels(&self) -> LabelMap {
         let labels = [
@@ -186,8 +182,6 @@ impl Container {
         labels.chain(named("__meta_docker_container_label_", &self.labels)).collect()
     }
 }
-
-// === impl Network ===
 
 impl Network {
     fn labels(&self) -> LabelMap {

@@ -125,15 +125,11 @@ struct Ipv6Addresses {
 /// How many interfaces a machine may have, by far. Their numbers are places in a label.
 const INTERFACES_MAX: usize = 1_000;
 
-// === impl Items ===
-
 impl<T> Default for Items<T> {
     fn default() -> Self {
         Self { item: Vec::new() }
     }
 }
-
-// === impl Zones ===
 
 impl Zones {
     /// The ids of zones by their names.
@@ -142,8 +138,6 @@ impl Zones {
         zones.filter_map(|zone| zone.zone_name.zip(zone.zone_id)).collect()
     }
 }
-
-// === impl Instances ===
 
 impl Instances {
     /// The targets of all machines that have an address. `zones` has the ids of zones.
@@ -170,8 +164,6 @@ impl Instances {
         instances.filter_map(target).collect()
     }
 }
-
-// === impl Instance ===
 
 impl Instance {
     fn target(&self, port: u16, zones: &HashMap<&str, &str>) -> Option<LabelMap> {
@@ -250,8 +242,6 @@ impl Instance {
         addresses
     }
 }
-
-// === impl Ipv6Addresses ===
 
 impl Ipv6Addresses {
     /// The one for a machine that has no other: a primary one if there is any.

@@ -39,8 +39,6 @@ pub(super) struct Api {
     pub credentials: Option<(Instant, AwsCredentials)>,
 }
 
-// === impl Api ===
-
 impl Api {
     pub(super) fn new(settings: &Http<Ec2>, environment: &Environment) -> Result<Self, String> {
         let context = environment.context.clone();

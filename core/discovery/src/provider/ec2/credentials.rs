@@ -54,8 +54,6 @@ struct AssumedRoleResult {
     credentials: RoleCredentials,
 }
 
-// === impl Api ===
-
 impl Api {
     pub(super) async fn current_credentials(&mut self) -> Result<AwsCredentials, String> {
         if let Some((since, credentials)) = &self.credentials
@@ -191,8 +189,6 @@ impl Api {
 async fn read(file: &str) -> Result<String, String> {
     tokio::fs::read_to_string(file).await.map_err(|error| format!("{file}: {error}"))
 }
-
-// === impl RoleCredentials ===
 
 impl From<RoleCredentials> for AwsCredentials {
     fn from(role: RoleCredentials) -> Self {

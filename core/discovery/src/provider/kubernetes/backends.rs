@@ -23,8 +23,6 @@ struct Backend {
     ports: BTreeSet<i64>,
 }
 
-// === impl Backends ===
-
 impl Backends {
     /// Adds the labels of the pod that an endpoint refers to, if it is one, and of its container that has the port.
     /// Returns whether there is such a container.
@@ -57,8 +55,6 @@ impl Backends {
         pods.flat_map(|backend| backend.others(related)).collect()
     }
 }
-
-// === impl Backend ===
 
 impl Backend {
     fn others(&self, related: &Lookup<'_>) -> Vec<LabelMap> {

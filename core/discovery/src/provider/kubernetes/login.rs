@@ -85,8 +85,6 @@ struct KubeUser {
     r#as: Option<String>,
 }
 
-// === impl Login ===
-
 impl Login {
     /// The login that a section asks for. `variables` are those of the process.
     ///
@@ -199,8 +197,6 @@ fn decoded(data: &str) -> Result<String, String> {
     let text = BASE64_STANDARD.decode(data).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     text.ok_or_else(|| "a certificate or key in it is not PEM in base64".to_owned())
 }
-
-// === impl KubeUser ===
 
 impl KubeUser {
     /// Refuses ways to log in that are not supported, rather than to be somebody else.

@@ -252,8 +252,6 @@ fields! {
     }
 }
 
-// === impl Metadata ===
-
 impl Metadata {
     /// Identifies the object among those of its kind.
     pub(super) fn key(&self) -> String {
@@ -270,8 +268,6 @@ impl Metadata {
 pub(super) fn key(namespace: &str, name: &str) -> String {
     if namespace.is_empty() { name.to_owned() } else { format!("{namespace}/{name}") }
 }
-
-// === impl Pod ===
 
 impl Pod {
     /// The containers, each with whether it runs before the others.

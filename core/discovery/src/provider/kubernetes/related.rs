@@ -32,8 +32,6 @@ pub(super) struct Lookup<'a> {
     seen: RefCell<HashSet<ObjectId>>,
 }
 
-// === impl Related ===
-
 impl Related {
     /// Whether all of them have been listed once.
     pub(super) fn is_listed(&self) -> bool {
@@ -55,8 +53,6 @@ impl Related {
         pods.is_some_and(|pods| pods.store.get(&id.key).is_none())
     }
 }
-
-// === impl Lookup ===
 
 impl<'a> Lookup<'a> {
     pub(super) fn new(related: &'a Related) -> Self {

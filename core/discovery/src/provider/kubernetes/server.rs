@@ -36,8 +36,6 @@ struct Status {
     message: String,
 }
 
-// === impl ApiServer ===
-
 impl ApiServer {
     pub(super) fn new(login: Login, context: &Context) -> Result<Self, String> {
         let client = HttpClient::new(&login.client, context).map_err(|error| error.to_string())?;

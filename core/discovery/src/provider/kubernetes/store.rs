@@ -49,8 +49,6 @@ pub(super) struct News {
     pub has_recovered: bool,
 }
 
-// === impl Store ===
-
 impl<T: Object> Store<T> {
     pub(super) fn get(&self, key: &str) -> Option<Arc<T>> {
         self.state.read().objects.get(key).cloned()
@@ -144,8 +142,6 @@ fn id<T: Object>(key: &Arc<str>) -> ObjectId {
     ObjectId { kind: T::PLURAL, key: Arc::clone(key) }
 }
 
-// === impl State ===
-
 impl<T> State<T> {
     fn tell(&mut self, news: impl Fn(&Changes)) {
         self.listeners.retain(|listener| match listener.upgrade() {
@@ -157,8 +153,6 @@ impl<T> State<T> {
         });
     }
 }
-
-// === impl Changes ===
 
 impl Changes {
     /// Waits until there is something new, be it only that the server answers.

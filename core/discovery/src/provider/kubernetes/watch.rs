@@ -116,8 +116,6 @@ struct Event<T> {
     object: T,
 }
 
-// === impl Watches ===
-
 impl Default for Watches {
     fn default() -> Self {
         Self { running: Arc::default(), pause: PAUSE }
@@ -157,8 +155,6 @@ impl Watches {
         watched
     }
 }
-
-// === impl Watcher ===
 
 impl<T: Object> Watcher<T> {
     async fn run(mut self, pause_min: Duration) {

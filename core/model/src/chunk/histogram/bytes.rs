@@ -7,8 +7,6 @@ use crate::chunk::cursor::Cursor;
 use crate::histogram::{BucketSpan, Histogram, Side};
 use crate::varint::{put_uvarint, put_varint, unzigzag, zigzag};
 
-// === impl Cursor ===
-
 impl Cursor<'_> {
     fn float(&mut self) -> Option<f64> {
         self.array().map(f64::from_le_bytes)

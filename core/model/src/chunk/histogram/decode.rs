@@ -49,8 +49,6 @@ pub struct Columns {
     pub numbers: Vec<f64>,
 }
 
-// === impl Columns ===
-
 impl Columns {
     /// Forgets all samples and keeps the buffers.
     pub fn clear(&mut self) {

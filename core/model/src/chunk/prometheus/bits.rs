@@ -30,8 +30,6 @@ pub(super) struct Changes {
     window: Option<(u32, u32)>,
 }
 
-// === impl BitWriter ===
-
 impl BitWriter {
     /// Writes the low `len` bits (at most 64) of `value`.
     pub(super) fn put_bits(&mut self, value: u64, len: u32) {
@@ -86,8 +84,6 @@ impl BitWriter {
     }
 }
 
-// === impl Differences ===
-
 impl Differences {
     /// Behind a first value, which was written as it is.
     pub(super) const fn of(first: i64) -> Self {
@@ -100,8 +96,6 @@ impl Differences {
         *self = Self { last: value, delta };
     }
 }
-
-// === impl Changes ===
 
 impl Changes {
     /// Behind a first value, which was written as it is.

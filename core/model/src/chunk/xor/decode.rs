@@ -110,8 +110,6 @@ fn padded(bytes: &[u8]) -> [u8; 2 * SAMPLE_BYTES_MAX] {
     padded
 }
 
-// === impl DecodePosition ===
-
 impl DecodePosition {
     /// Decodes samples into the columns for as long as `bytes` surely hold a whole one. Returns how many.
     fn run(
@@ -154,8 +152,6 @@ impl DecodePosition {
         done
     }
 }
-
-// === impl Window ===
 
 impl Window {
     /// `significant` bits (1 to 64) behind `leading` ones (at most 31). In a damaged chunk the two may exceed 64 together;

@@ -21,8 +21,6 @@ enum ClassContext {
     Brackets,
 }
 
-// === impl Translator ===
-
 impl Translator<'_> {
     /// A backslash outside of brackets.
     pub(super) fn escape(&mut self) -> Result<(), String> {

@@ -13,8 +13,6 @@ pub struct GoSearch {
     groups: GoRegex,
 }
 
-// === impl GoSearch ===
-
 impl GoSearch {
     /// Compiles `text`.
     ///

@@ -22,8 +22,6 @@ pub(crate) struct Interval {
     pub(crate) is_logarithmic: bool,
 }
 
-// === impl Interval ===
-
 impl Interval {
     /// The share of its observations that is at most `value`.
     pub(crate) fn share_up_to(&self, value: f64) -> f64 {
@@ -84,8 +82,6 @@ pub(crate) fn fraction(intervals: &[Interval], lower: f64, upper: f64, total: f6
     };
     rank(upper) - rank(lower)
 }
-
-// === impl FloatHistogram ===
 
 impl FloatHistogram {
     /// Its buckets in ascending order. Without negative buckets, nothing around zero is taken to be negative, and without

@@ -36,8 +36,6 @@ pub(super) fn align(
     Ok(false)
 }
 
-// === impl FloatHistogram ===
-
 impl FloatHistogram {
     /// These numbers, which once had the buckets of `other`, in the buckets that `other` has now.
     pub(super) fn fitted(mut self, other: &Self) -> Self {

@@ -16,8 +16,6 @@ struct Cut {
     keeps_below: bool,
 }
 
-// === impl FloatHistogram ===
-
 impl FloatHistogram {
     /// Forgets the observations above `at` if `keeps_below`, else those below it.
     pub fn trim(&mut self, at: f64, keeps_below: bool) {
@@ -63,8 +61,6 @@ impl FloatHistogram {
     }
 }
 
-// === impl Cut ===
-
 impl Cut {
     /// What is kept of a bucket. One that is compared with NaN is on neither side. How observations lie in a bucket
     /// without a lower bound is not known: it is taken to begin at 0, and goes when it is cut below that.
@@ -96,8 +92,6 @@ impl Cut {
         }
     }
 }
-
-// === impl Interval ===
 
 impl Interval {
     /// The sum of its observations if all were in the middle: the geometric one on a logarithmic scale, the only bound

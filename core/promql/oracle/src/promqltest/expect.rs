@@ -62,8 +62,6 @@ pub enum ExpectedText {
     Like(Regex),
 }
 
-// === impl Expectations ===
-
 impl Expectations {
     /// Adds the expectation behind `expect`.
     pub(super) fn add(&mut self, text: &str) -> Result<(), String> {
@@ -112,8 +110,6 @@ impl Expectations {
         self.window.is_some() || self.string.is_some()
     }
 }
-
-// === impl ExpectedText ===
 
 impl ExpectedText {
     /// `msg: text`, `regex: pattern` or nothing.

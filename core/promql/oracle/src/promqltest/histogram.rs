@@ -41,8 +41,6 @@ struct Fields {
     has_hint: bool,
 }
 
-// === impl Fields ===
-
 impl Fields {
     fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
         let malformed = || format!("{key}:{value} is not understood");

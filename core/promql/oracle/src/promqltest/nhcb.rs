@@ -70,8 +70,6 @@ fn part(labels: &LabelSet) -> Result<Option<(LabelSet, HistogramPart)>, String> 
     Ok(Some((labels, part)))
 }
 
-// === impl Classic ===
-
 impl Classic {
     fn set(&mut self, part: HistogramPart, value: f64) {
         match part {

@@ -21,8 +21,6 @@ pub struct ScriptReport {
     pub executions: usize,
 }
 
-// === impl ScriptReport ===
-
 impl ScriptReport {
     /// Whether every statement of the script ran and passed.
     #[must_use]

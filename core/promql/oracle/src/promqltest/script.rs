@@ -89,8 +89,6 @@ pub fn parse(text: &str) -> Result<Script, ScriptError> {
     Ok(Script { commands, evals: counted })
 }
 
-// === impl Lines ===
-
 impl<'a> Lines<'a> {
     fn new(text: &'a str) -> Self {
         let without_comment = |line: &'a str| {

@@ -71,8 +71,6 @@ fn histograms(
     Ok(())
 }
 
-// === impl SequenceItem ===
-
 impl SequenceItem {
     /// A sample whose hint, if it has one, was not written.
     pub(super) const fn of(value: SampleValue) -> Self {

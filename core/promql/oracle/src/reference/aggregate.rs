@@ -117,8 +117,6 @@ struct Parameter<'a> {
     has_nan: bool,
 }
 
-// === impl Parameter ===
-
 impl<'a> Parameter<'a> {
     fn new(evaluator: &Evaluator<'_>, expr: &'a Expr, scope: EvalStep) -> Fallible<Self> {
         let at = |at_ms| evaluator.scalar(expr, EvalStep { at_ms, ..scope });

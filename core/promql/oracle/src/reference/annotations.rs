@@ -41,8 +41,6 @@ pub(super) struct FixedCounts {
     pub(super) samples: usize,
 }
 
-// === impl Annotations ===
-
 impl Annotations {
     pub(super) fn add(&mut self, is_warning: bool, span: Span, text: String) {
         self.push(Annotation { is_warning, text, span, fixed: None });
@@ -93,8 +91,6 @@ fn position(query: &str, byte: usize) -> String {
     let line_start = before.rfind('\n').map_or(0, |line_break| line_break + 1);
     format!("{}:{}", before.matches('\n').count() + 1, byte - line_start + 1)
 }
-
-// === impl FixedCounts ===
 
 impl FixedCounts {
     fn merge(&mut self, more: Self) {

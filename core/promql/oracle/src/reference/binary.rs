@@ -58,8 +58,6 @@ struct Pair<'a> {
     group: LabelSet,
 }
 
-// === impl Operation ===
-
 impl Operation<'_> {
     /// Combines each sample with a scalar; `operands` puts the two in order.
     fn with_scalar(

@@ -122,8 +122,6 @@ struct CumulativeBucket {
     count: f64,
 }
 
-// === impl Histograms ===
-
 impl Histograms {
     /// Sorts an argument's samples; a series that is both classic and native counts as neither.
     fn of(call: &Call<'_>, arg: usize) -> Fallible<Self> {

@@ -45,8 +45,6 @@ const fn days_in_month(year: i128, month: i128) -> i128 {
     }
 }
 
-// === impl CivilTime ===
-
 impl CivilTime {
     /// The date of a number of seconds since 1970. Go counts them from the year -292,277,022,399 on, without a sign:
     /// what lies before comes out far in the future. Infinities and NaN are such seconds ([`whole`]).

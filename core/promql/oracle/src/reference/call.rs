@@ -40,8 +40,6 @@ pub(super) struct Call<'a> {
     pub(super) scope: EvalStep,
 }
 
-// === impl Call ===
-
 impl Call<'_> {
     fn evaluate(&self, name: &str) -> Fallible<Vec<Sample>> {
         match name {

@@ -5,8 +5,6 @@ use promql::ast::{DurationExpr, DurationKind, DurationOp};
 use super::eval::{Evaluator, Fallible, greatest, least};
 use super::vector::seconds;
 
-// === impl Evaluator ===
-
 impl Evaluator<'_> {
     /// An offset in milliseconds; 0 without one.
     pub(super) fn offset_ms(&self, offset: Option<&DurationExpr>) -> Fallible<i64> {

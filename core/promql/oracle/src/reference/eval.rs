@@ -50,8 +50,6 @@ pub(super) enum HistogramReading {
     AlwaysWhole,
 }
 
-// === impl HistogramReading ===
-
 impl HistogramReading {
     /// Below the function `name`.
     pub(super) fn below(self, name: &str) -> Self {
@@ -71,8 +69,6 @@ pub(super) const SAME_LABELS: &str = "vector cannot contain metrics with the sam
 
 /// How long a sample is valid.
 pub(super) const LOOKBACK_MS: i64 = 5 * 60_000;
-
-// === impl Evaluator ===
 
 impl Evaluator<'_> {
     /// The value of a scalar expression.

@@ -39,8 +39,6 @@ fn reaches(window: &Window, times: &[i64]) -> bool {
         && (!is_smoothed || times.iter().any(|t| *t <= window.end_ms))
 }
 
-// === impl Window ===
-
 impl Window {
     /// The value of the curve at an edge; there is at least one sample. A counter that was reset began at 0.
     fn float_at(&self, t: i64, is_counter: bool) -> f64 {
@@ -143,8 +141,6 @@ fn histogram_change(applied: &WindowCall<'_>, is_counter: bool) -> Option<FloatH
     }
     Some(change)
 }
-
-// === impl Interpolation ===
 
 impl Interpolation<'_> {
     /// The histogram on the line between two samples.

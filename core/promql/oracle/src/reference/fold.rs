@@ -40,8 +40,6 @@ struct Fold<'a> {
     span: Span,
 }
 
-// === impl Fold ===
-
 impl Fold<'_> {
     fn value(&self, samples: &[Sample]) -> Option<SampleValue> {
         let floats: Vec<f64> = samples.iter().filter_map(|sample| sample.value.float()).collect();

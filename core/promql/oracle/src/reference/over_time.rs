@@ -165,15 +165,11 @@ pub(super) struct HistogramTotal {
     pub(super) bounds_reconciled: bool,
 }
 
-// === impl Averaged ===
-
 impl Averaged {
     pub(super) fn of(op: AggregateOp) -> Self {
         if op == AggregateOp::Avg { Self::Yes } else { Self::No }
     }
 }
-
-// === impl HistogramTotal ===
 
 impl HistogramTotal {
     pub(super) fn new(first: &FloatHistogram, averaged: Averaged) -> Self {

@@ -34,8 +34,6 @@ pub(super) struct SampleTime {
     pub(super) start_ms: i64,
 }
 
-// === impl SampleTime ===
-
 impl SampleTime {
     const fn has_start(self) -> bool {
         self.start_ms != 0 && self.start_ms < self.t
@@ -104,8 +102,6 @@ struct Line<'a> {
     /// By how much a counter has grown; NaN for a gauge, which may be below 0.
     rise: f64,
 }
-
-// === impl Line ===
 
 impl Line<'_> {
     fn first_ms(&self) -> i64 {

@@ -15,8 +15,6 @@ pub(super) struct Rounding {
     moved: Cell<u64>,
 }
 
-// === impl Rounding ===
-
 impl Rounding {
     pub(super) const fn new(seed: Option<u64>) -> Self {
         Self { seed, moved: Cell::new(0) }

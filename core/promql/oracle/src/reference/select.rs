@@ -80,8 +80,6 @@ struct StatsReading {
     width_ms: i64,
 }
 
-// === impl StatsReading ===
-
 impl StatsReading {
     /// Windows that begin and end so much before and after the times that the selector looks at; none when
     /// histograms are read with their buckets.

@@ -16,8 +16,6 @@ pub(super) struct Storage {
     series: BTreeMap<LabelSet, Vec<Point>>,
 }
 
-// === impl Storage ===
-
 impl Storage {
     /// Appends samples to a series.
     pub(super) fn append(&mut self, series: &Series) -> Result<(), String> {

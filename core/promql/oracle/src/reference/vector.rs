@@ -52,8 +52,6 @@ pub(super) struct Window {
     pub(super) drops_name: bool,
 }
 
-// === impl Sample ===
-
 impl Sample {
     pub(super) const fn new(labels: LabelSet, value: SampleValue, timestamp_ms: i64) -> Self {
         Self { labels, value, timestamp_ms, start_ms: 0, drops_name: false }
@@ -69,23 +67,17 @@ impl Sample {
     }
 }
 
-// === impl FloatPoint ===
-
 impl FloatPoint {
     pub(super) const fn time(&self) -> SampleTime {
         SampleTime { t: self.t, start_ms: self.start_ms }
     }
 }
 
-// === impl HistogramPoint ===
-
 impl HistogramPoint {
     pub(super) const fn time(&self) -> SampleTime {
         SampleTime { t: self.t, start_ms: self.start_ms }
     }
 }
-
-// === impl Window ===
 
 impl Window {
     pub(super) fn name(&self) -> &str {

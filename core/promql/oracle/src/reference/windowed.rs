@@ -94,8 +94,6 @@ fn check_extension(name: &str, arg: &Expr) -> Fallible<()> {
     Err(format!("{word} modifier can only be used with: {allowed} - not with {name}"))
 }
 
-// === impl WindowCall ===
-
 impl WindowCall<'_> {
     fn value(&self, name: &str) -> Fallible<Option<SampleValue>> {
         Ok(match name {

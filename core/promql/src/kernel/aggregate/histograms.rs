@@ -43,8 +43,6 @@ const RECONCILED: u8 = 1 << 2;
 /// Reset hints contradicted each other.
 const CONFLICTING: u8 = 1 << 3;
 
-// === impl AggregateAnnotations ===
-
 impl AggregateAnnotations {
     /// Gives the annotations to `rt`; the operand of the aggregation stands at `span`.
     pub fn annotate(&self, op: AggregateOp, span: Span, rt: &dyn OperatorRuntime) {
@@ -83,8 +81,6 @@ impl AggregateAnnotations {
     }
 }
 
-// === impl Totals ===
-
 impl Totals {
     pub(super) fn new(groups: usize) -> Self {
         Self {
@@ -121,8 +117,6 @@ impl Totals {
         totals.filter_map(|(step, total)| Some((step, total.as_deref()?)))
     }
 }
-
-// === impl GroupStates ===
 
 impl GroupStates {
     /// Adds one series, whose metric is `metric`, to a group.

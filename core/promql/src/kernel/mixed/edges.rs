@@ -21,8 +21,6 @@ struct EdgeSamples {
     last: usize,
 }
 
-// === impl EdgeSamples ===
-
 impl EdgeSamples {
     /// The last sample at or before the start, or the first one of all; and the first sample at or
     /// after the end if it is smoothed, else the last one of all.
@@ -44,8 +42,6 @@ struct SampleAt<T> {
     at_ms: TimestampMs,
     value: T,
 }
-
-// === impl SampleAt ===
 
 impl SampleAt<&f64> {
     const fn copied(self) -> SampleAt<f64> {
@@ -133,8 +129,6 @@ struct HistogramEdges<'a> {
     /// Whether the left edge lies between two samples.
     is_left_between: bool,
 }
-
-// === impl HistogramEdges ===
 
 impl<'a> HistogramEdges<'a> {
     fn find(
@@ -296,8 +290,6 @@ enum Around<'a, T> {
     /// It lies between two.
     Both(SampleAt<&'a T>, SampleAt<&'a T>),
 }
-
-// === impl Around ===
 
 impl<'a, T> Around<'a, T> {
     /// `None` if all samples are later.

@@ -20,8 +20,6 @@ struct Merged<'a> {
     histogram: usize,
 }
 
-// === impl Merged ===
-
 impl<'a> Merged<'a> {
     /// All samples, or the last `most` of either kind.
     fn last(samples: &'a SeriesSamples<'a>, most: usize) -> Self {

@@ -28,8 +28,6 @@ pub(in crate::kernel) struct RolledWindows<'a> {
     pub(in crate::kernel) windows: &'a Windows,
 }
 
-// === impl RolledWindows ===
-
 impl RolledWindows<'_> {
     /// Fills the steps whose windows have histograms. `row` has the values of the numbers already.
     pub(in crate::kernel) fn run(

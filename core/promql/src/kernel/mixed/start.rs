@@ -9,8 +9,6 @@ pub(super) struct Times {
     pub(super) start_ms: TimestampMs,
 }
 
-// === impl Times ===
-
 impl Times {
     /// Of the `i`-th of some samples.
     pub(super) fn of(timestamps_ms: &[TimestampMs], starts_ms: &[TimestampMs], i: usize) -> Self {
@@ -41,8 +39,6 @@ pub(super) struct AllTimes<'a> {
     /// As long, or empty.
     pub(super) starts_ms: &'a [TimestampMs],
 }
-
-// === impl AllTimes ===
 
 impl AllTimes<'_> {
     pub(super) fn at(&self, i: usize) -> Times {

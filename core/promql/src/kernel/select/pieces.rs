@@ -22,8 +22,6 @@ const LOOKS_MAX: usize = 1 << 21;
 /// How many numbers a histogram is worth.
 const HISTOGRAM_LOOKS: usize = 64;
 
-// === impl WindowKernel ===
-
 impl WindowKernel {
     /// Computes the row of one series, which has no histograms yet; whether it has a value now.
     ///

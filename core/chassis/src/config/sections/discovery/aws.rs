@@ -74,8 +74,6 @@ pub enum Role {
     Rds,
 }
 
-// === impl Filter ===
-
 impl Check for Filter {
     fn check(&self, (): &()) -> Result<(), String> {
         match self.values.as_ref().is_none_or(Vec::is_empty) {

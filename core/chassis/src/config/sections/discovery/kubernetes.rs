@@ -56,8 +56,6 @@ pub struct AttachMetadata {
     pub cronjob: Option<bool>,
 }
 
-// === impl Role ===
-
 impl Role {
     /// Objects by which those of this role can be selected.
     const fn selects_by(self) -> &'static [Self] {
@@ -101,8 +99,6 @@ fn check_selectors(role: Role, selectors: &[Selector]) -> Result<(), String> {
     }
     Ok(())
 }
-
-// === impl Kubernetes ===
 
 impl Check<HttpClient> for Kubernetes {
     fn check(&self, client: &HttpClient) -> Result<(), String> {

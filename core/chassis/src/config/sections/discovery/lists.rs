@@ -53,15 +53,11 @@ static LIST_PATH: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(path).expect("the expression is tested")
 });
 
-// === impl Static ===
-
 impl Static {
     pub fn addresses(&self) -> impl Iterator<Item = &str> {
         self.targets.iter().flatten().map(|Text(address)| address.as_str())
     }
 }
-
-// === impl File, HttpList, Dns ===
 
 impl Check for File {
     fn check(&self, (): &()) -> Result<(), String> {

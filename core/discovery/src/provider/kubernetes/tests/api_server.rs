@@ -59,8 +59,6 @@ struct Watch {
     bell: watch::Receiver<()>,
 }
 
-// === impl TestServer ===
-
 impl TestServer {
     pub(super) async fn start() -> Self {
         let shared = Shared { state: Arc::default(), bell: watch::Sender::new(()) };
@@ -227,8 +225,6 @@ fn page(state: &ServerState, kind: &str, query: &BTreeMap<String, String>) -> Va
     let items = Some(&objects[start..end]).filter(|items| !items.is_empty());
     json!({ "metadata": { "resourceVersion": state.version.to_string(), "continue": next }, "items": items })
 }
-
-// === impl Watch ===
 
 impl Watch {
     /// The next piece of the answer. An error cuts the connection.

@@ -8,8 +8,6 @@ use crate::histogram::{BucketSpan, Histogram, ResetHint, Side};
 /// Zeros and ones that are still to be read.
 struct Text<'a>(&'a str);
 
-// === impl Text ===
-
 impl Text<'_> {
     fn take(&mut self, len: usize) -> u64 {
         let (taken, rest) = self.0.split_at(len);
