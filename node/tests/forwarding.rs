@@ -11,7 +11,6 @@ mod varve;
 
 use std::fmt::Write;
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -27,6 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// Sends what there is soon, and tries again soon.
 const QUEUE: &str = "queue_config: {batch_send_deadline: 200ms, max_backoff: 200ms}";
 const VERSION_2: &str = "protobuf_message: io.prometheus.write.v2.Request";
+/// What a cluster needs that was created before there was forwarding.
+const ENABLE: &str = "varve cluster enable forwarding";
 
 fn with_configuration(node: Varve, text: &str) -> Varve {
     let path = node.folder.join("prometheus.yml");
@@ -206,24 +207,39 @@ fn another_cluster_gets_a_copy_and_a_cluster_takes_none_from_itself() {
 }
 
 #[test]
-fn an_upgraded_node_forwards_once_it_is_told_to() {
-    earlier::versions().iter().for_each(|version| upgrade(version));
-}
-
-fn upgrade(version: &Path) {
-    const ORDER: &str = "varve cluster enable forwarding";
+fn a_node_upgraded_from_0_1_0_forwards_once_that_is_enabled() {
     let folder = tempfile::tempdir().expect("there is room");
     let receiver = Receiver::start();
     let text = format!("remote_write: [{{url: '{}', {VERSION_2}, {QUEUE}}}]\n", receiver.url);
     let mut node = with_configuration(Varve::new(folder.path()), &text);
-    node.data = earlier::unpack(version, folder.path());
+    node.data = earlier::unpack(earlier::V0_1_0, "single.tar.zst", folder.path());
     node.start();
     let told = await_for("the status to name the command", TIMEOUT, || {
-        order(&node, &["cluster", "status"]).contains(ORDER).then_some(())
+        order(&node, &["cluster", "status"]).contains(ENABLE).then_some(())
     });
     assert!(told.is_some(), "{}", node.log());
     assert!(receiver.requests().is_empty(), "nobody has asked for that");
     let said = order(&node, &["cluster", "enable", "forwarding"]);
     assert!(said.contains("samples are forwarded to "), "{said}");
+    node.stop();
+}
+
+#[test]
+fn a_node_upgraded_from_0_2_0_forwards_at_once() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let (target, receiver) = (counting_target(), Receiver::start());
+    let (address, url) = (target.addresses[0], &receiver.url);
+    let text = format!(
+        "global: {{scrape_interval: 1s, scrape_timeout: 1s}}\n\
+         scrape_configs: [{{job_name: pages, static_configs: [{{targets: ['{address}']}}]}}]\n\
+         remote_write: [{{name: copy, url: '{url}', {VERSION_2}, {QUEUE}}}]\n"
+    );
+    let mut node = with_configuration(Varve::new(folder.path()), &text);
+    node.data = earlier::unpack(earlier::V0_2_0, "single.tar.zst", folder.path());
+    node.start();
+    let arrived = await_for("a page to arrive", TIMEOUT, || pages(&receiver).pop());
+    assert!(arrived.is_some(), "{}", node.log());
+    let status = order(&node, &["cluster", "status"]);
+    assert!(status.contains("1 node") && !status.contains(ENABLE), "{status}");
     node.stop();
 }

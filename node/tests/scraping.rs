@@ -24,6 +24,8 @@ const STARTER: &str = include_str!("../../deploy/prometheus.yml");
 const STARTER_ADDRESS: &str = "127.0.0.1:9009";
 
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// What a cluster needs that was created before there was scraping.
+const ENABLE: &str = "varve cluster enable scraping";
 
 /// A target whose nth page says `page n`.
 struct CountingTarget {
@@ -139,30 +141,47 @@ fn scrapes_wait_for_an_ingester_that_is_away() {
     ingester.stop();
 }
 
-#[test]
-fn an_upgraded_node_scrapes_once_it_is_told_to() {
-    earlier::versions().iter().for_each(|version| upgrade(version));
+/// A node that runs on the data of `version`, with a scrape job for `target`.
+fn upgraded(version: &str, folder: &Path, target: &CountingTarget) -> Varve {
+    let mut node = with_configuration(Varve::new(folder), &target.configuration());
+    node.data = earlier::unpack(version, "single.tar.zst", folder);
+    node.start();
+    node
 }
 
-fn upgrade(version: &Path) {
-    const ORDER: &str = "varve cluster enable scraping";
-    let folder = tempfile::tempdir().expect("there is room");
-    let target = CountingTarget::start();
-    let mut node = with_configuration(Varve::new(folder.path()), &target.configuration());
-    node.data = earlier::unpack(version, folder.path());
-    node.start();
-    let told = await_for("the log to name the command", TIMEOUT, || {
-        node.log().contains(ORDER).then_some(())
-    });
-    assert!(told.is_some(), "{}", node.log());
-    let status = order(&node, &["cluster", "status"]);
-    assert!(status.contains(ORDER), "{status}");
-    assert_eq!(target.served(), 0, "others may scrape these targets");
-
-    let said = order(&node, &["cluster", "enable", "scraping"]);
+/// Waits for the first sample of `up`, and returns whether it is 1.
+fn is_target_up(node: &Varve) -> bool {
     let up = await_for("the target to be up", TIMEOUT, || {
         node.client().vector("up", now_ms()).ok()?.pop()
     });
-    assert!(up.is_some_and(|up| up.value.1 == "1"), "{said}\n{}", node.log());
+    up.is_some_and(|up| up.value.1 == "1")
+}
+
+#[test]
+fn a_node_upgraded_from_0_1_0_scrapes_once_that_is_enabled() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let target = CountingTarget::start();
+    let mut node = upgraded(earlier::V0_1_0, folder.path(), &target);
+    let logged = await_for("the log to name the command", TIMEOUT, || {
+        node.log().contains(ENABLE).then_some(())
+    });
+    assert!(logged.is_some(), "{}", node.log());
+    let status = order(&node, &["cluster", "status"]);
+    assert!(status.contains(ENABLE), "{status}");
+    assert_eq!(target.served(), 0, "others may scrape these targets");
+
+    let said = order(&node, &["cluster", "enable", "scraping"]);
+    assert!(is_target_up(&node), "{said}\n{}", node.log());
+    node.stop();
+}
+
+#[test]
+fn a_node_upgraded_from_0_2_0_scrapes_at_once() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let target = CountingTarget::start();
+    let mut node = upgraded(earlier::V0_2_0, folder.path(), &target);
+    assert!(is_target_up(&node), "{}", node.log());
+    let status = order(&node, &["cluster", "status"]);
+    assert!(status.contains("1 node") && !status.contains(ENABLE), "{status}");
     node.stop();
 }

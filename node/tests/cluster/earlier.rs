@@ -1,31 +1,29 @@
-//! What users have stored with earlier versions: a folder for each lies beside the repository.
+//! The data that released versions have stored: one folder for each, named after its commit.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use promql_oracle::promqltest::suite::beside;
-
 const FOLDER: &str = "../../shared/released";
 
-/// One folder a version. None if there is nothing beside the repository, which CI does not accept.
-pub(crate) fn versions() -> Vec<PathBuf> {
-    let Some(released) = beside(Path::new(FOLDER)) else { return Vec::new() };
-    let versions = fs::read_dir(released).expect("the folder is readable");
-    let versions = versions.map(|entry| entry.expect("the folder is readable").path());
-    let versions: Vec<_> = versions.filter(|path| path.is_dir()).collect();
-    assert!(!versions.is_empty(), "{FOLDER} has no version");
-    versions
+/// Feature levels 1 and 2: it predates the archive, scraping and forwarding.
+pub(crate) const V0_1_0: &str = "e3e442c";
+/// Feature levels up to 9.
+pub(crate) const V0_2_0: &str = "97ff368c";
+
+/// The path of one of a version's files.
+pub(crate) fn file(version: &str, name: &str) -> PathBuf {
+    Path::new(FOLDER).join(version).join(name)
 }
 
-/// Unpacks into `folder` what a node had stored, and returns where it is.
-pub(crate) fn unpack(version: &Path, folder: &Path) -> PathBuf {
+/// Unpacks one of a version's tar files into `folder`, and returns the data folder of its first node.
+pub(crate) fn unpack(version: &str, name: &str, folder: &Path) -> PathBuf {
     let unpacked = Command::new("tar")
         .args(["--use-compress-program=zstd", "--extract", "--file"])
-        .arg(version.join("single.tar.zst"))
+        .arg(file(version, name))
         .arg("--directory")
         .arg(folder)
         .status();
-    assert!(unpacked.expect("tar is part of every system").success());
+    let unpacked = unpacked.expect("tar is part of every system");
+    assert!(unpacked.success(), "cannot unpack {name} of {version}; is zstd installed?");
     folder.join("n0")
 }

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use loadtest::clock::now_ms;
@@ -15,7 +14,7 @@ use proto::remote_write_v2::{Request, Sample, TimeSeries};
 use serde_json::Value as Json;
 
 use crate::ask;
-use crate::earlier::{unpack, versions};
+use crate::earlier::{V0_1_0, V0_2_0, file, unpack};
 use crate::found::has_left;
 use crate::sent::{HOUR_MS, post};
 use crate::varve::{Varve, await_for};
@@ -28,15 +27,22 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 /// What a version answered, by question.
 type Answers = BTreeMap<String, Json>;
 
+/// The node gets its archive with the upgrade.
 #[test]
-fn what_earlier_versions_have_stored_opens_whole_and_goes_to_the_archive() {
-    versions().iter().for_each(|version| check(version));
+fn samples_of_0_1_0_move_to_a_new_archive() {
+    check(V0_1_0);
 }
 
-fn check(version: &Path) {
+/// The node has an archive in its data folder, with shipments in the inbox.
+#[test]
+fn samples_of_0_2_0_move_to_the_existing_archive() {
+    check(V0_2_0);
+}
+
+fn check(version: &str) {
     let folder = tempfile::tempdir().expect("there is room");
-    let data = unpack(version, folder.path());
-    let answers = fs::read_to_string(version.join("single.json")).expect("it is text");
+    let data = unpack(version, "single.tar.zst", folder.path());
+    let answers = fs::read_to_string(file(version, "single.json")).expect("it is text");
     let answers: Answers = serde_json::from_str(&answers).expect("it is JSON");
 
     let day = Day::of(END_S * 1_000);
@@ -49,7 +55,7 @@ fn check(version: &Path) {
         .with_variable(shim::SKEW_S, &ahead_s.to_string());
     node.data = data;
     node.start();
-    assert_eq!(differences(&node, &answers), [""; 0], "{}", version.display());
+    assert_eq!(differences(&node, &answers), [""; 0], "{version}");
 
     let sample = Sample { value: 1.0, timestamp: later_ms, start_timestamp: 0 };
     let series =
@@ -60,7 +66,7 @@ fn check(version: &Path) {
     let left =
         await_for("samples to leave", TIMEOUT, || has_left(&node, day.end_ms()).then_some(()));
     assert!(left.is_some(), "{}", node.log());
-    assert_eq!(differences(&node, &answers), [""; 0], "{}, archived", version.display());
+    assert_eq!(differences(&node, &answers), [""; 0], "{version}, archived");
 }
 
 /// The questions to which the node has another answer.
