@@ -2,6 +2,8 @@
 //!
 //! Each node here gets five days of samples that end now. So the first days go to the archive while the test looks on.
 
+#[path = "released/answers.rs"]
+mod answers;
 #[path = "hand_over/bucket.rs"]
 mod bucket;
 #[path = "cluster/earlier.rs"]

@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const FOLDER: &str = "../../shared/released";
+/// `docs/formats/released.md` describes what it holds.
+pub(crate) const FOLDER: &str = "tests/released";
 
 /// Feature levels 1 and 2: it predates the archive, scraping and forwarding.
 pub(crate) const V0_1_0: &str = "e3e442c";

@@ -1,31 +1,23 @@
-//! What users have stored with earlier versions opens whole, and its samples leave for the archive as all others do.
+//! The samples that released versions have stored move to the archive, and queries give the same answers afterwards.
 //!
-//! Folders of such versions, and what they answered, lie beside the repository. They have three hours of samples up to noon
-//! of 2026-12-23. Two days have to pass until these can leave: the node's clock is ahead, if need be.
+//! The data has three hours of samples up to noon of 2026-12-23. They can move two days later, so the node's clock is set
+//! ahead if necessary.
 
-use std::collections::BTreeMap;
-use std::fs;
 use std::time::Duration;
 
 use loadtest::clock::now_ms;
 use loadtest::shim;
 use model::Day;
 use proto::remote_write_v2::{Request, Sample, TimeSeries};
-use serde_json::Value as Json;
 
-use crate::ask;
-use crate::earlier::{V0_1_0, V0_2_0, file, unpack};
+use crate::answers::{END_S, ask, differences, read};
+use crate::earlier::{V0_1_0, V0_2_0, unpack};
 use crate::found::has_left;
 use crate::sent::{HOUR_MS, post};
 use crate::varve::{Varve, await_for};
 
-/// The newest sample of each folder, in seconds.
-const END_S: i64 = 1_798_027_200;
 /// Longest wait for samples to leave.
 const TIMEOUT: Duration = Duration::from_secs(180);
-
-/// What a version answered, by question.
-type Answers = BTreeMap<String, Json>;
 
 /// The node gets its archive with the upgrade.
 #[test]
@@ -42,8 +34,7 @@ fn samples_of_0_2_0_move_to_the_existing_archive() {
 fn check(version: &str) {
     let folder = tempfile::tempdir().expect("there is room");
     let data = unpack(version, "single.tar.zst", folder.path());
-    let answers = fs::read_to_string(file(version, "single.json")).expect("it is text");
-    let answers: Answers = serde_json::from_str(&answers).expect("it is JSON");
+    let expected = read(version, "single.json");
 
     let day = Day::of(END_S * 1_000);
     // The end of the first window after the next day, and as late as samples may come.
@@ -55,7 +46,9 @@ fn check(version: &str) {
         .with_variable(shim::SKEW_S, &ahead_s.to_string());
     node.data = data;
     node.start();
-    assert_eq!(differences(&node, &answers), [""; 0], "{version}");
+    let client = node.client();
+    let changed = || differences(&expected, |question| ask(&client, question));
+    assert_eq!(changed(), [""; 0], "before the move");
 
     let sample = Sample { value: 1.0, timestamp: later_ms, start_timestamp: 0 };
     let series =
@@ -66,52 +59,5 @@ fn check(version: &str) {
     let left =
         await_for("samples to leave", TIMEOUT, || has_left(&node, day.end_ms()).then_some(()));
     assert!(left.is_some(), "{}", node.log());
-    assert_eq!(differences(&node, &answers), [""; 0], "{version}, archived");
-}
-
-/// The questions to which the node has another answer.
-fn differences<'a>(node: &Varve, answers: &'a Answers) -> Vec<&'a str> {
-    let (start, end) = ((END_S - 10_700).to_string(), END_S.to_string());
-    let has_changed = |question: &str, expected: &Json| {
-        let found = match question.split_once(' ') {
-            Some(("instant", query)) => {
-                ask(node, "/api/v1/query", &[("query", query), ("time", &end)])
-            }
-            Some(("range", query)) => {
-                let times = [("start", &*start), ("end", &*end), ("step", "47")];
-                let params = [&[("query", query)][..], &times].concat();
-                ask(node, "/api/v1/query_range", &params)
-            }
-            _ => ask(node, question, &[]),
-        };
-        !is_same(&found, expected)
-    };
-    let changed = answers.iter().filter(|(question, answer)| has_changed(question, answer));
-    changed.map(|(question, _)| question.as_str()).collect()
-}
-
-/// Whether two answers are the same. Series may come in another order, and sums be rounded differently.
-fn is_same(one: &Json, other: &Json) -> bool {
-    match (one, other) {
-        (Json::Object(one), Json::Object(other)) => {
-            let mut parts = one.iter().map(|(key, part)| (part, other.get(key)));
-            one.len() == other.len()
-                && parts.all(|(part, other)| other.is_some_and(|other| is_same(part, other)))
-        }
-        (Json::Array(one), Json::Array(other)) => {
-            let by_metric = |all: &[Json]| {
-                let mut all = all.to_vec();
-                all.sort_by_key(|part| part.get("metric").map(Json::to_string));
-                all
-            };
-            let mut pairs = by_metric(one).into_iter().zip(by_metric(other));
-            one.len() == other.len() && pairs.all(|(one, other)| is_same(&one, &other))
-        }
-        (Json::String(text), Json::String(other_text)) if text != other_text => {
-            let numbers = (text.parse::<f64>(), other_text.parse::<f64>());
-            let (Ok(one), Ok(other)) = numbers else { return false };
-            (one - other).abs() <= 1e-12 * one.abs().max(other.abs())
-        }
-        _ => one == other,
-    }
+    assert_eq!(changed(), [""; 0], "after the move");
 }

@@ -1,0 +1,19 @@
+//! A single node starts on the data of a released version, and replays its log.
+
+use crate::answers::{ask, differences, read};
+use crate::earlier::unpack;
+use crate::varve::Varve;
+
+const STORED: &str = "single.tar.zst";
+const EXPECTED: &str = "single.json";
+pub(crate) const FILES: [&str; 2] = [STORED, EXPECTED];
+
+pub(crate) fn check(version: &str) {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut node = Varve::new(folder.path());
+    node.data = unpack(version, STORED, folder.path());
+    node.start();
+    let client = node.client();
+    let changed = differences(&read(version, EXPECTED), |question| ask(&client, question));
+    assert!(changed.is_empty(), "{changed:#?}\n{}", node.log());
+}
