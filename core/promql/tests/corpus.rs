@@ -1,12 +1,8 @@
 //! Every expression that Prometheus' own tests evaluate is parsed, printed and parsed again.
 //!
-//! The test files are Prometheus'; they lie beside the repository, in `../shared/promqltest`, and
-//! are never copied into it. A clone without them says so on standard error; CI, which has them,
-//! fails without them: a skipped proof is no proof.
+//! The test files are not part of the repository: `cargo xtask conformance DIR` runs the test.
 
-use std::io::Write as _;
-use std::path::Path;
-
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use promql::ast::{Expr, ExprKind};
@@ -14,34 +10,37 @@ use promql::parse::{ParseOptions, parse};
 use promql::pretty::Pretty;
 use regex::Regex;
 
-/// The number of `eval` lines in the files that were handed to us, a subset of Prometheus' 2,214.
-const EVALS_MIN: usize = 1_588;
-
 static SPANS: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"Span \{ start: \d+, end: \d+ \}").expect("it compiles"));
 
-#[test]
-fn every_evaluated_expression_parses_and_prints_stably() {
-    let Some(folder) = folder() else { return };
-    let mut complaints = Vec::new();
-    let expressions = expressions(folder);
-    for (place, text) in &expressions {
-        if let Err(complaint) = round_trip(text) {
-            complaints.push(format!("{place}: {text}\n    {complaint}"));
+mod conformance {
+    use super::{expressions, folder, round_trip};
+
+    /// The number of `eval` lines that are known to pass, a subset of the 2,214 of Prometheus 3.14.0.
+    const EVALS_MIN: usize = 1_588;
+
+    #[test]
+    fn every_evaluated_expression_parses_and_prints_stably() {
+        let mut complaints = Vec::new();
+        let expressions = expressions(&folder());
+        for (place, text) in &expressions {
+            if let Err(complaint) = round_trip(text) {
+                complaints.push(format!("{place}: {text}\n    {complaint}"));
+            }
         }
+        assert!(
+            complaints.is_empty(),
+            "{} of {} fail:\n{}",
+            complaints.len(),
+            expressions.len(),
+            complaints.join("\n")
+        );
+        assert!(
+            expressions.len() >= EVALS_MIN,
+            "found only {} of {EVALS_MIN} expressions",
+            expressions.len()
+        );
     }
-    assert!(
-        complaints.is_empty(),
-        "{} of {} fail:\n{}",
-        complaints.len(),
-        expressions.len(),
-        complaints.join("\n")
-    );
-    assert!(
-        expressions.len() >= EVALS_MIN,
-        "found only {} of {EVALS_MIN} expressions",
-        expressions.len()
-    );
 }
 
 fn round_trip(text: &str) -> Result<(), String> {
@@ -93,17 +92,13 @@ fn parse_all(text: &str) -> Result<Expr, String> {
     parse(text, &ParseOptions::all()).map_err(|errors| errors.to_string())
 }
 
-/// The folder, if it is there.
-fn folder() -> Option<&'static Path> {
-    const FOLDER: &str = "../../../shared/promqltest";
-    if Path::new(FOLDER).is_dir() {
-        return Some(Path::new(FOLDER));
-    }
-    #[expect(clippy::disallowed_methods, reason = "a test asks its surroundings, once")]
-    let is_ci = std::env::var("CI").is_ok();
-    assert!(!is_ci, "{FOLDER} is missing: CI must parse Prometheus' test files");
-    _ = writeln!(std::io::stderr(), "NOT PROVED: Prometheus' test files are not in {FOLDER}");
-    None
+/// The folder of the test files.
+fn folder() -> PathBuf {
+    let has_scripts = |folder: &PathBuf| folder.is_dir() && !expressions(folder).is_empty();
+    std::env::var_os("VARVE_PROMQLTEST_DIR").map(PathBuf::from).filter(has_scripts).expect(
+        "VARVE_PROMQLTEST_DIR is not set or has no scripts; run `cargo xtask conformance DIR`, \
+         where DIR is promql/promqltest/testdata of a Prometheus checkout",
+    )
 }
 
 /// All expressions behind `eval instant at <time>` and `eval range from … to … step …`.

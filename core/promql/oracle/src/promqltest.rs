@@ -8,7 +8,7 @@
 //! ```
 //!
 //! An engine stands behind [`crate::Engine`], so that the reference evaluator and a real cluster take the
-//! same scripts. The scripts are Prometheus' own and lie beside the repository, never in it.
+//! same scripts. Prometheus' own scripts are not part of the repository; see [`suite::conformance_folder`].
 //!
 //! Invariant: a script counts as passed only if as many statements ran as its text has lines that
 //! begin with `eval`; [`run::ScriptReport::is_clean`] compares the two.

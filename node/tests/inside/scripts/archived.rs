@@ -11,12 +11,13 @@ use axum::body::Body;
 use axum::http::Request;
 use loadtest::clock::await_some;
 use model::{Day, TimestampMs};
-use promql_oracle::promqltest::suite::{complaints, run_file, scripts};
+use promql_oracle::promqltest::suite::{complaints, run_file};
 use promql_oracle::{Engine, LabelSet, Point, QueryRange, QueryResult, SampleValue, Series};
 use serde_json::Value as Json;
 
-use super::whole::{Setup, Whole};
-use super::{FOUR, folder, start};
+use super::paths;
+use crate::scripts::whole::{Setup, Whole};
+use crate::scripts::{FOUR, start};
 
 const HOUR_MS: i64 = 3_600_000;
 /// Longest wait for all samples to leave.
@@ -144,17 +145,14 @@ fn check(recorded: &[(PathBuf, Vec<State>)], last: Day) {
 }
 
 fn recorded() -> Vec<(PathBuf, Vec<State>)> {
-    let Some(folder) = folder() else { return Vec::new() };
-    let paths = scripts(folder).expect("there are scripts").into_iter();
-    paths.map(|path| (path.clone(), record(&path))).collect()
+    paths().into_iter().map(|path| (path.clone(), record(&path))).collect()
 }
 
 #[test]
 fn an_archive_answers_as_prometheus() {
     let recorded = recorded();
-    if let Some(last_ms) = recorded.iter().map(|(_, states)| newest_ms(states)).max() {
-        check(&recorded, Day::of(last_ms));
-    }
+    let last_ms = recorded.iter().map(|(_, states)| newest_ms(states)).max();
+    check(&recorded, Day::of(last_ms.expect("there are scripts")));
 }
 
 /// Scripts begin at midnight in 1970. That sample is of the day before, and has left; the others have not.
@@ -163,7 +161,5 @@ fn an_archive_and_partitions_answer_together_as_prometheus() {
     let mut recorded = recorded();
     let last = Day::of(0);
     recorded.retain(|(_, states)| newest_ms(states) <= last.end_ms() + 26 * HOUR_MS);
-    if folder().is_some() {
-        check(&recorded, last);
-    }
+    check(&recorded, last);
 }

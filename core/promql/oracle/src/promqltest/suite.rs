@@ -1,7 +1,6 @@
 //! All scripts of a folder.
 
 use std::fmt::Write as _;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
@@ -31,22 +30,17 @@ pub fn scripts(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// `folder`, if it is there: Prometheus' scripts, and whatever else tests read that is never copied into the repository,
-/// lie beside it. A clone without them says so on standard error.
+/// The folder of Prometheus' own scripts, which `VARVE_PROMQLTEST_DIR` names. They are not part of the repository.
 ///
-/// # Panics
-/// In CI, which has to have them.
-#[must_use]
-pub fn beside(folder: &Path) -> Option<&Path> {
-    if folder.is_dir() {
-        return Some(folder);
-    }
-    let place = folder.display();
-    #[expect(clippy::disallowed_methods, reason = "a test asks its surroundings, once")]
-    let is_ci = std::env::var("CI").is_ok();
-    assert!(!is_ci, "{place} is missing: CI must have what lies beside the repository");
-    _ = writeln!(std::io::stderr(), "NOT PROVED: {place} is not there");
-    None
+/// # Errors
+/// When the variable is not set, or the folder has no scripts.
+pub fn conformance_folder() -> anyhow::Result<PathBuf> {
+    const REMEDY: &str = "run `cargo xtask conformance DIR`, where DIR is \
+                          promql/promqltest/testdata of a Prometheus checkout";
+    let folder = std::env::var_os("VARVE_PROMQLTEST_DIR").map(PathBuf::from);
+    let folder = folder.with_context(|| format!("VARVE_PROMQLTEST_DIR is not set; {REMEDY}"))?;
+    scripts(&folder).with_context(|| format!("VARVE_PROMQLTEST_DIR has no scripts; {REMEDY}"))?;
+    Ok(folder)
 }
 
 /// Runs one script.
