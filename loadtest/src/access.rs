@@ -13,7 +13,7 @@ use crate::server::{Product, ServerProcess};
 #[derive(Debug, clap::Args)]
 pub struct AccessArgs {
     /// The varve binary.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::shipped::program)]
     varve: PathBuf,
     /// How often each node takes half a million samples. More rounds leave less noise.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=1_000))]

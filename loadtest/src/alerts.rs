@@ -51,7 +51,7 @@ const RECORD_WRITE: &str = "varve_records_write_duration_seconds";
 #[derive(Debug, clap::Args)]
 pub struct AlertsArgs {
     /// The varve binary.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::shipped::program)]
     varve: PathBuf,
     /// Have three nodes on this machine share the work instead of one.
     #[arg(long)]

@@ -32,7 +32,7 @@ const STEP_MS: i64 = 15_000;
 #[derive(Debug, Args)]
 pub struct ClusterArgs {
     /// The varve binary.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::shipped::program)]
     pub varve: PathBuf,
     /// Hosts that send to each node, of a thousand series each.
     #[arg(long, default_value_t = 7)]

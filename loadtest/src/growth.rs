@@ -41,7 +41,7 @@ const LOOKS_BACK: [(i64, i64); 6] = [(1, 1), (7, 1), (30, 1), (30, 24), (365, 24
 #[derive(Debug, clap::Args)]
 pub struct GrowthArgs {
     /// The varve binary.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::shipped::program)]
     varve: PathBuf,
     /// The program that writes days into an archive (the example `archive_year` in `node`).
     #[arg(long)]

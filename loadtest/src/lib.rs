@@ -59,6 +59,7 @@ pub mod scrape;
 pub mod served;
 pub mod server;
 pub mod shim;
+mod shipped;
 pub mod snappy;
 pub mod template;
 pub mod verify;

@@ -47,7 +47,7 @@ const NOISY: Tenant = Tenant {
 #[derive(Debug, clap::Args)]
 pub struct NeighborsArgs {
     /// The varve binary.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::shipped::program)]
     varve: PathBuf,
     /// Rounds of ten seconds with each disturbance, and as many without. The table has their medians.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=20))]

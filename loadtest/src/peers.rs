@@ -42,7 +42,7 @@ const SETTLE: Duration = Duration::from_secs(5);
 #[derive(Debug, clap::Args)]
 pub struct PeersArgs {
     /// The varve binary; without it only the peers are measured.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::shipped::program)]
     varve: Option<PathBuf>,
     /// An earlier varve binary, which gets a column of its own.
     #[arg(long)]

@@ -37,7 +37,7 @@ const COMPACTORS: usize = 2;
 #[derive(Debug, clap::Args)]
 pub struct YearArgs {
     /// The varve binary.
-    #[arg(long)]
+    #[arg(long, value_parser = crate::shipped::program)]
     pub varve: PathBuf,
     /// The program that writes days into an archive (the example `archive_year` in `node`).
     #[arg(long)]

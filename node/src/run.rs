@@ -14,7 +14,7 @@ use tracing::{debug, info, warn};
 use crate::config::Config;
 use crate::reload::Reloader;
 use crate::roles::{Node, TASKS_DEADLINE};
-use crate::version::VERSION;
+use crate::version::{Build, VERSION};
 
 /// What holds beside a mere level. Some libraries' `info` is of use to their authors only; openraft also warns of what is
 /// usual when a leader is elected. Whoever wants fewer lines still wants to know who has changed what.
@@ -33,7 +33,7 @@ pub(crate) fn prepare(
 ) -> anyhow::Result<(Runtime, LogLevel)> {
     let log_level = telemetry::init(log, &QUIET)?;
     check_cpu()?;
-    warn_of_slow_checksums();
+    report_slow_build();
     chassis::allocator::configure();
     raise_fd_limit();
     // Each may have a thread, where it waits for its data. More than that many are refused in a moment.
@@ -67,16 +67,14 @@ const fn check_cpu() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// `cargo install --git` does not read `.cargo/config.toml`, which has RocksDB compiled with the processor's checksums.
-fn warn_of_slow_checksums() {
-    let flags = [option_env!("CXXFLAGS_x86_64_unknown_linux_gnu"), option_env!("CXXFLAGS")];
-    let has_them = |flags: &str| flags.contains("-msse4.2") || flags.contains("-march=");
-    let is_prebuilt = option_env!("ROCKSDB_LIB_DIR").is_some();
-    if cfg!(target_arch = "x86_64") && !is_prebuilt && !flags.into_iter().flatten().any(has_them) {
-        warn!(
-            "this program computes the checksums of its storage ten times slower than it could; \
-             build it again with CXXFLAGS='-msse4.2 -mpclmul' in the environment"
-        );
+/// `cargo install --git` does not read `.cargo/config.toml`, which has RocksDB compiled with hardware checksums.
+fn report_slow_build() {
+    let build = Build::of_this_program();
+    match build.caveat() {
+        // Developers choose it on purpose.
+        Some(caveat) if build == Build::Quick => info!("{caveat}"),
+        Some(caveat) => warn!("{caveat}"),
+        None => {}
     }
 }
 

@@ -1,9 +1,21 @@
-//! `varve version`.
+//! `varve version`, and how this program was built.
 
 use serde::Serialize;
 
 /// The version of this build.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// How this program was built. Benchmarks accept only [`Build::Shipped`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Build {
+    /// Fully optimized, with hardware checksums.
+    Shipped,
+    /// Not fully optimized: for tests and development.
+    Quick,
+    /// Fully optimized, but RocksDB computes checksums in software, or may.
+    SlowChecksums,
+}
 
 #[derive(Serialize)]
 struct Version {
@@ -11,6 +23,40 @@ struct Version {
     version: &'static str,
     os: &'static str,
     arch: &'static str,
+    build: Build,
+}
+
+impl Build {
+    pub(crate) fn of_this_program() -> Self {
+        let flags = [option_env!("CXXFLAGS_x86_64_unknown_linux_gnu"), option_env!("CXXFLAGS")];
+        // xtask links the library that it has compiled statically. A shared one is somebody else's.
+        let is_shared =
+            option_env!("ROCKSDB_LIB_DIR").is_some() && option_env!("ROCKSDB_STATIC").is_none();
+        let has_crc32 = |flags: &str| flags.contains("-msse4.2") || flags.contains("-march=");
+        let has_fast_checksums = !cfg!(target_arch = "x86_64")
+            || (!is_shared && flags.into_iter().flatten().any(has_crc32));
+        match (env!("OPT_LEVEL"), has_fast_checksums) {
+            ("3", true) => Self::Shipped,
+            ("3", false) => Self::SlowChecksums,
+            _ => Self::Quick,
+        }
+    }
+
+    /// Why this build is slower than the shipped one, and the remedy.
+    pub(crate) const fn caveat(self) -> Option<&'static str> {
+        match self {
+            Self::Shipped => None,
+            Self::Quick => Some(
+                "this is a quick build for tests, and several times slower than the shipped one; \
+                 `cargo xtask build` makes that",
+            ),
+            Self::SlowChecksums => Some(
+                "this build computes storage checksums ten times slower than it could; build it \
+                 again with CXXFLAGS='-msse4.2 -mpclmul' and without ROCKSDB_LIB_DIR in the \
+                 environment",
+            ),
+        }
+    }
 }
 
 /// One line for a person, or one JSON object.
@@ -20,9 +66,11 @@ pub(crate) fn text(as_json: bool) -> String {
         version: VERSION,
         os: std::env::consts::OS,
         arch: std::env::consts::ARCH,
+        build: Build::of_this_program(),
     };
     if as_json {
-        return serde_json::to_string(&version).expect("four strings are always JSON");
+        return serde_json::to_string(&version).expect("strings are always JSON");
     }
-    format!("{} {} ({}/{})", version.name, version.version, version.os, version.arch)
+    let suffix = if version.build == Build::Quick { ", quick build" } else { "" };
+    format!("{} {} ({}/{}{suffix})", version.name, version.version, version.os, version.arch)
 }
