@@ -17,7 +17,9 @@ COPY . .
 # Function names stay, for profiles and backtraces.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/usr/local/cargo/varve-build \
-    cargo build --release --locked --workspace --bin varve \
+    --mount=type=cache,target=/var/cache/varve \
+    cargo fetch --locked \
+ && XDG_CACHE_HOME=/var/cache cargo xtask build \
  && strip --strip-debug -o /varve target/release/varve \
  && mkdir /data
 

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::build::{Cargo, succeed};
+use crate::build::Cargo;
 use crate::checkout::{git, resolve};
 use crate::machine::{self, GIT};
+use crate::process::succeed;
 
 /// A checkout of its own, outside of this one. It goes with this.
 #[derive(Debug)]
@@ -27,12 +28,13 @@ pub(crate) fn build(cargo: &Cargo, commit: &str) -> Result<PathBuf> {
     }
     println!("building varve as it was at {commit}");
     let worktree = Worktree::add(&commit)?;
-    let args = ["build", "--release", "--workspace", "--bin", "varve"];
-    succeed(&mut cargo.command_in(worktree.path(), args))?;
+    // It must outlive the copy: with a shared target folder, the next build replaces the program.
+    let build = cargo.in_checkout(worktree.path()).shipped()?;
+    let built = build.program("varve")?;
     fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
     // Under its name only once it is whole.
     let part = program.with_extension("part");
-    let kept = fs::copy(worktree.path().join("target/release/varve"), &part);
+    let kept = fs::copy(built, &part);
     let kept = kept.and_then(|_| fs::rename(&part, &program));
     kept.with_context(|| format!("cannot keep {}", program.display()))?;
     Ok(program)

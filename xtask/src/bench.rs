@@ -4,8 +4,9 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::build::{Cargo, succeed};
-use crate::machine::{self, BUILD, PEERS};
+use crate::build::Cargo;
+use crate::machine::{self, PEERS};
+use crate::process::succeed;
 use crate::{before, instructions, servers};
 
 /// What to measure; by default writes and queries of the last hour, beside the peers.
@@ -60,16 +61,16 @@ impl Bench {
         if self.subject.instructions {
             return instructions::count(cargo);
         }
-        machine::provide(&[BUILD, PEERS])?;
+        machine::provide(&[PEERS])?;
         let before = self.before.map(|commit| before::build(cargo, &commit)).transpose()?;
-        let varve = cargo.build("varve")?;
-        let mut command = Command::new(cargo.build("varve-loadtest")?);
-        let writer = || cargo.build_example("archive_year");
+        let varve = cargo.shipped()?.program("varve")?;
+        let mut command = Command::new(cargo.shipped()?.program("varve-loadtest")?);
+        let writer = || cargo.shipped()?.example("archive_year");
         match self.subject {
             Subject { all: true, .. } => command.args(["peers", "--all"]).arg(writer()?),
             Subject { growth: true, .. } => command.args(["growth", "--writer"]).arg(writer()?),
             Subject { archive: true, .. } => {
-                let weed = servers::seaweedfs(&cargo.target_dir())?;
+                let weed = servers::seaweedfs()?;
                 command.args(["peers", "--old-samples", "--weed"]).arg(weed)
             }
             Subject { cluster: true, .. } => command.arg("cluster"),

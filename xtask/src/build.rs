@@ -1,117 +1,255 @@
-//! Calls cargo the one way in which nothing heavy is built twice.
+//! Calls Cargo so that no dependency is compiled twice.
 //!
-//! Everything is built with the release profile: `up`, the tests and the benches share their objects.
-//! `.cargo/config.toml` keeps these outside the checkout, so that a second clone finds them; whoever
-//! sets `CARGO_TARGET_DIR` decides for the objects too.
+//! There are two builds (docs/decisions/0032). The *shipped* one is the release profile. The *quick* one lays
+//! `.cargo/quick.toml` over it, which changes only the workspace's own crates. Both keep their intermediate output in one
+//! build folder outside the checkout, which all checkouts share; [`sources`] makes that safe.
+
+mod rocksdb;
+mod sources;
 
 use std::ffi::OsStr;
-use std::io::{BufRead, BufReader};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+use xxhash_rust::xxh3::xxh3_64;
 
-/// Cargo, with the place where it builds.
-#[derive(Debug, Clone)]
+use self::rocksdb::RocksDb;
+use self::sources::Sources;
+use crate::cache;
+use crate::machine::{self, BUILD};
+use crate::process::{output, succeed};
+
+const QUICK_SETTINGS: &str = ".cargo/quick.toml";
+
+/// Keeps the output for the shipped build's RocksDB apart from that of plain `cargo`, where the crate compiles its own.
+/// Otherwise each would replace the other's.
+const SHIPPED_SETTINGS: &str = "profile.release.package.librocksdb-sys.opt-level=3";
+
+/// Cargo, for one checkout.
+#[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Cargo {
+    #[arg(skip = root())]
+    root: PathBuf,
+
+    /// Where Cargo puts what it builds, intermediate output included.
+    #[arg(long, env = "CARGO_TARGET_DIR", global = true, hide = true)]
     target_dir: Option<PathBuf>,
+
+    /// The checkout is new, and only xtask builds in it: sources that equal those of the last build get its file times.
+    #[arg(long, env = "XTASK_FRESH_CLONE", global = true, hide = true)]
+    fresh_clone: bool,
+}
+
+/// One of the two builds. While it exists, no other checkout builds in the shared folder.
+#[derive(Debug)]
+pub(crate) struct Build {
+    cargo: Cargo,
+    settings: &'static str,
+    target_dir: PathBuf,
+    /// The script through which Cargo compiles the workspace's crates.
+    wrapper: PathBuf,
+    rocksdb: RocksDb,
+    sources: Sources,
+}
+
+/// What `cargo metadata` says about the workspace.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Workspace {
+    pub(crate) packages: Vec<Package>,
+    build_directory: PathBuf,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Package {
+    pub(crate) name: String,
+    pub(crate) manifest_path: PathBuf,
 }
 
 impl Cargo {
-    pub(crate) const fn new(target_dir: Option<PathBuf>) -> Self {
-        Self { target_dir }
+    /// The build for tests and development. Installs what it needs.
+    ///
+    /// # Errors
+    /// When something cannot be installed.
+    pub(crate) fn quick(&self) -> Result<Build> {
+        machine::provide(&[BUILD])?;
+        let rocksdb = RocksDb::for_tests(self)?;
+        // Optimizing across codegen units would repeat much of the work after each edit. Neither flag can be set in a
+        // profile or in `rustflags` without compiling all dependencies again.
+        let flags = [vec!["-Clto=off".to_owned()], rocksdb.link_flags()].concat();
+        self.build(QUICK_SETTINGS, self.target_dir().join("quick"), &flags, rocksdb)
     }
 
-    /// A cargo command, to be run at the root of the checkout.
-    pub(crate) fn command<S: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = S>) -> Command {
-        let mut command = Command::new("cargo");
-        command.current_dir(root()).args(args);
-        // What cargo has told this program about itself. A dependency is built anew whenever it sees others.
+    /// The build that users run and benchmarks measure. Installs what it needs.
+    ///
+    /// # Errors
+    /// When something cannot be installed or compiled.
+    pub(crate) fn shipped(&self) -> Result<Build> {
+        machine::provide(&[BUILD])?;
+        self.build(SHIPPED_SETTINGS, self.target_dir(), &[], RocksDb::compiled(self)?)
+    }
+
+    /// Cargo for another checkout, with the same build folder.
+    pub(crate) fn in_checkout(&self, checkout: &Path) -> Self {
+        let target_dir = self.target_dir.as_ref().map(|_| self.target_dir());
+        Self { root: checkout.to_owned(), target_dir, fresh_clone: false }
+    }
+
+    /// A Cargo command that compiles nothing of the workspace.
+    pub(crate) fn command(&self, args: &[&str]) -> Command {
+        self.program(Path::new("cargo"), args)
+    }
+
+    fn program(&self, program: &Path, args: &[&str]) -> Command {
+        let mut command = Command::new(program);
+        command.current_dir(&self.root).args(args);
+        // Cargo has set these for xtask itself. Build scripts of dependencies run again when they change.
         for (name, _) in std::env::vars_os().filter(|(name, _)| is_about_this_program(name)) {
             command.env_remove(name);
         }
-        if let Some(dir) = &self.target_dir {
-            command.env("CARGO_BUILD_BUILD_DIR", dir);
+        if self.target_dir.is_some() {
+            command.env("CARGO_BUILD_BUILD_DIR", self.target_dir());
         }
         command
     }
 
-    /// The same in another checkout, such as one of an earlier commit: what is built ends up there, with the
-    /// libraries that are built already.
+    /// Compiles a program from crates.io into the [`cache`], once, and returns its path.
     ///
-    /// Cargo takes two checkouts of a crate of ours for the same, and whichever was compiled last for fresh. So
-    /// ours are compiled without debug information there, and kept apart by that.
-    pub(crate) fn command_in<S: AsRef<OsStr>>(
+    /// # Errors
+    /// When it does not compile.
+    pub(crate) fn install(&self, name: &str, version: &str) -> Result<PathBuf> {
+        let root = cache::provide(&format!("{name}-{version}-compiled"), |root| {
+            let install = ["install", "--locked", name, "--version", version, "--root"];
+            succeed(self.command(&install).arg(root))
+        })?;
+        Ok(root.join("bin").join(name))
+    }
+
+    /// The workspace's own packages.
+    ///
+    /// # Errors
+    /// When a manifest is invalid.
+    pub(crate) fn workspace(&self) -> Result<Workspace> {
+        self.metadata("--no-deps")
+    }
+
+    /// Where the programs of the shipped build go.
+    pub(crate) fn target_dir(&self) -> PathBuf {
+        self.root.join(self.target_dir.as_deref().unwrap_or(Path::new("target")))
+    }
+
+    fn metadata(&self, flag: &str) -> Result<Workspace> {
+        let text = output(&mut self.command(&["metadata", "--format-version=1", flag]))?;
+        serde_json::from_str(&text).context("cannot read the output of cargo metadata")
+    }
+
+    fn build(
         &self,
-        checkout: &Path,
-        args: impl IntoIterator<Item = S>,
-    ) -> Command {
-        let mut command = self.command(args);
-        command.current_dir(checkout).env("CARGO_TARGET_DIR", checkout.join("target"));
-        command.env("CARGO_PROFILE_RELEASE_DEBUG", "0");
-        if let Some(dir) = &self.target_dir {
-            command.env("CARGO_BUILD_BUILD_DIR", root().join(dir));
+        settings: &'static str,
+        target_dir: PathBuf,
+        flags: &[String],
+        rocksdb: RocksDb,
+    ) -> Result<Build> {
+        let build_dir = self.workspace()?.build_directory;
+        let sources = Sources::claim(&build_dir, &self.root, self.fresh_clone)?;
+        let wrapper = wrapper(flags)?;
+        Ok(Build { cargo: self.clone(), settings, target_dir, wrapper, rocksdb, sources })
+    }
+}
+
+impl Build {
+    /// A Cargo command with this build's settings, to be passed to [`Build::run`] once it has its other arguments.
+    pub(crate) fn command(&self, subcommand: &[&str]) -> Command {
+        self.plugin(Path::new("cargo"), subcommand)
+    }
+
+    /// As [`Build::command`], for a program that passes its arguments on to Cargo.
+    pub(crate) fn plugin(&self, program: &Path, subcommand: &[&str]) -> Command {
+        let mut command = self.cargo.program(program, subcommand);
+        // `cargo bench` has a profile of its own, which inherits this one.
+        if subcommand != ["bench"] {
+            command.arg("--release");
         }
+        command.args(["--config", self.settings]);
+        command.env("CARGO_TARGET_DIR", &self.target_dir);
+        command.env("RUSTC_WORKSPACE_WRAPPER", &self.wrapper);
+        self.rocksdb.select(&mut command);
         command
     }
 
-    /// Runs cargo with its output on the terminal.
+    /// Runs a command that [`Build::command`] has made, with its output on the terminal.
     ///
     /// # Errors
     /// When it cannot be run or does not succeed.
-    pub(crate) fn run<S: AsRef<OsStr>>(&self, args: impl IntoIterator<Item = S>) -> Result<()> {
-        succeed(&mut self.command(args))
+    pub(crate) fn run(&self, command: &mut Command) -> Result<()> {
+        self.sources.track(|| succeed(command))
     }
 
-    /// Builds a program of ours and tells where it is. The whole workspace is selected, so that
-    /// dependencies have the features that they have in the tests, and are not compiled a second time.
+    /// Builds a program, and returns its path. The whole workspace is selected, so that dependencies have the features
+    /// that they have in the tests.
     ///
     /// # Errors
     /// When it does not compile.
-    pub(crate) fn build(&self, program: &str) -> Result<PathBuf> {
-        self.build_target("--bin", program, Path::new(program))
+    pub(crate) fn program(&self, name: &str) -> Result<PathBuf> {
+        self.target("--bin", name, Path::new(name))
     }
 
-    /// As [`Cargo::build`], for a program that may use what tests use.
+    /// As [`Build::program`], for a program that may use what tests use.
     ///
     /// # Errors
     /// When it does not compile.
-    pub(crate) fn build_example(&self, program: &str) -> Result<PathBuf> {
-        self.build_target("--example", program, &Path::new("examples").join(program))
+    pub(crate) fn example(&self, name: &str) -> Result<PathBuf> {
+        self.target("--example", name, &Path::new("examples").join(name))
     }
 
-    /// Builds the program with the tests inside of a crate.
+    /// Builds the program with the unit tests of a crate, and returns its path.
     ///
     /// # Errors
     /// When they do not compile.
-    pub(crate) fn build_tests(&self, krate: &str) -> Result<PathBuf> {
-        let args =
-            ["test", "--release", "--workspace", "--lib", "--no-run", "--message-format=json"];
-        let mut command = self.command(args);
-        let output = command.stderr(Stdio::inherit()).output().context("cannot run cargo")?;
-        if !output.status.success() {
-            bail!("the tests of {krate} do not compile");
-        }
-        let messages = output.stdout.split(|byte| *byte == b'\n');
-        let mut executable = messages.filter_map(|line| {
-            let message: serde_json::Value = serde_json::from_slice(line).ok()?;
-            let is_it = message["target"]["name"] == krate && message["profile"]["test"] == true;
+    pub(crate) fn unit_tests(&self, package: &str) -> Result<PathBuf> {
+        let mut command = self.command(&["test"]);
+        command.args(only(package));
+        command.args(["--lib", "--no-run", "--message-format=json-render-diagnostics"]);
+        let messages = self.sources.track(|| output(&mut command))?;
+        let executable = messages.lines().find_map(|line| {
+            let message: serde_json::Value = serde_json::from_str(line).ok()?;
+            let is_it = message["target"]["name"] == package && message["profile"]["test"] == true;
             is_it.then(|| message["executable"].as_str().map(PathBuf::from)).flatten()
         });
-        executable.next_back().with_context(|| format!("cargo has built no tests of {krate}"))
+        executable.with_context(|| format!("cargo has built no tests of {package}"))
     }
 
-    /// Where the programs are that it has built.
-    pub(crate) fn target_dir(&self) -> PathBuf {
-        let dir = self.target_dir.clone().unwrap_or_else(|| PathBuf::from("target"));
-        root().join(dir)
+    /// Flags for what rustdoc links, which does not go through the wrapper.
+    pub(crate) fn link_flags(&self) -> Vec<String> {
+        self.rocksdb.link_flags()
     }
 
-    fn build_target(&self, kind: &str, program: &str, file: &Path) -> Result<PathBuf> {
-        self.run(["build", "--release", "--workspace", kind, program])?;
-        let path = self.target_dir().join("release").join(file);
-        if path.is_file() { Ok(path) } else { bail!("cargo built no {}", path.display()) }
+    fn target(&self, kind: &str, name: &str, file: &Path) -> Result<PathBuf> {
+        self.run(self.command(&["build"]).args(["--workspace", kind, name]))?;
+        let path = self.target_dir.join("release").join(file);
+        ensure!(path.is_file(), "cargo has built no {}", path.display());
+        Ok(path)
     }
+}
+
+/// Cargo's arguments that select one package, with the features that its dependencies have in the whole workspace.
+pub(crate) const fn only(package: &str) -> [&str; 4] {
+    ["--package", package, "--package", "workspace-features"]
+}
+
+/// A script that passes `flags` to the compiler. Cargo hashes its path into the file names of the workspace's crates. The
+/// path depends only on the flags, so all checkouts share xtask's output, and none shares it with plain `cargo`.
+fn wrapper(flags: &[String]) -> Result<PathBuf> {
+    let quoted = flags.iter().map(|flag| format!(" '{}'", flag.replace('\'', r"'\''")));
+    let script = format!("#!/bin/sh\nexec \"$@\"{}\n", quoted.collect::<String>());
+    let folder = cache::provide(&format!("rustc-{:016x}", xxh3_64(script.as_bytes())), |folder| {
+        fs::write(folder.join("rustc"), &script)?;
+        Ok(fs::set_permissions(folder.join("rustc"), fs::Permissions::from_mode(0o755))?)
+    })?;
+    Ok(folder.join("rustc"))
 }
 
 fn is_about_this_program(name: &OsStr) -> bool {
@@ -119,42 +257,58 @@ fn is_about_this_program(name: &OsStr) -> bool {
     name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
 }
 
-/// The root of the checkout that `cargo xtask` was called in. Checkouts share what is built, so this
-/// program may come from another one; cargo tells where it runs it.
+/// The root of the checkout that `cargo xtask` was called in. It is read at run time, because checkouts share xtask's
+/// own test programs.
 pub(crate) fn root() -> PathBuf {
-    let xtask = std::env::var_os("CARGO_MANIFEST_DIR");
-    let xtask = xtask.map_or_else(|| PathBuf::from("xtask"), PathBuf::from);
-    xtask.parent().map_or_else(PathBuf::new, Path::to_owned)
+    let xtask = std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
+    let root = xtask.as_deref().and_then(Path::parent).map(Path::to_owned);
+    root.or_else(|| std::env::current_dir().ok()).unwrap_or_default()
 }
 
-/// Runs a command to its end.
-///
-/// # Errors
-/// When it cannot be run or does not succeed; the text is the command as a person would type it.
-pub(crate) fn succeed(command: &mut Command) -> Result<()> {
-    let status = command.status().with_context(|| format!("cannot run {}", typed(command)))?;
-    if status.success() { Ok(()) } else { bail!("{} failed ({status})", typed(command)) }
+/// The version that a lock file has of a package.
+pub(crate) fn locked_version(root: &Path, package: &str) -> Result<String> {
+    let lock = fs::read_to_string(root.join("Cargo.lock")).context("cannot read Cargo.lock")?;
+    let version =
+        version(&lock, package).with_context(|| format!("Cargo.lock has no {package}"))?;
+    Ok(version.to_owned())
 }
 
-/// Runs a command to its end, and has `take` each line that it says.
-///
-/// # Errors
-/// When it cannot be run, or `take` fails. Whether it succeeds is for the caller to see.
-pub(crate) fn listen(
-    command: &mut Command,
-    mut take: impl FnMut(&str) -> Result<()>,
-) -> Result<ExitStatus> {
-    let child = command.stdout(Stdio::piped()).spawn();
-    let mut child = child.with_context(|| format!("cannot run {}", typed(command)))?;
-    let output = child.stdout.take().context("it has no standard output")?;
-    for line in BufReader::new(output).lines() {
-        take(&line.with_context(|| format!("cannot read what {} says", typed(command)))?)?;
+fn version<'a>(lock: &'a str, package: &str) -> Option<&'a str> {
+    let (_, rest) = lock.split_once(&format!("name = \"{package}\"\nversion = \""))?;
+    rest.split('"').next()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn versions_are_those_of_the_lock() {
+        let package = |name, version| format!("name = {name:?}\nversion = {version:?}\n\n");
+        let lock = package("ab", "1.0.0") + &package("a", "2.1.0");
+        let versions = ["a", "ab", "b"].map(|name| version(&lock, name));
+        assert_eq!(versions, [Some("2.1.0"), Some("1.0.0"), None]);
     }
-    child.wait().with_context(|| format!("cannot wait for {}", typed(command)))
-}
 
-/// The command as a person would type it.
-pub(crate) fn typed(command: &Command) -> String {
-    let words = std::iter::once(command.get_program()).chain(command.get_args());
-    words.map(OsStr::to_string_lossy).collect::<Vec<_>>().join(" ")
+    /// Each library from the registry with its features, when Cargo builds the tests of a selection.
+    fn libraries(selection: &[&str]) -> BTreeSet<String> {
+        let cargo = Cargo { root: root(), target_dir: None, fresh_clone: false };
+        let mut tree = cargo.command(&["tree", "--prefix=none", "--format={p} {f}"]);
+        let lines = output(tree.args(selection)).unwrap();
+        let lines = lines.lines().filter(|line| !line.is_empty() && !line.contains(" (/"));
+        lines.map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+    }
+
+    #[test]
+    fn one_crate_is_tested_with_the_dependencies_of_the_whole_workspace() {
+        let (all, of_one) = (libraries(&["--workspace"]), libraries(&only("model")));
+        assert!(all.iter().any(|library| library.starts_with("tokio v1")));
+        let differing: Vec<_> = all.symmetric_difference(&of_one).collect();
+        assert!(
+            differing.is_empty(),
+            "add to xtask/features/Cargo.toml what brings {differing:#?}"
+        );
+    }
 }

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Result, bail};
 
-use crate::build::{succeed, typed};
+use crate::process::{succeed, typed};
 
 /// Something that must be on the machine.
 #[derive(Debug, Clone, Copy)]

@@ -1,7 +1,7 @@
 //! Everything the project does to itself: `cargo xtask <command>`.
 //!
-//! Two commands are all that a newcomer needs: `up` brings a node up, `test` tests everything. Both
-//! find out what they need from the system and get it. `verify` only looks and `fix` only changes;
+//! Two commands are all that a newcomer needs: `up` starts a node, `test` runs the tests. Both
+//! install what they need. `verify` only looks and `fix` only changes;
 //! the two are never mixed.
 
 #![expect(clippy::print_stdout, reason = "a command-line tool answers on standard output")]
@@ -9,13 +9,16 @@
 mod before;
 mod bench;
 mod build;
+mod cache;
 mod checkout;
+mod checks;
 mod dashboards;
 mod greeting;
 mod instructions;
 mod ledger;
 mod machine;
 mod pages;
+mod process;
 mod servers;
 mod simulate;
 mod suite;
@@ -37,24 +40,33 @@ struct Cli {
     #[command(subcommand)]
     command: Command,
 
-    /// Where cargo puts what it builds; as for cargo itself.
-    #[arg(long, env = "CARGO_TARGET_DIR", global = true, hide = true)]
-    target_dir: Option<PathBuf>,
+    #[command(flatten)]
+    cargo: Cargo,
 }
 
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Build, start one node with every role, wait until it is ready, show how to use it.
     Up(up::Up),
-    /// Run every test; installs the programs that the tests drive.
-    Test,
+    /// Build `varve` as it is shipped, and print its path.
+    Build,
+    /// Run the tests, or those of one crate; installs the programs that they need.
+    Test(suite::Test),
+    /// Run the tests that need Prometheus' PromQL test scripts.
+    Conformance {
+        /// The folder with the scripts: `promql/promqltest/testdata` in a checkout of Prometheus.
+        #[arg(value_name = "DIR")]
+        folder: Option<PathBuf>,
+    },
+    /// Check the format and the lints, of tests too.
+    Lint,
     /// Check everything and change nothing: format, lints, tests, documentation, house rules.
     Verify,
     /// Change what can be changed mechanically: format, lints, generated documents.
     Fix,
     /// Measure Varve beside its peers.
     Bench(bench::Bench),
-    /// Run Prometheus' test scripts for PromQL.
+    /// Run Prometheus' PromQL test scripts, and show the counts of each file.
     Promqltest {
         /// The folder whose `*.test` files are run.
         folder: PathBuf,
@@ -97,6 +109,9 @@ enum Command {
     HaPairs,
     /// Load nodes with k6; `k6 -- --help` lists all arguments.
     K6 {
+        /// Use the quick build, which only the profile `ci` accepts. Must come first.
+        #[arg(long)]
+        quick: bool,
         /// Arguments for `loadtest/k6/run`.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
@@ -122,7 +137,7 @@ enum Command {
     },
     /// Build and run one node, or a cluster, with the log on the terminal; arguments go to `varve run`.
     Dev(up::Dev),
-    /// Write Grafana's dashboards anew, after their sources have changed.
+    /// Generate Grafana's dashboards again, after their sources have changed.
     Dashboards,
     /// Check the house rules that no compiler knows.
     Tidy,
@@ -141,11 +156,16 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(Cli { command, target_dir }: Cli) -> Result<()> {
-    let cargo = Cargo::new(target_dir);
+fn run(Cli { command, cargo }: Cli) -> Result<()> {
     match command {
         Command::Up(up) => up.run(&cargo),
-        Command::Test => suite::run(&cargo),
+        Command::Build => {
+            println!("{}", cargo.shipped()?.program("varve")?.display());
+            Ok(())
+        }
+        Command::Test(test) => test.run(&cargo),
+        Command::Conformance { folder } => suite::conformance(&cargo, folder.as_deref()),
+        Command::Lint => verify::lint(&cargo),
         Command::Verify => verify::verify(&cargo),
         Command::Fix => verify::fix(&cargo),
         Command::Bench(bench) => bench.run(&cargo),
@@ -155,7 +175,10 @@ fn run(Cli { command, target_dir }: Cli) -> Result<()> {
         Command::Scrape { args } => up::scrape(&cargo, &args),
         Command::Retention => tiers::retention(&cargo),
         Command::HaPairs => up::ha_pairs(&cargo),
-        Command::K6 { args } => up::k6(&cargo, &args),
+        Command::K6 { quick, args } => {
+            let varve = if quick { cargo.quick() } else { cargo.shipped() }?.program("varve")?;
+            up::k6(&varve, &args)
+        }
         Command::Stores { args } => up::stores(&cargo, &args),
         Command::Simulate(simulate) => simulate.run(&cargo),
         Command::Year { args } => up::year(&cargo, &args),

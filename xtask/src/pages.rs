@@ -1,13 +1,14 @@
 //! The web pages of `ui/`, which npm builds and tests. A build of the program needs none of this: `ui/dist` is committed.
 
 use std::ffi::OsString;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::build::{self, Cargo, succeed};
-use crate::machine::{self, BUILD, PAGES};
-use crate::servers;
+use crate::machine::{self, PAGES};
+use crate::process::succeed;
+use crate::{build, servers};
 
 /// The oldest major version of Node that the tests run on. Debian 12 has 18.
 const NODE_MIN: u32 = 20;
@@ -16,23 +17,21 @@ const NODE_MIN: u32 = 20;
 ///
 /// # Errors
 /// When something cannot be built or installed, or a test fails.
-pub(crate) fn test(cargo: &Cargo) -> Result<()> {
-    machine::provide(&[BUILD, PAGES])?;
-    let varve = cargo.build("varve")?;
-    let path = path_with_node(cargo)?;
+pub(crate) fn test(varve: &Path) -> Result<()> {
+    machine::provide(&[PAGES])?;
+    let path = path_with_node()?;
     succeed(npm(&["ci", "--no-audit", "--no-fund"]).env("PATH", &path))?;
     succeed(npm(&["test"]).env("PATH", &path).env("VARVE", varve))
 }
 
 /// A search path whose Node is new enough: the system's, or that of conda-forge.
-fn path_with_node(cargo: &Cargo) -> Result<OsString> {
+fn path_with_node() -> Result<OsString> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let version = Command::new("node").arg("--version").output();
     if version.is_ok_and(|version| is_new_enough(&String::from_utf8_lossy(&version.stdout))) {
         return Ok(path);
     }
-    let node =
-        servers::from_conda_forge(&cargo.target_dir(), "nodejs", &NODE_MIN.to_string(), "node")?;
+    let node = servers::from_conda_forge("nodejs", &NODE_MIN.to_string(), "node")?;
     let folders = node.parent().map(Into::into).into_iter().chain(std::env::split_paths(&path));
     std::env::join_paths(folders).context("a folder's name has a colon")
 }

@@ -9,9 +9,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, bail};
 
-use crate::build::{self, Cargo};
+use crate::build::Cargo;
 use crate::ledger::Entry;
-use crate::machine::{self, BUILD};
+use crate::process::{listen, succeed};
 
 /// What runs seeds, in the test program.
 const SEEDS_TEST: &str = "simulation::clusters_that_suffer_lose_nothing";
@@ -58,9 +58,8 @@ impl Simulate {
     /// # Errors
     /// Also when the simulation does not compile.
     pub(crate) fn run(&self, cargo: &Cargo) -> Result<()> {
-        machine::provide(&[BUILD])?;
         let entry = Entry::begin();
-        let program = cargo.build_tests("ingester")?;
+        let program = cargo.shipped()?.unit_tests("ingester")?;
         if let Some(bug) = &self.bug {
             return self.find(&program, bug);
         }
@@ -86,7 +85,7 @@ impl Simulate {
         command.env("VARVE_SIMULATE_FIRST", first.to_string());
         command.env("VARVE_SIMULATE_SEEDS", self.seeds.to_string());
         let mut totals = Totals::default();
-        build::listen(&mut command, |line| {
+        listen(&mut command, |line| {
             if !line.is_empty() {
                 println!("{line}");
             }
@@ -102,7 +101,7 @@ impl Simulate {
         let mut command = Command::new(program);
         command.args([BUGS_TEST, "--exact", "--nocapture"]);
         command.env("VARVE_SIMULATE_BUG", bug).env("VARVE_SIMULATE_SEEDS", self.seeds.to_string());
-        build::succeed(command.stderr(Stdio::null()))
+        succeed(command.stderr(Stdio::null()))
     }
 }
 

@@ -1,83 +1,171 @@
-//! Runs the tests and adds up what they say, so that the last lines tell whether all is well.
+//! Runs the tests with nextest, so that those that mostly wait overlap. `.cargo/nextest.toml` says how many at a time.
+//!
+//! Every test belongs to one of three commands: `conformance` has those that need Prometheus' scripts, `test --long`
+//! the one that needs the shipped build, and `test` all others.
 
-use anyhow::{Result, bail};
+mod report;
+mod selection;
 
-use crate::build::{self, Cargo};
-use crate::machine::{self, BUILD, TESTS};
-use crate::{pages, servers};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
-/// What proptest draws its random cases from. Fixed here, so that whether a change passes never
-/// depends on luck; looking for new cases is for those who look: `PROPTEST_RNG_SEED=… cargo xtask
-/// test`, with `PROPTEST_CASES=…` for more of them.
+use anyhow::{Context, Result, bail};
+
+use self::selection::Selection;
+use crate::build::{self, Build, Cargo};
+use crate::checks::Checks;
+use crate::machine::{self, TESTS};
+use crate::process::{on_path, output};
+use crate::{pages, servers, up};
+
+/// The oldest version that is known to work with Cargo's separate build folder.
+const NEXTEST: [u32; 3] = [0, 9, 132];
+
+/// Filter expressions of nextest.
+const CONFORMANCE: &str = "test(conformance::)";
+const UP: &str = "binary_id(xtask::up)";
+const PROCESSES: &str = "(package(varve) & kind(test) & !binary(inside))";
+
+/// What proptest draws its random cases from. It is fixed, so that whether a change passes never depends on luck. To look
+/// for new cases: `PROPTEST_RNG_SEED=… PROPTEST_CASES=… cargo xtask test`.
 const SEED_VARIABLE: &str = "PROPTEST_RNG_SEED";
 const SEED: &str = "20261123";
 
-/// What cargo's test programs reported, added up.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Totals {
-    programs: u64,
-    passed: u64,
-    failed: u64,
-    ignored: u64,
-    failures: Vec<String>,
+const SCRIPTS_REMEDY: &str = "Prometheus' PromQL test scripts are not part of this repository. Check out \
+    https://github.com/prometheus/prometheus in the version that docs/promql.md names, and run:\n  \
+    cargo xtask conformance PROMETHEUS/promql/promqltest/testdata";
+
+/// Which tests to run.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct Test {
+    /// Only the tests of this crate, by its name or its folder; `ui` for the web pages.
+    #[arg(value_name = "CRATE")]
+    package: Option<String>,
+    /// Only the tests whose name contains this. The name of a file in the crate's `tests` folder selects that program,
+    /// and `lib` the unit tests, so that no other is compiled.
+    #[arg(value_name = "FILTER")]
+    filters: Vec<String>,
+    /// Run the tests with real processes, those of the web pages, and all k6 scenarios against the shipped build.
+    #[arg(long, conflicts_with = "package")]
+    long: bool,
 }
 
-/// Runs every test of the workspace, and then those of the web pages.
+impl Test {
+    /// # Errors
+    /// When a test fails, or something does not compile.
+    pub(crate) fn run(&self, cargo: &Cargo) -> Result<()> {
+        match self.package.as_deref() {
+            None if self.long => long(cargo),
+            None => all(cargo),
+            Some("ui") => pages::test(&cargo.quick()?.program("varve")?),
+            Some(name) => {
+                let selection = Selection::new(&cargo.workspace()?.packages, name, &self.filters)?;
+                let build = cargo.quick()?;
+                let mut command = nextest(cargo, &build, &ordinary())?;
+                run(&build, with_servers(command.args(selection.arguments()))?)
+            }
+        }
+    }
+}
+
+fn ordinary() -> String {
+    format!("!{CONFORMANCE} & !{UP}")
+}
+
+fn all(cargo: &Cargo) -> Result<()> {
+    let build = cargo.quick()?;
+    let mut command = nextest(cargo, &build, &ordinary())?;
+    with_servers(command.args(["--workspace", "--tests"]))?;
+    let mut checks = Checks::default();
+    checks.record("web pages", pages::test(&build.program("varve")?));
+    checks.record("doctests", doctests(&build));
+    checks.record("tests", run(&build, &mut command));
+    checks.finish()
+}
+
+/// The test programs are those of the quick build; only the program that they start is the shipped one.
+fn long(cargo: &Cargo) -> Result<()> {
+    let varve = cargo.shipped()?.program("varve")?;
+    let build = cargo.quick()?;
+    let mut command = nextest(cargo, &build, &format!("{PROCESSES} | {UP}"))?;
+    with_servers(command.args(["--workspace", "--tests"]).env("VARVE_UNDER_TEST", &varve))?;
+    let mut checks = Checks::default();
+    checks.record("web pages", pages::test(&varve));
+    checks.record("k6", up::k6(&varve, &[]));
+    checks.record("tests", run(&build, &mut command));
+    checks.finish()
+}
+
+/// Runs the tests that need Prometheus' scripts, which are in `folder`.
 ///
 /// # Errors
-/// When a test fails, or something does not compile.
-pub(crate) fn run(cargo: &Cargo) -> Result<()> {
-    machine::provide(&[BUILD, TESTS])?;
-    let mut command = cargo.command(["test", "--release", "--workspace", "--no-fail-fast"]);
-    command.env("PATH", servers::provide(cargo)?);
-    command.env("VARVE_PYTHON3", servers::readers(cargo)?);
+/// When the scripts are not there, or a test fails.
+pub(crate) fn conformance(cargo: &Cargo, folder: Option<&Path>) -> Result<()> {
+    let folder = scripts(folder)?;
+    let build = cargo.quick()?;
+    let mut command = nextest(cargo, &build, CONFORMANCE)?;
+    run(&build, command.args(["--workspace", "--tests"]).env("VARVE_PROMQLTEST_DIR", folder))
+}
+
+/// The absolute path of a folder that has scripts: each test runs in the folder of its crate.
+fn scripts(folder: Option<&Path>) -> Result<PathBuf> {
+    let Some(folder) = folder else { bail!("no folder was given. {SCRIPTS_REMEDY}") };
+    let mut entries = match fs::read_dir(folder) {
+        Ok(entries) => entries.flatten(),
+        Err(error) => bail!("cannot read {}: {error}. {SCRIPTS_REMEDY}", folder.display()),
+    };
+    if !entries.any(|entry| entry.path().extension().is_some_and(|it| it == "test")) {
+        bail!("{} has no *.test files. {SCRIPTS_REMEDY}", folder.display());
+    }
+    Ok(folder.canonicalize()?)
+}
+
+/// nextest cannot run these.
+fn doctests(build: &Build) -> Result<()> {
+    let mut command = build.command(&["test"]);
+    command.args(["--workspace", "--doc", "--quiet"]);
+    build.run(command.env("CARGO_ENCODED_RUSTDOCFLAGS", build.link_flags().join("\x1f")))
+}
+
+/// A command that runs the tests that match a filter expression. Installs nextest if it is missing or too old.
+fn nextest(cargo: &Cargo, build: &Build, filter: &str) -> Result<Command> {
+    let version = NEXTEST.map(|part| part.to_string()).join(".");
+    let program = match on_path("cargo-nextest").filter(|program| is_new_enough(program)) {
+        Some(program) => program,
+        None => servers::from_conda_forge("cargo-nextest", &version, "cargo-nextest")
+            .or_else(|_| cargo.install("cargo-nextest", &version))?,
+    };
+    let mut command = build.plugin(&program, &["nextest", "run"]);
+    command.args(["--config-file", ".cargo/nextest.toml", "--filterset", filter]);
     if std::env::var_os(SEED_VARIABLE).is_none() {
         command.env(SEED_VARIABLE, SEED);
     }
-    let mut totals = Totals::default();
-    let status = build::listen(&mut command, |line| {
-        println!("{line}");
-        totals.read(line);
-        Ok(())
-    })?;
-    let of_pages = pages::test(cargo);
-    println!("\n{}", totals.summary());
-    of_pages?;
-    println!("the tests of the pages have passed");
-    if status.success() { Ok(()) } else { bail!("the tests did not all pass ({status})") }
+    Ok(command)
 }
 
-impl Totals {
-    /// Takes in one line; most say nothing of interest.
-    fn read(&mut self, line: &str) {
-        if let Some(name) =
-            line.strip_prefix("test ").and_then(|rest| rest.strip_suffix(" ... FAILED"))
-        {
-            self.failures.push(name.to_owned());
-        }
-        let Some(counts) = line.strip_prefix("test result: ") else { return };
-        let count = |what: &str| {
-            let words: Vec<&str> = counts.split([' ', ';']).collect();
-            let number = words.iter().position(|word| *word == what).and_then(|i| i.checked_sub(1));
-            number.and_then(|i| words[i].parse::<u64>().ok()).unwrap_or(0)
-        };
-        self.programs += 1;
-        self.passed += count("passed");
-        self.failed += count("failed");
-        self.ignored += count("ignored");
-    }
+fn is_new_enough(nextest: &Path) -> bool {
+    let text = output(Command::new(nextest).arg("--version")).unwrap_or_default();
+    let version = text.split_whitespace().nth(1).unwrap_or_default();
+    version.split('.').map_while(|part| part.parse::<u32>().ok()).ge(NEXTEST)
+}
 
-    fn summary(&self) -> String {
-        let Self { programs, passed, failed, ignored, failures } = self;
-        let mut text = format!(
-            "varve tests: {passed} passed, {failed} failed, {ignored} ignored, in {programs} programs"
-        );
-        for name in failures {
-            text += "\n  failed: ";
-            text += name;
-        }
-        text
+/// Installs the programs that tests start.
+fn with_servers(command: &mut Command) -> Result<&mut Command> {
+    machine::provide(&[TESTS])?;
+    Ok(command.env("PATH", servers::object_stores()?).env("VARVE_PYTHON3", servers::readers()?))
+}
+
+/// Runs nextest, and prints the slowest tests and the totals.
+fn run(build: &Build, nextest: &mut Command) -> Result<()> {
+    let path = build::root().join(report::PATH);
+    // So that the report of an earlier run is not shown if this one does not compile.
+    fs::remove_file(&path).ok();
+    let outcome = build.run(nextest);
+    if let Ok(xml) = fs::read_to_string(&path) {
+        println!("\n{}", report::summary(&xml).context("cannot read nextest's report")?);
     }
+    outcome
 }
 
 #[cfg(test)]
@@ -85,17 +173,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_of_all_programs_are_added_up() {
-        let mut totals = Totals::default();
-        for line in [
-            "test a::b ... ok",
-            "test c::d ... FAILED",
-            "test result: FAILED. 1 passed; 1 failed; 0 ignored; 0 measured; 0 filtered out",
-            "test result: ok. 40 passed; 0 failed; 2 ignored; 0 measured; 0 filtered out",
-        ] {
-            totals.read(line);
+    fn conformance_fails_with_instructions_unless_the_folder_has_scripts() {
+        let folder = tempfile::tempdir().unwrap();
+        let missing = folder.path().join("missing");
+        for given in [None, Some(&*missing), Some(folder.path())] {
+            assert!(scripts(given).unwrap_err().to_string().ends_with(SCRIPTS_REMEDY), "{given:?}");
         }
-        let expected = "varve tests: 41 passed, 1 failed, 2 ignored, in 2 programs\n  failed: c::d";
-        assert_eq!(totals.summary(), expected);
+        fs::write(folder.path().join("a.test"), "").unwrap();
+        assert_eq!(scripts(Some(folder.path())).unwrap(), folder.path().canonicalize().unwrap());
     }
 }

@@ -6,8 +6,8 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use crate::build::{self, Cargo};
-use crate::machine::{self, BUILD};
+use crate::build::Cargo;
+use crate::process::{listen, succeed};
 
 /// What compares, in the querier's test program.
 const TEST: &str = "archive::tests::tiers::tiers_give_the_results_of_samples";
@@ -21,11 +21,10 @@ const TOLD_EVERY: u32 = 6_000;
 /// # Errors
 /// When the tests do not compile, or a result differs.
 pub(crate) fn fuzz(cargo: &Cargo, queries: u32) -> Result<()> {
-    machine::provide(&[BUILD])?;
-    let mut tests = Command::new(cargo.build_tests("querier")?);
+    let mut tests = Command::new(cargo.shipped()?.unit_tests("querier")?);
     tests.args([TEST, "--exact", "--nocapture"]).env("VARVE_TIERS_QUERIES", queries.to_string());
     let mut compared = 0;
-    let status = build::listen(&mut tests, |line| {
+    let status = listen(&mut tests, |line| {
         // The name of the test may stand before it.
         let Some((_, more)) = line.split_once(COMPARED) else {
             println!("{line}");
@@ -49,8 +48,7 @@ pub(crate) fn fuzz(cargo: &Cargo, queries: u32) -> Result<()> {
 /// # Errors
 /// When the tests do not compile, or a tier has too much or too little.
 pub(crate) fn retention(cargo: &Cargo) -> Result<()> {
-    machine::provide(&[BUILD])?;
-    let mut tests = Command::new(cargo.build_tests("compactor")?);
+    let mut tests = Command::new(cargo.shipped()?.unit_tests("compactor")?);
     println!("three simulated years take about five minutes");
-    build::succeed(tests.arg("tests::years").env("RETENTION_CAMPAIGN", "1"))
+    succeed(tests.arg("tests::years").env("RETENTION_CAMPAIGN", "1"))
 }

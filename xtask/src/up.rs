@@ -9,9 +9,10 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use crate::before;
-use crate::build::{self, Cargo, succeed};
+use crate::build::{self, Cargo};
 use crate::ledger::Entry;
-use crate::machine::{self, BUILD, PEERS, SCRAPED};
+use crate::machine::{self, PEERS, SCRAPED};
+use crate::process::{listen, succeed, typed};
 use crate::servers;
 
 /// What a node scrapes unless somebody says otherwise: itself, at the usual address.
@@ -77,9 +78,8 @@ impl Up {
             "something answers on {address} already; stop it, or choose another \
              --web.listen-address"
         );
-        machine::provide(&[BUILD])?;
-        println!("building; the first time takes about 45 minutes on two cores");
-        let varve = cargo.build("varve")?;
+        println!("building; the first time takes half an hour to an hour on two cores");
+        let varve = cargo.shipped()?.program("varve")?;
         let config = match std::env::var_os(CONFIG_VARIABLE) {
             Some(_) => None,
             None => starter(&self.storage_path, &address, &self.args)?,
@@ -131,8 +131,7 @@ fn reachable(address: &str) -> String {
 impl Dev {
     /// Returns only if it does not compile or start.
     pub(crate) fn run(&self, cargo: &Cargo) -> Result<()> {
-        machine::provide(&[BUILD])?;
-        let mut varve = Command::new(cargo.build("varve")?);
+        let mut varve = Command::new(cargo.quick()?.program("varve")?);
         Err(varve.args(self.arguments()).exec()).context("cannot start the node")
     }
 
@@ -156,8 +155,7 @@ impl Dev {
 /// # Errors
 /// When the program does not compile, or a statement fails.
 pub(crate) fn promqltest(cargo: &Cargo, folder: &Path, args: &[String]) -> Result<()> {
-    machine::provide(&[BUILD])?;
-    let scripts = cargo.build_example("promqltest")?;
+    let scripts = cargo.quick()?.example("promqltest")?;
     succeed(Command::new(scripts).arg("scripts").arg(folder).args(args))
 }
 
@@ -167,20 +165,19 @@ pub(crate) fn promqltest(cargo: &Cargo, folder: &Path, args: &[String]) -> Resul
 /// # Errors
 /// When something does not compile, or an acked sample is not there once.
 pub(crate) fn chaos(cargo: &Cargo, commit: Option<&str>, args: &[String]) -> Result<()> {
-    machine::provide(&[BUILD])?;
     let mut entry = Entry::begin();
-    let varve = cargo.build("varve")?;
-    let loadtest = cargo.build("varve-loadtest")?;
+    let varve = cargo.shipped()?.program("varve")?;
+    let loadtest = cargo.shipped()?.program("varve-loadtest")?;
     let mut chaos = Command::new(loadtest);
     chaos.arg("chaos").arg("--varve").arg(varve);
     if let Some(commit) = commit {
         chaos.arg("--varve-before").arg(before::build(cargo, commit)?);
     }
-    let status = build::listen(chaos.args(args), |line| {
+    let status = listen(chaos.args(args), |line| {
         println!("{line}");
         line.strip_prefix("so far\t").map_or(Ok(()), |fields| entry.write(fields))
     })?;
-    ensure!(status.success(), "{} failed ({status})", build::typed(&chaos));
+    ensure!(status.success(), "{} failed ({status})", typed(&chaos));
     Ok(())
 }
 
@@ -189,10 +186,9 @@ pub(crate) fn chaos(cargo: &Cargo, commit: Option<&str>, args: &[String]) -> Res
 /// # Errors
 /// When something does not compile or cannot be installed, or an acked sample is not there once.
 pub(crate) fn archive(cargo: &Cargo, args: &[String]) -> Result<()> {
-    machine::provide(&[BUILD])?;
-    let weed = servers::seaweedfs(&cargo.target_dir())?;
-    let varve = cargo.build("varve")?;
-    let loadtest = cargo.build("varve-loadtest")?;
+    let weed = servers::seaweedfs()?;
+    let varve = cargo.shipped()?.program("varve")?;
+    let loadtest = cargo.shipped()?.program("varve-loadtest")?;
     let mut archive = Command::new(loadtest);
     archive.arg("archive").arg("--varve").arg(varve).arg("--weed").arg(weed);
     succeed(archive.args(args))
@@ -203,11 +199,11 @@ pub(crate) fn archive(cargo: &Cargo, args: &[String]) -> Result<()> {
 /// # Errors
 /// When something does not compile or cannot be installed, or an answer is wrong.
 pub(crate) fn year(cargo: &Cargo, args: &[String]) -> Result<()> {
-    machine::provide(&[BUILD, PEERS])?;
-    let weed = servers::seaweedfs(&cargo.target_dir())?;
-    let varve = cargo.build("varve")?;
-    let writer = cargo.build_example("archive_year")?;
-    let loadtest = cargo.build("varve-loadtest")?;
+    machine::provide(&[PEERS])?;
+    let weed = servers::seaweedfs()?;
+    let varve = cargo.shipped()?.program("varve")?;
+    let writer = cargo.shipped()?.example("archive_year")?;
+    let loadtest = cargo.shipped()?.program("varve-loadtest")?;
     let mut year = Command::new(loadtest);
     year.arg("year").arg("--varve").arg(varve).arg("--writer").arg(writer).arg("--weed").arg(weed);
     succeed(year.args(args))
@@ -218,10 +214,10 @@ pub(crate) fn year(cargo: &Cargo, args: &[String]) -> Result<()> {
 /// # Errors
 /// When something does not compile or cannot be installed, or a sample is missing or wrong.
 pub(crate) fn scrape(cargo: &Cargo, args: &[String]) -> Result<()> {
-    machine::provide(&[BUILD, SCRAPED])?;
-    let python = servers::flask(cargo)?;
-    let varve = cargo.build("varve")?;
-    let loadtest = cargo.build("varve-loadtest")?;
+    machine::provide(&[SCRAPED])?;
+    let python = servers::flask()?;
+    let varve = cargo.shipped()?.program("varve")?;
+    let loadtest = cargo.shipped()?.program("varve-loadtest")?;
     let mut scrape = Command::new(loadtest);
     scrape.arg("scrape").arg("--varve").arg(varve).arg("--python").arg(python);
     succeed(scrape.args(args))
@@ -232,18 +228,18 @@ pub(crate) fn scrape(cargo: &Cargo, args: &[String]) -> Result<()> {
 /// # Errors
 /// When it does not compile, or a sample is missing or doubled.
 pub(crate) fn ha_pairs(cargo: &Cargo) -> Result<()> {
-    machine::provide(&[BUILD, SCRAPED])?;
-    let test = ["test", "--release", "--workspace", "--test", "ha_pairs", "--", "--nocapture"];
-    succeed(cargo.command(test).env("HA_PAIRS_CAMPAIGN", "1"))
+    machine::provide(&[SCRAPED])?;
+    let build = cargo.shipped()?;
+    let test = ["--workspace", "--test", "ha_pairs", "--", "--nocapture"];
+    build.run(build.command(&["test"]).args(test).env("HA_PAIRS_CAMPAIGN", "1"))
 }
 
 /// Has k6 run its scenarios.
 ///
 /// # Errors
-/// When something does not compile or cannot be installed, or a scenario does not pass.
-pub(crate) fn k6(cargo: &Cargo, args: &[String]) -> Result<()> {
-    machine::provide(&[BUILD])?;
-    let (k6, varve) = (servers::k6(&cargo.target_dir())?, cargo.build("varve")?);
+/// When k6 cannot be installed, or a scenario does not pass.
+pub(crate) fn k6(varve: &Path, args: &[String]) -> Result<()> {
+    let k6 = servers::k6()?;
     let mut run = Command::new(build::root().join("loadtest/k6/run"));
     succeed(run.arg("--varve").arg(varve).arg("--k6").arg(k6).args(args))
 }
@@ -253,8 +249,6 @@ pub(crate) fn k6(cargo: &Cargo, args: &[String]) -> Result<()> {
 /// # Errors
 /// When something does not compile or cannot be installed, a safe store is refused, or the reverse.
 pub(crate) fn stores(cargo: &Cargo, args: &[String]) -> Result<()> {
-    machine::provide(&[BUILD])?;
-    let place = cargo.target_dir();
     let mut stores = Vec::new();
     for (flag, package, version, program) in [
         ("--weed", "seaweedfs", servers::SEAWEEDFS, "weed"),
@@ -263,10 +257,10 @@ pub(crate) fn stores(cargo: &Cargo, args: &[String]) -> Result<()> {
         ("--garage", "garage", "2.2.0", "garage"),
     ] {
         stores.push(OsString::from(flag));
-        stores.push(servers::from_conda_forge(&place, package, version, program)?.into());
+        stores.push(servers::from_conda_forge(package, version, program)?.into());
     }
-    let varve = cargo.build("varve")?;
-    let loadtest = cargo.build("varve-loadtest")?;
+    let varve = cargo.shipped()?.program("varve")?;
+    let loadtest = cargo.shipped()?.program("varve-loadtest")?;
     succeed(Command::new(loadtest).arg("stores").arg("--varve").arg(varve).args(stores).args(args))
 }
 
@@ -275,8 +269,8 @@ pub(crate) fn stores(cargo: &Cargo, args: &[String]) -> Result<()> {
 /// # Errors
 /// When the program does not compile, or two engines differ.
 pub(crate) fn fuzz(cargo: &Cargo, args: &[String]) -> Result<()> {
-    machine::provide(&[BUILD, PEERS])?;
-    let loadtest = cargo.build("varve-loadtest")?;
+    machine::provide(&[PEERS])?;
+    let loadtest = cargo.shipped()?.program("varve-loadtest")?;
     succeed(Command::new(loadtest).arg("fuzz").args(args))
 }
 

@@ -1,54 +1,62 @@
-//! `verify` looks and never writes; `fix` writes what can be written mechanically.
+//! `verify` and `lint` check and never write; `fix` writes what can be written mechanically.
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 
-use crate::build::{self, Cargo, succeed};
-use crate::machine::{self, BUILD, TESTS};
-use crate::{dashboards, suite, tidy};
+use crate::build::{self, Cargo};
+use crate::checks::Checks;
+use crate::process::succeed;
+use crate::suite::Test;
+use crate::{dashboards, tidy};
 
 /// Everything that is compiled: tests and benches, and with the features (each is called `bench`) what
 /// only benches see.
-const LINTED: [&str; 4] = ["--release", "--workspace", "--all-targets", "--all-features"];
+const LINTED: [&str; 3] = ["--workspace", "--all-targets", "--all-features"];
 
 /// Runs every check, also after one has failed, and names those that did.
 ///
 /// # Errors
 /// When a check fails.
 pub(crate) fn verify(cargo: &Cargo) -> Result<()> {
-    machine::provide(&[BUILD, TESTS])?;
-    let mut failed = Vec::new();
-    let mut check = |name: &'static str, outcome: Result<()>| {
-        if let Err(error) = outcome {
-            println!("{name}: {error:#}");
-            failed.push(name);
-        }
-    };
-    check("fmt", cargo.run(["fmt", "--all", "--", "--check"]));
-    check("tidy", tidy::run(&build::root()));
-    check("clippy", cargo.run([&["clippy"], &LINTED[..], &["--", "-D", "warnings"]].concat()));
-    check("doc", doc(cargo));
-    check("test", suite::run(cargo));
-    if failed.is_empty() {
-        println!("verify: all is well");
-        return Ok(());
-    }
-    bail!("verify: {} failed", failed.join(", "))
+    let mut checks = Checks::default();
+    checks.record("tidy", tidy::run(&build::root()));
+    checks.record("lint", lint(cargo));
+    checks.record("doc", doc(cargo));
+    checks.record("test", Test::default().run(cargo));
+    checks.finish()?;
+    println!("verify: all is well");
+    Ok(())
+}
+
+/// Runs rustfmt and clippy.
+///
+/// # Errors
+/// When either finds something.
+pub(crate) fn lint(cargo: &Cargo) -> Result<()> {
+    let mut checks = Checks::default();
+    checks.record("rustfmt", succeed(&mut cargo.command(&["fmt", "--all", "--", "--check"])));
+    let build = cargo.quick()?;
+    let mut clippy = build.command(&["clippy"]);
+    clippy.args(LINTED).args(["--keep-going", "--", "-D", "warnings"]);
+    checks.record("clippy", build.run(&mut clippy));
+    checks.finish()
 }
 
 fn doc(cargo: &Cargo) -> Result<()> {
-    let args = ["doc", "--release", "--workspace", "--no-deps", "--document-private-items"];
-    succeed(cargo.command(args).env("RUSTDOCFLAGS", "-D warnings"))
+    let build = cargo.quick()?;
+    let mut doc = build.command(&["doc"]);
+    doc.args(["--workspace", "--no-deps", "--document-private-items"]);
+    build.run(doc.env("RUSTDOCFLAGS", "-D warnings"))
 }
 
-/// Formats, applies what clippy can apply, and writes the generated documents anew.
+/// Formats, applies what clippy can apply, and generates the generated documents again.
 ///
 /// # Errors
 /// When a tool fails.
 pub(crate) fn fix(cargo: &Cargo) -> Result<()> {
-    machine::provide(&[BUILD])?;
-    cargo.run([&["clippy", "--fix", "--allow-dirty"], &LINTED[..]].concat())?;
-    cargo.run(["fmt", "--all"])?;
+    let build = cargo.quick()?;
+    build.run(build.command(&["clippy"]).args(["--fix", "--allow-dirty"]).args(LINTED))?;
+    succeed(&mut cargo.command(&["fmt", "--all"]))?;
     dashboards::write(&build::root())?;
-    let reference = ["test", "--release", "--workspace", "--test", "inside", "reference"];
-    succeed(cargo.command(reference).env("UPDATE_EXPECT", "1"))
+    let reference = ["--workspace", "--test", "inside", "reference"];
+    build.run(build.command(&["test"]).args(reference).env("UPDATE_EXPECT", "1"))
 }

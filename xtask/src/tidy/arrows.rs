@@ -67,6 +67,7 @@ const ARROWS: &[Row] = &[
     ("promql-oracle", &["model", "promql"], &[]),
     ("loadtest", &["model", "promql-oracle"], &[]),
     ("xtask", &[], &[]),
+    ("workspace-features", &[], &[]),
 ];
 
 /// Whose tests use another role. The ingester's simulation has whole nodes, so that what a gateway acknowledges, and a

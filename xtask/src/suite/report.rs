@@ -1,0 +1,88 @@
+//! The last lines of a test run, from nextest's JUnit report: the slowest tests, and the totals.
+
+use anyhow::Result;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+/// Where `.cargo/nextest.toml` has the report written, inside the checkout.
+pub(super) const PATH: &str = "target/nextest/default/junit.xml";
+
+const SLOWEST: usize = 20;
+
+#[derive(Deserialize)]
+struct Run {
+    #[serde(default, rename = "testsuite")]
+    programs: Vec<Program>,
+}
+
+#[derive(Deserialize)]
+struct Program {
+    #[serde(default, rename = "testcase")]
+    cases: Vec<Case>,
+}
+
+#[derive(Deserialize)]
+struct Case {
+    #[serde(rename = "@classname")]
+    program: String,
+    #[serde(rename = "@name")]
+    name: String,
+    #[serde(rename = "@time")]
+    seconds: f64,
+    failure: Option<IgnoredAny>,
+    error: Option<IgnoredAny>,
+}
+
+/// # Errors
+/// When `xml` is no JUnit report.
+pub(super) fn summary(xml: &str) -> Result<String> {
+    let run: Run = quick_xml::de::from_str(xml)?;
+    let mut cases: Vec<Case> = run.programs.into_iter().flat_map(|program| program.cases).collect();
+    cases.sort_by(|a, b| b.seconds.total_cmp(&a.seconds));
+    let mut lines = vec!["slowest tests:".to_owned()];
+    for Case { program, name, seconds, .. } in cases.iter().take(SLOWEST) {
+        lines.push(format!("{seconds:8.1} s  {program} {name}"));
+    }
+    let has_failed = |case: &&Case| case.failure.is_some() || case.error.is_some();
+    let failed: Vec<&Case> = cases.iter().filter(has_failed).collect();
+    lines.extend(failed.iter().map(|case| format!("failed: {} {}", case.program, case.name)));
+    lines.push(format!("{} passed, {} failed", cases.len() - failed.len(), failed.len()));
+    Ok(lines.join("\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn results_of_all_programs_are_added_up() {
+        let xml = r#"<testsuites name="nextest-run">
+            <testsuite name="model">
+              <testcase name="a::b" classname="model" time="0.25"></testcase>
+              <testcase name="c" classname="model" time="1.5"><failure type="test">no</failure></testcase>
+            </testsuite>
+            <testsuite name="varve::kill">
+              <testcase name="d" classname="varve::kill" time="49"/>
+            </testsuite>
+          </testsuites>"#;
+        let expected = [
+            "slowest tests:",
+            "    49.0 s  varve::kill d",
+            "     1.5 s  model c",
+            "     0.2 s  model a::b",
+            "failed: model c",
+            "2 passed, 1 failed",
+        ];
+        assert_eq!(summary(xml).unwrap(), expected.join("\n"));
+    }
+
+    #[test]
+    fn only_the_slowest_are_listed() {
+        let case = |i| format!(r#"<testcase name="t{i}" classname="p" time="{i}"/>"#);
+        let cases: String = (0..30).map(case).collect();
+        let text = summary(&format!("<testsuites><testsuite>{cases}</testsuite></testsuites>"));
+        let text = text.unwrap();
+        assert_eq!(text.lines().count(), SLOWEST + 2);
+        assert!(text.ends_with("10.0 s  p t10\n30 passed, 0 failed"), "{text}");
+    }
+}
