@@ -15,7 +15,7 @@ mod series;
 use std::fmt;
 use std::time::Duration;
 
-use chassis::config::{ArchiveRetention, RetentionOverride, TierAges};
+use config::{ArchiveRetention, RetentionOverride, TierAges};
 use model::tenant::TenantIdError;
 use model::time::format_duration;
 use model::{Day, Labels, MatchOp, Matcher, TenantId, Tier};

@@ -1,9 +1,9 @@
 //! Settings of the gateway.
 
-use chassis::config::{RangeError, check_numbers, parse_bytes, parse_ms};
 use chassis::limits::{HISTOGRAM_BUCKETS_MAX, LimitsWatch, TenantLimits};
 use chassis::process;
 use chassis::server::CorsOrigin;
+use config::{RangeError, check_numbers, parse_bytes, parse_ms};
 use model::TenantId;
 use model::tenant::{ANONYMOUS, TenantIdError};
 use serde::Deserialize;

@@ -33,8 +33,8 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use self::config::HaTrackerConfig;
 use crate::remote_write::first_series::FirstSeries;
-use config::HaTrackerConfig;
 use known::KnownPairs;
 use metrics::HaPairMetrics;
 

@@ -60,7 +60,7 @@ mod request;
 #[path = "../tests/support/request_v2.rs"]
 mod request_v2;
 
-pub use config::Config;
+pub use self::config::Config;
 pub use exposition::lint::{LintProblem, lint_page};
 pub use ha_pairs::config::HaTrackerConfig;
 pub use http::targets::TargetsApi;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use chassis::config::RangeError;
 use chassis::{Context, Routes};
 use cluster::client::HaPairsClient;
 use cluster::{Append, IngesterClient};
+use config::RangeError;
 use tokio::sync::Semaphore;
 
 use crate::config::Config;

@@ -37,8 +37,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chassis::Context;
-use chassis::config::scrape_job::ScrapeSettings;
 use cluster::scrapers::ScraperSchedule;
+use config::scrape_job::ScrapeSettings;
 use discovery::Discovery;
 use model::{TenantId, TimestampMs};
 use parking_lot::Mutex;

@@ -4,10 +4,10 @@ mod cluster;
 
 use std::time::Duration;
 
-use chassis::config::{
+use chassis::limits::{LimitsWatch, TenantLimits};
+use config::{
     RangeError, check_durations_ms, check_numbers, parse_bytes, parse_duration, parse_ms,
 };
-use chassis::limits::{LimitsWatch, TenantLimits};
 use head::IDLE_MS_MIN;
 use serde::Deserialize;
 

@@ -82,8 +82,8 @@ mod scrapers;
 mod simulation;
 mod split;
 
+pub use self::config::{ClusterConfig, Config};
 pub use cluster_archive::MoveProgress;
-pub use config::{ClusterConfig, Config};
 pub use hand_over::{DamagedWindow, ShipmentProgress};
 pub use http::observer::Observer;
 pub use recover::{Recovery, recover, survive};

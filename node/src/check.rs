@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use chassis::config::{ArchiveRetention, ConfigFile, parse_duration};
 use clap::Subcommand;
 use compactor::Retention;
+use config::{ArchiveRetention, ConfigFile, parse_duration};
 use forward::ForwardSettings;
 
 use crate::cli::print;

@@ -33,7 +33,7 @@ pub(crate) enum Cluster {
         args: StatusArgs,
         /// Wait up to this long until there are no problems; exits with 1 if there still are. For scripts
         /// that restart one node after the other.
-        #[arg(long, value_name = "DURATION", value_parser = chassis::config::parse_duration)]
+        #[arg(long, value_name = "DURATION", value_parser = config::parse_duration)]
         wait: Option<Duration>,
     },
     /// List the nodes with their addresses and replicas.

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chassis::config::parse_duration;
 use chassis::process;
+use config::parse_duration;
 
 mod flags;
 pub(crate) mod prometheus;

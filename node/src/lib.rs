@@ -34,6 +34,6 @@ mod status;
 mod test;
 mod version;
 
+pub use self::config::Config;
 pub use cli::Cli;
-pub use config::Config;
 pub use roles::{Node, StartError, StopError, Target};

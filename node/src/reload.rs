@@ -19,10 +19,10 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use chassis::audit::{self, AuditRecord};
-use chassis::config::ConfigFile;
-use chassis::config::scrape_job::ScrapeSettings;
 use chassis::limits::LimitsWatch;
 use chassis::{Context, blocking};
+use config::ConfigFile;
+use config::scrape_job::ScrapeSettings;
 use forward::ForwardSettings;
 use futures::future::select;
 use model::{Clock, TimestampMs};
@@ -254,7 +254,7 @@ impl ReloadTask {
         let (path, rule_source) = (self.path.clone(), self.rule_source.clone());
         let digest = move || {
             let digest = path.map(|path| ConfigFile::digest(&path)).transpose()?;
-            Ok::<_, chassis::config::Error>(digest_of(&(digest, rule_source.text())))
+            Ok::<_, config::Error>(digest_of(&(digest, rule_source.text())))
         };
         match blocking::run(digest).await.ok()? {
             Ok(digest) => Some(digest),

@@ -14,7 +14,6 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chassis::config::ConfigFile;
 use chassis::grpc::Certificates;
 use chassis::routes::RouteAccess;
 use chassis::server::Server;
@@ -22,6 +21,7 @@ use chassis::task::DrainTimeout;
 use chassis::{Context, Readiness, Routes, process};
 use cluster::client::{Enlistment, HaPairsClient, ScrapersClient};
 use cluster::{Append, IngesterClient};
+use config::ConfigFile;
 use discovery::Discovery;
 use forward::ForwardSettings;
 use gateway::{Gateway, TargetsApi};
@@ -86,7 +86,7 @@ pub enum StartError {
     Server(#[from] chassis::server::Error),
     /// The configuration file is not there or not valid.
     #[error(transparent)]
-    ConfigFile(#[from] chassis::config::Error),
+    ConfigFile(#[from] config::Error),
     /// The storage cannot be opened, or is in use.
     #[error(transparent)]
     Ingester(#[from] ingester::Error),
@@ -368,7 +368,7 @@ fn is_alone(config: &Config) -> bool {
 }
 
 /// The configuration, empty without a file. What has no effect in it or on the command line is logged.
-fn read_config_file(config: &Config) -> Result<ConfigFile, chassis::config::Error> {
+fn read_config_file(config: &Config) -> Result<ConfigFile, config::Error> {
     config.flags.report();
     let Some(path) = &config.config_file else { return Ok(ConfigFile::default()) };
     let file = ConfigFile::load(path)?;

@@ -12,8 +12,8 @@ use alerting::rule_file::{RuleFile, RuleFileOptions};
 use alerting::unit_test::UnitTestFile;
 use anyhow::Context;
 use chassis::SystemClock;
-use chassis::config::matching;
 use clap::{Args, Subcommand};
+use config::matching;
 use model::{Clock, GoSearch};
 
 use crate::check::rules::{options, read};

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use chassis::config::{RangeError, check_durations_ms, check_numbers, parse_bytes, parse_count};
 use chassis::limits::{LimitsWatch, TenantLimits};
 use chassis::process;
+use config::{RangeError, check_durations_ms, check_numbers, parse_bytes, parse_count};
 use model::Labels;
 use model::time::parse_duration_ms;
 use promql::parse::ParseOptions;

@@ -59,5 +59,5 @@ mod testing;
 mod value;
 
 pub use self::archive::Archive;
-pub use config::Config;
+pub use self::config::Config;
 pub use role::{Error, Querier};

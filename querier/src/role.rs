@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use chassis::config::RangeError;
 use chassis::{Context, Routes};
 use cluster::{Evaluate, IngesterClient};
+use config::RangeError;
 
 use crate::activity::QueryActivity;
 use crate::archive::{Archive, ArchiveClient};

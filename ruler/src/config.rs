@@ -4,9 +4,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use chassis::config::{RangeError, check_durations_ms, check_numbers, parse_bytes, parse_count};
 use chassis::limits::{LimitsWatch, TenantLimits};
 use chassis::server::CorsOrigin;
+use config::{RangeError, check_durations_ms, check_numbers, parse_bytes, parse_count};
 use model::TenantId;
 use model::records::limits::RECORDS_MAX;
 use model::tenant::{ANONYMOUS, TenantIdError};

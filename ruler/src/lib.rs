@@ -45,8 +45,8 @@ mod status;
 #[cfg(test)]
 mod testing;
 
+pub use self::config::{Config, NotificationConfig, QueueConfig};
 pub use alertmanagers::{AlertmanagerClient, AlertmanagerEntry, Alertmanagers};
-pub use config::{Config, NotificationConfig, QueueConfig};
 pub use dispatch::AlertmanagerFile;
 pub use node_files::{RulerSettings, SettingsSource};
 pub use role::{Error, Ruler, RulerParts};

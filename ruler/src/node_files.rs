@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use alerting::rule_file::RuleFileOptions;
-use chassis::config::ConfigFile;
+use config::ConfigFile;
 use model::Labels;
 use promql::parse::ParseOptions;
 

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use alerting::rule_file::RuleFileOptions;
 use bytes::Bytes;
-use chassis::config::RangeError;
 use chassis::{Context, Routes};
 use cluster::records::{Records, RulerLease};
 use cluster::{Append, Evaluate};
+use config::RangeError;
 use futures::future::select;
 use model::Failure;
 use tokio::sync::watch;

@@ -24,7 +24,7 @@ use alerting::config::receiver::{Integration, Receiver};
 use alerting::notification::Notification;
 use alerting::payload::{FailureReason, PayloadContext, PayloadError, Rejection, Requests};
 use alerting::template::TemplateSet;
-use chassis::client::Egress;
+use chassis::egress::Egress;
 use chassis::{Context, jitter};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::warn;

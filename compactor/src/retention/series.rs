@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use chassis::config::SeriesSetting;
+use config::SeriesSetting;
 use model::{Labels, Matcher, TenantId};
 use promql::parse::parse_match;
 

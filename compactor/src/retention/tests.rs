@@ -1,6 +1,6 @@
 //! How long samples are kept by which settings, and which settings are refused.
 
-use chassis::config::SeriesSetting;
+use config::SeriesSetting;
 use model::time::parse_duration_ms;
 use proptest::collection::vec;
 use proptest::prelude::*;

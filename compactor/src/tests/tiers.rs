@@ -6,7 +6,7 @@ use archive::delta::DeltaTable;
 use archive::raw::{DaySamples, DetailedRollups, HistogramRollups, Rollups, Table};
 use archive::select::ArchiveReader;
 use archive::tables::{SampleTables, histogram_table};
-use chassis::config::{ArchiveRetention, RetentionOverride, SeriesSetting};
+use config::{ArchiveRetention, RetentionOverride, SeriesSetting};
 use futures::TryStreamExt as _;
 use model::rollup::{HistogramRollup, SampleRollup};
 use model::{Matcher, Rollup, Tier};

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use archive::raw::Rollups;
 use archive::tables::SampleTables;
-use chassis::config::{ArchiveRetention, RetentionOverride};
+use config::{ArchiveRetention, RetentionOverride};
 use futures::TryStreamExt as _;
 use model::Tier;
 

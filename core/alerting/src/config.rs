@@ -20,10 +20,10 @@ pub mod receiver;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use chassis::config::inline::Checked;
-use chassis::config::mistake::Mistake;
-use chassis::config::values::join_folder;
-use chassis::config::{shown, yaml};
+use config::inline::Checked;
+use config::mistake::Mistake;
+use config::values::join_folder;
+use config::{shown, yaml};
 use model::time::format_duration;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
-use chassis::config::values::{Period, Text};
+use config::values::{Period, Text};
 use model::Labels;
 use promql::quote;
 use ring::digest::{SHA256, digest};

@@ -8,7 +8,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use yasna::{ASN1Result, Tag, parse_der};
 
-pub(crate) mod trusted;
+pub mod trusted;
 
 /// `id-at-commonName` and `id-ce-subjectAltName`, as they stand in a certificate.
 const COMMON_NAME: &[u8] = &[6, 3, 85, 4, 3];

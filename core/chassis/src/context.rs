@@ -6,8 +6,8 @@ use model::Clock;
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 
-use crate::client::Egress;
 use crate::clock::SystemClock;
+use crate::egress::Egress;
 use crate::network::Network;
 use crate::task::Tasks;
 use crate::telemetry::LogLevel;

@@ -9,12 +9,11 @@ use std::str::FromStr;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bcrypt::{BcryptError, HashParts};
+use config::mistake::refused;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::{Deserialize, Deserializer};
 use subtle::ConstantTimeEq;
-
-use crate::config::mistake::refused;
 
 /// The highest cost of a password's hash. Each step doubles the time: 14 takes about a second, 31 takes days.
 const COST_MAX: u32 = 14;

@@ -1,4 +1,4 @@
-//! What every role stands on: configuration, serving, telemetry, tasks and drain.
+//! What every role stands on: serving, limits, telemetry, tasks and drain.
 //!
 //! ```text
 //!  node ── Context { clock, metrics, tasks } ──► each role builds itself from Config + Context
@@ -6,25 +6,26 @@
 //!    ├── telemetry   one log line an event, logfmt or JSON
 //!    ├── server      one listener: /-/healthy /-/ready /metrics at once, the roles' routes when ready
 //!    │               each route says which right it needs; audit: who has changed what
+//!    │               web_config and logins: the files for TLS and authentication
 //!    ├── grpc        a second listener, for other nodes, and channels to theirs
+//!    ├── limits      what each tenant may do
 //!    ├── readiness   starting (what, how far) → ready → stopping
 //!    └── drain       stop accepting, finish requests, stop tasks; each step has a deadline
 //! ```
 //!
 //! The chassis knows no role. [`status`] is the only place that turns a [`model::FailureKind`] into
 //! an HTTP status; [`clock::SystemClock`] is the only one that reads the wall clock; [`task`] is the
-//! only one that spawns.
+//! only one that spawns. `prometheus.yml` is read by the crate `config`; HTTP requests are sent by `client`.
 
 pub mod accept;
 pub mod access;
 pub mod allocator;
 pub mod audit;
 pub mod blocking;
-mod certificate;
-pub mod client;
+pub mod certificate;
 pub mod clock;
-pub mod config;
 pub mod context;
+pub mod egress;
 pub mod form;
 pub mod grpc;
 pub mod hashed;

@@ -17,14 +17,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use config::mistake::refused;
+use config::values::{Count, Period, Text};
 use model::TenantId;
 use model::chunk::histogram::BUCKETS_MAX;
 use model::labels::LABEL_BYTES_MAX;
 use serde::Serialize;
 use serde::de::MapAccess;
-
-use crate::config::mistake::refused;
-use crate::config::values::{Count, Period, Text};
 
 /// The most buckets that a native histogram may ever have: a chunk has room for as many on each side.
 pub const HISTOGRAM_BUCKETS_MAX: usize = BUCKETS_MAX / 2;

@@ -36,7 +36,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
-use crate::config::web::{WebConfig, WebFileError};
 use crate::context::Context;
 use crate::listener::{Accepting, Listener, Socket};
 use crate::readiness::Readiness;
@@ -46,6 +45,7 @@ use authentication::files::AccessFiles;
 use connection::OpenConnection;
 use head::HEADERS_BYTES_MAX;
 use requests::IdleLimits;
+use web_config::{WebConfig, WebFileError};
 
 mod authentication;
 mod authorize;
@@ -57,6 +57,7 @@ mod exchange;
 mod exposition;
 mod head;
 mod log_level;
+pub mod logins;
 mod measure;
 mod prefix;
 mod profiles;
@@ -65,6 +66,7 @@ mod routes;
 mod service;
 mod timed;
 mod tls;
+pub mod web_config;
 mod web_pages;
 mod web_ui;
 
@@ -109,7 +111,7 @@ pub struct Config {
         long = "web.read-timeout",
         default_value = "5m",
         value_name = "DURATION",
-        value_parser = crate::config::parse_duration
+        value_parser = config::parse_duration
     )]
     pub web_read_timeout: Duration,
 

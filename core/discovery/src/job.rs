@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chassis::config::sections::discovery::{Discovery, lists};
+use config::sections::discovery::{Discovery, lists};
 use futures::FutureExt;
 use futures::future::select_all;
 use model::relabel::LabelMap;

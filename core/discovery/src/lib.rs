@@ -16,8 +16,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chassis::config::sections::scrape::Targets;
 use chassis::{Context, jitter};
+use config::sections::scrape::Targets;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::Context;
-use chassis::client::HttpClient;
-use chassis::config::sections::client::HttpClient as ClientSettings;
-use chassis::config::values::Period;
+use client::HttpClient;
+use config::sections::client::HttpClient as ClientSettings;
+use config::values::Period;
 use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tracing::warn;

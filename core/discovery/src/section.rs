@@ -1,11 +1,11 @@
 //! The sections of a job that say where its targets are, each with the provider that it asks for.
 
-use chassis::config::sections::client::Http;
-use chassis::config::sections::discovery::aws::Ec2;
-use chassis::config::sections::discovery::docker::Docker;
-use chassis::config::sections::discovery::kubernetes::Kubernetes;
-use chassis::config::sections::discovery::registry::Consul;
-use chassis::config::sections::discovery::{Discovery, lists};
+use config::sections::client::Http;
+use config::sections::discovery::aws::Ec2;
+use config::sections::discovery::docker::Docker;
+use config::sections::discovery::kubernetes::Kubernetes;
+use config::sections::discovery::registry::Consul;
+use config::sections::discovery::{Discovery, lists};
 
 use crate::provider::consul::ConsulServices;
 use crate::provider::dns::DnsNames;

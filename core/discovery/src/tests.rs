@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use chassis::config::sections::scrape::Job;
+use config::sections::scrape::Job;
 use prometheus_client::encoding::text::encode;
 
 use super::*;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chassis::Context;
-use chassis::client::{AwsSigner, ClientRequest, ClientResponse, HttpClient};
+use client::{AwsSigner, ClientRequest, ClientResponse, HttpClient};
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use model::forwarded::FORWARDED_BY_HEADER;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use chassis::Context;
-use chassis::config::ConfigFile;
+use config::ConfigFile;
 use model::forwarded::{ForwardedSample, ForwardedValue};
 use model::metadata::FamilyMetadata;
 use model::{Labels, TenantId};

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chassis::Context;
-use chassis::config::scrape_job::{HistogramSettings, PageLimits, PageSettings};
-use chassis::config::sections::global::ValidationScheme;
 use cluster::IngesterClient;
+use config::scrape_job::{HistogramSettings, PageLimits, PageSettings};
+use config::sections::global::ValidationScheme;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use model::TenantId;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use chassis::config::sections::global::{EscapingScheme, ScrapeProtocol};
+use config::sections::global::{EscapingScheme, ScrapeProtocol};
 
 /// The format of a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use chassis::config::{RangeError, check_numbers, parse_bytes, parse_ms};
 use chassis::limits::TenantLimits;
+use config::{RangeError, check_numbers, parse_bytes, parse_ms};
 use serde::Deserialize;
 
 use super::HaTimeouts;

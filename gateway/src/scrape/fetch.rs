@@ -4,7 +4,7 @@ use std::io::Read;
 
 use axum::http::{StatusCode, header};
 use bytes::Bytes;
-use chassis::client::ClientResponse;
+use client::ClientResponse;
 use flate2::read::MultiGzDecoder;
 use tokio::sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit};
 use tokio::time::Instant;

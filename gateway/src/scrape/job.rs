@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use chassis::Context;
-use chassis::client::HttpClient;
-use chassis::config::scrape_job::ScrapeJob;
-use chassis::config::sections::global::ScrapeProtocol;
+use client::HttpClient;
+use config::scrape_job::ScrapeJob;
+use config::sections::global::ScrapeProtocol;
 use parking_lot::Mutex;
 
 use crate::exposition::accept_header;

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chassis::Context;
-use chassis::config::scrape_job::PageSettings;
+use config::scrape_job::PageSettings;
 use model::metadata::FamilyMetadata;
 use model::relabel::LabelMap;
 use model::sample::stale_nan;

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chassis::config::scrape_job::ScrapeJob;
+use config::scrape_job::ScrapeJob;
 use discovery::{GroupWatch, TargetGroup, TargetGroups};
 use model::TimestampMs;
 use model::relabel::LabelMap;

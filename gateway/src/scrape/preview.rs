@@ -1,6 +1,6 @@
 //! What would be scraped, without asking anybody: for `varve check targets`.
 
-use chassis::config::scrape_job::ScrapeJob;
+use config::scrape_job::ScrapeJob;
 use discovery::TargetGroups;
 use model::relabel::{LabelMap, RelabelStep, relabel_steps};
 

@@ -5,8 +5,8 @@ use std::io::{Read, Write};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chassis::config::scrape_job::ScrapeJob;
 use cluster::client::FamilyMetadata;
+use config::scrape_job::ScrapeJob;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use axum::http::{HeaderMap, Method};
 use bytes::Bytes;
-use chassis::client::ClientRequest;
-use chassis::config::scrape_job::PageSettings;
+use client::ClientRequest;
+use config::scrape_job::PageSettings;
 use model::relabel::LabelMap;
 use model::{TenantId, TimestampMs};
 use parking_lot::Mutex;

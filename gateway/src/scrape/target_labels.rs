@@ -7,7 +7,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use chassis::config::scrape_job::{HistogramSettings, ScrapeJob};
+use config::scrape_job::{HistogramSettings, ScrapeJob};
 use discovery::TargetGroup;
 use model::TenantId;
 use model::relabel::{LabelMap, relabel};

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use chassis::config::RangeError;
+use config::RangeError;
 use consensus::{GroupError, OpenError};
 use head::HeadError;
 use model::storage::StorageError;

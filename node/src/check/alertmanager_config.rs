@@ -6,7 +6,7 @@ use alerting::config::AlertmanagerConfig;
 use alerting::route::RouteTree;
 use alerting::{default_templates, payload};
 use anyhow::{Context, bail};
-use chassis::config::matching;
+use config::matching;
 
 use crate::cli::print;
 

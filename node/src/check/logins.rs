@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use chassis::access::Right;
-use chassis::config::logins::{LoginFile, LoginSettings, Proof};
 use chassis::server;
+use chassis::server::logins::{LoginFile, LoginSettings, Proof};
 use model::TenantId;
 
 use crate::cli::output::table;

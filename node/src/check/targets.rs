@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use chassis::Context;
-use chassis::config::ConfigFile;
+use config::ConfigFile;
 use discovery::Discovery;
 use gateway::{PreviewOutcome, TargetPreview, preview_targets};
 use model::relabel::LabelMap;

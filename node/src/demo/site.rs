@@ -188,7 +188,7 @@ fn configuration(nodes: &[NodeAddresses], instances: &[DemoInstance], pages: Soc
 
 #[cfg(test)]
 mod tests {
-    use chassis::config::ConfigFile;
+    use config::ConfigFile;
 
     use super::*;
     use crate::demo::families::instances;

@@ -40,7 +40,7 @@ impl LimitsSource {
     ///
     /// # Errors
     /// When it cannot be read or has a mistake: nobody should start without the limits that were meant.
-    pub(crate) fn open(config: &Config) -> Result<Self, chassis::config::Error> {
+    pub(crate) fn open(config: &Config) -> Result<Self, config::Error> {
         let mut default = TenantLimits::default();
         config.gateway.set_limits(&mut default);
         config.ingester.set_limits(&mut default);
@@ -120,7 +120,7 @@ impl LimitsSource {
 }
 
 /// Reads the file, and logs what has no effect in it.
-fn read(path: &Path, default: &Arc<TenantLimits>) -> Result<LimitsFile, chassis::config::Error> {
+fn read(path: &Path, default: &Arc<TenantLimits>) -> Result<LimitsFile, config::Error> {
     let file = LimitsFile::read(path, default)?;
     file.warnings.iter().for_each(|line| warn!("{line}"));
     Ok(file)

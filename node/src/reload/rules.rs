@@ -1,6 +1,6 @@
 //! What the configuration says of rules and alerts, for the ruler of this process.
 
-use chassis::config::ConfigFile;
+use config::ConfigFile;
 use promql::parse::ParseOptions;
 use ruler::{RulerSettings, SettingsSource};
 

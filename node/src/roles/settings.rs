@@ -1,8 +1,8 @@
 //! The settings of each role, with what the node knows of the others.
 
-use chassis::config::ConfigFile;
 use chassis::limits::LimitsWatch;
 use compactor::Retention;
+use config::ConfigFile;
 
 use super::{Role, StartError};
 use crate::config::Config;

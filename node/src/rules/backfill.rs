@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use alerting::group::{RecordingRule, Rule, RuleGroup, RuleGroupId};
 use anyhow::{Context, ensure};
-use chassis::config::parse_duration;
 use clap::Args;
+use config::parse_duration;
 use forward::write_request;
 use model::calendar::rfc3339;
 use model::{TenantId, TimestampMs};

@@ -7,10 +7,10 @@ use axum::http::header::{AUTHORIZATION, HeaderValue};
 use axum::http::{HeaderMap, Method};
 use chassis::Context;
 use chassis::access::Right;
-use chassis::client::{ClientRequest, HttpClient};
-use chassis::config::sections::client::HttpClient as ClientSettings;
 use chassis::routes::{Requirement, RouteAccess};
 use chassis::status::ERROR_ID;
+use client::{ClientRequest, HttpClient};
+use config::sections::client::HttpClient as ClientSettings;
 use node::{Config, Node};
 
 /// A login for each right. Its token is the right's name; here is what the file has of that, its SHA-256.

@@ -126,8 +126,8 @@ fn too_many(tenant: &TenantId, max: usize) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use chassis::config::values::Period;
     use chassis::limits::LimitsTable;
+    use config::values::Period;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chassis::client::{AwsSigner, ClientRequest, HttpClient};
+use client::{AwsSigner, ClientRequest, HttpClient};
 use tokio::time::Instant;
 
 /// Reaches Alertmanagers.
@@ -41,8 +41,8 @@ mod tests {
     use axum::routing::post;
     use bytes::Bytes;
     use chassis::Context;
-    use chassis::config::sections::client::HttpClient as ClientSettings;
-    use chassis::config::yaml;
+    use config::sections::client::HttpClient as ClientSettings;
+    use config::yaml;
     use tokio::net::TcpListener;
 
     use super::*;

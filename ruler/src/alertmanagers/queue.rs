@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use bytes::Bytes;
-use chassis::client::ClientRequest;
+use client::ClientRequest;
 use futures::future::select;
 use model::TenantId;
 use parking_lot::Mutex;

@@ -1,11 +1,11 @@
 //! What Alertmanagers get, and what becomes of it when they do not take it.
 
+use ::client::HttpClient;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::post;
 use chassis::Context;
-use chassis::client::HttpClient;
-use chassis::config::sections::client::HttpClient as ClientSettings;
+use config::sections::client::HttpClient as ClientSettings;
 use model::relabel::{RelabelAction, RuleSettings};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;

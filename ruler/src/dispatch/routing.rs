@@ -21,7 +21,7 @@ use alerting::template::{NotificationScope, Template, TemplateError};
 use alerting::{default_templates, payload};
 use bytes::Bytes;
 use chassis::Context;
-use chassis::config::matching;
+use config::matching;
 use model::{Labels, TenantId};
 use serde::{Deserialize, Serialize};
 use tracing::warn;

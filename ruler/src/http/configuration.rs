@@ -15,9 +15,9 @@ use axum::routing::get;
 use bytes::Bytes;
 use chassis::Routes;
 use chassis::access::Right;
-use chassis::config::yaml;
 use chassis::status::{ERROR_ID, text};
 use cluster::records::{Condition, Record, RecordWrite, RecordWriteError};
+use config::yaml;
 use model::{Failure, FailureKind, TenantId};
 
 use super::RulesApi;

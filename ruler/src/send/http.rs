@@ -10,8 +10,8 @@ use alerting::config::receiver::Integration;
 use alerting::payload::{HttpAnswer, HttpMessage, Requests};
 use bytes::Bytes;
 use chassis::Context;
-use chassis::client::{AwsSigner, ClientError, ClientRequest, ClientResponse, HttpClient};
-use chassis::config::sections::client::HttpClient as ClientSettings;
+use client::{AwsSigner, ClientError, ClientRequest, ClientResponse, HttpClient};
+use config::sections::client::HttpClient as ClientSettings;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

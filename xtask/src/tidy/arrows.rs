@@ -10,7 +10,7 @@ use serde::Deserialize;
 
 use super::TextFile;
 
-/// A crate, the crates of ours that it uses, and the libraries that only it may name.
+/// A crate, the crates of ours that it uses, and the libraries that only the crates that list them may name.
 type Row = (&'static str, &'static [&'static str], &'static [&'static str]);
 
 /// Bottom floor first. Tests may use more, but no role another, except for [`MEETINGS`].
@@ -19,20 +19,23 @@ const ARROWS: &[Row] = &[
     ("promql", &["model"], &[]),
     ("proto", &[], &["tonic-prost-build"]),
     ("archive", &["model"], &["parquet", "object_store"]),
-    ("chassis", &["model"], &["hyper", "rustls-native-certs", "tracing-subscriber"]),
-    ("cluster", &["chassis", "model", "promql", "proto"], &["hashring"]),
+    ("config", &["model"], &[]),
+    ("chassis", &["config", "model"], &["hyper", "rustls-native-certs", "tracing-subscriber"]),
+    ("client", &["chassis", "config", "model"], &["hyper", "rustls-native-certs"]),
+    ("cluster", &["chassis", "config", "model", "promql", "proto"], &["hashring"]),
     ("consensus", &["chassis", "model", "proto"], &["openraft", "rocksdb"]),
     ("head", &["model", "promql"], &[]),
-    ("discovery", &["chassis", "model"], &["hickory-proto", "notify"]),
-    ("forward", &["chassis", "model"], &[]),
-    ("alerting", &["chassis", "model", "promql"], &[]),
-    ("gateway", &["chassis", "cluster", "discovery", "model", "promql"], &[]),
+    ("discovery", &["chassis", "client", "config", "model"], &["hickory-proto", "notify"]),
+    ("forward", &["chassis", "client", "config", "model"], &[]),
+    ("alerting", &["config", "model", "promql"], &[]),
+    ("gateway", &["chassis", "client", "cluster", "config", "discovery", "model", "promql"], &[]),
     (
         "ingester",
         &[
             "archive",
             "chassis",
             "cluster",
+            "config",
             "consensus",
             "forward",
             "head",
@@ -42,17 +45,27 @@ const ARROWS: &[Row] = &[
         ],
         &[],
     ),
-    ("querier", &["archive", "chassis", "cluster", "model", "promql", "proto"], &["datafusion"]),
-    ("compactor", &["archive", "chassis", "head", "model", "promql"], &[]),
-    ("ruler", &["alerting", "chassis", "cluster", "model", "promql"], &["lettre"]),
+    (
+        "querier",
+        &["archive", "chassis", "cluster", "config", "model", "promql", "proto"],
+        &["datafusion"],
+    ),
+    ("compactor", &["archive", "chassis", "config", "head", "model", "promql"], &[]),
+    (
+        "ruler",
+        &["alerting", "chassis", "client", "cluster", "config", "model", "promql"],
+        &["lettre"],
+    ),
     (
         "varve",
         &[
             "alerting",
             "archive",
             "chassis",
+            "client",
             "cluster",
             "compactor",
+            "config",
             "discovery",
             "forward",
             "gateway",
@@ -210,13 +223,13 @@ fn check_arrows(manifest: &Manifest, files: &[TextFile], breaches: &mut Vec<Stri
 }
 
 fn check_fences(manifest: &Manifest, files: &[TextFile], breaches: &mut Vec<String>) {
-    for (owner, _, fenced) in ARROWS {
-        for dependency in &manifest.dependencies {
-            let library = dependency.name.as_str();
-            if fenced.contains(&library) && manifest.name != *owner {
-                let place = place(manifest, library, files);
-                breaches.push(format!("{place}: only {owner} may name {library}; go through it"));
-            }
+    for dependency in &manifest.dependencies {
+        let library = dependency.name.as_str();
+        let owners = ARROWS.iter().filter(|(.., fenced)| fenced.contains(&library));
+        let owners: Vec<&str> = owners.map(|(owner, ..)| *owner).collect();
+        if !owners.is_empty() && !owners.contains(&manifest.name.as_str()) {
+            let (place, owners) = (place(manifest, library, files), owners.join(" or "));
+            breaches.push(format!("{place}: only {owners} may name {library}; go through it"));
         }
     }
 }
@@ -266,7 +279,8 @@ mod tests {
 
     #[test]
     fn an_arrow_or_a_library_out_of_place_is_named() {
-        let gateway = ["model", "chassis", "cluster", "discovery", "promql", "querier"];
+        let gateway =
+            ["model", "chassis", "client", "cluster", "config", "discovery", "promql", "querier"];
         let gateway = gateway.map(|name| (name, None, true));
         let gateway = manifest("gateway", &gateway);
         let text = "[dependencies]\nmodel.workspace = true\nquerier.workspace = true\n";
@@ -285,6 +299,18 @@ mod tests {
     }
 
     #[test]
+    fn a_library_may_belong_to_two_crates() {
+        let fences = |name: &str| {
+            let mut breaches = Vec::new();
+            check_fences(&manifest(name, &[("hyper", None, false)]), &[], &mut breaches);
+            breaches
+        };
+        assert!(fences("chassis").is_empty() && fences("client").is_empty());
+        let expected = ["ruler/Cargo.toml:1: only chassis or client may name hyper; go through it"];
+        assert_eq!(fences("ruler"), expected);
+    }
+
+    #[test]
     fn roles_meet_only_in_tests_that_are_known_for_it() {
         let is_refused = |name: &str, other: &str, kind: Option<&str>| {
             let breaches = breaches(manifest(name, &[(other, kind, true)]), "");
@@ -300,7 +326,8 @@ mod tests {
         let expected = [format!("junk/Cargo.toml:1: junk is a new crate; {DECISION}")];
         assert_eq!(breaches(manifest("junk", &[]), ""), expected);
         let mut gateway =
-            ["model", "cluster", "discovery", "promql", "chassis"].map(|name| (name, None, true));
+            ["model", "cluster", "discovery", "promql", "chassis", "client", "config"]
+                .map(|name| (name, None, true));
         gateway[4].1 = Some("dev");
         let gateway = manifest("gateway", &gateway);
         let expected = [

@@ -10,8 +10,7 @@ use super::sources::{declared, production};
 const ONE_PER_MODULE: &[&str] = &["Config", "Error"];
 
 /// Settings have the names that Prometheus gives them, and are written with their section.
-const SETTINGS: [&str; 2] =
-    ["core/chassis/src/config/sections/", "core/chassis/src/config/values.rs"];
+const SETTINGS: [&str; 2] = ["core/config/src/sections/", "core/config/src/values.rs"];
 
 /// Names that still stand for several things. Give one of them another name and take the line away;
 /// none is added.
@@ -85,7 +84,7 @@ mod tests {
     fn a_name_for_two_things_is_told_with_its_places() {
         let files = [
             file("a/src/lib.rs", "//! A.\npub struct Span<'a>(&'a str);\npub enum Error {\n"),
-            file("core/chassis/src/config/sections/a.rs", "pub struct Span;\n"),
+            file("core/config/src/sections/a.rs", "pub struct Span;\n"),
             file("a/src/b.rs", "pub(crate) struct Point;\nstruct Line;\n    pub trait Inner {\n"),
             file("core/c/src/d.rs", "pub type Span = u8;\npub struct Point;\npub trait Inner {}\n"),
             file("core/c/src/d/tests.rs", "pub struct Point;\n"),

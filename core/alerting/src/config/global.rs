@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use chassis::config::inline::{Check, Checked};
-use chassis::config::sections::client::{TlsConfig, at_most_one};
-use chassis::config::values::{HttpUrl, Period, Secret, is_given, join_folder};
+use config::inline::{Check, Checked};
+use config::sections::client::{TlsConfig, at_most_one};
+use config::values::{HttpUrl, Period, Secret, is_given, join_folder};
 use serde::{Deserialize, Serialize};
 
 use super::receiver::slack;

@@ -1,6 +1,6 @@
 //! `inhibit_rules`: which alerts keep others quiet.
 
-use chassis::config::inline::Check;
+use config::inline::Check;
 use model::Matcher;
 use serde::{Deserialize, Serialize};
 

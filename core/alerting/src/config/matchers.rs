@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use chassis::config::mistake::refused;
-use chassis::config::values::{LabelSet, Text};
+use config::mistake::refused;
+use config::values::{LabelSet, Text};
 use model::labels::is_legacy_name;
 use model::{MatchOp, Matcher};
 use serde::{Deserialize, Deserializer, Serialize, de};

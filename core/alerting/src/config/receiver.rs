@@ -26,8 +26,8 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::path::Path;
 
-use chassis::config::inline::{Check, Checked};
-use chassis::config::values::{Period, Text, join_folder};
+use config::inline::{Check, Checked};
+use config::values::{Period, Text, join_folder};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! `route`: where alerts go, and how they are gathered on the way.
 
-use chassis::config::inline::{Check, Checked};
-use chassis::config::values::{LabelSet, Period};
+use config::inline::{Check, Checked};
+use config::values::{LabelSet, Period};
 use model::Matcher;
 use serde::{Deserialize, Serialize};
 use serde_saphyr::Spanned;

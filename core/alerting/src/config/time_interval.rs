@@ -6,8 +6,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use chassis::config::mistake::refused;
 use chrono_tz::Tz;
+use config::mistake::refused;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Intervals with the name by which routes know them. They hold together: a time is in one of them, or in none.

@@ -1,6 +1,6 @@
 //! The tables of Alertmanager's own tests (`inhibit/inhibit_test.go`).
 
-use chassis::config::yaml;
+use config::yaml;
 use proptest::prelude::{prop, prop_assert_eq, proptest};
 
 use super::*;

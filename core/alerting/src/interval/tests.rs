@@ -1,7 +1,7 @@
 //! The tables of Alertmanager's own tests (`timeinterval/timeinterval_test.go`), and hours that clocks skip or repeat.
 
-use chassis::config::mistake::Mistake;
-use chassis::config::yaml;
+use config::mistake::Mistake;
+use config::yaml;
 
 use super::*;
 
@@ -100,7 +100,7 @@ fn check(cases: &[(&str, &[&str], &[&str])]) {
         for time in *outside {
             assert!(!intervals[0].contains(ms(time)), "{time} is not in {text}");
         }
-        let shown = chassis::config::shown::section(&intervals).unwrap();
+        let shown = config::shown::section(&intervals).unwrap();
         let reread: Vec<TimeInterval> = yaml::read(&shown).unwrap();
         assert_eq!(format!("{reread:?}"), format!("{intervals:?}"), "{shown}");
     }

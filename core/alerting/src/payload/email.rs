@@ -4,8 +4,8 @@ use std::fmt;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use chassis::config::values::Text;
 use chrono::DateTime;
+use config::values::Text;
 
 use super::text::{Texts, read_secret};
 use super::{PayloadContext, PayloadError, incident_key, message_key};

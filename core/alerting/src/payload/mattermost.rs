@@ -1,6 +1,6 @@
 //! Messages to channels of Mattermost, with attachments as Slack has them.
 
-use chassis::config::inline::Checked;
+use config::inline::Checked;
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Alerts at Opsgenie: one a group, which is made, changed and closed by its alias.
 
-use chassis::config::values::Text;
+use config::values::Text;
 use serde::Serialize;
 use serde_json::{Value, json};
 

@@ -1,6 +1,6 @@
 //! Messages to phones, by Pushover.
 
-use chassis::config::values::Period;
+use config::values::Period;
 
 use super::text::{Texts, truncate};
 use super::{HttpMessage, PayloadContext, PayloadError};

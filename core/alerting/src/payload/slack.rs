@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chassis::config::inline::Checked;
+use config::inline::Checked;
 use serde::Serialize;
 
 use super::text::{Texts, truncate};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use chassis::client::aws_signature::AwsError;
-use chassis::config::values::{Text, is_given};
+use config::aws_error::AwsError;
+use config::values::{Text, is_given};
 
 use super::answer::shown;
 use super::text::{Texts, begin};

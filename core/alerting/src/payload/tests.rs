@@ -5,7 +5,7 @@ mod services;
 
 use std::iter;
 
-use chassis::config::yaml;
+use config::yaml;
 use serde_json::{Value, json};
 
 use super::answer::judge;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chassis::config::values::Text;
+use config::values::Text;
 
 use super::text::{Texts, is_firing, truncate};
 use super::{HttpMessage, PayloadContext, PayloadError, incident_key};

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use chassis::config::values::Count;
+use config::values::Count;
 use serde_json::Value;
 
 use super::text::Texts;

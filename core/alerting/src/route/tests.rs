@@ -1,7 +1,7 @@
 //! The tables of Alertmanager's own tests (`dispatch/route_test.go`).
 
-use chassis::config::inline::Checked;
-use chassis::config::yaml;
+use config::inline::Checked;
+use config::yaml;
 use model::time::format_duration;
 
 use super::*;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chassis::config::mistake::nearest;
-use chassis::config::values::{Count, Period};
+use config::mistake::nearest;
+use config::values::{Count, Period};
 use model::labels::METRIC_NAME;
 use promql::expression::Expression;
 

@@ -12,7 +12,7 @@ use webpki::{EndEntityCert, KeyUsage};
 
 /// The certificates of a file or a setting; `source` says where they come from.
 #[derive(Debug)]
-pub(crate) struct TrustedAuthorities {
+pub struct TrustedAuthorities {
     authorities: Vec<TrustedAuthority>,
     source: String,
 }
@@ -34,7 +34,8 @@ struct Validity {
 
 impl TrustedAuthorities {
     /// Reads the certificates in `pem`; `None` if there are none.
-    pub(crate) fn read(pem: &[u8], source: String) -> Option<Self> {
+    #[must_use]
+    pub fn read(pem: &[u8], source: String) -> Option<Self> {
         let found = CertificateDer::pem_slice_iter(pem).flatten();
         let authorities: Vec<_> = found.filter_map(TrustedAuthority::read).collect();
         (!authorities.is_empty()).then_some(Self { authorities, source })
@@ -50,7 +51,7 @@ impl TrustedAuthorities {
     ///
     /// # Errors
     /// Says what is wrong with the certificate, or with who has signed it.
-    pub(crate) fn check(
+    pub fn check(
         &self,
         certificate: &CertificateDer<'_>,
         now: UnixTime,

@@ -14,12 +14,12 @@ use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 use std::sync::Arc;
 
+use config::mistake::{Mistake, refused, unknown_key};
+use config::{Error, read_text, yaml};
 use model::TenantId;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
 
 use super::{LimitsTable, TenantLimits, unused};
-use crate::config::mistake::{Mistake, refused, unknown_key};
-use crate::config::{Error, read_text, yaml};
 
 /// What a file says.
 #[derive(Debug, PartialEq)]

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use config::sections::client::TlsVersion;
+use config::values::is_given;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
@@ -21,9 +23,7 @@ use tokio_util::either::Either;
 
 use self::clients::ClientVerifier;
 use crate::certificate::CertificateNames;
-use crate::config::sections::client::TlsVersion;
-use crate::config::values::is_given;
-use crate::config::web::TlsServerConfig;
+use crate::server::web_config::TlsServerConfig;
 
 mod clients;
 

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chassis::config::scrape_job::ScrapeSettings;
 use chassis::{Context, jitter};
+use config::scrape_job::ScrapeSettings;
 use futures::future::BoxFuture;
 use futures::stream::{self, FuturesUnordered, StreamExt};
 use model::{Clock, Failure, TimestampMs};

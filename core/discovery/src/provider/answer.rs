@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use chassis::client::{ClientRequest, ClientResponse, HttpClient};
+use client::{ClientRequest, ClientResponse, HttpClient};
 use http::{HeaderMap, Method, StatusCode};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};

@@ -10,12 +10,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chassis::client::HttpClient;
-use chassis::config::inline::Checked;
-use chassis::config::sections::client::{BasicAuth, Http};
-use chassis::config::sections::discovery::registry::Consul;
-use chassis::config::values::is_given;
 use chassis::jitter;
+use client::HttpClient;
+use config::inline::Checked;
+use config::sections::client::{BasicAuth, Http};
+use config::sections::discovery::registry::Consul;
+use config::values::is_given;
 use futures::StreamExt;
 use futures::future::{AbortHandle, abortable};
 use futures::stream::FuturesUnordered;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chassis::config::sections::discovery::lists::Dns;
+use config::sections::discovery::lists::Dns;
 use futures::future::join_all;
 use hickory_proto::rr::{RData, Record, RecordType};
 use model::relabel::LabelMap;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chassis::client::HttpClient;
-use chassis::config::sections::client::Http;
-use chassis::config::sections::discovery::docker::Docker;
+use client::HttpClient;
+use config::sections::client::Http;
+use config::sections::discovery::docker::Docker;
 use serde::de::DeserializeOwned;
 use url::form_urlencoded;
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use chassis::config::sections::client::Http;
-use chassis::config::sections::discovery::aws::Ec2;
+use config::sections::client::Http;
+use config::sections::discovery::aws::Ec2;
 use serde::de::DeserializeOwned;
 use tracing::debug;
 

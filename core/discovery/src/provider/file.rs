@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::blocking;
-use chassis::config::sections::discovery::lists::File;
+use config::sections::discovery::lists::File;
 use notify::event::{AccessKind, AccessMode, EventKind, ModifyKind};
 use notify::{RecommendedWatcher, RecursiveMode, Watcher};
 use tokio::sync::Notify;

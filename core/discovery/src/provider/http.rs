@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use chassis::client::HttpClient;
-use chassis::config::sections::client::Http;
-use chassis::config::sections::discovery::lists::HttpList;
+use client::HttpClient;
+use config::sections::client::Http;
+use config::sections::discovery::lists::HttpList;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue};
 

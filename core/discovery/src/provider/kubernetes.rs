@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::Context;
-use chassis::config::sections::client::Http;
-use chassis::config::sections::discovery::kubernetes::{Kubernetes, Role};
+use config::sections::client::Http;
+use config::sections::discovery::kubernetes::{Kubernetes, Role};
 use futures::future::join_all;
 use url::form_urlencoded::Serializer;
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use chassis::config::sections::discovery::lists::Static;
+use config::sections::discovery::lists::Static;
 use serde_saphyr::{Options, budget, options};
 
 use crate::group::TargetGroup;

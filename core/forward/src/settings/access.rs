@@ -12,10 +12,10 @@
 use std::fs;
 
 use chassis::Context;
-use chassis::client::AwsSigner;
-use chassis::config::inline::{Checked, With};
-use chassis::config::sections::client::{Http, HttpClient, OAuth2};
-use chassis::config::sections::remote::{AzureAd, AzureIdentity, GoogleIam, RemoteWrite, SigV4};
+use client::AwsSigner;
+use config::inline::{Checked, With};
+use config::sections::client::{Http, HttpClient, OAuth2};
+use config::sections::remote::{AzureAd, AzureIdentity, GoogleIam, RemoteWrite, SigV4};
 use serde_json::{Value, json};
 
 /// The service that signatures are for unless `service_name` says something else: Amazon's managed Prometheus.

@@ -1,6 +1,6 @@
 //! Limits the buckets of native histograms, as `native_histogram_bucket_limit` and `native_histogram_min_bucket_factor` say.
 
-use chassis::config::scrape_job::PageLimits;
+use config::scrape_job::PageLimits;
 use model::Histogram;
 use model::histogram::{SCHEMA_MAX, SCHEMA_MIN};
 

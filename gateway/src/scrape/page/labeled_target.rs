@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::hash::Hash;
 
-use chassis::config::scrape_job::PageSettings;
-use chassis::config::sections::global::ValidationScheme;
+use config::scrape_job::PageSettings;
+use config::sections::global::ValidationScheme;
 use model::TenantId;
 use model::labels::{LABEL_BYTES_MAX, METRIC_NAME, is_legacy_name, put_text};
 use model::relabel::{LabelMap, relabel};

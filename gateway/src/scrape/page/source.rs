@@ -226,9 +226,9 @@ fn gone() -> Failure {
 mod tests {
     use std::sync::Arc;
 
-    use chassis::config::scrape_job::{HistogramSettings, PageLimits, PageSettings};
-    use chassis::config::sections::global::ValidationScheme;
     use chassis::limits::LimitsWatch;
+    use config::scrape_job::{HistogramSettings, PageLimits, PageSettings};
+    use config::sections::global::ValidationScheme;
     use model::TenantId;
     use model::relabel::LabelMap;
 

@@ -6,9 +6,9 @@ mod outage;
 
 use std::collections::BTreeMap;
 
-use chassis::config::scrape_job::{HistogramSettings, PageLimits};
-use chassis::config::sections::global::ValidationScheme;
 use cluster::IngesterClient;
+use config::scrape_job::{HistogramSettings, PageLimits};
+use config::sections::global::ValidationScheme;
 
 use super::*;
 use crate::partitions::Partitions;

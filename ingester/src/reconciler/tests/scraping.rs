@@ -2,10 +2,10 @@
 
 use std::io::Write;
 
-use chassis::config::ConfigFile;
-use chassis::config::scrape_job::ScrapeSettings;
 use cluster::client::Enlistment;
 use cluster::scrapers::ScrapersOfCluster;
+use config::ConfigFile;
+use config::scrape_job::ScrapeSettings;
 use futures::FutureExt;
 use tokio::sync::watch;
 

@@ -1,7 +1,7 @@
 //! `discord_configs`: channels of Discord.
 
-use chassis::config::inline::Check;
-use chassis::config::values::is_given;
+use config::inline::Check;
+use config::values::is_given;
 use serde::{Deserialize, Serialize};
 
 use super::Settings;

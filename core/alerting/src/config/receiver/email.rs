@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use chassis::config::inline::{Check, Checked};
-use chassis::config::sections::client::TlsConfig;
-use chassis::config::values::{Secret, Text, is_given};
+use config::inline::{Check, Checked};
+use config::sections::client::TlsConfig;
+use config::values::{Secret, Text, is_given};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;

@@ -1,8 +1,8 @@
 //! `incidentio_configs`: alert sources of incident.io.
 
-use chassis::config::inline::{Check, Checked};
-use chassis::config::sections::client::{Authorization, HttpClient, at_most_one};
-use chassis::config::values::{Count, HttpUrl, Period, Secret, is_given};
+use config::inline::{Check, Checked};
+use config::sections::client::{Authorization, HttpClient, at_most_one};
+use config::values::{Count, HttpUrl, Period, Secret, is_given};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use chassis::config::inline::Check;
-use chassis::config::values::{HttpUrl, Period, is_given};
+use config::inline::Check;
+use config::values::{HttpUrl, Period, is_given};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use url::Url;

@@ -1,8 +1,8 @@
 //! `mattermost_configs`: channels of Mattermost, by incoming webhooks.
 
-use chassis::config::inline::{Check, Checked};
-use chassis::config::sections::client::at_most_one;
-use chassis::config::values::is_given;
+use config::inline::{Check, Checked};
+use config::sections::client::at_most_one;
+use config::values::is_given;
 use serde::{Deserialize, Serialize};
 
 use super::Settings;

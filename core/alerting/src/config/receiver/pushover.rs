@@ -1,8 +1,8 @@
 //! `pushover_configs`: messages on phones, by Pushover.
 
-use chassis::config::inline::Check;
-use chassis::config::sections::client::at_most_one;
-use chassis::config::values::{Period, Secret, is_given};
+use config::inline::Check;
+use config::sections::client::at_most_one;
+use config::values::{Period, Secret, is_given};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;

@@ -1,8 +1,8 @@
 //! `rocketchat_configs`: channels of Rocket.Chat, where a user of one's own writes.
 
-use chassis::config::inline::Check;
-use chassis::config::sections::client::at_most_one;
-use chassis::config::values::{HttpUrl, Secret, is_given};
+use config::inline::Check;
+use config::sections::client::at_most_one;
+use config::values::{HttpUrl, Secret, is_given};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

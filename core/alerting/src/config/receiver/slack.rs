@@ -1,8 +1,8 @@
 //! `slack_configs`: a channel, by a webhook or by a bot's token.
 
-use chassis::config::inline::{Check, Checked};
-use chassis::config::sections::client::{Authorization, HttpClient, at_most_one};
-use chassis::config::values::{HttpUrl, Period, Secret, is_given};
+use config::inline::{Check, Checked};
+use config::sections::client::{Authorization, HttpClient, at_most_one};
+use config::values::{HttpUrl, Period, Secret, is_given};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use chassis::config::inline::Check;
-use chassis::config::sections::remote::SigV4;
-use chassis::config::values::{Text, is_given};
+use config::inline::Check;
+use config::sections::remote::SigV4;
+use config::values::{Text, is_given};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;

@@ -1,7 +1,7 @@
 //! `msteams_configs` and `msteamsv2_configs`: channels of Microsoft Teams, by the old connectors and by workflows.
 
-use chassis::config::inline::Check;
-use chassis::config::values::is_given;
+use config::inline::Check;
+use config::values::is_given;
 use serde::{Deserialize, Serialize};
 
 use super::Settings;

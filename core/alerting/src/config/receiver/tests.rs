@@ -1,7 +1,7 @@
 //! Receivers as files have them: what is taken over from `global`, and what is refused, in Alertmanager's words.
 
-use chassis::config::mistake::Mistake;
-use chassis::config::yaml;
+use config::mistake::Mistake;
+use config::yaml;
 
 use super::*;
 

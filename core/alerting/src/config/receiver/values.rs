@@ -4,10 +4,10 @@ use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
 
-use chassis::config::inline::Check;
-use chassis::config::mistake::refused;
-use chassis::config::sections::client::{Http, HttpClient, TlsConfig};
-use chassis::config::values::{HttpUrl, Secret, is_given, join_folder};
+use config::inline::Check;
+use config::mistake::refused;
+use config::sections::client::{Http, HttpClient, TlsConfig};
+use config::values::{HttpUrl, Secret, is_given, join_folder};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// What is shown of a webhook's URL. Older versions of amtool read it, and want a URL there.

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use chassis::config::inline::Check;
-use chassis::config::sections::client::at_most_one;
-use chassis::config::values::{HttpUrl, Secret, Text, is_given};
+use config::inline::Check;
+use config::sections::client::at_most_one;
+use config::values::{HttpUrl, Secret, Text, is_given};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;

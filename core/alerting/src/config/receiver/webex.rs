@@ -1,7 +1,7 @@
 //! `webex_configs`: rooms of Webex, where a bot writes.
 
-use chassis::config::inline::Check;
-use chassis::config::values::{HttpUrl, is_given};
+use config::inline::Check;
+use config::values::{HttpUrl, is_given};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;

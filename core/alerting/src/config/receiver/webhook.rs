@@ -1,7 +1,7 @@
 //! `webhook_configs`: a server of one's own, which gets all that is known.
 
-use chassis::config::inline::Check;
-use chassis::config::values::{Count, Period, is_given};
+use config::inline::Check;
+use config::values::{Count, Period, is_given};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

@@ -1,8 +1,8 @@
 //! `wechat_configs`: users, departments and tags of WeCom, which is WeChat for companies.
 
-use chassis::config::inline::Check;
-use chassis::config::sections::client::at_most_one;
-use chassis::config::values::{HttpUrl, Secret, is_given};
+use config::inline::Check;
+use config::sections::client::at_most_one;
+use config::values::{HttpUrl, Secret, is_given};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;

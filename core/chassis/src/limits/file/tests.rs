@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use config::values::Period;
 use expect_test::expect;
 
 use super::*;
-use crate::config::values::Period;
 use crate::limits::LimitsWatch;
 
 fn parse(text: &str) -> Result<LimitsFile, String> {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use crate::access::{Login, Scope};
 use crate::certificate::CertificateNames;
-use crate::config::logins::{LoginFile, LoginSettings, Proof};
 use crate::hashed::{PasswordHash, TokenHash};
+use crate::server::logins::{LoginFile, LoginSettings, Proof};
 
 /// The cost of checking the password of somebody unknown where nobody has one.
 const USUAL_COST: u32 = 10;

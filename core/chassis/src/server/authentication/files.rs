@@ -11,8 +11,8 @@ use super::Authenticator;
 use super::rules::{AccessRules, WebFile};
 use super::watched_file::{Reading, WatchedFile};
 use crate::blocking;
-use crate::config::logins::LoginFile;
-use crate::config::web::WebFileError;
+use crate::server::logins::LoginFile;
+use crate::server::web_config::WebFileError;
 
 /// Between two looks at the files.
 pub(crate) const LOOK_INTERVAL: Duration = Duration::from_secs(1);

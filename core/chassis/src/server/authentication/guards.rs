@@ -3,7 +3,7 @@
 //! A file that was cut off while it was written is often valid, and only lacks its last keys. So none of these settings
 //! ends because its key is gone: the file has to say that it ends, or the node has to restart.
 
-use crate::config::web::{ClientAuthentication, TlsServerConfig, WebConfig};
+use crate::server::web_config::{ClientAuthentication, TlsServerConfig, WebConfig};
 
 /// What a file says of each such setting.
 #[derive(Debug, Default)]

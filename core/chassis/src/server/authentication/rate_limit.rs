@@ -5,7 +5,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::config::web::{GoDuration, RateLimit};
+use crate::server::web_config::{GoDuration, RateLimit};
 
 /// A bucket of permits. A request takes one, and each interval brings one.
 #[derive(Debug)]

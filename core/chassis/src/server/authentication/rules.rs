@@ -11,10 +11,10 @@ use super::accounts::Accounts;
 use super::guards::Guards;
 use super::rate_limit::RateLimiter;
 use super::watched_file::Reading;
-use crate::config::logins::LoginFile;
-use crate::config::web::{ResponseHeaders, WebConfig, WebFileError};
 use crate::hashed::PasswordHash;
+use crate::server::logins::LoginFile;
 use crate::server::tls::ServerTls;
+use crate::server::web_config::{ResponseHeaders, WebConfig, WebFileError};
 
 /// What holds for connections and requests that begin from some moment on.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use crate::config::web::WebFileError;
+use crate::server::web_config::WebFileError;
 
 /// How often a file is read while it and those that it names change.
 const READS_MAX: usize = 4;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config::values::is_given;
 use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
 use tokio_rustls::rustls::crypto::{
     CryptoProvider, verify_tls12_signature, verify_tls13_signature,
@@ -17,8 +18,7 @@ use tokio_rustls::rustls::{
 use super::read;
 use crate::certificate::CertificateNames;
 use crate::certificate::trusted::TrustedAuthorities;
-use crate::config::values::is_given;
-use crate::config::web::{ClientAuthentication, TlsServerConfig};
+use crate::server::web_config::{ClientAuthentication, TlsServerConfig};
 
 /// Looks at the certificates of clients. Each of them has to prove that the certificate is its own.
 #[derive(Debug)]

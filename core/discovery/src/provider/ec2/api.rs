@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chassis::Context;
-use chassis::client::aws_signature::{self, AwsCredentials, AwsError, AwsScope};
-use chassis::client::{ClientRequest, HttpClient};
-use chassis::config::sections::client::{Http, HttpClient as ClientSettings};
-use chassis::config::sections::discovery::aws::Ec2;
+use client::aws_signature::{self, AwsCredentials, AwsScope};
+use client::{ClientRequest, HttpClient};
+use config::aws_error::AwsError;
+use config::sections::client::{Http, HttpClient as ClientSettings};
+use config::sections::discovery::aws::Ec2;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use tokio::time::Instant;
 use url::Url;

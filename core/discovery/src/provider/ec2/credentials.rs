@@ -12,8 +12,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use chassis::client::aws_profile;
-use chassis::client::aws_signature::AwsCredentials;
+use client::aws_profile;
+use client::aws_signature::AwsCredentials;
 use http::{HeaderValue, header};
 use serde::Deserialize;
 use tokio::time::Instant;

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use chassis::config::sections::client::{Http, HttpClient};
-use chassis::config::sections::discovery::kubernetes::Kubernetes;
+use config::sections::client::{Http, HttpClient};
+use config::sections::discovery::kubernetes::Kubernetes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

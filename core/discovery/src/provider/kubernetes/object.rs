@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use chassis::config::sections::discovery::kubernetes::Role;
+use config::sections::discovery::kubernetes::Role;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 

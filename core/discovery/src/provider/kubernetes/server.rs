@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chassis::Context;
-use chassis::client::{ClientResponse, HttpClient};
+use client::{ClientResponse, HttpClient};
 use http::{StatusCode, header};
 use serde::Deserialize;
 use tokio::time::Instant;

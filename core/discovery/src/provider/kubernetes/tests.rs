@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use chassis::config::sections::client::Http;
+use config::sections::client::Http;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tokio::sync::watch::Receiver;

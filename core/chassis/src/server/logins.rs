@@ -1,0 +1,251 @@
+//! The file of `--web.logins.file`: who may log in, with what, to do what, for whom.
+//!
+//! ```yaml
+//! logins:
+//!   - name: grafana
+//!     token_sha256: ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad
+//!     rights: [read]
+//!     tenants: [team-a, team-b]
+//! ```
+
+use std::collections::HashMap;
+use std::path::Path;
+
+use config::distinct::{Distinct, Named};
+use config::inline::{Check, Checked};
+use config::mistake::refused;
+use config::values::NonEmpty;
+use model::TenantId;
+use serde::{Deserialize, Deserializer};
+
+use super::web_config::{WebFileError, read_file};
+use crate::access::Right;
+use crate::hashed::{PasswordHash, TokenHash};
+
+/// The most characters of a name, which stands in the log.
+const NAME_CHARS_MAX: usize = 128;
+
+/// Such a file, with one login at least.
+#[derive(Debug)]
+pub struct LoginFile {
+    /// All have different names, tokens and certificates.
+    pub logins: Vec<LoginSettings>,
+}
+
+/// Somebody who may log in.
+#[derive(Debug)]
+pub struct LoginSettings {
+    /// As the log calls them; also the user's name that belongs to a password.
+    pub name: String,
+    /// What they prove who they are with.
+    pub proof: Proof,
+    /// What they may do.
+    pub rights: Vec<Right>,
+    /// For whom; `None` for everybody.
+    pub tenants: Option<Vec<TenantId>>,
+}
+
+/// What somebody proves who they are with.
+#[derive(Debug)]
+pub enum Proof {
+    /// `Authorization: Bearer …`.
+    Token(TokenHash),
+    /// `Authorization: Basic …`.
+    Password(PasswordHash),
+    /// The name in a certificate: a subject alternative name, or the common name.
+    Certificate(String),
+}
+
+/// The file as it is written.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Written {
+    logins: Option<Distinct<Checked<WrittenLogin>>>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct WrittenLogin {
+    name: NonEmpty,
+    token_sha256: Option<TokenHash>,
+    password: Option<PasswordHash>,
+    certificate: Option<NonEmpty>,
+    rights: Vec<Right>,
+    tenants: Option<Vec<Tenant>>,
+}
+
+#[derive(Debug)]
+struct Tenant(TenantId);
+
+impl LoginFile {
+    /// Reads a file.
+    ///
+    /// # Errors
+    /// For the first thing in it that has no place there, and if nobody could log in.
+    pub fn read(path: &Path) -> Result<Self, WebFileError> {
+        let written: Written = read_file(path)?;
+        let logins = written.logins.map(|Distinct(logins)| logins).unwrap_or_default();
+        if logins.is_empty() {
+            return Err(WebFileError::new(path, "there is no login in it, so nobody could log in"));
+        }
+        let logins: Vec<_> = logins.into_iter().map(|Checked(login)| login.settings()).collect();
+        match twice(&logins) {
+            None => Ok(Self { logins }),
+            Some(reason) => Err(WebFileError::new(path, reason)),
+        }
+    }
+}
+
+/// What is wrong if two logins prove who they are with the same.
+fn twice(logins: &[LoginSettings]) -> Option<String> {
+    let (mut tokens, mut certificates) = (HashMap::new(), HashMap::new());
+    logins.iter().find_map(|login| {
+        let (other, what) = match &login.proof {
+            Proof::Token(hash) => (tokens.insert(hash.to_string(), &login.name), "token"),
+            Proof::Certificate(name) => (certificates.insert(name, &login.name), "certificate"),
+            Proof::Password(_) => return None,
+        };
+        other.map(|other| format!("{other:?} and {:?} have the same {what}", login.name))
+    })
+}
+
+impl WrittenLogin {
+    fn settings(self) -> LoginSettings {
+        let token = self.token_sha256.map(Proof::Token);
+        let proof = token.or_else(|| self.password.map(Proof::Password));
+        let proof =
+            proof.or_else(|| self.certificate.map(|NonEmpty(name)| Proof::Certificate(name)));
+        let tenants =
+            self.tenants.map(|tenants| tenants.into_iter().map(|Tenant(id)| id).collect());
+        LoginSettings {
+            name: self.name.0,
+            proof: proof.expect("a login is checked for one as it is read"),
+            rights: self.rights,
+            tenants,
+        }
+    }
+}
+
+impl Check for WrittenLogin {
+    fn check(&self, (): &()) -> Result<(), String> {
+        let NonEmpty(name) = &self.name;
+        let proofs =
+            [self.token_sha256.is_some(), self.password.is_some(), self.certificate.is_some()];
+        let wrong = if name.chars().count() > NAME_CHARS_MAX || name.contains(char::is_control) {
+            format!("a name has at most {NAME_CHARS_MAX} characters, and no control characters")
+        } else if proofs.into_iter().filter(|is_given| *is_given).count() != 1 {
+            format!("login {name:?} needs one of token_sha256, password and certificate")
+        } else if self.password.is_some() && name.contains(':') {
+            format!("login {name:?} has a colon, behind which a password would begin")
+        } else if self.rights.is_empty() {
+            let all = Right::ALL.map(Right::name).join(", ");
+            format!("login {name:?} may do nothing; give it some of the rights {all}")
+        } else if self.tenants.as_ref().is_some_and(Vec::is_empty) {
+            format!("login {name:?} has no tenant; leave tenants out if it may reach all")
+        } else {
+            return Ok(());
+        };
+        Err(wrong)
+    }
+}
+
+impl Named for WrittenLogin {
+    const WHAT: &'static str = "logins with the name";
+
+    fn name(&self) -> Option<&str> {
+        Some(&self.name.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Tenant {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let id = String::deserialize(deserializer)?;
+        TenantId::new(&id).map(Self).map_err(|error| refused(&error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+
+    fn read(text: &str) -> Result<LoginFile, String> {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("logins.yml");
+        std::fs::write(&path, text).unwrap();
+        let place = folder.path().display().to_string() + "/";
+        LoginFile::read(&path).map_err(|error| error.to_string().replace(&place, ""))
+    }
+
+    #[test]
+    fn a_login_has_one_proof_with_rights_and_tenants() {
+        let file = read(&format!(
+            "logins:
+               - {{name: grafana, token_sha256: {ABC}, rights: [read], tenants: [a, b]}}
+               - {{name: bob, password: {}, rights: [read, rules]}}
+               - {{name: agent, certificate: agent.example, rights: [write]}}",
+            PasswordHash::nobodys(10).as_str()
+        ));
+        let logins = file.unwrap().logins;
+        let [grafana, bob, agent] = logins.as_slice() else { unreachable!("{logins:?}") };
+        let tenants = grafana.tenants.as_ref().unwrap().iter().map(TenantId::as_str);
+        assert_eq!(tenants.collect::<Vec<_>>(), ["a", "b"]);
+        assert!(matches!(&grafana.proof, Proof::Token(hash) if *hash == TokenHash::of(b"abc")));
+        assert_eq!(bob.rights, [Right::Read, Right::Rules]);
+        assert!(bob.tenants.is_none() && matches!(bob.proof, Proof::Password(_)));
+        assert!(matches!(&agent.proof, Proof::Certificate(name) if name == "agent.example"));
+    }
+
+    #[test]
+    fn a_mistake_is_named_with_its_place_and_no_secret() {
+        let rest = "rights: [read]";
+        for (text, expected) in [
+            (String::new(), "logins.yml: there is no login in it, so nobody could log in"),
+            ("logins: []".to_owned(), "logins.yml: there is no login in it"),
+            (format!("logins: [{{name: a, {rest}}}]"), r#"login "a" needs one of token_sha256, "#),
+            (
+                format!("logins: [{{name: a, token_sha256: {ABC}, certificate: b, {rest}}}]"),
+                r#"login "a" needs one of token_sha256, password and certificate"#,
+            ),
+            (format!("logins: [{{name: a, certificate: '', {rest}}}]"), "must not be empty"),
+            (format!("logins: [{{name: '', certificate: b, {rest}}}]"), "must not be empty"),
+            (format!("logins: [{{name: a, token_sha256: secret, {rest}}}]"), "this is no SHA-256"),
+            (format!("logins: [{{name: a, password: secret, {rest}}}]"), "this is no bcrypt hash"),
+            (
+                format!(
+                    "logins: [{{name: a, password: {}, {rest}}}]",
+                    PasswordHash::nobodys(31).as_str()
+                ),
+                "the hash has cost 31",
+            ),
+            ("logins: [{name: a, certificate: b, rights: []}]".to_owned(), "may do nothing"),
+            (
+                "logins: [{name: a, certificate: b, rights: [wirte]}]".to_owned(),
+                "did you mean `write`?",
+            ),
+            (
+                format!("logins: [{{name: a, certificate: b, {rest}, tenants: [..]}}]"),
+                "logins.yml:1:",
+            ),
+            (format!("logins: [{{name: a, certificate: b, {rest}, tenants: []}}]"), "no tenant"),
+            (
+                format!(
+                    "logins: [{{name: a, certificate: b, {rest}}}, {{name: a, certificate: c, {rest}}}]"
+                ),
+                r#"found multiple logins with the name "a""#,
+            ),
+            (
+                format!(
+                    "logins: [{{name: a, certificate: b, {rest}}}, {{name: c, certificate: b, {rest}}}]"
+                ),
+                r#"logins.yml: "a" and "c" have the same certificate"#,
+            ),
+            ("login: []".to_owned(), "did you mean `logins`?"),
+        ] {
+            let error = read(&text).unwrap_err();
+            assert!(error.contains(expected), "{text}: {error}");
+            assert!(!error.contains("secret"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Why requests fail, in the words of Go's `net/http`: people search for these, and alerts match them.
+
+use std::borrow::Cow;
+use std::error::Error;
+use std::fmt::Display;
+use std::io;
+use std::net::SocketAddr;
+
+use http::{Method, StatusCode};
+use hyper::ext::ReasonPhrase;
+use tokio_rustls::rustls::Error as TlsError;
+
+use super::tls::tls_text;
+
+/// What is said when the time is up.
+pub(super) const DEADLINE_EXCEEDED: &str = "context deadline exceeded";
+
+/// Why a request has failed, in Go's words.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
+pub struct ClientError {
+    text: String,
+}
+
+/// The two ends of a TCP connection: ours, and the server's.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Ends(pub(super) SocketAddr, pub(super) SocketAddr);
+
+impl ClientError {
+    pub(super) fn new(text: impl Into<String>) -> Self {
+        Self { text: text.into() }
+    }
+
+    /// `Get "http://…": why`.
+    pub(super) fn of_request(method: &Method, url: &str, why: impl Display) -> Self {
+        let (first, rest) = method.as_str().split_at(1);
+        let url = without_password(url);
+        Self { text: format!("{first}{} {url:?}: {why}", rest.to_ascii_lowercase()) }
+    }
+}
+
+/// `http://user:***@host/`, as Go writes it.
+fn without_password(url: &str) -> Cow<'_, str> {
+    let covered = || {
+        let (scheme, rest) = url.split_once("://")?;
+        let authority = &rest[..rest.find(['/', '?', '#']).unwrap_or(rest.len())];
+        let (login, _) = authority.rsplit_once('@')?;
+        let (user, _) = login.split_once(':')?;
+        Some(format!("{scheme}://{user}:***{}", &rest[login.len()..]))
+    };
+    covered().map_or(Cow::Borrowed(url), Cow::Owned)
+}
+
+/// What the system says: `connection refused`.
+pub(super) fn system_text(error: &io::Error) -> String {
+    let text = error.to_string();
+    if error.raw_os_error().is_none() {
+        return text;
+    }
+    let text = text.split(" (os error").next().unwrap_or_default();
+    let (first, rest) = text.split_at(text.chars().next().map_or(0, char::len_utf8));
+    first.to_lowercase() + rest
+}
+
+/// The words after a status: the server's own, or the usual ones.
+pub(super) fn reason(status: StatusCode, own: Option<&ReasonPhrase>) -> Cow<'_, str> {
+    match own {
+        Some(own) => String::from_utf8_lossy(own.as_bytes()),
+        None => Cow::Borrowed(status.canonical_reason().unwrap_or_default()),
+    }
+}
+
+/// Why a connection broke. `at_end` is said when the server has closed it.
+pub(super) fn broken_text(error: &hyper::Error, ends: Option<Ends>, at_end: &str) -> String {
+    let mut source: Option<&(dyn Error + 'static)> = error.source();
+    while let Some(cause) = source {
+        match cause.downcast_ref::<io::Error>() {
+            Some(error)
+                if error.get_ref().is_some_and(<dyn Error + Send + Sync>::is::<TlsError>) =>
+            {
+                return tls_text(error);
+            }
+            Some(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                return at_end.to_owned();
+            }
+            Some(error) if error.raw_os_error().is_some() => {
+                let way = ends.map(|Ends(own, server)| format!(" {own}->{server}"));
+                return format!(
+                    "read tcp{}: read: {}",
+                    way.unwrap_or_default(),
+                    system_text(error)
+                );
+            }
+            _ => source = cause.source(),
+        }
+    }
+    if error.is_parse() {
+        return format!(
+            "net/http: HTTP/1.x transport connection broken: malformed response: {error}"
+        );
+    }
+    at_end.to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_names_the_request_and_no_password() {
+        for (url, shown) in [
+            ("http://a:1/metrics", "http://a:1/metrics"),
+            ("http://me@a/", "http://me@a/"),
+            ("http://me:secret@a/x@y", "http://me:***@a/x@y"),
+            ("http://me:se@cret@a?q", "http://me:***@a?q"),
+            ("/loop", "/loop"),
+        ] {
+            let error = ClientError::of_request(&Method::POST, url, "EOF");
+            assert_eq!(error.to_string(), format!("Post {shown:?}: EOF"));
+        }
+    }
+
+    #[test]
+    fn the_system_speaks_as_in_go() {
+        for (code, text) in [(111, "connection refused"), (113, "no route to host")] {
+            assert_eq!(system_text(&io::Error::from_raw_os_error(code)), text);
+        }
+        assert_eq!(system_text(&io::Error::other("Odd")), "Odd");
+    }
+}

@@ -1,0 +1,111 @@
+//! Follows redirects, as Go's `net/http` does: ten requests at most, and no secrets for other hosts.
+
+use bytes::Bytes;
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HOST, LOCATION};
+use http::{Method, StatusCode};
+use url::Url;
+
+use super::address::Address;
+use super::credentials::SENSITIVE;
+use super::error::ClientError;
+use super::{ClientRequest, ClientResponse};
+
+/// The most requests that one becomes.
+const REQUESTS_MAX: usize = 10;
+
+/// The way that a request has taken so far.
+pub(super) struct Redirects {
+    /// What failures name, wherever the request is by then.
+    method: Method,
+    url: String,
+    requests: usize,
+    is_elsewhere: bool,
+}
+
+impl Redirects {
+    pub(super) fn of(request: &ClientRequest) -> Self {
+        let (method, url) = (request.method.clone(), request.url.clone());
+        Self { method, url, requests: 1, is_elsewhere: false }
+    }
+
+    /// Whether the request has ever been sent to another host, which may not see secrets. It does not get them back.
+    pub(super) const fn is_elsewhere(&self) -> bool {
+        self.is_elsewhere
+    }
+
+    pub(super) fn failure(&self, url: &str, why: String) -> ClientError {
+        ClientError::of_request(&self.method, url, why)
+    }
+
+    /// Turns `request` into the one that `response` redirects to. Returns whether it does.
+    pub(super) fn follow(
+        &mut self,
+        request: &mut ClientRequest,
+        response: &ClientResponse,
+    ) -> Result<bool, ClientError> {
+        let keeps_method = match response.status {
+            StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND | StatusCode::SEE_OTHER => false,
+            StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT => true,
+            _ => return Ok(false),
+        };
+        let Some(location) = response.headers.get(LOCATION) else { return Ok(false) };
+        let location = String::from_utf8_lossy(location.as_bytes());
+        if location.is_empty() {
+            return Ok(false);
+        }
+        let target = Url::parse(&request.url).and_then(|url| url.join(&location));
+        let target = target.map_err(|error| {
+            let why = format!("failed to parse Location header {location:?}: {error}");
+            self.failure(&request.url, why)
+        })?;
+        if self.requests == REQUESTS_MAX {
+            let why = format!("stopped after {REQUESTS_MAX} redirects");
+            return Err(self.failure(&location, why));
+        }
+        self.requests += 1;
+        request.url = target.into();
+        self.is_elsewhere |= !is_host_or_below(&request.url, &self.url);
+        request.headers.remove(HOST);
+        if self.is_elsewhere {
+            for name in &SENSITIVE {
+                request.headers.remove(name);
+            }
+        }
+        if !keeps_method && !matches!(request.method, Method::GET | Method::HEAD) {
+            request.method = Method::GET;
+        }
+        if !keeps_method {
+            request.body = Bytes::new();
+            request.headers.remove(CONTENT_TYPE);
+            request.headers.remove(CONTENT_ENCODING);
+        }
+        Ok(true)
+    }
+}
+
+/// Whether the host of `url` is that of `first`, or belongs to it as `a.example.com` does to `example.com`.
+fn is_host_or_below(url: &str, first: &str) -> bool {
+    let (Ok(url), Ok(first)) = (Address::read(url), Address::read(first)) else { return false };
+    let (host, first) = (url.host().to_ascii_lowercase(), first.host().to_ascii_lowercase());
+    let below = host.strip_suffix(&first);
+    below.is_some_and(|below| below.is_empty() || (below.ends_with('.') && !host.contains(':')))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn subdomains_belong_to_their_host() {
+        for (host, first, belongs) in [
+            ("a.example", "a.example", true),
+            ("b.A.example:8080", "a.example", true),
+            ("a.example", "b.a.example", false),
+            ("ba.example", "a.example", false),
+            ("[::1]", "[::1]:9", true),
+        ] {
+            let [host, first] = [host, first].map(|host| format!("http://{host}/"));
+            assert_eq!(is_host_or_below(&host, &first), belongs, "{host}");
+        }
+    }
+}

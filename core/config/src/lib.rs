@@ -1,0 +1,354 @@
+//! The configuration file: a stock `prometheus.yml` is accepted as it is.
+//!
+//! Settings of a node are flags and `VARVE_…` variables; the file holds what is a document by nature
+//! (what to scrape, which rules to run). A section that this version does not act on yet is accepted with a
+//! warning that names it and says what to do instead. It is read all the same, to its last key:
+//!
+//! ```text
+//!  text ──► outline    what a node starts with: known sections, external labels
+//!       ──► archive    how long the archive keeps samples: refused if it is wrong
+//!       ──► sections   every key that Prometheus knows, typed and checked ─► shown   what /api/v1/status/config answers
+//!       ──► jobs       what is scraped, each by itself; those of other files as well
+//! ```
+//!
+//! What becomes of a mistake depends on who reads the file. A node that starts with it leaves out what has it, because an
+//! earlier version may have started with the same file. A reload with a mistake in what is scraped or forwarded changes
+//! nothing. `varve check config` refuses every mistake.
+//!
+//! Other files, such as `alertmanager.yml` and the web configuration, are defined by the crates that use them, from the
+//! same parts: [`yaml`], [`values`], [`inline`](mod@inline) and [`mistake`]. [`parse_duration`] and the other parsers
+//! read the values of flags. This crate has no async runtime and opens no connection.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use model::Labels;
+
+pub mod aws_error;
+pub mod distinct;
+mod flag;
+pub mod inline;
+mod jobs;
+pub mod mistake;
+mod named;
+mod outline;
+mod range;
+mod retention;
+pub mod scrape_job;
+pub mod sections;
+pub mod shown;
+mod unused;
+pub mod values;
+mod variables;
+pub mod yaml;
+
+use inline::Checked;
+use jobs::JobReader;
+use mistake::Mistake;
+use named::NamedFiles;
+use outline::Outline;
+use scrape_job::{ScrapeJob, ScrapeSettings};
+use sections::global::Global;
+use sections::{Archive, Sections};
+
+pub use flag::{parse_bytes, parse_count, parse_duration, parse_ms};
+pub use named::matching;
+pub use range::{RangeError, check_durations_ms, check_numbers};
+pub use retention::{ArchiveRetention, RetentionOverride, SeriesSetting, TierAges};
+
+/// Sections that say what is scraped, and how.
+const SCRAPING: [&str; 2] = ["global", "scrape_config_files"];
+
+/// Sections that say which rules there are, and who is told of alerts.
+const RULES: [&str; 2] = ["rule_files", "alerting"];
+
+/// A configuration file that a node can start with.
+#[derive(Debug, Default)]
+pub struct ConfigFile {
+    external_labels: Labels,
+    archive_retention: ArchiveRetention,
+    jobs: Vec<Arc<ScrapeJob>>,
+    /// Whether `global` has a mistake, so that nobody knows what the jobs inherit.
+    has_wrong_global: bool,
+    /// In what is scraped, and how.
+    scrape_mistakes: Vec<Mistake>,
+    /// In `rule_files` and `alerting`.
+    rule_mistakes: Vec<Mistake>,
+    /// In `remote_write`.
+    forward_mistakes: Vec<Mistake>,
+    /// In sections that have no effect.
+    mistakes: Vec<Mistake>,
+    /// One line for each section that has no effect.
+    unused: Vec<String>,
+    /// Files with jobs that are not there.
+    missing: Vec<Mistake>,
+    named: NamedFiles,
+    shown: String,
+    sections: Sections,
+}
+
+/// Why a configuration file was not accepted.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// It is not there or may not be read.
+    #[error("cannot read {}: {source}", path.display())]
+    Read {
+        /// The file.
+        path: PathBuf,
+        /// What the system said.
+        source: std::io::Error,
+    },
+    /// It is not YAML, or holds a key or value that has no place in it.
+    #[error("{} is not a valid configuration:\n{snippet}", path.display())]
+    Invalid {
+        /// The file.
+        path: PathBuf,
+        /// The places and the reasons.
+        snippet: String,
+    },
+}
+
+impl ConfigFile {
+    /// Reads a file to start a node with, and those with jobs that it names. What is wrong in them is left out, and told by
+    /// [`Self::scrape_errors`], [`Self::forward_errors`] and [`Self::warnings`].
+    ///
+    /// # Errors
+    /// When it cannot be read, or a node cannot start with it; the text shows the place.
+    pub fn load(path: &Path) -> Result<Self, Error> {
+        let text = read_text(path)?;
+        let file = Self::parse(&path.display().to_string(), &text, variable);
+        let mut file = file.map_err(|mistake| Error::invalid(path, [&mistake]))?;
+        file.add_named_jobs();
+        Ok(file)
+    }
+
+    /// Reads a file for a node that runs already.
+    ///
+    /// # Errors
+    /// As [`Self::load`], and for mistakes in what is scraped or forwarded, in `rule_files` and in `alerting`.
+    pub fn reload(path: &Path) -> Result<Self, Error> {
+        let file = Self::load(path)?;
+        let mistakes = file.scrape_mistakes.iter().chain(&file.rule_mistakes);
+        let mut mistakes = mistakes.chain(&file.forward_mistakes).peekable();
+        match mistakes.peek() {
+            Some(_) => Err(Error::invalid(path, mistakes)),
+            None => Ok(file),
+        }
+    }
+
+    /// Reads a file, and those with rules and jobs that it names, and refuses whatever is wrong in them. `check_rules`
+    /// says what is wrong in the text of a file with rules, a line for each mistake.
+    ///
+    /// # Errors
+    /// As [`Self::load`], for the first mistake in each section and job, and for all in the files with rules.
+    pub fn check(path: &Path, check_rules: &dyn Fn(&str) -> Vec<String>) -> Result<Self, Error> {
+        let file = Self::load(path)?;
+        let in_rules = file.named.check_rules(check_rules);
+        let mistakes = [
+            &file.scrape_mistakes,
+            &file.rule_mistakes,
+            &file.forward_mistakes,
+            &file.mistakes,
+            &file.missing,
+            &in_rules,
+        ];
+        match mistakes.iter().all(|mistakes| mistakes.is_empty()) {
+            true => Ok(file),
+            false => Err(Error::invalid(path, mistakes.into_iter().flatten())),
+        }
+    }
+
+    /// A number for all that stands in a file and in those that it names: another one if anything has changed.
+    ///
+    /// # Errors
+    /// When the file cannot be read.
+    pub fn digest(path: &Path) -> Result<u64, Error> {
+        let text = read_text(path)?;
+        let (sections, _) = Sections::read(
+            &path.display().to_string(),
+            &text,
+            &["rule_files", "scrape_config_files"],
+        );
+        let mut hasher = DefaultHasher::new();
+        text.hash(&mut hasher);
+        NamedFiles::new(&sections).hash(&mut hasher);
+        Ok(hasher.finish())
+    }
+
+    fn parse(name: &str, text: &str, value_of: impl Fn(&str) -> String) -> Result<Self, Mistake> {
+        // A file of nothing but comments is YAML's null.
+        let outline: Option<Outline> =
+            yaml::read(text).map_err(|error| Mistake::new(name, &error))?;
+        let outline = outline.unwrap_or_default();
+        let external_labels = Labels::from_pairs(
+            outline
+                .external_labels()
+                .map(|(name, value)| (name, variables::expand(value, &value_of))),
+        );
+        let archive = sections::read_archive(name, text)?;
+        let present = outline.sections();
+        let (mut sections, mistakes) = Sections::read(name, text, &present);
+        let (scrape_mistakes, mistakes): (Vec<_>, Vec<_>) =
+            mistakes.into_iter().partition(|(key, _)| SCRAPING.contains(key));
+        let (rule_mistakes, mistakes): (Vec<_>, Vec<_>) =
+            mistakes.into_iter().partition(|(key, _)| RULES.contains(key));
+        let (forward_mistakes, mistakes): (Vec<_>, Vec<_>) =
+            mistakes.into_iter().partition(|(key, _)| *key == "remote_write");
+        let mut file = Self {
+            has_wrong_global: sections.global.is_none() && present.contains(&"global"),
+            external_labels,
+            archive_retention: archive.as_ref().map(Archive::retention).unwrap_or_default(),
+            scrape_mistakes: scrape_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
+            rule_mistakes: rule_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
+            forward_mistakes: forward_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
+            mistakes: mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
+            unused: unused::sections(&present, &sections),
+            named: NamedFiles::new(&sections),
+            ..Self::default()
+        };
+        if present.contains(&"scrape_configs") {
+            sections.scrape_configs = Some(file.add_jobs(&sections, |jobs| jobs.read(name, text)));
+        }
+        file.shown = shown::yaml(&sections, &file.external_labels)
+            .map_err(|reason| Mistake::between_lines(name, &reason))?;
+        file.sections = sections;
+        Ok(file)
+    }
+
+    fn add_named_jobs(&mut self) {
+        let sections = std::mem::take(&mut self.sections);
+        let paths: Vec<_> = self.named.jobs().collect();
+        self.add_jobs(&sections, |jobs| paths.iter().for_each(|path| jobs.read_file(path)));
+        self.sections = sections;
+    }
+
+    fn add_jobs<T>(
+        &mut self,
+        sections: &Sections,
+        read: impl FnOnce(&mut JobReader<'_>) -> T,
+    ) -> T {
+        let usual = Global::default();
+        let global = sections.global.as_ref().map_or(&usual, |Checked(global)| global);
+        let mut reader = JobReader::new(global, std::mem::take(&mut self.jobs));
+        let read = read(&mut reader);
+        self.jobs = reader.jobs;
+        self.scrape_mistakes.extend(reader.mistakes);
+        self.missing.extend(reader.missing);
+        read
+    }
+
+    /// What is scraped. A job is scraped as the file says, or not at all.
+    #[must_use]
+    pub fn scrape_settings(&self, external_url: Option<String>) -> ScrapeSettings {
+        let jobs = if self.has_wrong_global { vec![] } else { self.jobs.clone() };
+        ScrapeSettings { jobs, external_labels: self.external_labels.clone(), external_url }
+    }
+
+    /// The labels that tell this node's series from those of others, with environment variables expanded.
+    #[must_use]
+    pub fn external_labels(&self) -> Labels {
+        self.external_labels.clone()
+    }
+
+    /// How long the archive keeps samples, as far as the file says.
+    #[must_use]
+    pub const fn archive_retention(&self) -> &ArchiveRetention {
+        &self.archive_retention
+    }
+
+    /// All sections, down to the last key. One that is not valid is absent.
+    #[must_use]
+    pub const fn sections(&self) -> &Sections {
+        &self.sections
+    }
+
+    /// The configuration as YAML, without comments, its secrets covered. A section with a mistake is left
+    /// out.
+    #[must_use]
+    pub fn shown(&self) -> &str {
+        &self.shown
+    }
+
+    /// One line for each mistake because of which something is not scraped.
+    pub fn scrape_errors(&self) -> impl Iterator<Item = String> {
+        let what = if self.has_wrong_global { "nothing is" } else { "what it concerns is not" };
+        let mistakes = self.scrape_mistakes.iter();
+        mistakes.map(move |mistake| format!("{}; {what} scraped until it is right", mistake.line))
+    }
+
+    /// The files with rules that this one names. One that is named without a star may be missing. `None` if a mistake leaves
+    /// open which they are, or what their rules inherit.
+    #[must_use]
+    pub fn rule_files(&self) -> Option<Vec<PathBuf>> {
+        (self.rule_mistakes.is_empty() && !self.has_wrong_global)
+            .then(|| self.named.rules().collect())
+    }
+
+    /// One line for each mistake because of which rules or Alertmanagers are not taken up.
+    pub fn rule_errors(&self) -> impl Iterator<Item = String> {
+        let mistakes = self.rule_mistakes.iter();
+        mistakes
+            .map(|mistake| format!("{}; rules stay as they are until it is right", mistake.line))
+    }
+
+    /// One line for a mistake because of which nothing is forwarded.
+    pub fn forward_errors(&self) -> impl Iterator<Item = String> {
+        let mistakes = self.forward_mistakes.iter();
+        mistakes.map(|mistake| format!("{}; nothing is forwarded until it is right", mistake.line))
+    }
+
+    /// One line for each other mistake, and one for whatever is there and has no effect in this version.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let mistakes = self.mistakes.iter().map(|mistake| {
+            format!("{}; a later version that uses this section will reject the file", mistake.line)
+        });
+        let missing = self.missing.iter().map(|mistake| mistake.line.clone());
+        let of_jobs = self.jobs.iter().flat_map(|job| unused::discovery(job));
+        mistakes.chain(missing).chain(self.unused.iter().cloned()).chain(of_jobs).collect()
+    }
+}
+
+impl Error {
+    /// The error for a file with these mistakes.
+    pub fn invalid<'a>(path: &Path, mistakes: impl IntoIterator<Item = &'a Mistake>) -> Self {
+        let snippets: Vec<_> = mistakes.into_iter().map(ToString::to_string).collect();
+        Self::Invalid { path: path.to_owned(), snippet: snippets.join("\n\n") }
+    }
+}
+
+/// Reads a file in UTF-8, or in UTF-16 with a byte order mark.
+///
+/// # Errors
+/// When it cannot be read or decoded.
+pub fn read_text(path: &Path) -> Result<String, Error> {
+    let in_error = |source| Error::Read { path: path.to_owned(), source };
+    std::fs::read(path).and_then(decoded).map_err(in_error)
+}
+
+/// A file's text. Editors on Windows may write UTF-16, which a byte order mark at the beginning tells.
+fn decoded(bytes: Vec<u8>) -> Result<String, std::io::Error> {
+    let invalid = |error| std::io::Error::new(std::io::ErrorKind::InvalidData, error);
+    let units = |unit: fn([u8; 2]) -> u16| -> Vec<u16> {
+        bytes[2..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect()
+    };
+    let units = match bytes.as_slice() {
+        [0xff, 0xfe, ..] => units(u16::from_le_bytes),
+        [0xfe, 0xff, ..] => units(u16::from_be_bytes),
+        _ => return String::from_utf8(bytes).map_err(|error| invalid(error.to_string())),
+    };
+    String::from_utf16(&units).map_err(|error| invalid(error.to_string()))
+}
+
+/// The value of a variable of the environment; empty when it is not set, which is reported.
+fn variable(name: &str) -> String {
+    let value = std::env::var_os(name).unwrap_or_default();
+    if value.is_empty() {
+        tracing::warn!(variable = name, "an external label names a variable that is not set");
+    }
+    value.to_string_lossy().into_owned()
+}
+
+#[cfg(test)]
+mod tests;
