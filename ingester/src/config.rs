@@ -11,7 +11,7 @@ use config::{
 use head::IDLE_MS_MIN;
 use serde::Deserialize;
 
-use crate::gate::System;
+use crate::data_path::gate::System;
 
 pub use cluster::ClusterConfig;
 

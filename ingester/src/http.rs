@@ -14,7 +14,7 @@ use model::storage::Column;
 use model::{Day, TimestampMs};
 use serde::Serialize;
 
-use crate::partitions::ArchiveProgress;
+use crate::data_path::partitions::ArchiveProgress;
 use crate::role::Ingester;
 
 /// `GET /api/v1/status/ingester`.

@@ -14,7 +14,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
 
-use crate::partitions::LocalPartitionsView;
+use crate::data_path::partitions::LocalPartitionsView;
 
 /// Why a message from another node is not taken; each shows before it has happened.
 const REFUSALS: [&str; 14] = [

@@ -11,7 +11,7 @@ use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
 use clap::Subcommand;
-use ingester::overview::Overview;
+use ingester::control_plane::overview::Overview;
 
 use crate::recover::Remains;
 use crate::server::Server;
@@ -184,7 +184,7 @@ fn pause() {
 
 #[cfg(test)]
 mod tests {
-    use ingester::overview::{PartitionOverview, ReplicaOverview, ReplicaState};
+    use ingester::control_plane::overview::{PartitionOverview, ReplicaOverview, ReplicaState};
 
     use super::*;
 

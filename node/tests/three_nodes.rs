@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicBool;
 use std::thread;
 use std::time::Duration;
 
-use ingester::overview::PartitionOverview;
+use ingester::control_plane::overview::PartitionOverview;
 use loadtest::chaos::ChaosArgs;
 use loadtest::clock::pause;
 

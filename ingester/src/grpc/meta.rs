@@ -19,12 +19,12 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 use tracing::info;
 
-use crate::level::{self, TooOld};
-use crate::membership::peers::hello;
-use crate::meta::access::MetaAccess;
-use crate::meta::{MetaCommand, MetaReply};
-use crate::overview::{self, Overview, archive};
-use crate::partitions::LocalPartitionsView;
+use crate::control_plane::level::{self, TooOld};
+use crate::control_plane::membership::peers::hello;
+use crate::control_plane::meta::access::MetaAccess;
+use crate::control_plane::meta::{MetaCommand, MetaReply};
+use crate::control_plane::overview::{self, Overview, archive};
+use crate::data_path::partitions::LocalPartitionsView;
 
 /// The largest message; addresses and zones are short.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;

@@ -12,8 +12,8 @@ use chassis::status;
 use model::{Failure, FailureKind};
 use serde::Serialize;
 
-use crate::admin::AdminCommand;
-use crate::reconciler::audit;
+use crate::control_plane::admin::AdminCommand;
+use crate::control_plane::reconciler::audit;
 use crate::role::Ingester;
 
 /// What there is at `/api/v1/cluster/{order}`; [`AdminCommand`] says what each does.

@@ -19,8 +19,8 @@ use model::{Failure, FailureKind};
 use proto::meta::OverviewRequest;
 use proto::meta::meta_client::MetaClient;
 
-use crate::overview::{Overview, Task};
-use crate::remote_archive;
+use crate::control_plane::overview::{Overview, Task};
+use crate::data_path::remote_archive;
 
 /// How long one node may take. It waits for a second for those that are silent.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -11,9 +11,9 @@ use tower::util::ServiceExt;
 use super::observer::Observer;
 use super::*;
 use crate::config::{ClusterConfig, Config};
-use crate::meta::table::Duty;
-use crate::meta::{MetaCommand, MetaReply};
-use crate::overview::{Task, Unit};
+use crate::control_plane::meta::table::Duty;
+use crate::control_plane::meta::{MetaCommand, MetaReply};
+use crate::control_plane::overview::{Task, Unit};
 
 const SOON: Duration = Duration::from_secs(60);
 

@@ -373,7 +373,7 @@ mod tests {
     use rand::SeedableRng;
 
     use super::*;
-    use crate::clock::is_wrong;
+    use crate::control_plane::clock::is_wrong;
 
     const LENGTH: Duration = Duration::from_secs(60);
 

@@ -25,11 +25,11 @@ use super::hasty_log::{HastyLog, forget_last_entries};
 use super::running::Running;
 use super::shape::Shape;
 use super::store::{RETENTION, compact};
-use crate::admin::AdminCommand;
 use crate::config::{ClusterConfig, Config};
-use crate::gate::{Disk, Measure};
+use crate::control_plane::admin::AdminCommand;
+use crate::control_plane::recover::lacks_nothing;
+use crate::data_path::gate::{Disk, Measure};
 use crate::planted::{self, Bug};
-use crate::recover::lacks_nothing;
 use crate::role::Ingester;
 
 /// When every simulation begins, in milliseconds since the Unix epoch.

@@ -7,7 +7,7 @@
 
 use anyhow::bail;
 use clap::Args;
-use ingester::overview::{Overview, Task};
+use ingester::control_plane::overview::{Overview, Task};
 use serde::{Deserialize, Serialize};
 
 use super::progress::CommandState;
@@ -166,7 +166,7 @@ fn execute(server: &Server, command: &str) -> anyhow::Result<Executed> {
 
 #[cfg(test)]
 mod tests {
-    use ingester::overview::Unit;
+    use ingester::control_plane::overview::Unit;
 
     use super::*;
 

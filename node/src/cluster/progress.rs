@@ -4,7 +4,9 @@
 //! matter who has given it, or whether the one who waits for it has come later.
 
 use archive::store::is_same_place;
-use ingester::overview::{Overview, PartitionOverview, ReplicaOverview, ReplicaState};
+use ingester::control_plane::overview::{
+    Overview, PartitionOverview, ReplicaOverview, ReplicaState,
+};
 
 use super::show;
 use crate::archive::short;
@@ -154,7 +156,7 @@ fn replica(now: &Overview, id: u32, node: u64) -> Option<&ReplicaOverview> {
 #[cfg(test)]
 mod tests {
     use ReplicaState::{Follows, Joins, Leads, Leaves, Silent};
-    use ingester::overview::{ArchiveOverview, NodeOverview};
+    use ingester::control_plane::overview::{ArchiveOverview, NodeOverview};
 
     use super::*;
     use crate::cluster::tests::{cluster, partition};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use ingester::overview::{
+use ingester::control_plane::overview::{
     ForwardingOverview, GatewayOverview, NodeOverview, Overview, PartitionOverview,
     ReplicaOverview, ReplicaState, RulerOverview, Task, Unit,
 };
@@ -264,7 +264,7 @@ pub(super) fn tasks(tasks: &[Task]) -> String {
 mod tests {
     use expect_test::expect;
 
-    use ingester::overview::{ArchiveOverview, RulesOverview, ScrapingOverview};
+    use ingester::control_plane::overview::{ArchiveOverview, RulesOverview, ScrapingOverview};
 
     use super::*;
     use crate::cluster::tests::{cluster, partition};

@@ -7,7 +7,7 @@ use archive::store::{ArchiveStore, Member};
 use chassis::{Context, Readiness, Routes, jitter};
 use cluster::client::{HaPairsClient, RecordsClient, ScrapersClient};
 use cluster::{ClusterClient, IngesterClient, TopologyWatch};
-use ingester::overview::Task;
+use ingester::control_plane::overview::Task;
 use ingester::{ClusterConfig, Ingester, Observer};
 use model::Failure;
 use uuid::Uuid;

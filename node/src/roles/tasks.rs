@@ -7,7 +7,7 @@ use chassis::access::{Right, Scope};
 use chassis::{Routes, status, tenant};
 use compactor::MergeProgress;
 use ingester::ShipmentProgress;
-use ingester::overview::Task;
+use ingester::control_plane::overview::Task;
 use model::Failure;
 use model::calendar::rfc3339;
 use serde::Serialize;

@@ -6,8 +6,8 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::{Life, WRITERS, World};
-use crate::admin::AdminCommand;
-use crate::meta::table::{Duty, Node};
+use crate::control_plane::admin::AdminCommand;
+use crate::control_plane::meta::table::{Duty, Node};
 use crate::simulation::ambush::Ambush;
 use crate::simulation::promises::Promises;
 use crate::simulation::running::Running;

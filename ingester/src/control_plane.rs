@@ -1,0 +1,29 @@
+//! The control plane: which nodes, partitions and replicas the cluster has, and what brings each node to that state.
+//!
+//! | modules | job |
+//! |---|---|
+//! | [`meta`] | the meta group, whose table is the desired state |
+//! | [`membership`], [`clock`] | joining a cluster, finding its nodes, and detecting clock skew |
+//! | [`level`], [`feature`] | what nodes of different versions may use |
+//! | [`placement`], [`reconciler`], [`split`] | where replicas and leaders belong; moving them there; splitting partitions |
+//! | [`opening`], [`host`], [`environment`] | the life cycle of this node's replicas, and what Raft needs from the node |
+//! | [`quarantine`], [`recover`] | damaged replicas |
+//! | [`cluster_archive`] | where the cluster's archive is |
+//! | [`overview`], [`admin`] | the cluster's status, and admin commands |
+
+pub(crate) mod admin;
+pub(crate) mod clock;
+pub(crate) mod cluster_archive;
+pub(crate) mod environment;
+pub(crate) mod feature;
+pub(crate) mod host;
+pub(crate) mod level;
+pub(crate) mod membership;
+pub(crate) mod meta;
+pub(crate) mod opening;
+pub mod overview;
+pub(crate) mod placement;
+pub(crate) mod quarantine;
+pub(crate) mod reconciler;
+pub(crate) mod recover;
+pub(crate) mod split;

@@ -1,0 +1,210 @@
+//! What a node has to do with the archive of its cluster, beside handing samples over: proposing a place, letting others
+//! read what is in its folder, and telling how far a move is.
+
+use std::sync::Arc;
+
+use archive::store::{ArchiveStore, Member, check_url, is_same_place};
+use chassis::grpc::Dialer;
+use cluster::{ArchiveLocation, TopologyWatch};
+use model::{Failure, FailureKind};
+use parking_lot::Mutex;
+use uuid::Uuid;
+
+use crate::config::Config;
+use crate::control_plane::admin;
+use crate::control_plane::level::{self, NotRaised};
+use crate::control_plane::meta::{MetaCommand, MetaReply};
+use crate::data_path::hand_over::ShipmentProgress;
+use crate::data_path::partitions::LocalPartition;
+use crate::data_path::{hand_over, remote_archive};
+use crate::role::Ingester;
+
+/// Whether samples leave this node for an archive. Clones are the same.
+#[derive(Debug, Clone)]
+pub(crate) struct ArchiveUse {
+    is_configured: bool,
+    topology: TopologyWatch,
+}
+
+/// How far the archive's move is, if this node does it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MoveProgress {
+    /// Bytes that are in the new place.
+    pub done_bytes: u64,
+    /// Bytes of the whole archive.
+    pub total_bytes: u64,
+    /// Why it does not go on at the moment.
+    pub failure: Option<String>,
+}
+
+/// The last [`MoveProgress`]. Clones are the same.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct MoveStatus(Arc<Mutex<Option<MoveProgress>>>);
+
+impl ArchiveUse {
+    pub(crate) const fn new(config: &Config, topology: TopologyWatch) -> Self {
+        Self { is_configured: config.has_archive, topology }
+    }
+
+    /// Whether they do, or will when its store can be used. Until then nothing may be deleted. They do not leave for the
+    /// only copy in the folder of one of several nodes.
+    pub(crate) fn is_on(&self) -> bool {
+        let topology = self.topology.current();
+        (self.is_configured || topology.archive.location.is_some())
+            && topology.lone_archive_node().is_none()
+    }
+}
+
+impl MoveStatus {
+    pub(crate) fn get(&self) -> Option<MoveProgress> {
+        self.0.lock().clone()
+    }
+}
+
+impl Ingester {
+    /// This node's id.
+    #[must_use]
+    pub fn node(&self) -> u64 {
+        self.host().node()
+    }
+
+    /// Where the cluster is, and its archive.
+    #[must_use]
+    pub fn topology(&self) -> TopologyWatch {
+        self.topology.clone()
+    }
+
+    /// Who this node is to an archive.
+    #[must_use]
+    pub fn member(&self) -> Member {
+        let topology = self.topology.current();
+        let heard = |local: &LocalPartition| local.group.machine().closed().days.merge() > 0;
+        let former_clusters = topology.archive.former_clusters.iter();
+        Member {
+            cluster: self.cluster_id(),
+            former_clusters: former_clusters.map(|id| Uuid::from_bytes(*id)).collect(),
+            node: Some(self.node()),
+            nodes: topology.nodes.keys().copied().collect(),
+            has_handed_over: self.partitions().iter().any(heard),
+        }
+    }
+
+    /// From now on samples leave for `store`, which is the cluster's, and for no other.
+    pub fn hand_over(self: &Arc<Self>, store: ArchiveStore) {
+        *self.leaving.lock() = Some(hand_over::start(self, store));
+    }
+
+    /// From now on no samples leave.
+    pub fn keep_samples(&self) {
+        *self.leaving.lock() = None;
+    }
+
+    /// What is being shipped to the archive, if anything.
+    #[must_use]
+    pub fn shipment(&self) -> Option<ShipmentProgress> {
+        self.host().hand_over.shipment()
+    }
+
+    /// Lets other processes of the cluster read the archive that is in this node's folder.
+    pub fn share_archive(&self, store: ArchiveStore) {
+        self.shared_folder.set(store);
+    }
+
+    /// The archive in the folder of another node.
+    #[must_use]
+    pub fn archive_on(&self, node: u64) -> ArchiveStore {
+        remote_archive::archive_of(node, self.topology(), self.dialer())
+    }
+
+    /// What reaches other nodes, if there are any.
+    pub(crate) fn dialer(&self) -> Dialer {
+        let dialer = self.membership.as_ref().map(|membership| membership.dialer.clone());
+        dialer.unwrap_or_else(|| Dialer::new(self.host().context().tasks.clone(), None))
+    }
+
+    /// Has the cluster agree on an archive, if it has none. Another node may have been faster: the topology tells.
+    ///
+    /// # Errors
+    /// When some node is too old to know it, or the meta group has no leader.
+    pub async fn found_archive(&self, location: ArchiveLocation) -> Result<(), Failure> {
+        level::begin(level::ARCHIVE, self).await.map_err(|error| match error {
+            NotRaised::Refused(failure) => failure,
+            NotRaised::Group(error) => {
+                Failure::new(FailureKind::Unavailable, "err-varve-no-leader", error.to_string())
+            }
+        })?;
+        admin::propose(self.meta(), &MetaCommand::FoundArchive { location }).await.map(drop)
+    }
+
+    /// Has this node know where the archive is from its next start on, before it hears of others.
+    ///
+    /// # Errors
+    /// When that cannot be written.
+    pub async fn remember_archive(&self) -> Result<(), Failure> {
+        let group = &self.meta().group;
+        if group.machine().stored_epoch() >= group.machine().table().epoch {
+            return Ok(());
+        }
+        group.checkpoint().await.map_err(|error| {
+            Failure::new(FailureKind::Unavailable, "err-varve-storage", error.to_string())
+        })
+    }
+
+    /// Whether this node does what is to be done once in the cluster.
+    ///
+    /// # Errors
+    /// When a majority of the nodes does not answer, so that another one may do it.
+    pub async fn ensure_leads(&self) -> Result<bool, Failure> {
+        let group = &self.meta().group;
+        if !group.leads() {
+            return Ok(false);
+        }
+        group.ensure_linearizable().await.map(|()| true).map_err(|error| {
+            Failure::new(FailureKind::Unavailable, "err-varve-no-leader", error.to_string())
+        })
+    }
+
+    /// Has the cluster use the archive's new place, which has everything. `version` is that of the archive since the copy
+    /// began. Returns `false` if somebody wants another place since.
+    ///
+    /// # Errors
+    /// When the meta group has no leader. It may have happened all the same.
+    pub async fn switch_archive(&self, version: u64) -> Result<bool, Failure> {
+        let reply = admin::propose(self.meta(), &MetaCommand::SwitchArchive { version }).await?;
+        Ok(reply == MetaReply::Changed)
+    }
+
+    /// Has the cluster do without the archive, which has nothing. `version` is that of the archive when this was seen.
+    ///
+    /// # Errors
+    /// When the meta group has no leader.
+    pub async fn give_up_archive(&self, version: u64) -> Result<(), Failure> {
+        admin::propose(self.meta(), &MetaCommand::GiveUpArchive { version }).await.map(drop)
+    }
+
+    /// Has the cluster bring its archive to `url`, or leave it where it is. Returns whether that is any news.
+    ///
+    /// # Errors
+    /// When the URL names no store, there is no archive, or the meta group has no leader.
+    pub(crate) async fn move_archive(&self, url: Option<String>) -> Result<bool, Failure> {
+        url.as_deref().map_or(Ok(()), check_url)?;
+        let archive = self.topology.current().archive.clone();
+        let refused =
+            |text| Err(Failure::new(FailureKind::Invalid, "err-varve-order-refused", text));
+        match (&archive.location, &url) {
+            (None, _) => refused(
+                "the cluster has no archive that could move; start its nodes with --archive.url",
+            ),
+            (Some(ArchiveLocation::Url(now)), Some(url)) if is_same_place(now, url) => Ok(false),
+            _ => {
+                let command = MetaCommand::MoveArchive { url };
+                Ok(admin::propose(self.meta(), &command).await? == MetaReply::Changed)
+            }
+        }
+    }
+
+    /// Tells people how far the move is that this node does; `None` if it does none.
+    pub fn set_move_progress(&self, progress: Option<MoveProgress>) {
+        *self.meta().archive_move.0.lock() = progress;
+    }
+}

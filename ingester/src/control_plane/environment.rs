@@ -1,0 +1,64 @@
+//! What this node's Raft groups ask it: where other nodes are, who has left, and what there is room for.
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use cluster::{Leader, TopologyWatch};
+use consensus::{Environment, GroupId};
+use model::PartitionId;
+
+use crate::control_plane::meta::Meta;
+use crate::data_path::gate::Gate;
+use crate::metrics::MessageMetrics;
+
+/// Answers by what the node knows.
+#[derive(Debug)]
+pub(crate) struct NodeEnvironment {
+    topology: TopologyWatch,
+    gate: Gate,
+    metrics: MessageMetrics,
+    /// Lists the replicas of the cluster, once it runs.
+    meta: OnceLock<Weak<Meta>>,
+}
+
+impl NodeEnvironment {
+    /// Nobody is known to have left yet.
+    pub(crate) fn new(topology: TopologyWatch, gate: Gate, metrics: MessageMetrics) -> Self {
+        Self { topology, gate, metrics, meta: OnceLock::new() }
+    }
+
+    /// Asks `meta` who has left from now on, for as long as it is there.
+    pub(crate) fn set_meta(&self, meta: &Arc<Meta>) {
+        self.meta.set(Arc::downgrade(meta)).ok();
+    }
+}
+
+impl Environment for NodeEnvironment {
+    fn address(&self, node: u64) -> Option<String> {
+        self.topology.current().nodes.get(&node).map(|location| location.address.clone())
+    }
+
+    fn has_left(&self, replica: GroupId) -> bool {
+        let meta = self.meta.get().and_then(Weak::upgrade);
+        meta.is_some_and(|meta| meta.has_left(replica))
+    }
+
+    fn has_room(&self, bytes: usize) -> bool {
+        self.gate.has_room(bytes)
+    }
+
+    fn has_snapshot_room(&self) -> bool {
+        !self.gate.is_disk_full()
+    }
+
+    fn leader_elected(&self, group: GroupId, node: u64, term: u64) {
+        if group.partition != GroupId::META_PARTITION {
+            let partition = PartitionId(group.partition);
+            self.topology
+                .update(|topology| topology.learn_leader(partition, Leader { node, term }));
+        }
+    }
+
+    fn message_refused(&self, reason: &'static str) {
+        self.metrics.refused(reason);
+    }
+}

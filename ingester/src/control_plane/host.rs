@@ -1,0 +1,262 @@
+//! The replicas of this node: kept by requests' side and by the log's side together, opened and deleted as
+//! the table says. [`repair`] is what happens when one of them fails, and [`revival`] when that of the meta group does.
+
+mod closing;
+mod openings;
+mod repair;
+mod revival;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chassis::{Context, Readiness};
+use cluster::RoutingTableWatch;
+use consensus::{ElectionTimeout, Group, GroupError, GroupId, Storage};
+use futures::future::join_all;
+use head::Head;
+use head::command::encode_limits;
+use model::PartitionId;
+use model::storage::StorageError;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use crate::config::Config;
+use crate::control_plane::cluster_archive::ArchiveUse;
+use crate::control_plane::meta::access::MetaAccess;
+use crate::control_plane::meta::table::Table;
+use crate::control_plane::opening::Opener;
+use crate::control_plane::quarantine::Quarantine;
+use crate::data_path::append::{Appender, AppenderParts};
+use crate::data_path::gate::Gate;
+use crate::data_path::hand_over::status::HandOverStatus;
+use crate::data_path::partitions::{LocalPartition, LocalPartitions};
+use crate::data_path::retention::RetentionLimits;
+use crate::metrics::RepairMetrics;
+use crate::planted::{self, Bug};
+use crate::role::Error;
+use closing::Closing;
+use openings::Openings;
+use revival::Revival;
+
+/// How long a look waits for the replicas that it opens; whoever has much to read is taken in by a later one.
+const OPENING_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Keeps the replicas of a node.
+#[derive(Debug)]
+pub(crate) struct Host {
+    pub(crate) opener: Opener,
+    partitions: LocalPartitions,
+    routes: RoutingTableWatch,
+    gate: Gate,
+    config: Config,
+    context: Context,
+    openings: Openings,
+    pub(crate) closing: Closing,
+    quarantine: Quarantine,
+    revival: Revival,
+    /// Replicas that were made anew.
+    pub(crate) metrics: RepairMetrics,
+    /// What has left for the archive.
+    pub(crate) hand_over: HandOverStatus,
+}
+
+impl Host {
+    /// Has no replicas yet.
+    pub(crate) fn new(
+        opener: Opener,
+        routes: RoutingTableWatch,
+        gate: Gate,
+        config: &Config,
+        context: &Context,
+        progress: Readiness,
+    ) -> Self {
+        let partitions = LocalPartitions::default();
+        let archive = ArchiveUse::new(config, opener.topology.clone());
+        let late_ms = config.archive_late_ms();
+        let mut registry = context.metrics.lock();
+        Self {
+            opener,
+            hand_over: HandOverStatus::register(&mut registry, partitions.view(), archive, late_ms),
+            metrics: RepairMetrics::register(&mut registry),
+            partitions,
+            routes,
+            gate,
+            config: config.clone(),
+            context: context.clone(),
+            openings: Openings::default(),
+            closing: Closing::default(),
+            quarantine: Quarantine::default(),
+            revival: Revival::new(progress),
+        }
+    }
+
+    /// This node.
+    pub(crate) const fn node(&self) -> u64 {
+        self.opener.raft.id()
+    }
+
+    /// What its replicas are kept in.
+    pub(crate) const fn storage(&self) -> &Storage {
+        self.opener.raft.storage()
+    }
+
+    /// What it was started with.
+    pub(crate) const fn config(&self) -> &Config {
+        &self.config
+    }
+
+    /// Its clock, metrics and tasks.
+    pub(crate) const fn context(&self) -> &Context {
+        &self.context
+    }
+
+    /// The election timeout that its replicas need now.
+    pub(crate) fn election_timeout(&self) -> ElectionTimeout {
+        self.opener.raft.election_timeout()
+    }
+
+    /// What refuses writes when disk or memory run short.
+    pub(crate) const fn gate(&self) -> &Gate {
+        &self.gate
+    }
+
+    /// Those that are here.
+    pub(crate) const fn partitions(&self) -> &LocalPartitions {
+        &self.partitions
+    }
+
+    /// Has requests find a group that was opened.
+    pub(crate) fn publish(&self, id: PartitionId, group: Arc<Group<Head>>) {
+        let parts = AppenderParts {
+            partition: id,
+            group: Arc::clone(&group),
+            partitions: self.partitions.view(),
+            routes: self.routes.clone(),
+            gate: self.gate.clone(),
+            clock: Arc::clone(&self.context.clock),
+            timeout: Duration::from_millis(self.config.write_timeout_ms),
+            limits: self.config.limits(),
+            retention: RetentionLimits::of(&self.config),
+            queue_bytes_max: usize::try_from(self.config.queue_bytes_max).unwrap_or(usize::MAX),
+        };
+        let appender = Appender::start(parts, &self.context.tasks);
+        self.partitions.insert(&LocalPartition { id, group, appender });
+    }
+
+    /// Tells each partition that is led here its share of the exemplars, through its log: apply must not
+    /// ask a node for its settings.
+    ///
+    /// # Errors
+    /// When one cannot be told; all others have been.
+    pub(crate) async fn limit_exemplars(&self, table: &Table) -> Result<(), GroupError> {
+        let count = u32::try_from(table.partitions.len()).unwrap_or(u32::MAX).max(1);
+        let share = self.config.exemplars_max.div_ceil(count);
+        let told = self.partitions.all().into_iter().map(|local| async move {
+            let known = local.group.machine().exemplars_max();
+            if known != share && local.group.leads() {
+                local.group.execute(encode_limits(share).into()).await?;
+            }
+            Ok::<(), GroupError>(())
+        });
+        join_all(told).await.into_iter().collect()
+    }
+
+    /// Opens what the table puts here, and deletes what it does not know any more.
+    pub(crate) async fn follow(&self, table: &Table, meta: &MetaAccess) {
+        self.revive_meta(meta);
+        self.take_opened(table);
+        self.close_failed(table, meta).await;
+        if let Err(error) = self.delete_removed_replicas(table, meta).await {
+            warn!(%error, "replicas that have left are not deleted yet");
+        }
+        let mut is_opening = false;
+        for partition in &table.partitions {
+            let Some(replica) = partition.replica_on(self.node()) else { continue };
+            if self.partitions.get(partition.id).is_some() || self.openings.has(partition.id) {
+                continue;
+            }
+            let id = GroupId { partition: partition.id.0, replica };
+            if let Some(plan) = self.quarantine.repair_plan(id) {
+                self.replace(partition, id, plan, meta).await;
+                continue;
+            }
+            if !self.closing.may_open(replica) || !self.quarantine.may_open(id, Instant::now()) {
+                continue;
+            }
+            let (opener, partition, meta) = (self.opener.clone(), partition.clone(), meta.clone());
+            let open = async move { opener.open_partition(&partition, &meta).await };
+            self.openings.begin(id, open, &self.context.tasks);
+            is_opening = true;
+        }
+        if is_opening {
+            self.await_openings(table).await;
+        }
+    }
+
+    /// Waits a moment for replicas that are being opened, and has requests find them.
+    pub(crate) async fn await_openings(&self, table: &Table) {
+        self.openings.wait(OPENING_TIMEOUT).await;
+        self.take_opened(table);
+    }
+
+    fn take_opened(&self, table: &Table) {
+        for (id, opened) in self.openings.take_ended() {
+            match opened {
+                Ok(group) => {
+                    info!(group = %id, "a replica waits for its leader");
+                    self.publish(PartitionId(id.partition), group);
+                }
+                Err(error) => self.refused(table, id, &error),
+            }
+        }
+    }
+
+    /// Deletes the replicas that the table has let go. First the table itself has to be on disk: by an older
+    /// one a restart would make them anew, empty, and they would vote as if they had never promised anything.
+    async fn delete_removed_replicas(&self, table: &Table, meta: &MetaAccess) -> Result<(), Error> {
+        let removed_replicas = self.removed_replicas(table)?;
+        let is_stored = || {
+            meta.group.machine().stored_epoch() >= table.epoch || planted::has(Bug::DeletesByMemory)
+        };
+        if !removed_replicas.is_empty() && !is_stored() {
+            meta.group.checkpoint().await?;
+        }
+        // A checkpoint that was under way already may have the table before: the next look takes another one.
+        for id in removed_replicas.into_iter().filter(|_| is_stored()) {
+            if let Err(error) = self.leave(id).await {
+                warn!(group = %id, %error, "a replica that has left is not deleted yet");
+            }
+        }
+        Ok(())
+    }
+
+    /// Replicas of this node that the table has let go.
+    fn removed_replicas(&self, table: &Table) -> Result<Vec<GroupId>, StorageError> {
+        let mut groups = self.storage().log().groups()?;
+        groups.retain(|id| {
+            id.partition != GroupId::META_PARTITION
+                && table.has_left(*id)
+                && !self.openings.has_replica(id.replica)
+        });
+        Ok(groups)
+    }
+
+    async fn leave(&self, id: GroupId) -> Result<(), Error> {
+        // Its partition may not be the one of its group: see `crate::control_plane::split`.
+        if let Some(local) = self.partitions.all().into_iter().find(|local| local.group.id() == id)
+        {
+            self.close_replica(&local).await;
+        }
+        if !self.closing.may_delete(id.replica) {
+            // A later look finds it again.
+            return Ok(());
+        }
+        self.opener.raft.delete(id).await?;
+        self.quarantine.forget(id);
+        info!(group = %id, "a replica that has left is deleted");
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests;

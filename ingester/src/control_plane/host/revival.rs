@@ -1,0 +1,83 @@
+//! What a node does when its replica of the meta group stops by itself, or needs another election timeout: it restarts
+//! it.
+//!
+//! Without it the node would follow the table that it knew last until somebody restarts it. It goes on serving by that
+//! one meanwhile. What stops the replica each time may stop all others, too, such as an entry that makes it panic: so
+//! the node never ends for it, and rests longer after each attempt.
+
+use std::sync::Arc;
+
+use chassis::Readiness;
+use futures::future::select;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+use tracing::{error, info};
+
+use super::Host;
+use crate::control_plane::meta::access::MetaAccess;
+use crate::control_plane::quarantine::Backoff;
+use crate::role::Error;
+
+/// What a person is told who asks whether the node is ready.
+const WORRY: &str = "it hears of no changes of the cluster, since its replica of the meta group has stopped; the log \
+                     says why";
+
+/// What is needed for it.
+#[derive(Debug)]
+pub(super) struct Revival {
+    /// Locked while an attempt is under way.
+    rest: Arc<Mutex<Backoff>>,
+    /// Tells people what to see to.
+    progress: Readiness,
+}
+
+impl Revival {
+    /// Nothing has stopped yet.
+    pub(super) fn new(progress: Readiness) -> Self {
+        Self { rest: Arc::default(), progress }
+    }
+}
+
+impl Host {
+    /// Has the meta group's replica run again, if it has stopped and it is time for an attempt.
+    pub(super) fn revive_meta(&self, meta: &MetaAccess) {
+        let failure = meta.group.failure();
+        self.metrics.set_meta_stopped(failure.is_some());
+        self.revival.progress.worry(failure.as_ref().map(|_| WORRY.to_owned()));
+        let now_ms = Some(meta.clock.common_ms());
+        if failure.is_none() && !meta.group.should_restart_for(self.election_timeout(), now_ms) {
+            return;
+        }
+        let Ok(mut rest) = Arc::clone(&self.revival.rest).try_lock_owned() else { return };
+        if !rest.may_try(Instant::now()) {
+            return;
+        }
+        match &failure {
+            Some(reason) => {
+                error!(reason, "the replica of the meta group has stopped; it is to run again");
+            }
+            None => info!("restarting the replica of the meta group with another election timeout"),
+        }
+        let (opener, group) = (self.opener.clone(), Arc::clone(&meta.group));
+        let reviving = async move {
+            let revived = match failure {
+                Some(_) => opener.restart_meta(&group).await,
+                None => opener.raft.restart(&group).await.map_err(Error::from),
+            };
+            match revived {
+                Ok(()) => info!("the replica of the meta group runs again"),
+                Err(error) => error!(%error, "the replica of the meta group does not run"),
+            }
+            drop(rest);
+        };
+        let stopping = self.context.tasks.stopping();
+        self.context.tasks.spawn("revive", async move {
+            select(std::pin::pin!(reviving), std::pin::pin!(stopping)).await;
+        });
+    }
+
+    /// Waits for an attempt that is under way.
+    pub(crate) async fn await_revival(&self) {
+        drop(self.revival.rest.lock().await);
+    }
+}

@@ -1,0 +1,96 @@
+//! Feature levels: what nodes of different versions may send each other.
+//!
+//! | level | since then nodes know |
+//! |---|---|
+//! | 1 | everything that is older than levels; a node that tells none has this one |
+//! | 2 | splits: `Raise`, `Split`, `AssignSlots` in the meta group's log, the commands of a split in those of partitions |
+//! | 3 | misplaced series: frames of what another partition has had until now, and `release`, in the logs of partitions |
+//! | 4 | the archive: `close`, `receipt`, `keep window` in the logs of partitions; where it is, in the meta group's table |
+//! | 5 | scraping: what is enabled, and which gateways scrape, in the meta group's table |
+//! | 6 | records: `write records` in the log of partition 0, by which rulers keep the state of alerts |
+//! | 7 | forwarding: `forwarded` in the logs of partitions |
+//! | 8 | HA pairs: which replica of each is elected, in the meta group's table |
+//! | 9 | eviction: `seal pages` in the logs of partitions |
+//!
+//! Nodes are upgraded one after the other. A replica that does not know a command skips it, and has another state
+//! than the others from then on. So whatever needs a level is refused until every node has it. Each tells its own
+//! when it joins, and whenever it is asked what it has ([`crate::control_plane::overview`]).
+//!
+//! Before something of a level is used for the first time, `MetaCommand::Raise` writes the level into the meta
+//! group's table, where it only rises. From then on no older node is taken in, and none can read the table. The
+//! levels of single nodes are not there: replicas of the first level would lack them, also after their upgrade.
+//!
+//! Whoever adds a command to a log, or something to a record that other nodes read, adds a level here.
+
+use consensus::GroupError;
+use model::Failure;
+use model::codec::{CodecError, FieldReader};
+
+use crate::control_plane::admin;
+use crate::role::Ingester;
+
+/// Everything that is older than levels.
+pub(crate) const FIRST: u32 = 1;
+/// Partitions can be split.
+pub(crate) const SPLITS: u32 = 2;
+/// Series can move from one partition to another.
+pub(crate) const MISPLACED: u32 = 3;
+/// Samples can leave for the archive.
+pub(crate) const ARCHIVE: u32 = 4;
+/// Gateways can share targets.
+pub(crate) const SCRAPING: u32 = 5;
+/// Rulers can keep records.
+pub(crate) const RECORDS: u32 = 6;
+/// Samples can be forwarded to remote storages.
+pub(crate) const FORWARDING: u32 = 7;
+/// Of senders that scrape the same targets, one can be elected.
+pub(crate) const HA_PAIRS: u32 = 8;
+/// Series that have ended can be sealed early, to leave memory.
+pub(crate) const EVICTION: u32 = 9;
+/// What this version knows.
+pub(crate) const NEWEST: u32 = EVICTION;
+
+/// A node has no place in its cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the cluster has feature level {cluster} and the node has {node}, so it would not know what the others write; \
+     run the version of Varve that they run"
+)]
+pub(crate) struct TooOld {
+    /// The node's level.
+    pub(crate) node: u32,
+    /// The level that the cluster has used.
+    pub(crate) cluster: u32,
+}
+
+/// What belongs to a level cannot be used yet.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotRaised {
+    /// Some node may not know it, or the meta group has no leader.
+    #[error(transparent)]
+    Refused(#[from] Failure),
+    /// The level is not on disk yet.
+    #[error(transparent)]
+    Group(#[from] GroupError),
+}
+
+/// The level at the end of a record, where versions that are older than levels wrote none.
+pub(crate) fn take(fields: &mut FieldReader<'_>) -> Result<u32, CodecError> {
+    if fields.0.is_empty() { Ok(FIRST) } else { fields.u32() }
+}
+
+/// Has the cluster use `level` from now on, once all nodes have it, and puts it on this node's disk, so that no older
+/// version opens what is written next.
+///
+/// # Errors
+/// When some node may not know it, or that cannot be stored.
+pub(crate) async fn begin(level: u32, ingester: &Ingester) -> Result<(), NotRaised> {
+    let group = &ingester.meta().group;
+    if group.machine().table().level < level {
+        admin::raise(level, &ingester.overview().await, ingester.meta()).await?;
+    }
+    if group.machine().stored_epoch() < group.machine().table().epoch {
+        group.checkpoint().await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,324 @@
+//! From two stores to running groups: identity, the meta group, then every partition.
+//!
+//! Partitions are checked, restored and replayed beside each other. A replica that fails its check
+//! keeps the node from starting: what to give up is a person's decision (`varve recover`). Only if other nodes
+//! have everything that it had does the node start without it, and get it anew ([`crate::control_plane::quarantine`]).
+
+mod cut;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use chassis::blocking;
+use chassis::grpc::Dialer;
+use chassis::readiness::Replay;
+use chassis::{Context, Readiness};
+use cluster::{Topology, TopologyWatch};
+use consensus::storage::log::Mark;
+use consensus::{FIRST_NODE, Group, GroupId, Members, NodeIdentity, RaftNode, Storage, repair};
+use head::Head;
+use model::PartitionId;
+use model::storage::StorageError;
+use tracing::{error, info};
+
+use crate::config::Config;
+use crate::control_plane::clock::OwnClock;
+use crate::control_plane::cluster_archive::MoveStatus;
+use crate::control_plane::environment::NodeEnvironment;
+use crate::control_plane::level;
+use crate::control_plane::membership::ClusterMembership;
+use crate::control_plane::meta::access::MetaAccess;
+use crate::control_plane::meta::table::{META_REPLICA, Partition, Table};
+use crate::control_plane::meta::{Meta, MetaCommand};
+use crate::control_plane::quarantine::{RepairPlan, repair_plan};
+use crate::coordination::ha_pairs::HeardHaPairs;
+use crate::coordination::records::EnlistedRulers;
+use crate::coordination::scrapers::EnlistedGateways;
+use crate::data_path::forwarding::progress::ForwardingProgress;
+use crate::data_path::gate::Gate;
+use crate::metrics::MessageMetrics;
+use crate::planted::{self, Bug};
+use crate::role::Error;
+
+/// The fewest partitions of a new cluster, so that its writes can use more cores than it has today.
+const PARTITIONS_MIN: u32 = 4;
+
+/// A node's storage and groups, running.
+#[derive(Debug)]
+pub(crate) struct Opened {
+    /// Opens and closes replicas.
+    pub(crate) opener: Opener,
+    /// The meta group.
+    pub(crate) meta: MetaAccess,
+    /// The partitions that have a replica here, in order of id.
+    pub(crate) partitions: Vec<(PartitionId, Arc<Group<Head>>)>,
+    /// The other nodes, if there are to be any.
+    pub(crate) membership: Option<Arc<ClusterMembership>>,
+}
+
+/// What groups are opened with.
+#[derive(Debug, Clone)]
+pub(crate) struct Opener {
+    /// This node's replicas.
+    pub(crate) raft: RaftNode,
+    /// Where nodes and partitions are.
+    pub(crate) topology: TopologyWatch,
+}
+
+/// Opens everything that `storage` has. A node without a cluster waits here until it has one. Others send it only what
+/// `gate` has room for.
+///
+/// # Errors
+/// When something cannot be read, or something acknowledged is missing.
+pub(crate) async fn open(
+    config: &Config,
+    context: &Context,
+    storage: Storage,
+    gate: &Gate,
+    progress: &Readiness,
+) -> Result<Opened, Error> {
+    let metrics = MessageMetrics::register(&mut context.metrics.lock());
+    let known = storage.identity()?;
+    let listening = ClusterMembership::listen(&config.cluster, known, context, &metrics);
+    let membership = listening.await?.map(Arc::new);
+    let identity = match (known, &membership) {
+        (Some(identity), _) => identity,
+        (None, Some(membership)) => membership.form(&storage, progress).await?,
+        (None, None) => {
+            let founder = NodeIdentity::founder();
+            storage.bootstrap(founder).await?;
+            founder
+        }
+    };
+    let dialer = membership.as_ref().map(|membership| membership.dialer.clone());
+    let dialer = dialer.unwrap_or_else(|| Dialer::new(context.tasks.clone(), None));
+    let cluster = *identity.cluster.as_bytes();
+    let topology = TopologyWatch::new(Topology { cluster, ..Topology::default() });
+    let environment = NodeEnvironment::new(topology.clone(), gate.clone(), metrics);
+    let environment = Arc::new(environment);
+    let known_to_raft = Arc::<NodeEnvironment>::clone(&environment);
+    let raft = RaftNode::new(identity, storage, known_to_raft, dialer);
+    let opener = Opener { raft, topology };
+    if let Some(membership) = &membership {
+        membership.service.set_identity(identity);
+        membership.serve(opener.raft.service());
+    }
+    progress.starting("opening the meta group", 0, 0);
+    let group = opener.open_meta(config, identity).await?;
+    environment.set_meta(group.machine());
+    if let Some(membership) = &membership {
+        membership.exchange_addresses(&group, &opener.topology, context, progress).await?;
+    }
+    let clock = OwnClock::new(Arc::clone(&context.clock));
+    let transport = opener.raft.transport().clone();
+    let meta = MetaAccess {
+        group,
+        transport,
+        clock,
+        archive_move: MoveStatus::default(),
+        gateways: EnlistedGateways::default(),
+        rulers: EnlistedRulers::default(),
+        forwarding: ForwardingProgress::default(),
+        ha_pairs: HeardHaPairs::default(),
+    };
+    let partitions = match opener.open_partitions(&meta, progress).await {
+        Ok(partitions) => partitions,
+        Err(error) => {
+            meta.group.stop().await;
+            return Err(error);
+        }
+    };
+    info!(
+        cluster = %identity.cluster,
+        node = identity.node,
+        partitions = partitions.len(),
+        "the ingester is open"
+    );
+    Ok(Opened { opener, meta, partitions, membership })
+}
+
+impl Opener {
+    async fn open_meta(
+        &self,
+        config: &Config,
+        identity: NodeIdentity,
+    ) -> Result<Arc<Group<Meta>>, Error> {
+        let is_meta =
+            |group: &GroupId| group.partition == GroupId::META_PARTITION && *group != GroupId::NODE;
+        let founders = GroupId { partition: GroupId::META_PARTITION, replica: META_REPLICA };
+        let id = self.raft.storage().log().groups()?.into_iter().find(is_meta).unwrap_or(founders);
+        let topology = self.topology.clone();
+        let restore = |stid, state| Meta::restore(stid, state, topology).map_err(Error::from);
+        let group = self.raft.open(id, identity.node == FIRST_NODE, restore).await?;
+        if group.may_read() && group.machine().table().partitions.is_empty() {
+            let command = MetaCommand::Bootstrap {
+                cluster: *identity.cluster.as_bytes(),
+                placement: vec![vec![identity.node]; partition_count(config) as usize],
+                level: level::NEWEST,
+            };
+            group.execute(command.encode()).await?;
+        }
+        let cluster = group.machine().table().cluster;
+        if cluster != [0; 16] && cluster != *identity.cluster.as_bytes() {
+            return Err(Error::OtherCluster {
+                node: identity.cluster,
+                meta: uuid::Uuid::from_bytes(cluster),
+            });
+        }
+        Ok(group)
+    }
+
+    /// Has the node's replica of the meta group run again, which has stopped by itself.
+    ///
+    /// # Errors
+    /// When it is damaged, or cannot go on from what it has in memory.
+    pub(crate) async fn restart_meta(&self, group: &Group<Meta>) -> Result<(), Error> {
+        let health = self.raft.inspect(group.id()).await?;
+        if health.damage.is_some() {
+            return Err(Error::Damaged { what: health.to_string() });
+        }
+        Ok(self.raft.restart(group).await?)
+    }
+
+    async fn open_partitions(
+        &self,
+        meta: &MetaAccess,
+        progress: &Readiness,
+    ) -> Result<Vec<(PartitionId, Arc<Group<Head>>)>, Error> {
+        let table = meta.group.machine().table();
+        let node = self.raft.id();
+        let here = table.partitions.iter().filter(|known| known.replica_on(node).is_some());
+        let here: Vec<&Partition> = here.collect();
+        let total = here.len() as u64;
+        progress.replaying(Replay { done: 0, total });
+        let done = AtomicU64::new(0);
+        let open_one = async |partition: &Partition| {
+            let group = match self.open_partition(partition, meta).await {
+                Err(damage) if self.can_do_without(&table, partition, &damage) => None,
+                opened => Some(opened?),
+            };
+            let done = done.fetch_add(1, Ordering::Relaxed) + 1;
+            progress.replaying(Replay { done, total });
+            Ok::<_, Error>(group.map(|group| (partition.id, group)))
+        };
+        let mut opened = futures::future::join_all(here.into_iter().map(open_one)).await;
+        if opened.iter().all(Result::is_ok)
+            && let Err(error) = self.end_bootstrap(meta).await
+        {
+            opened.push(Err(error));
+        }
+        if opened.iter().any(Result::is_err) {
+            // The others would go on leading, and hold the folder against `varve recover`.
+            for (_, group) in opened.iter().flatten().flatten() {
+                group.stop().await;
+            }
+        }
+        opened.into_iter().filter_map(Result::transpose).collect()
+    }
+
+    /// Whether the node starts although its replica of `partition` is damaged: other nodes have what it had,
+    /// and the reconciler sees to a new one.
+    fn can_do_without(&self, table: &Table, partition: &Partition, damage: &Error) -> bool {
+        let Error::Damaged { what } = damage else { return false };
+        let Some(replica) = partition.replica_on(self.raft.id()) else { return false };
+        let id = GroupId { partition: partition.id.0, replica };
+        let may_go =
+            repair_plan(table, partition, id, &self.last_known_members(id)) == RepairPlan::Replace;
+        if may_go {
+            error!(group = %id, what, "a replica is damaged; the node starts without it");
+        }
+        may_go
+    }
+
+    /// The members of a replica's group, by the newest word that it has of them.
+    pub(crate) fn last_known_members(&self, id: GroupId) -> Members {
+        let storage = self.raft.storage();
+        repair::last_known_members(storage.log(), &**storage.state(), id)
+    }
+
+    /// Opens the replica of `partition` that belongs on this node.
+    ///
+    /// # Errors
+    /// When it is damaged, or there is none.
+    pub(crate) async fn open_partition(
+        &self,
+        partition: &Partition,
+        meta: &MetaAccess,
+    ) -> Result<Arc<Group<Head>>, Error> {
+        let Partition { id: partition_id, .. } = *partition;
+        let replica = partition.replica_on(self.raft.id()).ok_or(StorageError::Closed)?;
+        let id = GroupId { partition: partition_id.0, replica };
+        let log = self.raft.storage().log();
+        if let Some(origin) = meta.group.machine().copied_by(partition_id)
+            && log.mark(id, Mark::Replica)?.is_none()
+        {
+            return self.open_copy(id, origin).await;
+        }
+        let is_founder =
+            self.may_bootstrap(partition, id, meta)? || planted::has(Bug::EveryoneFounds);
+        let restore =
+            move |stid, state| Head::restore(partition_id, stid, state).map_err(Error::from);
+        let is_cut = log.mark(id, Mark::Cut)?.is_some();
+        if is_cut {
+            self.delete_behind_cut(id).await?;
+        }
+        let group = self.raft.open(id, is_founder, restore).await?;
+        if is_cut {
+            self.end_cut(id, meta).await?;
+        }
+        Ok(group)
+    }
+
+    /// Whether the replica begins its partition if it has nothing on disk. With other replicas about it waits for
+    /// what they have.
+    ///
+    /// # Errors
+    /// When it should have something: nobody else does.
+    fn may_bootstrap(
+        &self,
+        partition: &Partition,
+        id: GroupId,
+        meta: &MetaAccess,
+    ) -> Result<bool, Error> {
+        let is_alone = partition.all_replicas().count() == 1;
+        let storage = self.raft.storage();
+        let has = |mark| Ok::<_, StorageError>(storage.log().mark(id, mark)?.is_some());
+        // One that `varve recover` has emptied begins anew.
+        if !is_alone || storage.may_bootstrap()? || has(Mark::Cut)? {
+            return Ok(is_alone);
+        }
+        // Only the newest table tells that there are no others.
+        if meta.group.may_read() && !has(Mark::Replica)? {
+            let what = format!("{id} is gone, and it was the only one");
+            return Err(Error::Damaged { what });
+        }
+        Ok(false)
+    }
+
+    /// Everything that the node was to found is there. The table comes to disk first: by it `varve recover` sees
+    /// what is gone.
+    async fn end_bootstrap(&self, meta: &MetaAccess) -> Result<(), Error> {
+        let storage = self.raft.storage();
+        if storage.may_bootstrap()? {
+            meta.group.checkpoint().await?;
+            storage.end_bootstrap().await?;
+        }
+        Ok(())
+    }
+}
+
+fn partition_count(config: &Config) -> u32 {
+    if config.partitions > 0 {
+        return config.partitions;
+    }
+    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let nodes = config.cluster.peers.len().max(1);
+    let cores = u32::try_from(cores * nodes).unwrap_or(u32::MAX).min(1 << 10);
+    (2 * cores).next_power_of_two().max(PARTITIONS_MIN)
+}
+
+pub(crate) async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    blocking::run(work).await.unwrap_or_else(|_| Err(StorageError::Closed.into()))
+}

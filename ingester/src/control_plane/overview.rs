@@ -1,0 +1,486 @@
+//! The cluster at a glance: what it has agreed on, and what each node says of its replicas right now.
+//!
+//! The node that is asked asks all the others. So the picture does not depend on who leads, and shows who
+//! does not answer.
+
+pub(crate) mod archive;
+mod forwarding;
+mod rules;
+mod scraping;
+mod tasks;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use consensus::Transport;
+use futures::future::join_all;
+use model::TimestampMs;
+use model::machine::ReplicaLocation;
+use proto::meta::meta_client::MetaClient;
+use proto::meta::{Digest, ReplicaReport, ReportAnswer, ReportRequest};
+use serde::{Deserialize, Serialize};
+
+use crate::control_plane::clock;
+use crate::control_plane::level;
+use crate::control_plane::meta::access::MetaAccess;
+use crate::control_plane::meta::table::{Duty, Partition, Table};
+use crate::control_plane::placement;
+use crate::data_path::partitions::{ArchiveProgress, LocalPartition};
+
+pub use archive::ArchiveOverview;
+pub use forwarding::ForwardingOverview;
+pub use rules::{RulerOverview, RulesOverview};
+pub use scraping::{GatewayOverview, ScrapingOverview};
+pub use tasks::{Task, Unit};
+
+/// How long a node may take to say what it has; one that takes longer counts as silent.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A cluster as one of its nodes sees it; `GET /api/v1/status/cluster`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overview {
+    /// The cluster's id.
+    pub cluster: String,
+    /// The node that was asked.
+    pub node: u64,
+    /// The feature level that all nodes have: what needs a higher one is refused.
+    #[serde(default = "first_level")]
+    pub level: u32,
+    /// How many replicas a partition should have.
+    pub replication_factor: u16,
+    /// The nodes, ascending by id, without those that have left.
+    pub nodes: Vec<NodeOverview>,
+    /// The partitions, ascending by id.
+    pub partitions: Vec<PartitionOverview>,
+    /// Where old samples are. `None` without an archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchiveOverview>,
+    /// The gateways that have scrape jobs. `None` without any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scraping: Option<ScrapingOverview>,
+    /// The rulers. `None` without any rules.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rules: Option<RulesOverview>,
+    /// The remote storages that samples are forwarded to, by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub forwarding: Vec<ForwardingOverview>,
+}
+
+/// One node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeOverview {
+    /// Its id.
+    pub node: u64,
+    /// Where other nodes reach it; empty for a node that has none.
+    pub address: String,
+    /// What it shares with nodes of the same zone.
+    pub zone: String,
+    /// Its feature level; while it does not answer, the least that it can have.
+    #[serde(default = "first_level")]
+    pub level: u32,
+    /// Whether it answers.
+    pub answers: bool,
+    /// Whether it is giving its replicas away.
+    pub drains: bool,
+    /// How many replicas belong on it.
+    pub replicas: usize,
+    /// How many partitions it leads.
+    pub leads: usize,
+    /// By how many seconds its clock is ahead of most others, or behind if negative. `None` unless that is so much that
+    /// it should lead nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock_ahead_s: Option<i64>,
+}
+
+/// One partition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionOverview {
+    /// Its id.
+    pub partition: u32,
+    /// How many series live in it, by its leader's word.
+    pub series: u64,
+    /// The partition that it is being made from, if it does not have its series to itself yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub made_from: Option<u32>,
+    /// Samples before this instant are closed: they leave for the archive, or have left. `None` without an archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub closed_before_ms: Option<TimestampMs>,
+    /// The end of the newest day that has left for the archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub left_ms: Option<TimestampMs>,
+    /// Where it lives: first the node that should lead it, last those that it is leaving.
+    pub replicas: Vec<ReplicaOverview>,
+}
+
+/// One replica.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaOverview {
+    /// The node that it is on.
+    pub node: u64,
+    /// What it does.
+    pub state: ReplicaState,
+    /// The newest entry of the partition's log that it has applied; `None` while it has none, or is silent.
+    pub applied: Option<u64>,
+    /// How much has come of a checkpoint, while it gets one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copied_percent: Option<u8>,
+    /// Whether it has long been behind although its node answers. Another node gets it, if there is one that can.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_straggler: bool,
+    /// Whether it lacks something that it had acknowledged, or did: it is made anew.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_reverted: bool,
+}
+
+/// What a replica does for its partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ReplicaState {
+    /// It takes the writes, and answers for the partition.
+    Leads,
+    /// It has what the leader has, and votes.
+    Follows,
+    /// It votes, but was away or is slow, and is getting what it lacks.
+    Lags,
+    /// It is getting what the others have.
+    Joins,
+    /// It will be deleted once the others can do without it.
+    Leaves,
+    /// Its node does not answer.
+    Silent,
+}
+
+/// The level of nodes that tell none.
+const fn first_level() -> u32 {
+    level::FIRST
+}
+
+/// What this node says of one of its replicas.
+pub(crate) fn report(local: &LocalPartition) -> ReplicaReport {
+    let replica = local.group.id().replica;
+    let (digest, stats) = (local.group.machine().last_digest(), local.group.machine().stats());
+    let ArchiveProgress { closed_before_ms, left_ms } = ArchiveProgress::of(local);
+    ReplicaReport {
+        partition: local.id.0,
+        replica,
+        leads: local.group.leads(),
+        votes: local.group.is_voter(),
+        applied: local.group.applied_index(),
+        series: stats.series,
+        digest: digest.map(|head::StateDigest { index, hash }| Digest { index, hash }),
+        sealed_bytes: stats.sealed_bytes,
+        arrived_bytes: local.group.received_bytes(),
+        lagging: local.group.lagging(),
+        stragglers: local.group.stragglers(),
+        reverted: local.group.reverted(),
+        closed_before_ms,
+        left_ms,
+    }
+}
+
+impl Overview {
+    /// Asks every node what it has; `node` is this one, and has `here`.
+    pub(crate) async fn gather(meta: &MetaAccess, node: u64, here: &[LocalPartition]) -> Self {
+        let table = meta.group.machine().table();
+        let others: Vec<u64> = table.nodes.iter().map(|other| other.id).collect();
+        let others = others.into_iter().filter(|other| *other != node);
+        let transport = &meta.transport;
+        let answers =
+            others.map(|other| async move { Some((other, ask(transport, other).await?)) });
+        let mut reports: BTreeMap<u64, ReportAnswer> =
+            join_all(answers).await.into_iter().flatten().collect();
+        let replicas = here.iter().map(report).collect();
+        let own = ReportAnswer {
+            replicas,
+            level: level::NEWEST,
+            clock_ahead_ms: meta.clock.ahead_ms(),
+            archive_copy: archive::report(&meta.archive_move),
+            scrapers: meta.gateways.report(),
+            rules: meta.rulers.report(),
+            forwarding: meta.forwarding.report(),
+            ..ReportAnswer::default()
+        };
+        reports.insert(node, own);
+        Self::new(node, &table, &reports)
+    }
+
+    /// What the table and the nodes' reports say together. A node without a report is silent.
+    fn new(node: u64, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> Self {
+        let overview = |known| PartitionOverview::new(known, table, reports);
+        let partitions: Vec<PartitionOverview> = table.partitions.iter().map(overview).collect();
+        let count = |node: u64, counts: &dyn Fn(ReplicaState) -> bool| {
+            let replicas = partitions.iter().flat_map(|partition| &partition.replicas);
+            replicas.filter(|replica| replica.node == node && counts(replica.state)).count()
+        };
+        let overview = |id: u64, address: &str, zone: &str, drains: bool| NodeOverview {
+            node: id,
+            address: address.to_owned(),
+            zone: zone.to_owned(),
+            level: reports.get(&id).map_or(table.level, |told| told.level.max(level::FIRST)),
+            answers: reports.contains_key(&id),
+            drains,
+            replicas: count(id, &|state| state != ReplicaState::Leaves),
+            leads: count(id, &|state| state == ReplicaState::Leads),
+            clock_ahead_s: reports
+                .get(&id)
+                .map(|told| told.clock_ahead_ms)
+                .filter(|ahead_ms| clock::is_wrong(*ahead_ms))
+                .map(|ahead_ms| ahead_ms / 1_000),
+        };
+        let there = table.nodes.iter().filter(|known| known.duty != Duty::Gone);
+        let mut nodes: Vec<NodeOverview> = there
+            .map(|known| {
+                overview(known.id, &known.address, &known.zone, known.duty == Duty::Drains)
+            })
+            .collect();
+        // A node that never had others is not on the list.
+        if table.nodes.is_empty() {
+            nodes.push(overview(node, "", "", false));
+        }
+        let cluster = uuid::Uuid::from_bytes(table.cluster).to_string();
+        let level = nodes.iter().map(|node| node.level).min().unwrap_or(table.level);
+        let archive = ArchiveOverview::new(&table.archive, reports);
+        Self {
+            cluster,
+            node,
+            level,
+            replication_factor: table.replication,
+            nodes,
+            partitions,
+            archive,
+            scraping: ScrapingOverview::new(table, reports),
+            rules: RulesOverview::new(table, reports),
+            forwarding: ForwardingOverview::all(reports),
+        }
+    }
+}
+
+impl PartitionOverview {
+    fn new(partition: &Partition, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> Self {
+        let told = partition.all_replicas().filter_map(|replica| reported(replica, reports)?);
+        let leaders: Vec<&ReplicaReport> = told.filter(|report| report.leads).collect();
+        let straggles = |replica| leaders.iter().any(|leader| leader.stragglers.contains(&replica));
+        let lags = |replica| {
+            straggles(replica) || leaders.iter().any(|leader| leader.lagging.contains(&replica))
+        };
+        let bytes = leaders.iter().map(|leader| leader.sealed_bytes).max().unwrap_or_default();
+        let overview = |replica: &ReplicaLocation, is_leaving: bool| {
+            let report = reported(replica, reports);
+            let state = match report {
+                None => ReplicaState::Silent,
+                Some(Some(report)) if report.leads => ReplicaState::Leads,
+                Some(_) if is_leaving => ReplicaState::Leaves,
+                Some(Some(report)) if report.votes && lags(replica.id) => ReplicaState::Lags,
+                Some(Some(report)) if report.votes => ReplicaState::Follows,
+                Some(_) => ReplicaState::Joins,
+            };
+            let applied = report.flatten().and_then(|report| report.applied);
+            // Less than all, until it is installed.
+            let percent = |arrived: u64| {
+                let percent = arrived.saturating_mul(100) / bytes.max(1);
+                u8::try_from(percent).map_or(99, |percent| percent.min(99))
+            };
+            let arrived = report.flatten().and_then(|report| report.arrived_bytes);
+            let copied_percent = arrived.map(percent);
+            ReplicaOverview {
+                node: replica.node,
+                state,
+                applied,
+                copied_percent,
+                is_straggler: straggles(replica.id),
+                has_reverted: leaders.iter().any(|leader| leader.reverted.contains(&replica.id)),
+            }
+        };
+        let lasting = placement::lasting(table, partition);
+        let listed =
+            partition.replicas.iter().map(|replica| overview(replica, !lasting.contains(replica)));
+        let leave = partition.leaving.iter().map(|replica| overview(replica, true));
+        let series = leaders.iter().map(|leader| leader.series).max();
+        let origin = table.splits.get(&partition.id).and_then(|split| split.origin);
+        Self {
+            partition: partition.id.0,
+            series: series.unwrap_or_default(),
+            made_from: origin.map(|origin| origin.partition.0),
+            // Nodes that are older than the archive tell nothing.
+            closed_before_ms: leaders.iter().filter_map(|leader| leader.closed_before_ms).max(),
+            left_ms: leaders.iter().filter_map(|leader| leader.left_ms).max(),
+            replicas: listed.chain(leave).collect(),
+        }
+    }
+
+    /// Whether its replicas are changing.
+    #[must_use]
+    pub fn is_moving(&self) -> bool {
+        let changes = |state| matches!(state, ReplicaState::Joins | ReplicaState::Leaves);
+        self.replicas.iter().any(|replica| changes(replica.state))
+    }
+}
+
+/// What a replica's node says of it: nothing at all if it is silent, `Some(None)` if it does not have it.
+fn reported<'a>(
+    replica: &ReplicaLocation,
+    reports: &'a BTreeMap<u64, ReportAnswer>,
+) -> Option<Option<&'a ReplicaReport>> {
+    let all = &reports.get(&replica.node)?.replicas;
+    Some(all.iter().find(|report| report.replica == replica.id))
+}
+
+/// What a node says of itself; `None` if it does not answer in time.
+pub(crate) async fn ask(transport: &Transport, node: u64) -> Option<ReportAnswer> {
+    let channel = transport.channel(node).ok()?;
+    let request = ReportRequest { cluster: transport.cluster().clone() };
+    let mut client = MetaClient::new(channel);
+    let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.report(request)).await;
+    Some(answer.ok()?.ok()?.into_inner())
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use model::PartitionId;
+
+    use super::*;
+    use crate::control_plane::meta::table::Node;
+
+    fn node(id: u64) -> Node {
+        Node {
+            id,
+            ident: [0; 16],
+            meta_replica: id,
+            duty: if id == 3 { Duty::Drains } else { Duty::Serves },
+            address: format!("n{id}:9095"),
+            zone: String::new(),
+        }
+    }
+
+    /// Three nodes; partition 0 moves from the third to the fourth, which is silent.
+    pub(crate) fn moving() -> Overview {
+        let replica = |partition: u32, node: u64| 10 * (1 + u64::from(partition)) + node;
+        let partition = |id: u32, nodes: &[u64], leaving: &[u64]| {
+            let on = |node: &u64| ReplicaLocation { id: replica(id, *node), node: *node };
+            let (replicas, leaving) =
+                (nodes.iter().map(on).collect(), leaving.iter().map(on).collect());
+            Partition { id: PartitionId(id), generation: 1, replicas, leaving }
+        };
+        let table = Table {
+            level: level::SPLITS,
+            replication: 3,
+            nodes: (1..=4).map(node).collect(),
+            partitions: vec![partition(0, &[1, 2, 4], &[3]), partition(1, &[2, 1, 3], &[])],
+            ..Table::default()
+        };
+        let report = |partition, node: u64, leads| ReplicaReport {
+            partition,
+            replica: replica(partition, node),
+            leads,
+            votes: true,
+            applied: Some(90 + node),
+            series: 7,
+            ..ReplicaReport::default()
+        };
+        let all = |node| vec![report(0, node, node == 1), report(1, node, node == 2)];
+        let answer = |node| ReportAnswer {
+            replicas: all(node),
+            level: level::NEWEST,
+            ..ReportAnswer::default()
+        };
+        let reports = (1..=3).map(|node| (node, answer(node))).collect();
+        Overview::new(1, &table, &reports)
+    }
+
+    #[test]
+    fn a_picture_shows_who_leads_and_what_moves() {
+        use ReplicaState::{Follows, Leads, Leaves, Silent};
+        let overview = moving();
+        let states = |at: usize| {
+            let replicas = overview.partitions[at].replicas.iter();
+            replicas.map(|replica| (replica.node, replica.state)).collect::<Vec<_>>()
+        };
+        assert_eq!(states(0), [(1, Leads), (2, Follows), (4, Silent), (3, Leaves)]);
+        assert_eq!(states(1), [(2, Leads), (1, Follows), (3, Follows)]);
+        let nodes = overview.nodes.iter().map(|node| (node.node, node.replicas, node.leads));
+        assert_eq!(nodes.collect::<Vec<_>>(), [(1, 2, 1), (2, 2, 1), (3, 1, 0), (4, 1, 0)]);
+    }
+
+    #[test]
+    fn a_replica_follows_once_it_lacks_nothing_and_tells_how_much_has_come() {
+        let replicas = (1..=5).map(|node| ReplicaLocation { id: node, node }).collect();
+        let (id, leaving) = (PartitionId(0), Vec::new());
+        let partitions = vec![Partition { id, generation: 1, replicas, leaving }];
+        let nodes = (1..=5).map(|id| Node { duty: Duty::Serves, ..node(id) }).collect();
+        let table = Table { replication: 5, nodes, partitions, ..Table::default() };
+        let report = |replica| ReplicaReport { replica, votes: true, ..ReplicaReport::default() };
+        let all = [
+            ReplicaReport {
+                leads: true,
+                lagging: vec![3, 4],
+                stragglers: vec![5],
+                reverted: vec![2],
+                sealed_bytes: 800,
+                closed_before_ms: Some(7_200_000),
+                left_ms: Some(-86_400_000),
+                ..report(1)
+            },
+            report(2),
+            ReplicaReport { arrived_bytes: Some(200), ..report(3) },
+            ReplicaReport { arrived_bytes: Some(900), votes: false, ..report(4) },
+            report(5),
+        ];
+        let answer = |report: &ReplicaReport| ReportAnswer {
+            replicas: vec![report.clone()],
+            ..ReportAnswer::default()
+        };
+        let reports = all.iter().map(|report| (report.replica, answer(report))).collect();
+        let overview = Overview::new(1, &table, &reports);
+        let PartitionOverview { closed_before_ms, left_ms, .. } = overview.partitions[0];
+        assert_eq!((closed_before_ms, left_ms), (Some(7_200_000), Some(-86_400_000)));
+        let replicas = overview.partitions[0].replicas.iter();
+        let told: Vec<_> = replicas.map(|it| (it.state, it.copied_percent)).collect();
+        let expected = [
+            (ReplicaState::Leads, None),
+            (ReplicaState::Follows, None),
+            (ReplicaState::Lags, Some(25)),
+            (ReplicaState::Joins, Some(99)),
+            (ReplicaState::Lags, None),
+        ];
+        assert_eq!(told, expected);
+        let stragglers = overview.partitions[0].replicas.iter().filter(|it| it.is_straggler);
+        assert_eq!(stragglers.map(|it| it.node).collect::<Vec<_>>(), [5]);
+        let reverted = overview.partitions[0].replicas.iter().filter(|it| it.has_reverted);
+        assert_eq!(reverted.map(|it| it.node).collect::<Vec<_>>(), [2]);
+    }
+
+    #[test]
+    fn a_cluster_is_as_new_as_its_oldest_node() {
+        // The second one is older than levels, the third one is silent.
+        let answer = |level| ReportAnswer { level, ..ReportAnswer::default() };
+        let reports = BTreeMap::from([(1, answer(level::SPLITS)), (2, answer(0))]);
+        let levels = |used: u32, ids: &[u64]| {
+            let nodes = ids.iter().copied().map(node).collect();
+            let table = Table { level: used, nodes, ..Table::default() };
+            let overview = Overview::new(1, &table, &reports);
+            (overview.level, overview.nodes.iter().map(|node| node.level).collect::<Vec<_>>())
+        };
+        assert_eq!(levels(level::FIRST, &[1]), (2, vec![2]));
+        assert_eq!(levels(level::FIRST, &[1, 2]), (1, vec![2, 1]));
+        assert_eq!(levels(level::FIRST, &[1, 3]), (1, vec![2, 1]));
+        assert_eq!(levels(level::SPLITS, &[1, 3]), (2, vec![2, 2]), "no older one is let in");
+    }
+
+    #[test]
+    fn only_a_clock_that_is_wrong_is_shown() {
+        let answer = |clock_ahead_ms| ReportAnswer { clock_ahead_ms, ..ReportAnswer::default() };
+        let reports = BTreeMap::from([(1, answer(-600_000)), (2, answer(2_000))]);
+        let table = Table { nodes: (1..=3).map(node).collect(), ..Table::default() };
+        let overview = Overview::new(1, &table, &reports);
+        let clocks = overview.nodes.iter().map(|node| node.clock_ahead_s);
+        assert_eq!(clocks.collect::<Vec<_>>(), [Some(-600), None, None]);
+    }
+
+    #[test]
+    fn a_node_without_others_is_a_cluster_of_one() {
+        let reports = BTreeMap::from([(1, ReportAnswer::default())]);
+        let overview = Overview::new(1, &Table::default(), &reports);
+        let nodes: Vec<_> = overview.nodes.iter().map(|node| (node.node, node.answers)).collect();
+        assert_eq!(nodes, [(1, true)]);
+    }
+}

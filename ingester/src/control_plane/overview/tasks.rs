@@ -1,0 +1,158 @@
+//! What takes a while in a cluster, and how much of it is left: drains, splits, and copies, of which every move
+//! consists.
+//!
+//! Nobody keeps a list: what goes on follows from the picture. So all nodes tell the same, and nothing is
+//! forgotten when one of them ends.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Overview, PartitionOverview, ReplicaOverview, ReplicaState};
+
+/// Something that takes a while in a cluster; a part of `GET /api/v1/status/tasks`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Task {
+    /// What goes on.
+    pub task: String,
+    /// What is counted.
+    pub unit: Unit,
+    /// How much of it is done, of `total`.
+    pub done: u64,
+    /// How much there is to do.
+    pub total: u64,
+    /// How much is left.
+    pub left: u64,
+}
+
+/// What the progress of a task is counted in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Unit {
+    /// Entries of a partition's log.
+    Entries,
+    /// Partitions.
+    Partitions,
+    /// Bytes.
+    Bytes,
+}
+
+impl Task {
+    pub(super) const fn new(task: String, unit: Unit, done: u64, total: u64) -> Self {
+        Self { task, unit, done, total, left: total.saturating_sub(done) }
+    }
+}
+
+impl Overview {
+    /// All that goes on.
+    #[must_use]
+    pub fn tasks(&self) -> Vec<Task> {
+        let drains = self.nodes.iter().filter(|node| node.drains);
+        let drains = drains.filter_map(|node| self.drain(node.node));
+        let copies = self.partitions.iter().flat_map(|partition| self.copies(partition));
+        drains.chain(copies).chain(self.archive_move()).collect()
+    }
+
+    /// The partitions that a node has still to give away; `None` when it has none.
+    fn drain(&self, node: u64) -> Option<Task> {
+        let is_there = |partition: &&PartitionOverview| {
+            partition.replicas.iter().any(|replica| replica.node == node)
+        };
+        let (left, total) =
+            (self.partitions.iter().filter(is_there).count() as u64, self.partitions.len() as u64);
+        let task = || {
+            let task = format!("node {node} gives its replicas away");
+            Task::new(task, Unit::Partitions, total - left, total)
+        };
+        (left > 0).then(task)
+    }
+
+    /// What is copied of a partition, and what is given up.
+    fn copies(&self, partition: &PartitionOverview) -> Vec<Task> {
+        let id = partition.partition;
+        let origin = self.partitions.iter().find(|of| Some(of.partition) == partition.made_from);
+        let replicas = partition.replicas.iter().chain(origin.iter().flat_map(|of| &of.replicas));
+        let total = replicas.filter_map(|replica| replica.applied).max().unwrap_or_default();
+        let mut tasks = Vec::new();
+        if let Some(origin) = partition.made_from {
+            let task = format!("half of partition {origin} becomes partition {id}");
+            let done = partition.replicas.iter().map(|replica| replica.entries_of(total)).min();
+            tasks.push(Task::new(task, Unit::Entries, done.unwrap_or_default(), total));
+        }
+        for replica in &partition.replicas {
+            let node = replica.node;
+            let copy = |task| Task::new(task, Unit::Entries, replica.entries_of(total), total);
+            let task = match replica.state {
+                ReplicaState::Joins => copy(format!("node {node} gets partition {id}")),
+                ReplicaState::Lags => {
+                    copy(format!("node {node} gets what it lacks of partition {id}"))
+                }
+                ReplicaState::Leaves => {
+                    let task = format!("node {node} gives up partition {id}");
+                    Task::new(task, Unit::Partitions, 0, 1)
+                }
+                ReplicaState::Leads | ReplicaState::Follows | ReplicaState::Silent => continue,
+            };
+            tasks.push(task);
+        }
+        tasks
+    }
+}
+
+impl ReplicaOverview {
+    /// How many of `total` entries it has. Of a checkpoint that is on its way, what has come counts as its share of
+    /// them.
+    fn entries_of(&self, total: u64) -> u64 {
+        let percent = self.copied_percent.map_or(0, u64::from);
+        self.applied.unwrap_or_default().max(total.saturating_mul(percent) / 100)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::control_plane::overview::tests::moving;
+
+    /// Each task with what is done, and what is left of it.
+    fn told(overview: &Overview) -> Vec<(String, u64, u64, Unit)> {
+        let tasks = overview.tasks().into_iter();
+        tasks.map(|Task { task, unit, done, left, .. }| (task, done, left, unit)).collect()
+    }
+
+    fn entries(task: &str, done: u64, left: u64) -> (String, u64, u64, Unit) {
+        (task.to_owned(), done, left, Unit::Entries)
+    }
+
+    fn partitions(task: &str, done: u64, left: u64) -> (String, u64, u64, Unit) {
+        (task.to_owned(), done, left, Unit::Partitions)
+    }
+
+    #[test]
+    fn a_drain_is_told_by_what_it_moves_and_what_it_has_still_to_move() {
+        let mut overview = moving();
+        let gives_up = partitions("node 3 gives up partition 0", 0, 1);
+        let drain = |done, left| partitions("node 3 gives its replicas away", done, left);
+        assert_eq!(told(&overview), [drain(0, 2), gives_up.clone()]);
+        // The fourth node answers, and has got 40 % of 93 entries.
+        let copy = &mut overview.partitions[0].replicas[2];
+        (copy.state, copy.copied_percent) = (ReplicaState::Joins, Some(40));
+        let gets = entries("node 4 gets partition 0", 37, 56);
+        assert_eq!(told(&overview), [drain(0, 2), gets, gives_up]);
+        overview.partitions[0].replicas.truncate(2);
+        assert_eq!(told(&overview), [drain(1, 1)]);
+        overview.partitions[1].replicas.truncate(2);
+        assert!(told(&overview).is_empty());
+    }
+
+    #[test]
+    fn a_split_is_as_far_as_the_last_of_its_replicas() {
+        let mut overview = moving();
+        overview.nodes.clear();
+        overview.partitions[0].replicas.truncate(2);
+        overview.partitions[1].made_from = Some(0);
+        let split = |done, left| entries("half of partition 0 becomes partition 1", done, left);
+        assert_eq!(told(&overview), [split(91, 2)]);
+        let slow = &mut overview.partitions[1].replicas[0];
+        (slow.state, slow.applied) = (ReplicaState::Lags, None);
+        let lacks = entries("node 2 gets what it lacks of partition 1", 0, 93);
+        assert_eq!(told(&overview), [split(0, 93), lacks]);
+    }
+}

@@ -1,0 +1,255 @@
+//! Brings a cluster to where its table says that it should be, step by step.
+//!
+//! ```text
+//!  every node           opens the replicas that the table puts here, deletes those that have left
+//!  a partition's leader takes new replicas in, lets old ones go, hands over to who should lead, parts
+//!                       from what is to be a partition of its own ([`crate::control_plane::split`]), compares what
+//!                       replicas have ([`audit`])
+//!  the meta leader      does the same for the meta group, and plans where partitions should live
+//! ```
+//!
+//! Nobody keeps a list of steps: each look compares what is with what should be and does the next thing
+//! that is missing. So it does not matter where a node stopped, who leads by now, or what was done twice.
+//!
+//! Invariant: a replica is deleted only when the partition's leader has told the table that its group
+//! consists of others.
+
+pub(crate) mod audit;
+mod clock;
+mod disk;
+mod leader_preferences;
+mod leadership;
+mod losses;
+mod meta_group;
+mod partition;
+mod stragglers;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chassis::Tasks;
+use consensus::FIRST_NODE;
+use parking_lot::Mutex;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use crate::control_plane::host::Host;
+use crate::control_plane::membership::ClusterMembership;
+use crate::control_plane::meta::MetaCommand;
+use crate::control_plane::meta::access::MetaAccess;
+use crate::control_plane::meta::table::Table;
+use crate::control_plane::split::steps::{self, SplitWaits};
+
+/// Between two looks while the table does not change.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long writes to a part of a partition may wait for the next look while it is split.
+const SPLIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a partition may take to hear something that can wait. One without a majority does not hear it.
+const LIMITS_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long one step may take; it is taken up again at the next look.
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Looks after one node of a cluster.
+#[derive(Debug)]
+pub(crate) struct Reconciler {
+    host: Arc<Host>,
+    meta: MetaAccess,
+    membership: Arc<ClusterMembership>,
+    /// Where others reach this node, once that is known.
+    address: Option<String>,
+    /// What was last said about this node's flags.
+    objection: Option<String>,
+    /// The cluster's feature level and the addresses of all nodes, as the newest checkpoint of the meta group has
+    /// them.
+    stored: (u32, BTreeSet<(u64, String)>),
+    leadership: leadership::Leadership,
+    waits: SplitWaits,
+    meta_leader: meta_group::MetaLeader,
+}
+
+/// Everything that looks after a node's replicas, for as long as it does.
+#[derive(Debug)]
+pub(crate) struct ReconcilerTasks {
+    stop: CancellationToken,
+    duties: Mutex<Vec<JoinHandle<()>>>,
+}
+
+impl ReconcilerTasks {
+    fn begin(
+        &self,
+        name: &'static str,
+        duty: impl Future<Output = ()> + Send + 'static,
+        tasks: &Tasks,
+    ) {
+        let stopping = self.stop.clone().cancelled_owned();
+        let duty = tasks.spawn(name, async move {
+            futures::future::select(std::pin::pin!(duty), std::pin::pin!(stopping)).await;
+        });
+        self.duties.lock().push(duty);
+    }
+
+    /// Ends it at once, wherever it is. Nobody opens, closes or moves a replica afterwards.
+    pub(crate) async fn end(&self) {
+        self.stop.cancel();
+        let duties = std::mem::take(&mut *self.duties.lock());
+        for duty in duties {
+            // One that has panicked has ended the process.
+            duty.await.ok();
+        }
+    }
+}
+
+impl Reconciler {
+    /// Starts looking after the replicas of `host`.
+    pub(crate) fn start(
+        host: Arc<Host>,
+        meta: MetaAccess,
+        membership: Arc<ClusterMembership>,
+        tasks: &Tasks,
+    ) -> ReconcilerTasks {
+        let reconciler_tasks =
+            ReconcilerTasks { stop: tasks.stop_token(), duties: Mutex::default() };
+        reconciler_tasks.begin("audit", audit::run(Arc::clone(&host), meta.clone()), tasks);
+        reconciler_tasks.begin("disk", disk::watch(Arc::clone(&host), meta.clone()), tasks);
+        reconciler_tasks.begin("clock", clock::watch(Arc::clone(&host), meta.clone()), tasks);
+        let meta_leader = meta_group::MetaLeader::new(membership.config().loss_memory);
+        let reconciler = Self {
+            host,
+            meta,
+            membership,
+            address: None,
+            objection: None,
+            stored: (0, BTreeSet::new()),
+            leadership: leadership::Leadership::default(),
+            waits: SplitWaits::default(),
+            meta_leader,
+        };
+        reconciler_tasks.begin("reconciler", reconciler.run(), tasks);
+        reconciler_tasks
+    }
+
+    async fn run(mut self) {
+        let mut epoch = self.meta.group.machine().epoch();
+        loop {
+            epoch.mark_unchanged();
+            if tokio::time::timeout(STEP_TIMEOUT, self.reconcile()).await.is_err() {
+                warn!("a change of the cluster takes long; it is taken up again");
+            }
+            // The other end lives as long as the meta group.
+            tokio::time::timeout(POLL_INTERVAL, self.news(epoch.changed())).await.ok();
+        }
+    }
+
+    /// Waits until the table changes, or a replica here comes to the entry at which its partition is split.
+    async fn news<T: Send>(&self, change: impl Future<Output = T> + Send) {
+        let mut change = std::pin::pin!(change);
+        loop {
+            let is_splitting = self.meta.group.machine().is_splitting();
+            let pause = if is_splitting { SPLIT_POLL_INTERVAL } else { POLL_INTERVAL };
+            let has_changed = tokio::time::timeout(pause, &mut change).await.is_ok();
+            if has_changed || is_splitting && self.host.is_at_split() {
+                return;
+            }
+        }
+    }
+
+    async fn reconcile(&mut self) {
+        let table = self.meta.group.machine().table();
+        self.introduce(&table).await;
+        self.store(&table).await;
+        self.host.follow(&table, &self.meta).await;
+        self.host.fork_partitions(&table).await;
+        let limited = tokio::time::timeout(LIMITS_TIMEOUT, self.host.limit_exemplars(&table));
+        if !matches!(limited.await, Ok(Ok(()))) {
+            warn!("a partition has not heard how many exemplars it keeps; it is told again");
+        }
+        let replace_after = self.membership.config().replace_after;
+        let (meta, leadership) = (&self.meta, &mut self.leadership);
+        leadership.update(self.host.partitions());
+        for local in self.host.partitions().all() {
+            local.group.watch_followers(replace_after);
+            if local.group.leads() {
+                partition::lead(&local, &table, meta, replace_after, leadership).await;
+                steps::lead(&local, &table, meta, &mut self.waits).await;
+            }
+        }
+        if self.meta.group.leads() {
+            self.meta_leader.lead(&self.meta, &self.host, replace_after).await;
+        } else {
+            self.meta_leader.forget_preferences();
+        }
+    }
+
+    /// Tells the cluster where this node is. Its founder also says how many replicas it keeps.
+    async fn introduce(&mut self, table: &Table) {
+        let config = self.membership.config();
+        if self.address.is_none() {
+            self.address = self.membership.address().await;
+        }
+        let Some(address) = self.address.clone() else { return };
+        let (node, zone) = (self.host.node(), config.zone.clone().unwrap_or_default());
+        let known = table.node(node);
+        if known.is_none() {
+            // The founder is alone until it is on the list. Anybody else who is not has an old table.
+            let replication = config.replication_factor;
+            let founds = self.meta.group.may_read();
+            if !founds || !self.propose(MetaCommand::Replicate { replication }).await {
+                return;
+            }
+        }
+        if known.is_none_or(|known| known.address != address || known.zone != zone) {
+            self.propose(MetaCommand::Locate { node, address, zone }).await;
+        }
+        let objection = objection(config.replication_factor, table);
+        if let Some(text) = objection.as_ref().filter(|_| objection != self.objection) {
+            warn!("{text}");
+        }
+        self.objection = objection;
+    }
+
+    /// The meta group's addresses must be on disk: they are how its replicas find each other again. So must the
+    /// level be: by it a version that is too old finds out when it starts.
+    async fn store(&mut self, table: &Table) {
+        let addresses: BTreeSet<(u64, String)> =
+            table.nodes.iter().map(|node| (node.id, node.address.clone())).collect();
+        let current = (table.level, addresses);
+        if current == self.stored {
+            return;
+        }
+        match self.meta.group.checkpoint().await {
+            Ok(()) => self.stored = current,
+            Err(error) => warn!(%error, "the addresses of the other nodes could not be stored"),
+        }
+    }
+
+    async fn propose(&self, command: MetaCommand) -> bool {
+        match self.meta.execute(&command).await {
+            Ok(reply) => {
+                info!(?command, ?reply, "told the cluster");
+                true
+            }
+            Err(error) => {
+                warn!(?command, %error, "the cluster could not be told");
+                false
+            }
+        }
+    }
+}
+
+/// What there is to say about a flag that the cluster does not follow.
+fn objection(flag: u16, table: &Table) -> Option<String> {
+    let current = table.replication;
+    // Before its founder is on the list, it has not said anything either.
+    let is_founded = table.node(FIRST_NODE).is_some();
+    (is_founded && current != flag).then(|| {
+        format!(
+            "the cluster keeps {current} replicas of each partition; --cluster.replication-factor={flag} of this node \
+             counts only where a cluster is founded: `varve cluster set-replication {flag}` changes it"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests;

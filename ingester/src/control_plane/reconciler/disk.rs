@@ -1,0 +1,180 @@
+//! What a node does while its disk is slow or full, or does not answer at all, or memory is short.
+//!
+//! It gives away what it leads, to nodes that are well, and takes nothing back before it has
+//! been so for a while. Nor does it get new replicas, unless its disk is only slow and nobody else can take them: on
+//! volumes that are slow by nature a cluster is one all the same. When all disks are full, nothing moves. A disk that
+//! does not answer may never do so again, and what waits for it cannot be called back: then the process ends, and the
+//! others go on without it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::{ElectionTimeout, Group, Transport};
+use futures::future::join_all;
+use model::PartitionId;
+use model::machine::Machine;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use crate::control_plane::clock::is_wrong;
+use crate::control_plane::host::Host;
+use crate::control_plane::meta::access::MetaAccess;
+use crate::control_plane::meta::table::Table;
+use crate::control_plane::overview;
+
+/// Between two looks at the disk.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long giving everything away may take; it is taken up again.
+const RELIEF_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a sync may take before the process ends.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+/// For how long others lead once a node has refused writes: each checkpoint makes some room, and leaders should not come
+/// back for it.
+const AVOID_LEADING_FOR: Duration = Duration::from_secs(30);
+
+/// A partition, and the nodes that it is to live on.
+pub(super) type Placement = (PartitionId, Vec<u64>);
+
+/// Which nodes may lead, each asked once a look.
+struct Volunteers<'a> {
+    transport: &'a Transport,
+    /// Whether the node has to be rid of what it leads. Otherwise it is only slow, and others should lead if that makes
+    /// writes any faster.
+    must_go: bool,
+    asked: BTreeMap<u64, bool>,
+}
+
+/// Looks after what this node leads, for as long as it runs.
+pub(super) async fn watch(host: Arc<Host>, meta: MetaAccess) {
+    let (mut was_slow, mut timeout_before) = (false, ElectionTimeout::default());
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        // Without others, waiting is all that is left.
+        if meta.group.machine().table().nodes.len() > 1 {
+            host.storage().abort_if_sync_hangs(WAIT_MAX);
+        }
+        let (latency, now) = (host.storage().disk_latency(), Instant::now());
+        if host.gate().is_closed() {
+            latency.avoid_leading_until(now + AVOID_LEADING_FOR);
+        }
+        let is_slow = latency.is_slow(now);
+        host.metrics.set_slow_disk(is_slow);
+        match (was_slow, is_slow) {
+            (false, true) => warn!(
+                sync_ms = latency.sync_time().as_millis(),
+                "syncs of the raft log stay slow; other nodes lead where that makes writes faster"
+            ),
+            (true, false) => info!("syncs of the raft log are fast again; this node may lead"),
+            _ => {}
+        }
+        was_slow = is_slow;
+        let timeout = host.election_timeout();
+        host.metrics.set_election_timeout(timeout);
+        if timeout != timeout_before {
+            let sync_ms = latency.sync_time().as_millis();
+            let vote_ms = meta.transport.slowest_vote().as_millis();
+            warn!(
+                "a sync of the raft log takes {sync_ms} ms here, and a vote of another node up to {vote_ms} ms: the \
+                 election timeout of this node's replicas is {timeout} now, and was {timeout_before}"
+            );
+        }
+        timeout_before = timeout;
+        let relief = relieve(&host, &meta, !latency.is_only_slow(now));
+        if latency.should_not_lead(now)
+            && tokio::time::timeout(RELIEF_TIMEOUT, relief).await.is_err()
+        {
+            warn!("handing leadership to other nodes takes long; trying again");
+        }
+    }
+}
+
+/// Has other nodes lead what this one does, as far as they may. One that does not have to go stays where writes would
+/// have to wait for a slow disk all the same.
+pub(super) async fn relieve(host: &Host, meta: &MetaAccess, must_go: bool) {
+    let mut volunteers = Volunteers { transport: &meta.transport, must_go, asked: BTreeMap::new() };
+    for local in host.partitions().all() {
+        volunteers.relieve(&local.group).await;
+    }
+    volunteers.relieve(&meta.group).await;
+}
+
+/// Whether disk and clock of a node are well enough for it to lead. One that does not answer should not.
+pub(super) async fn may_lead(transport: &Transport, node: u64) -> bool {
+    let answer = overview::ask(transport, node).await;
+    answer.is_some_and(|answer| !answer.has_slow_disk && !is_wrong(answer.clock_ahead_ms))
+}
+
+/// The nodes to which a plan would give new replicas, and that are not fit for them.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Unfit {
+    /// They do not answer, or their disks are full: they get none.
+    pub(super) unable: BTreeSet<u64>,
+    /// Their disks are slow: they get what nobody else can take.
+    pub(super) slow: BTreeSet<u64>,
+}
+
+/// Asks the nodes to which `plan` would give new replicas how their disks are.
+pub(super) async fn unfit(
+    plan: &[Placement],
+    table: &Table,
+    host: &Host,
+    meta: &MetaAccess,
+) -> Unfit {
+    let asked: BTreeSet<u64> = plan.iter().flat_map(|one| newcomers(one, table)).collect();
+    let answers = asked.into_iter().map(|node| async move {
+        if node == host.node() {
+            let (latency, now) = (host.storage().disk_latency(), Instant::now());
+            return (node, latency.should_not_lead(now), latency.is_only_slow(now));
+        }
+        let answer = overview::ask(&meta.transport, node).await;
+        answer.map_or((node, true, false), |it| (node, it.has_slow_disk, it.slow_sync_ms > 0))
+    });
+    let mut unfit = Unfit::default();
+    for (node, rests, is_only_slow) in join_all(answers).await {
+        if rests {
+            let side = if is_only_slow { &mut unfit.slow } else { &mut unfit.unable };
+            side.insert(node);
+        }
+    }
+    unfit
+}
+
+/// The nodes that would get a replica of a partition that they do not have.
+fn newcomers((id, nodes): &Placement, table: &Table) -> Vec<u64> {
+    let partition = table.partitions.iter().find(|known| known.id == *id);
+    let has_one = |node: u64| partition.is_some_and(|known| known.replica_on(node).is_some());
+    nodes.iter().copied().filter(|node| !has_one(*node)).collect()
+}
+
+impl Volunteers<'_> {
+    async fn relieve<M: Machine>(&mut self, group: &Group<M>) {
+        if !group.leads() {
+            return;
+        }
+        let voters = group.members().voters;
+        let mut able = Vec::new();
+        for (replica, node) in &voters {
+            let is_other = *replica != group.id().replica;
+            if is_other && group.is_caught_up(*replica) && self.may_lead(*node).await {
+                able.push((*replica, *node));
+            }
+        }
+        // Elections wait for most disks, too.
+        let are_most = 2 * able.len() > voters.len();
+        if let Some((replica, node)) = able.first().filter(|_| self.must_go || are_most)
+            && group.transfer_leadership_to(*replica).await
+        {
+            info!(group = %group.id(), node, "another node leads, which is better off");
+        }
+    }
+
+    async fn may_lead(&mut self, node: u64) -> bool {
+        if let Some(known) = self.asked.get(&node) {
+            return *known;
+        }
+        let may_lead = may_lead(self.transport, node).await;
+        self.asked.insert(node, may_lead);
+        may_lead
+    }
+}

@@ -1,0 +1,329 @@
+//! What the meta group's leader does: keeps a replica of it on every node, a few of which vote, and has
+//! the table say where partitions should live.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use consensus::{Group, Members};
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::disk::{self, Unfit};
+use super::leader_preferences::LeaderPreferences;
+use super::losses::{Losses, losses_max};
+use super::stragglers::Stragglers;
+use crate::control_plane::host::Host;
+use crate::control_plane::meta::access::MetaAccess;
+use crate::control_plane::meta::table::{Duty, Node, Table};
+use crate::control_plane::meta::{Meta, MetaCommand};
+use crate::control_plane::placement::{self, Presence};
+
+/// The next thing that is missing in the meta group itself.
+#[derive(Debug, PartialEq, Eq)]
+enum MetaGroupStep {
+    Done,
+    AddLearner(u64, u64),
+    RemoveLearner(u64),
+    SetVoters(BTreeSet<u64>),
+    TransferLeadership,
+}
+
+/// What this node does for the cluster while it leads the meta group, and what it remembers between two looks.
+#[derive(Debug)]
+pub(super) struct MetaLeader {
+    losses: Losses,
+    stragglers: Stragglers,
+    preferences: LeaderPreferences,
+}
+
+impl MetaLeader {
+    /// Remembers nothing yet. A node that was given up counts for `loss_memory`.
+    pub(super) fn new(loss_memory: Duration) -> Self {
+        Self {
+            losses: Losses::new(loss_memory),
+            stragglers: Stragglers::default(),
+            preferences: LeaderPreferences::default(),
+        }
+    }
+
+    /// Takes one step for the group itself, and plans what is missing for partitions. Nodes that were silent for
+    /// `replace_after` are not waited for.
+    pub(super) async fn lead(&mut self, meta: &MetaAccess, host: &Host, replace_after: Duration) {
+        let group = &meta.group;
+        let Some(table) = agreed(group).await else { return };
+        let mut presence = presence(group, &table, replace_after);
+        let step = {
+            let (own, has_caught_up) = (group.id().replica, &|replica| group.is_caught_up(replica));
+            let candidates = Candidates { own, absent: &presence.absent, has_caught_up };
+            next(&table, &group.members(), &candidates)
+        };
+        let done = match step {
+            MetaGroupStep::Done => Ok(()),
+            MetaGroupStep::AddLearner(replica, node) => group.add_learner(replica, node).await,
+            MetaGroupStep::RemoveLearner(replica) => group.remove_learner(replica).await,
+            MetaGroupStep::SetVoters(voters) => {
+                info!(?voters, "the voters of the meta group change");
+                group.set_voters(voters, true).await
+            }
+            MetaGroupStep::TransferLeadership => return group.transfer_leadership().await,
+        };
+        if let Err(error) = done {
+            warn!(%error, "the meta group stays as it is");
+        }
+        self.losses.limit(Instant::now(), &table, &mut presence.absent);
+        self.stragglers.find(&table, &mut presence, host, meta).await;
+        presence.chosen = self.preferences.update(&table);
+        for (partition, nodes) in plan(&table, presence, host, meta).await {
+            // Nodes were asked meanwhile. What has changed is planned anew by the next look.
+            if !group.machine().table().is_as_planned(partition, &table) {
+                continue;
+            }
+            info!(partition = partition.0, ?nodes, "a partition is placed");
+            self.preferences.has_planned(partition, &nodes);
+            let command = MetaCommand::Place { partition, nodes };
+            if let Err(error) = group.execute(command.encode()).await {
+                warn!(%error, "a partition stays where it is");
+                return;
+            }
+        }
+    }
+
+    /// Forgets who should lead partitions, for as long as another node plans: this one could not tell its plans from
+    /// wishes.
+    pub(super) fn forget_preferences(&mut self) {
+        self.preferences = LeaderPreferences::default();
+    }
+}
+
+/// Where partitions should live. A node whose disk is not well gets nothing that another one can take.
+async fn plan(
+    table: &Table,
+    mut presence: Presence,
+    host: &Host,
+    meta: &MetaAccess,
+) -> Vec<disk::Placement> {
+    loop {
+        let plan = placement::plan(table, &presence);
+        let Unfit { unable, slow } = disk::unfit(&plan, table, host, meta).await;
+        if unable.is_empty() && slow.is_subset(&presence.slow) {
+            return plan;
+        }
+        // Each round leaves fewer to choose from.
+        presence.answering.retain(|node| !unable.contains(node));
+        presence.slow.extend(slow);
+    }
+}
+
+/// What the cluster has agreed on, if this node leads. One that was elected a moment ago may still have the table of
+/// its last start, with nodes that have long been gone.
+pub(super) async fn agreed(group: &Group<Meta>) -> Option<Table> {
+    group.ensure_linearizable().await.ok()?;
+    Some(group.machine().table())
+}
+
+fn presence(group: &Group<Meta>, table: &Table, replace_after: Duration) -> Presence {
+    let is_other = |node: &Node| node.meta_replica != group.id().replica;
+    let answers = |node: &&Node| !is_other(node) || group.is_caught_up(node.meta_replica);
+    let is_silent =
+        |node: &Node| is_other(node) && group.silence(node.meta_replica) >= replace_after;
+    Presence {
+        answering: table.nodes.iter().filter(answers).map(|node| node.id).collect(),
+        absent: absent(table, is_silent),
+        ..Presence::default()
+    }
+}
+
+/// The nodes that are not waited for any more. When several are silent at once, or all of more than one zone, the
+/// network is more likely at fault than their disks: then all are waited for that have something.
+pub(super) fn absent(table: &Table, is_silent: impl Fn(&Node) -> bool) -> BTreeSet<u64> {
+    let serving = || table.nodes.iter().filter(|node| node.duty == Duty::Serves);
+    // Whoever has been replaced, and never forgotten, says nothing about the others.
+    let (lost, empty): (Vec<&Node>, Vec<&Node>) =
+        serving().filter(|node| is_silent(node)).partition(|node| table.has_replicas_on(node.id));
+    let is_dead = |zone: &str| serving().all(|node| node.zone != zone || is_silent(node));
+    let zones: BTreeSet<&str> = lost.iter().map(|node| node.zone.as_str()).collect();
+    let dead_zones = zones.into_iter().filter(|zone| !zone.is_empty() && is_dead(zone)).count();
+    let given_up = if lost.len() > losses_max(table) || dead_zones > 1 { Vec::new() } else { lost };
+    given_up.into_iter().chain(empty).map(|node| node.id).collect()
+}
+
+/// What is known of the replicas of the meta group.
+struct Candidates<'a> {
+    /// The leader, which this is.
+    own: u64,
+    /// Nodes that are not waited for.
+    absent: &'a BTreeSet<u64>,
+    has_caught_up: &'a dyn Fn(u64) -> bool,
+}
+
+fn next(table: &Table, members: &Members, candidates: &Candidates<'_>) -> MetaGroupStep {
+    let present: Vec<&Node> = table.nodes.iter().filter(|node| node.duty != Duty::Gone).collect();
+    // A founder is not in the table before it has said where it is.
+    let own = table.nodes.iter().find(|node| node.meta_replica == candidates.own);
+    let Some(own) = own else { return MetaGroupStep::Done };
+    if let Some(node) = present.iter().find(|node| members.node(node.meta_replica).is_none()) {
+        return MetaGroupStep::AddLearner(node.meta_replica, node.id);
+    }
+    let mut wanted = candidates.voters(&present, members);
+    // A leader that was given up although it lives stays until another one has taken over.
+    let has_to_go = own.duty == Duty::Gone;
+    if has_to_go {
+        wanted.insert(own.meta_replica);
+    }
+    let current: BTreeSet<u64> = members.voters.keys().copied().collect();
+    if members.is_changing || wanted != current {
+        return MetaGroupStep::SetVoters(wanted);
+    }
+    if has_to_go {
+        return MetaGroupStep::TransferLeadership;
+    }
+    // One that was given up and lives goes on listening until it has heard that it has nothing to lead any more.
+    let is_stray = |(replica, node): &(&u64, &u64)| {
+        present.iter().all(|known| known.meta_replica != **replica)
+            && !table.has_replicas_on(**node)
+    };
+    let stray = members.learners.iter().find(is_stray);
+    stray.map_or(MetaGroupStep::Done, |(replica, _)| MetaGroupStep::RemoveLearner(*replica))
+}
+
+impl Candidates<'_> {
+    /// An odd number of replicas: this one, then those that vote already, then whoever has caught up, from
+    /// as many zones as there are. A voter that is absent stays until another can take its place.
+    fn voters(&self, nodes: &[&Node], members: &Members) -> BTreeSet<u64> {
+        let count = match nodes.len() {
+            0..=2 => 1,
+            3..=4 => 3,
+            _ => 5,
+        };
+        let votes = |replica: u64| members.voters.contains_key(&replica);
+        let can_vote =
+            |node: &&&Node| votes(node.meta_replica) || (self.has_caught_up)(node.meta_replica);
+        let mut order: Vec<&Node> = nodes.iter().filter(can_vote).copied().collect();
+        order.sort_by_key(|node| {
+            let replica = node.meta_replica;
+            (self.absent.contains(&node.id), replica != self.own, !votes(replica), replica)
+        });
+        let mut zones = BTreeSet::new();
+        let (first, rest): (Vec<&Node>, Vec<&Node>) =
+            order.into_iter().partition(|node| zones.insert(node.zone.as_str()));
+        let chosen: Vec<u64> =
+            first.into_iter().chain(rest).map(|node| node.meta_replica).take(count).collect();
+        // An even number needs as many for a majority as one more, and has one more to lose.
+        let odd = chosen.len().saturating_sub(usize::from(chosen.len().is_multiple_of(2)));
+        chosen.into_iter().take(odd).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use model::PartitionId;
+
+    use super::*;
+    use crate::control_plane::meta::table::Partition;
+    use model::machine::ReplicaLocation;
+
+    fn table(zones: &[&str]) -> Table {
+        let node = |(id, zone): (u64, &&str)| Node {
+            id,
+            ident: [0; 16],
+            meta_replica: id,
+            duty: Duty::Serves,
+            address: String::new(),
+            zone: (*zone).to_owned(),
+        };
+        Table { nodes: (1..).zip(zones).map(node).collect(), ..Table::default() }
+    }
+
+    fn members(voters: &[u64], learners: &[u64]) -> Members {
+        let nodes = |ids: &[u64]| ids.iter().map(|id| (*id, *id)).collect::<BTreeMap<_, _>>();
+        Members { voters: nodes(voters), learners: nodes(learners), ..Members::default() }
+    }
+
+    fn next(table: &Table, members: &Members, absent: &[u64]) -> MetaGroupStep {
+        let absent: BTreeSet<u64> = absent.iter().copied().collect();
+        let has_caught_up = |replica| !absent.contains(&replica);
+        let candidates = Candidates { own: 1, absent: &absent, has_caught_up: &has_caught_up };
+        super::next(table, members, &candidates)
+    }
+
+    fn set(ids: &[u64]) -> MetaGroupStep {
+        MetaGroupStep::SetVoters(ids.iter().copied().collect())
+    }
+
+    #[test]
+    fn every_node_listens_and_an_odd_number_votes() {
+        let three = table(&["", "", ""]);
+        let next = |table: &Table, members: &Members| next(table, members, &[]);
+        assert_eq!(next(&table(&[]), &members(&[1], &[])), MetaGroupStep::Done);
+        assert_eq!(next(&three, &members(&[1], &[])), MetaGroupStep::AddLearner(2, 2));
+        assert_eq!(next(&three, &members(&[1], &[2, 3])), set(&[1, 2, 3]));
+        assert_eq!(next(&three, &members(&[1, 2, 3], &[])), MetaGroupStep::Done);
+        assert_eq!(next(&table(&["", ""]), &members(&[1], &[2])), MetaGroupStep::Done);
+        let five = table(&["a", "a", "a", "b", "b"]);
+        assert_eq!(next(&five, &members(&[1, 2, 3], &[4, 5])), set(&[1, 2, 3, 4, 5]));
+    }
+
+    #[test]
+    fn who_has_gone_is_replaced_and_dismissed() {
+        let mut four = table(&["", "", "", ""]);
+        four.nodes[2].duty = Duty::Gone;
+        let next = |members: &Members| next(&four, members, &[]);
+        assert_eq!(next(&members(&[1, 2, 3], &[4])), set(&[1, 2, 4]));
+        assert_eq!(next(&members(&[1, 2, 4], &[3])), MetaGroupStep::RemoveLearner(3));
+    }
+
+    #[test]
+    fn who_was_given_up_listens_as_long_as_it_has_replicas() {
+        let mut four = table(&["", "", "", ""]);
+        four.nodes[2].duty = Duty::Gone;
+        four.partitions = vec![partition(3)];
+        assert_eq!(next(&four, &members(&[1, 2, 4], &[3]), &[]), MetaGroupStep::Done);
+    }
+
+    #[test]
+    fn a_leader_that_was_given_up_and_lives_hands_over() {
+        let mut four = table(&["", "", "", ""]);
+        four.nodes[0].duty = Duty::Gone;
+        let next = |members: &Members| next(&four, members, &[]);
+        assert_eq!(next(&members(&[1, 2, 3], &[4])), set(&[1, 2, 3, 4]));
+        assert_eq!(next(&members(&[1, 2, 3, 4], &[])), MetaGroupStep::TransferLeadership);
+    }
+
+    #[test]
+    fn a_voter_that_is_silent_stays_until_another_can_vote() {
+        let voters = members(&[1, 2, 3], &[]);
+        assert_eq!(next(&table(&["", "", ""]), &voters, &[3]), MetaGroupStep::Done);
+        let voters = members(&[1, 2, 3], &[4]);
+        assert_eq!(next(&table(&["", "", "", ""]), &voters, &[3]), set(&[1, 2, 4]));
+    }
+
+    /// With its only replica on `node`.
+    fn partition(node: u64) -> Partition {
+        let replicas = vec![ReplicaLocation { id: 10 + node, node }];
+        let id = PartitionId(u32::try_from(node).unwrap());
+        Partition { id, generation: 1, replicas, leaving: Vec::new() }
+    }
+
+    #[test]
+    fn one_silent_node_is_replaced_and_not_half_of_them() {
+        let mut three = table(&["", "", ""]);
+        three.partitions = (1..=3).map(partition).collect();
+        assert_eq!(absent(&three, |node| node.id == 2), BTreeSet::from([2]));
+        assert_eq!(absent(&three, |node| node.id >= 2), BTreeSet::new());
+        three.partitions.remove(1);
+        let both = BTreeSet::from([2, 3]);
+        assert_eq!(absent(&three, |node| node.id >= 2), both, "the first has been replaced");
+    }
+
+    #[test]
+    fn nobody_is_replaced_while_more_than_one_zone_is_silent() {
+        let silent = |zones: [&str; 2]| {
+            let mut twelve = table(&[&zones[..], &["c"; 10]].concat());
+            twelve.partitions = (1..=12).map(partition).collect();
+            absent(&twelve, |node| node.id <= 2).len()
+        };
+        assert_eq!([["a", "a"], ["a", "c"], ["", ""], ["a", "b"]].map(silent), [2, 2, 2, 0]);
+    }
+}

@@ -1,0 +1,108 @@
+//! Which replicas have long been behind, by the word of those who lead their partitions.
+//!
+//! The leader of the meta group asks now and then, if there is a node to spare, and has another node take such a
+//! replica, one at a time ([`crate::control_plane::placement`]). It remembers the slow node for a while: having fewer
+//! replicas than the others, that one would get the next at once.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::time::Instant;
+use tracing::warn;
+
+use crate::control_plane::host::Host;
+use crate::control_plane::meta::access::MetaAccess;
+use crate::control_plane::meta::table::{Duty, Partition, Table};
+use crate::control_plane::overview;
+use crate::control_plane::placement::Presence;
+
+/// Between two questions.
+const INTERVAL: Duration = Duration::from_secs(10);
+/// How long a node is remembered for its last straggler.
+const MEMORY: Duration = Duration::from_secs(60 * 60);
+
+/// What the meta group's leader has heard.
+#[derive(Debug, Default)]
+pub(super) struct Stragglers {
+    asked: Option<Instant>,
+    replicas: BTreeSet<u64>,
+    /// When each node was last said to have one.
+    nodes: BTreeMap<u64, Instant>,
+}
+
+impl Stragglers {
+    /// Adds to `presence` who is behind.
+    pub(super) async fn find(
+        &mut self,
+        table: &Table,
+        presence: &mut Presence,
+        host: &Host,
+        meta: &MetaAccess,
+    ) {
+        let serving = table.nodes.iter().filter(|node| node.duty == Duty::Serves).count();
+        if serving <= usize::from(table.replication) {
+            return;
+        }
+        let now = Instant::now();
+        if self.asked.is_none_or(|asked| now - asked >= INTERVAL) {
+            self.asked = Some(now);
+            let told = ask(&presence.answering, host, meta).await;
+            self.update(now, told, table);
+        }
+        presence.stragglers = self.replicas.clone();
+        presence.slow = self.nodes.keys().copied().collect();
+    }
+
+    /// Takes note of all stragglers that there are.
+    fn update(&mut self, now: Instant, replicas: BTreeSet<u64>, table: &Table) {
+        if !replicas.is_subset(&self.replicas) {
+            warn!(?replicas, "replicas have long been behind; other nodes should have them");
+        }
+        let all = table.partitions.iter().flat_map(Partition::all_replicas);
+        let slow = all.filter(|replica| replicas.contains(&replica.id));
+        self.nodes.extend(slow.map(|replica| (replica.node, now)));
+        self.nodes.retain(|_, heard| now - *heard < MEMORY);
+        self.replicas = replicas;
+    }
+}
+
+/// What the leaders of partitions say that are here or on other nodes, if these answer.
+async fn ask(answering: &BTreeSet<u64>, host: &Host, meta: &MetaAccess) -> BTreeSet<u64> {
+    let mut others = answering.clone();
+    others.remove(&host.node());
+    let answers = others.into_iter().map(|node| async move {
+        let answer = overview::ask(&meta.transport, node).await.unwrap_or_default();
+        answer.replicas.into_iter().flat_map(|report| report.stragglers).collect::<Vec<_>>()
+    });
+    let mut stragglers: BTreeSet<u64> = join_all(answers).await.into_iter().flatten().collect();
+    stragglers.extend(host.partitions().all().iter().flat_map(|local| local.group.stragglers()));
+    stragglers
+}
+
+#[cfg(test)]
+mod tests {
+    use model::PartitionId;
+
+    use super::*;
+    use model::machine::ReplicaLocation;
+
+    #[test]
+    fn a_slow_node_is_remembered_when_its_replica_has_gone() {
+        let replicas = vec![ReplicaLocation { id: 7, node: 1 }, ReplicaLocation { id: 8, node: 3 }];
+        let (id, leaving) = (PartitionId(0), Vec::new());
+        let partitions = vec![Partition { id, generation: 1, replicas, leaving }];
+        let table = Table { partitions, ..Table::default() };
+        let (mut stragglers, now) = (Stragglers::default(), Instant::now());
+        let mut slow_after = |minutes: u32, told: &[u64]| {
+            let later = now + minutes * Duration::from_secs(60);
+            stragglers.update(later, told.iter().copied().collect(), &table);
+            stragglers.nodes.keys().copied().collect::<Vec<_>>()
+        };
+        assert_eq!(slow_after(0, &[]), [0; 0]);
+        assert_eq!(slow_after(1, &[8]), [3]);
+        assert_eq!(slow_after(2, &[8]), [3]);
+        assert_eq!(slow_after(61, &[]), [3]);
+        assert_eq!(slow_after(62, &[]), [0; 0]);
+    }
+}

@@ -1,0 +1,27 @@
+//! What a new cluster acknowledges is as safe from its first sample on as it is later.
+
+use super::*;
+use crate::control_plane::overview;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_node_of_a_new_cluster_is_ready_before_a_write_would_be_on_two_disks() {
+    let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    let peers = free_addresses(3);
+    let start = async |at: usize| {
+        let node = Node::start(folders[at].path(), Node::settings(&peers, &peers[at])).await;
+        let is_alone =
+            |local: &LocalPartition| local.group.leads() && local.group.members().voters.len() < 2;
+        assert!(!node.ingester.partitions().iter().any(is_alone), "node {at} takes writes alone");
+        if node.ingester.host().node() != FIRST_NODE {
+            let founder = overview::ask(&node.ingester.meta().transport, FIRST_NODE).await;
+            let lacks_copies = founder.is_some_and(|told| told.lacks_copies);
+            assert!(!lacks_copies, "node {at} was ready before the first one");
+        }
+        node
+    };
+    let nodes = futures::future::join_all((0..3).map(start)).await;
+    write(&nodes, 1).await;
+    for node in nodes {
+        node.stop().await;
+    }
+}

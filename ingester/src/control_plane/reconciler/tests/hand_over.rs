@@ -1,0 +1,183 @@
+//! The partitions of a cluster hand their samples over to an archive, whoever leads them, and while one is split; but not
+//! while a node is too old for it.
+
+use head::testing::SamplesBySeries;
+use model::{Day, TimestampMs};
+
+use super::split::{all_agree_on_five, content, order_split, owner, start};
+use super::*;
+use crate::control_plane::level;
+use crate::data_path::hand_over::HandOver;
+use crate::data_path::hand_over::tests::archive::{TestArchive, add, joined};
+
+const HOUR_MS: i64 = 3_600_000;
+/// Each brings twelve hours of samples.
+const ROUNDS: i64 = 12;
+const SERIES: u32 = 12;
+
+/// Three nodes with what hands over on each.
+struct Cluster {
+    folders: Vec<TempDir>,
+    peers: Vec<String>,
+    nodes: Vec<Node>,
+    hand_overs: Vec<HandOver>,
+    archive: TestArchive,
+    written: SamplesBySeries,
+}
+
+impl Cluster {
+    async fn form() -> Self {
+        let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+        let (peers, archive) = (free_addresses(3), TestArchive::new("memory:"));
+        let starts = (0..3).map(|at| start(&folders, &peers, at));
+        let nodes = futures::future::join_all(starts).await;
+        until("three replicas of everything", || nodes.iter().all(Node::is_whole)).await;
+        let hand_over = |node: &Node| HandOver::new(&node.ingester, archive.store.clone());
+        let hand_overs = nodes.iter().map(hand_over).collect();
+        Self { folders, peers, nodes, hand_overs, archive, written: SamplesBySeries::new() }
+    }
+
+    /// All nodes look once, at the same time.
+    async fn turn(&mut self) {
+        let turns = self.nodes.iter().zip(&mut self.hand_overs);
+        let turns = turns.map(|(node, hand_over)| hand_over.turn(&node.ingester));
+        futures::future::join_all(turns).await;
+    }
+
+    /// As [`Cluster::turn`], while a leader that may be shipping hands over to another one.
+    async fn turn_with_another_leader(&mut self, round: usize) {
+        let locals = self.nodes[round % 3].ingester.partitions();
+        let another = async {
+            for local in locals.iter().filter(|local| local.group.leads()) {
+                local.group.transfer_leadership().await;
+            }
+        };
+        let turns = self.nodes.iter().zip(&mut self.hand_overs);
+        let turns = turns.map(|(node, hand_over)| hand_over.turn(&node.ingester));
+        tokio::join!(futures::future::join_all(turns), another);
+    }
+
+    /// Every series gets a sample, wherever it belongs by now.
+    async fn write(&mut self, t: TimestampMs) {
+        let client = self.nodes[0].ingester.client();
+        for labels in (0..SERIES).map(|i| Labels::from_pairs([("__name__", format!("m{i}"))])) {
+            let value = (t / 1_000) as f64;
+            let mut builder = FrameBuilder::default();
+            builder.start(&TenantId::anonymous());
+            let new = builder.add_series(labels.encoded());
+            builder.push(FrameRef::New(new), t, value);
+            let frame = builder.finish();
+            let appended = async {
+                loop {
+                    let routes = client.routes().current();
+                    let id = owner(&routes, &labels);
+                    let route = routes.partitions.iter().find(|route| route.id == id).unwrap();
+                    match client.append(routes.destination(route), frame.clone()).await {
+                        Ok(ack) => return assert_eq!(ack.rejected, []),
+                        Err(failure) => assert!(failure.is_retryable(), "{failure}"),
+                    }
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                }
+            };
+            tokio::time::timeout(SOON, appended).await.expect("it is stored soon");
+            add(&mut self.written, &labels, t, value.to_bits());
+        }
+    }
+
+    async fn restart(&mut self, at: usize) {
+        self.nodes.remove(at).stop().await;
+        let node = start(&self.folders, &self.peers, at).await;
+        self.hand_overs[at] = HandOver::new(&node.ingester, self.archive.store.clone());
+        self.nodes.insert(at, node);
+    }
+
+    /// The newest day that has left every partition, as the leaders know it.
+    fn left(&self) -> Option<Day> {
+        let locals = self.nodes.iter().flat_map(|node| node.ingester.partitions());
+        let led = locals.filter(|local| local.group.leads());
+        led.map(|local| local.group.machine().closed().days.left()).min()
+    }
+
+    /// The oldest day of which the leaders have closed samples.
+    fn oldest(&self) -> Option<Day> {
+        let locals = self.nodes.iter().flat_map(|node| node.ingester.partitions());
+        let led = locals.filter(|local| local.group.leads());
+        let hours = led.flat_map(|local| local.group.machine().window_bytes().into_keys());
+        hours.min().map(|hour| Day::of(i64::from(hour) * HOUR_MS + 1))
+    }
+
+    async fn stop(self) {
+        for node in self.nodes {
+            node.stop().await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_sample_is_there_while_leaders_change_a_node_restarts_and_a_partition_is_split() {
+    let mut cluster = Cluster::form().await;
+    for round in 0..ROUNDS {
+        for hour in [0, 3, 6, 9] {
+            let ago_hours = (ROUNDS - round) * 12 - hour;
+            cluster.write(NOW_MS - ago_hours * HOUR_MS).await;
+        }
+        match round {
+            5 => order_split(&cluster.nodes[0]).await,
+            8 => cluster.restart(1).await,
+            _ => {}
+        }
+        let round = usize::try_from(round).unwrap();
+        cluster.turn_with_another_leader(round).await;
+        cluster.archive.merge().await;
+    }
+    all_agree_on_five(&cluster.nodes).await;
+    // The newest sample is three hours old. What came by this morning can be closed, so yesterday is over.
+    let archived = Day::of(NOW_MS - 15 * HOUR_MS).previous();
+    let settled = async {
+        // A partition may know that a day leaves before it knows that the archive has its part of it.
+        while cluster.left() != Some(archived.previous()) || cluster.oldest() != Some(archived) {
+            cluster.turn().await;
+            cluster.archive.merge().await;
+        }
+    };
+    tokio::time::timeout(SOON, settled).await.expect("all days leave");
+    all_agree_on_five(&cluster.nodes).await;
+    let held = content(&cluster.nodes);
+    assert_eq!(joined(&cluster.archive.samples, held), cluster.written);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_closed_before_the_last_node_is_upgraded() {
+    let mut cluster = Cluster::form().await;
+    cluster.write(NOW_MS).await;
+    let old = cluster.nodes[2].ingester.host().node();
+    cluster.nodes[2].ingester.set_level(level::MISPLACED);
+    let expected = format!("but node {old} has level 3; upgrade and start them first");
+    let (new, hand_overs) = (&cluster.nodes[..2], &mut cluster.hand_overs);
+    let names_it = |node: &Node| {
+        let failure = node.ingester.host().hand_over.failure();
+        failure.is_some_and(|reason| reason.contains(&expected))
+    };
+    let refused = async {
+        while !new.iter().any(names_it) {
+            for (node, hand_over) in new.iter().zip(&mut *hand_overs) {
+                hand_over.turn(&node.ingester).await;
+            }
+        }
+    };
+    tokio::time::timeout(SOON, refused).await.expect("the status names the node");
+    let closed = |node: &Node| {
+        let locals = node.ingester.partitions();
+        locals.iter().map(|local| local.group.machine().closed().days.last().entry).max()
+    };
+    assert_eq!(cluster.nodes.iter().map(closed).collect::<Vec<_>>(), [Some(0); 3]);
+    cluster.restart(2).await;
+    let closed_all = async {
+        while cluster.nodes.iter().any(|node| closed(node) == Some(0)) {
+            cluster.turn().await;
+        }
+    };
+    tokio::time::timeout(SOON, closed_all).await.expect("all nodes are new");
+    cluster.stop().await;
+}

@@ -1,0 +1,155 @@
+//! A node goes on without the others, which are gone for good.
+//!
+//! Each group that is here has only this replica from then on ([`Survivor`]). The meta group hears the same of the nodes,
+//! and that the cluster has another id.
+//!
+//! The others may have had entries that this log lacks. Chunks which these have sealed may be here all the same, and go.
+
+use std::collections::BTreeSet;
+
+use consensus::repair::{Survivor, inspect, last_known_members};
+use consensus::storage::log::{LogRead, LogStore};
+use consensus::{GroupId, NodeIdentity};
+use head::delete_sealed_after;
+use model::PartitionId;
+use model::storage::{StateStore, StorageError};
+use uuid::Uuid;
+
+use super::gone::stored_table;
+use crate::control_plane::level;
+use crate::control_plane::meta::MetaCommand;
+
+/// Makes every replica of the folder its group's only one, if `apply`. Tells what each of them has.
+pub(super) fn go_on(
+    log: &dyn LogStore,
+    state: &dyn StateStore,
+    apply: bool,
+) -> Result<Vec<String>, StorageError> {
+    let Some(before) = NodeIdentity::load(log)? else { return Ok(Vec::new()) };
+    let now = NodeIdentity { cluster: Uuid::new_v4(), ..before };
+    // Partitions that the node has nothing of begin anew.
+    let (mut survivor, mut lines) = (Survivor::new(now), Vec::new());
+    let mut news = unheard(log, state)?;
+    news.push(MetaCommand::Survive { cluster: *now.cluster.as_bytes(), node: now.node });
+    for group in log.groups()?.into_iter().filter(|group| *group != GroupId::NODE) {
+        let health = inspect(log, state, group)?;
+        let Some(last) = health.last_index() else {
+            lines.push(format!("{group} was never filled, and begins empty"));
+            continue;
+        };
+        let verb = if apply { "goes" } else { "would go" };
+        lines.push(format!("{group} {verb} on alone after entry {last}"));
+        if apply {
+            // Should this break off, the entries that are here seal the same again.
+            delete_sealed_after(state, health.stid, Some(last))?;
+        }
+        let is_meta = group.partition == GroupId::META_PARTITION;
+        let news = news.iter().filter(|_| is_meta).map(MetaCommand::encode);
+        survivor.take_over(&health, news);
+    }
+    if apply {
+        survivor.write(log)?;
+        lines
+            .push(format!("the cluster is {} from now on; it was {}", now.cluster, before.cluster));
+    }
+    Ok(lines)
+}
+
+/// What the meta group may not have heard here when the others were lost: that a partition which was being made from
+/// another one is complete. The other one may have let go of what that has, and nobody else would ever take it.
+fn unheard(log: &dyn LogRead, state: &dyn StateStore) -> Result<Vec<MetaCommand>, StorageError> {
+    let table = stored_table(log, state)?;
+    let Some(table) = table.filter(|table| table.level >= level::SPLITS) else {
+        return Ok(Vec::new());
+    };
+    let has_settled = |id: PartitionId| {
+        let is_making = table.splits.get(&id).is_some_and(|split| split.origin.is_some());
+        !is_making && table.partitions.iter().any(|known| known.id == id)
+    };
+    let mut news = Vec::new();
+    for group in log.groups()? {
+        let partition = PartitionId(group.partition);
+        // A replica on its way is still of the other partition's group.
+        if group.partition != GroupId::META_PARTITION && !has_settled(partition) {
+            let members = last_known_members(log, state, group);
+            let replicas: BTreeSet<u64> =
+                members.voters.into_keys().chain(members.learners.into_keys()).collect();
+            let replicas = replicas.into_iter().collect();
+            // Without effect if others were to take their place.
+            news.push(MetaCommand::ConfirmReplicas { partition, replicas });
+            news.push(MetaCommand::AssignSlots { partition });
+        }
+    }
+    Ok(news)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::ControlFlow;
+    use std::sync::Arc;
+
+    use cluster::{Topology, TopologyWatch};
+    use consensus::simulation::{Content, MemoryLog, log_of, read_entries, replica_record};
+    use model::machine::Machine;
+    use model::storage::memory::MemoryState;
+
+    use super::*;
+    use crate::control_plane::meta::Meta;
+
+    const META: GroupId = GroupId { partition: GroupId::META_PARTITION, replica: 1 };
+    const STID: u64 = 1;
+
+    fn meta(state: &Arc<MemoryState>) -> Meta {
+        let topology = TopologyWatch::new(Topology::default());
+        Meta::restore(STID, Arc::<MemoryState>::clone(state), topology).unwrap()
+    }
+
+    /// Writes the log of a replica.
+    fn write(log: &MemoryLog, group: GroupId, contents: Vec<Content>) {
+        let mut ops = log_of(group, 0, contents);
+        ops.push(replica_record(group, STID));
+        log.write(&ops).unwrap();
+    }
+
+    #[test]
+    fn a_partition_that_was_just_split_has_both_halves_afterwards() {
+        let (log, state) = (MemoryLog::default(), Arc::new(MemoryState::default()));
+        log.write(&[NodeIdentity { cluster: Uuid::from_bytes([7; 16]), node: 1 }.record()])
+            .unwrap();
+        // Replica 2 is of partition 0, and 3 of what is made from it.
+        let commands = [
+            MetaCommand::Bootstrap {
+                cluster: [7; 16],
+                placement: vec![vec![1]],
+                level: level::FIRST,
+            },
+            MetaCommand::Raise { level: level::SPLITS, nodes: vec![1] },
+            MetaCommand::Split { partition: PartitionId(0), nodes: vec![1] },
+        ];
+        let before = meta(&state);
+        for command in &commands[..2] {
+            before.apply(0, &command.encode());
+        }
+        let mut batch = state.batch();
+        before.checkpoint(&mut batch);
+        state.write(batch).unwrap();
+        let command = |command: &MetaCommand| Content::Command(command.encode());
+        write(&log, META, commands.iter().map(command).collect());
+        for (partition, replica) in [(0, 2), (1, 3)] {
+            write(&log, GroupId { partition, replica }, vec![Content::Voters(vec![replica])]);
+        }
+        go_on(&log, &*state, true).unwrap();
+        let after = meta(&Arc::default());
+        read_entries(&log, META, &mut |entry| {
+            if let Some(command) = entry.command {
+                after.apply(entry.id.index, &command);
+            }
+            ControlFlow::Continue(())
+        })
+        .unwrap();
+        let table = after.table();
+        let halves = [0, 1].map(|id| table.slots_of(PartitionId(id)).count());
+        assert_eq!((halves, table.partitions.len()), ([1 << 15; 2], 2));
+        assert!(table.successor(PartitionId(0)).is_none(), "nothing is left to do");
+    }
+}

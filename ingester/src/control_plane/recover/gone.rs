@@ -1,0 +1,96 @@
+//! Replicas of which nothing is left, although nobody else has what they had.
+
+use consensus::repair::may_bootstrap;
+use consensus::storage::log::LogRead;
+use consensus::storage::state_id;
+use consensus::{GroupId, NodeIdentity};
+use model::storage::{StateStore, StorageError};
+
+use crate::control_plane::meta::read_table;
+use crate::control_plane::meta::table::{Partition, Table};
+
+/// The meta group's table as the node last wrote it down; `None` when that cannot be read.
+pub(super) fn stored_table(
+    log: &dyn LogRead,
+    state: &dyn StateStore,
+) -> Result<Option<Table>, StorageError> {
+    let is_meta =
+        |group: &GroupId| group.partition == GroupId::META_PARTITION && *group != GroupId::NODE;
+    let Some(meta) = log.groups()?.into_iter().find(is_meta) else { return Ok(None) };
+    Ok(state_id(log, meta)?.and_then(|stid| read_table(stid, state).ok()))
+}
+
+/// Whether the log knows every replica that only this node has. `false` also if the table cannot be read.
+pub(crate) fn lacks_nothing(
+    log: &dyn LogRead,
+    state: &dyn StateStore,
+) -> Result<bool, StorageError> {
+    Ok(stored_table(log, state)?.is_some() && gone(log, state)?.is_empty())
+}
+
+/// Those that the table lists as the only ones of their partitions, on this node, and that the log does not know.
+pub(super) fn gone(
+    log: &dyn LogRead,
+    state: &dyn StateStore,
+) -> Result<Vec<GroupId>, StorageError> {
+    let (identity, table) = (NodeIdentity::load(log)?, stored_table(log, state)?);
+    let Some((identity, table)) = identity.zip(table) else { return Ok(Vec::new()) };
+    // The next start founds what is not there yet.
+    if may_bootstrap(log)? {
+        return Ok(Vec::new());
+    }
+    let known = log.groups()?;
+    let is_alone = |partition: &&Partition| {
+        partition.all_replicas().count() == 1 && table.copied_by(partition.id).is_none()
+    };
+    let here = table.partitions.iter().filter(is_alone).filter_map(|partition| {
+        let replica = partition.replica_on(identity.node)?;
+        Some(GroupId { partition: partition.id.0, replica })
+    });
+    Ok(here.filter(|id| !known.contains(id)).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use cluster::{Topology, TopologyWatch};
+    use consensus::simulation::{MemoryLog, replica_record};
+    use consensus::storage::log::{LogOp, LogStore as _, Mark};
+    use model::machine::Machine as _;
+    use model::storage::memory::MemoryState;
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::control_plane::meta::{Meta, MetaCommand};
+
+    const META: GroupId = GroupId { partition: GroupId::META_PARTITION, replica: 1 };
+    /// The only partition's only replica.
+    const OWN: GroupId = GroupId { partition: 0, replica: 2 };
+
+    /// A node with a meta group and one partition, under the state ids 1 and 2.
+    fn node() -> (MemoryLog, Arc<MemoryState>) {
+        let (log, state) = (MemoryLog::default(), Arc::new(MemoryState::default()));
+        let identity = NodeIdentity { cluster: Uuid::from_bytes([7; 16]), node: 1 };
+        log.write(&[identity.record(), replica_record(META, 1), replica_record(OWN, 2)]).unwrap();
+        let topology = TopologyWatch::new(Topology::default());
+        let meta = Meta::restore(1, Arc::<MemoryState>::clone(&state), topology).unwrap();
+        let (cluster, placement) = ([7; 16], vec![vec![1]]);
+        let found = MetaCommand::Bootstrap { cluster, placement, level: 1 };
+        meta.apply(0, &found.encode());
+        let mut batch = state.batch();
+        meta.checkpoint(&mut batch);
+        state.write(batch).unwrap();
+        (log, state)
+    }
+
+    #[test]
+    fn a_replica_that_only_this_node_has_is_missed() {
+        for (lost, expected) in [(None, true), (Some(OWN), false), (Some(META), false)] {
+            let (log, state) = node();
+            let clear = |group| LogOp::Clear { group, mark: Mark::Replica };
+            log.write(&lost.map(clear).into_iter().collect::<Vec<_>>()).unwrap();
+            assert_eq!(lacks_nothing(&log, &*state).unwrap(), expected, "{lost:?}");
+        }
+    }
+}

@@ -1,0 +1,390 @@
+//! What the leaders of two partitions do while one is made from the other: see [`head::split`].
+//!
+//! Each look compares the table with what the leader's own group has, and takes the next step that is
+//! missing. So it does not matter who leads by now, or where a node stopped.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::Members;
+use head::command::{encode_forget_foreign, encode_split, encode_split_end};
+use head::split::{CurrentSplit, Ownership, Split, SplitEnd};
+use model::{PartitionId, SlotSet};
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use crate::control_plane::meta::MetaCommand;
+use crate::control_plane::meta::access::MetaAccess;
+use crate::control_plane::meta::table::{Partition, Table};
+use crate::data_path::misplaced;
+use crate::data_path::partitions::LocalPartition;
+use crate::planted::{self, Bug};
+
+/// How long the slots that leave may be without anybody who takes writes for them. It mostly takes a second, and
+/// some more when millions of series have to be stored first. When a node is lost in that very moment, the
+/// partition takes them back and the split begins anew.
+const SPLIT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Series that a partition looks at in one command to forget what has left. Readers and writers wait for some
+/// ten milliseconds.
+const FORGET_SERIES: u32 = 1 << 16;
+
+/// Since when partitions wait for what is being made from them, as far as this node has led them.
+#[derive(Debug, Default)]
+pub(crate) struct SplitWaits(BTreeMap<PartitionId, Instant>);
+
+/// What is known of a partition that this node leads.
+struct SplitInputs<'a> {
+    table: &'a Table,
+    partition: &'a Partition,
+    members: &'a Members,
+    ownership: &'a Ownership,
+    is_caught_up: &'a dyn Fn(u64) -> bool,
+}
+
+/// The next thing that is missing.
+#[derive(Debug, PartialEq, Eq)]
+enum SplitStep {
+    /// Nothing is, or others have to do something first.
+    None,
+    /// As before, and nobody takes writes for some slots meanwhile.
+    Wait,
+    /// Have this replica, on this node, listen.
+    AddLearner(u64, u64),
+    /// Part from those who listen.
+    BeginSplit(Split),
+    /// End the split.
+    EndSplit(SplitEnd),
+    /// Have the partition forget series that nobody sees.
+    ForgetForeign,
+    /// Have the table know something.
+    ChangeTable(MetaCommand),
+}
+
+/// Leaves those out who only listen to `id` until they have what another partition needs.
+pub(crate) fn without_split_learners(
+    mut members: Members,
+    table: &Table,
+    id: PartitionId,
+) -> Members {
+    let copying = table.successor(id).filter(|(_, origin)| !origin.is_copied);
+    for learner in copying.iter().flat_map(|(new, _)| &new.replicas) {
+        members.learners.remove(&learner.id);
+    }
+    members
+}
+
+/// Takes one step for a partition that this node leads.
+pub(crate) async fn lead(
+    local: &LocalPartition,
+    table: &Table,
+    meta: &MetaAccess,
+    waits: &mut SplitWaits,
+) {
+    let found = table.partitions.iter().find(|partition| partition.id == local.id);
+    let Some(partition) = found else { return };
+    let (group, ownership) = (&local.group, local.group.machine().ownership());
+    let (members, is_caught_up) = (group.members(), |replica| group.is_caught_up(replica));
+    let (members, is_caught_up) = (&members, &is_caught_up);
+    let step =
+        SplitInputs { table, partition, members, ownership: &ownership, is_caught_up }.next();
+    let step = after_misplaced(step, local, &ownership, table).await;
+    let step = waits.limit(local.id, step, table);
+    let id = local.id.0;
+    let done = match step {
+        SplitStep::None | SplitStep::Wait => return,
+        SplitStep::AddLearner(replica, node) => {
+            info!(partition = id, replica, node, "a replica copies what is to be split");
+            group.add_learner(replica, node).await
+        }
+        SplitStep::BeginSplit(split) => {
+            info!(partition = id, new = split.to.0, "a partition is split");
+            group.execute(encode_split(&split).into()).await.map(|_| ())
+        }
+        SplitStep::EndSplit(end) => {
+            let slots = end.slots.count();
+            info!(partition = id, slots, "a partition keeps some slots");
+            group.execute(encode_split_end(&end).into()).await.map(|_| ())
+        }
+        SplitStep::ForgetForeign => {
+            group.execute(encode_forget_foreign(FORGET_SERIES).into()).await.map(|_| ())
+        }
+        SplitStep::ChangeTable(command) => {
+            match meta.execute(&command).await {
+                Ok(reply) => info!(partition = id, ?command, ?reply, "a split goes on"),
+                Err(error) => warn!(partition = id, %error, "a split has to wait"),
+            }
+            return;
+        }
+    };
+    if let Err(error) = done {
+        warn!(partition = id, %error, "a split has to wait");
+    }
+}
+
+/// Has `step` wait for series that belong to other partitions: they would be in neither half, and be forgotten. Once
+/// there are none, the partition takes no others, and is looked through again before it is split.
+async fn after_misplaced(
+    step: SplitStep,
+    local: &LocalPartition,
+    ownership: &Ownership,
+    table: &Table,
+) -> SplitStep {
+    let has_been_split = ownership.epoch > 0;
+    if has_been_split || !matches!(step, SplitStep::BeginSplit(_) | SplitStep::ForgetForeign) {
+        return step;
+    }
+    let slots = Arc::new(table.slots_of(local.id));
+    match (misplaced::has_any(local, &slots).await, step) {
+        (Ok(false), SplitStep::BeginSplit(_)) if ownership.slots.is_none() => {
+            SplitStep::EndSplit(SplitEnd {
+                split_entry: 0,
+                epoch: 0,
+                slots: SlotSet::clone(&slots),
+            })
+        }
+        // While it is split, older nodes would not show what leaves if there were still something to forget.
+        (Ok(false), SplitStep::BeginSplit(_)) if ownership.foreign_from_page.is_some() => {
+            SplitStep::ForgetForeign
+        }
+        (Ok(false), step) => step,
+        (Ok(true) | Err(_), _) => SplitStep::None,
+    }
+}
+
+impl SplitInputs<'_> {
+    fn next(&self) -> SplitStep {
+        let id = self.partition.id;
+        let epoch = self.table.ownership_epoch(id);
+        // Others have taken steps that this node has not heard of. To go back would lose what was written since.
+        if self.ownership.epoch > epoch || !self.knows_split() {
+            return SplitStep::None;
+        }
+        if self.table.copied_by(id).is_some() {
+            return self.next_of_copy(epoch);
+        }
+        match self.table.successor(id) {
+            Some((new, origin)) if !origin.is_copied => self.next_before_split(new),
+            _ if self.ownership.epoch < epoch || self.ownership.split.is_some() => {
+                self.end_split(epoch)
+            }
+            Some((new, _)) => {
+                SplitStep::ChangeTable(MetaCommand::AssignSlots { partition: new.id })
+            }
+            None if self.ownership.foreign_from_page.is_some() => SplitStep::ForgetForeign,
+            None => SplitStep::None,
+        }
+    }
+
+    /// Whether the table is as new as the split, if there is one. Replica ids are given in order, with the
+    /// command that lists them: those that it has given out and does not list have been given up for good.
+    fn knows_split(&self) -> bool {
+        let current = self.ownership.split.iter();
+        let mut replicas = current.flat_map(|current| &current.split.replicas);
+        replicas.all(|replica| replica.id < self.table.next_replica)
+    }
+
+    /// Once all of the new partition's replicas vote, it lets go of what is not its own, and is ready to be
+    /// read.
+    fn next_of_copy(&self, epoch: u64) -> SplitStep {
+        let replicas: BTreeSet<u64> = self.partition.replicas.iter().map(|each| each.id).collect();
+        let is_whole = !self.members.is_changing
+            && self.members.learners.is_empty()
+            && self.members.voters.keys().eq(&replicas);
+        if !is_whole {
+            return SplitStep::None;
+        }
+        if self.ownership.epoch < epoch {
+            return self.end_split(epoch);
+        }
+        let (partition, replicas) = (self.partition.id, replicas.into_iter().collect());
+        SplitStep::ChangeTable(MetaCommand::ConfirmReplicas { partition, replicas })
+    }
+
+    fn next_before_split(&self, new: &Partition) -> SplitStep {
+        if let Some(CurrentSplit { split, .. }) = &self.ownership.split {
+            // With other replicas it begins anew: until they are ready, nothing leaves.
+            let is_same = split.to == new.id && split.replicas == new.replicas;
+            return if is_same { SplitStep::Wait } else { self.end_split(self.ownership.epoch) };
+        }
+        let lacks = |replica: u64| self.members.node(replica).is_none();
+        if let Some(learner) = new.replicas.iter().find(|replica| lacks(replica.id)) {
+            return SplitStep::AddLearner(learner.id, learner.node);
+        }
+        let is_ready = new.replicas.iter().all(|replica| (self.is_caught_up)(replica.id));
+        if self.members.is_changing || !is_ready {
+            return SplitStep::None;
+        }
+        let (replicas, slots) = (new.replicas.clone(), self.leaving_slots(new.id));
+        SplitStep::BeginSplit(Split { to: new.id, replicas, slots })
+    }
+
+    /// What is not written to from here on, until `new` has it.
+    fn leaving_slots(&self, new: PartitionId) -> SlotSet {
+        if planted::has(Bug::TakesWhatHasLeft) {
+            return SlotSet::default();
+        }
+        self.table.slots_of(new)
+    }
+
+    fn end_split(&self, epoch: u64) -> SplitStep {
+        let split_entry = self.ownership.split_entry();
+        SplitStep::EndSplit(SplitEnd {
+            split_entry,
+            epoch,
+            slots: self.table.slots_of(self.partition.id),
+        })
+    }
+}
+
+impl SplitWaits {
+    /// What to do instead of waiting for too long: have the table give the new partition other replicas,
+    /// after which this one takes its slots back.
+    fn limit(&mut self, id: PartitionId, step: SplitStep, table: &Table) -> SplitStep {
+        if step != SplitStep::Wait {
+            self.0.remove(&id);
+            return step;
+        }
+        let since = *self.0.entry(id).or_insert_with(Instant::now);
+        let successor = table.successor(id).filter(|_| since.elapsed() >= SPLIT_TIMEOUT);
+        let Some((new, _)) = successor else { return step };
+        self.0.remove(&id);
+        let nodes = new.replicas.iter().map(|replica| replica.node).collect();
+        SplitStep::ChangeTable(MetaCommand::Place { partition: new.id, nodes })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::SlotMap;
+
+    use super::*;
+    use crate::control_plane::split::table::{SplitOrigin, SplitState};
+    use model::machine::ReplicaLocation;
+
+    const OLD: PartitionId = PartitionId(0);
+    const NEW: PartitionId = PartitionId(1);
+
+    fn replicas(ids: &[u64]) -> Vec<ReplicaLocation> {
+        ids.iter().map(|id| ReplicaLocation { id: *id, node: id % 10 }).collect()
+    }
+
+    /// Partition 0 on three nodes, half of which becomes partition 1 with these replicas.
+    fn table_during_split(new: &[u64], is_copied: bool) -> Table {
+        let partition =
+            |id, ids| Partition { id, generation: 1, replicas: replicas(ids), leaving: Vec::new() };
+        let origin = Some(SplitOrigin { partition: OLD, is_copied });
+        let mut table = Table {
+            next_replica: 30,
+            partitions: vec![partition(OLD, &[1, 2, 3]), partition(NEW, new)],
+            slots: SlotMap::even(1, 1).owners().to_vec(),
+            ..Table::default()
+        };
+        table.splits.insert(NEW, SplitState { epoch: 5, origin });
+        if is_copied {
+            table.splits.insert(OLD, SplitState { epoch: 6, origin: None });
+        }
+        table
+    }
+
+    fn members(voters: &[u64], learners: &[u64]) -> Members {
+        let nodes = |ids: &[u64]| ids.iter().map(|id| (*id, id % 10)).collect::<BTreeMap<_, _>>();
+        Members { voters: nodes(voters), learners: nodes(learners), ..Members::default() }
+    }
+
+    fn step(id: PartitionId, table: &Table, members: &Members, ownership: &Ownership) -> SplitStep {
+        let partition = table.partitions.iter().find(|partition| partition.id == id).unwrap();
+        let is_caught_up = &|replica| replica != 13;
+        SplitInputs { table, partition, members, ownership, is_caught_up }.next()
+    }
+
+    fn split(new: &[u64]) -> Split {
+        let slots = SlotSet::owned(SlotMap::even(1, 1).owners(), OLD).halves().1;
+        Split { to: NEW, replicas: replicas(new), slots }
+    }
+
+    fn during_split(new: &[u64]) -> Ownership {
+        let split = Some(CurrentSplit { entry: 7, split: split(new) });
+        Ownership { split, ..Ownership::default() }
+    }
+
+    /// Ends the split of [`during_split`].
+    fn end_split(epoch: u64, slots: SlotSet) -> SplitStep {
+        SplitStep::EndSplit(SplitEnd { split_entry: 7, epoch, slots })
+    }
+
+    fn ownership(epoch: u64) -> Ownership {
+        Ownership { epoch, ..Ownership::default() }
+    }
+
+    #[test]
+    fn a_partition_parts_only_from_replicas_that_have_all_of_it() {
+        let (table, whole) = (table_during_split(&[11, 12], false), Ownership::default());
+        let next = |members: &Members| step(OLD, &table, members, &whole);
+        assert_eq!(next(&members(&[1, 2, 3], &[])), SplitStep::AddLearner(11, 1));
+        assert_eq!(next(&members(&[1, 2, 3], &[11])), SplitStep::AddLearner(12, 2));
+        assert_eq!(next(&members(&[1, 2, 3], &[11, 12])), SplitStep::BeginSplit(split(&[11, 12])));
+        let slow = table_during_split(&[12, 13], false);
+        let learners = members(&[1, 2, 3], &[12, 13]);
+        assert_eq!(step(OLD, &slow, &learners, &whole), SplitStep::None);
+        assert_eq!(without_split_learners(learners, &slow, OLD), members(&[1, 2, 3], &[]));
+    }
+
+    #[test]
+    fn nothing_is_forgotten_before_the_other_half_is_whole() {
+        let learners = members(&[1, 2, 3], &[11, 12]);
+        let (lower, upper) = SlotSet::owned(SlotMap::even(1, 1).owners(), OLD).halves();
+        let (copying, copied) =
+            (table_during_split(&[11, 12], false), table_during_split(&[11, 12], true));
+        let old = |table: &Table, ownership: &Ownership| step(OLD, table, &learners, ownership);
+        let new = |voters: &[u64], learners: &[u64], ownership: &Ownership| {
+            step(NEW, &copying, &members(voters, learners), ownership)
+        };
+        assert_eq!(old(&copying, &during_split(&[11, 12])), SplitStep::Wait);
+        assert_eq!(new(&[11], &[12], &during_split(&[11, 12])), SplitStep::None);
+        assert_eq!(new(&[11, 12], &[], &during_split(&[11, 12])), end_split(5, upper));
+        let confirm = MetaCommand::ConfirmReplicas { partition: NEW, replicas: vec![11, 12] };
+        assert_eq!(new(&[11, 12], &[], &ownership(5)), SplitStep::ChangeTable(confirm));
+        assert_eq!(old(&copied, &during_split(&[11, 12])), end_split(6, lower));
+        let assign = MetaCommand::AssignSlots { partition: NEW };
+        let forgetting = Ownership { foreign_from_page: Some(0), ..ownership(6) };
+        assert_eq!(old(&copied, &forgetting), SplitStep::ChangeTable(assign));
+        let mut done = copied;
+        done.splits.values_mut().for_each(|split| split.origin = None);
+        assert_eq!(old(&done, &forgetting), SplitStep::ForgetForeign);
+        assert_eq!(old(&done, &ownership(6)), SplitStep::None);
+    }
+
+    #[test]
+    fn slots_are_taken_back_only_from_replicas_that_are_given_up_for_good() {
+        let learners = members(&[1, 2, 3], &[]);
+        let all = SlotSet::owned(SlotMap::even(1, 1).owners(), OLD);
+        let next = |table: &Table, ownership: &Ownership| step(OLD, table, &learners, ownership);
+        assert_eq!(
+            next(&table_during_split(&[21, 22], false), &during_split(&[11, 12])),
+            end_split(0, all.clone())
+        );
+        let mut whole = table_during_split(&[], false);
+        whole.partitions.pop();
+        whole.splits.clear();
+        assert_eq!(next(&whole, &during_split(&[11, 12])), end_split(0, all));
+        // This node is behind: the table that it has is older than the split.
+        assert_eq!(next(&whole, &during_split(&[31, 32])), SplitStep::None);
+        assert_eq!(next(&table_during_split(&[11, 12], false), &ownership(6)), SplitStep::None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn writes_wait_for_half_a_minute_and_then_the_split_begins_anew() {
+        let (mut waits, table) = (SplitWaits::default(), table_during_split(&[12, 11], false));
+        assert_eq!(waits.limit(OLD, SplitStep::Wait, &table), SplitStep::Wait);
+        tokio::time::advance(SPLIT_TIMEOUT).await;
+        let place = MetaCommand::Place { partition: NEW, nodes: vec![2, 1] };
+        assert_eq!(waits.limit(OLD, SplitStep::Wait, &table), SplitStep::ChangeTable(place));
+        assert_eq!(
+            waits.limit(OLD, SplitStep::Wait, &table),
+            SplitStep::Wait,
+            "from the beginning"
+        );
+    }
+}

@@ -1,0 +1,121 @@
+//! Which replica of each HA pair is stored. The leader of the meta group keeps in memory who has sent something, and has the
+//! group change its table only when a replica is elected.
+//!
+//! ```text
+//!  gateway ── who has sent something ──► live ─ nobody is elected, or it is silent ─► ElectHaReplicas ─► meta group
+//!     ▲                                                                                                   │
+//!     └────────────────────────────────── who is elected ◄────────────────────────────────────────────────┘
+//! ```
+//!
+//! A new leader has heard nobody yet. For it, silence begins when it is first called.
+
+mod live;
+
+use std::sync::{Arc, Weak};
+
+use async_trait::async_trait;
+use cluster::client::{HaPairsNode, not_leader};
+use cluster::ha_pairs::{HaPair, HaPairStatus, HaReport};
+use consensus::Candidate;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tonic::Status;
+use tracing::info;
+
+use crate::control_plane::level;
+use crate::control_plane::meta::MetaCommand;
+use crate::control_plane::meta::ha_pairs::HaElections;
+use crate::coordination::scrapers::live::ClockReading;
+use crate::role::Ingester;
+use live::{HaChanges, LiveHaPairs};
+
+/// The pairs that gateways have told this node of since it came to lead. Clones are the same.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct HeardHaPairs(Arc<Mutex<Option<(Candidate, LiveHaPairs)>>>);
+
+/// Takes gateways' calls where the meta group is led.
+#[derive(Debug, Clone)]
+pub(crate) struct MetaHaPairs(Weak<Ingester>);
+
+impl HeardHaPairs {
+    /// Notes whom a gateway has heard. `leader` is this node, in the term in which it leads.
+    fn hear(
+        &self,
+        leader: Candidate,
+        report: &HaReport,
+        elections: &HaElections,
+        now: ClockReading,
+    ) -> HaChanges {
+        let mut heard = self.0.lock();
+        // Between two terms, others have heard what this node has not.
+        if heard.as_ref().is_none_or(|(known, _)| *known != leader) {
+            *heard = Some((leader, LiveHaPairs::new(now.instant)));
+        }
+        let (_, live) = heard.as_mut().expect("it has just been set");
+        live.hear(report, elections, now)
+    }
+
+    /// A pair as it is known here; `None` if nobody is elected.
+    fn status(&self, pair: &HaPair, elections: &HaElections) -> Option<HaPairStatus> {
+        let (election, now) = (elections.get(pair)?.clone(), Instant::now());
+        let heard = self.0.lock();
+        let live = heard.as_ref().map(|(_, live)| live.status(pair, election.term, now));
+        let (silence, newest_ms) = live.unwrap_or_default();
+        Some(HaPairStatus { election, silence, newest_ms })
+    }
+}
+
+impl MetaHaPairs {
+    pub(crate) fn new(ingester: &Arc<Ingester>) -> Self {
+        Self(Arc::downgrade(ingester))
+    }
+
+    /// This node, if it leads the meta group and knows all of its elections.
+    async fn leading(&self) -> Result<Arc<Ingester>, Status> {
+        let ingester = self.0.upgrade();
+        let ingester = ingester.ok_or_else(|| Status::unavailable("this node is stopping"))?;
+        let group = &ingester.meta().group;
+        if !group.leads() {
+            return Err(not_leader(group.leader_node()));
+        }
+        // Others may have elected a new leader already.
+        group.ensure_linearizable().await.map_err(|_| not_leader(None))?;
+        Ok(ingester)
+    }
+}
+
+#[async_trait]
+impl HaPairsNode for MetaHaPairs {
+    async fn report(&self, report: HaReport) -> Result<Vec<Option<HaPairStatus>>, Status> {
+        let ingester = self.leading().await?;
+        let (meta, machine) = (ingester.meta(), ingester.meta().group.machine());
+        let (leader, elections) = (meta.group.status().vote, machine.ha_elections());
+        let now = ClockReading { instant: Instant::now(), ms: meta.clock.now_ms() };
+        let changes = meta.ha_pairs.hear(leader, &report, &elections, now);
+        if !changes.is_empty() {
+            // Whoever has elected somebody before has seen to the level.
+            if elections.is_empty() {
+                let raised = level::begin(level::HA_PAIRS, &ingester).await;
+                raised.map_err(|error| Status::failed_precondition(error.to_string()))?;
+            }
+            for (HaPair { tenant, cluster }, election) in &changes.elections {
+                let (replica, term) = (&election.replica, election.term);
+                info!(%tenant, %cluster, %replica, term, "this replica of an HA pair is to be stored");
+            }
+            let HaChanges { elections, forgotten } = changes;
+            let command = MetaCommand::ElectHaReplicas { elections, forgotten };
+            meta.execute(&command).await.map_err(|error| Status::unavailable(error.to_string()))?;
+        }
+        let elections = machine.ha_elections();
+        let pairs = report.sightings.iter().map(|sighting| &sighting.pair);
+        Ok(pairs.map(|pair| meta.ha_pairs.status(pair, &elections)).collect())
+    }
+
+    async fn list(&self) -> Result<Vec<(HaPair, HaPairStatus)>, Status> {
+        let ingester = self.leading().await?;
+        let meta = ingester.meta();
+        let elections = meta.group.machine().ha_elections();
+        let status = |pair: &HaPair| Some((pair.clone(), meta.ha_pairs.status(pair, &elections)?));
+        Ok(elections.keys().filter_map(status).collect())
+    }
+}

@@ -1,0 +1,217 @@
+//! The records that the log of one partition keeps beside samples, and the rulers that write them. Whoever leads the partition
+//! answers for both.
+//!
+//! ```text
+//!  ruler ── write ─► feature, limits ─► the partition's log ─► head ─► followers
+//!        ── a sign of life twice a second ─► leases ─ a ruler or a unit comes or goes ─► owners of units, in the same log
+//! ```
+//!
+//! A cluster that is older than records has some only once a person has enabled them: see [`crate::control_plane::feature`].
+
+mod leases;
+mod rulers;
+mod session;
+mod units;
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use chassis::Tasks;
+use cluster::client::node::NodeError;
+use cluster::client::records::{LEASE_TIME, RECORDS_PARTITION, RecordNews, RecordsNode};
+use cluster::records::beyond_limit;
+use consensus::{Group, GroupError};
+use futures::stream::{self, BoxStream, StreamExt};
+use head::command::encode_record_write;
+use head::{Head, HeadReply};
+use model::records::{
+    OWNER_PREFIX, RecordEvent, RecordRefusal, RecordSet, RecordWrite, UNIT_PREFIX,
+};
+use model::{Failure, FailureKind};
+use proto::questions::{AskReply, AskRequest};
+use proto::records as pb;
+use tokio::sync::watch;
+use tonic::Status;
+
+use crate::data_path::append::no_leader;
+use crate::role::Ingester;
+
+pub(crate) use rulers::EnlistedRulers;
+use session::Session;
+use units::CLAIM_KEY;
+
+/// How long a follower hears nothing without news.
+const SIGN_INTERVAL: Duration = Duration::from_millis(500);
+
+/// This node's side of the records. Clones are the same.
+#[derive(Debug, Clone)]
+pub(crate) struct LocalRecords {
+    ingester: Weak<Ingester>,
+    rulers: EnlistedRulers,
+    /// How long rulers may take to come back to a new leader.
+    return_time: Duration,
+    /// Something was written here.
+    news: watch::Sender<()>,
+}
+
+/// Somebody who follows the records here.
+struct Follower {
+    records: LocalRecords,
+    prefix: Arc<str>,
+    known: Option<u64>,
+    news: watch::Receiver<()>,
+}
+
+/// Takes reads and writes of records from now on, and has each unit have an owner.
+pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) -> LocalRecords {
+    let records = LocalRecords {
+        ingester: Arc::downgrade(ingester),
+        rulers: ingester.meta().rulers.clone(),
+        // Alone, the process before this one has ended, and there is no other.
+        return_time: if ingester.membership.is_some() { LEASE_TIME } else { Duration::ZERO },
+        news: watch::Sender::new(()),
+    };
+    let (assigning, stopping) = (records.clone(), tasks.stopping());
+    tasks.spawn("assign-units", async move {
+        let assigning = std::pin::pin!(assigning.assign_units());
+        futures::future::select(assigning, std::pin::pin!(stopping)).await;
+    });
+    records
+}
+
+impl LocalRecords {
+    fn ingester(&self) -> Result<Arc<Ingester>, NodeError> {
+        self.ingester.upgrade().ok_or_else(not_leading)
+    }
+
+    /// The group of the partition that has the records, if it is led here.
+    fn led_group(&self) -> Result<Arc<Group<Head>>, NodeError> {
+        let partition = self.ingester()?.partition(RECORDS_PARTITION);
+        let group = partition.map_err(|_| not_leading())?.group;
+        if group.leads() { Ok(group) } else { Err(not_leading()) }
+    }
+
+    /// The same, once it has everything that was acknowledged before.
+    async fn current_group(&self) -> Result<Arc<Group<Head>>, NodeError> {
+        let group = self.led_group()?;
+        group.ensure_linearizable().await.map_err(|_| not_leading())?;
+        Ok(group)
+    }
+
+    /// Has the log take a write, and tells everybody who follows it.
+    async fn propose(
+        &self,
+        group: &Group<Head>,
+        write: &RecordWrite,
+    ) -> Result<Result<u64, RecordRefusal>, GroupError> {
+        let reply = group.execute(encode_record_write(write).into()).await?;
+        self.news.send_replace(());
+        match reply {
+            HeadReply::Records(written) => Ok(written),
+            // It is never asked for frames here.
+            HeadReply::Frames(_) => Err(GroupError::NotLeader { group: group.id() }),
+        }
+    }
+}
+
+#[async_trait]
+impl RecordsNode for LocalRecords {
+    async fn read(&self, prefix: &str) -> Result<RecordSet, NodeError> {
+        let group = self.current_group().await?;
+        Ok(group.machine().records(|records, revision| {
+            let records = records.below(prefix).collect();
+            RecordSet { records, revision }
+        }))
+    }
+
+    async fn write(&self, write: RecordWrite) -> Result<Result<u64, RecordRefusal>, NodeError> {
+        let limited = write.check_size();
+        limited.map_err(|limit| NodeError::Final(beyond_limit(&limit)))?;
+        let mut keys = write.puts.iter().map(|(key, _)| key).chain(&write.deletes);
+        let changes_units = keys.clone().any(|key| key.starts_with(UNIT_PREFIX));
+        let is_reserved = |key: &&String| key.starts_with(OWNER_PREFIX) || **key == CLAIM_KEY;
+        if let Some(key) = keys.find(is_reserved) {
+            let text = format!("{key} is written by the leader of the records alone");
+            let failure = Failure::new(FailureKind::Invalid, "err-varve-malformed-call", text);
+            return Err(NodeError::Final(failure));
+        }
+        let (ingester, group) = (self.ingester()?, self.led_group()?);
+        self.rulers.enable(&ingester).await.map_err(NodeError::Final)?;
+        let has_room = group.machine().records(|records, _| records.check_room(&write));
+        has_room.map_err(|limit| NodeError::Final(beyond_limit(&limit)))?;
+        let timeout = Duration::from_millis(ingester.host().config().write_timeout_ms);
+        let written = tokio::time::timeout(timeout, self.propose(&group, &write)).await;
+        let written =
+            written.map_err(|_| unknown(&format!("no majority has it in {timeout:?}")))?;
+        let written = written.map_err(|error| unknown(&error.to_string()))?;
+        if changes_units {
+            self.rulers.plan_anew();
+        }
+        Ok(written)
+    }
+
+    async fn follow(&self, prefix: &str, known: Option<u64>) -> Result<RecordNews, NodeError> {
+        self.current_group().await?;
+        let (records, news) = (self.clone(), self.news.subscribe());
+        let follower = Follower { records, prefix: prefix.into(), known, news };
+        Ok(stream::try_unfold(follower, Follower::next).boxed())
+    }
+
+    async fn lease(
+        &self,
+        requests: BoxStream<'static, pb::LeaseRequest>,
+    ) -> Result<BoxStream<'static, Result<pb::LeaseReply, Status>>, NodeError> {
+        let session = Session::begin(self.clone(), requests).await?;
+        Ok(stream::try_unfold(session, Session::next).boxed())
+    }
+
+    async fn ask(
+        &self,
+        request: AskRequest,
+    ) -> Result<BoxStream<'static, Result<AskReply, Status>>, NodeError> {
+        self.led_group()?;
+        let asked = self.rulers.questions().ask(&request);
+        asked.map_err(|status| {
+            let text = status.message().to_owned();
+            NodeError::Final(Failure::new(FailureKind::Unavailable, "err-varve-overloaded", text))
+        })
+    }
+}
+
+impl Follower {
+    /// What has changed, as soon as something has; after a while, that nothing has.
+    async fn next(mut self) -> Result<Option<(RecordEvent, Self)>, Failure> {
+        let mut is_late = false;
+        loop {
+            self.news.mark_unchanged();
+            let (news, revision) = {
+                // Not kept while nothing happens: the replica may have to go.
+                let group = self.records.led_group().map_err(NodeError::into_failure)?;
+                group.machine().records(|records, revision| {
+                    (records.news(&self.prefix, self.known, revision), revision)
+                })
+            };
+            self.known = Some(revision);
+            let nothing = RecordEvent::Changed { puts: Vec::new(), deletes: Vec::new(), revision };
+            if let Some(event) = news.or_else(|| is_late.then_some(nothing)) {
+                return Ok(Some((event, self)));
+            }
+            is_late = tokio::time::timeout(SIGN_INTERVAL, self.news.changed()).await.is_err();
+            if is_late {
+                // Whoever is cut off does not know what has become of the records.
+                let current = self.records.current_group().await;
+                current.map_err(NodeError::into_failure)?;
+            }
+        }
+    }
+}
+
+fn not_leading() -> NodeError {
+    NodeError::from(no_leader(RECORDS_PARTITION))
+}
+
+fn unknown(reason: &str) -> NodeError {
+    let text = format!("{reason}; whether the records were written is unknown, retry");
+    NodeError::from(Failure::new(FailureKind::Unavailable, "err-varve-outcome-unknown", text))
+}

@@ -1,0 +1,24 @@
+//! The data path: how samples enter this node's partitions, are read, and leave.
+//!
+//! | modules | job |
+//! |---|---|
+//! | [`node_service`], [`partitions`] | the entry point of reads and writes, and the local replicas that they go to |
+//! | [`append`], [`gate`] | writes: admission, batching, and rejection when disk or memory run short |
+//! | [`fragments`] | reads: runs query fragments on the heads |
+//! | [`maintenance`], [`retention`], [`idle_series`] | checkpoints, retention, and eviction of series that have ended |
+//! | [`misplaced`] | moves series to the partition that owns their slot |
+//! | [`hand_over`], [`remote_archive`] | ships samples to the archive; reads an archive in another node's folder |
+//! | [`forwarding`] | sends committed samples to remote storages |
+
+pub(crate) mod append;
+pub(crate) mod forwarding;
+pub(crate) mod fragments;
+pub(crate) mod gate;
+pub(crate) mod hand_over;
+pub(crate) mod idle_series;
+pub(crate) mod maintenance;
+pub(crate) mod misplaced;
+pub(crate) mod node_service;
+pub(crate) mod partitions;
+pub(crate) mod remote_archive;
+pub(crate) mod retention;

@@ -1,0 +1,71 @@
+//! Which timestamps are taken: none that retention would delete at once, and none far in the future.
+//!
+//! Only the leader judges the future, before the log: a replay would judge by another clock. What is too old is measured
+//! from the newest sample, that of the frame's own request included: it is stored at the same moment.
+//!
+//! A node learns of newer samples in other nodes' partitions some milliseconds late. What it takes until then is
+//! deleted at the next look at retention, as if it had come before them.
+
+use cluster::{FrameView, RejectReason};
+use head::Extent;
+use model::TimestampMs;
+use model::chunk::histogram::{Columns, decode};
+
+use crate::data_path::retention::{self, Horizon, RetentionLimits};
+
+/// How far ahead of the leader's clock a sample may be; Prometheus' `maxAheadTime`.
+pub(crate) const FUTURE_MS_MAX: i64 = 10 * 60 * 1_000;
+
+/// What the bounds follow from.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Moment {
+    /// The leader's clock.
+    pub(super) now_ms: TimestampMs,
+    /// From when to when the node has samples.
+    pub(super) extent: Extent,
+    /// The newest sample of the frame's request, if other frames have some of it.
+    pub(super) newest_ms: Option<TimestampMs>,
+    /// How long the node keeps samples.
+    pub(super) retention: RetentionLimits,
+}
+
+/// The oldest and the newest timestamp that are taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Bounds {
+    pub(super) horizon: Horizon,
+    latest_ms: TimestampMs,
+}
+
+impl Bounds {
+    /// Those of a frame whose histograms have been checked; `None` when everything keeps to them.
+    pub(super) fn broken_by(view: &FrameView<'_>, moment: &Moment) -> Option<Self> {
+        let latest_ms = moment.now_ms.saturating_add(FUTURE_MS_MAX);
+        let histograms = histogram_times(view);
+        let samples = view.runs().map(|(t, _)| t).chain(histograms.iter().copied());
+        let newest_ms = samples.clone().chain(moment.newest_ms).filter(|t| *t <= latest_ms).max();
+        let own = Extent { newest_ms: newest_ms.unwrap_or(TimestampMs::MIN), ..Extent::NONE };
+        let horizon = retention::horizon(moment.extent.join(own), moment.retention);
+        let bounds = Self { horizon, latest_ms };
+        let exemplars = view.exemplars().map(|record| record.timestamp_ms);
+        samples.chain(exemplars).any(|t| bounds.refuse(t).is_some()).then_some(bounds)
+    }
+
+    /// Why a sample is not taken.
+    pub(super) fn refuse(self, timestamp_ms: TimestampMs) -> Option<RejectReason> {
+        if timestamp_ms > self.latest_ms {
+            return Some(RejectReason::TooFarInFuture);
+        }
+        (timestamp_ms < self.horizon.oldest_ms).then_some(RejectReason::TooOld)
+    }
+}
+
+fn histogram_times(view: &FrameView<'_>) -> Vec<TimestampMs> {
+    let (mut columns, mut times) = (Columns::default(), Vec::new());
+    for run in view.histograms() {
+        columns.clear();
+        // The caller has checked that it decodes.
+        decode(run.chunk, &mut columns).ok();
+        times.extend_from_slice(&columns.timestamps_ms);
+    }
+    times
+}

@@ -1,0 +1,268 @@
+//! Forwards what this node's partitions have committed to other storages, as `remote_write` says.
+//!
+//! ```text
+//!  log of each partition that is led here ─► shared logs ─► a reader for each storage ─► `forward` ─► requests
+//!        ▲                                                                                   │ answers
+//!        └──── `forwarded`: how far each storage has got ◄──── progress ◄────────────────────┘
+//! ```
+//!
+//! - A partition has one leader, so each sample leaves once. What is under way when another node takes over leaves twice: a few
+//!   seconds of it at most.
+//! - A storage that is new gets what is stored from then on. One that the configuration does not name any more is forgotten
+//!   after a while; until then, another node may still have it.
+//! - A storage that is slow or away keeps nothing else from going on. The partitions keep what it lacks, up to a limit
+//!   (`--storage.remote.log-bytes-max`).
+//! - A cluster that is older than this does not begin by itself ([`ClusterFeature`]).
+
+mod families;
+mod known_series;
+mod log_reader;
+pub(crate) mod progress;
+mod shared_logs;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use chassis::jitter;
+use forward::{
+    ForwardMetrics, ForwardParts, ForwardSettings, RemoteStorage, RemoteStorageSettings,
+};
+use futures::future::join_all;
+use model::Failure;
+use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tracing::{error, info};
+
+use crate::control_plane::admin;
+use crate::control_plane::level::{self, NotRaised};
+use crate::control_plane::meta::MetaCommand;
+use crate::control_plane::meta::scrapers::ClusterFeature;
+use crate::role::Ingester;
+use families::IngesterFamilies;
+use log_reader::LogReader;
+use progress::StorageProgress;
+use shared_logs::SharedLogs;
+
+/// Between two looks at how far the storages have got. The partitions hear what is new.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Forwards until it is ended or dropped.
+#[derive(Debug)]
+pub(crate) struct ForwardingTask {
+    stop: CancellationToken,
+    task: Mutex<Option<JoinHandle<()>>>,
+}
+
+/// Starts and ends the storages of a node.
+struct Forwarding {
+    ingester: Weak<Ingester>,
+    parts: ForwardParts,
+    logs: SharedLogs,
+    /// Counts what storages have missed.
+    skipped: Counter,
+    settings: watch::Receiver<Arc<ForwardSettings>>,
+    running: Vec<RunningStorage>,
+}
+
+/// A storage, and what reads for it.
+struct RunningStorage {
+    progress: Arc<StorageProgress>,
+    reader: CancellationToken,
+}
+
+/// Why the cluster does not forward.
+#[derive(Debug, thiserror::Error)]
+enum Obstacle {
+    /// It was founded before it could.
+    #[error(
+        "this cluster is older than forwarding, and does not begin unasked; run `varve cluster enable forwarding`"
+    )]
+    NotEnabled,
+    /// Some node may not know it.
+    #[error(transparent)]
+    Level(#[from] NotRaised),
+    /// The meta group has no leader.
+    #[error(transparent)]
+    Failure(#[from] Failure),
+}
+
+impl Ingester {
+    /// Has what this node's partitions store forwarded as `settings` say, also when these change. Once a process.
+    pub fn forward(self: &Arc<Self>, settings: watch::Receiver<Arc<ForwardSettings>>) {
+        let context = self.host().context();
+        let skipped = Counter::default();
+        let metrics = {
+            let mut registry = context.metrics.lock();
+            registry.sub_registry_with_prefix("varve_remote_storage").register(
+                "skipped_entries",
+                "Log entries that a remote storage has missed, because it was behind for too long",
+                skipped.clone(),
+            );
+            ForwardMetrics::register(&mut registry)
+        };
+        let parts = ForwardParts {
+            cluster: self.cluster_id().to_string(),
+            families: Arc::new(IngesterFamilies(Arc::downgrade(self))),
+            metrics,
+            context: context.clone(),
+        };
+        let (ingester, logs, running) = (Arc::downgrade(self), SharedLogs::default(), Vec::new());
+        let forwarding = Forwarding { ingester, parts, logs, skipped, settings, running };
+        let stop = context.tasks.stop_token();
+        let task = context.tasks.spawn("forwarding", forwarding.run(stop.clone()));
+        *self.forwarding.lock() = Some(ForwardingTask { stop, task: Mutex::new(Some(task)) });
+    }
+
+    /// Has all storages end, and the partitions know how far they have got.
+    pub(crate) async fn end_forwarding(&self) {
+        let task = self.forwarding.lock().take();
+        if let Some(task) = task {
+            task.end().await;
+        }
+    }
+}
+
+impl ForwardingTask {
+    async fn end(&self) {
+        self.stop.cancel();
+        let task = self.task.lock().take();
+        if let Some(task) = task {
+            task.await.ok();
+        }
+    }
+}
+
+impl Drop for ForwardingTask {
+    fn drop(&mut self) {
+        self.stop.cancel();
+    }
+}
+
+impl Forwarding {
+    async fn run(mut self, stop: CancellationToken) {
+        let mut has_changed = true;
+        loop {
+            let Some(ingester) = self.ingester.upgrade() else { break };
+            if has_changed {
+                let settings = Arc::clone(&self.settings.borrow_and_update());
+                self.follow(&ingester, &settings).await;
+            }
+            self.look(&ingester).await;
+            drop(ingester);
+            has_changed = tokio::select! {
+                changed = self.settings.changed() => match changed {
+                    Ok(()) => true,
+                    // Nobody can change them any more.
+                    Err(_) => break,
+                },
+                () = jitter::sleep(LOOK_INTERVAL) => false,
+                () = stop.cancelled() => break,
+            };
+        }
+        self.end(|_| true).await;
+        if let Some(ingester) = self.ingester.upgrade() {
+            commit(&ingester).await;
+        }
+    }
+
+    /// Ends the storages that have changed or are gone, and starts those that are new.
+    async fn follow(&mut self, ingester: &Arc<Ingester>, settings: &ForwardSettings) {
+        let is_wanted = |storage: &RemoteStorageSettings| {
+            settings.storages.iter().any(|wanted| wanted.is_same(storage))
+        };
+        self.end(|storage| !is_wanted(storage)).await;
+        // Whoever comes after them goes on from there.
+        commit(ingester).await;
+        self.running.retain(|running| is_wanted(running.progress.remote.settings()));
+        for wanted in &settings.storages {
+            let is_running = |it: &RunningStorage| it.progress.remote.settings().is_same(wanted);
+            if !self.running.iter().any(is_running) {
+                self.start(wanted);
+            }
+        }
+        let storages = self.running.iter().map(|running| Arc::clone(&running.progress));
+        ingester.meta().forwarding.set_storages(storages.collect());
+    }
+
+    fn start(&mut self, settings: &Arc<RemoteStorageSettings>) {
+        let storage = &settings.name;
+        let remote = match RemoteStorage::start(settings, &self.parts) {
+            Ok(remote) => remote,
+            Err(error) => {
+                error!(storage, %error, "nothing is forwarded to a remote storage");
+                return;
+            }
+        };
+        info!(storage, "a remote storage gets a copy of what is stored");
+        let tasks = &self.parts.context.tasks;
+        let (progress, stop) = (Arc::new(StorageProgress::new(remote)), tasks.stop_token());
+        let reader = LogReader {
+            ingester: Weak::clone(&self.ingester),
+            storage: Arc::clone(&progress),
+            logs: self.logs.clone(),
+            skipped: self.skipped.clone(),
+            cursors: BTreeMap::new(),
+        };
+        self.running.push(RunningStorage { progress, reader: stop.clone() });
+        tasks.spawn("forward-log", async move {
+            tokio::select! {
+                () = reader.run() => {}
+                () = stop.cancelled() => {}
+            }
+        });
+    }
+
+    /// Ends the storages of which `is_gone` says so.
+    async fn end(&self, is_gone: impl Fn(&RemoteStorageSettings) -> bool) {
+        let gone = self.running.iter().filter(|it| is_gone(it.progress.remote.settings()));
+        let ended = gone.map(|running| async {
+            running.reader.cancel();
+            running.progress.remote.stop().await;
+        });
+        join_all(ended).await;
+    }
+
+    /// Has the partitions know how far the storages have got, and keep what these lack.
+    async fn look(&self, ingester: &Arc<Ingester>) {
+        let partitions = ingester.partitions();
+        let share = ingester.host().config().forward_log_bytes / partitions.len().max(1) as u64;
+        for local in &partitions {
+            local.group.machine().limit_kept_bytes(share);
+        }
+        let is_enabled = match self.running.is_empty() {
+            true => None,
+            false => Some(enable(ingester).await.map_err(|obstacle| obstacle.to_string())),
+        };
+        ingester.meta().forwarding.set_enabled(is_enabled);
+        commit(ingester).await;
+    }
+}
+
+/// Tells all partitions that are led here.
+async fn commit(ingester: &Ingester) {
+    let partitions = ingester.partitions();
+    let progress = &ingester.meta().forwarding;
+    join_all(partitions.iter().map(|local| progress.commit(local))).await;
+}
+
+/// Has the cluster forward if it was founded to do so.
+async fn enable(ingester: &Ingester) -> Result<(), Obstacle> {
+    let feature = ClusterFeature::Forwarding;
+    let (is_enabled, is_founded_with) = ingester.meta().group.machine().has_feature(feature);
+    if is_enabled {
+        return Ok(());
+    }
+    if !is_founded_with {
+        return Err(Obstacle::NotEnabled);
+    }
+    level::begin(feature.level(), ingester).await?;
+    admin::propose(ingester.meta(), &MetaCommand::Enable { feature }).await?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

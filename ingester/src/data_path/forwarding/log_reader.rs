@@ -1,0 +1,181 @@
+//! Reads the logs of all partitions that this node leads, for one storage.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use chassis::blocking::{self, GivenUp};
+use chassis::jitter;
+use consensus::GroupError;
+use forward::{Deliveries, SentSeries, StorageStopped};
+use model::PartitionId;
+use model::forwarded::ForwardedSample;
+use prometheus_client::metrics::counter::Counter;
+use tracing::warn;
+
+use super::known_series::KnownSeries;
+use super::progress::StorageProgress;
+use super::shared_logs::{LogError, SharedLogs};
+use crate::data_path::partitions::LocalPartition;
+use crate::role::Ingester;
+
+/// Between two looks at logs that have nothing new.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// After a log could not be read.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Reads for one storage.
+pub(super) struct LogReader {
+    pub(super) ingester: Weak<Ingester>,
+    pub(super) storage: Arc<StorageProgress>,
+    pub(super) logs: SharedLogs,
+    pub(super) skipped: Counter,
+    /// One for each partition that is led here.
+    pub(super) cursors: BTreeMap<PartitionId, Cursor>,
+}
+
+/// Where it is in the log of a partition.
+pub(super) struct Cursor {
+    /// The next entry to read.
+    next: u64,
+    deliveries: Deliveries,
+    series: KnownSeries,
+}
+
+/// Some of a log, ready to be sent.
+struct LogSamples {
+    entries: Vec<(u64, Vec<ForwardedSample<SentSeries>>)>,
+    lost: u64,
+    next: u64,
+}
+
+/// Why a log is not read on.
+#[derive(Debug, thiserror::Error)]
+enum ReadError {
+    #[error(transparent)]
+    Log(#[from] LogError),
+    #[error(transparent)]
+    Group(#[from] GroupError),
+    #[error(transparent)]
+    GivenUp(#[from] GivenUp),
+    #[error(transparent)]
+    Stopped(#[from] StorageStopped),
+}
+
+impl LogReader {
+    /// Reads until the storage is stopped.
+    pub(super) async fn run(mut self) {
+        loop {
+            let Some(led) = self.led() else { return };
+            self.forget_others(&led);
+            self.logs.forget_old();
+            let mut pause = Some(POLL_INTERVAL);
+            for partition in led {
+                match self.read(partition).await {
+                    Ok(true) => pause = None,
+                    Ok(false) => {}
+                    Err(ReadError::Stopped(_)) => return,
+                    Err(error) => {
+                        warn!(partition = partition.0, %error, "a log cannot be forwarded for now");
+                        pause = Some(RETRY_INTERVAL);
+                    }
+                }
+            }
+            if let Some(pause) = pause {
+                jitter::sleep(pause).await;
+            }
+        }
+    }
+
+    /// The partitions that are led here; `None` once the node is gone.
+    fn led(&self) -> Option<Vec<PartitionId>> {
+        let partitions = self.ingester.upgrade()?.partitions().into_iter();
+        let led = partitions.filter(|local| local.group.leads() && !local.is_copy());
+        let seen = led.inspect(|local| {
+            self.storage.remote.note_stored(local.group.machine().extent().newest_ms);
+        });
+        Some(seen.map(|local| local.id).collect())
+    }
+
+    fn forget_others(&mut self, led: &[PartitionId]) {
+        let storage = &self.storage;
+        self.cursors.retain(|partition, _| {
+            let is_led = led.contains(partition);
+            if !is_led {
+                storage.end(*partition);
+            }
+            is_led
+        });
+    }
+
+    /// Puts what comes next in a partition's log into the storage's queue. Returns whether there was anything.
+    async fn read(&mut self, partition: PartitionId) -> Result<bool, ReadError> {
+        let samples = {
+            // It is not kept here while the queue is full.
+            let local = self.ingester.upgrade().and_then(|it| it.partition(partition).ok());
+            let Some(local) = local else { return Ok(false) };
+            self.read_log(&local).await?
+        };
+        let Some(LogSamples { entries, lost, next }) = samples else { return Ok(false) };
+        let Some(cursor) = self.cursors.get_mut(&partition) else { return Ok(false) };
+        let remote = &self.storage.remote;
+        if lost > 0 {
+            self.skipped.inc_by(lost);
+            let (storage, partition) = (&remote.settings().name, partition.0);
+            warn!(
+                partition,
+                storage, lost, "a remote storage was behind for too long, and misses entries"
+            );
+        }
+        for (entry, samples) in entries {
+            let delivery = cursor.deliveries.begin(entry);
+            remote.push(samples, &delivery).await?;
+            delivery.settle();
+        }
+        cursor.next = next;
+        Ok(true)
+    }
+
+    async fn read_log(&mut self, local: &LocalPartition) -> Result<Option<LogSamples>, ReadError> {
+        if !self.cursors.contains_key(&local.id) {
+            let Some(cursor) = self.begin(local).await? else { return Ok(None) };
+            self.cursors.insert(local.id, cursor);
+        }
+        let Some(cursor) = self.cursors.get_mut(&local.id) else { return Ok(None) };
+        let from = cursor.next;
+        if local.group.applied_index().is_none_or(|applied| applied < from) {
+            return Ok(None);
+        }
+        let read = self.logs.read(local, from).await?;
+        if read.next <= from {
+            return Ok(None);
+        }
+        let mut series = std::mem::take(&mut cursor.series);
+        let (group, storage) = (Arc::clone(&local.group), Arc::clone(&self.storage));
+        let sent = blocking::run(move || {
+            let entries = read.entries(from).map(|(entry, frames)| {
+                (*entry, series.samples(frames, group.machine(), &storage.remote))
+            });
+            let entries = entries.collect();
+            (LogSamples { entries, lost: read.lost, next: read.next }, series)
+        });
+        let (samples, series) = sent.await?;
+        cursor.series = series;
+        Ok(Some(samples))
+    }
+
+    /// Begins where the partition's log says that the storage is; `None` if it does not know the storage yet.
+    async fn begin(&self, local: &LocalPartition) -> Result<Option<Cursor>, ReadError> {
+        let (head, id) = (local.group.machine(), self.storage.remote.settings().id);
+        if !head.forward_positions().0.contains_key(&id) {
+            return Ok(None);
+        }
+        local.group.ensure_linearizable().await?;
+        let position = head.forward_positions().0.get(&id).copied();
+        Ok(position.map(|position| Cursor {
+            next: position + 1,
+            deliveries: self.storage.begin(local.id),
+            series: KnownSeries::default(),
+        }))
+    }
+}

@@ -1,0 +1,388 @@
+//! Hands samples over to the archive: closes windows in the partitions that this node leads, ships what is closed, and
+//! tells each log what the archive has.
+//!
+//! ```text
+//!  newest sample ─► steps: close ─► the partition's log ─► shipping ─► inbox ─► compactor
+//!                          receipt ─►        ▲                                     │
+//!                             └──────────────┴── archive_state: finished merges ◄──┘
+//! ```
+//!
+//! The rules are in [`archive::hand_over`], and what a log decides in [`model::closed_days`]. Here is who knows what, and
+//! who writes. Nobody keeps a list: each look compares what the store has with what the partitions have closed, and does
+//! the next thing that is missing. So it does not matter who leads by now, where a node stopped, or what was written
+//! twice.
+//!
+//! **Without the store nothing is lost.** Partitions keep what the archive has not confirmed, and nothing is closed
+//! meanwhile. The log has one line when that begins and one when it ends; `varve_archive_behind_seconds` grows, and before
+//! the disk is full, writes get 503.
+//!
+//! Limits: one shipment at a time, the chunks of a few hundred series in memory, and a rest after each of them that is three
+//! times as long as the work ([`shipping`]).
+
+mod archive_state;
+mod damage;
+mod lag;
+mod obstacle;
+mod shipping;
+mod sorted_series;
+pub(crate) mod status;
+mod steps;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use archive::hand_over::{PartitionLog, Shipment, closed_before, shipments_due};
+use archive::inbox::Inbox;
+use archive::merges::Merges;
+use archive::store::ArchiveStore;
+use chassis::jitter;
+use head::command::{encode_close, encode_receipt};
+use model::closed_days::ClosedDays;
+use model::shard::SLOT_COUNT;
+use model::{SlotSet, TimestampMs};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use crate::control_plane::level;
+use crate::control_plane::meta::MetaCommand;
+use crate::data_path::partitions::LocalPartition;
+use crate::planted::{self, Bug};
+use crate::role::Ingester;
+use archive_state::ArchiveState;
+use obstacle::{HandOverError, Obstacle};
+use shipping::{LeaderView, ship};
+use status::HandOverStatus;
+use steps::{HandOverStep, PartitionInputs};
+
+pub use damage::DamagedWindow;
+pub use status::ShipmentProgress;
+
+/// Between two looks at the partitions of this node.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// Between two looks at the store, while the archive lacks something that partitions have closed.
+const STORE_INTERVAL: Duration = Duration::from_secs(5);
+/// Between two looks at the store otherwise. A window that can be closed does not wait for it.
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+/// After the first failure. It doubles with each further one, up to [`IDLE_INTERVAL`].
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a partition may take to hear something. One without a majority does not hear it.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+/// Shipments that are written before the store is looked at again.
+const SHIPMENTS_AT_A_TIME: usize = 16;
+
+/// Hands over what the partitions of one node have.
+pub(crate) struct HandOver {
+    ingester: Weak<Ingester>,
+    archive: String,
+    inbox: Inbox,
+    merges: Merges,
+    state: ArchiveState,
+    late_ms: i64,
+    /// Up to where partitions were to close, at the last look at the store.
+    close_before_ms: TimestampMs,
+    obstacle: Obstacle,
+    status: HandOverStatus,
+}
+
+/// A partition with what it has to ship, as its leader sees it.
+type DueShipment = (LocalPartition, LeaderView, Shipment);
+
+/// When to look at the store again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Next {
+    /// Some of what is to be shipped is there, and there may be more.
+    Now,
+    /// The archive lacks something.
+    Soon,
+    /// All is well.
+    Later,
+    /// Nothing could be done.
+    Retry,
+}
+
+/// Hands samples over until it is dropped.
+#[derive(Debug)]
+pub(crate) struct HandOverTask {
+    _is_wanted: oneshot::Sender<()>,
+}
+
+/// Starts handing over to `store`.
+pub(crate) fn start(ingester: &Arc<Ingester>, store: ArchiveStore) -> HandOverTask {
+    info!(archive = %store, "samples leave for the archive");
+    let hand_over = HandOver::new(ingester, store);
+    let tasks = &ingester.host().context().tasks;
+    let stopping = tasks.stopping();
+    let (is_wanted, dropped) = oneshot::channel::<()>();
+    tasks.spawn("hand-over", async move {
+        tokio::select! {
+            () = hand_over.run() => {}
+            () = stopping => {}
+            _ = dropped => {}
+        }
+    });
+    HandOverTask { _is_wanted: is_wanted }
+}
+
+impl HandOver {
+    /// Hands over what the partitions of `ingester` have to `store`.
+    pub(crate) fn new(ingester: &Arc<Ingester>, store: ArchiveStore) -> Self {
+        Self {
+            ingester: Arc::downgrade(ingester),
+            archive: store.to_string(),
+            inbox: Inbox::new(store.clone()),
+            merges: Merges::new(store),
+            state: ArchiveState::default(),
+            late_ms: ingester.host().config().archive_late_ms(),
+            close_before_ms: TimestampMs::MIN,
+            obstacle: Obstacle::default(),
+            status: ingester.host().hand_over.clone(),
+        }
+    }
+
+    async fn run(mut self) {
+        let (mut due, mut retry) = (Instant::now(), RETRY_INTERVAL);
+        loop {
+            jitter::sleep(LOOK_INTERVAL).await;
+            let Some(ingester) = self.ingester.upgrade() else { return };
+            let has_new_window =
+                !self.obstacle.is_there() && self.newest_closed(&ingester) > self.close_before_ms;
+            if Instant::now() < due && !has_new_window {
+                continue;
+            }
+            let next = self.turn(&ingester).await;
+            let pause = match next {
+                Next::Now => Duration::ZERO,
+                Next::Soon => STORE_INTERVAL,
+                Next::Later => IDLE_INTERVAL,
+                Next::Retry => retry,
+            };
+            retry = match next {
+                Next::Retry => (2 * retry).min(IDLE_INTERVAL),
+                _ => RETRY_INTERVAL,
+            };
+            due = Instant::now() + jitter::spread(pause);
+        }
+    }
+
+    /// Looks once at everything, and does what is missing.
+    pub(crate) async fn turn(&mut self, ingester: &Arc<Ingester>) -> Next {
+        let (next, failure) = match self.look(ingester).await {
+            Ok(looked) => looked,
+            Err(error) => (Next::Retry, Some(error)),
+        };
+        self.note(ingester, failure);
+        next
+    }
+
+    /// Says once what keeps samples here, and once that it does no more.
+    fn note(&mut self, ingester: &Ingester, failure: Option<HandOverError>) {
+        let archive = &self.archive;
+        if failure.is_some() {
+            self.status.failed();
+        }
+        match self.obstacle.note(failure.as_ref()) {
+            Some(Some(reason)) => warn!(archive, %reason, "samples stay in the ingesters for now"),
+            Some(None) => info!(archive, "samples leave for the archive again"),
+            None => {}
+        }
+        let reason = self.obstacle.reason();
+        self.status.set_failure(reason);
+        ingester.host().gate().set_relief(match reason {
+            Some(reason) => {
+                format!("samples stay until they are in the archive {archive}: {reason}")
+            }
+            None => format!("make room: samples stay until they are in the archive {archive}"),
+        });
+    }
+
+    /// Up to where partitions could close by what this node has.
+    fn newest_closed(&self, ingester: &Ingester) -> TimestampMs {
+        match ingester.host().partitions().view().extent().newest_ms {
+            TimestampMs::MIN => TimestampMs::MIN,
+            newest_ms => closed_before(newest_ms, self.late_ms),
+        }
+    }
+
+    /// Looks at the store and at all partitions that this node leads, and does what is missing. One that fails does not
+    /// keep the others.
+    async fn look(
+        &mut self,
+        ingester: &Arc<Ingester>,
+    ) -> Result<(Next, Option<HandOverError>), HandOverError> {
+        let is_led = |local: &LocalPartition| local.group.leads() && !local.is_copy();
+        let led: Vec<LocalPartition> = ingester.partitions().into_iter().filter(is_led).collect();
+        let known = led.iter().filter_map(|local| known_merge(ingester, local)).min();
+        self.state.read(&self.inbox, &self.merges, known).await?;
+        self.status.set_archived(self.state.archived());
+        self.close_before_ms = self.newest_closed(ingester).max(self.state.closed_before());
+        let (mut due, mut next, mut failure) = (Vec::new(), Next::Later, None);
+        for local in led {
+            match self.advance(ingester, &local).await {
+                Ok(when) => next = next.min(when),
+                Err(error) if error.concerns_all() => return Err(error),
+                Err(error) => {
+                    (next, failure) = (next.min(Next::Soon), Some(error));
+                    continue;
+                }
+            }
+            due.extend(self.due(ingester, &local));
+        }
+        if due.is_empty() {
+            return Ok((next, failure));
+        }
+        let (shipped, unshipped) = self.ship_all(ingester, due).await?;
+        let next = match (shipped, &unshipped) {
+            (0, Some(_)) => Next::Retry,
+            (0, None) => Next::Soon,
+            _ => Next::Now,
+        };
+        Ok((next, unshipped.or(failure)))
+    }
+
+    /// Writes what is due, the oldest days first, whosever they are: the archive takes one after the other. Returns how
+    /// many objects there are, and why others are not.
+    async fn ship_all(
+        &self,
+        ingester: &Ingester,
+        mut due: Vec<DueShipment>,
+    ) -> Result<(usize, Option<HandOverError>), HandOverError> {
+        due.sort_by_key(|(_, _, shipment)| shipment.day);
+        let (mut shipped, mut failure, mut left_out) = (0, None, BTreeSet::new());
+        for (local, view, shipment) in due {
+            // A later one may say that there is nothing before it but what is in the store.
+            if left_out.contains(&local.id) {
+                continue;
+            }
+            match ship(ingester, &local, view, &self.inbox, shipment).await {
+                Ok(Some(object)) => {
+                    self.status.shipped(object.bytes);
+                    shipped += 1;
+                }
+                Ok(None) => _ = left_out.insert(local.id),
+                Err(error) if error.concerns_all() => return Err(error),
+                Err(error) => {
+                    left_out.insert(local.id);
+                    failure = Some(error);
+                }
+            }
+            if shipped == SHIPMENTS_AT_A_TIME {
+                break;
+            }
+        }
+        Ok((shipped, failure))
+    }
+
+    /// Tells the partition's log what is missing in it. Returns when there may be more.
+    async fn advance(
+        &mut self,
+        ingester: &Arc<Ingester>,
+        local: &LocalPartition,
+    ) -> Result<Next, HandOverError> {
+        let mut last = None;
+        loop {
+            let Some(log) = log_of(ingester, local) else { return Ok(Next::Soon) };
+            let head = local.group.machine();
+            let closed = head.closed().days;
+            let step = PartitionInputs {
+                log,
+                closed: &closed,
+                archive: &self.state,
+                close_before_ms: self.close_before_ms,
+                is_splitting: head.ownership().split.is_some(),
+            }
+            .next();
+            if last.as_ref() == Some(&step) {
+                // It has had no effect: a split has begun meanwhile.
+                return Ok(Next::Soon);
+            }
+            let command = match &step {
+                HandOverStep::Done => return Ok(self.next_merge(log, &closed)),
+                HandOverStep::BeginAnew(entry) => {
+                    begin_anew(ingester, local, *entry).await?;
+                    return Ok(Next::Now);
+                }
+                HandOverStep::Receive(receipt) => encode_receipt(receipt),
+                HandOverStep::Close(before_ms) => encode_close(*before_ms),
+            };
+            level::begin(level::ARCHIVE, ingester).await?;
+            let told = tokio::time::timeout(COMMAND_TIMEOUT, local.group.execute(command.into()));
+            told.await.map_err(|_| HandOverError::NoMajority { partition: local.id })??;
+            last = Some(step);
+        }
+    }
+
+    /// When a merge may have taken something of the partition: any moment, if it has shipped all of a day.
+    fn next_merge(&self, log: PartitionLog, closed: &ClosedDays) -> Next {
+        let shipped = self.state.shipments_of(log, closed.merge());
+        let is_awaited = shipped.iter().any(|shipment| closed.last().is_past(shipment.day));
+        if is_awaited { Next::Soon } else { Next::Later }
+    }
+
+    /// What the partition has to ship, oldest first.
+    fn due(&self, ingester: &Ingester, local: &LocalPartition) -> Vec<DueShipment> {
+        let head = local.group.machine();
+        let closed = head.closed();
+        let Some(view) = LeaderView::of(ingester, local) else { return Vec::new() };
+        let is_known = closed.days.generation() == view.log.generation;
+        if !is_known
+            || head.ownership().split.is_some()
+            || closed.ownership_epoch != view.ownership_epoch
+        {
+            return Vec::new();
+        }
+        let routes = ingester.routes().current();
+        let table = SlotSet::owned(routes.slots.owners(), local.id);
+        if table.count() == 0 {
+            // It has just been split off, and the table does not know it yet.
+            return Vec::new();
+        }
+        let slots = match planted::has(Bug::ShipsForAllSlots) {
+            true => SlotSet::owned(&vec![local.id; SLOT_COUNT], local.id),
+            false => closed.slots.unwrap_or(table),
+        };
+        let inbox = self.state.shipments_of(view.log, closed.days.merge());
+        let due = shipments_due(view.log, &closed.days, &slots, self.state.archived(), &inbox);
+        due.into_iter().map(|shipment| (local.clone(), view, shipment)).collect()
+    }
+}
+
+/// The merges that a partition's log knows, if it knows its generation.
+fn known_merge(ingester: &Ingester, local: &LocalPartition) -> Option<u64> {
+    let (log, closed) = (log_of(ingester, local)?, local.group.machine().closed().days);
+    (closed.generation() == log.generation).then(|| closed.merge())
+}
+
+/// The partition's log: its generation is in the table.
+fn log_of(ingester: &Ingester, local: &LocalPartition) -> Option<PartitionLog> {
+    let routes = ingester.routes().current();
+    let route = routes.partitions.iter().find(|route| route.id == local.id)?;
+    Some(PartitionLog { partition: route.id, generation: route.generation })
+}
+
+/// The archive has samples of a `close` at `entry`, which is not in the log: the node runs on an older copy of its folder,
+/// and has given such entries to other samples since. With the next generation they are told apart.
+async fn begin_anew(
+    ingester: &Ingester,
+    local: &LocalPartition,
+    entry: u64,
+) -> Result<(), HandOverError> {
+    // Another one may lead by now, or this one has still to apply what was committed before it was elected.
+    local.group.ensure_linearizable().await?;
+    if local.group.machine().closed().days.last().entry >= entry {
+        return Ok(());
+    }
+    warn!(
+        partition = local.id.0,
+        "the archive has samples of a later state of the partition than this node was started with: the partition \
+         begins anew with what it has"
+    );
+    let command = MetaCommand::RaiseGeneration { partition: local.id };
+    let reply = crate::control_plane::admin::propose(ingester.meta(), &command).await?;
+    info!(partition = local.id.0, ?reply, "refs that were given out before are void");
+    Ok(())
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,68 @@
+//! Series that have ended: the leader of their partition has them sealed, so that each replica can evict them with its next
+//! checkpoint (`core/head/src/evicted.rs`).
+//!
+//! Retention seals them too, but only after four to six hours. With churn, that is several times the active series.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use chassis::Tasks;
+use head::command::encode_seal_pages;
+use tracing::warn;
+
+use crate::control_plane::level::{self, NotRaised};
+use crate::role::Ingester;
+
+/// Between two looks.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// After one that could not be acted on. During an upgrade, each asks all nodes for their levels.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// Fewer idle pages take less than a megabyte, and are left to retention.
+const PAGES_MIN: usize = 16;
+/// Pages of one command. Writes to the partition wait for it, some ten milliseconds.
+const PAGES_AT_ONCE: usize = 64;
+
+/// Starts sealing series that have had no sample for `timeout`, unless that is zero.
+pub(crate) fn start(ingester: &Arc<Ingester>, timeout: Duration, tasks: &Tasks) {
+    if timeout.is_zero() {
+        return;
+    }
+    let idle_ms = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
+    let (sealing, stopping) = (run(Arc::downgrade(ingester), idle_ms), tasks.stopping());
+    tasks.spawn("idle series", async move {
+        futures::future::select(std::pin::pin!(sealing), std::pin::pin!(stopping)).await;
+    });
+}
+
+async fn run(ingester: Weak<Ingester>, idle_ms: i64) {
+    let mut pause = POLL_INTERVAL;
+    loop {
+        tokio::time::sleep(pause).await;
+        let Some(ingester) = ingester.upgrade() else { return };
+        pause = match seal(&ingester, idle_ms).await {
+            Ok(()) => POLL_INTERVAL,
+            Err(reason) => {
+                warn!(%reason, "series that have ended stay in memory for now");
+                RETRY_INTERVAL
+            }
+        };
+    }
+}
+
+/// Seals the idle pages of the partitions that this node leads.
+async fn seal(ingester: &Ingester, idle_ms: i64) -> Result<(), NotRaised> {
+    for local in ingester.partitions().iter().filter(|local| local.group.leads()) {
+        let pages = local.group.machine().idle_pages(idle_ms);
+        if pages.len() < PAGES_MIN {
+            continue;
+        }
+        level::begin(level::EVICTION, ingester).await?;
+        for part in pages.chunks(PAGES_AT_ONCE) {
+            // Then another node leads, and finds the same pages.
+            if local.group.execute(encode_seal_pages(part).into()).await.is_err() {
+                break;
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,219 @@
+//! What runs beside reads and writes: checkpoints, and dropping what is past its retention. With that, heads seal what
+//! idle series hold open, so it goes on where samples leave for an archive, and drops nothing that the archive lacks.
+//!
+//! Checkpoints of the partitions are spread over the interval; a partition that has logged much gets
+//! its own earlier, so that a restart never has much to replay. One at a time is written, whatever
+//! falls due: a checkpoint of many new series is held in memory twice until it is flushed. One that fails is
+//! taken again until there is one, or the log would grow forever.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chassis::Tasks;
+use head::command::encode_retention;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use crate::config::Config;
+use crate::control_plane::cluster_archive::ArchiveUse;
+use crate::control_plane::split::cleanup;
+use crate::data_path::gate::Gate;
+use crate::data_path::partitions::{LocalPartition, LocalPartitions};
+use crate::data_path::retention::{self, Held, RetentionLimits};
+
+/// Between two looks at how much was logged.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// After a checkpoint that failed: it costs as much as one that does not.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// So many times as often checkpoints come while disk or memory run short: each makes some room.
+const PRESSURE_SPEEDUP: u32 = 4;
+/// Between two looks at what is past its retention.
+const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
+/// What is past its retention is looked at again after this long even if no time passes in the
+/// samples: a partition may not have heard of it, or is led here only now.
+const RETENTION_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// Starts the maintenance of `partitions`. Checkpoints hurry when `gate` is near to closing.
+pub(crate) fn start(
+    partitions: LocalPartitions,
+    gate: Gate,
+    config: &Config,
+    archive: ArchiveUse,
+    tasks: &Tasks,
+) {
+    let interval = Duration::from_millis(config.checkpoint_interval_ms);
+    let checkpoints = Checkpointing {
+        partitions: partitions.clone(),
+        gate,
+        interval,
+        log_bytes: config.checkpoint_log_bytes,
+    };
+    let stopping = tasks.stopping();
+    tasks.spawn("checkpoint", async move {
+        futures::future::select(std::pin::pin!(checkpoints.run()), std::pin::pin!(stopping)).await;
+    });
+    let (cleanup, stopping) = (cleanup::run(partitions.clone()), tasks.stopping());
+    tasks.spawn("sweep", async move {
+        futures::future::select(std::pin::pin!(cleanup), std::pin::pin!(stopping)).await;
+    });
+    let limits = RetentionLimits::of(config);
+    let retention = Retention { partitions, limits, archive };
+    let stopping = tasks.stopping();
+    tasks.spawn("retention", async move {
+        futures::future::select(std::pin::pin!(retention.run()), std::pin::pin!(stopping)).await;
+    });
+}
+
+struct Checkpointing {
+    partitions: LocalPartitions,
+    gate: Gate,
+    interval: Duration,
+    log_bytes: u64,
+}
+
+/// When a partition gets its next checkpoint.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Due {
+    at: Instant,
+    /// The last one failed. However much is logged, the next one does not come earlier.
+    has_failed: bool,
+}
+
+struct Retention {
+    partitions: LocalPartitions,
+    limits: RetentionLimits,
+    archive: ArchiveUse,
+}
+
+impl Checkpointing {
+    async fn run(self) {
+        let mut dues = BTreeMap::new();
+        loop {
+            let partitions = self.partitions.all();
+            dues.retain(|id, _| partitions.iter().any(|local| local.id == *id));
+            let count = u32::try_from(partitions.len()).unwrap_or(u32::MAX).max(1);
+            let (interval, log_bytes) = self.pace();
+            for (place, local) in (1..).zip(&partitions) {
+                let first = || Due::at(Instant::now() + interval / count * place);
+                let due = dues.entry(local.id).or_insert_with(first);
+                let has_much = local.group.logged_bytes() >= log_bytes;
+                if due.has_come(Instant::now(), has_much) {
+                    let next = Due::at(Instant::now() + interval);
+                    *due = checkpoint(local, *due).await.unwrap_or(next);
+                }
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// How long until a partition's next checkpoint, and how much it may log until then.
+    fn pace(&self) -> (Duration, u64) {
+        let times = if self.gate.is_near() { PRESSURE_SPEEDUP } else { 1 };
+        (self.interval / times, self.log_bytes / u64::from(times))
+    }
+}
+
+/// Writes what was logged since the last time, if anything was. Tells when to try again if that fails.
+async fn checkpoint(local: &LocalPartition, due: Due) -> Option<Due> {
+    let bytes = local.group.take_logged_bytes();
+    if bytes == 0 {
+        return None;
+    }
+    let partition = local.id.0;
+    let Err(error) = local.group.checkpoint().await else {
+        if due.has_failed {
+            info!(partition, "checkpoints are taken again");
+        }
+        return None;
+    };
+    warn!(partition, %error, "no checkpoint could be taken");
+    local.group.return_logged_bytes(bytes);
+    Some(Due { at: Instant::now() + RETRY_INTERVAL, has_failed: true })
+}
+
+impl Due {
+    const fn at(at: Instant) -> Self {
+        Self { at, has_failed: false }
+    }
+
+    /// Whether it is time; earlier if the partition `has_much` in its log.
+    fn has_come(self, now: Instant, has_much: bool) -> bool {
+        now >= self.at || has_much && !self.has_failed
+    }
+}
+
+impl Retention {
+    async fn run(self) {
+        let (mut last, mut told) = (None, BTreeMap::new());
+        let mut due = Instant::now() + RETENTION_INTERVAL_MAX;
+        loop {
+            tokio::time::sleep(RETENTION_INTERVAL).await;
+            let cut = self.cut();
+            let has_moved = cut != last;
+            last = cut;
+            let Some(cut_ms) = cut.filter(|_| has_moved || Instant::now() >= due) else {
+                continue;
+            };
+            due = Instant::now() + RETENTION_INTERVAL_MAX;
+            let partitions = self.partitions.all();
+            told.retain(|id, _| partitions.iter().any(|local| local.id == *id));
+            for local in &partitions {
+                if told.get(&local.id) != Some(&cut_ms) && self.tell(local, cut_ms).await {
+                    told.insert(local.id, cut_ms);
+                }
+            }
+        }
+    }
+
+    /// What may go by time and room, judged by all heads together. Beside an archive, only time counts.
+    fn cut(&self) -> Option<i64> {
+        let mut held = Held::default();
+        for local in self.partitions.all().into_iter().filter(|local| !local.is_copy()) {
+            let head = local.group.machine();
+            let stats = head.stats();
+            let newest_ms = (stats.samples > 0).then_some(stats.newest_ms);
+            held.add(newest_ms, head.window_bytes());
+        }
+        let bytes = if self.archive.is_on() { 0 } else { self.limits.bytes };
+        retention::cut(&held, RetentionLimits { bytes, ..self.limits })
+    }
+
+    /// Has the partition forget what is older than `cut_ms`, and seal what idle series hold open. Followers hear it from
+    /// their leader. Beside an archive, samples leave with their receipts and not here. Returns whether the log has it.
+    async fn tell(&self, local: &LocalPartition, cut_ms: i64) -> bool {
+        let head = local.group.machine();
+        let stats = head.stats();
+        if !local.group.leads() || stats.samples == 0 || stats.dropped_before_ms >= cut_ms {
+            return false;
+        }
+        let (partition, has_archive) = (local.id.0, self.archive.is_on());
+        let before_ms = match has_archive {
+            true => retention::cut_beside_archive(&head.closed().days, self.limits),
+            false => cut_ms,
+        };
+        let told = local.group.execute(encode_retention(before_ms).into()).await;
+        match &told {
+            Ok(_) if has_archive => {}
+            Ok(_) => info!(partition, before_ms, "old samples are dropped"),
+            Err(error) => warn!(partition, %error, "retention has to wait"),
+        }
+        told.is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_log_brings_a_checkpoint_forward_unless_the_last_one_has_failed() {
+        let (now, at) = (Instant::now(), Instant::now() + RETRY_INTERVAL);
+        for (has_failed, has_much, expected) in
+            [(false, false, false), (false, true, true), (true, true, false)]
+        {
+            let due = Due { at, has_failed };
+            assert_eq!(due.has_come(now, has_much), expected, "{due:?} {has_much}");
+            assert!(due.has_come(at, false), "{due:?}");
+        }
+    }
+}

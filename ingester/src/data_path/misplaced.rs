@@ -1,0 +1,298 @@
+//! Moves misplaced series, those in a partition that does not own their slot, to their own.
+//!
+//! Gateways of the first version counted labels without a value when they chose the partition of a series, although
+//! these are no labels. So `m{a="1",b=""}` and `m{a="1"}`, which are one series, came to two partitions. Such gateways
+//! may still be about, so misplaced series are looked for as long as the node runs.
+//!
+//! ```text
+//!  a partition's leader   finds some ─► reads one ─► frames ─► its own partition's log: merge
+//!                              ▲                                        │ all of it is there
+//!                              └── has changed meanwhile ◄── release ◄──┘
+//! ```
+//!
+//! Nobody keeps a list. A sample that is there already is not stored again, so whoever leads next, or the same node
+//! after a crash, begins anew with whatever is left. A partition forgets a series only as it was when it was copied
+//! ([`SeriesVersion`]). Why that is enough is told in `docs/decisions/0015-misplaced-series.md`.
+//!
+//! Limits: a few series at a time, and then a rest three times as long as the work, so that writes hardly notice.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use chassis::blocking::{self, GivenUp};
+use chassis::{Tasks, jitter};
+use cluster::IngesterClient;
+use consensus::GroupError;
+use futures::stream::{self, StreamExt};
+use head::command::encode_release;
+use head::misplaced::{MisplacedSeries, Release, SeriesCopy, SeriesVersion};
+use model::{Failure, FailureKind, PartitionId, SeriesRef, SlotSet};
+use promql::op::OpError;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use crate::control_plane::level::{self, NotRaised};
+use crate::data_path::partitions::LocalPartition;
+use crate::role::Ingester;
+
+/// Until the first look.
+const FIRST: Duration = Duration::from_secs(1);
+/// Until the next look while some are left.
+const SOON: Duration = Duration::from_secs(5);
+/// Until the next look once there are none. Old gateways make new ones, another leader may have left some, and a split
+/// waits for them.
+const LATER: Duration = Duration::from_secs(10);
+/// Series that are looked at under one lock: two milliseconds.
+const LOOKED_AT: u32 = 1 << 12;
+/// Series that are copied at a time.
+const COPIED_AT_ONCE: usize = 8;
+/// Series that are released in one command. Until then queries find them in both partitions.
+const RELEASED_AT_ONCE: usize = 256;
+/// The mover rests this many times as long as it has worked.
+const PAUSE_FACTOR: u32 = 3;
+
+/// Moves the misplaced series of the partitions that this node leads.
+struct Mover {
+    ingester: Weak<Ingester>,
+    /// The pages before this one have no misplaced series.
+    looked_at: BTreeMap<PartitionId, u32>,
+    /// Why some could not be moved the last time.
+    obstacle: Option<String>,
+}
+
+/// Why misplaced series stay where they are for now.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MoveError {
+    /// A chunk or a page is damaged.
+    #[error(transparent)]
+    Read(#[from] OpError),
+    /// The cluster has nodes that do not know of misplaced series.
+    #[error(transparent)]
+    Level(#[from] NotRaised),
+    /// Another partition cannot be written to.
+    #[error(transparent)]
+    Append(#[from] Failure),
+    /// Their own partition has refused a part of one.
+    #[error("their own partition says: {0}")]
+    Refused(String),
+    /// Samples have come since they were copied.
+    #[error("some are still written to, by gateways of an older version")]
+    Changed,
+    /// It is not known whether the partition has let them go.
+    #[error(transparent)]
+    Group(#[from] GroupError),
+    /// The node is stopping.
+    #[error(transparent)]
+    GivenUp(#[from] GivenUp),
+}
+
+/// Starts looking for misplaced series.
+pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
+    let ingester = Arc::downgrade(ingester);
+    let mover = Mover { ingester, looked_at: BTreeMap::new(), obstacle: None };
+    let stopping = tasks.stopping();
+    tasks.spawn("misplaced", async move {
+        futures::future::select(std::pin::pin!(mover.run()), std::pin::pin!(stopping)).await;
+    });
+}
+
+/// Whether a partition has any series of other slots than `own`.
+///
+/// # Errors
+/// When the node is stopping, or series cannot be read.
+pub(crate) async fn has_any(local: &LocalPartition, own: &Arc<SlotSet>) -> Result<bool, MoveError> {
+    let mut page = 0;
+    loop {
+        let found = find(local, own, page).await?;
+        if !found.series.is_empty() || found.is_all {
+            return Ok(!found.series.is_empty());
+        }
+        page = found.next_page;
+    }
+}
+
+async fn find(
+    local: &LocalPartition,
+    own: &Arc<SlotSet>,
+    page: u32,
+) -> Result<MisplacedSeries, MoveError> {
+    let (head, own) = (Arc::clone(local.group.machine()), Arc::clone(own));
+    Ok(blocking::run(move || head.find_misplaced(&own, page, LOOKED_AT)).await??)
+}
+
+impl Mover {
+    async fn run(mut self) {
+        let mut pause = FIRST;
+        loop {
+            jitter::sleep(pause).await;
+            let Some(ingester) = self.ingester.upgrade() else { return };
+            pause = if self.move_all(&ingester).await { LATER } else { SOON };
+        }
+    }
+
+    /// Moves the misplaced series of all partitions that this node leads; returns whether none is left.
+    async fn move_all(&mut self, ingester: &Arc<Ingester>) -> bool {
+        let mut obstacle = None;
+        for local in ingester.partitions() {
+            let routes = ingester.routes().current();
+            let own = Arc::new(SlotSet::owned(routes.slots.owners(), local.id));
+            if !may_have_misplaced(&local) || own.count() == 0 {
+                self.looked_at.remove(&local.id);
+                continue;
+            }
+            if let Err(error) = self.move_from(ingester, &local, &own).await {
+                obstacle = Some(error.to_string());
+            }
+        }
+        if let Some(reason) = obstacle.as_ref().filter(|_| obstacle != self.obstacle) {
+            warn!(%reason, "series stay in a wrong partition for now");
+        }
+        self.obstacle = obstacle;
+        self.obstacle.is_none()
+    }
+
+    async fn move_from(
+        &mut self,
+        ingester: &Arc<Ingester>,
+        local: &LocalPartition,
+        own: &Arc<SlotSet>,
+    ) -> Result<(), MoveError> {
+        let mut page = self.looked_at.get(&local.id).copied().unwrap_or_default();
+        let (mut moved, mut obstacle) = (0, None);
+        loop {
+            let found = find(local, own, page).await?;
+            if !found.series.is_empty() {
+                level::begin(level::MISPLACED, ingester).await?;
+                if !is_whole(local).await? {
+                    return Ok(());
+                }
+                let client = ingester.client();
+                for misplaced in found.series.chunks(RELEASED_AT_ONCE) {
+                    let began = Instant::now();
+                    match move_series(&*client, local, misplaced).await {
+                        Ok(()) => moved += misplaced.len(),
+                        Err(error) if error.concerns_all() => return Err(error),
+                        Err(error) => obstacle = Some(error),
+                    }
+                    tokio::time::sleep(began.elapsed() * PAUSE_FACTOR).await;
+                }
+            }
+            page = found.next_page;
+            if obstacle.is_none() {
+                self.looked_at.insert(local.id, page);
+            }
+            if found.is_all {
+                break;
+            }
+        }
+        if moved > 0 {
+            info!(
+                partition = local.id.0,
+                series = moved,
+                "series have moved to their own partition"
+            );
+        }
+        obstacle.map_or(Ok(()), Err)
+    }
+}
+
+impl MoveError {
+    /// Whether other series would fare no better at this moment.
+    fn concerns_all(&self) -> bool {
+        match self {
+            Self::Append(failure) => failure.is_retryable(),
+            Self::Level(_) | Self::Group(_) | Self::GivenUp(_) => true,
+            Self::Read(_) | Self::Refused(_) | Self::Changed => false,
+        }
+    }
+}
+
+/// Once a partition was split, it takes no misplaced series, and what others have of it is out of sight in it.
+fn may_have_misplaced(local: &LocalPartition) -> bool {
+    let was_split = || {
+        let ownership = local.group.machine().ownership();
+        ownership.epoch > 0 || ownership.split.is_some()
+    };
+    local.group.leads() && !local.is_copy() && !was_split()
+}
+
+/// As [`may_have_misplaced`], by all that the partition's log has. Whoever has just begun to lead may still have to apply
+/// that it was split, and would take what has left for misplaced.
+///
+/// # Errors
+/// When another replica leads.
+pub(crate) async fn is_whole(local: &LocalPartition) -> Result<bool, GroupError> {
+    // It changes nothing, and is applied after everything else.
+    let nothing = Release { copied_after: 0, series: Vec::new() };
+    local.group.execute(encode_release(&nothing).into()).await?;
+    Ok(may_have_misplaced(local))
+}
+
+/// Copies some series to their own partitions, and has `local` forget them.
+async fn move_series(
+    client: &dyn IngesterClient,
+    local: &LocalPartition,
+    misplaced: &[SeriesRef],
+) -> Result<(), MoveError> {
+    let copied_after = local.group.machine().applied();
+    let copies: Vec<_> = misplaced.iter().map(|series| copy(client, local, *series)).collect();
+    let copied: Vec<_> = stream::iter(copies).buffer_unordered(COPIED_AT_ONCE).collect().await;
+    let (mut series, mut failure) = (Vec::new(), None);
+    for copied in copied {
+        match copied {
+            Ok(version) => series.extend(version),
+            Err(error) => failure = Some(error),
+        }
+    }
+    if series.is_empty() {
+        return failure.map_or(Ok(()), Err);
+    }
+    let released: Vec<SeriesRef> =
+        series.iter().map(|version: &SeriesVersion| version.series).collect();
+    let release = Release { copied_after, series };
+    local.group.execute(encode_release(&release).into()).await?;
+    let head = local.group.machine();
+    let has_changed = released.iter().any(|series| head.has_series(*series));
+    match failure {
+        Some(error) => Err(error),
+        None if has_changed => Err(MoveError::Changed),
+        None => Ok(()),
+    }
+}
+
+/// Copies one series. Returns what it was, once its own partition has all of it.
+async fn copy(
+    client: &dyn IngesterClient,
+    local: &LocalPartition,
+    series: SeriesRef,
+) -> Result<Option<SeriesVersion>, MoveError> {
+    let head = Arc::clone(local.group.machine());
+    let begun = blocking::run(move || SeriesCopy::begin(&head, series)).await??;
+    let Some(mut copying) = begun else { return Ok(None) };
+    loop {
+        let (read, frames) = blocking::run(move || {
+            let frames = copying.next_part();
+            (copying, frames)
+        })
+        .await?;
+        copying = read;
+        let Some(frames) = frames? else { return Ok(Some(copying.version())) };
+        for frame in frames {
+            let routes = client.routes().current();
+            let owner = routes.slots.owner(copying.slot());
+            let route = routes.partitions.iter().find(|route| route.id == owner);
+            let Some(route) = route else { return Err(no_owner(owner).into()) };
+            let ack = client.append(routes.destination(route), frame).await?;
+            // An exemplar may be too much for the partition's share of them.
+            if ack.rejected.iter().any(|(reason, _)| reason.fails_the_request()) {
+                return Err(MoveError::Refused(ack.first_rejection.unwrap_or_default()));
+            }
+        }
+    }
+}
+
+fn no_owner(partition: PartitionId) -> Failure {
+    let text = format!("partition {} has no route at this moment", partition.0);
+    Failure::new(FailureKind::Unavailable, "err-varve-no-owner", text)
+}

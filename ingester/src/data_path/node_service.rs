@@ -1,0 +1,186 @@
+//! What a node's ingester does for its callers: appends to its partitions, and reads of them.
+//!
+//! ```text
+//!  gateway, querier ─► cluster::ClusterClient ───────────────────────► IngesterNode for Ingester
+//!                                │ on another node                              ▲
+//!                                └─── gRPC ─► cluster::service::IngesterService ┘
+//! ```
+//!
+//! Each call has one implementation, whoever makes it. A caller names the partitions and the routes by which it has
+//! chosen them, which must not be older than the node's.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use chassis::blocking;
+use cluster::AppendAck;
+use cluster::client::node::{
+    IndexAnswer, IndexQuery, IndexQueryKind, IngesterNode, NodeError, ReadScope,
+};
+use cluster::client::reads::Consistency;
+use cluster::client::records::RecordsNode;
+use cluster::client::{CachedSteps, Destination, FragmentStream, LABEL_PAIRS_MAX};
+use head::{Head, select};
+use model::{Failure, FailureKind, PartitionId};
+use promql::fragment::Fragment;
+use promql::op::OpError;
+
+use crate::control_plane::split::reads;
+use crate::data_path::append::no_leader;
+use crate::data_path::fragments;
+use crate::data_path::partitions::LocalPartition;
+use crate::planted::{self, Bug};
+use crate::role::Ingester;
+
+impl Ingester {
+    /// A caller with older routes may lack a partition that has taken over some of the series.
+    fn check_epoch(&self, epoch: u64) -> Result<(), NodeError> {
+        let newest = self.routes().current().slots.epoch();
+        if epoch >= newest {
+            return Ok(());
+        }
+        let text =
+            format!("the call was made by routes {epoch}, this node has {newest}; please retry");
+        let failure = Failure::new(FailureKind::Unavailable, "err-varve-stale-routes", text);
+        Err(NodeError::StaleRoutes { failure, epoch: newest })
+    }
+
+    /// A partition that is not here is elsewhere: the caller only has to look again.
+    fn local_partition(&self, id: PartitionId) -> Result<LocalPartition, NodeError> {
+        self.partition(id).map_err(|failure| NodeError::NotLeader { failure, leader: None })
+    }
+
+    /// The heads of the partitions that `scope` names, each as fresh as it wants.
+    async fn heads_in(&self, scope: &ReadScope) -> Result<Vec<Arc<Head>>, NodeError> {
+        self.check_epoch(scope.epoch)?;
+        let local = scope.partitions.iter().map(|id| self.local_partition(*id));
+        let local = local.collect::<Result<Vec<LocalPartition>, NodeError>>()?;
+        // Mostly on a single node: nobody has to be asked, so nothing is awaited.
+        if local.iter().all(|local| local.group.may_read()) {
+            return Ok(local.iter().map(|local| Arc::clone(local.group.machine())).collect());
+        }
+        let heads = local.iter().map(|local| current(local, scope.consistency));
+        Ok(futures::future::try_join_all(heads).await?)
+    }
+}
+
+#[async_trait]
+impl IngesterNode for Ingester {
+    async fn append(&self, to: Destination, frame: Bytes) -> Result<AppendAck, NodeError> {
+        self.check_epoch(to.epoch)?;
+        let appended = self.local_partition(to.partition)?.appender.append(to, frame).await;
+        appended.map_err(|failure| match NodeError::from(failure) {
+            // Whoever waits for newer ones will send it to whom it belongs.
+            NodeError::StaleRoutes { failure, .. } => {
+                NodeError::StaleRoutes { failure, epoch: to.epoch + 1 }
+            }
+            refusal => refusal,
+        })
+    }
+
+    async fn run(
+        &self,
+        fragment: Fragment,
+        known: Option<Vec<CachedSteps>>,
+        scope: ReadScope,
+    ) -> Result<FragmentStream, NodeError> {
+        let heads = self.heads_in(&scope).await?;
+        self.await_split_end(&heads, &scope).await?;
+        if !self.has_reconciler() {
+            // Nobody splits a partition while the query runs.
+            return Ok(fragments::run(heads, fragment, known, self.limits()));
+        }
+        let messages = fragments::run(heads.clone(), fragment, known, self.limits());
+        Ok(reads::check_stream(heads, scope, messages))
+    }
+
+    async fn ask(&self, question: IndexQuery, scope: ReadScope) -> Result<IndexAnswer, NodeError> {
+        let heads = self.heads_in(&scope).await?;
+        self.await_split_end(&heads, &scope).await?;
+        let answer = match fragments::at_once(|| answer_at_once(&heads, &question)) {
+            Some(answer) => answer,
+            None => answer_on_thread(heads.clone(), question, self.limits().bytes_max).await?,
+        };
+        reads::check_not_split(&heads, &scope)?;
+        Ok(answer)
+    }
+
+    fn records(&self) -> Option<Arc<dyn RecordsNode>> {
+        self.records.get().map(|records| Arc::new(records.clone()) as _)
+    }
+}
+
+/// The head of a partition, once a read of it is as fresh as `consistency` wants.
+///
+/// # Errors
+/// When the node would have to lead it, and does not.
+async fn current(local: &LocalPartition, consistency: Consistency) -> Result<Arc<Head>, Failure> {
+    let group = &local.group;
+    let is_current = match consistency {
+        _ if planted::has(Bug::ReadWithoutMajority) => true,
+        Consistency::Strong => group.ensure_linearizable().await.is_ok(),
+        Consistency::Lease if planted::has(Bug::EndlessLease) && group.leads() => true,
+        Consistency::Lease => group.ensure_lease().await.is_ok(),
+        // A replica that was never filled would answer with nothing.
+        Consistency::Stale => group.is_voter(),
+    };
+    if !is_current {
+        return Err(no_leader(local.id));
+    }
+    Ok(Arc::clone(group.machine()))
+}
+
+/// The answer, if it takes about as long as waking another thread.
+fn answer_at_once(heads: &[Arc<Head>], question: &IndexQuery) -> Option<IndexAnswer> {
+    let IndexQueryKind::LabelValues(name) = &question.subject else { return None };
+    let texts = select::label_values_at_once(heads, name, &question.request)?;
+    Some(IndexAnswer { texts, ..IndexAnswer::default() })
+}
+
+/// The answer, off the runtime's workers: it may take a walk over every series.
+///
+/// # Errors
+/// When that panics, takes more memory than the question or `bytes_max` allows, or series cannot be read.
+async fn answer_on_thread(
+    heads: Vec<Arc<Head>>,
+    question: IndexQuery,
+    bytes_max: usize,
+) -> Result<IndexAnswer, Failure> {
+    let answered =
+        blocking::run(move || answer(&heads, &question, bytes_max).map_err(|it| it.failure)).await;
+    answered.map_err(|error| {
+        Failure::new(FailureKind::Internal, "err-varve-internal", error.to_string())
+    })?
+}
+
+fn answer(
+    heads: &[Arc<Head>],
+    IndexQuery { subject, request }: &IndexQuery,
+    bytes_max: usize,
+) -> Result<IndexAnswer, OpError> {
+    let tenant = &request.tenant;
+    let mut answer = IndexAnswer::default();
+    match subject {
+        IndexQueryKind::Series => answer.series = select::series(heads, request, bytes_max)?,
+        IndexQueryKind::LabelNames => answer.texts = select::label_names(heads, request)?,
+        IndexQueryKind::LabelValues(name) => {
+            answer.texts = select::label_values(heads, name, request)?;
+        }
+        IndexQueryKind::Metadata(family) => {
+            answer.families = select::metadata(heads, tenant, family.as_deref());
+        }
+        IndexQueryKind::Exemplars => {
+            let sets = &request.matcher_sets;
+            answer.exemplars = select::exemplars(heads, tenant, sets, request.range);
+        }
+        IndexQueryKind::Cardinality(after) => {
+            answer.cardinality =
+                select::partial_cardinality(heads, tenant, after.as_deref(), LABEL_PAIRS_MAX);
+        }
+        IndexQueryKind::LabelCardinality(query) => {
+            answer.cardinality = select::label_cardinality(heads, request, query)?;
+        }
+    }
+    Ok(answer)
+}
