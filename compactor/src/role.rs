@@ -1,6 +1,6 @@
 //! The compactor of a node: looks for merges, and makes them.
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use archive::store::ArchiveStore;
@@ -33,9 +33,12 @@ pub struct Config {
 /// Merges closed samples into the archive. Any number of nodes may do so.
 #[derive(Debug, Clone)]
 pub struct Compactor {
+    config: Config,
+    context: Context,
     progress: Progress,
     /// The archive that it works on. `None` while it rests.
     store: watch::Sender<Option<ArchiveStore>>,
+    started: Arc<Once>,
 }
 
 /// Looks at the archive again and again.
@@ -56,16 +59,31 @@ struct ArchiveWork {
 }
 
 impl Compactor {
-    /// Begins to work on the archive in `store`, which is this cluster's, until it hears of another one. Ends with the
-    /// context's tasks.
+    /// A compactor without an archive. It has no thread and no metrics until it gets one.
     #[must_use]
-    pub fn start(config: Config, context: &Context, store: ArchiveStore) -> Self {
+    pub fn new(config: Config, context: &Context) -> Self {
+        let progress = Progress::new(Arc::clone(&context.clock));
+        let (store, started) = (watch::Sender::new(None), Arc::new(Once::new()));
+        Self { config, context: context.clone(), progress, store, started }
+    }
+
+    /// Works on the archive in `store`, which is this cluster's, from now on; without one it is idle.
+    pub fn set_store(&self, store: Option<ArchiveStore>) {
+        let has_store = store.is_some();
+        self.store.send_replace(store);
+        if has_store {
+            self.started.call_once(|| self.start());
+        }
+    }
+
+    /// Registers the metrics and starts the thread, which ends with the context's tasks.
+    fn start(&self) {
+        let (config, context) = (self.config.clone(), &self.context);
         let metrics = CompactorMetrics::default();
         metrics.register(&mut context.metrics.lock());
-        let progress = Progress::new(Arc::clone(&context.clock));
-        let (store, stores) = watch::channel(Some(store));
-        let (clock, shown) = (Arc::clone(&context.clock), progress.clone());
-        let work = ArchiveWork { config, clock, metrics, progress: shown };
+        let (clock, progress) = (Arc::clone(&context.clock), self.progress.clone());
+        let work = ArchiveWork { config, clock, metrics, progress };
+        let stores = self.store.subscribe();
         let stopping = context.tasks.stopping();
         // Merging computes for hours, so it has a thread of its own: queries and writes keep all of theirs.
         let spawned = context.tasks.spawn_on_thread("compactor", move || async move {
@@ -78,12 +96,6 @@ impl Compactor {
         if let Err(error) = spawned {
             error!(%error, "no thread for the compactor, so this node archives nothing; allow more threads, and restart");
         }
-        Self { progress, store }
-    }
-
-    /// Goes on with the archive in `store`; without one it rests.
-    pub fn set_store(&self, store: Option<ArchiveStore>) {
-        self.store.send_replace(store);
     }
 
     /// Works on the archive in `store` for as long as somebody polls this; for simulations, which have one thread.

@@ -8,7 +8,7 @@
 //! | [`placement`], [`reconciler`], [`split`] | where replicas and leaders belong; moving them there; splitting partitions |
 //! | [`opening`], [`host`], [`environment`] | the life cycle of this node's replicas, and what Raft needs from the node |
 //! | [`quarantine`], [`recover`] | damaged replicas |
-//! | [`cluster_archive`] | where the cluster's archive is |
+//! | [`cluster_archive`] | where the cluster's archive is: following that location, and moving the archive |
 //! | [`overview`], [`admin`] | the cluster's status, and admin commands |
 
 pub(crate) mod admin;

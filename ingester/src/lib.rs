@@ -18,7 +18,7 @@
 //! - [`control_plane`] has the meta group, a Raft group too, whose table says which nodes and partitions there are, who owns
 //!   which slot, and where the archive is. It opens this node's replicas, except damaged ones. In a cluster it also moves
 //!   replicas and leaders to where the table wants them, and splits partitions. A process without an ingester sees the
-//!   cluster through an [`Observer`].
+//!   cluster through an [`Observer`]. Either kind of process follows the archive's location with a [`ProcessArchive`].
 //! - [`coordination`] keeps what gateways and rulers must agree on: who scrapes, which replica of an HA pair is stored, who
 //!   evaluates which rules, and the state of alerts.
 //!
@@ -49,8 +49,8 @@ mod role;
 mod simulation;
 
 pub use self::config::{ClusterConfig, Config};
-pub use control_plane::cluster_archive::MoveProgress;
+pub use control_plane::cluster_archive::{ArchiveUsers, ProcessArchive};
 pub use control_plane::recover::{Recovery, recover, survive};
-pub use data_path::hand_over::{DamagedWindow, ShipmentProgress};
+pub use data_path::hand_over::ShipmentProgress;
 pub use http::observer::Observer;
 pub use role::{Error, Ingester};

@@ -6,7 +6,7 @@ mod contents;
 mod show;
 mod verify;
 
-use ::archive::store::{ArchiveStore, Config};
+use ::archive::store::{ArchiveStore, Config, open_store};
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use model::Day;
@@ -17,7 +17,6 @@ use crate::cli::output::Output;
 use crate::cli::print;
 use crate::cluster::command::WaitArgs;
 use crate::cluster::progress;
-use crate::roles::open_store;
 
 /// What to look at.
 #[derive(Debug, Subcommand)]

@@ -21,6 +21,7 @@ use chassis::task::DrainTimeout;
 use chassis::{Context, Readiness, Routes, process};
 use cluster::client::{Enlistment, HaPairsClient, ScrapersClient};
 use cluster::{Append, IngesterClient};
+use compactor::Compactor;
 use config::ConfigFile;
 use discovery::Discovery;
 use forward::ForwardSettings;
@@ -30,7 +31,7 @@ use querier::Querier;
 use tokio::sync::Notify;
 
 use self::ingesters::Ingesters;
-use self::node_archive::{NodeArchive, RunningCompactor, TimelineApi};
+use self::node_archive::NodeArchive;
 use self::rules::{RulerPlan, RunningRuler};
 use self::scraping::EnlistedGateway;
 use self::settings::Settings;
@@ -38,8 +39,6 @@ use crate::config::Config;
 use crate::pages::web_ui;
 use crate::reload::{LifecycleApi, LimitsSource, Reloader, log_warnings};
 use crate::status::Status;
-
-pub(crate) use self::node_archive::open_store;
 
 /// Longest wait for requests that are running when a node is told to stop; the longest query and the
 /// slowest sender are cut off after it.
@@ -228,9 +227,9 @@ impl Node {
         readiness: Readiness,
     ) -> Result<Self, StartError> {
         let file = read_config_file(&config)?;
-        let archive = NodeArchive::open(&config, is_alone(&config), &context)?;
+        let archive = NodeArchive::open(&config, &context)?;
         let limits = LimitsSource::open(&config)?;
-        let settings = Settings::of(&config, &file, archive.is_wanted(), limits.limits())?;
+        let settings = Settings::of(&config, &file, archive.process.is_wanted(), limits.limits())?;
         let reloader = Reloader::start(&config, file, limits, &context);
         let status = Status::new(&config, &reloader, Arc::clone(&context.clock));
         let quit = Arc::new(Notify::new());
@@ -266,7 +265,7 @@ impl Node {
             client: ingesters.client(),
             gateway: gateway::Config { cluster: ingesters.cluster_id(), ..settings.gateway },
             querier: settings.querier,
-            archive: archive.reader(),
+            archive: archive.queries.clone(),
             retention: settings.compactor.retention.clone(),
             scrapers: ingesters.scrapers(),
             scraping,
@@ -281,17 +280,17 @@ impl Node {
             },
         };
         let (others, clients) = routes_over(parts, &target, &context)?;
-        let compactor = RunningCompactor::default();
+        let compactor = target.has(Role::Compactor).then_some(settings.compactor);
+        let compactor = compactor.map(|config| Compactor::new(config, &context));
         let own = tasks::router(ingesters.clone(), compactor.clone(), tenancy_enabled);
         let own = own.merge(status.router()).merge(lifecycle.router());
         let routes = ingesters.router().merge(others).merge(own);
-        let routes = routes.merge(archive.router(ingester.clone()));
+        let routes = routes.merge(archive.process.router(ingester.clone()));
         if target.0.iter().all(|role| *role == Role::Gateway) {
             // Its certificate is good for writing alone.
-            archive.leave_alone();
+            archive.disable();
         } else {
-            let config = target.has(Role::Compactor).then_some(settings.compactor);
-            archive.start(ingesters, config.map(|config| (config, compactor)), &context);
+            archive.start(ingesters, compactor, &context);
         }
         server.install(routes);
         readiness.ready();
@@ -382,6 +381,7 @@ struct RouteParts {
     gateway: gateway::Config,
     querier: querier::Config,
     archive: querier::Archive,
+    /// As configured in this process; the compactors should have the same.
     retention: compactor::Retention,
     /// Asks all gateways about their targets.
     scrapers: ScrapersClient,
@@ -434,8 +434,9 @@ fn routes_over(
         clients.ruler = started.0;
         routes = routes.merge(started.1);
         if reads {
-            let timeline = TimelineApi { archive, retention, tenancy_enabled };
-            routes = routes.merge(querier.router()).merge(timeline.router());
+            let timeline =
+                querier.timeline_router(archive, move |tenant, tier| retention.usual(tenant, tier));
+            routes = routes.merge(querier.router()).merge(timeline);
         }
     }
     Ok((routes, clients))

@@ -30,6 +30,7 @@ mod local_run;
 mod merge;
 mod partition_answers;
 mod read_ahead;
+mod read_cache;
 mod scan;
 mod series_union;
 mod shares;
@@ -46,6 +47,7 @@ use tokio::time::{Instant, timeout_at};
 pub(crate) use client::{ArchiveBasis, ArchiveClient, ResumableAnswer};
 pub(crate) use completeness::SAMPLES_ARCHIVED;
 pub(crate) use divided::without_names;
+pub use read_cache::ArchiveCache;
 pub(crate) use series_union::SeriesUnion;
 
 /// How long a query waits for this process to open the archive: after a start, and when the archive has moved. Both take a
@@ -87,7 +89,7 @@ impl Archive {
     ///
     /// # Errors
     /// When the archive cannot be read.
-    pub async fn timeline(&self, tenant: &TenantId) -> Result<Vec<TierTimeline>, Failure> {
+    pub(crate) async fn timeline(&self, tenant: &TenantId) -> Result<Vec<TierTimeline>, Failure> {
         if self.is_absent() {
             return Ok(vec![]);
         }

@@ -18,6 +18,7 @@ mod query;
 mod read;
 mod resolution;
 mod time;
+pub(crate) mod timeline;
 mod tsdb;
 
 use std::sync::Arc;

@@ -58,6 +58,6 @@ mod tenant_federation;
 mod testing;
 mod value;
 
-pub use self::archive::Archive;
+pub use self::archive::{Archive, ArchiveCache};
 pub use self::config::Config;
 pub use role::{Error, Querier};

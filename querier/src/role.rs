@@ -1,10 +1,12 @@
 //! The role: builds the parts of the querier and connects them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use chassis::{Context, Routes};
 use cluster::{Evaluate, IngesterClient};
 use config::RangeError;
+use model::{TenantId, Tier};
 
 use crate::activity::QueryActivity;
 use crate::archive::{Archive, ArchiveClient};
@@ -58,6 +60,16 @@ impl Querier {
     /// The querier's routes: Prometheus' API for queries and labels.
     pub fn router(&self) -> Routes {
         http::router(Arc::clone(&self.api))
+    }
+
+    /// The route that shows which days each tier of `archive` has. `retention` gives how long a tier keeps a tenant's
+    /// samples.
+    pub fn timeline_router(
+        &self,
+        archive: Archive,
+        retention: impl Fn(&TenantId, Tier) -> Duration + Send + Sync + 'static,
+    ) -> Routes {
+        http::timeline::router(archive, Arc::new(retention), self.api.config.tenancy_enabled)
     }
 
     /// The querier's engine, for parts of this process that evaluate expressions. These do not wait for queries of users.

@@ -58,6 +58,7 @@ mod owner;
 mod probe;
 mod reader;
 pub mod remote;
+mod stores;
 
 pub use block_cache::ReadCache;
 pub use disk_cache::DiskCache;
@@ -68,6 +69,7 @@ pub use metrics::ReadMetrics;
 pub use owner::FORMAT;
 pub use reader::ObjectReader;
 pub(crate) use reader::Requests;
+pub use stores::{ConfiguredStore, Stores, open_store};
 
 /// Settings of the archive's store.
 #[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args, Deserialize)]

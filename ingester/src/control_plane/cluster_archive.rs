@@ -1,11 +1,18 @@
-//! What a node has to do with the archive of its cluster, beside handing samples over: proposing a place, letting others
-//! read what is in its folder, and telling how far a move is.
+//! The cluster's archive, whose location is in the meta group's table.
+//!
+//! This file has what an ingester does about it: proposing a location, sharing its own folder, and switching to a new
+//! store. [`process_archive`] starts the tasks that call these, [`follower`] and [`mover`], and [`status`] reports their state.
+
+mod follower;
+mod mover;
+mod process_archive;
+mod status;
 
 use std::sync::Arc;
 
 use archive::store::{ArchiveStore, Member, check_url, is_same_place};
 use chassis::grpc::Dialer;
-use cluster::{ArchiveLocation, TopologyWatch};
+use cluster::{ArchiveLocation, Topology, TopologyWatch};
 use model::{Failure, FailureKind};
 use parking_lot::Mutex;
 use uuid::Uuid;
@@ -14,10 +21,12 @@ use crate::config::Config;
 use crate::control_plane::admin;
 use crate::control_plane::level::{self, NotRaised};
 use crate::control_plane::meta::{MetaCommand, MetaReply};
+use crate::data_path::hand_over;
 use crate::data_path::hand_over::ShipmentProgress;
 use crate::data_path::partitions::LocalPartition;
-use crate::data_path::{hand_over, remote_archive};
 use crate::role::Ingester;
+
+pub use process_archive::{ArchiveUsers, ProcessArchive};
 
 /// Whether samples leave this node for an archive. Clones are the same.
 #[derive(Debug, Clone)]
@@ -28,13 +37,13 @@ pub(crate) struct ArchiveUse {
 
 /// How far the archive's move is, if this node does it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct MoveProgress {
+pub(crate) struct MoveProgress {
     /// Bytes that are in the new place.
-    pub done_bytes: u64,
+    pub(crate) done_bytes: u64,
     /// Bytes of the whole archive.
-    pub total_bytes: u64,
+    pub(crate) total_bytes: u64,
     /// Why it does not go on at the moment.
-    pub failure: Option<String>,
+    pub(crate) failure: Option<String>,
 }
 
 /// The last [`MoveProgress`]. Clones are the same.
@@ -61,10 +70,21 @@ impl MoveStatus {
     }
 }
 
+/// Who a process without an ingester is to an archive.
+fn cluster_member(topology: &Topology) -> Member {
+    let former_clusters = topology.archive.former_clusters.iter();
+    Member {
+        cluster: Uuid::from_bytes(topology.cluster),
+        former_clusters: former_clusters.map(|id| Uuid::from_bytes(*id)).collect(),
+        node: None,
+        nodes: topology.nodes.keys().copied().collect(),
+        has_handed_over: false,
+    }
+}
+
 impl Ingester {
     /// This node's id.
-    #[must_use]
-    pub fn node(&self) -> u64 {
+    pub(crate) fn node(&self) -> u64 {
         self.host().node()
     }
 
@@ -75,17 +95,14 @@ impl Ingester {
     }
 
     /// Who this node is to an archive.
-    #[must_use]
-    pub fn member(&self) -> Member {
-        let topology = self.topology.current();
+    pub(crate) fn member(&self) -> Member {
         let heard = |local: &LocalPartition| local.group.machine().closed().days.merge() > 0;
-        let former_clusters = topology.archive.former_clusters.iter();
+        let member = cluster_member(&self.topology.current());
         Member {
             cluster: self.cluster_id(),
-            former_clusters: former_clusters.map(|id| Uuid::from_bytes(*id)).collect(),
             node: Some(self.node()),
-            nodes: topology.nodes.keys().copied().collect(),
             has_handed_over: self.partitions().iter().any(heard),
+            ..member
         }
     }
 
@@ -95,7 +112,7 @@ impl Ingester {
     }
 
     /// From now on no samples leave.
-    pub fn keep_samples(&self) {
+    pub(crate) fn keep_samples(&self) {
         *self.leaving.lock() = None;
     }
 
@@ -106,14 +123,8 @@ impl Ingester {
     }
 
     /// Lets other processes of the cluster read the archive that is in this node's folder.
-    pub fn share_archive(&self, store: ArchiveStore) {
+    pub(crate) fn share_archive(&self, store: ArchiveStore) {
         self.shared_folder.set(store);
-    }
-
-    /// The archive in the folder of another node.
-    #[must_use]
-    pub fn archive_on(&self, node: u64) -> ArchiveStore {
-        remote_archive::archive_of(node, self.topology(), self.dialer())
     }
 
     /// What reaches other nodes, if there are any.
@@ -126,7 +137,7 @@ impl Ingester {
     ///
     /// # Errors
     /// When some node is too old to know it, or the meta group has no leader.
-    pub async fn found_archive(&self, location: ArchiveLocation) -> Result<(), Failure> {
+    pub(crate) async fn found_archive(&self, location: ArchiveLocation) -> Result<(), Failure> {
         level::begin(level::ARCHIVE, self).await.map_err(|error| match error {
             NotRaised::Refused(failure) => failure,
             NotRaised::Group(error) => {
@@ -140,7 +151,7 @@ impl Ingester {
     ///
     /// # Errors
     /// When that cannot be written.
-    pub async fn remember_archive(&self) -> Result<(), Failure> {
+    pub(crate) async fn remember_archive(&self) -> Result<(), Failure> {
         let group = &self.meta().group;
         if group.machine().stored_epoch() >= group.machine().table().epoch {
             return Ok(());
@@ -154,7 +165,7 @@ impl Ingester {
     ///
     /// # Errors
     /// When a majority of the nodes does not answer, so that another one may do it.
-    pub async fn ensure_leads(&self) -> Result<bool, Failure> {
+    pub(crate) async fn ensure_leads(&self) -> Result<bool, Failure> {
         let group = &self.meta().group;
         if !group.leads() {
             return Ok(false);
@@ -169,7 +180,7 @@ impl Ingester {
     ///
     /// # Errors
     /// When the meta group has no leader. It may have happened all the same.
-    pub async fn switch_archive(&self, version: u64) -> Result<bool, Failure> {
+    pub(crate) async fn switch_archive(&self, version: u64) -> Result<bool, Failure> {
         let reply = admin::propose(self.meta(), &MetaCommand::SwitchArchive { version }).await?;
         Ok(reply == MetaReply::Changed)
     }
@@ -178,7 +189,7 @@ impl Ingester {
     ///
     /// # Errors
     /// When the meta group has no leader.
-    pub async fn give_up_archive(&self, version: u64) -> Result<(), Failure> {
+    pub(crate) async fn give_up_archive(&self, version: u64) -> Result<(), Failure> {
         admin::propose(self.meta(), &MetaCommand::GiveUpArchive { version }).await.map(drop)
     }
 
@@ -204,7 +215,7 @@ impl Ingester {
     }
 
     /// Tells people how far the move is that this node does; `None` if it does none.
-    pub fn set_move_progress(&self, progress: Option<MoveProgress>) {
+    pub(crate) fn set_move_progress(&self, progress: Option<MoveProgress>) {
         *self.meta().archive_move.0.lock() = progress;
     }
 }

@@ -56,7 +56,7 @@ use shipping::{LeaderView, ship};
 use status::HandOverStatus;
 use steps::{HandOverStep, PartitionInputs};
 
-pub use damage::DamagedWindow;
+pub(crate) use damage::DamagedWindow;
 pub use status::ShipmentProgress;
 
 /// Between two looks at the partitions of this node.

@@ -51,9 +51,13 @@ impl Observer {
             .with_state(self)
     }
 
+    /// Where the cluster is, and its archive.
+    pub(crate) const fn topology(&self) -> &TopologyWatch {
+        &self.topology
+    }
+
     /// The archive in the folder of a node.
-    #[must_use]
-    pub fn archive_on(&self, node: u64) -> ArchiveStore {
+    pub(crate) fn archive_on(&self, node: u64) -> ArchiveStore {
         remote_archive::archive_of(node, self.topology.clone(), self.dialer.clone())
     }
 

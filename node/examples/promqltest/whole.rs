@@ -204,7 +204,7 @@ async fn open_archive(
     let archive = querier::Archive::default();
     archive.set(ArchiveReader::new(store.clone(), Arc::clone(&context.clock), CACHE_BYTES));
     let config = compactor::Config { retention: Retention::of_raw(RETENTION), bytes_max: None };
-    _ = Compactor::start(config, context, store.clone());
+    Compactor::new(config, context).set_store(Some(store.clone()));
     ingester.hand_over(store);
     Ok(archive)
 }

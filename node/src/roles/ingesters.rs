@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use archive::store::{ArchiveStore, Member};
 use chassis::{Context, Readiness, Routes, jitter};
 use cluster::client::{HaPairsClient, RecordsClient, ScrapersClient};
 use cluster::{ClusterClient, IngesterClient, TopologyWatch};
@@ -118,21 +117,6 @@ impl Ingesters {
         }
     }
 
-    /// Who this process is to an archive.
-    pub(super) fn member(&self) -> Member {
-        match self {
-            Self::Here(ingester) => ingester.member(),
-            Self::Elsewhere { topology, .. } => {
-                let topology = topology.current();
-                let nodes = topology.nodes.keys().copied().collect();
-                let cluster = Uuid::from_bytes(topology.cluster);
-                let former_clusters = topology.archive.former_clusters.iter();
-                let former_clusters = former_clusters.map(|id| Uuid::from_bytes(*id)).collect();
-                Member { cluster, former_clusters, node: None, nodes, has_handed_over: false }
-            }
-        }
-    }
-
     /// The cluster's id, as people see it.
     pub(super) fn cluster_id(&self) -> String {
         Uuid::from_bytes(self.topology().current().cluster).to_string()
@@ -143,21 +127,6 @@ impl Ingesters {
         match self {
             Self::Here(ingester) => ingester.topology(),
             Self::Elsewhere { topology, .. } => topology.clone(),
-        }
-    }
-
-    /// The archive in the folder of another node.
-    pub(super) fn archive_on(&self, node: u64) -> ArchiveStore {
-        match self {
-            Self::Here(ingester) => ingester.archive_on(node),
-            Self::Elsewhere { observer, .. } => observer.archive_on(node),
-        }
-    }
-
-    /// Lets other processes read the archive in this node's folder.
-    pub(super) fn share_archive(&self, store: &ArchiveStore) {
-        if let Self::Here(ingester) = self {
-            ingester.share_archive(store.clone());
         }
     }
 

@@ -5,7 +5,7 @@ use axum::response::Response;
 use axum::routing::get;
 use chassis::access::{Right, Scope};
 use chassis::{Routes, status, tenant};
-use compactor::MergeProgress;
+use compactor::{Compactor, MergeProgress};
 use ingester::ShipmentProgress;
 use ingester::control_plane::overview::Task;
 use model::Failure;
@@ -13,7 +13,6 @@ use model::calendar::rfc3339;
 use serde::Serialize;
 
 use super::ingesters::Ingesters;
-use super::node_archive::RunningCompactor;
 
 /// One task; the fields of both kinds that have the same name mean the same.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -38,14 +37,14 @@ struct ProcessTask {
 /// The route. Of what is done for one tenant only those hear who may see that tenant.
 pub(super) fn router(
     ingesters: Ingesters,
-    compactor: RunningCompactor,
+    compactor: Option<Compactor>,
     tenancy_enabled: bool,
 ) -> Routes {
     let show = async move |request: Request| -> Response {
         let scope = tenant::visible(&request, tenancy_enabled);
         drop(request);
         status::api(match scope {
-            Ok(scope) => tasks(&ingesters, &compactor, &scope).await,
+            Ok(scope) => tasks(&ingesters, compactor.as_ref(), &scope).await,
             Err(failure) => Err(failure),
         })
     };
@@ -54,13 +53,14 @@ pub(super) fn router(
 
 async fn tasks(
     ingesters: &Ingesters,
-    compactor: &RunningCompactor,
+    compactor: Option<&Compactor>,
     scope: &Scope,
 ) -> Result<Vec<ShownTask>, Failure> {
     let cluster = ingesters.tasks().await?.into_iter().map(ShownTask::Cluster);
     let shipment = ingesters.own().and_then(|ingester| ingester.shipment());
     let shipment = shipment.as_ref().map(ProcessTask::of_shipment);
-    let merge = compactor.progress().filter(|merge| scope.contains(&merge.tenant));
+    let merge =
+        compactor.and_then(Compactor::progress).filter(|merge| scope.contains(&merge.tenant));
     let merge = merge.as_ref().map(ProcessTask::of_merge);
     Ok(cluster.chain(shipment.into_iter().chain(merge).map(ShownTask::Process)).collect())
 }

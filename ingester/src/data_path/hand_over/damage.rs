@@ -8,25 +8,24 @@ use crate::role::Ingester;
 
 /// A window that stays in its partition because of them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct DamagedWindow {
+pub(crate) struct DamagedWindow {
     /// Which partition.
-    pub partition: u32,
+    pub(crate) partition: u32,
     /// The beginning of the window.
-    pub start_ms: TimestampMs,
+    pub(crate) start_ms: TimestampMs,
     /// Its end.
-    pub end_ms: TimestampMs,
+    pub(crate) end_ms: TimestampMs,
     /// The first series that this is about.
-    pub series: Vec<String>,
+    pub(crate) series: Vec<String>,
     /// Which section of `docs/errors.md` is about it.
-    pub error_id: &'static str,
+    pub(crate) error_id: &'static str,
     /// What to do.
-    pub error: &'static str,
+    pub(crate) error: &'static str,
 }
 
 impl Ingester {
     /// All of them, by partition and time.
-    #[must_use]
-    pub fn damaged_windows(&self) -> Vec<DamagedWindow> {
+    pub(crate) fn damaged_windows(&self) -> Vec<DamagedWindow> {
         let mut all = Vec::new();
         for local in self.partitions() {
             let head = local.group.machine();

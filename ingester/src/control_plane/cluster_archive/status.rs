@@ -6,7 +6,6 @@ use axum::response::Response;
 use axum::routing::get;
 use chassis::access::Right;
 use chassis::{Routes, status};
-use ingester::{DamagedWindow, Ingester};
 use model::Failure;
 use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
@@ -14,6 +13,9 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use serde::Serialize;
+
+use crate::data_path::hand_over::DamagedWindow;
+use crate::role::Ingester;
 
 /// Clones are the same.
 #[derive(Debug, Clone)]

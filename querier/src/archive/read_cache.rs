@@ -4,8 +4,10 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-use archive::store::{ArchiveStore, DiskCache, ReadCache, ReadMetrics};
+use ::archive::select::ArchiveReader;
+use ::archive::store::{ArchiveStore, DiskCache, ReadCache, ReadMetrics};
 use chassis::blocking;
+use model::Clock;
 use prometheus_client::registry::Registry;
 use tracing::warn;
 
@@ -14,7 +16,7 @@ const MEMORY_BYTES: usize = 256 << 20;
 
 /// A cache in memory, and one on disk as soon as the archive is on other machines.
 #[derive(Debug)]
-pub(super) struct QueryCache {
+pub struct ArchiveCache {
     folder: Option<PathBuf>,
     disk_bytes_max: Option<u64>,
     /// Opened once, however often the archive moves meanwhile.
@@ -22,10 +24,11 @@ pub(super) struct QueryCache {
     metrics: ReadMetrics,
 }
 
-impl QueryCache {
+impl ArchiveCache {
     /// Takes at most `disk_bytes_max` in `folder`: nothing with 0, and by default what suits the disk. A process
     /// without queries has no folder.
-    pub(super) fn new(
+    #[must_use]
+    pub fn new(
         folder: Option<PathBuf>,
         disk_bytes_max: Option<u64>,
         registry: &mut Registry,
@@ -34,10 +37,11 @@ impl QueryCache {
         Self { folder, disk_bytes_max, disk: Arc::default(), metrics }
     }
 
-    /// For queries of the archive in `store`.
-    pub(super) async fn of(&self, store: &ArchiveStore) -> ReadCache {
+    /// A reader of the archive in `store` that uses this cache.
+    pub async fn reader(&self, store: &ArchiveStore, clock: Arc<dyn Clock>) -> ArchiveReader {
         let disk = if store.is_remote() { self.disk().await } else { None };
-        ReadCache { memory_bytes: MEMORY_BYTES, disk, metrics: self.metrics.clone() }
+        let cache = ReadCache { memory_bytes: MEMORY_BYTES, disk, metrics: self.metrics.clone() };
+        ArchiveReader::with_cache(store.clone(), clock, cache)
     }
 
     async fn disk(&self) -> Option<DiskCache> {

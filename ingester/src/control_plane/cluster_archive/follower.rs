@@ -1,19 +1,23 @@
 //! Brings the cluster's archive to the roles of this process, wherever it is, and follows it when it moves.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use archive::merges::Merges;
-use archive::select::ArchiveReader;
-use archive::store::{self, ArchiveStore, is_same_place};
-use chassis::{Context, jitter};
+use archive::store::{self, ArchiveStore, Member, is_same_place};
+use chassis::{Tasks, jitter};
 use cluster::{ArchiveLocation, ClusterArchive, Topology};
+use futures::future::select;
 use model::{Failure, FailureKind};
 use tracing::{error, info, warn};
 
+use super::cluster_member;
+use super::process_archive::{ArchiveUsers, ProcessArchive};
 use super::status::ArchiveState;
-use super::{Ingesters, NodeArchive, RunningCompactor};
+use crate::http::observer::Observer;
+use crate::role::Ingester;
 
 /// Between two tries to join the archive.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
@@ -21,10 +25,12 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// Follows the archive for one process.
 #[derive(Debug)]
 pub(super) struct Follower {
-    pub(super) archive: NodeArchive,
-    pub(super) ingesters: Ingesters,
-    pub(super) compactor: Option<(compactor::Config, RunningCompactor)>,
-    pub(super) context: Context,
+    pub(super) archive: ProcessArchive,
+    /// That of this process, if it has one.
+    pub(super) ingester: Option<Arc<Ingester>>,
+    /// Has the topology, and reaches the folders of other nodes.
+    pub(super) observer: Observer,
+    pub(super) users: Box<dyn ArchiveUsers>,
 }
 
 /// What there is to know of the cluster: when it changes, the roles may need something else.
@@ -45,8 +51,15 @@ struct Refusal {
 }
 
 impl Follower {
-    pub(super) async fn run(self) {
-        let mut topology = self.ingesters.topology().subscribe();
+    pub(super) fn start(self, tasks: &Tasks) {
+        let stopping = tasks.stopping();
+        tasks.spawn("follow-archive", async move {
+            select(pin!(self.run()), pin!(stopping)).await;
+        });
+    }
+
+    async fn run(self) {
+        let mut topology = self.observer.topology().subscribe();
         loop {
             let now = Situation::of(&topology.borrow_and_update());
             let changed = async {
@@ -73,9 +86,9 @@ impl Follower {
             // What was read until now has queries wait for the new place. Not for ever.
             if (now.location.is_some() || self.has_handed_over()) && (!tries.is_empty() || is_final)
             {
-                self.archive.reader.set_failure(failure.clone());
+                self.users.fail_queries(failure.clone());
             }
-            let meanwhile = match self.ingesters.own() {
+            let meanwhile = match self.ingester.as_ref() {
                 Some(_) => "nothing is archived, and all samples stay here",
                 None => "queries of days that have left the ingesters fail here",
             };
@@ -98,19 +111,21 @@ impl Follower {
     /// Hands the archive to all who work with it.
     async fn bring(&self, now: &Situation) -> Result<(), Refusal> {
         let Some(location) = &now.location else { return self.found().await };
-        let own = self.ingesters.own();
+        let own = self.ingester.as_ref();
         if let Some(ingester) = own {
             // Before the store hears of this node: then no sample leaves before every node knows for good where to.
             ingester.remember_archive().await?;
         }
         let store = self.store(location)?;
-        let mut member = self.ingesters.member();
+        let mut member = self.member();
         match location {
             ArchiveLocation::Url(_) => store.join(&member).await?,
             ArchiveLocation::Node(node) if member.node == Some(*node) => {
                 member.nodes = [*node].into();
                 store.join(&member).await?;
-                self.ingesters.share_archive(&store);
+                if let Some(ingester) = own {
+                    ingester.share_archive(store.clone());
+                }
             }
             // The node that has it takes care of it. Without an owner it is not there, and queries would find nothing.
             ArchiveLocation::Node(_) if store.owner().await?.is_none() => {
@@ -118,14 +133,10 @@ impl Follower {
             }
             ArchiveLocation::Node(_) => {}
         }
-        self.archive.reader.set(self.reader(&store).await);
+        self.users.query_from(&store).await;
         let is_remote =
             matches!(location, ArchiveLocation::Node(node) if member.node != Some(*node));
-        match &self.compactor {
-            Some((_, running)) if is_remote => running.rest(),
-            Some((config, running)) => running.work_on(&store, config, &self.context),
-            None => {}
-        }
+        self.users.compact((!is_remote).then(|| store.clone()));
         if now.has_one_copy {
             return self.only_read(&store, now).await;
         }
@@ -139,16 +150,14 @@ impl Follower {
 
     /// Has the cluster, which has no archive, use the one that this node was told of. All hear of that by the topology.
     async fn found(&self) -> Result<(), Refusal> {
-        let NodeArchive { stores, has_own_folder, reader, status, .. } = &self.archive;
-        let own = self.ingesters.own();
+        let ProcessArchive { stores, has_own_folder, status } = &self.archive;
+        let own = self.ingester.as_ref();
         if let Some(ingester) = own {
             ingester.keep_samples();
         }
-        if let Some((_, running)) = &self.compactor {
-            running.rest();
-        }
+        self.users.compact(None);
         if !self.has_handed_over() {
-            reader.set_absent();
+            self.users.query_without_archive();
         }
         let Some(ingester) = own else {
             // Those that keep samples agree on an archive, if they were told of the same one.
@@ -177,14 +186,14 @@ impl Follower {
     /// No more samples leave for the archive in the folder of one of several nodes. One that has nothing yet is given up: the
     /// cluster is as if it had always had several.
     async fn only_read(&self, store: &ArchiveStore, now: &Situation) -> Result<(), Refusal> {
-        if let Some(ingester) = self.ingesters.own() {
+        if let Some(ingester) = self.ingester.as_ref() {
             ingester.keep_samples();
         }
         let is_own = now.location == self.own_location();
-        if let Some(ingester) = self.ingesters.own().filter(|_| is_own) {
+        if let Some(ingester) = self.ingester.as_ref().filter(|_| is_own) {
             // What was under way has ended by then.
             jitter::sleep(RETRY_PAUSE).await;
-            let version = self.ingesters.topology().current().archive.version;
+            let version = self.observer.topology().current().archive.version;
             let newest = Merges::new(store.clone()).newest().await.map_err(Failure::from)?;
             if newest.is_none() && !ingester.member().has_handed_over {
                 ingester.give_up_archive(version).await?;
@@ -206,22 +215,25 @@ impl Follower {
         match location {
             ArchiveLocation::Url(url) => self.archive.stores.at(url),
             _ if Some(location) == self.own_location().as_ref() => self.archive.stores.own_folder(),
-            ArchiveLocation::Node(node) => Ok(self.ingesters.archive_on(*node)),
+            ArchiveLocation::Node(node) => Ok(self.observer.archive_on(*node)),
         }
     }
 
     /// Whether days have left this node, so that it needs an archive.
     fn has_handed_over(&self) -> bool {
-        self.ingesters.own().is_some_and(|ingester| ingester.member().has_handed_over)
+        self.ingester.as_ref().is_some_and(|ingester| ingester.member().has_handed_over)
     }
 
-    async fn reader(&self, store: &ArchiveStore) -> ArchiveReader {
-        let cache = self.archive.cache.of(store).await;
-        ArchiveReader::with_cache(store.clone(), Arc::clone(&self.context.clock), cache)
+    /// Who this process is to an archive.
+    fn member(&self) -> Member {
+        match &self.ingester {
+            Some(ingester) => ingester.member(),
+            None => cluster_member(&self.observer.topology().current()),
+        }
     }
 
     fn own_location(&self) -> Option<ArchiveLocation> {
-        self.ingesters.own().map(|ingester| ArchiveLocation::Node(ingester.node()))
+        self.ingester.as_ref().map(|ingester| ArchiveLocation::Node(ingester.node()))
     }
 
     /// Where the archive is, or should be.

@@ -2,28 +2,33 @@
 
 use std::path::{Path, PathBuf};
 
-use archive::store::{self, ArchiveStore, Error, is_same_place};
+use super::{ArchiveStore, Config, Error, is_same_place};
 
-/// Opens stores. Clones are the same.
+/// Opens stores, wherever the cluster has its archive.
 #[derive(Debug, Clone)]
-pub(super) struct Stores {
-    config: store::Config,
+pub struct Stores {
+    config: Config,
     /// What `--archive.url` names.
     configured: Option<ConfiguredStore>,
     /// Where this node has an archive of its own.
     folder: PathBuf,
 }
 
-/// A store that somebody has named at the start.
+/// The store that `--archive.url` names.
 #[derive(Debug, Clone)]
-pub(super) struct ConfiguredStore {
-    pub(super) url: String,
-    pub(super) store: ArchiveStore,
+pub struct ConfiguredStore {
+    /// The URL as it was given.
+    pub url: String,
+    /// The opened store.
+    pub store: ArchiveStore,
 }
 
 impl Stores {
-    /// Opens what `config` names.
-    pub(super) fn open(config: &store::Config, folder: &Path) -> Result<Self, Error> {
+    /// Opens the store that `config` names, if any. `folder` is for an archive of this node alone.
+    ///
+    /// # Errors
+    /// As [`ArchiveStore::open`].
+    pub fn open(config: &Config, folder: &Path) -> Result<Self, Error> {
         let configured = match (config.place(), open_store(config)?) {
             (Some(url), Some(store)) => Some(ConfiguredStore { url: url.to_owned(), store }),
             _ => None,
@@ -33,12 +38,16 @@ impl Stores {
     }
 
     /// What `--archive.url` names.
-    pub(super) const fn configured(&self) -> Option<&ConfiguredStore> {
+    #[must_use]
+    pub const fn configured(&self) -> Option<&ConfiguredStore> {
         self.configured.as_ref()
     }
 
     /// The store at a URL that the cluster has agreed on.
-    pub(super) fn at(&self, url: &str) -> Result<ArchiveStore, Error> {
+    ///
+    /// # Errors
+    /// As [`ArchiveStore::open`].
+    pub fn at(&self, url: &str) -> Result<ArchiveStore, Error> {
         match &self.configured {
             Some(known) if is_same_place(&known.url, url) => Ok(known.store.clone()),
             _ => open(url, &self.config),
@@ -46,12 +55,16 @@ impl Stores {
     }
 
     /// Where the folder of this node is.
-    pub(super) fn own_place(&self) -> String {
+    #[must_use]
+    pub fn own_place(&self) -> String {
         self.folder.display().to_string()
     }
 
     /// The folder of this node, which is made if it is not there.
-    pub(super) fn own_folder(&self) -> Result<ArchiveStore, Error> {
+    ///
+    /// # Errors
+    /// When it cannot be written to.
+    pub fn own_folder(&self) -> Result<ArchiveStore, Error> {
         Ok(open(&self.own_place(), &self.config)?.into_own())
     }
 }
@@ -60,11 +73,11 @@ impl Stores {
 ///
 /// # Errors
 /// As [`ArchiveStore::open`].
-pub(crate) fn open_store(config: &store::Config) -> Result<Option<ArchiveStore>, Error> {
+pub fn open_store(config: &Config) -> Result<Option<ArchiveStore>, Error> {
     config.place().map(|url| open(url, config)).transpose()
 }
 
-fn open(url: &str, config: &store::Config) -> Result<ArchiveStore, Error> {
+fn open(url: &str, config: &Config) -> Result<ArchiveStore, Error> {
     #[expect(
         clippy::disallowed_methods,
         reason = "read when a store is opened; their names are those of the clouds, not ours"

@@ -17,14 +17,14 @@ use std::time::Duration;
 
 use archive::copy::ArchiveCopy;
 use archive::merges::{HeldMerge, Merges};
-use archive::store::{ArchiveStore, Member, is_nested_place};
+use archive::store::{ArchiveStore, Member, Stores, is_nested_place};
 use chassis::jitter;
 use cluster::{ArchiveLocation, ClusterArchive};
-use ingester::{Ingester, MoveProgress};
 use model::{Failure, FailureKind};
 use tracing::{info, warn};
 
-use super::stores::Stores;
+use super::MoveProgress;
+use crate::role::Ingester;
 
 /// Between two looks at what is to be done, after a failure, and while a merge is awaited.
 const PAUSE: Duration = Duration::from_secs(2);

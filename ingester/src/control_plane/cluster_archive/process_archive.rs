@@ -1,0 +1,120 @@
+//! The archive of a running process: found in the cluster's table, opened, and handed to the roles.
+//!
+//! ```text
+//!  topology ─► where is it? ─┬─ nowhere: propose --archive.url, or this node's folder if it is alone
+//!                            ├─ at a URL, or in this node's folder: join ─► ingester   hands its samples over
+//!                            │                                              compactor  merges them
+//!                            │                                              querier    reads both sides
+//!                            └─ in the folder of one of several nodes: only read it, through that node
+//! ```
+//!
+//! All of this happens in a task ([`super::follower`]), so a store that is unavailable delays no start. Until it answers,
+//! the node keeps all samples, and queries that need the archive get 503. Another task moves the archive on request
+//! ([`super::mover`]).
+//!
+//! A process without an ingester follows the table through its [`Observer`]. Querier and compactor are reached through
+//! [`ArchiveUsers`], since no role depends on another.
+
+use std::fmt::Debug;
+use std::path::Path;
+use std::pin::pin;
+use std::sync::Arc;
+
+use archive::store::{self, ArchiveStore, Stores};
+use chassis::{Context, Routes};
+use futures::future::{BoxFuture, select};
+use model::Failure;
+
+use super::follower::Follower;
+use super::mover::Mover;
+use super::status::{ArchiveState, ArchiveStatus};
+use crate::http::observer::Observer;
+use crate::role::Ingester;
+
+/// The other roles of this process that use the archive.
+pub trait ArchiveUsers: Debug + Send + Sync {
+    /// Queries read `store` from now on.
+    fn query_from<'a>(&'a self, store: &'a ArchiveStore) -> BoxFuture<'a, ()>;
+
+    /// The cluster has no archive, so queries read only the partitions.
+    fn query_without_archive(&self);
+
+    /// Queries that need the archive fail with `failure` from now on.
+    fn fail_queries(&self, failure: Failure);
+
+    /// The compactor, if this process has one, works on `store` from now on, or is idle without one.
+    fn compact(&self, store: Option<ArchiveStore>);
+}
+
+/// The archive as this process knows it.
+#[derive(Debug)]
+pub struct ProcessArchive {
+    pub(super) stores: Stores,
+    /// Whether the node proposes its own folder if there is no archive.
+    pub(super) has_own_folder: bool,
+    pub(super) status: ArchiveStatus,
+}
+
+impl ProcessArchive {
+    /// Opens the store that `config` names, if any, without sending a request. If it names none and the node `is_alone`, the
+    /// node has an archive of its own in `folder`.
+    ///
+    /// # Errors
+    /// When the URL is wrong, credentials are missing, or the folder cannot be written to.
+    pub fn open(
+        config: &store::Config,
+        folder: &Path,
+        is_alone: bool,
+        context: &Context,
+    ) -> Result<Self, store::Error> {
+        let stores = Stores::open(config, folder)?;
+        let status = ArchiveStatus::register(&mut context.metrics.lock());
+        let has_own_folder = is_alone && config.place().is_none() && !config.is_off();
+        if let Some(known) = stores.configured() {
+            status.note(&known.store.to_string(), ArchiveState::Joining, None);
+        }
+        Ok(Self { stores, has_own_folder, status })
+    }
+
+    /// Whether samples are to leave this node, whatever the cluster has agreed on.
+    #[must_use]
+    pub const fn is_wanted(&self) -> bool {
+        self.has_own_folder || self.stores.configured().is_some()
+    }
+
+    /// The route that shows the archive's state, and what the `ingester` of this process cannot hand over.
+    pub fn router(&self, ingester: Option<Arc<Ingester>>) -> Routes {
+        self.status.router(ingester)
+    }
+
+    /// Reports that this process uses no archive.
+    pub fn disable(self) {
+        self.status.note("", ArchiveState::None, None);
+    }
+
+    /// Follows the cluster's archive in the background, and moves it when that falls to `ingester`.
+    pub fn follow_with_ingester(
+        self,
+        ingester: Arc<Ingester>,
+        users: Box<dyn ArchiveUsers>,
+        context: &Context,
+    ) {
+        let mover = Mover::new(Arc::clone(&ingester), self.stores.clone());
+        let stopping = context.tasks.stopping();
+        context.tasks.spawn("move-archive", async move {
+            select(pin!(mover.run()), pin!(stopping)).await;
+        });
+        let observer = Observer::new(ingester.topology(), ingester.dialer());
+        Follower { archive: self, ingester: Some(ingester), observer, users }.start(&context.tasks);
+    }
+
+    /// Follows the cluster's archive in the background, in a process without an ingester.
+    pub fn follow_with_observer(
+        self,
+        observer: Observer,
+        users: Box<dyn ArchiveUsers>,
+        context: &Context,
+    ) {
+        Follower { archive: self, ingester: None, observer, users }.start(&context.tasks);
+    }
+}
