@@ -8,6 +8,9 @@ use super::sources::production;
 /// Written by the program itself; `node/tests/inside/reference.rs` compares them to the letter.
 const GENERATED: &[&str] = &["docs/reference/flags.md", "docs/reference/metrics.md"];
 
+/// Pages whose paths in backticks must exist.
+const WITH_PATHS: &[&str] = &["ARCHITECTURE.md", "docs/invariants.md"];
+
 /// Crates whose flags are flags of the program.
 const FLAG_OWNERS: &[&str] =
     &["core/", "gateway/", "ingester/", "querier/", "compactor/", "ruler/", "node/"];
@@ -18,7 +21,7 @@ pub(super) fn check(files: &[TextFile]) -> Vec<String> {
     for file in files.iter().filter(|file| file.path.ends_with(".md")) {
         check_titles(file, &mut breaches);
         check_links(file, &known, &mut breaches);
-        if file.path == "ARCHITECTURE.md" {
+        if WITH_PATHS.contains(&file.path.as_str()) {
             check_paths(file, &known, &mut breaches);
         }
     }
@@ -247,12 +250,14 @@ mod tests {
             "# A\n`core/a.rs` `core/b.rs` `core/` `a/b` `x y/z`\n```text\n# not a title\n```";
         let breaches = check_with(vec![
             file("ARCHITECTURE.md", text),
+            file("docs/invariants.md", "# I\n`core/a.rs` `core/c.rs`\n"),
             file("core/a.rs", ""),
             file("b.md", "# A\n# B\n"),
             file("c.md", "C\n"),
         ]);
         let expected = [
             "ARCHITECTURE.md:2: names core/b.rs, which is not there",
+            "docs/invariants.md:2: names core/c.rs, which is not there",
             "b.md:2: a second title; make it a section, `## …`",
             "c.md:1: has no title; begin with `# …`",
         ];
