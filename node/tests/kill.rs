@@ -2,6 +2,9 @@
 //!
 //! By hand, with other moments: `varve-loadtest kill --varve … --folder … --kills 10 --seed …`.
 
+#[path = "cluster/under_test.rs"]
+mod under_test;
+
 use std::io::stderr;
 
 use loadtest::fleet::Shape;
@@ -16,7 +19,7 @@ const ACKED_MIN: u64 = 500_000;
 fn every_acked_sample_survives_being_killed() {
     let folder = tempfile::tempdir().expect("there is room");
     let args = KillArgs {
-        varve: std::env::var_os("CARGO_BIN_EXE_varve").expect("cargo says where it is").into(),
+        varve: under_test::program(),
         folder: folder.path().to_owned(),
         kills: KILLS,
         hosts: 5,

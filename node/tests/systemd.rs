@@ -2,6 +2,9 @@
 //!
 //! Needs `systemd-analyze`; `cargo xtask test` installs it. A machine without it fails the test.
 
+#[path = "cluster/under_test.rs"]
+mod under_test;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -18,7 +21,7 @@ fn unit(dir: &Path) -> PathBuf {
         assert!(text.contains(&line), "the unit has the installed program {command}");
     }
     let path = dir.join("varve.service");
-    let built = std::env::var_os("CARGO_BIN_EXE_varve").expect("cargo says where the program is");
+    let built = under_test::program();
     let text = text.replace(installed, &format!("={} ", built.display()));
     std::fs::write(&path, text).expect("the folder is writable");
     path

@@ -10,6 +10,9 @@
     reason = "called by tests only; a node that misbehaves fails the test, with its log"
 )]
 
+#[path = "under_test.rs"]
+mod under_test;
+
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -19,6 +22,8 @@ use loadtest::clock::{Stopwatch, now_ms, pause};
 use loadtest::process::signal;
 use loadtest::query::QueryClient;
 use loadtest::server;
+
+pub(crate) use self::under_test::program;
 
 /// Longest wait for a process to start or to stop.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -186,11 +191,6 @@ impl Drop for Varve {
             child.wait().expect("the child is ours");
         }
     }
-}
-
-/// The program.
-pub(crate) fn program() -> PathBuf {
-    std::env::var_os("CARGO_BIN_EXE_varve").expect("cargo says where it is").into()
 }
 
 /// Sends SIGTERM.
