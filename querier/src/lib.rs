@@ -25,7 +25,7 @@
 //! Remote read and `/federate` return samples as they are stored: `engine::read` asks the partitions for them, page by
 //! page, and `encode` writes them in Prometheus' formats.
 //!
-//! DataFusion provides fan-in, memory accounting and cancellation. Plans are built by hand: there is no SQL, no logical
+//! DataFusion provides the plan trait, the memory pool and metrics. Plans are built by hand: there is no SQL, no logical
 //! plan and no optimizer on this path (`docs/decisions/0003-promql-exec.md`).
 //!
 //! Guarantees: results equal those of Prometheus 3.14 to the bit, except for sums across series of several partitions.

@@ -9,13 +9,11 @@ mod sources;
 
 use std::ffi::OsStr;
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
-use xxhash_rust::xxh3::xxh3_64;
 
 use self::rocksdb::RocksDb;
 use self::sources::Sources;
@@ -174,7 +172,8 @@ impl Build {
             command.arg("--release");
         }
         command.args(["--config", self.settings]);
-        command.env("CARGO_TARGET_DIR", &self.target_dir);
+        // Not as a variable: an xtask that a test starts would take that for the user's choice of a build folder.
+        command.arg("--target-dir").arg(&self.target_dir);
         command.env("RUSTC_WORKSPACE_WRAPPER", &self.wrapper);
         self.rocksdb.select(&mut command);
         command
@@ -245,11 +244,7 @@ pub(crate) const fn only(package: &str) -> [&str; 4] {
 fn wrapper(flags: &[String]) -> Result<PathBuf> {
     let quoted = flags.iter().map(|flag| format!(" '{}'", flag.replace('\'', r"'\''")));
     let script = format!("#!/bin/sh\nexec \"$@\"{}\n", quoted.collect::<String>());
-    let folder = cache::provide(&format!("rustc-{:016x}", xxh3_64(script.as_bytes())), |folder| {
-        fs::write(folder.join("rustc"), &script)?;
-        Ok(fs::set_permissions(folder.join("rustc"), fs::Permissions::from_mode(0o755))?)
-    })?;
-    Ok(folder.join("rustc"))
+    Ok(cache::script("rustc", &script)?.join("rustc"))
 }
 
 fn is_about_this_program(name: &OsStr) -> bool {

@@ -3,10 +3,12 @@
 //! It is outside the checkout, so that a new clone finds it. Any folder in it may be deleted.
 
 use std::fs::{self, File, TryLockError};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::process::succeed;
 
@@ -40,6 +42,17 @@ pub(crate) fn conda_forge(package: &str, version: &str) -> Result<PathBuf> {
         succeed(install.arg(prefix).arg(format!("{package}={version}"))).with_context(|| {
             format!("cannot install {package} {version} from conda-forge, which needs micromamba")
         })
+    })
+}
+
+/// A folder with nothing but the executable script `name`. Its path depends only on the name and the text.
+///
+/// # Errors
+/// When it cannot be written.
+pub(crate) fn script(name: &str, text: &str) -> Result<PathBuf> {
+    provide(&format!("{name}-{:016x}", xxh3_64(text.as_bytes())), |folder| {
+        fs::write(folder.join(name), text)?;
+        Ok(fs::set_permissions(folder.join(name), fs::Permissions::from_mode(0o755))?)
     })
 }
 

@@ -48,8 +48,11 @@ struct Cli {
 enum Command {
     /// Build, start one node with every role, wait until it is ready, show how to use it.
     Up(up::Up),
-    /// Build `varve` as it is shipped, and print its path.
-    Build,
+    /// Build a program as it is shipped, and print its path.
+    Build {
+        #[arg(default_value = "varve", value_parser = ["varve", "varve-loadtest"])]
+        program: String,
+    },
     /// Run the tests, or those of one crate; installs the programs that they need.
     Test(suite::Test),
     /// Run the tests that need Prometheus' PromQL test scripts.
@@ -159,8 +162,8 @@ fn main() -> ExitCode {
 fn run(Cli { command, cargo }: Cli) -> Result<()> {
     match command {
         Command::Up(up) => up.run(&cargo),
-        Command::Build => {
-            println!("{}", cargo.shipped()?.program("varve")?.display());
+        Command::Build { program } => {
+            println!("{}", cargo.shipped()?.program(&program)?.display());
             Ok(())
         }
         Command::Test(test) => test.run(&cargo),

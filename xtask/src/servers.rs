@@ -24,20 +24,23 @@ const K6: &str = "1.2.3";
 /// The first version that is safe under an archive.
 pub(crate) const SEAWEEDFS: &str = "4.18";
 
-/// Installs moto and azurite, and returns the search path on which tests find them. Programs of the system come first.
+/// Installs moto and azurite, and returns the search path on which tests find them.
 ///
 /// # Errors
 /// When something cannot be installed.
 pub(crate) fn object_stores() -> Result<OsString> {
     machine::provide(&[SERVERS])?;
-    let moto = python(&format!("moto-{MOTO}"), &[&format!("moto[server]=={MOTO}")])?;
+    let python = python(&format!("moto-{MOTO}"), &[&format!("moto[server]=={MOTO}")])?;
+    let server = include_str!("servers/moto_server.py");
+    let moto = cache::script("moto_server", &format!("#!{}/python3\n{server}", python.display()))?;
     let azurite = cache::provide(&format!("azurite-{AZURITE}"), |place| {
         let mut install = Command::new("npm");
         install.args(["install", "--no-audit", "--no-fund", "--prefix"]).arg(place);
         succeed(install.arg(format!("azurite@{AZURITE}")))
     })?;
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let dirs = std::env::split_paths(&path).chain([moto, azurite.join("node_modules/.bin")]);
+    let dirs = [moto, azurite.join("node_modules/.bin")];
+    let dirs = dirs.into_iter().chain(std::env::split_paths(&path));
     std::env::join_paths(dirs).context("a folder's name has a colon")
 }
 

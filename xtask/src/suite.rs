@@ -79,7 +79,6 @@ fn all(cargo: &Cargo) -> Result<()> {
     with_servers(command.args(["--workspace", "--tests"]))?;
     let mut checks = Checks::default();
     checks.record("web pages", pages::test(&build.program("varve")?));
-    checks.record("doctests", doctests(&build));
     checks.record("tests", run(&build, &mut command));
     checks.finish()
 }
@@ -119,13 +118,6 @@ fn scripts(folder: Option<&Path>) -> Result<PathBuf> {
         bail!("{} has no *.test files. {SCRIPTS_REMEDY}", folder.display());
     }
     Ok(folder.canonicalize()?)
-}
-
-/// nextest cannot run these.
-fn doctests(build: &Build) -> Result<()> {
-    let mut command = build.command(&["test"]);
-    command.args(["--workspace", "--doc", "--quiet"]);
-    build.run(command.env("CARGO_ENCODED_RUSTDOCFLAGS", build.link_flags().join("\x1f")))
 }
 
 /// A command that runs the tests that match a filter expression. Installs nextest if it is missing or too old.

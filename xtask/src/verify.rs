@@ -45,7 +45,11 @@ fn doc(cargo: &Cargo) -> Result<()> {
     let build = cargo.quick()?;
     let mut doc = build.command(&["doc"]);
     doc.args(["--workspace", "--no-deps", "--document-private-items"]);
-    build.run(doc.env("RUSTDOCFLAGS", "-D warnings"))
+    build.run(doc.env("RUSTDOCFLAGS", "-D warnings"))?;
+    // nextest cannot run the examples in doc comments.
+    let mut examples = build.command(&["test"]);
+    examples.args(["--workspace", "--doc", "--quiet"]);
+    build.run(examples.env("CARGO_ENCODED_RUSTDOCFLAGS", build.link_flags().join("\x1f")))
 }
 
 /// Formats, applies what clippy can apply, and generates the generated documents again.

@@ -152,7 +152,8 @@ async fn a_node_alone_moves_series_to_their_own_partition_and_an_older_version_d
             .collect::<Vec<_>>()
     };
     let moved = async {
-        while !content(&node)[1].is_empty() {
+        // Not by its content: a scan fails if its series leave while it runs.
+        while node.ingester.partitions()[1].group.machine().stats().series > 0 {
             tokio::task::yield_now().await;
         }
     };

@@ -1,14 +1,16 @@
 //! Three nodes start on the data of a released version, and each of them answers.
 //!
-//! The nodes get new addresses, and find each other through `--cluster.peers`. The stored addresses are in the range of
-//! ephemeral ports, so any other process may have them.
+//! The nodes keep their addresses, as in an upgrade.
 
+use std::net::TcpListener;
+use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 use std::{fs, thread};
 
 use crate::answers::{ask, differences, read};
 use crate::earlier::unpack;
-use crate::varve::{Varve, free_address, program};
+use crate::varve::{Varve, await_for, program};
 
 const STORED: &str = "cluster.tar.zst";
 const EXPECTED: &str = "cluster.json";
@@ -17,7 +19,7 @@ pub(crate) const FILES: [&str; 2] = [STORED, EXPECTED];
 pub(crate) fn check(version: &str) {
     let folder = tempfile::tempdir().expect("there is room");
     unpack(version, STORED, folder.path());
-    let peers = [(); 3].map(|()| free_address());
+    let peers = stored_addresses(folder.path());
     let mut nodes = [0, 1, 2].map(|at| {
         let logs = folder.path().join(format!("logs-{at}"));
         fs::create_dir(&logs).expect("there is room");
@@ -37,6 +39,18 @@ pub(crate) fn check(version: &str) {
         let changed = differences(&expected, |question| ask(&client, question));
         assert!(changed.is_empty(), "{changed:#?}\n{}", node.log());
     }
+}
+
+/// The ports are ephemeral ones, so another test may have one for a while.
+fn stored_addresses(folder: &Path) -> [String; 3] {
+    let ports = fs::read(folder.join("ports")).expect("it was packed with the nodes");
+    let ports: [u16; 3] = serde_json::from_slice(&ports).expect("it lists three ports");
+    ports.map(|port| {
+        let address = format!("127.0.0.1:{port}");
+        let is_free = || TcpListener::bind(&address).ok().map(drop);
+        await_for("a free port", Duration::from_secs(300), is_free).expect("the port is in use");
+        address
+    })
 }
 
 /// Waits until the node reaches the two others, and all replicas are complete.
