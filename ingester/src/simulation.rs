@@ -122,9 +122,13 @@ fn on_all_cores<T: Sync>(items: &[T], work: impl Fn(&T) + Sync) {
     std::thread::scope(|scope| (0..cores).for_each(|_| drop(scope.spawn(work))));
 }
 
+/// What [`simulate`] starts. Started by the test runner instead, it has no seed, and checks the way through that function.
 #[test]
 fn one_seed_in_a_process_of_its_own() {
-    let Some(seed) = variable("SEED") else { return };
+    let Some(seed) = variable("SEED") else {
+        let SimulationResult { violations, course, .. } = simulate(7, 15, None);
+        return assert_eq!((violations, course.is_empty()), (Vec::new(), false));
+    };
     std::thread::spawn(|| {
         std::thread::park_timeout(TIME_MAX);
         writeln!(std::io::stderr(), "panicked: time stands still, whatever the nodes do").unwrap();

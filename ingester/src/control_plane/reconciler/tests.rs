@@ -52,7 +52,10 @@ struct Volume(Arc<AtomicBool>);
 fn free_addresses(count: usize) -> Vec<String> {
     static GIVEN: AtomicU16 = AtomicU16::new(0);
     let next = || {
-        let [high, low] = GIVEN.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+        // Each test has a process of its own, and each process begins elsewhere.
+        let [.., high, low] = std::process::id().wrapping_mul(211).to_be_bytes();
+        let given = GIVEN.fetch_add(1, Ordering::Relaxed);
+        let [high, low] = u16::from_be_bytes([high, low]).wrapping_add(given).to_be_bytes();
         TcpListener::bind((Ipv4Addr::new(127, 1, high, low), 0)).unwrap()
     };
     (0..count).map(|_| next().local_addr().unwrap().to_string()).collect()
