@@ -21,6 +21,9 @@ use crate::cache;
 use crate::machine::{self, BUILD};
 use crate::process::{output, succeed};
 
+/// The empty package in `xtask/features`.
+pub(crate) const FEATURES_PACKAGE: &str = "workspace-features";
+
 const QUICK_SETTINGS: &str = ".cargo/quick.toml";
 
 /// Keeps the output for the shipped build's RocksDB apart from that of plain `cargo`, where the crate compiles its own.
@@ -236,7 +239,7 @@ impl Build {
 
 /// Cargo's arguments that select one package, with the features that its dependencies have in the whole workspace.
 pub(crate) const fn only(package: &str) -> [&str; 4] {
-    ["--package", package, "--package", "workspace-features"]
+    ["--package", package, "--package", FEATURES_PACKAGE]
 }
 
 /// A script that passes `flags` to the compiler. Cargo hashes its path into the file names of the workspace's crates. The

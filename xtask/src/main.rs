@@ -1,4 +1,4 @@
-//! Everything the project does to itself: `cargo xtask <command>`.
+//! Builds, tests, checks and benchmarks Varve: `cargo xtask <command>`.
 //!
 //! Two commands are all that a newcomer needs: `up` starts a node, `test` runs the tests. Both
 //! install what they need. `verify` only looks and `fix` only changes;
@@ -77,7 +77,7 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
-    /// Let a cluster of real processes suffer under load; `chaos -- --help` lists all arguments.
+    /// Inject faults into a cluster of real processes under load; `chaos -- --help` lists all arguments.
     Chaos {
         /// Begin with the program as it was at this commit, and upgrade nodes meanwhile. Must come first.
         #[arg(long, value_name = "COMMIT")]
@@ -119,14 +119,14 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
-    /// Try which object stores are safe for an archive, and have these keep samples; `stores -- --help` lists all
+    /// Test which object stores are safe for an archive, and store samples in those; `stores -- --help` lists all
     /// arguments.
     Stores {
         /// Arguments for `varve-loadtest stores`.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
-    /// Let clusters suffer in one thread, with simulated time: what follows from a seed always does.
+    /// Inject faults into simulated clusters; the same seed gives the same run.
     Simulate(simulate::Simulate),
     /// Ask engines random queries over random series, and compare; `fuzz -- --help` lists all arguments.
     Fuzz {

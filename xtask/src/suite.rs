@@ -10,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, anyhow, bail};
 
 use self::selection::Selection;
 use crate::build::{self, Build, Cargo};
@@ -33,7 +33,7 @@ const SEED_VARIABLE: &str = "PROPTEST_RNG_SEED";
 const SEED: &str = "20261123";
 
 const SCRIPTS_REMEDY: &str = "Prometheus' PromQL test scripts are not part of this repository. Check out \
-    https://github.com/prometheus/prometheus in the version that docs/promql.md names, and run:\n  \
+    https://github.com/prometheus/prometheus at v3.14.0, and run:\n  \
     cargo xtask conformance PROMETHEUS/promql/promqltest/testdata";
 
 /// Which tests to run.
@@ -42,11 +42,11 @@ pub(crate) struct Test {
     /// Only the tests of this crate, by its name or its folder; `ui` for the web pages.
     #[arg(value_name = "CRATE")]
     package: Option<String>,
-    /// Only the tests whose name contains this. The name of a file in the crate's `tests` folder selects that program,
-    /// and `lib` the unit tests, so that no other is compiled.
+    /// Only the tests whose name contains one of these words. A word that names a file in the crate's `tests` folder
+    /// selects that program instead, and `lib` the unit tests, so that no other program is compiled.
     #[arg(value_name = "FILTER")]
     filters: Vec<String>,
-    /// Run the tests with real processes, those of the web pages, and all k6 scenarios against the shipped build.
+    /// Test the shipped build: with real processes, through `up`, in the browser, and with all k6 scenarios. Takes no crate.
     #[arg(long, conflicts_with = "package")]
     long: bool,
 }
@@ -154,10 +154,9 @@ fn run(build: &Build, nextest: &mut Command) -> Result<()> {
     // So that the report of an earlier run is not shown if this one does not compile.
     fs::remove_file(&path).ok();
     let outcome = build.run(nextest);
-    if let Ok(xml) = fs::read_to_string(&path) {
-        println!("\n{}", report::summary(&xml).context("cannot read nextest's report")?);
-    }
-    outcome
+    let Ok(xml) = fs::read_to_string(&path) else { return outcome };
+    println!("\n{}", report::summary(&xml)?);
+    outcome.map_err(|_| anyhow!("the tests did not all pass"))
 }
 
 #[cfg(test)]

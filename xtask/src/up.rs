@@ -78,7 +78,7 @@ impl Up {
             "something answers on {address} already; stop it, or choose another \
              --web.listen-address"
         );
-        println!("building; the first time takes half an hour to an hour on two cores");
+        println!("building; the first build on a machine takes 30 to 60 minutes on two cores");
         let varve = cargo.shipped()?.program("varve")?;
         let config = match std::env::var_os(CONFIG_VARIABLE) {
             Some(_) => None,

@@ -1,6 +1,6 @@
 //! The last lines of a test run, from nextest's JUnit report: the slowest tests, and the totals.
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -34,10 +34,11 @@ struct Case {
 }
 
 /// # Errors
-/// When `xml` is no JUnit report.
+/// When `xml` is no JUnit report, or has no test.
 pub(super) fn summary(xml: &str) -> Result<String> {
-    let run: Run = quick_xml::de::from_str(xml)?;
+    let run: Run = quick_xml::de::from_str(xml).context("cannot read nextest's report")?;
     let mut cases: Vec<Case> = run.programs.into_iter().flat_map(|program| program.cases).collect();
+    ensure!(!cases.is_empty(), "no test matches the crate and the filters");
     cases.sort_by(|a, b| b.seconds.total_cmp(&a.seconds));
     let mut lines = vec!["slowest tests:".to_owned()];
     for Case { program, name, seconds, .. } in cases.iter().take(SLOWEST) {
@@ -74,6 +75,12 @@ mod tests {
             "2 passed, 1 failed",
         ];
         assert_eq!(summary(xml).unwrap(), expected.join("\n"));
+    }
+
+    #[test]
+    fn a_run_without_tests_is_an_error() {
+        let error = summary("<testsuites/>").unwrap_err().to_string();
+        assert_eq!(error, "no test matches the crate and the filters");
     }
 
     #[test]

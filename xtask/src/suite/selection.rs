@@ -22,8 +22,9 @@ impl Selection {
     pub(super) fn new(packages: &[Package], name: &str, filters: &[String]) -> Result<Self> {
         let package = packages.iter().find(|it| it.name == name || folder(it).ends_with(name));
         let package = package.with_context(|| {
-            let names: Vec<&str> = packages.iter().map(|package| package.name.as_str()).collect();
-            format!("there is no crate {name}; choose ui or one of {}", names.join(", "))
+            let names = packages.iter().map(|package| package.name.as_str());
+            let names = names.filter(|name| *name != build::FEATURES_PACKAGE).collect::<Vec<_>>();
+            format!("there is no crate {name}; give a folder, ui, or one of {}", names.join(", "))
         })?;
         let (mut programs, mut names) = (Vec::new(), Vec::new());
         for filter in filters {
@@ -82,6 +83,6 @@ mod tests {
     #[test]
     fn an_unknown_crate_gets_the_list_of_crates() {
         let error = select("odel").unwrap_err().to_string();
-        assert_eq!(error, "there is no crate odel; choose ui or one of model, varve");
+        assert_eq!(error, "there is no crate odel; give a folder, ui, or one of model, varve");
     }
 }
