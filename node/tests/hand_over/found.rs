@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use archive::hand_over::closed_before;
+use loadtest::clock::pause;
 use model::Day;
 use prost::Message;
 use proto::remote_read::{LabelMatcher, Query, ReadRequest, ReadResponse};
@@ -23,6 +24,8 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 const MATCHES: i32 = 2;
 /// An answer of remote read may be as large.
 const ANSWER_BYTES_MAX: u64 = 256 << 20;
+
+const LISTING_INTERVAL: Duration = Duration::from_millis(500);
 
 /// An archive that is looked at from outside.
 #[derive(Debug, Clone)]
@@ -64,13 +67,16 @@ impl ArchivePlace {
         let days: Vec<_> = days.map(|(day, samples)| (day.to_string(), samples)).collect();
         assert!(days.len() > 2, "some days can be archived: {days:?}");
         let left_ms = archived.previous().end_ms();
-        let mut last = Json::Null;
+        // A listing takes dozens of requests, and moto is slow: constant listings would keep the node from archiving.
+        let is_listed = || {
+            pause(LISTING_INTERVAL);
+            self.ls()
+                .is_some_and(|ls| ls["archived"] == archived.to_string() && days_of(&ls) == days)
+        };
         let seen = await_for("samples to get to the archive", TIMEOUT, || {
-            last = self.ls()?;
-            let is_there = last["archived"] == archived.to_string() && days_of(&last) == days;
-            (is_there && has_left(node, left_ms)).then_some(())
+            (has_left(node, left_ms) && is_listed()).then_some(())
         });
-        assert!(seen.is_some(), "expected {days:?}, found {last}\n{}", node.log());
+        assert!(seen.is_some(), "expected {days:?}, found {:?}\n{}", self.ls(), node.log());
     }
 }
 
