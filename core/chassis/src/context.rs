@@ -9,6 +9,7 @@ use prometheus_client::registry::Registry;
 use crate::clock::SystemClock;
 use crate::egress::Egress;
 use crate::network::Network;
+use crate::problems::Problems;
 use crate::task::Tasks;
 use crate::telemetry::LogLevel;
 
@@ -22,6 +23,8 @@ pub struct Context {
     pub metrics: Arc<Mutex<Registry>>,
     /// Spawns and drains everything that runs in the background.
     pub tasks: Tasks,
+    /// What is wrong with this process right now.
+    pub problems: Problems,
     /// What the node listens on and reaches others by, if not the machine's own network.
     pub network: Option<Arc<dyn Network>>,
     /// Which addresses its clients may connect to: whoever acts for a configuration that came over HTTP narrows it.
@@ -39,6 +42,7 @@ impl Context {
             clock,
             metrics,
             tasks: Tasks::new(),
+            problems: Problems::default(),
             network: None,
             egress: Egress::Anywhere,
             log_level: None,

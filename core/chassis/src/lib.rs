@@ -34,6 +34,7 @@ pub mod limits;
 mod listener;
 pub mod network;
 pub mod priority;
+pub mod problems;
 pub mod process;
 mod profile;
 pub mod readiness;
