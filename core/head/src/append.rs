@@ -258,13 +258,16 @@ impl State {
         };
         let open = page.open(at);
         let (t, last_ms) = (sample.t, open.last_ms());
-        if t < self.counters.dropped_before_ms || t < last_ms.saturating_sub(LATE_MS) {
+        if t < self.counters.dropped_before_ms {
             return SampleOutcome::Rejected(RejectReason::TooOld);
         }
+        // A sender that retries must not be told that stored samples were refused, however long its request is.
+        let is_too_old = t < last_ms.saturating_sub(LATE_MS);
         let is_newest = t == last_ms && open.newest_is_float();
         let newest = is_newest.then(|| StoredValue::Float(open.last_bits()));
         match newest.map_or_else(|| self.stored(t, series, store), |newest| Ok(Some(newest))) {
             Ok(Some(stored)) if stored.is_same(&sample.value) => SampleOutcome::Duplicate,
+            Ok(_) if is_too_old => SampleOutcome::Rejected(RejectReason::TooOld),
             Ok(Some(_)) => SampleOutcome::Rejected(RejectReason::DuplicateTimestamp),
             Ok(None) => {
                 self.add_late(series, sample);

@@ -74,7 +74,8 @@ impl Naive {
         let newest = self.newest.get(labels).copied().unwrap_or(i64::MIN);
         let stored = self.samples.get(labels).and_then(|samples| samples.get(t)).copied();
         let is_dropped = self.dropped_before_ms.is_some_and(|before_ms| *t < before_ms);
-        if is_dropped || newest > i64::MIN && *t < newest - 2 * 3_600_000 {
+        let is_retry = stored == Some(*bits);
+        if is_dropped || !is_retry && newest > i64::MIN && *t < newest - 2 * 3_600_000 {
             return SampleOutcome::Rejected(RejectReason::TooOld);
         }
         match stored {

@@ -132,7 +132,9 @@ impl Naive {
         let (labels, t) = (labels_of(sample.series), sample.t);
         let newest = self.newest.get(&labels).copied().unwrap_or(i64::MIN);
         let is_dropped = self.dropped_before_ms.is_some_and(|before_ms| t < before_ms);
-        if is_dropped || newest > i64::MIN && t < newest - 2 * 3_600_000 {
+        let stored = self.samples.get(&labels).and_then(|own| own.get(&t));
+        let is_retry = stored.is_some_and(|(stored, _)| *stored == sample.seen());
+        if is_dropped || !is_retry && newest > i64::MIN && t < newest - 2 * 3_600_000 {
             return Err(RejectReason::TooOld);
         }
         let own = self.samples.entry(labels.clone()).or_default();

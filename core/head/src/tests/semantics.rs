@@ -37,6 +37,10 @@ fn each_kind_of_sample_is_stored_or_refused() {
         (183, 1, (1, 0, None), "two hours late"),
         (182, 1, (0, 0, Some(TooOld)), "more than two hours late"),
         (303, (-0.0_f64).to_bits(), (0, 0, Some(DuplicateTimestamp)), "zeros have signs"),
+        (900, 1, (1, 0, None), "ten hours later"),
+        (300, 1, (0, 1, None), "a retry of any age"),
+        (183, 1, (0, 1, None), "a retry of any age, of what came late"),
+        (300, 2, (0, 0, Some(TooOld)), "another value, more than two hours late"),
     ] {
         assert_eq!(outcome(&rig.write(&[at(minute, bits)])), expected, "{why}");
     }
