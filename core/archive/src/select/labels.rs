@@ -90,7 +90,7 @@ impl ArchiveSnapshot {
         self.shared.look_at_series(&groups, found, add).await
     }
 
-    /// The tables that answer. Without a beginning, only days that still have samples are asked for.
+    /// The tables that answer, each with its days.
     async fn tables(
         &self,
         request: &SeriesRequest,
@@ -98,20 +98,15 @@ impl ArchiveSnapshot {
         let SeriesRequest { tenant, matcher_sets, range, .. } = request;
         let (first, last) = (Day::of(range.start_ms), Day::of(range.end_ms).min(self.archived.day));
         let mut tiers: BTreeMap<Tier, Vec<TimeRange>> = BTreeMap::new();
-        if range.start_ms == TimeRange::ALL.start_ms || first > last {
-            tiers.insert(Tier::Raw, vec![*range]);
-        } else {
-            let matchers = match &matcher_sets[..] {
-                [matchers] => matchers.as_slice(),
-                _ => &[],
-            };
-            let days = self.tier_days(tenant, matchers).await?;
-            for day in days.days().filter(|day| (first..=last).contains(day)) {
-                let tier = PREFERRED.into_iter().find(|tier| days.has(*tier, day));
-                let of_day =
-                    TimeRange::new(day.previous().end_ms().saturating_add(1), day.end_ms());
-                tiers.entry(tier.unwrap_or(Tier::Raw)).or_default().push(of_day);
-            }
+        let matchers = match &matcher_sets[..] {
+            [matchers] => matchers.as_slice(),
+            _ => &[],
+        };
+        let days = self.tier_days(tenant, matchers).await?;
+        for day in days.days().filter(|day| (first..=last).contains(day)) {
+            let tier = PREFERRED.into_iter().find(|tier| days.has(*tier, day));
+            let of_day = TimeRange::new(day.previous().end_ms().saturating_add(1), day.end_ms());
+            tiers.entry(tier.unwrap_or(Tier::Raw)).or_default().push(of_day);
         }
         let tables = tiers.into_iter().flat_map(|(tier, of)| {
             let of: Arc<[TimeRange]> = of.into();

@@ -60,8 +60,11 @@ impl ArchiveSnapshot {
                 }
             }
         }
-        // Where nobody has all of it any more, the rest is all that there is.
-        for (day, tiers) in partial.tiers {
+        // Where no tier has all series any more, the coarsest one has all that are left, and a finer one may have fewer.
+        for (day, found) in partial.tiers {
+            let kept = |tier: usize| tables[tier].days.get(&day).map(|of| &of.kept);
+            let most = found.iter().rposition(|has| *has).and_then(kept);
+            let tiers = std::array::from_fn(|tier| found[tier] && kept(tier) == most);
             whole.tiers.entry(day).or_insert(tiers);
         }
         Ok(TierDays { without_distributions, ..whole })
