@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use archive::claims::Claims;
+use archive::gaps::ArchiveGaps;
 use archive::inbox::Inbox;
 use archive::merges::Merges;
 use archive::store::ArchiveStore;
@@ -17,6 +18,7 @@ pub(crate) struct Archive {
     pub(crate) inbox: Inbox,
     pub(crate) merges: Merges,
     pub(crate) tables: SampleTables,
+    pub(crate) gaps: ArchiveGaps,
     pub(crate) claims: Claims,
     pub(crate) clock: Arc<dyn Clock>,
     /// Whoever rewrites files has it. Each may take hundreds of megabytes, so they take turns.
@@ -29,6 +31,7 @@ impl Archive {
             inbox: Inbox::new(store.clone()),
             merges: Merges::new(store.clone()),
             tables: SampleTables::new(store.clone(), Arc::clone(&clock)),
+            gaps: ArchiveGaps::new(store.clone(), Arc::clone(&clock)),
             claims: Claims::new(store.clone()),
             store,
             clock,

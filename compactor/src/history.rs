@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use archive::hand_over::{FinishedMerge, NextMerge, PartitionLog, Shipment, next_merge};
+use archive::hand_over::{
+    FinishedMerge, NextMerge, PartitionLog, Shipment, TableMerges, next_merge,
+};
 use archive::inbox::ShipmentObject;
 use archive::merges::{MergeInput, MergePlan, Merges};
 use archive::{ArchiveError, Path};
@@ -27,6 +29,11 @@ pub(crate) struct History {
 impl History {
     /// Reads what has ended since.
     pub(crate) async fn follow(&mut self, merges: &Merges) -> Result<(), ArchiveError> {
+        if let Some(newest) = &self.newest
+            && !merges.still_has(newest).await?
+        {
+            *self = Self::default();
+        }
         let mut after = match &self.newest {
             Some(newest) => newest.number,
             None => {
@@ -70,6 +77,16 @@ impl History {
     /// Tenants' days that nobody can read.
     pub(crate) fn set_aside(&self) -> BTreeSet<(TenantId, Day)> {
         self.newest.as_ref().map(|newest| newest.set_aside.clone()).unwrap_or_default()
+    }
+
+    /// The merges that the tables of each tenant should have.
+    pub(crate) fn tables(&self) -> BTreeMap<TenantId, TableMerges> {
+        self.newest.as_ref().map(|newest| newest.tables.clone()).unwrap_or_default()
+    }
+
+    /// The same for one tenant.
+    pub(crate) fn tables_of(&self, tenant: &TenantId) -> TableMerges {
+        self.newest.as_ref().and_then(|it| it.tables.get(tenant)).copied().unwrap_or_default()
     }
 
     /// The finished merge that has taken an object.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use archive::Path;
 use archive::claims::Claimed;
-use archive::hand_over::{FinishedMerge, MERGE_TRIES_MAX, MergePart, set_aside_after};
+use archive::hand_over::{FinishedMerge, MERGE_TRIES_MAX, MergePart, TableMerges, set_aside_after};
 use archive::inbox::ShipmentObject;
 use archive::merges::MergePlan;
 use chassis::jitter;
@@ -126,6 +126,7 @@ impl Merger {
                     archived: merge.plan.archived,
                     received: inputs.map(|input| (input.log, input.span)).collect(),
                     set_aside,
+                    tables: self.tables_after(merge).await?,
                 };
                 return Ok(self.finish(finished).await?);
             }
@@ -142,6 +143,23 @@ impl Merger {
             }
             jitter::sleep(if merge.is_stuck { STUCK_PAUSE } else { PAUSE }).await;
         }
+    }
+
+    /// The merges that all tables have, now that the parts are made.
+    async fn tables_after(
+        &self,
+        merge: &OpenMerge<'_>,
+    ) -> Result<BTreeMap<TenantId, TableMerges>, Failure> {
+        let mut tables = merge.history.tables();
+        for (tenant, _) in merge.parts.iter().filter(|(_, part)| part.is_committed) {
+            match self.archive.gaps.table_merges(tenant).await {
+                Ok(merges) => _ = tables.insert(tenant.clone(), merges),
+                Err(failure) if failure.is_retryable() => return Err(failure),
+                // A damaged log fails the tenant's queries by itself, and must not stop other tenants.
+                Err(_) => {}
+            }
+        }
+        Ok(tables)
     }
 
     /// Finds out who has samples in the merge.
@@ -256,6 +274,7 @@ impl Merger {
             archive: &self.archive,
             plan: merge.plan,
             tenant,
+            history: merge.history,
             objects: &merge.objects,
             inputs: merge.inputs.get(tenant).map(Vec::as_slice).unwrap_or_default(),
             progress: &self.progress,
@@ -292,6 +311,7 @@ impl Merger {
             archived: merge.history.archived(),
             received: Vec::new(),
             set_aside: merge.history.set_aside(),
+            tables: merge.history.tables(),
         };
         self.finish(finished).await
     }

@@ -8,9 +8,10 @@
 //! Series come in the order of files from everywhere, so that memory does not grow with the day. Each sample is decoded
 //! once, and encoded once.
 //!
-//! Rollups are made of whole days. Once retention has taken some of a day's samples, it keeps the rollups that it has, and
-//! what comes late is added to the samples alone.
+//! Rollups are made of whole days. Once retention has taken some of a day's samples, what comes late is added to the rollups
+//! that it has ([`late_rollups`]).
 
+mod late_rollups;
 mod new_day;
 mod runs;
 mod series_day;
@@ -33,6 +34,7 @@ use self::series_day::SeriesDay;
 use self::tables::{DayFiles, PartTables};
 use crate::archive::Archive;
 use crate::error::MergeError;
+use crate::history::History;
 use crate::progress::Progress;
 use crate::retention::Distributions;
 
@@ -49,6 +51,8 @@ pub(crate) struct Part<'a> {
     pub(crate) archive: &'a Archive,
     pub(crate) plan: &'a MergePlan,
     pub(crate) tenant: &'a TenantId,
+    /// The merges before this one.
+    pub(crate) history: &'a History,
     /// What the merge takes, in the order in which values count.
     pub(crate) objects: &'a [ShipmentObject],
     /// Which of these have series of the tenant.
@@ -69,6 +73,7 @@ impl Part<'_> {
             return Ok(0);
         }
         let tables = PartTables::read(self).await?;
+        self.record_gaps(&tables).await?;
         let columns = self.columns(&tables).await?;
         // What the day has already counts before all shipments.
         let (numbers, histograms) = (&tables.numbers.old, &tables.histograms.old);
@@ -89,6 +94,7 @@ impl Part<'_> {
             histograms: tables.histograms.left.is_none(),
         };
         let (new, samples) = Box::pin(self.write(runs, &columns, wanted)).await?;
+        Box::pin(tables.add_to_rollups(self, &columns, &new)).await?;
         tables.replace(&columns, new).await?;
         Ok(samples)
     }
@@ -100,6 +106,16 @@ impl Part<'_> {
             let mut merge = SeriesMerge::new(runs, self.range()).await?;
             let mut day = SeriesDay::default();
             while merge.next(&mut day).await?.is_some() {}
+        }
+        Ok(())
+    }
+
+    /// Records which days the tables have lost. The commits of this merge would hide that.
+    async fn record_gaps(&self, tables: &PartTables) -> Result<(), MergeError> {
+        let expected = self.history.tables_of(self.tenant);
+        if tables.merges().zip(expected).any(|(found, expected)| found < expected) {
+            let gaps = Box::pin(self.archive.gaps.of_tables(self.tenant, &expected)).await?;
+            self.archive.gaps.record(&gaps).await?;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! `varve archive …`: what is in an archive, and whether it is as it was written. Reads the store itself, with the flags
-//! of a node. Only two commands change anything, and running nodes do the work: `retry` asks for a merge, and `move` has the
-//! cluster bring its archive elsewhere.
+//! of a node. Three commands change something: `retry` asks running nodes for a merge, `move` has the cluster bring its
+//! archive elsewhere, and `accept-loss` forgets which days have lost samples.
 
 mod contents;
 mod show;
@@ -31,7 +31,8 @@ pub(crate) enum Archive {
         #[command(flatten)]
         args: ArchiveArgs,
     },
-    /// Read all files and compare them with their checksums. Exits with 1 if one is damaged or missing.
+    /// Read all files and compare them with their checksums. Exits with 1 if one is damaged or missing, or a day has lost
+    /// samples.
     Verify {
         /// Days to check, such as 2026-11-22; all unless given.
         #[arg(value_name = "DAY", value_parser = parse_day)]
@@ -48,6 +49,8 @@ pub(crate) enum Archive {
         #[command(flatten)]
         args: ArchiveArgs,
     },
+    /// Let queries answer with what is left of the days that have lost samples. Until then, queries of these days fail.
+    AcceptLoss(ArchiveArgs),
     /// Copy the archive to another store, and use it there. Nothing has to stop for that. Waits until it is done; if you
     /// interrupt it, the nodes go on.
     Move(MoveArgs),
@@ -109,6 +112,17 @@ impl Archive {
             Self::Verify { days, args } => {
                 let contents = args.open().await?;
                 verify::verify(&contents, &days, args.output).await
+            }
+            Self::AcceptLoss(args) => {
+                let accepted = args.open().await?.gaps().accept().await?;
+                let days: Vec<String> = accepted.iter().map(ToString::to_string).collect();
+                print(&match args.output {
+                    Output::Text if days.is_empty() => "no day has lost samples".to_owned(),
+                    Output::Text => {
+                        format!("queries answer with what is left of {}", days.join(", "))
+                    }
+                    Output::Json => serde_json::json!({ "accepted": days }).to_string(),
+                })
             }
             Self::Retry { day, args } => {
                 let contents = args.open().await?;

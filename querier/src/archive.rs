@@ -13,6 +13,8 @@
 //! least. Of two values for one timestamp the archive's counts. No boundary is agreed on, and none can be too old: each
 //! roster says from when on its partition has every sample, and this is compared whenever a roster passes.
 //!
+//! An archive that lacks days which have left the partitions fails the queries of these days ([`::archive::gaps`]).
+//!
 //! A fragment is divided: its last steps, for which partitions have everything, run there, and their results are joined
 //! with those of the others. So a long range takes of the partitions' samples only the few that older steps look at.
 //!

@@ -11,14 +11,14 @@ use archive::day_files::{mark_days, mark_rest, replace_day, replace_rollups};
 use archive::delta::{DataFile, DeltaTable, TableChange, TableSnapshot, TransactionVersion};
 use archive::raw::{DetailedRollups, Floats, HistogramRollups, Histograms, LabelColumns, Table};
 use archive::tables::days::{DayVersion, days_of};
-use model::{Day, Matcher, Tier};
+use archive::tables::{MERGE_APPLICATION, merge_of, samples_of};
+use model::rollup::{HistogramRollup, SampleRollup as _};
+use model::{Day, Matcher, Rollup, Tier};
 
 use super::Part;
-use crate::day_rollups::ROLLED_TIERS;
+use super::late_rollups::{DayInTable, LateRollups};
+use crate::day_rollups::{ROLLED_TIERS, RollUp};
 use crate::error::MergeError;
-
-/// Whose merges the tables' logs count.
-const APPLICATION: &str = "varve-merge";
 
 /// The files of a day in all tables.
 #[derive(Debug, Default, Clone)]
@@ -90,6 +90,13 @@ impl PartTables {
         })
     }
 
+    /// The newest merge in each table, as [`archive::hand_over::TableMerges`].
+    pub(super) fn merges(&self) -> impl Iterator<Item = u64> {
+        let kinds = [&self.numbers, &self.histograms].into_iter();
+        let tables = kinds.flat_map(|kind| std::iter::once(&kind.samples).chain(&kind.tiers));
+        tables.map(|state| merge_of(state.snapshot.as_deref()))
+    }
+
     /// The names of all columns.
     pub(super) fn columns(&self) -> BTreeSet<&str> {
         let kinds = [&self.numbers, &self.histograms].into_iter();
@@ -97,6 +104,29 @@ impl PartTables {
         let fields =
             tables.filter_map(|state| state.snapshot.as_ref()).flat_map(|it| it.schema().fields());
         fields.map(|field| field.name().as_str()).collect()
+    }
+
+    /// Adds the `new` samples to rollups that cannot be computed again, because samples of the day have expired.
+    pub(super) async fn add_to_rollups(
+        &self,
+        part: &Part<'_>,
+        columns: &LabelColumns,
+        new: &DayFiles,
+    ) -> Result<(), MergeError> {
+        let late = LateRollups { archive: part.archive, columns, day: self.day };
+        let Self { numbers, histograms, .. } = self;
+        if numbers.has_late_samples(part, &new.numbers) {
+            let samples = (&numbers.samples.table, &new.numbers.samples[..]);
+            let plain: RollUp<_, f64> = |t, values| Rollup::of_samples(t, values).into();
+            let added = late.add::<Floats, DetailedRollups>(samples, numbers.rollups(), plain);
+            Box::pin(added).await?;
+        }
+        if histograms.has_late_samples(part, &new.histograms) {
+            let samples = (&histograms.samples.table, &new.histograms.samples[..]);
+            let (tiers, plain) = (histograms.rollups(), HistogramRollup::of_samples);
+            Box::pin(late.add::<Histograms, HistogramRollups>(samples, tiers, plain)).await?;
+        }
+        Ok(())
     }
 
     /// Puts new files in the place of those that were there.
@@ -162,7 +192,7 @@ impl PartTables {
         if expected >= Some(self.number) {
             return Ok(());
         }
-        let (application, version) = (APPLICATION.to_owned(), self.number);
+        let (application, version) = (MERGE_APPLICATION.to_owned(), self.number);
         let merge = TransactionVersion { application, expected, version };
         state.table.commit(&change(merge)).await?;
         Ok(())
@@ -181,6 +211,23 @@ impl KindTables {
         let mut found = Self { samples, tiers, old, left: None };
         found.left = found.left_samples(plan.day, plan.archived, plan.number.cast_signed());
         Ok(found)
+    }
+
+    /// Whether samples of the day have expired, and its rollups may lack some of the `new` ones. A merge without shipments
+    /// adds all samples: older versions left late ones out.
+    fn has_late_samples(&self, part: &Part<'_>, new: &KindFiles) -> bool {
+        let count = |files: &KindFiles| -> u64 {
+            files.samples.iter().filter_map(|file| samples_of(file)).sum()
+        };
+        let known = if part.plan.inputs.is_empty() { 0 } else { count(&self.old) };
+        self.left.is_some() && count(new) > known
+    }
+
+    /// What each tier of rollups has of the day.
+    fn rollups(&self) -> Vec<(Tier, DayInTable<'_>)> {
+        let tables = self.tiers.iter().zip(&self.old.tiers);
+        let tables = tables.map(|(state, files)| (&state.table, &files[..]));
+        ROLLED_TIERS.into_iter().zip(tables).collect()
     }
 
     fn left_samples(&self, day: Day, archived: Day, merge: i64) -> Option<LeftSamples> {
@@ -205,7 +252,7 @@ impl TableState {
 
     /// The newest merge that the table has.
     fn merge(&self) -> Option<i64> {
-        self.snapshot.as_ref()?.transaction(APPLICATION)
+        self.snapshot.as_ref()?.transaction(MERGE_APPLICATION)
     }
 
     /// All files that have samples of a day.

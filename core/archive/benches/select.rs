@@ -72,6 +72,7 @@ async fn archive(clock: &Arc<dyn Clock>) -> ArchiveStore {
         archived: day,
         received: Vec::new(),
         set_aside: Default::default(),
+        tables: <_>::default(),
     };
     Merges::new(store.clone()).finish(merge).await.expect("nobody else merges");
     store

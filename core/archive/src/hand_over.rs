@@ -25,7 +25,7 @@ mod shipment;
 mod time;
 
 pub use merge::{
-    FinishedMerge, MERGE_TRIES_MAX, MergePart, NextMerge, SET_ASIDE_MAX, next_merge,
+    FinishedMerge, MERGE_TRIES_MAX, MergePart, NextMerge, SET_ASIDE_MAX, TableMerges, next_merge,
     set_aside_after,
 };
 pub use shipment::{PartitionLog, Shipment, shipments_due};

@@ -5,6 +5,7 @@
 //!  select      reads samples for queries
 //!  inbox       what partitions have shipped                                 ┐
 //!  merges      which shipments are in the tables                            │
+//!  gaps        which days have lost samples                                 │
 //!  claims      who merges what at the moment                                │
 //!  day_files   a tenant's day in one table, written and read as a whole     │
 //!  tables      whose tables there are                                       ├ objects of an archive
@@ -38,6 +39,7 @@ pub mod day_files;
 pub mod delta;
 mod error;
 mod failure;
+pub mod gaps;
 pub mod hand_over;
 pub mod inbox;
 mod lru;

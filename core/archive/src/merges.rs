@@ -119,6 +119,23 @@ impl Merges {
         Ok(finished)
     }
 
+    /// How merge `number` has ended, if it has.
+    ///
+    /// # Errors
+    /// When the store does not answer, or the record is damaged.
+    pub async fn finished(&self, number: u64) -> Result<Option<FinishedMerge>, ArchiveError> {
+        self.read(number).await
+    }
+
+    /// Whether the store still has this record. If not, the archive was replaced by an older copy, and whatever was read
+    /// from it before is out of date.
+    ///
+    /// # Errors
+    /// When the store does not answer, or the record is damaged.
+    pub async fn still_has(&self, merge: &FinishedMerge) -> Result<bool, ArchiveError> {
+        Ok(self.finished(merge.number).await?.as_ref() == Some(merge))
+    }
+
     /// When a merge has ended, by the store's clock.
     ///
     /// # Errors

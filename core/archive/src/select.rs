@@ -8,6 +8,7 @@
 //!  reader     rows of some series at a time ─► samples     samples       all files side by side, decoded by all cores
 //!                                       └► rollups         rolled        of several tiers, each for some stretches of time
 //!
+//!  complete   whether some days have lost samples          completeness
 //!  tier_days  which tiers a query can choose from          tier_days
 //!  version    what some days have                          version       tells whoever has kept an answer what is new
 //! ```
@@ -24,6 +25,7 @@
 //! gigabyte at most, and the samples of the series that it reads at a time, which the caller chooses.
 
 mod catalog;
+mod completeness;
 mod labels;
 mod rolled;
 mod row_groups;

@@ -19,11 +19,14 @@ use std::sync::Arc;
 use model::{Clock, Day, TenantId, Tier};
 use object_store::path::{Path, PathPart};
 
-use crate::delta::{DataFile, DeltaError, DeltaTable, FileStatistics};
+use crate::delta::{DataFile, DeltaError, DeltaTable, FileStatistics, TableSnapshot};
 use crate::raw::{FileContents, FileTail, Histograms, SampleTable};
 use crate::store::ArchiveStore;
 
 const TENANTS: &str = "tenants";
+
+/// The application whose transactions in a table's log are the numbers of merges.
+pub const MERGE_APPLICATION: &str = "varve-merge";
 
 /// The column by which most tables are partitioned.
 pub const DAY_COLUMN: &str = "day";
@@ -90,10 +93,24 @@ impl SampleTables {
         self.named(tenant, histogram_table(tier))
     }
 
+    /// All tables of a tenant: those of numbers, then those of histograms, each from samples to the coarsest rollups.
+    #[must_use]
+    pub fn of_tenant(&self, tenant: &TenantId) -> Vec<DeltaTable> {
+        let numbers = Tier::ALL.map(|tier| self.tier(tenant, tier));
+        let histograms = Tier::ALL.map(|tier| self.histogram_tier(tenant, tier));
+        numbers.into_iter().chain(histograms).collect()
+    }
+
     fn named(&self, tenant: &TenantId, name: &str) -> DeltaTable {
         let path = Path::from_iter([TENANTS, tenant.as_str(), name]);
         DeltaTable::new(Arc::clone(self.store.objects()), path, Arc::clone(&self.clock))
     }
+}
+
+/// The newest merge in a table's log; 0 without any.
+#[must_use]
+pub fn merge_of(table: Option<&TableSnapshot>) -> u64 {
+    table.and_then(|table| table.transaction(MERGE_APPLICATION)).map_or(0, i64::cast_unsigned)
 }
 
 /// The name of the table of native histograms in this tier.
@@ -140,7 +157,7 @@ impl fmt::Display for Partition {
 }
 
 /// Undoes what a path does to characters that it may not have; tenants have some of them.
-fn text_of(part: PathPart<'_>) -> Option<String> {
+pub(crate) fn text_of(part: PathPart<'_>) -> Option<String> {
     Some(Path::from_url_path(part.as_ref()).ok()?.to_string())
 }
 

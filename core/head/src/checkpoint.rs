@@ -112,8 +112,9 @@ impl State {
             record.bytes(&days);
             self.sealed.closed.put(record);
         }
-        if has_records {
+        if has_records || !self.late_merges.by_day().is_empty() {
             record.uvarint(self.records.map().len() as u64);
+            self.late_merges.put(record);
         }
         batch.put(Column::Meta, &state_key(stid), record.finish());
     }

@@ -9,6 +9,7 @@
 //! A sealed chunk is in a closing if its entry is, and its window. None is partly in one: samples that come for a closed
 //! window begin another chunk. What that means for the archive is told in [`model::closed_days`].
 
+mod late_merges;
 mod reading;
 mod shipped_chunks;
 mod windows;
@@ -20,6 +21,7 @@ use model::{Day, TimeRange, TimestampMs};
 use crate::sealed_chunks::{WINDOW_MS, window_hour, window_start_ms};
 use crate::state::{State, StoreView};
 
+pub(crate) use late_merges::LateMerges;
 pub use reading::{ClosedPartition, ClosedSeries, UnreadableSamples};
 pub use shipped_chunks::{DamagedChunk, ShippedChunks};
 pub(crate) use windows::{ClosedWindows, Departure, WindowChange};
@@ -61,6 +63,7 @@ impl State {
         receipt: &Receipt,
         store: &StoreView<'_>,
     ) -> Result<(), StorageError> {
+        self.late_merges.note(receipt, &self.closed);
         self.closed.receive(receipt);
         self.sealed.closed.follow(&self.closed);
         let (entry, closed) = (self.counters.applied, &self.closed);

@@ -14,6 +14,7 @@ use model::{PartitionId, TenantId, TimestampMs};
 
 use crate::applied_frame::AppliedFrame;
 use crate::changes::Changes;
+use crate::closed::LateMerges;
 use crate::command::{Command, CommandError};
 use crate::dirty_pages::DirtyPages;
 use crate::evicted::EvictedPages;
@@ -49,6 +50,7 @@ pub(crate) struct State {
     pub(crate) counters: Counters,
     pub(crate) ownership: Ownership,
     pub(crate) closed: ClosedDays,
+    pub(crate) late_merges: LateMerges,
     pub(crate) forwarding: Forwarding,
     pub(crate) changes: Changes,
     /// How many series of a tenant had only exemplars left, when that was last looked at. Each replica's own.
@@ -129,6 +131,7 @@ impl Default for State {
             },
             ownership: Ownership::default(),
             closed: ClosedDays::default(),
+            late_merges: LateMerges::default(),
             forwarding: Forwarding::default(),
             changes: Changes::default(),
             without_samples: BTreeMap::new(),

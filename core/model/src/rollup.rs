@@ -17,6 +17,7 @@ mod cuts;
 mod detailed;
 mod distribution;
 mod histograms;
+mod late_samples;
 mod samples;
 mod series;
 
@@ -41,6 +42,12 @@ pub trait SampleRollup: Clone + Default {
     /// Of the samples of both, all of `later` being later. It does not matter which of several are joined first.
     #[must_use]
     fn then(&self, later: &Self) -> Self;
+
+    /// How many samples there are.
+    fn count(&self) -> u64;
+
+    /// When the first sample and the last one were taken.
+    fn times_ms(&self) -> (TimestampMs, TimestampMs);
 }
 
 /// What consecutive samples of a series come to. Stale markers are no samples, and leave `is_stale` if they come last.
@@ -186,6 +193,14 @@ impl SampleRollup for Rollup {
     #[inline]
     fn then(&self, later: &Self) -> Self {
         self.then(later)
+    }
+
+    fn count(&self) -> u64 {
+        self.count
+    }
+
+    fn times_ms(&self) -> (TimestampMs, TimestampMs) {
+        (self.first_ms, self.last_ms)
     }
 }
 

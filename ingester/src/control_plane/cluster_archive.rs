@@ -2,7 +2,9 @@
 //!
 //! This file has what an ingester does about it: proposing a location, sharing its own folder, and switching to a new
 //! store. [`process_archive`] starts the tasks that call these, [`follower`] and [`mover`], and [`status`] reports their state.
+//! [`audit`] reports what the archive has lost.
 
+mod audit;
 mod follower;
 mod mover;
 mod process_archive;

@@ -32,6 +32,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use archive::gaps::{ArchiveGap, ArchiveGaps};
 use archive::hand_over::{PartitionLog, Shipment, closed_before, shipments_due};
 use archive::inbox::Inbox;
 use archive::merges::Merges;
@@ -43,7 +44,7 @@ use model::shard::SLOT_COUNT;
 use model::{SlotSet, TimestampMs};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 use crate::control_plane::level;
 use crate::control_plane::meta::MetaCommand;
@@ -78,6 +79,7 @@ pub(crate) struct HandOver {
     archive: String,
     inbox: Inbox,
     merges: Merges,
+    gaps: ArchiveGaps,
     state: ArchiveState,
     late_ms: i64,
     /// Up to where partitions were to close, at the last look at the store.
@@ -132,6 +134,7 @@ impl HandOver {
             ingester: Arc::downgrade(ingester),
             archive: store.to_string(),
             inbox: Inbox::new(store.clone()),
+            gaps: ArchiveGaps::new(store.clone(), Arc::clone(&ingester.host().context().clock)),
             merges: Merges::new(store),
             state: ArchiveState::default(),
             late_ms: ingester.host().config().archive_late_ms(),
@@ -214,7 +217,17 @@ impl HandOver {
         let is_led = |local: &LocalPartition| local.group.leads() && !local.is_copy();
         let led: Vec<LocalPartition> = ingester.partitions().into_iter().filter(is_led).collect();
         let known = led.iter().filter_map(|local| known_merge(ingester, local)).min();
+        let handed_over = ingester.handed_over();
         self.state.read(&self.inbox, &self.merges, known).await?;
+        if handed_over.is_ahead_of(self.state.newest()) {
+            // Nothing is shipped before the loss is recorded: later merges would hide it.
+            let gaps = Box::pin(self.gaps.catch_up(&handed_over)).await?;
+            if let Some(failure) = ArchiveGap::failure(&gaps) {
+                error!(error_id = failure.id, archive = self.archive, "{failure}");
+            }
+            self.state = ArchiveState::default();
+            return Ok((Next::Now, None));
+        }
         self.status.set_archived(self.state.archived());
         self.close_before_ms = self.newest_closed(ingester).max(self.state.closed_before());
         let (mut due, mut next, mut failure) = (Vec::new(), Next::Later, None);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use archive::ArchiveError;
 use archive::delta::{DataFile, DeltaTable};
+use archive::gaps::ArchiveGaps;
 use archive::inbox::Inbox;
 use archive::merges::Merges;
 use archive::raw::FileTail;
@@ -48,6 +49,9 @@ pub(super) struct ArchiveOverview {
     pub(super) inbox: Vec<Waiting>,
     /// Tenants' days that could not be merged, and cannot be read until then.
     pub(super) set_aside: Vec<SetAside>,
+    /// Days that are recorded to have lost samples.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) incomplete: Vec<String>,
     /// Days with samples.
     pub(super) days: Vec<ArchivedDay>,
     /// What is kept of older ones.
@@ -150,6 +154,7 @@ impl Contents {
             merging,
             inbox: self.waiting(merged).await?,
             set_aside: self.set_aside().await?,
+            incomplete: self.gaps().recorded().await?.iter().map(ToString::to_string).collect(),
             days: by_day(&files),
             rollups: ROLLED_TIERS.into_iter().filter_map(|tier| rollups(tier, &files)).collect(),
         })
@@ -160,6 +165,11 @@ impl Contents {
         let newest = Merges::new(self.store.clone()).newest().await?;
         let parts = newest.into_iter().flat_map(|merge| merge.set_aside);
         Ok(parts.map(|(tenant, day)| SetAside { tenant: tenant.to_string(), day }).collect())
+    }
+
+    /// The days that have lost samples.
+    pub(super) fn gaps(&self) -> ArchiveGaps {
+        ArchiveGaps::new(self.store.clone(), Context::system().clock)
     }
 
     /// Has a day merged again. Returns the number of the merge.

@@ -5,8 +5,17 @@ use crate::cli::output::table;
 
 /// How far the archive is, then its days.
 pub(super) fn overview(overview: &ArchiveOverview) -> String {
-    let ArchiveOverview { archive, cluster, archived, merging, inbox, set_aside, days, rollups } =
-        overview;
+    let ArchiveOverview {
+        archive,
+        cluster,
+        archived,
+        merging,
+        inbox,
+        set_aside,
+        incomplete,
+        days,
+        rollups,
+    } = overview;
     let mut lines = vec![match archived {
         Some(day) => format!("archive {archive} of cluster {cluster} has all days up to {day}"),
         None => format!("archive {archive} of cluster {cluster} has no day yet"),
@@ -28,6 +37,9 @@ pub(super) fn overview(overview: &ArchiveOverview) -> String {
         let (day, tenant) = (part.day, &part.tenant);
         format!("{day} of tenant {tenant} is set aside: queries of it fail")
     }));
+    lines.extend(
+        incomplete.iter().map(|days| format!("{days}: samples are missing, so queries fail")),
+    );
     if !days.is_empty() {
         lines.push(String::new());
         lines.push(self::days(days));
@@ -119,6 +131,7 @@ mod tests {
                 Waiting { day: Day(20_615), shipments: 1, bytes: 500_000 },
             ],
             set_aside: vec![SetAside { tenant: "a".to_owned(), day: Day(20_612) }],
+            incomplete: Vec::new(),
             days: vec![day(20_612, 999_600), day(20_613, 12_345_678_901)],
             rollups: vec![ArchivedRollups {
                 tier: "5m",

@@ -1,10 +1,11 @@
 //! `varve archive verify`: reads every byte of an archive's files, and compares it with the checksums that were taken
-//! when it was written.
+//! when it was written. It also names the days that have lost samples.
 
 use std::io::{IsTerminal, Write};
 use std::sync::Arc;
 
 use anyhow::bail;
+use archive::gaps::ArchiveGap;
 use archive::raw::{self, FileBytes, FileError};
 use futures::{StreamExt, stream};
 use model::{Day, Failure};
@@ -25,6 +26,9 @@ struct Verified {
     bytes: u64,
     samples: u64,
     damaged: Vec<DamagedFile>,
+    /// Days that have lost samples.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    incomplete: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -45,21 +49,27 @@ struct ProgressLine {
 /// Reads the files of `days`, or all, and tells what is wrong with them.
 ///
 /// # Errors
-/// When a file is damaged or missing, or the store fails.
+/// When a file is damaged or missing, a day has lost samples, or the store fails.
 pub(super) async fn verify(
     contents: &Contents,
     days: &[Day],
     output: Output,
 ) -> anyhow::Result<()> {
     let files = contents.files(days).await?;
-    if let Some(day) =
-        days.iter().find(|day| files.iter().all(|file| !(file.first..=file.last).contains(day)))
-    {
+    let mut gaps = contents.gaps().find().await?;
+    let has = |gap: &ArchiveGap, day: &Day| (gap.first..=gap.last).contains(day);
+    gaps.retain(|gap| days.is_empty() || days.iter().any(|day| has(gap, day)));
+    let is_unknown = |day: &&Day| {
+        files.iter().all(|file| !(file.first..=file.last).contains(*day))
+            && gaps.iter().all(|gap| !has(gap, day))
+    };
+    if let Some(day) = days.iter().find(is_unknown) {
         bail!("the archive has nothing of {day}; varve archive ls lists its days");
     }
     let total = files.iter().map(|file| file.bytes).sum();
     let mut progress = ProgressLine { total, done: 0, shown_percent: None };
-    let mut verified = Verified::default();
+    let incomplete = gaps.iter().map(ToString::to_string).collect();
+    let mut verified = Verified { incomplete, ..Verified::default() };
     let mut read = stream::iter(files)
         .map(async |file| (read(contents, &file).await, file))
         .buffered(FILES_AT_ONCE);
@@ -73,7 +83,7 @@ pub(super) async fn verify(
         Output::Json => serde_json::to_string(&verified)?,
     })?;
     match verified.damaged.len() {
-        0 => Ok(()),
+        0 => ArchiveGap::failure(&gaps).map_or(Ok(()), |failure| Err(failure.into())),
         damaged => bail!("{damaged} of {} files are damaged or missing", verified.files),
     }
 }
@@ -110,11 +120,12 @@ impl Verified {
     }
 
     fn text(&self) -> String {
-        let Self { files, bytes, samples, damaged } = self;
+        let Self { files, bytes, samples, damaged, incomplete } = self;
         let mut lines: Vec<String> = damaged
             .iter()
             .map(|file| format!("{} of tenant {}: {}", file.days, file.tenant, file.error))
             .collect();
+        lines.extend(incomplete.iter().map(|days| format!("{days}: samples are missing")));
         let sound = *files - damaged.len() as u64;
         let (size, samples) = (short(*bytes), short(*samples));
         lines.push(format!(

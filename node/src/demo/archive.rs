@@ -112,7 +112,16 @@ async fn record(store: &ArchiveStore, number: u64, archived: Day) -> anyhow::Res
     let (merges, day) = (Merges::new(store.clone()), archived);
     merges.begin(MergePlan { number, day, archived, inputs: vec![] }).await?;
     let (received, set_aside) = (vec![], BTreeSet::new());
-    merges.finish(FinishedMerge { number, day, archived, received, set_aside }).await?;
+    merges
+        .finish(FinishedMerge {
+            number,
+            day,
+            archived,
+            received,
+            set_aside,
+            tables: <_>::default(),
+        })
+        .await?;
     Ok(())
 }
 

@@ -4,6 +4,7 @@ mod resume;
 
 use std::sync::Arc;
 
+use ::archive::select::ArchiveSnapshot;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cluster::client::reads::{ReadOptions, SourceResolution};
@@ -114,6 +115,22 @@ impl ArchiveClient {
         begin_with_archive(joined, newer.without_series()).await
     }
 
+    /// The archive as it is now, which has all that has left the partitions of `tenant` in `range`.
+    ///
+    /// # Errors
+    /// When it cannot be read, or lacks some of these samples.
+    pub(super) async fn snapshot(
+        &self,
+        tenant: &TenantId,
+        range: TimeRange,
+    ) -> Result<ArchiveSnapshot, Failure> {
+        // Before the snapshot: what had left by then was in the archive.
+        let since_ms = self.completeness.since_ms();
+        let archive = self.archive.snapshot().await?;
+        archive.check_complete(tenant, range, since_ms).await?;
+        Ok(archive)
+    }
+
     pub(super) fn partition_ids(&self) -> Vec<PartitionId> {
         let routes = self.partitions.routes().current();
         routes.partitions.iter().map(|route| route.id).collect()
@@ -174,7 +191,8 @@ impl IngesterClient for ArchiveClient {
         if self.is_complete(&request.tenant, request.range.start_ms).await? {
             return Ok(held);
         }
-        let archived = self.archive.snapshot().await?.series(&request).await?;
+        let archive = self.snapshot(&request.tenant, request.range).await?;
+        let archived = archive.series(&request).await?;
         Ok(joined(held, archived, request.limit))
     }
 
@@ -183,7 +201,8 @@ impl IngesterClient for ArchiveClient {
         if self.is_complete(&request.tenant, request.range.start_ms).await? {
             return Ok(held);
         }
-        let archived = self.archive.snapshot().await?.label_names(&request).await?;
+        let archive = self.snapshot(&request.tenant, request.range).await?;
+        let archived = archive.label_names(&request).await?;
         Ok(joined(held, archived, request.limit))
     }
 
@@ -196,7 +215,8 @@ impl IngesterClient for ArchiveClient {
         if self.is_complete(&request.tenant, request.range.start_ms).await? {
             return Ok(held);
         }
-        let archived = self.archive.snapshot().await?.label_values(name, &request).await?;
+        let archive = self.snapshot(&request.tenant, request.range).await?;
+        let archived = archive.label_values(name, &request).await?;
         Ok(joined(held, archived, request.limit))
     }
 

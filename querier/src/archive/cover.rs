@@ -79,7 +79,8 @@ enum Loss {
 }
 
 impl Cover {
-    /// The best that the archive's `days` allow. On `late` days partitions have samples, too, which no rollup knows.
+    /// The best that the archive's `days` allow. On `late` days partitions have samples, too, which no rollup knows:
+    /// they are joined with the finest tier.
     pub(super) fn new(demand: &Demand, days: &TierDays, late: &BTreeSet<Day>) -> Self {
         let mut cover = Self::default();
         if demand.range.is_empty() {
@@ -88,11 +89,11 @@ impl Cover {
         let asked = Day::of(demand.range.start_ms)..=Day::of(demand.range.end_ms);
         let all: BTreeSet<Day> = days.days().chain(late.iter().copied()).collect();
         for day in all.range(asked) {
-            let is_there = |tier: &Tier| match late.contains(day) {
-                true => *tier == Tier::Raw,
-                false => days.has(*tier, *day),
-            };
-            let tiers: Vec<Tier> = Tier::ALL.into_iter().filter(is_there).collect();
+            let mut tiers: Vec<Tier> =
+                Tier::ALL.into_iter().filter(|tier| days.has(*tier, *day)).collect();
+            if late.contains(day) {
+                tiers.truncate(1);
+            }
             let has_distributions = days.has_distributions(*day);
             let Some((tier, loss)) = demand.tier(*day, &tiers, has_distributions) else { continue };
             if let Some(loss) = loss {

@@ -19,13 +19,7 @@ use model::rollup::{CutGrid, RolledValues, Rollup, SampleRollup};
 
 /// Rollups that can be cut between their first sample and their last one.
 pub(super) trait Shares: SampleRollup {
-    /// How many samples there are.
-    fn count(&self) -> u64;
-
-    /// When the first sample and the last one were taken.
-    fn times_ms(&self) -> (TimestampMs, TimestampMs);
-
-    /// What is before a cut, which lies between the two, and what is behind it.
+    /// What is before a cut, which lies between the first sample and the last one, and what is behind it.
     fn cut_at(&self, cut_ms: TimestampMs) -> (Self, Self);
 }
 
@@ -96,14 +90,6 @@ impl Share {
 }
 
 impl Shares for Rollup {
-    fn count(&self) -> u64 {
-        self.count
-    }
-
-    fn times_ms(&self) -> (TimestampMs, TimestampMs) {
-        (self.first_ms, self.last_ms)
-    }
-
     fn cut_at(&self, cut_ms: TimestampMs) -> (Self, Self) {
         let Self { last_ms, first, last, .. } = *self;
         let share = Share::before(cut_ms, self.times_ms());

@@ -106,6 +106,8 @@ pub(super) async fn compute(
         }
     }
     let stream = client.partitions.run(stored(&fragment, fragment.needs())).await?;
+    // Nothing fails this check. It notes which days have left by now, and so have to be in the archive.
+    let stream = client.completeness.check(stream, TimestampMs::MAX);
     let samples = PartitionAnswers::receive(stream, &client.partition_ids(), &*rt).await?;
     let sent = Sent { samples, rollups: None, since_ms };
     join_with_archive(client, fragment, sent, rt, place).await
@@ -163,7 +165,7 @@ async fn join_with_archive(
     place: Arc<OwnedSemaphorePermit>,
 ) -> Result<Computed, Failure> {
     // Only now: what a partition gave up before it answered was in the archive already.
-    let archive = client.archive.snapshot().await?;
+    let archive = client.snapshot(&fragment.tenant, fragment.needs()).await?;
     let demand = demand(client, &fragment, sent.since_ms, fragment.rolls_up());
     let selected = Selected::new(&archive, &fragment, &demand, &sent).await?;
     let Selected { plan, samples: archived, rollups: rolled } = selected;
@@ -283,28 +285,42 @@ impl ArchivePlan {
             let form = (!rollups.is_empty()).then_some(Form::Samples(needs));
             return Ok(Self { cover, samples: needs, rollups, form });
         };
-        // What came late is in no rollup. Where samples have outlived their retention, it comes too late.
-        let mut late = sent.late_days()?;
-        late.retain(|day| days.has(Tier::Raw, *day));
+        // What came late is in no rollup. It is joined with the samples of its day, or added to the rollups if these are all
+        // that is left.
+        let late = sent.late_days()?;
         let cover = Cover::new(demand, days, &late);
         if sent.rollups.is_none() && cover.stretches.iter().all(is_raw) {
             return Ok(Self { cover, samples: needs, rollups: vec![], form: None });
         }
-        let is_late = |stretch: &Stretch| late.contains(&Day::of(stretch.range.end_ms));
+        let added = late_rollups(&cover, &late);
+        let is_late = |it: &Stretch| is_raw(it) && late.contains(&Day::of(it.range.end_ms));
         let (late, rollups): (Vec<Stretch>, Vec<Stretch>) =
             cover.stretches.iter().partition(|stretch| is_late(stretch));
         let mut sampled: Vec<TimeRange> = late.iter().map(|stretch| stretch.range).collect();
-        let samples = match (sampled.first(), sampled.last()) {
-            (Some(first), Some(last)) => TimeRange::new(first.start_ms, last.end_ms),
-            _ => TimeRange::new(0, -1),
-        };
+        let ranges = late.iter().chain(&added).map(|stretch| stretch.range);
+        let samples = ranges
+            .reduce(|a, b| TimeRange::new(a.start_ms.min(b.start_ms), a.end_ms.max(b.end_ms)))
+            .unwrap_or(TimeRange::new(0, -1));
         if sent.rollups.is_none() {
             sampled.push(TimeRange::new(sent.since_ms, TimestampMs::MAX));
         }
         let cut_until_ms = cover.cut_until_ms();
-        let form = Form::Rollups(RollupForm { cuts, cut_until_ms, sampled });
+        let form = Form::Rollups(RollupForm { cuts, cut_until_ms, sampled, added });
         Ok(Self { cover, samples, rollups, form: Some(form) })
     }
+}
+
+/// The parts of `cover` that are rollups of `late` days.
+fn late_rollups(cover: &Cover, late: &BTreeSet<Day>) -> Vec<Stretch> {
+    let mut parts = vec![];
+    for Stretch { tier, range } in cover.stretches.iter().filter(|it| it.tier != Tier::Raw) {
+        for day in late.range(Day::of(range.start_ms)..=Day::of(range.end_ms)) {
+            let start_ms = range.start_ms.max(day.previous().end_ms().saturating_add(1));
+            let range = TimeRange::new(start_ms, range.end_ms.min(day.end_ms()));
+            parts.push(Stretch { tier: *tier, range });
+        }
+    }
+    parts
 }
 
 impl Selected {

@@ -55,7 +55,14 @@ pub struct FinishedMerge {
     /// Tenants' days that cannot be read until somebody has mended them. Their part of the inbox is kept. Partitions
     /// give the samples up all the same, so that part has to be read whole before the merge ends.
     pub set_aside: BTreeSet<(TenantId, Day)>,
+    /// What the tables have after it. A table whose log has less has lost commits. Empty if an older version has ended
+    /// the merge.
+    pub tables: BTreeMap<TenantId, TableMerges>,
 }
+
+/// The newest merge in the log of each table of a tenant, 0 without any, in the order of
+/// [`crate::tables::SampleTables::of_tenant`].
+pub type TableMerges = [u64; 8];
 
 /// What a log has brought of the days after the archived one.
 #[derive(Debug)]

@@ -117,7 +117,8 @@ mod tests {
     async fn finish(merges: &Merges, number: u64) {
         let (received, set_aside) = (Vec::new(), <_>::default());
         let (day, archived) = (Day(3), Day(3));
-        let merge = FinishedMerge { number, day, archived, received, set_aside };
+        let merge =
+            FinishedMerge { number, day, archived, received, set_aside, tables: <_>::default() };
         merges.finish(merge).await.unwrap();
     }
 

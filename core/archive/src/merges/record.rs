@@ -1,6 +1,6 @@
 //! The records as JSON, sealed as commits are.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::closed_days::{ClosedSpan, Closing};
 use model::{Day, PartitionId, TenantId, TimestampMs};
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{MergeInput, MergePlan};
 use crate::checksum;
 use crate::error::ArchiveError;
-use crate::hand_over::{FinishedMerge, PartitionLog};
+use crate::hand_over::{FinishedMerge, PartitionLog, TableMerges};
 
 /// The version of records that is written, and the newest that is read.
 const FORMAT: u32 = 1;
@@ -122,6 +122,8 @@ pub(super) struct FinishedJson {
     archived: String,
     received: Vec<SpanJson>,
     set_aside: Vec<(String, String)>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    tables: BTreeMap<String, TableMerges>,
 }
 
 /// Which samples of a partition.
@@ -208,6 +210,7 @@ impl Record for FinishedMerge {
             archived: self.archived.to_string(),
             received: self.received.iter().map(|(log, span)| SpanJson::new(*log, *span)).collect(),
             set_aside: aside.map(|(tenant, day)| (tenant.to_string(), day.to_string())).collect(),
+            tables: self.tables.iter().map(|(tenant, of)| (tenant.to_string(), *of)).collect(),
         }
     }
 
@@ -215,12 +218,15 @@ impl Record for FinishedMerge {
         let aside = json.set_aside.into_iter();
         let aside =
             aside.map(|(tenant, day)| Some((TenantId::new(&tenant).ok()?, Day::parse(&day)?)));
+        let tables = json.tables.into_iter();
+        let tables = tables.map(|(tenant, of)| Some((TenantId::new(&tenant).ok()?, of)));
         Some(Self {
             number: json.number,
             day: Day::parse(&json.day)?,
             archived: Day::parse(&json.archived)?,
             received: json.received.into_iter().map(SpanJson::read).collect(),
             set_aside: aside.collect::<Option<BTreeSet<_>>>()?,
+            tables: tables.collect::<Option<_>>()?,
         })
     }
 }

@@ -29,6 +29,7 @@ fn finished(number: u64) -> FinishedMerge {
         archived: Day(20_779),
         received: vec![span()],
         set_aside: BTreeSet::from([aside]),
+        tables: <_>::default(),
     }
 }
 
@@ -92,7 +93,14 @@ async fn records_have_the_form_that_the_manual_describes() {
     let plan = MergePlan { number: 7, day, archived: day, inputs: vec![input] };
     let received = vec![first, second];
     let aside = BTreeSet::from([(TenantId::new("a!-_.*'()").unwrap(), day.previous())]);
-    let finished = FinishedMerge { number: 7, day, archived: day, received, set_aside: aside };
+    let finished = FinishedMerge {
+        number: 7,
+        day,
+        archived: day,
+        received,
+        set_aside: aside,
+        tables: <_>::default(),
+    };
 
     let (merges, objects) = merges();
     merges.begin(plan.clone()).await.unwrap();
@@ -102,6 +110,17 @@ async fn records_have_the_form_that_the_manual_describes() {
         let written = objects.get(&path).await.unwrap().bytes().await.unwrap();
         assert_eq!(str::from_utf8(&written), str::from_utf8(golden), "{name}");
     }
+}
+
+#[tokio::test]
+async fn a_record_names_the_merges_of_tables_as_the_manual_describes() {
+    let (merges, objects) = merges();
+    let tables = [(TenantId::new("a").unwrap(), [7, 7, 7, 7, 2, 2, 2, 2])].into();
+    let finished = FinishedMerge { tables, ..finished(7) };
+    assert_eq!(merges.finish(finished.clone()).await.unwrap(), finished);
+    let written = objects.get(&path_of::<FinishedMerge>(7)).await.unwrap().bytes().await.unwrap();
+    let written = str::from_utf8(&written).unwrap();
+    assert!(written.contains(r#"]],"tables":{"a":[7,7,7,7,2,2,2,2]}},"checksum""#), "{written}");
 }
 
 #[tokio::test]

@@ -12,14 +12,16 @@ use model::{Clock, Day, Failure, TenantId, Tier};
 use object_store::path::Path;
 use parking_lot::Mutex;
 
-use crate::delta::{DataFile, DeltaTable, FileStatistics, TableSnapshot};
+use crate::delta::{DataFile, DeltaError, DeltaTable, FileStatistics, TableSnapshot};
 use crate::failure;
+use crate::gaps::{ArchiveGap, ArchiveGaps};
+use crate::hand_over::{FinishedMerge, TableMerges};
 use crate::lru::LruCache;
 use crate::merges::{FINISHED_MAX, Merges};
 use crate::raw::{FileError, FileTail};
 use crate::store::ArchiveStore;
 use crate::tables::days::{TableDay, days_of, days_of_file};
-use crate::tables::{SampleTables, tail_of};
+use crate::tables::{SampleTables, merge_of, tail_of};
 
 /// For how long a table is taken to be as it was read, unless there is a new merge. Files of days that are beyond their
 /// retention leave without one, and are there for a day after that.
@@ -34,6 +36,7 @@ pub(super) struct Catalog {
     store: ArchiveStore,
     merges: Merges,
     tables: SampleTables,
+    pub(super) gaps: ArchiveGaps,
     clock: Arc<dyn Clock>,
     newest: SharedLook<Archived>,
     known: LruCache<(TenantId, TableKind), Arc<SharedLook<Arc<TableFiles>>>>,
@@ -42,10 +45,14 @@ pub(super) struct Catalog {
 /// What the archive has by the newest merge.
 #[derive(Debug, Clone)]
 pub(super) struct Archived {
-    merge: u64,
+    pub(super) merge: u64,
     /// The newest day.
     pub(super) day: Day,
     pub(super) set_aside: Arc<BTreeSet<(TenantId, Day)>>,
+    /// As [`FinishedMerge::tables`].
+    tables: Arc<BTreeMap<TenantId, TableMerges>>,
+    /// Those that were recorded when the merge was first seen.
+    pub(super) gaps: Arc<BTreeSet<ArchiveGap>>,
 }
 
 /// Which of a tenant's tables.
@@ -101,6 +108,7 @@ impl Catalog {
             store: store.clone(),
             merges: Merges::new(store.clone()),
             tables: SampleTables::new(store.clone(), Arc::clone(&clock)),
+            gaps: ArchiveGaps::new(store.clone(), Arc::clone(&clock)),
             clock,
             newest: SharedLook::default(),
             known: LruCache::new(cache_bytes),
@@ -119,18 +127,28 @@ impl Catalog {
                 self.store.check_is_there().await?;
                 return Ok(archived);
             };
-            return Ok(newest.into());
+            return self.after(newest).await;
         }
         loop {
             let mut finished = self.merges.finished_after(archived.merge).await?;
             let is_all = (finished.len() as u64) < FINISHED_MAX;
             if let Some(newest) = finished.pop() {
-                archived = newest.into();
+                archived = self.after(newest).await?;
             }
             if is_all {
                 return Ok(archived);
             }
         }
+    }
+
+    async fn after(&self, merge: FinishedMerge) -> Result<Archived, Failure> {
+        Ok(Archived {
+            merge: merge.number,
+            day: merge.archived,
+            set_aside: Arc::new(merge.set_aside),
+            tables: Arc::new(merge.tables),
+            gaps: Arc::new(self.gaps.recorded().await?),
+        })
     }
 
     /// The files of a table, with those that merges have brought up to `archived`.
@@ -147,8 +165,12 @@ impl Catalog {
             look
         });
         let now_ms = self.clock.now_ms();
+        let expected = archived.table_merges(tenant)[kind.place()];
+        // A table that has lost commits is read each time, so that queries notice when they are restored.
         let is_current = |files: &Arc<TableFiles>| {
-            files.merge >= archived.merge && now_ms.saturating_sub(files.read_ms) < TABLE_MS
+            files.merge >= archived.merge
+                && files.logged_merge() >= expected
+                && now_ms.saturating_sub(files.read_ms) < TABLE_MS
         };
         if let Some(files) = look.known().filter(is_current) {
             return Ok(files);
@@ -161,7 +183,7 @@ impl Catalog {
             .look(async |known: Option<Arc<TableFiles>>| {
                 let known = known.and_then(|files| files.table.clone());
                 let snapshot = match known {
-                    Some(known) => Some(table.refresh(&known).await?),
+                    Some(known) => refresh(&table, &known, expected).await?,
                     None => table.snapshot().await?,
                 };
                 if snapshot.is_none() {
@@ -175,7 +197,40 @@ impl Catalog {
     }
 }
 
+/// The newest snapshot of a table that should have the merge `expected`. It is read from the beginning if its log is not the
+/// one that `known` came from: the archive may have been restored from a backup.
+async fn refresh(
+    table: &DeltaTable,
+    known: &Arc<TableSnapshot>,
+    expected: u64,
+) -> Result<Option<Arc<TableSnapshot>>, DeltaError> {
+    match table.refresh(known).await {
+        Ok(snapshot) if merge_of(Some(&snapshot)) >= expected => Ok(Some(snapshot)),
+        Ok(_) | Err(DeltaError::Gap { .. } | DeltaError::Damaged { .. }) => table.snapshot().await,
+        Err(error) => Err(error),
+    }
+}
+
+impl TableKind {
+    /// All tables, in the order of [`TableMerges`].
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        Tier::ALL.map(Self::Numbers).into_iter().chain(Tier::ALL.map(Self::Histograms))
+    }
+
+    const fn place(self) -> usize {
+        match self {
+            Self::Numbers(tier) => tier as usize,
+            Self::Histograms(tier) => Tier::ALL.len() + tier as usize,
+        }
+    }
+}
+
 impl Archived {
+    /// The merges that the tables of `tenant` should have.
+    pub(super) fn table_merges(&self, tenant: &TenantId) -> TableMerges {
+        self.tables.get(tenant).copied().unwrap_or_default()
+    }
+
     /// Fails if one of these days was set aside for `tenant`.
     pub(super) fn check(
         &self,
@@ -194,17 +249,17 @@ impl Archived {
 
 impl Default for Archived {
     fn default() -> Self {
-        Self { merge: 0, day: Day::NONE, set_aside: Arc::default() }
-    }
-}
-
-impl From<crate::hand_over::FinishedMerge> for Archived {
-    fn from(merge: crate::hand_over::FinishedMerge) -> Self {
-        Self { merge: merge.number, day: merge.archived, set_aside: Arc::new(merge.set_aside) }
+        let (set_aside, tables, gaps) = Default::default();
+        Self { merge: 0, day: Day::NONE, set_aside, tables, gaps }
     }
 }
 
 impl TableFiles {
+    /// The newest merge in the table's log.
+    pub(super) fn logged_merge(&self) -> u64 {
+        merge_of(self.table.as_deref())
+    }
+
     /// Each file once, as the table's log has it.
     pub(super) fn logged(&self) -> impl Iterator<Item = &DataFile> {
         self.table.iter().flat_map(|table| table.files()).map(|file| &**file)

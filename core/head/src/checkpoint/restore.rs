@@ -14,7 +14,7 @@ use model::{PartitionId, TenantId};
 
 use crate::checkpoint::page_records::{read_open_chunks, read_series};
 use crate::checkpoint::{PAGE_KEY_BYTES, PAIRS, STRINGS, page_key, state_key};
-use crate::closed::ClosedWindows;
+use crate::closed::{ClosedWindows, LateMerges};
 use crate::dirty_pages::PAGE_LEN;
 use crate::forwarding::Forwarding;
 use crate::forwarding::kept_commands::list_key;
@@ -200,6 +200,7 @@ impl State {
             self.sealed.closed = ClosedWindows::take(&mut record, &self.closed)?;
         }
         let records = if record.is_empty() { 0 } else { record.uvarint()? };
+        self.late_merges = LateMerges::take(&mut record)?;
         Ok(SideRecordCounts { histograms, starts, exemplars, records })
     }
 

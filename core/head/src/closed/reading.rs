@@ -1,5 +1,6 @@
 //! Closed samples as shipments need them: the series of a day, and their chunks as they are stored.
 
+use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range, RangeInclusive};
 
 use model::closed_days::{ClosedDays, ClosedSpan};
@@ -97,6 +98,12 @@ impl Head {
             slots: state.ownership.slots.clone(),
             ownership_epoch: state.ownership.epoch,
         }
+    }
+
+    /// The days that were merged into the archive more than once, each with the newest merge.
+    #[must_use]
+    pub fn late_merges(&self) -> BTreeMap<Day, u64> {
+        self.read().late_merges.by_day().clone()
     }
 
     /// Series that may have samples of `day`, in no order that matters: those among the next few thousand from a page on, and

@@ -53,6 +53,14 @@ impl SampleRollup for DetailedRollup {
         };
         Self { rollup: self.rollup.then(&later.rollup), distribution }
     }
+
+    fn count(&self) -> u64 {
+        self.rollup.count
+    }
+
+    fn times_ms(&self) -> (TimestampMs, TimestampMs) {
+        self.rollup.times_ms()
+    }
 }
 
 impl From<Rollup> for DetailedRollup {

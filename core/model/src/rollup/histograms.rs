@@ -110,6 +110,14 @@ impl SampleRollup for HistogramRollup {
         joined.append(later);
         joined
     }
+
+    fn count(&self) -> u64 {
+        self.count
+    }
+
+    fn times_ms(&self) -> (TimestampMs, TimestampMs) {
+        (self.first_ms, self.last_ms)
+    }
 }
 
 /// The sum of two histograms; `None` if they do not add up.

@@ -13,9 +13,9 @@ use futures::future::select;
 use model::{Failure, FailureKind};
 use tracing::{error, info, warn};
 
-use super::cluster_member;
 use super::process_archive::{ArchiveUsers, ProcessArchive};
 use super::status::ArchiveState;
+use super::{audit, cluster_member};
 use crate::http::observer::Observer;
 use crate::role::Ingester;
 
@@ -95,7 +95,7 @@ impl Follower {
             if is_final {
                 error!(error_id = id, "{meanwhile}: {text}");
                 self.archive.status.note(&archive, ArchiveState::Refused, Some(failure));
-                break;
+                return std::future::pending().await;
             }
             self.archive.status.note(&archive, ArchiveState::Joining, Some(failure));
             let tries = tries.entry(id).or_default();
@@ -104,6 +104,11 @@ impl Follower {
                 warn!(error_id = id, "{meanwhile} until the archive can be used: {text}");
             }
             jitter::sleep(RETRY_PAUSE).await;
+        }
+        if let (Some(ingester), Some(location)) = (&self.ingester, &now.location)
+            && let Ok(store) = self.store(location)
+        {
+            audit::run(ingester, store).await;
         }
         std::future::pending::<()>().await;
     }

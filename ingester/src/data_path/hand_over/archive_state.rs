@@ -25,13 +25,18 @@ impl ArchiveState {
     /// Reads it anew, with the merges after `known`, which some partition knows last.
     ///
     /// # Errors
-    /// When the store does not answer, or a record is damaged. Everything is as it was then.
+    /// When the store does not answer, or a record is damaged. Nothing is newer then.
     pub(super) async fn read(
         &mut self,
         inbox: &Inbox,
         merges: &Merges,
         known: Option<u64>,
     ) -> Result<(), ArchiveError> {
+        if let Some(newest) = &self.newest
+            && !merges.still_has(newest).await?
+        {
+            *self = Self::default();
+        }
         // The inbox first. What a merge takes out of it meanwhile would look as if it had never been shipped.
         let objects = inbox.list().await?;
         let newest = match &self.newest {
@@ -68,6 +73,11 @@ impl ArchiveState {
         let there: BTreeSet<_> = self.inbox.iter().map(|it| (it.log, it.day, it.span)).collect();
         self.received.retain(|key, _| there.contains(key));
         self.finished = finished;
+    }
+
+    /// The newest merge.
+    pub(super) const fn newest(&self) -> Option<&FinishedMerge> {
+        self.newest.as_ref()
     }
 
     /// The newest day that the archive has.
@@ -131,7 +141,8 @@ mod tests {
         let (day, archived) = (Day(0), Day(0));
         merges.begin(MergePlan { number, day, archived, inputs: Vec::new() }).await.unwrap();
         let (received, set_aside) = (Vec::new(), Default::default());
-        let merge = FinishedMerge { number, day, archived, received, set_aside };
+        let merge =
+            FinishedMerge { number, day, archived, received, set_aside, tables: <_>::default() };
         merges.finish(merge).await.unwrap();
     }
 

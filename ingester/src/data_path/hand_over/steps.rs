@@ -77,6 +77,7 @@ mod tests {
             archived: Day(0),
             received: vec![(LOG, ClosedSpan { from: Closing::NONE, to })],
             set_aside: Default::default(),
+            tables: <_>::default(),
         }
     }
 

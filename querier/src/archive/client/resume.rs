@@ -88,7 +88,8 @@ impl ArchiveClient {
         earlier: Option<&ArchiveBasis>,
     ) -> Result<ResumableAnswer, Failure> {
         let states = self.partition_states(&fragment, known);
-        let (partitions, archive) = try_join(states, self.archive.snapshot()).await?;
+        let (partitions, archive) =
+            try_join(states, self.snapshot(&fragment.tenant, fragment.needs())).await?;
         let complete = self.complete();
         // At least one step needs the archive, or this would not have been called.
         let older = fragment.at_steps(0..fragment.steps_within(complete).start.max(1));

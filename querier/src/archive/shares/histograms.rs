@@ -3,20 +3,12 @@
 use std::sync::Arc;
 
 use model::histogram::ResetHint;
-use model::rollup::HistogramRollup;
+use model::rollup::{HistogramRollup, SampleRollup as _};
 use model::{Histogram, TimestampMs};
 
 use super::{Share, Shares};
 
 impl Shares for HistogramRollup {
-    fn count(&self) -> u64 {
-        self.count
-    }
-
-    fn times_ms(&self) -> (TimestampMs, TimestampMs) {
-        (self.first_ms, self.last_ms)
-    }
-
     fn cut_at(&self, cut_ms: TimestampMs) -> (Self, Self) {
         let share = Share::before(cut_ms, self.times_ms());
         let count = share.of_samples(self.count);

@@ -66,6 +66,7 @@ impl FilledArchive {
             archived: self.archived,
             received: vec![],
             set_aside: BTreeSet::new(),
+            tables: <_>::default(),
         };
         Merges::new(self.store.clone()).finish(finished).await.unwrap();
     }

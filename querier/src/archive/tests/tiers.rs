@@ -1,6 +1,7 @@
 //! The archive's tiers give the results of samples, but for the order of additions; where only rollups are left, the
 //! answer says so.
 
+mod complete;
 mod month;
 
 use std::fmt::Debug;

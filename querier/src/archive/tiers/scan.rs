@@ -1,8 +1,9 @@
 //! The joined rollups of partitions and archive, as the kernels read them.
 
 use std::cell::RefCell;
+use std::ops::Range;
 
-use ::archive::select::{ReadCost, RolledPage};
+use ::archive::select::{ReadCost, RolledPage, Stretch};
 use arrow_array::RecordBatch;
 use model::rollup::{CutGrid, HistogramRollup, RolledValues, Rollup};
 use model::{Labels, TimeRange, TimestampMs};
@@ -55,6 +56,8 @@ pub(super) struct RollupForm {
     pub(super) cut_until_ms: TimestampMs,
     /// When the samples are all that there is. At other times others stand for them.
     pub(super) sampled: Vec<TimeRange>,
+    /// When samples are added to the rollups of a tier: some came late, and older ones have expired.
+    pub(super) added: Vec<Stretch>,
 }
 
 /// The rollups that a partition has sent of a series.
@@ -221,6 +224,11 @@ fn sent<'a>(
     })
 }
 
+/// Where ascending timestamps are in `range`.
+fn places(t: &[TimestampMs], range: TimeRange) -> Range<usize> {
+    t.partition_point(|t| *t < range.start_ms)..t.partition_point(|t| *t <= range.end_ms)
+}
+
 impl<'a> SampleCursor<'a> {
     /// Scans `samples`, whose roster is the last one of `union`.
     pub(super) fn new(
@@ -257,7 +265,11 @@ impl<R: Shares> JoinedRollups<R> {
         values: &[R::Sample],
         sent: impl Iterator<Item = (TimestampMs, R)>,
     ) {
-        let RollupForm { cuts, cut_until_ms, sampled } = form;
+        let RollupForm { cuts, cut_until_ms, sampled, added } = form;
+        for Stretch { tier, range } in added {
+            let (places, width_ms) = (places(t, *range), tier.resolution_ms().unwrap_or(1));
+            self.rolled.add_samples(R::of_samples, &t[places.clone()], &values[places], width_ms);
+        }
         self.all.clear();
         shares::append(&self.rolled, cuts, *cut_until_ms, &mut self.all);
         for range in sampled {
@@ -277,10 +289,9 @@ impl<R: Shares> JoinedRollups<R> {
         range: TimeRange,
         cuts: &CutGrid,
     ) {
-        let start = t.partition_point(|t| *t < range.start_ms);
-        let end = t.partition_point(|t| *t <= range.end_ms);
+        let places = places(t, range);
         self.part.clear();
-        self.part.roll_up(&t[start..end], &values[start..end], cuts);
+        self.part.roll_up(&t[places.clone()], &values[places], cuts);
         for (end_ms, rollup) in self.part.ends_ms.iter().zip(&self.part.rollups) {
             // The next cut may be many days later.
             self.all.push((*end_ms).min(range.end_ms), rollup);

@@ -162,6 +162,7 @@ impl Store {
             archived,
             received: Vec::new(),
             set_aside: self.set_aside(),
+            tables: <_>::default(),
         });
     }
 
@@ -191,7 +192,14 @@ impl Store {
             parcel.merge.get_or_insert(number);
         }
         let (day, archived) = (next.day, next.archived);
-        self.end(FinishedMerge { number, day, archived, received, set_aside });
+        self.end(FinishedMerge {
+            number,
+            day,
+            archived,
+            received,
+            set_aside,
+            tables: <_>::default(),
+        });
     }
 
     fn end(&mut self, merge: FinishedMerge) {

@@ -153,7 +153,14 @@ impl World {
         self.merge += 1;
         self.archived = self.archived.max(day);
         let (number, archived) = (self.merge, self.archived);
-        let merge = FinishedMerge { number, day, archived, received: Vec::new(), set_aside };
+        let merge = FinishedMerge {
+            number,
+            day,
+            archived,
+            received: Vec::new(),
+            set_aside,
+            tables: <_>::default(),
+        };
         self.merges.finish(merge).await.unwrap();
     }
 

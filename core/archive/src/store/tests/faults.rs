@@ -123,7 +123,14 @@ async fn all_nodes_agree_on_a_merge() {
                 let plan = MergePlan { number, day, archived, inputs: Vec::new() };
                 let plan = persist(async || merges.begin(plan.clone()).await).await;
                 let (received, set_aside) = <_>::default();
-                let end = FinishedMerge { number, day, archived, received, set_aside };
+                let end = FinishedMerge {
+                    number,
+                    day,
+                    archived,
+                    received,
+                    set_aside,
+                    tables: <_>::default(),
+                };
                 let end = persist(async || merges.finish(end.clone()).await).await;
                 believed.push((plan, end));
             }

@@ -48,7 +48,14 @@ impl TestArchive {
             self.take(&inbox, object).await;
         }
         let received = objects.iter().map(|it| (it.shipment.log, it.shipment.span)).collect();
-        let merge = FinishedMerge { number, day, archived, received, set_aside: <_>::default() };
+        let merge = FinishedMerge {
+            number,
+            day,
+            archived,
+            received,
+            set_aside: <_>::default(),
+            tables: <_>::default(),
+        };
         let merge = merges.finish(merge).await.unwrap();
         for object in &objects {
             inbox.delete(object).await.unwrap();

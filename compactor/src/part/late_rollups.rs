@@ -1,0 +1,196 @@
+//! Adds late samples to the rollups of a day whose samples have expired, all or some of them.
+//!
+//! ```text
+//!  the day's new samples ─┐
+//!  5m, 1h, 1d ────────────┴► per series: its finest rollups + samples ─► the coarser ones from these ─► new files
+//! ```
+//!
+//! The files that have the day are rewritten, with their other days. The day keeps its version. Adding the same samples again
+//! changes nothing ([`RolledValues::add_samples`]), so these commits do not count merges: a merge that was interrupted repeats
+//! them, and of two compactors the second one fails because the files that it replaces are gone.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use archive::day_files::{DayReader, mark_distributions, mark_rest, replace_rollups};
+use archive::delta::{DataFile, DeltaTable};
+use archive::raw::{DayBuffer, DaySamples, LabelColumns, Table, compare_series};
+use archive::tables::Partition;
+use archive::tables::days::{TableDay, days_of};
+use model::rollup::{RolledValues, SampleRollup};
+use model::{Day, Failure, Labels, Tier};
+
+use crate::archive::Archive;
+use crate::day_rollups::RollUp;
+use crate::digest::Bits;
+use crate::new_files::NewFiles;
+use crate::retention::satisfies;
+
+/// The files of a table that have the day.
+pub(super) type DayInTable<'a> = (&'a DeltaTable, &'a [Arc<DataFile>]);
+
+/// A day whose rollups cannot be computed from its samples alone.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LateRollups<'a> {
+    pub(super) archive: &'a Archive,
+    pub(super) columns: &'a LabelColumns,
+    pub(super) day: Day,
+}
+
+/// Reads files series by series.
+struct SeriesReader<T: Table> {
+    reader: DayReader<T>,
+    /// The current series; `None` after the last one.
+    labels: Option<Labels>,
+    values: DayBuffer<T::Value>,
+}
+
+/// A tier that still has the day.
+struct RewrittenTier<'a, R: Table> {
+    tier: Tier,
+    old_files: &'a [Arc<DataFile>],
+    /// All days of these files.
+    days: BTreeMap<Day, TableDay>,
+    old: SeriesReader<R>,
+    new: NewFiles<R>,
+    /// The rollups of the current series, of all days.
+    series: DayBuffer<R::Value>,
+}
+
+impl LateRollups<'_> {
+    /// Adds the day's `samples` to `tiers`, which are finest first. `plain` rolls up series without distributions.
+    pub(super) async fn add<S, R>(
+        self,
+        samples: DayInTable<'_>,
+        tiers: Vec<(Tier, DayInTable<'_>)>,
+        plain: RollUp<R::Value, S::Value>,
+    ) -> Result<(), Failure>
+    where
+        S: Table,
+        R: Table<Value: Bits + SampleRollup<Sample = S::Value>>,
+    {
+        let mut samples = SeriesReader::<S>::open(self.archive, samples).await?;
+        let mut rewritten: Vec<RewrittenTier<'_, R>> = Vec::new();
+        for (tier, files) in tiers.into_iter().filter(|(_, (_, files))| !files.is_empty()) {
+            rewritten.push(RewrittenTier::open(self, tier, files).await?);
+        }
+        loop {
+            let next = rewritten.iter().map(|tier| &tier.old.labels).chain([&samples.labels]);
+            let next = next.flatten().min_by(|one, other| compare_series(one, other));
+            let Some(labels) = next.cloned() else { break };
+            for tier in &mut rewritten {
+                tier.series = tier.old.take(&labels).await?;
+            }
+            let of_series = samples.take(&labels).await?;
+            if !of_series.values.is_empty() {
+                self.add_series(&labels, of_series.samples(), &mut rewritten, plain);
+            }
+            for tier in &mut rewritten {
+                tier.new.push(&labels, tier.series.samples()).await?;
+            }
+        }
+        // The finest tier first: a repeated merge computes the others from it.
+        for tier in rewritten {
+            Box::pin(tier.commit(self)).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds the samples of one series. Tiers from which it has expired stay without it.
+    fn add_series<V, R: Table<Value: SampleRollup<Sample = V>>>(
+        self,
+        labels: &Labels,
+        samples: DaySamples<'_, V>,
+        tiers: &mut [RewrittenTier<'_, R>],
+        plain: RollUp<R::Value, V>,
+    ) {
+        let finest = tiers.iter().position(|tier| !tier.places(self.day).is_empty());
+        let [finest, coarser @ ..] = &mut tiers[finest.unwrap_or(0)..] else { return };
+        let places = finest.places(self.day);
+        let mut rolled = RolledValues {
+            ends_ms: finest.series.timestamps_ms[places.clone()].to_vec(),
+            rollups: finest.series.values[places].to_vec(),
+        };
+        let mut distributions = finest.days.values().take(1).flat_map(|day| &day.distributions);
+        let is_detailed = distributions.any(|set| satisfies(labels, set));
+        let of: RollUp<R::Value, V> = if is_detailed { R::Value::of_samples } else { plain };
+        rolled.add_samples(of, samples.timestamps_ms, samples.values, finest.width_ms());
+        finest.set_day(self.day, &rolled);
+        for tier in coarser {
+            let finer = std::mem::take(&mut rolled);
+            for (end_ms, rollup) in finer.ends_ms.iter().zip(&finer.rollups) {
+                rolled.push(end_ms + (-end_ms).rem_euclid(tier.width_ms()), rollup);
+            }
+            tier.set_day(self.day, &rolled);
+        }
+    }
+}
+
+impl<T: Table> SeriesReader<T> {
+    async fn open(archive: &Archive, (table, files): DayInTable<'_>) -> Result<Self, Failure> {
+        let mut reader = DayReader::new(&archive.store, table.clone(), files);
+        let mut values = DayBuffer::default();
+        let labels = reader.next(&mut values).await?;
+        Ok(Self { reader, labels, values })
+    }
+
+    /// What the files have of a series. Series are taken in the order of files.
+    async fn take(&mut self, labels: &Labels) -> Result<DayBuffer<T::Value>, Failure> {
+        if self.labels.as_ref() != Some(labels) {
+            return Ok(DayBuffer::default());
+        }
+        let values = std::mem::take(&mut self.values);
+        self.labels = self.reader.next(&mut self.values).await?;
+        Ok(values)
+    }
+}
+
+impl<R: Table> RewrittenTier<'_, R> {
+    fn width_ms(&self) -> i64 {
+        self.tier.resolution_ms().unwrap_or(1)
+    }
+
+    /// Where the rollups of a day are among those of the current series.
+    fn places(&self, day: Day) -> Range<usize> {
+        let end = |day: Day| self.series.timestamps_ms.partition_point(|t| *t <= day.end_ms());
+        end(day.previous())..end(day)
+    }
+
+    fn set_day(&mut self, day: Day, rolled: &RolledValues<R::Value>) {
+        let places = self.places(day);
+        self.series.timestamps_ms.splice(places.clone(), rolled.ends_ms.iter().copied());
+        self.series.values.splice(places, rolled.rollups.iter().cloned());
+    }
+}
+
+impl<'a, R: Table<Value: Bits>> RewrittenTier<'a, R> {
+    async fn open(
+        late: LateRollups<'_>,
+        tier: Tier,
+        (table, old_files): DayInTable<'a>,
+    ) -> Result<Self, Failure> {
+        let partition = Partition::of(tier, late.day);
+        let days = days_of(old_files.iter().map(Arc::as_ref));
+        let old = SeriesReader::open(late.archive, (table, old_files)).await?;
+        let new = NewFiles::new(late.archive, table.clone(), partition, late.columns);
+        Ok(Self { tier, old_files, days, old, new, series: DayBuffer::default() })
+    }
+
+    /// Replaces the old files. The log says the same of the new ones.
+    async fn commit(self, late: LateRollups<'_>) -> Result<(), Failure> {
+        let Self { tier, old_files, days, new, .. } = self;
+        let table = new.table().clone();
+        let (files, _) = new.finish(late.archive).await?;
+        let versions = days.iter().map(|(day, of)| (*day, of.version)).collect();
+        let of_day = days.get(&late.day).cloned().unwrap_or_default();
+        let mut files = mark_distributions(&files, &of_day.distributions);
+        if let Some(kept) = &of_day.kept {
+            files = mark_rest(&files, &versions, kept);
+        }
+        table
+            .commit(&replace_rollups::<R>(tier, late.columns, &versions, old_files, &files))
+            .await?;
+        Ok(())
+    }
+}

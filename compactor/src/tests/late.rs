@@ -1,0 +1,172 @@
+//! Late samples of days from which samples have expired, and tables that lose commits.
+
+use std::collections::BTreeSet;
+
+use archive::gaps::ArchiveGap;
+use archive::select::ArchiveReader;
+use config::{ArchiveRetention, RetentionOverride};
+use futures::TryStreamExt as _;
+use model::{Tier, TimeRange};
+
+use super::*;
+
+/// An archive that gets a day at a time.
+struct Days {
+    store: TestStore,
+    partition: Partition,
+    sent: Vec<Sent>,
+    archived: Day,
+}
+
+impl Days {
+    /// `count` days of numbers and histograms. The series `ended` has samples on the first day only.
+    async fn new(count: i64) -> Self {
+        let (store, partition) = (TestStore::default(), Partition::new(0, 1));
+        let mut days = Self { store, partition, sent: Vec::new(), archived: Day::NONE };
+        days.write(&[
+            Sent::number("ended", BASE_MS + 10, 1.0),
+            Sent::number("ended", BASE_MS + 30, 3.0),
+        ]);
+        for _ in 0..count {
+            days.add_day().await;
+        }
+        days
+    }
+
+    fn write(&mut self, samples: &[Sent]) {
+        self.partition.write(samples);
+        self.sent.extend_from_slice(samples);
+    }
+
+    /// Writes and ships the next day.
+    async fn ship_day(&mut self) {
+        let start_ms = self.archived.max(DAY.previous()).end_ms();
+        let t = start_ms + 3 * HOUR_MS;
+        self.write(&[Sent::number("up", t, 1.0), Sent::new("short", t, histogram(2.0))]);
+        self.write(&[Sent::number("short_total", t, 5.0)]);
+        let inbox = archive(&self.store).inbox;
+        self.partition.ship(&inbox, start_ms + 26 * HOUR_MS, self.archived).await;
+    }
+
+    async fn add_day(&mut self) {
+        self.ship_day().await;
+        let known = self.partition.head.head.closed().days.merge();
+        for merge in merge_all(&self.store).await.iter().filter(|merge| merge.number > known) {
+            self.partition.receive(merge);
+            self.archived = merge.archived;
+        }
+    }
+
+    /// Deletes the objects whose paths have this text.
+    async fn delete(&self, text: &str) {
+        let objects = archive(&self.store).store.objects().list(None);
+        for object in objects.try_collect::<Vec<_>>().await.unwrap() {
+            if object.location.as_ref().contains(text) {
+                self.store.delete(&object.location).await;
+            }
+        }
+    }
+
+    /// The days whose queries fail, counted from the first one.
+    async fn failing(&self) -> Vec<i64> {
+        let Archive { store, clock, .. } = archive(&self.store);
+        let snapshot = ArchiveReader::new(store, clock, 1 << 20).snapshot().await.unwrap();
+        let (tenant, mut failing) = (TenantId::anonymous(), Vec::new());
+        for day in (DAY.0..=self.archived.0).map(Day) {
+            let range = TimeRange::new(day.previous().end_ms() + 1, day.end_ms());
+            let checked = snapshot.check_complete(&tenant, range, self.archived.end_ms() + 1).await;
+            failing.extend(checked.err().map(|_| day.0 - DAY.0));
+        }
+        failing
+    }
+}
+
+/// The series `short.*` keep their samples for a day, all others for a month.
+fn retention() -> Retention {
+    let selector = Some("{__name__=~\"short.*\"}".to_owned());
+    let short = RetentionOverride { tenant: None, selector, ages_ms: [(Tier::Raw, DAY_MS)].into() };
+    let settings = ArchiveRetention { overrides: vec![short], ..ArchiveRetention::default() };
+    Retention::new(Duration::from_hours(30 * 24), &settings).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_samples_are_added_to_rollups_once_wherever_the_merge_is_interrupted() {
+    // Enough for the files of a week to be joined.
+    let mut days = Days::new(9).await;
+    upkeep(Config { retention: retention(), bytes_max: None }, &days.store)
+        .clean_up()
+        .await
+        .unwrap();
+    days.write(&[
+        Sent::number("ended", BASE_MS + 20, 2.0),
+        Sent::number("new", BASE_MS + 20, 2.0),
+        Sent::number("short_new", BASE_MS + 20, 2.0),
+        Sent::new("short_seconds", BASE_MS + 20, histogram(3.0)),
+    ]);
+    let inbox = archive(&days.store).inbox;
+    days.partition.ship(&inbox, days.archived.end_ms() + 4 * HOUR_MS, days.archived).await;
+    for requests in (0..).step_by(23) {
+        let store = days.store.copy();
+        store.cut_off_after(requests);
+        let looked = compactor(&store).look().await;
+        store.mend();
+        store.advance(Duration::from_secs(61));
+        merge_all(&store).await;
+        check_rollups(&store, &days.sent, days.archived).await;
+        if looked.is_ok() {
+            return;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_days_of_lost_commits_fail_after_later_merges_too_until_the_loss_is_accepted() {
+    for (deleted, lost) in [
+        ("/raw/_delta_log/00000000000000000002", vec![2]),
+        ("/histograms/", vec![0, 1, 2]),
+        ("tenants/", vec![0, 1, 2]),
+        // Other tiers have these days.
+        ("/1d/", vec![]),
+    ] {
+        let mut days = Days::new(3).await;
+        days.delete(deleted).await;
+        let gaps = archive(&days.store).gaps;
+        let lost_days: BTreeSet<Day> = lost.iter().map(|number| Day(DAY.0 + number)).collect();
+        let expected = ArchiveGap::of_days(Some(&TenantId::anonymous()), &lost_days);
+        let expected = BTreeSet::from_iter(expected);
+        let before_merge = days.store.copy();
+        for _ in 0..2 {
+            assert_eq!(days.failing().await, lost, "{deleted}");
+            assert_eq!(gaps.find().await.unwrap(), expected, "{deleted}");
+            days.add_day().await;
+        }
+        for store in [before_merge, days.store.clone()] {
+            let gaps = archive(&store).gaps;
+            assert_eq!(gaps.accept().await.unwrap(), expected, "{deleted}");
+            assert_eq!(gaps.find().await.unwrap(), BTreeSet::new(), "{deleted}");
+        }
+        assert_eq!(days.failing().await, [0_i64; 0], "{deleted}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_day_of_a_missing_file_is_found() {
+    let days = Days::new(2).await;
+    let gaps = archive(&days.store).gaps;
+    assert_eq!(gaps.of_missing_files().await.unwrap(), BTreeSet::new());
+    days.delete(&format!("/raw/day={DAY}/")).await;
+    let gap = ArchiveGap { first: DAY, last: DAY, tenant: Some(TenantId::anonymous()) };
+    assert_eq!(gaps.of_missing_files().await.unwrap(), BTreeSet::from([gap]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_compactor_forgets_the_merges_that_the_archive_has_lost() {
+    let mut days = Days::new(1).await;
+    days.ship_day().await;
+    let mut running = compactor(&days.store);
+    assert!(running.look().await.unwrap());
+    let newest = archive(&days.store).merges.newest().await.unwrap().unwrap();
+    days.delete(&format!("merges/{:020}", newest.number)).await;
+    assert!(running.look().await.unwrap(), "its shipments are new again");
+    assert_eq!(archive(&days.store).merges.newest().await.unwrap(), Some(newest));
+}

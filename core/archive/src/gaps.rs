@@ -1,0 +1,318 @@
+//! Gaps: days of which the archive lacks samples that it had, because it was restored from an older backup, or objects
+//! were deleted.
+//!
+//! ```text
+//!  a partition has receipts of merges that the archive lacks ─► its ingester ──┐
+//!  a merge record names commits that a table's log lacks ─────► a compactor ───┴─► gaps/…  until the loss is accepted
+//! ```
+//!
+//! Later merges would hide both kinds of evidence, so a gap is recorded before anything is shipped or committed on top of
+//! it. Until then, queries make the same two comparisons themselves ([`crate::select::ArchiveSnapshot::check_complete`]).
+//!
+//! The numbers of lost merges are filled with empty merges. Partitions ignore receipts for numbers that they have seen, and
+//! tables would take a reused number for a merge that they already have.
+
+mod gap;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures::future::try_join_all;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use model::{Clock, Day, Failure, FailureKind, TenantId, Tier};
+use object_store::path::Path;
+use object_store::{Error as StoreError, ObjectStoreExt as _};
+
+pub use self::gap::ArchiveGap;
+use crate::delta::{DeltaTable, TableSnapshot};
+use crate::error::ArchiveError;
+use crate::hand_over::{FinishedMerge, TableMerges};
+use crate::merges::{MergePlan, Merges};
+use crate::store::ArchiveStore;
+use crate::tables::days::days_of;
+use crate::tables::{SampleTables, merge_of, text_of};
+
+const FOLDER: &str = "gaps";
+
+/// Merge records that are read at once.
+const READS_MAX: usize = 8;
+
+/// The gaps of an archive. Clones are the same.
+#[derive(Debug, Clone)]
+pub struct ArchiveGaps {
+    store: ArchiveStore,
+    merges: Merges,
+    tables: SampleTables,
+}
+
+/// What partitions know from their receipts that the archive has had.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HandedOver {
+    /// The newest merge.
+    pub merge: u64,
+    /// The newest day that has left a partition.
+    pub left: Day,
+    /// The days that were merged more than once, each with the newest merge.
+    pub late_merges: BTreeMap<Day, u64>,
+}
+
+/// The tables of a tenant, as [`SampleTables::of_tenant`].
+type Snapshots = Vec<Option<Arc<TableSnapshot>>>;
+
+impl HandedOver {
+    /// Whether an archive with this newest merge has less.
+    #[must_use]
+    pub fn is_ahead_of(&self, newest: Option<&FinishedMerge>) -> bool {
+        let (number, archived) = position(newest);
+        self.merge > number || self.left > archived
+    }
+
+    /// What an archive with this newest merge lacks.
+    #[must_use]
+    pub fn gaps(&self, newest: Option<&FinishedMerge>) -> BTreeSet<ArchiveGap> {
+        let (number, archived) = position(newest);
+        // Newer days are among those that have left, or partitions ship them again as a whole.
+        let late = self.late_merges.range(..=archived).filter(|(_, merge)| **merge > number);
+        let late = ArchiveGap::of_days(None, &late.map(|(day, _)| *day).collect());
+        late.into_iter().chain(ArchiveGap::between(archived, self.left)).collect()
+    }
+}
+
+impl ArchiveGaps {
+    /// The gaps of the archive in `store`.
+    #[must_use]
+    pub fn new(store: ArchiveStore, clock: Arc<dyn Clock>) -> Self {
+        let (merges, tables) =
+            (Merges::new(store.clone()), SampleTables::new(store.clone(), clock));
+        Self { store, merges, tables }
+    }
+
+    /// Those that were recorded. Takes one request.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub async fn recorded(&self) -> Result<BTreeSet<ArchiveGap>, ArchiveError> {
+        let folder = Path::from(FOLDER);
+        let gaps = self.store.objects().list(Some(&folder)).try_filter_map(async |object| {
+            let name = object.location.parts().next_back().and_then(text_of);
+            Ok(name.and_then(|name| ArchiveGap::of_name(&name)))
+        });
+        gaps.try_collect().await.map_err(ArchiveError::store("list", &folder))
+    }
+
+    /// Records gaps. Recording one again changes nothing.
+    ///
+    /// # Errors
+    /// When the store does not take them.
+    pub async fn record(&self, gaps: &BTreeSet<ArchiveGap>) -> Result<(), ArchiveError> {
+        for path in gaps.iter().map(path_of) {
+            let written = self.store.objects().put(&path, "{}".into()).await;
+            written.map_err(ArchiveError::store("write", &path))?;
+        }
+        Ok(())
+    }
+
+    /// Records what the archive lacks of `handed_over`, which was read before this call, and fills the numbers of the lost
+    /// merges. Returns the gaps.
+    ///
+    /// # Errors
+    /// When the archive is not there at all, the store does not answer, or a compactor has to finish a merge first.
+    pub async fn catch_up(
+        &self,
+        handed_over: &HandedOver,
+    ) -> Result<BTreeSet<ArchiveGap>, Failure> {
+        let mut newest = self.newest().await?;
+        if !handed_over.is_ahead_of(newest.as_ref()) {
+            return Ok(BTreeSet::new());
+        }
+        let gaps = handed_over.gaps(newest.as_ref());
+        self.record(&gaps).await?;
+        // One more than was lost: running queriers look only for the merge after the newest one that they know.
+        let (number, archived) = position(newest.as_ref());
+        for _ in number..=number.max(handed_over.merge) {
+            let merge = empty_merge(newest, archived.max(handed_over.left));
+            newest = Some(self.add(merge).await?);
+        }
+        Ok(gaps)
+    }
+
+    /// The recorded gaps, and those that commits have left which tables lack. Reads the logs of all tables.
+    ///
+    /// # Errors
+    /// When the store does not answer, or a log is damaged.
+    pub async fn find(&self) -> Result<BTreeSet<ArchiveGap>, Failure> {
+        let mut gaps = BTreeSet::new();
+        for (tenant, expected) in self.newest().await?.map(|it| it.tables).unwrap_or_default() {
+            gaps.extend(self.of_tables(&tenant, &expected).await?);
+        }
+        // Last, since a compactor may have recorded a gap and committed on top of it meanwhile.
+        gaps.extend(self.recorded().await?);
+        Ok(gaps)
+    }
+
+    /// The days of the files that tables name and the store lacks. Lists all files.
+    ///
+    /// # Errors
+    /// When the store does not answer, or a log is damaged.
+    pub async fn of_missing_files(&self) -> Result<BTreeSet<ArchiveGap>, Failure> {
+        let mut gaps = BTreeSet::new();
+        for tenant in self.tables.tenants().await? {
+            let mut days = BTreeSet::new();
+            for table in self.tables.of_tenant(&tenant) {
+                days.extend(self.days_of_missing_files(&table).await?);
+            }
+            gaps.extend(ArchiveGap::of_days(Some(&tenant), &days));
+        }
+        Ok(gaps)
+    }
+
+    /// The gaps of a tenant whose tables should have the `expected` merges, according to a merge record.
+    ///
+    /// # Errors
+    /// When the store does not answer, or a log or a record is damaged.
+    pub async fn of_tables(
+        &self,
+        tenant: &TenantId,
+        expected: &TableMerges,
+    ) -> Result<BTreeSet<ArchiveGap>, Failure> {
+        let snapshots = self.snapshots(tenant).await?;
+        let found = merges_in(&snapshots);
+        let behind = found.iter().zip(expected).filter(|(found, expected)| found < expected);
+        let Some(first) = behind.map(|(found, _)| found + 1).min() else {
+            return Ok(BTreeSet::new());
+        };
+        self.store.check_is_there().await?;
+        let last = expected.iter().copied().max().unwrap_or_default();
+        let records = stream::iter(first..=last).map(|number| self.merges.finished(number));
+        let (mut records, mut lost) = (records.buffered(READS_MAX), BTreeSet::new());
+        while let Some(record) = records.try_next().await? {
+            let record = record.ok_or_else(|| replaced(tenant))?;
+            // A merge without shipments writes the same samples again.
+            let written = record.tables.get(tenant).filter(|_| !record.received.is_empty());
+            let is_lost = |(table, merge): (usize, &u64)| {
+                *merge == record.number
+                    && (found[table] + 1..=expected[table]).contains(merge)
+                    && is_needed(&snapshots, table, record.day)
+            };
+            if written.is_some_and(|merges| merges.iter().enumerate().any(is_lost)) {
+                lost.insert(record.day);
+            }
+        }
+        Ok(ArchiveGap::of_days(Some(tenant), &lost).into_iter().collect())
+    }
+
+    /// The merges that the tables of a tenant have now.
+    ///
+    /// # Errors
+    /// When the store does not answer, or a log is damaged.
+    pub async fn table_merges(&self, tenant: &TenantId) -> Result<TableMerges, Failure> {
+        Ok(merges_in(&self.snapshots(tenant).await?))
+    }
+
+    /// Forgets all gaps that [`Self::find`] returns, so that queries answer with what is left. Returns them.
+    ///
+    /// # Errors
+    /// When the store does not answer, a log is damaged, or a merge is under way.
+    pub async fn accept(&self) -> Result<BTreeSet<ArchiveGap>, Failure> {
+        let (newest, gaps) = (self.newest().await?, self.find().await?);
+        let (_, archived) = position(newest.as_ref());
+        let mut merge = empty_merge(newest, archived);
+        let mut is_lowered = false;
+        for (tenant, expected) in &mut merge.tables {
+            for (expected, found) in expected.iter_mut().zip(self.table_merges(tenant).await?) {
+                is_lowered |= found < *expected;
+                *expected = found.min(*expected);
+            }
+        }
+        if is_lowered && self.add(merge.clone()).await? != merge {
+            return Err(under_way(merge.number));
+        }
+        for path in gaps.iter().map(path_of) {
+            match self.store.objects().delete(&path).await {
+                Ok(()) | Err(StoreError::NotFound { .. }) => {}
+                Err(error) => return Err(ArchiveError::store("delete", &path)(error).into()),
+            }
+        }
+        Ok(gaps)
+    }
+
+    /// The newest merge. A folder that is not mounted has none either, and that is no evidence of a loss.
+    async fn newest(&self) -> Result<Option<FinishedMerge>, Failure> {
+        self.store.check_is_there().await?;
+        let newest = self.merges.newest().await?;
+        self.store.check_is_there().await?;
+        Ok(newest)
+    }
+
+    /// Begins and ends an empty merge. Returns how it has ended, since another process may do the same.
+    async fn add(&self, merge: FinishedMerge) -> Result<FinishedMerge, Failure> {
+        let FinishedMerge { number, day, archived, .. } = merge;
+        let plan = self.merges.begin(MergePlan { number, day, archived, inputs: vec![] }).await?;
+        if plan.day != Day::NONE {
+            return Err(under_way(number));
+        }
+        Ok(self.merges.finish(merge).await?)
+    }
+
+    async fn snapshots(&self, tenant: &TenantId) -> Result<Snapshots, Failure> {
+        let tables = self.tables.of_tenant(tenant);
+        Ok(try_join_all(tables.iter().map(DeltaTable::snapshot)).await?)
+    }
+
+    async fn days_of_missing_files(&self, table: &DeltaTable) -> Result<Vec<Day>, Failure> {
+        let Some(snapshot) = table.snapshot().await? else { return Ok(Vec::new()) };
+        let objects = self.store.objects().list(Some(table.path())).map_ok(|it| it.location);
+        let objects: BTreeSet<Path> =
+            objects.try_collect().await.map_err(ArchiveError::store("list", table.path()))?;
+        let missing = snapshot.files().filter(|file| !objects.contains(&table.locate(&file.path)));
+        Ok(days_of(missing.map(Arc::as_ref)).into_keys().collect())
+    }
+}
+
+/// The number of the newest merge, and the newest archived day.
+fn position(newest: Option<&FinishedMerge>) -> (u64, Day) {
+    newest.map_or((0, Day::NONE), |merge| (merge.number, merge.archived))
+}
+
+/// The merge after `newest` that takes nothing.
+fn empty_merge(newest: Option<FinishedMerge>, archived: Day) -> FinishedMerge {
+    let (number, set_aside, tables) =
+        newest.map(|merge| (merge.number, merge.set_aside, merge.tables)).unwrap_or_default();
+    let (number, day, received) = (number + 1, Day::NONE, Vec::new());
+    FinishedMerge { number, day, archived, received, set_aside, tables }
+}
+
+fn merges_in(snapshots: &Snapshots) -> TableMerges {
+    std::array::from_fn(|table| merge_of(snapshots[table].as_deref()))
+}
+
+/// Whether answers lack something if `table` has lost a commit for `day`. For lost rollups, queries read another tier.
+fn is_needed(snapshots: &Snapshots, table: usize, day: Day) -> bool {
+    let tier = table % Tier::ALL.len();
+    let mut of_kind = snapshots[table - tier..][..Tier::ALL.len()].iter().flatten();
+    let has_all = |snapshot: &Arc<TableSnapshot>| {
+        let days = days_of(snapshot.files().map(Arc::as_ref));
+        days.get(&day).is_some_and(|found| found.kept.is_none())
+    };
+    tier == Tier::Raw as usize || !of_kind.any(has_all)
+}
+
+fn path_of(gap: &ArchiveGap) -> Path {
+    Path::from_iter([FOLDER, &gap.name()])
+}
+
+fn under_way(number: u64) -> Failure {
+    let text = format!("merge {number} of the archive is under way; try again when it has ended");
+    Failure::new(FailureKind::Unavailable, "err-varve-archive-conflict", text)
+}
+
+/// A merge record is gone that a later one counts on.
+fn replaced(tenant: &TenantId) -> Failure {
+    let text = format!(
+        "the archive lacks commits of tenant {tenant} and the records of their merges: it was restored from an older \
+         backup, or objects were deleted; restore a newer backup; `varve cluster status` names the affected days"
+    );
+    Failure::new(FailureKind::Corrupt, "err-varve-archive-incomplete", text)
+}

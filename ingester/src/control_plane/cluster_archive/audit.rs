@@ -1,0 +1,125 @@
+//! Reports what the archive lacks, as the problem [`ProblemKind::ArchiveIncomplete`].
+//!
+//! Every ingester lists the recorded gaps, which takes one request. Reading the logs and listing the files of all tables takes
+//! many, so only the leader of the meta group does that, and less often the longer it takes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::gaps::{ArchiveGap, ArchiveGaps, HandedOver};
+use archive::merges::Merges;
+use archive::store::ArchiveStore;
+use chassis::jitter;
+use chassis::problems::ProblemKind;
+use model::{Day, Failure, FailureKind};
+use tokio::time::Instant;
+use tracing::{debug, error, info};
+
+use crate::role::Ingester;
+
+/// Between two lists of the recorded gaps.
+const LIST_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The pause after reading all tables is this many times as long as that took, and at least [`LIST_INTERVAL`].
+const TABLES_PAUSE_FACTOR: u32 = 1_000;
+
+/// The longest pause. While tables lack something it is shorter, so that a repair is noticed.
+const TABLES_PAUSE_MAX: Duration = Duration::from_secs(3_600);
+const REPAIR_PAUSE_MAX: Duration = Duration::from_secs(300);
+
+/// Compares one archive with what it should have.
+struct Audit<'a> {
+    ingester: &'a Ingester,
+    store: ArchiveStore,
+    gaps: ArchiveGaps,
+    recorded: BTreeSet<ArchiveGap>,
+    /// What is wrong according to the last reading of the tables.
+    of_tables: Option<String>,
+    tables_due: Instant,
+}
+
+impl Ingester {
+    /// What the archive has had, according to the receipts of this node's partitions.
+    pub(crate) fn handed_over(&self) -> HandedOver {
+        let mut known = HandedOver { merge: 0, left: Day::NONE, late_merges: <_>::default() };
+        for local in self.partitions() {
+            let head = local.group.machine();
+            let closed = head.closed().days;
+            known.merge = known.merge.max(closed.merge());
+            known.left = known.left.max(closed.left());
+            for (day, merge) in head.late_merges() {
+                let newest = known.late_merges.entry(day).or_default();
+                *newest = merge.max(*newest);
+            }
+        }
+        known
+    }
+}
+
+/// Keeps the problem up to date for the archive in `store`. It never ends.
+pub(super) async fn run(ingester: &Ingester, store: ArchiveStore) {
+    let context = ingester.host().context();
+    let gaps = ArchiveGaps::new(store.clone(), Arc::clone(&context.clock));
+    let (recorded, tables_due) = (BTreeSet::new(), Instant::now());
+    let mut audit = Audit { ingester, store, gaps, recorded, of_tables: None, tables_due };
+    loop {
+        match audit.check().await {
+            Ok(problem) => {
+                let before = context.problems.current().remove(&ProblemKind::ArchiveIncomplete);
+                match &problem {
+                    _ if problem == before => {}
+                    Some(text) => error!("{text}"),
+                    None => info!("the archive is complete again"),
+                }
+                context.problems.set(ProblemKind::ArchiveIncomplete, problem);
+            }
+            // A store that does not answer is no evidence either way, and hand-over reports it.
+            Err(error) => debug!(%error, "the archive was not checked for missing days"),
+        }
+        jitter::sleep(LIST_INTERVAL).await;
+    }
+}
+
+impl Audit<'_> {
+    /// What is wrong now.
+    async fn check(&mut self) -> Result<Option<String>, Failure> {
+        let recorded = self.gaps.recorded().await?;
+        if recorded != self.recorded {
+            self.store.check_is_there().await?;
+            (self.recorded, self.tables_due) = (recorded, Instant::now());
+        }
+        if !self.ingester.meta().group.leads() {
+            self.of_tables = None;
+        } else if Instant::now() >= self.tables_due {
+            let began = Instant::now();
+            self.of_tables = match Box::pin(self.check_tables()).await {
+                Err(damage) if damage.kind == FailureKind::Corrupt => Some(damage.to_string()),
+                found => found?,
+            };
+            let longest =
+                if self.of_tables.is_some() { REPAIR_PAUSE_MAX } else { TABLES_PAUSE_MAX };
+            self.tables_due = Instant::now() + longest.min(began.elapsed() * TABLES_PAUSE_FACTOR);
+        }
+        let of_recorded = || ArchiveGap::failure(&self.recorded).map(|it| it.to_string());
+        Ok(self.of_tables.clone().or_else(of_recorded))
+    }
+
+    async fn check_tables(&self) -> Result<Option<String>, Failure> {
+        // Hand-over records these, but it does not run while the archive is read-only.
+        let handed_over = self.ingester.handed_over();
+        let mut gaps = handed_over.gaps(Merges::new(self.store.clone()).newest().await?.as_ref());
+        gaps.extend(self.gaps.find().await?);
+        if let Some(failure) = ArchiveGap::failure(&gaps) {
+            return Ok(Some(failure.to_string()));
+        }
+        let missing = self.gaps.of_missing_files().await?;
+        Ok(missing.first().map(|first| {
+            let more = if missing.len() > 1 { " and of more days" } else { "" };
+            format!(
+                "the archive lacks files of {first}{more}, and queries that need them fail; `varve archive verify` lists \
+                 them; restore them from a backup"
+            )
+        }))
+    }
+}

@@ -1,0 +1,160 @@
+//! An answer is complete, or it says that it is not: after the archive was restored from an older backup or has lost
+//! commits, with late samples under retention overrides, and in lists without `start`.
+//!
+//! Each series has a sample an hour. Time is that of samples, so days are archived as fast as they are written.
+
+#[path = "complete_answers/archiving_node.rs"]
+mod archiving_node;
+#[path = "cluster/varve.rs"]
+mod varve;
+
+use std::fs;
+use std::process::Command;
+
+use archiving_node::{ArchivingNode, HOUR_MS, day, hours_of, start_ms};
+use serde_json::json;
+
+/// Asserts that queries of the `lost` days fail and name them, and that the other days up to `last` are complete.
+fn check_days(node: &ArchivingNode, lost: &[i64], last: i64) {
+    for number in 0..=last {
+        // From rollups, and from samples.
+        for resolution in ["auto", "0s"] {
+            let count = node.count("up", number, resolution);
+            if lost.contains(&number) {
+                let expected = format!("the archive lacks samples of {}", day(number));
+                assert!(count.as_ref().is_err_and(|text| text.contains(&expected)), "{count:?}");
+            } else {
+                assert_eq!(count, Ok(24), "day {number}, {resolution}");
+            }
+        }
+    }
+}
+
+/// Asserts that `varve archive verify`, the status and the metric name exactly these days.
+fn check_reports(node: &ArchivingNode, days: &str) {
+    let text = format!("the archive lacks samples of {days} (UTC)");
+    node.await_that("the status to name the days", || {
+        node.get("/api/v1/status/cluster").contains(&text)
+    });
+    assert!(node.get("/metrics").contains("varve_problem{kind=\"archive_incomplete\"} 1"));
+    let (is_ok, verified) = node.archive(&["verify"]);
+    assert_eq!((is_ok, &verified["incomplete"]), (false, &json!([days])));
+}
+
+#[test]
+fn an_archive_from_an_older_backup_fails_exactly_the_lost_days_until_the_loss_is_accepted() {
+    let mut node = ArchivingNode::start("{}");
+    node.archive_days(&["up"], 0..=2);
+    let backup = node.archive.with_file_name("backup");
+    node.restart_after(|archive| {
+        let copied = Command::new("cp").arg("-a").args([archive, &*backup]).status();
+        assert!(copied.expect("there is cp").success());
+    });
+    // A late sample for a day that the backup has.
+    assert_eq!(node.write(&["late"], &hours_of(0)).0, 204);
+    node.archive_days(&["up"], 3..=5);
+    node.await_that("the late merge", || node.stored(0, "raw") == 48);
+    // Its receipt comes before that of the next day.
+    node.archive_days(&["up"], 6..=6);
+    node.restart_after(|archive| {
+        fs::remove_dir_all(archive).expect("the folder is ours");
+        fs::rename(&backup, archive).expect("the folder is ours");
+    });
+    let count = node.count("up", 4, "auto");
+    assert!(count.is_err(), "at once: {count:?}");
+
+    node.archive_days(&["up"], 7..=8);
+    check_days(&node, &[0, 3, 4, 5], 8);
+    node.restart_after(|_| {});
+    check_days(&node, &[0, 3, 4, 5], 8);
+    let lists = node.get("/api/v1/labels");
+    assert!(
+        lists.contains(&format!("samples of {}, {} to {} (UTC)", day(0), day(3), day(5))),
+        "{lists}"
+    );
+    let (is_ok, verified) = node.archive(&["verify"]);
+    let lost = json!([day(0).to_string(), format!("{} to {}", day(3), day(5))]);
+    assert_eq!((is_ok, &verified["incomplete"]), (false, &lost));
+    let is_reported =
+        || node.get("/metrics").contains("varve_problem{kind=\"archive_incomplete\"} 1");
+    node.await_that("the problem", is_reported);
+
+    assert_eq!(node.archive(&["accept-loss"]), (true, json!({ "accepted": lost })));
+    assert_eq!([0, 4].map(|number| node.count("up", number, "auto")), [Ok(24), Ok(0)]);
+    assert!(node.archive(&["verify"]).0);
+    node.await_that("the problem to end", || !is_reported());
+}
+
+#[test]
+fn a_table_that_has_lost_commits_fails_exactly_their_days() {
+    let mut node = ArchivingNode::start("{}");
+    node.archive_days(&["up"], 0..=2);
+    node.restart_after(|archive| {
+        for commit in [1, 2] {
+            let path = format!("tenants/anonymous/raw/_delta_log/{commit:020}.json");
+            fs::remove_file(archive.join(path)).expect("each day has a commit");
+        }
+    });
+    let days = format!("{} to {} of tenant anonymous", day(1), day(2));
+    // The node still has the newest archived day.
+    check_days(&node, &[1], 2);
+    check_reports(&node, &days);
+
+    node.archive_days(&["up"], 3..=4);
+    node.restart_after(|_| {});
+    check_days(&node, &[1, 2], 4);
+    check_reports(&node, &days);
+}
+
+#[test]
+fn an_acknowledged_late_sample_is_in_every_answer_although_other_samples_of_its_day_have_expired() {
+    let mut node = ArchivingNode::start("{overrides: [{match: short, raw: 1d}]}");
+    node.archive_days(&["short", "long"], 0..=2);
+    node.expire();
+    node.await_that("samples to expire", || node.stored(0, "raw") == 24);
+    assert_eq!(node.write(&["short late=short", "long late=long"], &hours_of(0)).0, 204);
+    let check = |when: &str| {
+        for (selector, expected) in [("short", 48), ("long", 48), ("{late=\"long\"}", 24)] {
+            for resolution in ["auto", "0s"] {
+                let count = node.count(selector, 0, resolution);
+                assert_eq!(count, Ok(expected), "{selector} {when}, {resolution}");
+            }
+        }
+    };
+    check("at once");
+    node.archive_days(&["long"], 3..=3);
+    node.await_that("the late merge", || node.stored(0, "1d") == 96);
+    // Its receipt comes before that of the next day.
+    node.archive_days(&["long"], 4..=4);
+    check("after the merge");
+}
+
+#[test]
+fn lists_without_start_have_the_series_that_only_rollups_have() {
+    let mut node = ArchivingNode::start("{retention: {raw: 2d}}");
+    assert_eq!(node.write(&["ended pod=old"], &hours_of(0)).0, 204);
+    node.archive_days(&["up"], 0..=3);
+    node.expire();
+    node.await_that("samples to expire", || node.stored(0, "raw") == 0);
+    // A running querier would see the expired files for another hour.
+    node.restart_after(|_| {});
+    for (path, expected) in [
+        ("/api/v1/labels", "\"pod\""),
+        ("/api/v1/label/pod/values", "\"old\""),
+        ("/api/v1/series?match[]=ended", "\"old\""),
+    ] {
+        let answer = node.get(path);
+        assert!(answer.contains(expected), "{path}: {answer}");
+    }
+}
+
+#[test]
+fn a_repeated_write_succeeds_however_many_hours_it_has() {
+    let node = ArchivingNode::start("{}");
+    for attempt in 0..2 {
+        assert_eq!(node.write(&["up"], &hours_of(0)), (204, String::new()), "attempt {attempt}");
+    }
+    assert_eq!(node.count("up", 0, "auto"), Ok(24));
+    let (status, text) = node.write(&["up"], &[start_ms(0) + HOUR_MS]);
+    assert!(status == 400 && text.contains("too old sample"), "it is new: {status} {text}");
+}
