@@ -9,13 +9,14 @@
 //! | [`opening`], [`host`], [`environment`] | the life cycle of this node's replicas, and what Raft needs from the node |
 //! | [`quarantine`], [`recover`] | damaged replicas |
 //! | [`cluster_archive`] | where the cluster's archive is: following that location, and moving the archive |
-//! | [`overview`], [`admin`] | the cluster's status, and admin commands |
+//! | [`overview`], [`health`], [`admin`] | the cluster's status, the readiness and problems that follow from it, and admin commands |
 
 pub(crate) mod admin;
 pub(crate) mod clock;
 pub(crate) mod cluster_archive;
 pub(crate) mod environment;
 pub(crate) mod feature;
+pub(crate) mod health;
 pub(crate) mod host;
 pub(crate) mod level;
 pub(crate) mod membership;

@@ -50,6 +50,7 @@ mod simulation;
 
 pub use self::config::{ClusterConfig, Config};
 pub use control_plane::cluster_archive::{ArchiveUsers, ProcessArchive};
+pub use control_plane::health::HealthMonitor;
 pub use control_plane::recover::{Recovery, recover, survive};
 pub use data_path::hand_over::ShipmentProgress;
 pub use http::observer::Observer;

@@ -3,6 +3,7 @@
 
 mod certificates;
 pub(crate) mod command;
+mod problems;
 pub(crate) mod progress;
 mod show;
 mod status;
@@ -201,6 +202,8 @@ mod tests {
             scraping: None,
             rules: None,
             forwarding: Vec::new(),
+            lacks_meta_quorum: false,
+            problems: Vec::new(),
         }
     }
 
@@ -222,6 +225,8 @@ mod tests {
             made_from,
             closed_before_ms,
             left_ms,
+            is_leader_isolated: false,
+            writes_refused_by: None,
             replicas,
         }
     }

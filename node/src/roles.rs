@@ -26,7 +26,7 @@ use config::ConfigFile;
 use discovery::Discovery;
 use forward::ForwardSettings;
 use gateway::{Gateway, TargetsApi};
-use ingester::Ingester;
+use ingester::{ClusterConfig, Ingester};
 use querier::Querier;
 use tokio::sync::Notify;
 
@@ -147,6 +147,12 @@ impl Target {
         self.0.iter().map(|role| role.name()).collect()
     }
 
+    /// What the cluster status calls a process with these roles that has no ingester.
+    fn process_name(&self, server: &Server) -> String {
+        let (host, port) = (process::hostname(), server.local_address().port());
+        format!("{} at {host}:{port}", self.names().join(","))
+    }
+
     /// Whether a process with these roles evaluates rules.
     pub(crate) fn evaluates_rules(&self) -> bool {
         self.has(Role::Ruler)
@@ -158,7 +164,17 @@ impl Target {
     }
 
     /// Refuses a certificate that is not for all of these roles: other nodes would refuse calls later.
-    fn check(&self, certificates: Option<&Certificates>) -> Result<(), StartError> {
+    fn check_certificate(
+        &self,
+        cluster: &ClusterConfig,
+        context: &Context,
+    ) -> Result<(), StartError> {
+        let has_others = cluster.listen_address.is_some() || !cluster.peers.is_empty();
+        if !has_others || cluster.certificates.is_none() {
+            return Ok(());
+        }
+        let dialer = cluster.dialer(&context.tasks)?;
+        let certificates = dialer.certificates();
         let Some(identity) = certificates.and_then(Certificates::identity) else { return Ok(()) };
         match self.0.iter().find(|role| !identity.may_be(role.name())) {
             None => Ok(()),
@@ -207,7 +223,8 @@ impl Role {
 }
 
 impl Node {
-    /// Listens, then builds the roles one on the other; returns when the node is ready.
+    /// Listens, then builds the roles one on the other; returns when the node serves its routes. In a cluster,
+    /// `/-/ready` may still wait for a quorum then.
     ///
     /// # Errors
     /// When an address, a folder or a setting cannot be used; nothing is left running.
@@ -240,19 +257,17 @@ impl Node {
         };
         let Config { target, storage, web, tenancy_enabled, .. } = config;
         let cluster = &settings.ingester.cluster;
-        let has_others = cluster.listen_address.is_some() || !cluster.peers.is_empty();
-        if has_others && cluster.certificates.is_some() {
-            target.check(cluster.dialer(&context.tasks)?.certificates())?;
-        }
-        process::register(&mut context.metrics.lock());
+        target.check_certificate(cluster, &context)?;
+        register_metrics(&context);
         let server = Server::bind_with_ui(&web, &context, &readiness, Some(web_ui())).await?;
         let ingesters = if target.has(Role::Ingester) {
             let (folder, progress) = (&storage.storage_path, readiness.clone());
             let started = Ingester::start(settings.ingester, &context, folder, progress);
             Ingesters::Here(started.await?)
         } else {
-            Ingesters::follow(cluster, &context, &readiness).await?
+            Ingesters::follow(cluster, target.process_name(&server), &context, &readiness).await?
         };
+        ingesters.health_monitor(&archive.process, &context, &readiness).start().await;
         let ingester = ingesters.own().cloned();
         if let Some(ingester) = &ingester {
             ingester.forward(reloader.forwarding());
@@ -357,6 +372,13 @@ impl Node {
         self.context.tasks.drain(TASKS_DEADLINE).await?;
         Ok(())
     }
+}
+
+/// Registers the metrics that every process has, whatever its roles.
+fn register_metrics(context: &Context) {
+    let mut registry = context.metrics.lock();
+    process::register(&mut registry);
+    context.problems.register(&mut registry);
 }
 
 /// Whether the node has samples, and no others to share them with.

@@ -33,6 +33,7 @@ pub use services::{archive, ha_pairs, ingester, meta, questions, raft, records, 
     clippy::allow_attributes_without_reason,
     clippy::clone_on_ref_ptr,
     clippy::excessive_nesting,
+    clippy::struct_excessive_bools,
     clippy::too_many_lines,
     reason = "generated; `protos/` tells what is what"
 )]

@@ -4,9 +4,15 @@
 //! built-in alerts read the list, so they need no stored sample and know no role.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::Registry;
 
 /// A condition that an operator has to know about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,13 +33,51 @@ pub enum ProblemKind {
     RetentionStuck,
     /// Alerts fire, but notifications reach nobody.
     NotificationsUndelivered,
+    /// Replicas disagree about committed log entries, so acknowledged writes were lost.
+    WritesLost,
 }
 
 /// The current problems of one node, shared by its clones.
 #[derive(Debug, Clone, Default)]
 pub struct Problems(Arc<Mutex<BTreeMap<ProblemKind, String>>>);
 
+impl ProblemKind {
+    /// Every kind.
+    pub const ALL: &[Self] = &[
+        Self::WritesRefused,
+        Self::QuorumLost,
+        Self::NodeForgotten,
+        Self::ArchiveFailing,
+        Self::ArchiveIncomplete,
+        Self::ArchiveContested,
+        Self::RetentionStuck,
+        Self::NotificationsUndelivered,
+        Self::WritesLost,
+    ];
+
+    /// Its name in the metric and in the cluster status.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::WritesRefused => "writes_refused",
+            Self::QuorumLost => "quorum_lost",
+            Self::NodeForgotten => "node_forgotten",
+            Self::ArchiveFailing => "archive_failing",
+            Self::ArchiveIncomplete => "archive_incomplete",
+            Self::ArchiveContested => "archive_contested",
+            Self::RetentionStuck => "retention_stuck",
+            Self::NotificationsUndelivered => "notifications_undelivered",
+            Self::WritesLost => "writes_lost",
+        }
+    }
+}
+
 impl Problems {
+    /// Exports `varve_problem`, with a series for each kind.
+    pub fn register(&self, registry: &mut Registry) {
+        registry.register_collector(Box::new(self.clone()));
+    }
+
     /// Sets a problem, with a message that names the cause and the remedy, or clears it with `None`.
     pub fn set(&self, kind: ProblemKind, message: Option<String>) {
         let mut problems = self.0.lock();
@@ -47,5 +91,40 @@ impl Problems {
     #[must_use]
     pub fn current(&self) -> BTreeMap<ProblemKind, String> {
         self.0.lock().clone()
+    }
+}
+
+impl Collector for Problems {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+        let help = "1 while the process has a problem of this kind, which `varve cluster status` describes";
+        let mut family =
+            encoder.encode_descriptor("varve_problem", help, None, MetricType::Gauge)?;
+        let current = self.current();
+        for kind in ProblemKind::ALL {
+            let labels = [("kind", kind.name())];
+            let gauge = ConstGauge::new(i64::from(current.contains_key(kind)));
+            gauge.encode(family.encode_family(&labels)?)?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_kind_has_a_series_that_is_1_while_the_problem_is_set() {
+        let (problems, mut registry) = (Problems::default(), Registry::default());
+        problems.register(&mut registry);
+        let series = |value: &str| {
+            let mut text = String::new();
+            prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
+            text.lines().filter(|line| line.ends_with(value)).map(str::to_owned).collect::<Vec<_>>()
+        };
+        problems.set(ProblemKind::QuorumLost, Some("partition 0 has no quorum".to_owned()));
+        assert_eq!(series("} 1"), [r#"varve_problem{kind="quorum_lost"} 1"#]);
+        problems.set(ProblemKind::QuorumLost, None);
+        assert_eq!(series("} 0").len(), ProblemKind::ALL.len());
     }
 }

@@ -38,6 +38,7 @@ pub struct Readiness {
     phase: Arc<watch::Sender<Phase>>,
     replay: Arc<Mutex<Replay>>,
     worry: Arc<Mutex<Option<String>>>,
+    withheld: Arc<Mutex<Option<String>>>,
 }
 
 impl Phase {
@@ -59,7 +60,7 @@ impl Readiness {
     pub fn new() -> Self {
         let phase = Phase::Starting { doing: "opening".to_owned(), done: 0, total: 0 };
         let phase = Arc::new(watch::Sender::new(phase));
-        Self { phase, replay: Arc::default(), worry: Arc::default() }
+        Self { phase, replay: Arc::default(), worry: Arc::default(), withheld: Arc::default() }
     }
 
     /// Tells what the start is at. Ignored once the node is ready or stopping, so that a late report
@@ -106,6 +107,18 @@ impl Readiness {
     #[must_use]
     pub fn worries(&self) -> Option<String> {
         self.worry.lock().clone()
+    }
+
+    /// Has `/-/ready` answer 503 with `reason`, or ends that with `None`. The routes are served all the same: the cluster
+    /// status and stale reads are most needed while there is no quorum.
+    pub fn withhold(&self, reason: Option<String>) {
+        *self.withheld.lock() = reason;
+    }
+
+    /// Why a node that serves its routes is not ready, if so.
+    #[must_use]
+    pub fn withheld(&self) -> Option<String> {
+        self.withheld.lock().clone()
     }
 
     /// The node is on its way out; there is no way back.

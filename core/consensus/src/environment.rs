@@ -32,6 +32,10 @@ pub trait Environment: Debug + Send + Sync + 'static {
     /// The replica `group` of this node has heard that `node` leads its group, elected in `term`.
     fn leader_elected(&self, _group: GroupId, _node: u64, _term: u64) {}
 
+    /// The leader of `group` has committed entries that contradict what this node's replica has applied. Writes that one
+    /// side had acknowledged are lost. Called at most once for each stream from the leader.
+    fn commits_conflict(&self, _group: GroupId) {}
+
     /// A message from another node was refused. `reason` is one word, for a metric's label.
     fn message_refused(&self, _reason: &'static str) {}
 }

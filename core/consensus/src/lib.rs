@@ -28,6 +28,7 @@
 #![recursion_limit = "256"]
 
 mod codec;
+mod commit_conflict;
 mod early_election;
 mod election;
 mod environment;

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt, future, stream};
 use model::machine::GroupId;
 use openraft::Raft;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{Fatal, RaftError};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult, VoteRequest};
 use parking_lot::RwLock;
@@ -22,6 +23,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::Status;
 
+use crate::commit_conflict::contradicts;
 use crate::environment::Environment;
 use crate::heartbeat;
 use crate::lease::VOTE_DELAY;
@@ -253,6 +255,7 @@ impl Replicas {
         // openraft takes requests only; why there are no more is said after the last answer.
         let end = Arc::new(OnceLock::new());
         let (noted, replicas) = (Arc::clone(&end), self.clone());
+        let mut applied = replica.raft.metrics().borrow_watched().last_applied;
         let valid = requests.scan((), move |(), request| {
             let read = request.map_err(|status| replicas.broken(status)).and_then(|request| {
                 let refuse = |refusal| replicas.refuse(&refusal);
@@ -265,6 +268,11 @@ impl Replicas {
                 message::take_append(message::sender(&way), request)
                     .map_err(|malformed| refuse(malformed.into()))
             });
+            if let Ok(request) = &read
+                && applied.take_if(|applied| contradicts(request, *applied)).is_some()
+            {
+                replicas.shared.environment.commits_conflict(message::receiver(&way));
+            }
             future::ready(read.map_err(|status| noted.set(status).ok()).ok())
         });
         let answers = replica.append(valid).map(|outcome| match outcome {

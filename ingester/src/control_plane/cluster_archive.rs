@@ -29,6 +29,7 @@ use crate::data_path::partitions::LocalPartition;
 use crate::role::Ingester;
 
 pub use process_archive::{ArchiveUsers, ProcessArchive};
+pub(crate) use status::ArchiveStatus;
 
 /// Whether samples leave this node for an archive. Clones are the same.
 #[derive(Debug, Clone)]

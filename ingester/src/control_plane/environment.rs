@@ -2,9 +2,11 @@
 
 use std::sync::{Arc, OnceLock, Weak};
 
+use chassis::problems::{ProblemKind, Problems};
 use cluster::{Leader, TopologyWatch};
 use consensus::{Environment, GroupId};
 use model::PartitionId;
+use tracing::error;
 
 use crate::control_plane::meta::Meta;
 use crate::data_path::gate::Gate;
@@ -16,14 +18,20 @@ pub(crate) struct NodeEnvironment {
     topology: TopologyWatch,
     gate: Gate,
     metrics: MessageMetrics,
+    problems: Problems,
     /// Lists the replicas of the cluster, once it runs.
     meta: OnceLock<Weak<Meta>>,
 }
 
 impl NodeEnvironment {
     /// Nobody is known to have left yet.
-    pub(crate) fn new(topology: TopologyWatch, gate: Gate, metrics: MessageMetrics) -> Self {
-        Self { topology, gate, metrics, meta: OnceLock::new() }
+    pub(crate) fn new(
+        topology: TopologyWatch,
+        gate: Gate,
+        metrics: MessageMetrics,
+        problems: Problems,
+    ) -> Self {
+        Self { topology, gate, metrics, problems, meta: OnceLock::new() }
     }
 
     /// Asks `meta` who has left from now on, for as long as it is there.
@@ -56,6 +64,15 @@ impl Environment for NodeEnvironment {
             self.topology
                 .update(|topology| topology.learn_leader(partition, Leader { node, term }));
         }
+    }
+
+    fn commits_conflict(&self, group: GroupId) {
+        let message = "acknowledged writes were lost: a leader has committed other log entries than this node has \
+                       applied, which happens after a volume is restored from an older snapshot. This node may have \
+                       the only copy: stop it and copy its data directory now, before its replicas are rebuilt";
+        error!(%group, "{message}");
+        // Nothing brings the writes back, so only a restart clears it.
+        self.problems.set(ProblemKind::WritesLost, Some(message.to_owned()));
     }
 
     fn message_refused(&self, reason: &'static str) {

@@ -53,7 +53,8 @@ pub(crate) struct ClusterMembership {
     metrics: MessageMetrics,
     /// What is served whatever else is.
     services: Mutex<Router>,
-    peers: Peers,
+    /// The nodes of `--cluster.peers`.
+    pub(crate) peers: Peers,
     /// Who this node is, for whoever asks.
     pub(crate) service: MembershipService,
     /// Whether it was said that the others cannot be told where this node is.

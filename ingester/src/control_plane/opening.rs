@@ -25,6 +25,7 @@ use crate::config::Config;
 use crate::control_plane::clock::OwnClock;
 use crate::control_plane::cluster_archive::MoveStatus;
 use crate::control_plane::environment::NodeEnvironment;
+use crate::control_plane::health::node::NodeHealth;
 use crate::control_plane::level;
 use crate::control_plane::membership::ClusterMembership;
 use crate::control_plane::meta::access::MetaAccess;
@@ -94,7 +95,8 @@ pub(crate) async fn open(
     let dialer = dialer.unwrap_or_else(|| Dialer::new(context.tasks.clone(), None));
     let cluster = *identity.cluster.as_bytes();
     let topology = TopologyWatch::new(Topology { cluster, ..Topology::default() });
-    let environment = NodeEnvironment::new(topology.clone(), gate.clone(), metrics);
+    let environment =
+        NodeEnvironment::new(topology.clone(), gate.clone(), metrics, context.problems.clone());
     let environment = Arc::new(environment);
     let known_to_raft = Arc::<NodeEnvironment>::clone(&environment);
     let raft = RaftNode::new(identity, storage, known_to_raft, dialer);
@@ -120,6 +122,7 @@ pub(crate) async fn open(
         rulers: EnlistedRulers::default(),
         forwarding: ForwardingProgress::default(),
         ha_pairs: HeardHaPairs::default(),
+        health: NodeHealth::new(identity.node, gate.clone(), opener.topology.clone(), context),
     };
     let partitions = match opener.open_partitions(&meta, progress).await {
         Ok(partitions) => partitions,

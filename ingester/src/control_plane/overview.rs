@@ -5,6 +5,7 @@
 
 pub(crate) mod archive;
 mod forwarding;
+mod health;
 mod rules;
 mod scraping;
 mod tasks;
@@ -19,6 +20,7 @@ use model::machine::ReplicaLocation;
 use proto::meta::meta_client::MetaClient;
 use proto::meta::{Digest, ReplicaReport, ReportAnswer, ReportRequest};
 use serde::{Deserialize, Serialize};
+use tonic::transport::Channel;
 
 use crate::control_plane::clock;
 use crate::control_plane::level;
@@ -29,6 +31,7 @@ use crate::data_path::partitions::{ArchiveProgress, LocalPartition};
 
 pub use archive::ArchiveOverview;
 pub use forwarding::ForwardingOverview;
+pub use health::ProblemOverview;
 pub use rules::{RulerOverview, RulesOverview};
 pub use scraping::{GatewayOverview, ScrapingOverview};
 pub use tasks::{Task, Unit};
@@ -64,6 +67,12 @@ pub struct Overview {
     /// The remote storages that samples are forwarded to, by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub forwarding: Vec<ForwardingOverview>,
+    /// Whether no node leads the meta group with a quorum.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_meta_quorum: bool,
+    /// What is wrong with the processes, also with those that have no ingester. Ordered by kind.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<ProblemOverview>,
 }
 
 /// One node.
@@ -90,6 +99,9 @@ pub struct NodeOverview {
     /// it should lead nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_ahead_s: Option<i64>,
+    /// What it refuses for lack of disk space or memory, and why.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shortage: Option<String>,
 }
 
 /// One partition.
@@ -108,6 +120,12 @@ pub struct PartitionOverview {
     /// The end of the newest day that has left for the archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_ms: Option<TimestampMs>,
+    /// Whether it has a leader that no quorum answers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_leader_isolated: bool,
+    /// The node whose shortage of disk space or memory keeps it from accepting writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writes_refused_by: Option<u64>,
     /// Where it lives: first the node that should lead it, last those that it is leaving.
     pub replicas: Vec<ReplicaOverview>,
 }
@@ -146,7 +164,7 @@ pub enum ReplicaState {
     Joins,
     /// It will be deleted once the others can do without it.
     Leaves,
-    /// Its node does not answer.
+    /// Its node does not answer, or the leader cannot reach it.
     Silent,
 }
 
@@ -175,6 +193,8 @@ pub(crate) fn report(local: &LocalPartition) -> ReplicaReport {
         reverted: local.group.reverted(),
         closed_before_ms,
         left_ms,
+        lacks_quorum: local.group.leads() && !local.group.has_quorum(),
+        unreachable: local.group.unreachable_voters(),
     }
 }
 
@@ -184,11 +204,15 @@ impl Overview {
         let table = meta.group.machine().table();
         let others: Vec<u64> = table.nodes.iter().map(|other| other.id).collect();
         let others = others.into_iter().filter(|other| *other != node);
-        let transport = &meta.transport;
-        let answers =
-            others.map(|other| async move { Some((other, ask(transport, other).await?)) });
+        let request = &meta.health.request(&meta.transport);
+        let answers = others.map(|other| async move {
+            let answer = ask_at(meta.transport.channel(other).ok()?, request.clone()).await?;
+            let is_it = answer.health.as_ref().is_none_or(|health| health.node == other);
+            is_it.then_some((other, answer))
+        });
         let mut reports: BTreeMap<u64, ReportAnswer> =
             join_all(answers).await.into_iter().flatten().collect();
+        meta.health.note_if_forgotten(&table, reports.values());
         let replicas = here.iter().map(report).collect();
         let own = ReportAnswer {
             replicas,
@@ -198,6 +222,7 @@ impl Overview {
             scrapers: meta.gateways.report(),
             rules: meta.rulers.report(),
             forwarding: meta.forwarding.report(),
+            health: Some(meta.health.report(meta)),
             ..ReportAnswer::default()
         };
         reports.insert(node, own);
@@ -226,6 +251,7 @@ impl Overview {
                 .map(|told| told.clock_ahead_ms)
                 .filter(|ahead_ms| clock::is_wrong(*ahead_ms))
                 .map(|ahead_ms| ahead_ms / 1_000),
+            shortage: health::shortage(id, reports),
         };
         let there = table.nodes.iter().filter(|known| known.duty != Duty::Gone);
         let mut nodes: Vec<NodeOverview> = there
@@ -251,6 +277,8 @@ impl Overview {
             scraping: ScrapingOverview::new(table, reports),
             rules: RulesOverview::new(table, reports),
             forwarding: ForwardingOverview::all(reports),
+            lacks_meta_quorum: health::lacks_meta_quorum(reports),
+            problems: ProblemOverview::all(reports),
         }
     }
 }
@@ -263,6 +291,11 @@ impl PartitionOverview {
         let lags = |replica| {
             straggles(replica) || leaders.iter().any(|leader| leader.lagging.contains(&replica))
         };
+        // One that receives a checkpoint is being reached.
+        let is_unreachable = |report: &ReplicaReport| {
+            report.arrived_bytes.is_none()
+                && leaders.iter().any(|leader| leader.unreachable.contains(&report.replica))
+        };
         let bytes = leaders.iter().map(|leader| leader.sealed_bytes).max().unwrap_or_default();
         let overview = |replica: &ReplicaLocation, is_leaving: bool| {
             let report = reported(replica, reports);
@@ -270,6 +303,9 @@ impl PartitionOverview {
                 None => ReplicaState::Silent,
                 Some(Some(report)) if report.leads => ReplicaState::Leads,
                 Some(_) if is_leaving => ReplicaState::Leaves,
+                Some(Some(report)) if report.votes && is_unreachable(report) => {
+                    ReplicaState::Silent
+                }
                 Some(Some(report)) if report.votes && lags(replica.id) => ReplicaState::Lags,
                 Some(Some(report)) if report.votes => ReplicaState::Follows,
                 Some(_) => ReplicaState::Joins,
@@ -295,6 +331,7 @@ impl PartitionOverview {
         let listed =
             partition.replicas.iter().map(|replica| overview(replica, !lasting.contains(replica)));
         let leave = partition.leaving.iter().map(|replica| overview(replica, true));
+        let replicas: Vec<ReplicaOverview> = listed.chain(leave).collect();
         let series = leaders.iter().map(|leader| leader.series).max();
         let origin = table.splits.get(&partition.id).and_then(|split| split.origin);
         Self {
@@ -304,8 +341,17 @@ impl PartitionOverview {
             // Nodes that are older than the archive tell nothing.
             closed_before_ms: leaders.iter().filter_map(|leader| leader.closed_before_ms).max(),
             left_ms: leaders.iter().filter_map(|leader| leader.left_ms).max(),
-            replicas: listed.chain(leave).collect(),
+            is_leader_isolated: !leaders.is_empty() && leaders.iter().all(|it| it.lacks_quorum),
+            writes_refused_by: health::refusing_node(&replicas, reports),
+            replicas,
         }
+    }
+
+    /// Whether it has a leader that a quorum answers.
+    #[must_use]
+    pub fn has_quorum(&self) -> bool {
+        !self.is_leader_isolated
+            && self.replicas.iter().any(|replica| replica.state == ReplicaState::Leads)
     }
 
     /// Whether its replicas are changing.
@@ -327,160 +373,16 @@ fn reported<'a>(
 
 /// What a node says of itself; `None` if it does not answer in time.
 pub(crate) async fn ask(transport: &Transport, node: u64) -> Option<ReportAnswer> {
-    let channel = transport.channel(node).ok()?;
-    let request = ReportRequest { cluster: transport.cluster().clone() };
+    let request = ReportRequest { cluster: transport.cluster().clone(), caller: None };
+    ask_at(transport.channel(node).ok()?, request).await
+}
+
+/// As [`ask`], for the node at the other end of `channel`.
+pub(crate) async fn ask_at(channel: Channel, request: ReportRequest) -> Option<ReportAnswer> {
     let mut client = MetaClient::new(channel);
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.report(request)).await;
     Some(answer.ok()?.ok()?.into_inner())
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
-    use model::PartitionId;
-
-    use super::*;
-    use crate::control_plane::meta::table::Node;
-
-    fn node(id: u64) -> Node {
-        Node {
-            id,
-            ident: [0; 16],
-            meta_replica: id,
-            duty: if id == 3 { Duty::Drains } else { Duty::Serves },
-            address: format!("n{id}:9095"),
-            zone: String::new(),
-        }
-    }
-
-    /// Three nodes; partition 0 moves from the third to the fourth, which is silent.
-    pub(crate) fn moving() -> Overview {
-        let replica = |partition: u32, node: u64| 10 * (1 + u64::from(partition)) + node;
-        let partition = |id: u32, nodes: &[u64], leaving: &[u64]| {
-            let on = |node: &u64| ReplicaLocation { id: replica(id, *node), node: *node };
-            let (replicas, leaving) =
-                (nodes.iter().map(on).collect(), leaving.iter().map(on).collect());
-            Partition { id: PartitionId(id), generation: 1, replicas, leaving }
-        };
-        let table = Table {
-            level: level::SPLITS,
-            replication: 3,
-            nodes: (1..=4).map(node).collect(),
-            partitions: vec![partition(0, &[1, 2, 4], &[3]), partition(1, &[2, 1, 3], &[])],
-            ..Table::default()
-        };
-        let report = |partition, node: u64, leads| ReplicaReport {
-            partition,
-            replica: replica(partition, node),
-            leads,
-            votes: true,
-            applied: Some(90 + node),
-            series: 7,
-            ..ReplicaReport::default()
-        };
-        let all = |node| vec![report(0, node, node == 1), report(1, node, node == 2)];
-        let answer = |node| ReportAnswer {
-            replicas: all(node),
-            level: level::NEWEST,
-            ..ReportAnswer::default()
-        };
-        let reports = (1..=3).map(|node| (node, answer(node))).collect();
-        Overview::new(1, &table, &reports)
-    }
-
-    #[test]
-    fn a_picture_shows_who_leads_and_what_moves() {
-        use ReplicaState::{Follows, Leads, Leaves, Silent};
-        let overview = moving();
-        let states = |at: usize| {
-            let replicas = overview.partitions[at].replicas.iter();
-            replicas.map(|replica| (replica.node, replica.state)).collect::<Vec<_>>()
-        };
-        assert_eq!(states(0), [(1, Leads), (2, Follows), (4, Silent), (3, Leaves)]);
-        assert_eq!(states(1), [(2, Leads), (1, Follows), (3, Follows)]);
-        let nodes = overview.nodes.iter().map(|node| (node.node, node.replicas, node.leads));
-        assert_eq!(nodes.collect::<Vec<_>>(), [(1, 2, 1), (2, 2, 1), (3, 1, 0), (4, 1, 0)]);
-    }
-
-    #[test]
-    fn a_replica_follows_once_it_lacks_nothing_and_tells_how_much_has_come() {
-        let replicas = (1..=5).map(|node| ReplicaLocation { id: node, node }).collect();
-        let (id, leaving) = (PartitionId(0), Vec::new());
-        let partitions = vec![Partition { id, generation: 1, replicas, leaving }];
-        let nodes = (1..=5).map(|id| Node { duty: Duty::Serves, ..node(id) }).collect();
-        let table = Table { replication: 5, nodes, partitions, ..Table::default() };
-        let report = |replica| ReplicaReport { replica, votes: true, ..ReplicaReport::default() };
-        let all = [
-            ReplicaReport {
-                leads: true,
-                lagging: vec![3, 4],
-                stragglers: vec![5],
-                reverted: vec![2],
-                sealed_bytes: 800,
-                closed_before_ms: Some(7_200_000),
-                left_ms: Some(-86_400_000),
-                ..report(1)
-            },
-            report(2),
-            ReplicaReport { arrived_bytes: Some(200), ..report(3) },
-            ReplicaReport { arrived_bytes: Some(900), votes: false, ..report(4) },
-            report(5),
-        ];
-        let answer = |report: &ReplicaReport| ReportAnswer {
-            replicas: vec![report.clone()],
-            ..ReportAnswer::default()
-        };
-        let reports = all.iter().map(|report| (report.replica, answer(report))).collect();
-        let overview = Overview::new(1, &table, &reports);
-        let PartitionOverview { closed_before_ms, left_ms, .. } = overview.partitions[0];
-        assert_eq!((closed_before_ms, left_ms), (Some(7_200_000), Some(-86_400_000)));
-        let replicas = overview.partitions[0].replicas.iter();
-        let told: Vec<_> = replicas.map(|it| (it.state, it.copied_percent)).collect();
-        let expected = [
-            (ReplicaState::Leads, None),
-            (ReplicaState::Follows, None),
-            (ReplicaState::Lags, Some(25)),
-            (ReplicaState::Joins, Some(99)),
-            (ReplicaState::Lags, None),
-        ];
-        assert_eq!(told, expected);
-        let stragglers = overview.partitions[0].replicas.iter().filter(|it| it.is_straggler);
-        assert_eq!(stragglers.map(|it| it.node).collect::<Vec<_>>(), [5]);
-        let reverted = overview.partitions[0].replicas.iter().filter(|it| it.has_reverted);
-        assert_eq!(reverted.map(|it| it.node).collect::<Vec<_>>(), [2]);
-    }
-
-    #[test]
-    fn a_cluster_is_as_new_as_its_oldest_node() {
-        // The second one is older than levels, the third one is silent.
-        let answer = |level| ReportAnswer { level, ..ReportAnswer::default() };
-        let reports = BTreeMap::from([(1, answer(level::SPLITS)), (2, answer(0))]);
-        let levels = |used: u32, ids: &[u64]| {
-            let nodes = ids.iter().copied().map(node).collect();
-            let table = Table { level: used, nodes, ..Table::default() };
-            let overview = Overview::new(1, &table, &reports);
-            (overview.level, overview.nodes.iter().map(|node| node.level).collect::<Vec<_>>())
-        };
-        assert_eq!(levels(level::FIRST, &[1]), (2, vec![2]));
-        assert_eq!(levels(level::FIRST, &[1, 2]), (1, vec![2, 1]));
-        assert_eq!(levels(level::FIRST, &[1, 3]), (1, vec![2, 1]));
-        assert_eq!(levels(level::SPLITS, &[1, 3]), (2, vec![2, 2]), "no older one is let in");
-    }
-
-    #[test]
-    fn only_a_clock_that_is_wrong_is_shown() {
-        let answer = |clock_ahead_ms| ReportAnswer { clock_ahead_ms, ..ReportAnswer::default() };
-        let reports = BTreeMap::from([(1, answer(-600_000)), (2, answer(2_000))]);
-        let table = Table { nodes: (1..=3).map(node).collect(), ..Table::default() };
-        let overview = Overview::new(1, &table, &reports);
-        let clocks = overview.nodes.iter().map(|node| node.clock_ahead_s);
-        assert_eq!(clocks.collect::<Vec<_>>(), [Some(-600), None, None]);
-    }
-
-    #[test]
-    fn a_node_without_others_is_a_cluster_of_one() {
-        let reports = BTreeMap::from([(1, ReportAnswer::default())]);
-        let overview = Overview::new(1, &Table::default(), &reports);
-        let nodes: Vec<_> = overview.nodes.iter().map(|node| (node.node, node.answers)).collect();
-        assert_eq!(nodes, [(1, true)]);
-    }
-}
+pub(crate) mod tests;

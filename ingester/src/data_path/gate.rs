@@ -158,6 +158,12 @@ impl Gate {
         shortage(self.last().memory_bytes, "new series", self.shared.series_limit_bytes())
     }
 
+    /// What is refused and why, if anything is: all writes, or only new series.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        let of_writes = self.check().err().map(|failure| failure.message.into_owned());
+        of_writes.or_else(|| self.series_shortage().map(|shortage| shortage.to_string()))
+    }
+
     /// Whether it takes no writes.
     pub(crate) fn is_closed(&self) -> bool {
         self.check().is_err()

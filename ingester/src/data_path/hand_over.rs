@@ -192,6 +192,8 @@ impl HandOver {
         }
         let reason = self.obstacle.reason();
         self.status.set_failure(reason);
+        let is_of_store = matches!(failure, Some(HandOverError::Archive(_)));
+        self.status.set_store_failure(reason.filter(|_| is_of_store));
         ingester.host().gate().set_relief(match reason {
             Some(reason) => {
                 format!("samples stay until they are in the archive {archive}: {reason}")

@@ -193,7 +193,9 @@ impl Meta for MembershipService {
         &self,
         request: Request<ReportRequest>,
     ) -> Result<Response<ReportAnswer>, Status> {
-        let membership = self.membership_in(&request.into_inner().cluster)?;
+        let ReportRequest { cluster, caller } = request.into_inner();
+        let membership = self.membership_in(&cluster)?;
+        let health = membership.meta.health.answer(&membership.meta, caller, &self.dialer);
         let replicas = membership.partitions.all().iter().map(overview::report).collect();
         let (latency, now) = (&membership.disk_latency, Instant::now());
         let slow_sync_ms = latency.is_only_slow(now).then(|| latency.sync_time().as_millis());
@@ -213,6 +215,7 @@ impl Meta for MembershipService {
             scrapers: membership.meta.gateways.report(),
             rules: membership.meta.rulers.report(),
             forwarding: membership.meta.forwarding.report(),
+            health: Some(health),
         }))
     }
 
@@ -220,8 +223,9 @@ impl Meta for MembershipService {
         &self,
         request: Request<OverviewRequest>,
     ) -> Result<Response<OverviewAnswer>, Status> {
-        let Membership { meta, partitions, .. } =
-            self.membership_in(&request.into_inner().cluster)?;
+        let OverviewRequest { cluster, process, problems } = request.into_inner();
+        let Membership { meta, partitions, .. } = self.membership_in(&cluster)?;
+        meta.health.others.note(&process, &problems);
         let (NodeIdentity { node, .. }, _) = self.membership()?;
         let overview = Overview::gather(meta, *node, &partitions.all()).await;
         let json = serde_json::to_vec(&overview).expect("numbers and texts are always JSON");

@@ -13,12 +13,14 @@ use axum::routing::{get, post};
 use bytes::Bytes;
 use chassis::access::Right;
 use chassis::grpc::Dialer;
+use chassis::problems::Problems;
 use chassis::{Routes, status};
 use cluster::{Topology, TopologyWatch};
 use model::{Failure, FailureKind};
 use proto::meta::OverviewRequest;
 use proto::meta::meta_client::MetaClient;
 
+use crate::control_plane::health::reported;
 use crate::control_plane::overview::{Overview, Task};
 use crate::data_path::remote_archive;
 
@@ -34,13 +36,21 @@ const NODES_MAX: usize = 3;
 pub struct Observer {
     topology: TopologyWatch,
     dialer: Dialer,
+    /// The name and the problems of this process, which it reports with each question.
+    process: Option<(String, Problems)>,
 }
 
 impl Observer {
     /// Asks the nodes that `topology` know.
     #[must_use]
     pub const fn new(topology: TopologyWatch, dialer: Dialer) -> Self {
-        Self { topology, dialer }
+        Self { topology, dialer, process: None }
+    }
+
+    /// The same, reporting the `problems` of this process under its `name`: nodes cannot call a process without an ingester.
+    #[must_use]
+    pub fn reporting(self, name: String, problems: Problems) -> Self {
+        Self { process: Some((name, problems)), ..self }
     }
 
     /// The routes at which an ingester tells about its cluster.
@@ -71,22 +81,40 @@ impl Observer {
 
     /// The cluster as the first node sees it that answers.
     async fn gather(&self) -> Result<Overview, Failure> {
+        self.gather_until(|_| true).await
+    }
+
+    /// The first view of the cluster that `is_enough`; if there is none, the first one at all.
+    ///
+    /// # Errors
+    /// When no node answers.
+    pub(crate) async fn gather_until(
+        &self,
+        is_enough: fn(&Overview) -> bool,
+    ) -> Result<Overview, Failure> {
         let topology = self.topology.current();
-        let mut reasons = Vec::new();
+        let (mut first, mut reasons) = (None, Vec::new());
         for (node, address) in candidates(&topology) {
             match self.ask(topology.cluster, address).await {
-                Ok(overview) => return Ok(overview),
+                Ok(overview) if is_enough(&overview) => return Ok(overview),
+                Ok(overview) => first = first.or(Some(overview)),
                 Err(reason) => reasons.push(format!("node {node} at {address}: {reason}")),
             }
         }
         let text = format!("no node tells how the cluster is ({})", reasons.join("; "));
-        Err(Failure::new(FailureKind::Unavailable, "err-varve-node-unreachable", text))
+        first.ok_or_else(|| {
+            Failure::new(FailureKind::Unavailable, "err-varve-node-unreachable", text)
+        })
     }
 
     async fn ask(&self, cluster: [u8; 16], address: &str) -> Result<Overview, String> {
         let channel = self.dialer.channel(address).map_err(|error| error.to_string())?;
         let mut client = MetaClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-        let request = OverviewRequest { cluster: Bytes::copy_from_slice(&cluster) };
+        let own = self.process.as_ref();
+        let own = own.map(|(name, problems)| (name.clone(), reported::of(name, problems)));
+        let (process, problems) = own.unwrap_or_default();
+        let request =
+            OverviewRequest { cluster: Bytes::copy_from_slice(&cluster), process, problems };
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.overview(request)).await;
         let answer = answer.map_err(|_| format!("it says nothing for {ANSWER_TIMEOUT:?}"))?;
         let answer = answer.map_err(|status| status.message().to_owned())?.into_inner();

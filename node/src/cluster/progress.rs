@@ -190,6 +190,7 @@ mod tests {
                 replicas,
                 leads: 0,
                 clock_ahead_s: None,
+                shortage: None,
             };
             Overview { nodes: vec![node], ..now(3, partitions) }
         };

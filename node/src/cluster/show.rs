@@ -8,6 +8,7 @@ use ingester::control_plane::overview::{
     ReplicaOverview, ReplicaState, RulerOverview, Task, Unit,
 };
 
+use super::problems;
 use crate::cli::output::table;
 
 /// A remote storage may be this far behind without anything being amiss: requests wait to be filled, and are tried again.
@@ -20,6 +21,7 @@ pub(super) fn status(overview: &Overview) -> String {
     let advice = || [one_copy, unscraped, unevaluated].into_iter().filter_map(|it| it(overview));
     let lags = |storage: &ForwardingOverview| storage.behind_ms > BEHIND_MAX_MS;
     let is_well = amiss.is_empty()
+        && overview.problems.is_empty()
         && advice().next().is_none()
         && !overview.forwarding.iter().any(|it| lags(it) || it.trouble.is_some());
     let verdict = if is_well { "all is well" } else { "see below" };
@@ -31,7 +33,8 @@ pub(super) fn status(overview: &Overview) -> String {
         self::nodes(nodes),
     );
     // It is no reason to wait with anything, so it is not amiss.
-    for line in amiss.into_iter().chain(advice()).chain(forwarded(overview)) {
+    let others = problems::others(overview).into_iter().chain(advice());
+    for line in amiss.into_iter().chain(others).chain(forwarded(overview)) {
         // Writing to a string cannot fail.
         _ = write!(text, "\n{line}");
     }
@@ -40,7 +43,7 @@ pub(super) fn status(overview: &Overview) -> String {
 
 /// What keeps a cluster from being as it should, a line each.
 pub(super) fn amiss(overview: &Overview) -> Vec<String> {
-    let mut lines = Vec::new();
+    let mut lines = problems::of_availability(overview);
     for node in &overview.nodes {
         if !node.answers {
             lines.push(format!("node {} does not answer", node.node));
@@ -280,6 +283,7 @@ mod tests {
             replicas: 1,
             leads: usize::from(answers),
             clock_ahead_s: None,
+            shortage: None,
         };
         let replicas = [(1, ReplicaState::Leads), (12, ReplicaState::Silent)];
         Overview {

@@ -7,7 +7,7 @@ use chassis::{Context, Readiness, Routes, jitter};
 use cluster::client::{HaPairsClient, RecordsClient, ScrapersClient};
 use cluster::{ClusterClient, IngesterClient, TopologyWatch};
 use ingester::control_plane::overview::Task;
-use ingester::{ClusterConfig, Ingester, Observer};
+use ingester::{ClusterConfig, HealthMonitor, Ingester, Observer, ProcessArchive};
 use model::Failure;
 use uuid::Uuid;
 
@@ -38,9 +38,10 @@ pub(crate) enum Ingesters {
 }
 
 impl Ingesters {
-    /// Waits until a member of the cluster answers.
+    /// Waits until a member of the cluster answers. The cluster status shows this process' problems under its `name`.
     pub(super) async fn follow(
         config: &ClusterConfig,
+        name: String,
         context: &Context,
         readiness: &Readiness,
     ) -> Result<Self, StartError> {
@@ -49,7 +50,7 @@ impl Ingesters {
             match cluster::client::follow(&config.peers, &dialer).await {
                 Ok((routes, topology)) => {
                     let observer = Observer::new(topology.clone(), dialer.clone());
-                    let observer = Arc::new(observer);
+                    let observer = Arc::new(observer.reporting(name, context.problems.clone()));
                     let scrapers = ScrapersClient::new(topology.clone(), None, dialer.clone());
                     let ha_pairs = HaPairsClient::new(topology.clone(), None, dialer.clone());
                     let client = ClusterClient::new(routes, topology.clone(), None, dialer);
@@ -66,6 +67,23 @@ impl Ingesters {
                 Err(failure) => readiness.starting(failure.message.into_owned(), 0, 0),
             }
             jitter::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// What keeps the readiness and the problems of this process up to date.
+    pub(super) fn health_monitor(
+        &self,
+        archive: &ProcessArchive,
+        context: &Context,
+        readiness: &Readiness,
+    ) -> HealthMonitor {
+        match self {
+            Self::Here(ingester) => {
+                HealthMonitor::with_ingester(Arc::clone(ingester), archive, context, readiness)
+            }
+            Self::Elsewhere { observer, .. } => {
+                HealthMonitor::with_observer(Observer::clone(observer), archive, context, readiness)
+            }
         }
     }
 

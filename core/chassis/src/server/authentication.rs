@@ -42,7 +42,7 @@ mod rules;
 mod watched_file;
 
 /// Paths that everybody may ask for.
-const PROBES: [&str; 2] = ["/-/healthy", "/-/ready"];
+pub(super) const PROBES: [&str; 2] = ["/-/healthy", "/-/ready"];
 
 /// Finds out who calls.
 #[derive(Debug)]

@@ -7,12 +7,13 @@ use axum::extract::{OriginalUri, Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::middleware;
 use axum::response::{IntoResponse, Redirect, Response};
-use axum::routing::get;
+use axum::routing::{any_service, get};
 use model::{Failure, FailureKind};
 use serde::Serialize;
 use tower_http::compression::predicate::{DefaultPredicate, Predicate, SizeAbove};
 use tower_http::compression::{CompressionLayer, CompressionLevel};
 
+use super::authentication::PROBES;
 use super::authorize::{ServedRoutes, authorize};
 use super::cors::allow_origins;
 use super::exposition::ExpositionFormat;
@@ -87,7 +88,7 @@ pub(super) fn starting(
 }
 
 /// A serving node's `routes`, each of them measured and for those who have its right, behind the prefix and below
-/// `/prometheus`.
+/// `/prometheus`. The probes are also at the root, where the chart and the image's health check ask.
 pub(super) fn ready(routes: Routes, metrics: &HttpMetrics, reach: &Reach) -> Router {
     let (routes, table) = routes.into_parts();
     let served = Arc::new(ServedRoutes::new(table, reach));
@@ -108,9 +109,12 @@ pub(super) fn ready(routes: Routes, metrics: &HttpMetrics, reach: &Reach) -> Rou
     if prefix.is_empty() {
         return below.merge(routes);
     }
-    let below = if prefix == COMPATIBLE { below } else { below.nest(prefix, routes) };
+    let below = if prefix == COMPATIBLE { below } else { below.nest(prefix, routes.clone()) };
     let home = format!("{prefix}/");
     let redirect = async move || Redirect::temporary(&home);
+    let below = PROBES
+        .into_iter()
+        .fold(below, |below, probe| below.route(probe, any_service(routes.clone())));
     below.route("/", get(redirect)).fallback(not_found)
 }
 
@@ -152,22 +156,24 @@ async fn replay(State(readiness): State<Readiness>) -> Response {
 }
 
 async fn is_ready(State(readiness): State<Readiness>) -> Response {
-    match readiness.phase() {
-        Phase::Ready => match readiness.worries() {
+    match (readiness.phase(), readiness.withheld()) {
+        (Phase::Ready, None) => match readiness.worries() {
             None => "Varve is ready.\n".into_response(),
             Some(worry) => format!("Varve is ready, but {worry}.\n").into_response(),
         },
-        phase @ (Phase::Starting { .. } | Phase::Stopping) => unready(&phase),
+        (Phase::Ready, Some(reason)) => unready(&Phase::Ready, format!("not ready: {reason}")),
+        (phase @ (Phase::Starting { .. } | Phase::Stopping), _) => unready(&phase, phase.text()),
     }
 }
 
 async fn not_yet(State(readiness): State<Readiness>) -> Response {
-    unready(&readiness.phase())
+    let phase = readiness.phase();
+    unready(&phase, phase.text())
 }
 
 /// 503 with how far the node is; a sender waits and tries again.
-fn unready(phase: &Phase) -> Response {
-    let failure = Failure::new(FailureKind::Unavailable, "err-varve-not-ready", phase.text());
+fn unready(phase: &Phase, text: String) -> Response {
+    let failure = Failure::new(FailureKind::Unavailable, "err-varve-not-ready", text);
     let mut response = status::text(&failure);
     let is_stopping = if *phase == Phase::Stopping { "true" } else { "false" };
     response.headers_mut().insert(STOPPING, HeaderValue::from_static(is_stopping));

@@ -484,6 +484,16 @@ async fn a_prefix_stands_before_every_route() {
     for path in ["/varve/api/v1/query", "/prometheus/api/v1/query", "/varve/-/ready"] {
         assert!(ask(path).await.starts_with("HTTP/1.1 200"), "{path}");
     }
+    for probe in ["/-/ready", "/-/healthy"] {
+        assert!(ask(probe).await.starts_with("HTTP/1.1 200"), "{probe} is at the root, too");
+    }
+    bench.readiness.withhold(Some("no quorum".to_owned()));
+    let answer = ask("/-/ready").await;
+    assert!(
+        answer.starts_with("HTTP/1.1 503") && answer.contains("not ready: no quorum"),
+        "{answer}"
+    );
+    assert!(ask("/varve/api/v1/query").await.starts_with("HTTP/1.1 200"));
     assert!(ask("/api/v1/query").await.starts_with("HTTP/1.1 404"));
     assert!(ask("/").await.contains("location: /varve/\r\n"));
 }

@@ -20,6 +20,8 @@ use crate::types::{Member, StoredMembership, TypeConfig};
 const LAG_MAX: u64 = 64;
 /// A replica that was silent for longer does not become a voter or a leader now.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
+/// After so long without an answer, a leader reports a replica as unreachable, or its quorum as lost.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 /// How long a leader that steps back waits for its successor.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -146,6 +148,27 @@ impl<M: Machine> Group<M> {
         let now = metrics.borrow_watched();
         let answered = now.heartbeat.as_ref().and_then(|heard| heard.get(&replica)?.as_ref());
         answered.map(|at| at.elapsed())
+    }
+
+    /// Whether this replica leads, and a quorum has answered it recently. A leader that is cut off does not step down.
+    pub fn has_quorum(&self) -> bool {
+        if !self.leads() {
+            return false;
+        }
+        let acknowledged = self.raft().metrics().borrow_watched().last_quorum_acked;
+        acknowledged.is_some_and(|at| at.elapsed() < UNREACHABLE_AFTER)
+            || self.members().is_only_voter(self.id.replica)
+    }
+
+    /// The voters that have not answered this leader recently. None unless it has a quorum: otherwise it may be the one
+    /// that is cut off.
+    pub fn unreachable_voters(&self) -> Vec<u64> {
+        if !self.has_quorum() {
+            return Vec::new();
+        }
+        let others =
+            self.members().voters.into_keys().filter(|replica| *replica != self.id.replica);
+        others.filter(|replica| self.silence(*replica) >= UNREACHABLE_AFTER).collect()
     }
 
     /// Waits a moment until a majority has answered this leader for the first time. Before that openraft refuses what is

@@ -52,7 +52,7 @@ pub struct ProcessArchive {
     pub(super) stores: Stores,
     /// Whether the node proposes its own folder if there is no archive.
     pub(super) has_own_folder: bool,
-    pub(super) status: ArchiveStatus,
+    pub(crate) status: ArchiveStatus,
 }
 
 impl ProcessArchive {

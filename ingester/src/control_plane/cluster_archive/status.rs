@@ -19,7 +19,7 @@ use crate::role::Ingester;
 
 /// Clones are the same.
 #[derive(Debug, Clone)]
-pub(super) struct ArchiveStatus {
+pub(crate) struct ArchiveStatus {
     shown: Arc<Mutex<Shown>>,
     up: Family<Reason, Gauge>,
 }
@@ -85,6 +85,13 @@ impl ArchiveStatus {
             status::api(Ok(Answer { shown: shown.lock().clone(), damaged }))
         };
         Routes::new().route("/api/v1/status/archive", Right::Cluster, get(show))
+    }
+
+    /// Why this process cannot use the archive, if so.
+    pub(crate) fn failure(&self) -> Option<String> {
+        let shown = self.shown.lock();
+        let is_unused = matches!(shown.state, ArchiveState::Joining | ArchiveState::Refused);
+        shown.error.clone().filter(|_| is_unused)
     }
 
     /// Notes how the archive is, and where.

@@ -12,14 +12,16 @@ use chassis::{Readiness, jitter};
 use consensus::NodeIdentity;
 use futures::future::join_all;
 use proto::meta::meta_client::MetaClient;
-use proto::meta::{HelloAnswer, HelloRequest, JoinAnswer, JoinRequest};
+use proto::meta::{
+    HelloAnswer, HelloRequest, JoinAnswer, JoinRequest, ReportAnswer, ReportRequest,
+};
 use tonic::transport::Channel;
 use tracing::info;
 use uuid::Uuid;
 
 use super::Advertised;
 use crate::config::ClusterConfig;
-use crate::control_plane::level;
+use crate::control_plane::{level, overview};
 use crate::role::Error;
 
 /// Between two looks around.
@@ -79,6 +81,12 @@ impl Peers {
     pub(crate) async fn ask(&self) -> Vec<Option<HelloAnswer>> {
         let hello = |channel: &Channel| hello(channel.clone(), ANSWER_TIMEOUT);
         join_all(self.channels.iter().map(hello)).await
+    }
+
+    /// The reports of those that answer `request`.
+    pub(crate) async fn reports(&self, request: &ReportRequest) -> Vec<ReportAnswer> {
+        let ask = |channel: &Channel| overview::ask_at(channel.clone(), request.clone());
+        join_all(self.channels.iter().map(ask)).await.into_iter().flatten().collect()
     }
 
     /// The name under which this node is on the list, if it has answered itself.

@@ -11,6 +11,7 @@ use proto::meta::{Enrolled, ExecuteAnswer, ExecuteRequest};
 use super::{Meta, MetaCommand, MetaReply};
 use crate::control_plane::clock::OwnClock;
 use crate::control_plane::cluster_archive::MoveStatus;
+use crate::control_plane::health::node::NodeHealth;
 use crate::coordination::ha_pairs::HeardHaPairs;
 use crate::coordination::records::EnlistedRulers;
 use crate::coordination::scrapers::EnlistedGateways;
@@ -38,6 +39,8 @@ pub(crate) struct MetaAccess {
     pub(crate) forwarding: ForwardingProgress,
     /// The HA pairs that gateways have heard, if this node leads.
     pub(crate) ha_pairs: HeardHaPairs,
+    /// What this node reports of its health, and has heard of other processes.
+    pub(crate) health: NodeHealth,
 }
 
 /// Why it is unknown whether a command took effect.

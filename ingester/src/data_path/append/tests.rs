@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use chassis::grpc::Dialer;
 use chassis::limits::TenantLimits;
+use chassis::problems::Problems;
 use cluster::{
     FrameBuilder, FrameRef, PartitionRoute, RejectReason, RoutingTable, Topology, TopologyWatch,
 };
@@ -103,7 +104,12 @@ async fn start_group(sync_delay: Duration, gate: &Gate, tasks: &Tasks) -> Arc<Gr
     let log = SlowSync::new(Arc::new(MemoryLog::default()), sync_delay);
     let storage = Storage::for_test(Arc::new(log), Arc::new(MemoryState::default()), tasks);
     let topology = TopologyWatch::new(Topology::default());
-    let environment = NodeEnvironment::new(topology, gate.clone(), MessageMetrics::unregistered());
+    let environment = NodeEnvironment::new(
+        topology,
+        gate.clone(),
+        MessageMetrics::unregistered(),
+        Problems::default(),
+    );
     let dialer = Dialer::new(tasks.clone(), None);
     let raft = RaftNode::new(NodeIdentity::founder(), storage, Arc::new(environment), dialer);
     let restore = |stid, state| Head::restore(TO.partition, stid, state).map_err(Error::from);

@@ -24,6 +24,7 @@ pub(crate) struct HandOverStatus {
     failures: Counter,
     archived: Arc<AtomicI64>,
     failure: Arc<RwLock<Option<String>>>,
+    store_failure: Arc<RwLock<Option<String>>>,
     shipment: Arc<Mutex<Option<ShipmentProgress>>>,
 }
 
@@ -73,6 +74,7 @@ impl HandOverStatus {
             failures: Counter::default(),
             archived: Arc::clone(&archived),
             failure: Arc::default(),
+            store_failure: Arc::default(),
             shipment: Arc::default(),
         };
         registry.register_collector(Box::new(LagMetric { partitions, archived, archive, late_ms }));
@@ -136,6 +138,16 @@ impl HandOverStatus {
     /// Why nothing leaves for now, if so.
     pub(crate) fn failure(&self) -> Option<String> {
         self.failure.read().clone()
+    }
+
+    /// Notes why nothing leaves, if the store is the cause.
+    pub(super) fn set_store_failure(&self, reason: Option<&str>) {
+        *self.store_failure.write() = reason.map(str::to_owned);
+    }
+
+    /// Why nothing leaves, if the store is the cause.
+    pub(crate) fn store_failure(&self) -> Option<String> {
+        self.store_failure.read().clone()
     }
 
     /// The newest day that the archive has, as far as this node knows.

@@ -1,0 +1,201 @@
+//! What successive views of the cluster mean for one process: whether it is ready, and which problems it has.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use chassis::problems::{ProblemKind, Problems};
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use crate::control_plane::overview::Overview;
+
+/// How long a quorum may be missing before that is a problem. An election takes a second or two.
+const QUORUM_GRACE: Duration = Duration::from_secs(5);
+/// How long the archive may fail before that is a problem. It has been retried by then.
+const ARCHIVE_GRACE: Duration = Duration::from_secs(10);
+/// The most partitions that a message names.
+const NAMED_MAX: usize = 8;
+
+/// What is remembered between two views.
+#[derive(Debug)]
+pub(super) struct Verdict {
+    problems: Problems,
+    /// The partitions that have had a quorum since the process started.
+    seen: BTreeSet<u32>,
+    writes: Condition,
+    quorum: Condition,
+    archive: Condition,
+}
+
+/// Something that is a problem once it has lasted for a while.
+#[derive(Debug)]
+struct Condition {
+    kind: ProblemKind,
+    grace: Duration,
+    since: Option<Instant>,
+    is_set: bool,
+}
+
+impl Verdict {
+    /// Sets and clears `problems`.
+    pub(super) const fn new(problems: Problems) -> Self {
+        Self {
+            problems,
+            seen: BTreeSet::new(),
+            writes: Condition::new(ProblemKind::WritesRefused, Duration::ZERO),
+            quorum: Condition::new(ProblemKind::QuorumLost, QUORUM_GRACE),
+            archive: Condition::new(ProblemKind::ArchiveFailing, ARCHIVE_GRACE),
+        }
+    }
+
+    /// Takes a view of the cluster. Returns what the process waits for unless each partition has had a quorum.
+    pub(super) fn note_cluster(&mut self, overview: &Overview) -> Option<String> {
+        self.writes.note(refused_writes(overview), &self.problems);
+        let lacking = without_quorum(overview);
+        let all = overview.partitions.iter().map(|partition| partition.partition);
+        self.seen.extend(all.filter(|id| !lacking.contains(id)));
+        let lost = if lacking.is_empty() {
+            let effect = "the meta group has no quorum, so the cluster cannot change";
+            overview.lacks_meta_quorum.then(|| format!("{effect}; {}", remedy(overview)))
+        } else {
+            let (partitions, remedy) = (partitions(&lacking), remedy(overview));
+            Some(format!("no quorum for {partitions}, so writes and queries fail; {remedy}"))
+        };
+        self.quorum.note(lost, &self.problems);
+        let unseen: Vec<u32> = lacking.into_iter().filter(|id| !self.seen.contains(id)).collect();
+        (!unseen.is_empty()).then(|| {
+            format!("waiting for a quorum for {}; {}", partitions(&unseen), remedy(overview))
+        })
+    }
+
+    /// No node answers, for this `reason`. Returns what a process waits for that is not ready yet.
+    pub(super) fn note_silence(&mut self, reason: &str) -> String {
+        let lost = format!("no quorum is reachable, so writes and queries fail: {reason}");
+        self.quorum.note(Some(lost), &self.problems);
+        format!("waiting for a quorum: {reason}")
+    }
+
+    /// The node was forgotten. Its table is out of date, so its view says nothing about the cluster.
+    pub(super) fn note_forgotten(&mut self) {
+        self.writes.note(None, &self.problems);
+        self.quorum.note(None, &self.problems);
+    }
+
+    /// Takes what is wrong with the archive now, if anything.
+    pub(super) fn note_archive(&mut self, failure: Option<String>) {
+        self.archive.note(failure, &self.problems);
+    }
+
+    /// Whether a quorum is missing, however briefly.
+    pub(super) const fn lacks_quorum(&self) -> bool {
+        self.quorum.since.is_some()
+    }
+}
+
+impl Condition {
+    const fn new(kind: ProblemKind, grace: Duration) -> Self {
+        Self { kind, grace, since: None, is_set: false }
+    }
+
+    /// Clears only what it has set itself: other roles may notice the same kind of problem.
+    fn note(&mut self, message: Option<String>, problems: &Problems) {
+        self.since = message.as_ref().map(|_| self.since.unwrap_or_else(Instant::now));
+        let has_lasted = self.since.is_some_and(|since| since.elapsed() >= self.grace);
+        let message = message.filter(|_| has_lasted);
+        let problem = self.kind.name();
+        match (&message, std::mem::replace(&mut self.is_set, has_lasted)) {
+            (None, false) => return,
+            (None, true) => info!(problem, "the problem is over"),
+            (Some(message), false) => warn!(problem, "{message}"),
+            (Some(_), true) => {}
+        }
+        problems.set(self.kind, message);
+    }
+}
+
+/// The partitions that should serve, and have no quorum.
+pub(super) fn without_quorum(overview: &Overview) -> Vec<u32> {
+    let serving = overview.partitions.iter().filter(|partition| partition.made_from.is_none());
+    serving.filter(|partition| !partition.has_quorum()).map(|it| it.partition).collect()
+}
+
+fn refused_writes(overview: &Overview) -> Option<String> {
+    let refused = overview.partitions.iter().filter(|it| it.writes_refused_by.is_some());
+    let ids: Vec<u32> = refused.map(|partition| partition.partition).collect();
+    let node = overview.partitions.iter().find_map(|partition| partition.writes_refused_by)?;
+    let known = overview.nodes.iter().find(|known| known.node == node);
+    let shortage = known.and_then(|known| known.shortage.as_deref());
+    let shortage = shortage.unwrap_or("disk space or memory is short");
+    Some(format!("writes to {} are refused: on node {node}, {shortage}", partitions(&ids)))
+}
+
+fn remedy(overview: &Overview) -> String {
+    let silent = overview.nodes.iter().filter(|node| !node.answers);
+    let silent: Vec<String> =
+        silent.map(|it| format!("node {} at {}", it.node, it.address)).collect();
+    if silent.is_empty() {
+        return "all nodes answer, so check the network between them, and their logs".to_owned();
+    }
+    format!("start or reconnect {}", silent.join(", "))
+}
+
+fn partitions(ids: &[u32]) -> String {
+    let named = ids.iter().take(NAMED_MAX).map(u32::to_string).collect::<Vec<_>>().join(", ");
+    match ids.len() {
+        1 => format!("partition {named}"),
+        count if count > NAMED_MAX => format!("partitions {named} and {} more", count - NAMED_MAX),
+        _ => format!("partitions {named}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::control_plane::overview::tests::moving;
+
+    /// Two partitions, of which these have no quorum. Node 4 is silent.
+    fn without(partitions: &[usize]) -> Overview {
+        let mut overview = moving();
+        partitions.iter().for_each(|at| overview.partitions[*at].is_leader_isolated = true);
+        overview
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_process_waits_until_each_partition_has_had_a_quorum() {
+        let mut verdict = Verdict::new(Problems::default());
+        let text = "waiting for a quorum for partitions 0, 1; start or reconnect node 4 at n4:9095";
+        assert_eq!(verdict.note_cluster(&without(&[0, 1])).as_deref(), Some(text));
+        assert!(verdict.note_cluster(&without(&[1])).unwrap().contains("for partition 1;"));
+        assert_eq!(verdict.note_cluster(&without(&[0])), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_election_is_no_problem_and_a_lasting_loss_of_quorum_is() {
+        let problems = Problems::default();
+        let mut verdict = Verdict::new(problems.clone());
+        for (lacking, expected) in
+            [(&[0][..], false), (&[], false), (&[0], false), (&[0], true), (&[], false)]
+        {
+            verdict.note_cluster(&without(lacking));
+            assert_eq!(problems.current().contains_key(&ProblemKind::QuorumLost), expected);
+            tokio::time::advance(QUORUM_GRACE).await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn refused_writes_stay_a_problem_until_a_node_says_otherwise() {
+        let problems = Problems::default();
+        let mut verdict = Verdict::new(problems.clone());
+        let mut overview = moving();
+        overview.nodes[1].shortage = Some("the disk is full".to_owned());
+        verdict.note_cluster(&overview);
+        assert!(problems.current().is_empty(), "the other nodes accept the writes");
+        overview.partitions[1].writes_refused_by = Some(2);
+        verdict.note_cluster(&overview);
+        verdict.note_silence("no answer");
+        let text = "writes to partition 1 are refused: on node 2, the disk is full";
+        assert_eq!(problems.current()[&ProblemKind::WritesRefused], text);
+        verdict.note_cluster(&moving());
+        assert!(problems.current().is_empty());
+    }
+}
