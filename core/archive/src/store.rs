@@ -20,7 +20,7 @@
 //!   compare.
 //! - Requests are repeated for half a minute when the store does not answer, or says that it is busy. If an answer breaks
 //!   off, what is missing is asked for.
-//! - Deleting what is gone succeeds in folders and S3, and is `NotFound` in Azure.
+//! - Deleting what is gone succeeds in folders and S3, and may be `NotFound` in others, such as Azure.
 //! - A listing from an offset may begin before it, since Azure's emulator does not know offsets: skip what is known.
 //! - Azure knows no range that is counted from an object's end: the log of a table has the size of each file.
 //!
@@ -39,7 +39,6 @@ use serde::Deserialize;
 use self::bucket::Access;
 use self::folder::Folder;
 use self::hedge::HedgedStore;
-use self::http::Connections;
 use self::location::Location;
 
 mod authorities;
@@ -56,9 +55,11 @@ mod members;
 mod metrics;
 mod owner;
 mod probe;
+mod proxy;
 mod reader;
 pub mod remote;
 mod stores;
+mod variables;
 
 pub use block_cache::ReadCache;
 pub use disk_cache::DiskCache;
@@ -96,6 +97,10 @@ pub struct Config {
     /// Get credentials from the metadata service of the cloud that this machine runs in.
     #[arg(long = "archive.instance-credentials")]
     pub instance_credentials: bool,
+
+    /// Connect to the bucket through the proxy in `HTTPS_PROXY` or `HTTP_PROXY`, except for hosts in `NO_PROXY`.
+    #[arg(long = "archive.proxy-from-environment")]
+    pub proxy_from_environment: bool,
 }
 
 /// The URL of those who want no archive.
@@ -115,11 +120,11 @@ impl Config {
     }
 }
 
-/// Whether two URLs name the same place.
+/// Whether two URLs name the same place, even if they differ in how objects are uploaded.
 #[must_use]
 pub fn is_same_place(one: &str, other: &str) -> bool {
-    one == other
-        || Location::parse(one).ok().is_some_and(|one| Location::parse(other).ok() == Some(one))
+    let place = |url| Location::parse(url).ok().map(Location::without_upload_options);
+    one == other || place(one).is_some_and(|one| place(other) == Some(one))
 }
 
 /// Whether one of two places is in the other, so that an archive cannot move from here to there.
@@ -173,11 +178,7 @@ impl ArchiveStore {
     ) -> Result<Self, Error> {
         let location = Location::parse(url)?;
         let name = location.to_string();
-        let access = || -> Result<_, Error> {
-            let trust = authorities::trust(config.ca_file.as_deref(), &value_of)?;
-            let connections = Connections::new(trust);
-            Ok(Access { archive: &name, config, value_of: &value_of, connections })
-        };
+        let access = || Access::new(&name, config, &value_of);
         let objects: Arc<dyn ObjectStore> = match &location {
             Location::Memory => Arc::new(InMemory::new()),
             Location::Folder(path) => {

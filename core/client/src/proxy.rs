@@ -1,7 +1,5 @@
 //! Which proxy a request goes through: `proxy_url` with `no_proxy`, or the environment, by the rules of Go's `httpproxy`.
 
-mod exceptions;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -9,8 +7,8 @@ use config::sections::client::HttpClient as Settings;
 use config::values::{Secret, Url};
 use http::header::PROXY_AUTHORIZATION;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use model::no_proxy::NoProxy;
 
-use self::exceptions::Exceptions;
 use super::address::{Address, basic};
 use super::credentials::secret_value;
 
@@ -20,7 +18,7 @@ pub(super) struct Proxies {
     http: Option<Arc<Proxy>>,
     https: Option<Arc<Proxy>>,
     /// `None` if really everything goes through the proxy, this machine included.
-    exceptions: Option<Exceptions>,
+    exceptions: Option<NoProxy>,
 }
 
 /// A server that passes requests on.
@@ -52,7 +50,7 @@ impl Proxies {
         }
         let url = settings.url.map_or("", AsRef::as_ref);
         let proxy = Proxy::read(url, settings)?.map(Arc::new);
-        let exceptions = settings.exceptions.filter(|text| !text.is_empty()).map(Exceptions::read);
+        let exceptions = settings.exceptions.filter(|text| !text.is_empty()).map(NoProxy::read);
         Ok(Self { http: proxy.clone(), https: proxy, exceptions })
     }
 
@@ -69,14 +67,15 @@ impl Proxies {
             let proxy = Proxy::read(&either(name), settings);
             proxy.map(|proxy| proxy.map(Arc::new)).map_err(|why| format!("{name}: {why}"))
         };
-        let exceptions = Some(Exceptions::read(&either("NO_PROXY")));
+        let exceptions = Some(NoProxy::read(&either("NO_PROXY")));
         Ok(Self { http: proxy("HTTP_PROXY")?, https: proxy("HTTPS_PROXY")?, exceptions })
     }
 
     /// The proxy on the way to `address`, if there is one.
     pub(super) fn on_way_to(&self, address: &Address) -> Option<&Proxy> {
         let proxy = if address.is_tls { &self.https } else { &self.http };
-        let is_direct = |exceptions: &Exceptions| exceptions.have(address.host(), address.port());
+        let is_direct =
+            |exceptions: &NoProxy| exceptions.has_or_is_local(address.host(), address.port());
         proxy.as_deref().filter(|_| !self.exceptions.as_ref().is_some_and(is_direct))
     }
 }

@@ -31,6 +31,7 @@ pub mod labels;
 pub mod machine;
 pub mod matcher;
 pub mod metadata;
+pub mod no_proxy;
 pub mod records;
 pub mod relabel;
 pub mod resume_point;

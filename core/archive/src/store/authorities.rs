@@ -12,7 +12,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::Error;
-use super::credentials::ValueOf;
+use super::variables::{ValueOf, trimmed};
 
 /// Debian and Alpine, Fedora and RHEL, SUSE, older RHEL, BSD and macOS.
 const SYSTEM_FILES: [&str; 5] = [
@@ -29,7 +29,7 @@ pub(super) fn trust(
     file: Option<&Path>,
     value_of: ValueOf<'_>,
 ) -> Result<Option<Arc<ClientConfig>>, Error> {
-    let named = value_of("SSL_CERT_FILE");
+    let named = trimmed(value_of, "SSL_CERT_FILE");
     let roots = match file.or(named.as_deref().map(Path::new)) {
         Some(file) => read(file)?,
         None => match SYSTEM_FILES.map(Path::new).into_iter().find(|file| file.is_file()) {

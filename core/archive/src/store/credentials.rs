@@ -19,11 +19,10 @@ use object_store::azure::{AzureAccessKey, AzureCredential, split_sas};
 use object_store::{CredentialProvider, StaticCredentialProvider};
 use tracing::{info, warn};
 
+use super::variables::{TOKEN_BYTES_MAX, ValueOf, check_characters, checked};
+
 /// The most that a file of credentials may hold.
 const FILE_BYTES_MAX: u64 = 64 << 10;
-
-/// Gives the value of an environment variable, or of a line of a file.
-pub(super) type ValueOf<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Makes a credential of named values: `None` when there is none, and what is wrong when one is half there.
 pub(super) type Parse<T> = fn(ValueOf<'_>) -> Result<Option<T>, String>;
@@ -31,8 +30,24 @@ pub(super) type Parse<T> = fn(ValueOf<'_>) -> Result<Option<T>, String>;
 /// Where the credentials of a store come from.
 pub(super) type Provider<T> = Arc<dyn CredentialProvider<Credential = T>>;
 
-/// Credentials that `{:?}` does not show, though the store that has them shows all else.
-struct Discreet<T>(Provider<T>);
+/// Credentials that `{:?}` does not show, and that are checked before `object_store` puts them into a header.
+struct Guarded<T> {
+    provider: Provider<T>,
+    token_file: Option<TokenFile>,
+}
+
+/// A file that `object_store` reads to request credentials. Its content can change at any time.
+#[derive(Debug)]
+pub(super) struct TokenFile {
+    pub(super) path: PathBuf,
+    /// Whether the content is sent as a header, rather than percent-encoded.
+    pub(super) is_header: bool,
+}
+
+/// A credential of which parts are sent in headers.
+pub(super) trait HeaderParts: Send + Sync + 'static {
+    fn header_parts(&self) -> Vec<&str>;
+}
 
 /// A file of credentials.
 struct CredentialsFile<T> {
@@ -50,18 +65,59 @@ struct Seen<T> {
 /// Inode, size, and the time of the last change: replaced files differ, whatever their own times say.
 type Version = (u64, u64, i64, i64);
 
-#[async_trait]
-impl<T> CredentialProvider for Discreet<T> {
-    type Credential = T;
-
-    async fn get_credential(&self) -> object_store::Result<Arc<T>> {
-        self.0.get_credential().await
+impl HeaderParts for AwsCredential {
+    fn header_parts(&self) -> Vec<&str> {
+        self.token.iter().chain([&self.key_id]).map(String::as_str).collect()
     }
 }
 
-impl<T> fmt::Debug for Discreet<T> {
+impl HeaderParts for AzureCredential {
+    fn header_parts(&self) -> Vec<&str> {
+        match self {
+            Self::BearerToken(token) => vec![token],
+            Self::AccessKey(_) | Self::SASToken(_) => Vec::new(),
+        }
+    }
+}
+
+#[async_trait]
+impl<T: HeaderParts> CredentialProvider for Guarded<T> {
+    type Credential = T;
+
+    async fn get_credential(&self) -> object_store::Result<Arc<T>> {
+        let invalid = |reason: String| object_store::Error::Generic {
+            store: "credentials",
+            source: reason.into(),
+        };
+        self.token_file.as_ref().map_or(Ok(()), TokenFile::check).map_err(invalid)?;
+        let credential = self.provider.get_credential().await?;
+        for part in credential.header_parts() {
+            check_characters("the credential that was issued", part).map_err(invalid)?;
+        }
+        Ok(credential)
+    }
+}
+
+impl<T> fmt::Debug for Guarded<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Discreet").finish_non_exhaustive()
+        f.debug_struct("Guarded").finish_non_exhaustive()
+    }
+}
+
+impl TokenFile {
+    /// Rejects content on which `object_store` would panic. It reports an unreadable file itself, when it needs it.
+    fn check(&self) -> Result<(), String> {
+        let mut token = Vec::new();
+        let read = File::open(&self.path)
+            .and_then(|file| file.take(TOKEN_BYTES_MAX as u64 + 1).read_to_end(&mut token));
+        let name = format!("the token in {}", self.path.display());
+        match read {
+            Ok(bytes) if bytes > TOKEN_BYTES_MAX => {
+                Err(format!("{name} is longer than {TOKEN_BYTES_MAX} bytes"))
+            }
+            Ok(_) if self.is_header => check_characters(&name, &String::from_utf8_lossy(&token)),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -131,9 +187,12 @@ pub(super) fn from_file<T: Send + Sync + 'static>(
     Ok(Arc::new(CredentialsFile::open(path, parse)?))
 }
 
-/// The same credentials, unseen.
-pub(super) fn discreet<T: 'static>(provider: &Provider<T>) -> Provider<T> {
-    Arc::new(Discreet(Arc::clone(provider)))
+/// The same credentials, hidden and checked. `token_file` is what `provider` requests them with.
+pub(super) fn guarded<T: HeaderParts>(
+    provider: &Provider<T>,
+    token_file: Option<TokenFile>,
+) -> Provider<T> {
+    Arc::new(Guarded { provider: Arc::clone(provider), token_file })
 }
 
 /// Credentials that stay as they are.
@@ -144,11 +203,13 @@ pub(super) fn fixed<T: fmt::Debug + Send + Sync + 'static>(credential: T) -> Pro
 /// A key for S3.
 pub(super) fn s3(value_of: ValueOf<'_>) -> Result<Option<AwsCredential>, String> {
     const NAMES: [&str; 2] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"];
-    match NAMES.map(value_of) {
+    match [checked(value_of, NAMES[0])?, checked(value_of, NAMES[1])?] {
         [None, None] => Ok(None),
-        [Some(key_id), Some(secret_key)] => {
-            Ok(Some(AwsCredential { key_id, secret_key, token: value_of("AWS_SESSION_TOKEN") }))
-        }
+        [Some(key_id), Some(secret_key)] => Ok(Some(AwsCredential {
+            key_id,
+            secret_key,
+            token: checked(value_of, "AWS_SESSION_TOKEN")?,
+        })),
         [None, _] => Err(format!("{} is there without {}", NAMES[1], NAMES[0])),
         [_, None] => Err(format!("{} is there without {}", NAMES[0], NAMES[1])),
     }
@@ -157,12 +218,12 @@ pub(super) fn s3(value_of: ValueOf<'_>) -> Result<Option<AwsCredential>, String>
 /// An account's key for Azure, or a shared access signature.
 pub(super) fn azure(value_of: ValueOf<'_>) -> Result<Option<AzureCredential>, String> {
     for name in ["AZURE_STORAGE_ACCOUNT_KEY", "AZURE_STORAGE_KEY"] {
-        if let Some(key) = value_of(name) {
+        if let Some(key) = checked(value_of, name)? {
             let key = AzureAccessKey::try_new(&key).map_err(|_| format!("{name} is no base64"))?;
             return Ok(Some(AzureCredential::AccessKey(key)));
         }
     }
-    let Some(signature) = value_of("AZURE_STORAGE_SAS_TOKEN") else { return Ok(None) };
+    let Some(signature) = checked(value_of, "AZURE_STORAGE_SAS_TOKEN")? else { return Ok(None) };
     let pairs = split_sas(&signature);
     let pairs =
         pairs.map_err(|_| "AZURE_STORAGE_SAS_TOKEN is no signature like sv=…&sig=…".to_owned())?;

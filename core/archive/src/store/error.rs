@@ -9,7 +9,7 @@ use model::{Failure, FailureKind};
 use uuid::Uuid;
 
 /// The most of a store's own words that a message repeats.
-const SAID_CHARS_MAX: usize = 300;
+const SAID_CHARS_MAX: usize = 600;
 
 /// What Amazon answers for a bucket of another region, with a redirect that leads nowhere.
 const WRONG_REGION: &str = "PermanentRedirect";
@@ -52,7 +52,37 @@ const REFUSALS: &[(&[&str], &str)] = &[
         "the bucket is probably in another region: name it as --archive.url=s3://bucket?region=eu-west-1 does",
     ),
     (&["QuotaExceeded", "AccountIsDisabled", "InvalidObjectState"], "ask whoever runs the store"),
+    (&["MissingContentMD5"], CHECKSUM_REMEDY),
+    (
+        &["KMS.DisabledException", "KMS.NotFoundException", "KMS.KMSInvalidStateException"],
+        "its KMS key is disabled or does not exist: check the key, and sse-kms-key-id in --archive.url",
+    ),
+    (&["InvalidIdentityToken", "IDPRejectedClaim"], ROLE_REMEDY),
+    (
+        &["BlobImmutableDueToPolicy", "BlobImmutableDueToLegalHold"],
+        "an immutability policy prevents deletes: use a container without one",
+    ),
+    (
+        &["InvalidRequest", "InvalidArgument", "NotImplemented"],
+        "it does not accept this request: check the bucket's settings, and the parameters of --archive.url",
+    ),
 ];
+
+/// Parts of a store's message that identify the cause of a refusal better than its code, and the remedy.
+const CAUSES: &[(&str, &str)] = &[
+    ("Content-MD5", CHECKSUM_REMEDY),
+    ("kms:", "allow its credentials kms:GenerateDataKey and kms:Decrypt on the bucket's KMS key"),
+    ("sts:", ROLE_REMEDY),
+    (
+        "explicit deny",
+        "a policy denies the request: allow its credentials to list, read, create and delete objects, and add sse to \
+         --archive.url if the policy requires encryption headers",
+    ),
+];
+
+const CHECKSUM_REMEDY: &str =
+    "uploads need a checksum, as with Object Lock: add checksum=true to --archive.url";
+const ROLE_REMEDY: &str = "the role cannot be assumed: check AWS_ROLE_ARN, the role's trust policy, and the service account";
 
 /// Why an archive's store cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -61,6 +91,12 @@ pub enum Error {
     #[error("--archive.url cannot be used: {reason}")]
     Url {
         /// What is wrong, and what would be right.
+        reason: String,
+    },
+    /// An environment variable has a value that cannot be used. The text does not repeat the value.
+    #[error("cannot open the archive: {reason}")]
+    Variable {
+        /// Which variable, and what is wrong with it.
         reason: String,
     },
     /// There is nothing to sign requests with.
@@ -91,7 +127,7 @@ pub enum Error {
         source: std::io::Error,
     },
     /// The store answers, and will go on saying no until somebody acts.
-    #[error("the archive {archive} answers {code}: {remedy}")]
+    #[error("the archive {archive} answers {code}: {remedy}{}", quoted(message.as_deref()))]
     Refused {
         /// The store.
         archive: String,
@@ -99,6 +135,8 @@ pub enum Error {
         code: String,
         /// What to do.
         remedy: &'static str,
+        /// The store's own explanation, if it gave one.
+        message: Option<String>,
     },
     /// The store does not answer, or not with sense.
     #[error("the archive {archive} cannot be used at the moment, and will be tried again: {said}")]
@@ -183,8 +221,10 @@ impl Error {
     pub fn of(archive: &str, error: &object_store::Error) -> Self {
         let (archive, said) = (archive.to_owned(), error.to_string());
         match refusal(&said) {
-            Some((code, remedy)) => Self::Refused { archive, code: code.to_owned(), remedy },
-            None => Self::Away { archive, said: shorten(&said) },
+            Some((code, remedy)) => {
+                Self::Refused { archive, code: code.to_owned(), remedy, message: message(&said) }
+            }
+            None => Self::Away { archive, said: condense(&said) },
         }
     }
 
@@ -209,7 +249,7 @@ impl Error {
     /// The immutable id, and what a caller can do. Nothing here is wrong with a request, so none is refused for good.
     const fn class(&self) -> (FailureKind, &'static str) {
         let id = match self {
-            Self::Url { .. } => "err-varve-archive-url",
+            Self::Url { .. } | Self::Variable { .. } => "err-varve-archive-url",
             Self::Credentials { .. } => "err-varve-archive-credentials",
             Self::Authorities { .. } => "err-varve-archive-authorities",
             Self::Folder { .. } => "err-varve-archive-folder",
@@ -239,8 +279,8 @@ impl From<Error> for Failure {
 pub(crate) fn summary(error: &object_store::Error) -> String {
     let said = error.to_string();
     match refusal(&said) {
-        Some((code, remedy)) => format!("{code}: {remedy}"),
-        None => shorten(&said),
+        Some((code, remedy)) => format!("{code}: {remedy}{}", quoted(message(&said).as_deref())),
+        None => condense(&said),
     }
 }
 
@@ -258,7 +298,37 @@ pub(crate) fn class(error: &object_store::Error) -> (FailureKind, &'static str) 
 fn refusal(said: &str) -> Option<(&str, &'static str)> {
     let code = code(said)?;
     let (_, remedy) = REFUSALS.iter().find(|(codes, _)| codes.contains(&code))?;
-    Some((code, remedy))
+    let message = message(said).unwrap_or_default();
+    let cause = CAUSES.iter().find(|(part, _)| message.contains(part));
+    Some((code, cause.map_or(*remedy, |(_, remedy)| *remedy)))
+}
+
+/// The first line of `<Message>` in an answer. Azure adds a request ID and a time in further lines.
+fn message(said: &str) -> Option<String> {
+    const ENTITIES: [(&str, &str); 7] = [
+        ("&quot;", "\""),
+        ("&#34;", "\""),
+        ("&apos;", "'"),
+        ("&#39;", "'"),
+        ("&lt;", "<"),
+        ("&gt;", ">"),
+        ("&amp;", "&"),
+    ];
+    let (text, _) = said.split_once("<Message>")?.1.split_once("</Message>")?;
+    let line = text.trim().lines().next()?.to_owned();
+    Some(shorten(&ENTITIES.iter().fold(line, |line, (from, to)| line.replace(from, to))))
+}
+
+/// A store's message as the end of a sentence.
+fn quoted(message: Option<&str>) -> String {
+    message.map(|message| format!(" (the store says: {message})")).unwrap_or_default()
+}
+
+/// One line that has the store's code and message, however long the description of the request is.
+fn condense(said: &str) -> String {
+    let Some((code, message)) = code(said).zip(message(said)) else { return shorten(said) };
+    let request = said.split_once('<').map_or(said, |(request, _)| request);
+    format!("{} {code}: {message}", shorten(request))
 }
 
 /// The code in an answer of S3 or Azure, which is XML: `<Error><Code>NoSuchBucket</Code>…`.
@@ -298,7 +368,8 @@ mod tests {
         for (said, text) in [
             (
                 "404 <Error><Code>NoSuchBucket</Code><Message>x</Message></Error>",
-                "the archive s3://a answers NoSuchBucket: there is no such bucket: create it, or correct --archive.url",
+                "the archive s3://a answers NoSuchBucket: there is no such bucket: create it, or correct --archive.url \
+                 (the store says: x)",
             ),
             (
                 "403 <Error><Code>RequestTimeTooSkewed</Code></Error>",
@@ -314,6 +385,29 @@ mod tests {
             let error = of(said);
             assert_eq!(error.to_string(), text);
             assert_eq!(error.may_pass(), said.contains("SlowDown"));
+        }
+    }
+
+    #[test]
+    fn the_message_is_kept_and_selects_the_remedy() {
+        for (code, message, expected) in [
+            (
+                "AccessDenied",
+                "no kms:GenerateDataKey on &quot;k&quot;",
+                "on the bucket's KMS key (the store says: no kms:GenerateDataKey on \"k\")",
+            ),
+            (
+                "InvalidRequest",
+                "Content-MD5 is required",
+                "add checksum=true to --archive.url (the store says: Content-MD5 is required)",
+            ),
+            ("AuthorizationFailure", "No.\nRequestId:1", "delete objects (the store says: No.)"),
+            ("SlowDown", "Reduce your rate.", "… SlowDown: Reduce your rate."),
+        ] {
+            let request = "x".repeat(1_000);
+            let said = format!("{request} <Code>{code}</Code><Message>{message}</Message>");
+            let text = of(&said).to_string();
+            assert!(text.ends_with(expected), "{text}");
         }
     }
 

@@ -4,7 +4,7 @@
 //! HTTP/1.1, since stores spread load over connections, kept open between requests, and with a limit for whatever can
 //! take long. Trying again is left to `object_store`, which knows what may be repeated.
 //!
-//! Proxies of the environment are not used: buckets are reached directly.
+//! Through a proxy, TLS runs in a `CONNECT` tunnel, and plain requests are sent with their absolute URL.
 
 use std::error::Error as StdError;
 use std::io::{self, IoSlice};
@@ -15,10 +15,12 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream::{self, StreamExt as _};
 use http::Uri;
+use http::header::PROXY_AUTHORIZATION;
 use http_body_util::{BodyExt, StreamBody};
+use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector as TcpConnector};
 use hyper_util::client::legacy::{Client, Error as ClientError};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -28,11 +30,14 @@ use object_store::client::{
 };
 use object_store::{ClientConfigKey, ClientOptions};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tower::{Service, ServiceExt};
+
+use super::proxy::{Proxies, Proxy};
 
 /// How long it may take to find a server, connect to it and agree on keys.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,23 +56,34 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 #[derive(Debug, Clone)]
 pub(super) struct Connections {
     trust: Option<Arc<ClientConfig>>,
+    proxies: Arc<Proxies>,
+    /// Whether plain HTTP is allowed even where `object_store` forbids it.
+    allows_plain: bool,
 }
 
 /// Sends requests over connections that it keeps.
 #[derive(Debug)]
-struct Requests(Client<Dial, HttpRequestBody>);
+struct Requests {
+    client: Client<Dial, HttpRequestBody>,
+    proxies: Arc<Proxies>,
+}
 
 /// Connects to a server.
 #[derive(Clone)]
 struct Dial {
     tcp: TcpConnector,
     tls: Option<TlsConnector>,
+    proxies: Arc<Proxies>,
     /// Whether anything may go over the wire that others can read.
     may_be_plain: bool,
 }
 
 /// A connection, encrypted or not.
-struct Wire(Pin<Box<dyn Duplex>>);
+struct Wire {
+    stream: Pin<Box<dyn Duplex>>,
+    /// Whether a proxy reads the requests, and so needs absolute URLs.
+    is_proxied: bool,
+}
 
 /// An error behind another.
 type Cause<'a> = &'a (dyn StdError + 'static);
@@ -79,8 +95,23 @@ impl<T: AsyncRead + AsyncWrite + Send> Duplex for T {}
 
 impl Connections {
     /// Without `trust`, only servers that speak plain HTTP can be reached.
-    pub(super) const fn new(trust: Option<Arc<ClientConfig>>) -> Self {
-        Self { trust }
+    pub(super) fn new(trust: Option<Arc<ClientConfig>>) -> Self {
+        Self { trust, proxies: Arc::default(), allows_plain: false }
+    }
+
+    /// The same through `proxies`.
+    pub(super) fn through(self, proxies: Proxies) -> Self {
+        Self { proxies: Arc::new(proxies), ..self }
+    }
+
+    /// The same without a proxy, for services of this machine: a proxy would get its own credentials from them.
+    pub(super) fn direct(&self) -> Self {
+        self.clone().through(Proxies::default())
+    }
+
+    /// The same for an endpoint that the operator has given with `http://`.
+    pub(super) fn allowing_plain(&self) -> Self {
+        Self { allows_plain: true, ..self.clone() }
     }
 }
 
@@ -92,22 +123,30 @@ impl HttpConnector for Connections {
         tcp.set_keepalive(Some(KEEPALIVE));
         let allowed = options.get_config_value(&ClientConfigKey::AllowHttp);
         let tls = self.trust.clone().map(TlsConnector::from);
-        let dial = Dial { tcp, tls, may_be_plain: allowed.as_deref() == Some("true") };
+        let may_be_plain = self.allows_plain || allowed.as_deref() == Some("true");
+        let dial = Dial { tcp, tls, proxies: Arc::clone(&self.proxies), may_be_plain };
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
             .build(dial);
-        Ok(HttpClient::new(Requests(client)))
+        Ok(HttpClient::new(Requests { client, proxies: Arc::clone(&self.proxies) }))
     }
 }
 
 #[async_trait]
 impl HttpService for Requests {
-    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        if request.uri().scheme_str() == Some("http")
+            && let Some(proxy) = self.proxies.select(request.uri())
+            && let Some(authorization) = &proxy.authorization
+        {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, authorization.clone());
+        }
         let upload = request.body().content_length() as u64 / UPLOAD_BYTES_PER_SECOND_MIN;
         let limit = ANSWER_TIMEOUT + Duration::from_secs(upload);
-        let answer = timeout(limit, self.0.request(request)).await.map_err(|_| silent(limit))?;
+        let answer =
+            timeout(limit, self.client.request(request)).await.map_err(|_| silent(limit))?;
         let (head, body) = answer.map_err(failed)?.into_parts();
         // Each piece has its time: an answer may be long, but not stand still.
         let pieces = stream::unfold(Some(body), async |body| {
@@ -164,9 +203,13 @@ impl Dial {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-        let tcp = self.tcp.oneshot(uri).await.map_err(io::Error::other)?.into_inner();
+        let proxy = self.proxies.select(&uri);
+        let tcp = match proxy {
+            None => self.tcp.oneshot(uri).await.map_err(io::Error::other)?.into_inner(),
+            Some(proxy) => connect_through(proxy, self.tcp, uri).await?,
+        };
         if is_plain {
-            return Ok(TokioIo::new(Wire(Box::pin(tcp))));
+            return Ok(TokioIo::new(Wire { stream: Box::pin(tcp), is_proxied: proxy.is_some() }));
         }
         let tls = self.tls.ok_or_else(|| {
             let text = "this system knows no certificate authorities; install the package ca-certificates, or set \
@@ -174,8 +217,29 @@ impl Dial {
             io::Error::new(io::ErrorKind::InvalidInput, text)
         })?;
         let name = ServerName::try_from(host).map_err(io::Error::other)?;
-        Ok(TokioIo::new(Wire(Box::pin(tls.connect(name, tcp).await?))))
+        let stream = Box::pin(tls.connect(name, tcp).await?);
+        Ok(TokioIo::new(Wire { stream, is_proxied: false }))
     }
+}
+
+/// Connects to `proxy`, and opens a tunnel to `uri` if that is encrypted.
+async fn connect_through(proxy: &Proxy, tcp: TcpConnector, uri: Uri) -> io::Result<TcpStream> {
+    let failed = |error: Cause<'_>| {
+        let causes = successors(Some(error), |error| cause(*error)).map(ToString::to_string);
+        let causes = causes.collect::<Vec<_>>().join(": ");
+        io::Error::other(format!("proxy {}: {causes}", proxy.address))
+    };
+    if uri.scheme_str() == Some("http") {
+        let connected = tcp.oneshot(proxy.address.clone()).await;
+        return Ok(connected.map_err(|error| failed(&error))?.into_inner());
+    }
+    let mut tunnel = Tunnel::new(proxy.address.clone(), tcp);
+    if let Some(authorization) = &proxy.authorization {
+        tunnel = tunnel.with_auth(authorization.clone());
+    }
+    // Without the box, the compiler does not see that the future is `Send`.
+    let connected = tunnel.oneshot(uri).boxed().await;
+    Ok(connected.map_err(|error| failed(&error))?.into_inner())
 }
 
 impl Service<Uri> for Dial {
@@ -195,7 +259,7 @@ impl Service<Uri> for Dial {
 
 impl Connection for Wire {
     fn connected(&self) -> Connected {
-        Connected::new()
+        Connected::new().proxy(self.is_proxied)
     }
 }
 
@@ -205,7 +269,7 @@ impl AsyncRead for Wire {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.0.as_mut().poll_read(context, buffer)
+        self.stream.as_mut().poll_read(context, buffer)
     }
 }
 
@@ -215,15 +279,15 @@ impl AsyncWrite for Wire {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.0.as_mut().poll_write(context, bytes)
+        self.stream.as_mut().poll_write(context, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.as_mut().poll_flush(context)
+        self.stream.as_mut().poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.as_mut().poll_shutdown(context)
+        self.stream.as_mut().poll_shutdown(context)
     }
 
     fn poll_write_vectored(
@@ -231,10 +295,10 @@ impl AsyncWrite for Wire {
         context: &mut Context<'_>,
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.0.as_mut().poll_write_vectored(context, pieces)
+        self.stream.as_mut().poll_write_vectored(context, pieces)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.0.is_write_vectored()
+        self.stream.is_write_vectored()
     }
 }

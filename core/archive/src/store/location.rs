@@ -7,12 +7,23 @@ use std::borrow::Cow;
 use std::fmt;
 use std::path::PathBuf;
 
+use http::Uri;
 use object_store::path::Path as ObjectPath;
 use url::Url;
 
 use super::Error;
+use super::variables::check_characters;
 
 const FORMS: &str = "it has to be a folder like /var/lib/archive, or begin with s3:// or az://";
+
+/// The longest URL of a store or an endpoint, in bytes. Requests add the name of an object to it.
+const URL_BYTES_MAX: usize = 4 << 10;
+
+/// The values of the parameter `sse`, which are those of the header `x-amz-server-side-encryption`.
+const ENCRYPTIONS: [&str; 3] = ["AES256", "aws:kms", "aws:kms:dsse"];
+
+/// The domain of storage accounts in Azure's public cloud.
+pub(super) const AZURE_PUBLIC_DOMAIN: &str = "core.windows.net";
 
 /// The place of an archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,6 +48,17 @@ pub(super) struct Bucket {
     pub(super) region: Option<String>,
     /// Whether the bucket stands in the path of a request, and not before the server's name.
     pub(super) has_path_style: Option<bool>,
+    pub(super) uploads: UploadOptions,
+}
+
+/// Headers that a bucket may require on uploads. They are not part of its identity.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct UploadOptions {
+    /// Whether to send a checksum, as Object Lock requires. By default only Amazon gets one.
+    pub(super) has_checksum: Option<bool>,
+    /// One of [`ENCRYPTIONS`].
+    pub(super) encryption: Option<&'static str>,
+    pub(super) kms_key_id: Option<String>,
 }
 
 /// A container of an Azure account, and the part of it that is ours.
@@ -56,6 +78,12 @@ impl Location {
             return Ok(Self::Folder(PathBuf::from(text)));
         }
         let url = Url::parse(text).map_err(|_| wrong(FORMS))?;
+        if url.as_str().len() > URL_BYTES_MAX {
+            return Err(wrong(format!("it is longer than {URL_BYTES_MAX} bytes")));
+        }
+        for (key, value) in url.query_pairs() {
+            check_characters(&format!("its parameter {key:?}"), &value).map_err(wrong)?;
+        }
         if url.password().is_some() {
             return Err(wrong(
                 "it has a password, which others can read there; see --archive.credentials-file",
@@ -73,6 +101,14 @@ impl Location {
                 "Google Cloud Storage is not supported yet; use a bucket that speaks S3, Azure, or a folder",
             )),
             _ => Err(wrong(FORMS)),
+        }
+    }
+
+    /// The place alone.
+    pub(super) fn without_upload_options(self) -> Self {
+        match self {
+            Self::S3(bucket) => Self::S3(Bucket { uploads: UploadOptions::default(), ..bucket }),
+            other => other,
         }
     }
 
@@ -128,8 +164,19 @@ impl Bucket {
                 "endpoint" => bucket.endpoint = Some(endpoint(&value)?),
                 "region" => bucket.region = Some(value.into_owned()),
                 "path-style" => bucket.has_path_style = Some(truth(&key, &value)?),
-                _ => return Err(unknown(&key, "endpoint, region and path-style")),
+                "checksum" => bucket.uploads.has_checksum = Some(truth(&key, &value)?),
+                "sse" => bucket.uploads.encryption = Some(encryption(&value)?),
+                "sse-kms-key-id" => bucket.uploads.kms_key_id = Some(value.into_owned()),
+                _ => {
+                    let known = "endpoint, region, path-style, checksum, sse and sse-kms-key-id";
+                    return Err(unknown(&key, known));
+                }
             }
+        }
+        if bucket.uploads.kms_key_id.is_some()
+            && *bucket.uploads.encryption.get_or_insert("aws:kms") == "AES256"
+        {
+            return Err(wrong("sse-kms-key-id needs sse=aws:kms or sse=aws:kms:dsse"));
         }
         Ok(bucket)
     }
@@ -141,12 +188,14 @@ impl Container {
         let host = url.host_str().filter(|name| !name.is_empty());
         let host =
             host.ok_or_else(|| wrong("it names no container, as az://metrics/varve does"))?;
-        let (name, account) = match url.username() {
-            "" => (host, None),
-            name => (name, host.split('.').next().map(str::to_owned)),
+        let (name, account, server) = match url.username() {
+            "" => (host, None, None),
+            name => {
+                (name, host.split('.').next().map(str::to_owned), blob_endpoint(host, url.port())?)
+            }
         };
         let mut container =
-            Self { name: name.to_owned(), prefix: prefix(url)?, account, endpoint: None };
+            Self { name: name.to_owned(), prefix: prefix(url)?, account, endpoint: server };
         for (key, value) in url.query_pairs() {
             match key.as_ref() {
                 "account" => container.account = Some(value.into_owned()),
@@ -156,6 +205,16 @@ impl Container {
         }
         Ok(container)
     }
+}
+
+/// The Blob Storage endpoint of an account's host, such as `acme.dfs.core.usgovcloudapi.net`. `None` in the public cloud.
+fn blob_endpoint(host: &str, port: Option<u16>) -> Result<Option<Url>, Error> {
+    let host = host.to_lowercase();
+    if !host.contains('.') || host.ends_with(&format!(".{AZURE_PUBLIC_DOMAIN}")) {
+        return Ok(None);
+    }
+    let (host, port) = (host.replacen(".dfs.", ".blob.", 1), port.unwrap_or(443));
+    endpoint(&format!("https://{host}:{port}")).map(Some)
 }
 
 fn folder(url: &Url) -> Result<Location, Error> {
@@ -171,15 +230,28 @@ fn prefix(url: &Url) -> Result<ObjectPath, Error> {
 }
 
 /// A server. Plain HTTP is used when it is asked for here, and never otherwise.
-pub(super) fn endpoint(text: &str) -> Result<Url, Error> {
-    let url = Url::parse(text).ok().filter(|url| {
+fn endpoint(text: &str) -> Result<Url, Error> {
+    let url = parse_endpoint(text);
+    url.ok_or_else(|| wrong("its endpoint is no address like https://minio.example:9000"))
+}
+
+/// An address to which the path of a request can be appended. `object_store` panics unless both `url` and `http` accept it.
+pub(super) fn parse_endpoint(text: &str) -> Option<Url> {
+    Url::parse(text).ok().filter(|url| {
         matches!(url.scheme(), "http" | "https")
             && url.has_host()
             && url.username().is_empty()
             && url.password().is_none()
-    });
-    let url = url.filter(|url| url.query().is_none() && url.fragment().is_none());
-    url.ok_or_else(|| wrong("its endpoint is no address like https://minio.example:9000"))
+            && url.query().is_none()
+            && url.fragment().is_none()
+            && url.as_str().len() <= URL_BYTES_MAX
+            && url.as_str().parse::<Uri>().is_ok()
+    })
+}
+
+fn encryption(value: &str) -> Result<&'static str, Error> {
+    let known = ENCRYPTIONS.into_iter().find(|known| *known == value);
+    known.ok_or_else(|| wrong(format!("its parameter sse is none of {}", ENCRYPTIONS.join(", "))))
 }
 
 fn truth(key: &str, value: &str) -> Result<bool, Error> {
@@ -199,6 +271,7 @@ pub(super) fn wrong(reason: impl Into<Cow<'static, str>>) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::store::is_same_place;
 
     fn bucket(name: &str, prefix: &str) -> Bucket {
         Bucket { name: name.to_owned(), prefix: ObjectPath::from(prefix), ..Bucket::default() }
@@ -242,6 +315,28 @@ mod tests {
             let parsed = Location::parse(text).unwrap();
             assert_eq!((parsed.to_string().as_str(), parsed), (name, location), "{text}");
         }
+    }
+
+    #[test]
+    fn an_account_of_another_azure_cloud_keeps_its_domain() {
+        for (host, expected) in [
+            ("acme.dfs.core.usgovcloudapi.net", Some("https://acme.blob.core.usgovcloudapi.net/")),
+            ("acme.blob.core.chinacloudapi.cn", Some("https://acme.blob.core.chinacloudapi.cn/")),
+            ("acme.blob.stack.example:8443", Some("https://acme.blob.stack.example:8443/")),
+            ("acme.dfs.core.windows.net", None),
+            ("acme", None),
+        ] {
+            let container =
+                Container::of(&Url::parse(&format!("abfss://m@{host}")).unwrap()).unwrap();
+            assert_eq!(container.endpoint.as_ref().map(Url::as_str), expected, "{host}");
+            assert_eq!(container.account.as_deref(), Some("acme"));
+        }
+    }
+
+    #[test]
+    fn upload_options_do_not_change_the_place() {
+        assert!(is_same_place("s3://m/x", "s3://m/x?checksum=true&sse-kms-key-id=alias/a"));
+        assert!(!is_same_place("s3://m/x?sse=AES256", "s3://m/y?sse=AES256"));
     }
 
     #[test]
@@ -289,6 +384,10 @@ mod tests {
             ("s3://metrics/a//b", "its path has an empty part"),
             ("s3://metrics/a%00b", "characters that no object's name can have"),
             ("s3://metrics/a#b", "it has a `#`"),
+            ("s3://metrics?region=s3cret%0A", "parameter \"region\" contains a line break"),
+            ("s3://metrics?endpoint=http://a{b", "its endpoint is no address"),
+            ("s3://metrics?sse=s3cret", "sse is none of AES256, aws:kms, aws:kms:dsse"),
+            ("s3://metrics?sse=AES256&sse-kms-key-id=s3cret", "needs sse=aws:kms"),
         ] {
             let said = Location::parse(text).unwrap_err().to_string();
             assert!(said.starts_with("--archive.url cannot be used: "), "{text}: {said}");

@@ -78,10 +78,7 @@ pub fn open_store(config: &Config) -> Result<Option<ArchiveStore>, Error> {
 }
 
 fn open(url: &str, config: &Config) -> Result<ArchiveStore, Error> {
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "read when a store is opened; their names are those of the clouds, not ours"
-    )]
-    let value_of = |name: &str| std::env::var(name).ok();
+    // Lossy, so that a value that is not UTF-8 is rejected by name instead of being ignored.
+    let value_of = |name: &str| Some(std::env::var_os(name)?.to_string_lossy().into_owned());
     ArchiveStore::open(url, config, value_of)
 }

@@ -109,7 +109,9 @@ async fn a_refusal_says_what_to_do_and_shows_no_key() {
     ] {
         let store = open_with(container, AZURITE.address, ("AZURE_STORAGE_KEY", key));
         let said = store.claim(Uuid::from_u128(1)).await.unwrap_err().to_string();
-        assert_eq!(said, format!("the archive az://{container}/pre answers {expected}"));
+        let expected =
+            format!("the archive az://{container}/pre answers {expected} (the store says: ");
+        assert!(said.starts_with(&expected), "{said}");
         assert!(!format!("{store:?}").contains(key), "{store:?}");
     }
 }

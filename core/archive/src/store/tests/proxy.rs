@@ -125,6 +125,30 @@ impl Proxy {
     }
 }
 
+/// A proxy that connects the user `me` with the password `pw` to `upstream`, if the user asks for `127.0.0.1:1`.
+pub(crate) fn start_tunnel(upstream: SocketAddr) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let connect = move |mut client: TcpStream| -> io::Result<u64> {
+        let Message { head, .. } = Message::read(&mut BufReader::new(&client))?;
+        assert!(
+            head.starts_with("CONNECT 127.0.0.1:1 ") && head.contains("Basic bWU6cHc="),
+            "{head}"
+        );
+        let mut server = TcpStream::connect(upstream)?;
+        client.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
+        let (mut from, mut to) = (client.try_clone()?, server.try_clone()?);
+        std::thread::spawn(move || io::copy(&mut from, &mut to));
+        io::copy(&mut server, &mut client)
+    };
+    std::thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            std::thread::spawn(move || connect(client));
+        }
+    });
+    address
+}
+
 /// Passes one request on, and its answer back. Both sides hang up then.
 fn pass(client: impl Read + Write, upstream: SocketAddr, faults: &Faults) -> io::Result<()> {
     let mut client = BufReader::new(client);

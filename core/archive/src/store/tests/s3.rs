@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use super::contract::{compare, every_step};
 use super::program::Server;
-use super::proxy::{Fault, Proxy};
+use super::proxy::{Fault, Proxy, start_tunnel};
 use crate::inbox::Inbox;
 use crate::merges::Merges;
 use crate::store::http::Connections;
@@ -160,7 +160,7 @@ async fn a_refusal_says_what_to_do_to_whoever_asks() {
 async fn a_bucket_that_is_not_there_is_named() {
     let error = open("nowhere", MOTO.address).claim(Uuid::from_u128(1)).await.unwrap_err();
     let expected = "the archive s3://nowhere/pre fix answers NoSuchBucket: there is no such bucket: create it, or \
-                    correct --archive.url";
+                    correct --archive.url (the store says: The specified bucket does not exist)";
     assert_eq!(error.to_string(), expected);
 }
 
@@ -198,6 +198,18 @@ async fn a_server_proves_who_it_is() {
     };
     open(&signed.cert.pem()).unwrap().claim(Uuid::from_u128(1)).await.unwrap();
 
+    let (tunnel, config) = (
+        start_tunnel(proxy.address),
+        Config { ca_file: Some(file.clone()), proxy_from_environment: true, ..Config::default() },
+    );
+    let value_of = |name: &str| match name {
+        "HTTPS_PROXY" => Some(format!("me:pw@{tunnel}")),
+        name => variable(name),
+    };
+    let tunneled =
+        ArchiveStore::open("s3://encrypted?endpoint=https://127.0.0.1:1", &config, value_of);
+    tunneled.unwrap().claim(Uuid::from_u128(1)).await.unwrap();
+
     let other = generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).unwrap();
     let error = open(&other.cert.pem()).unwrap().owner().await.unwrap_err();
     assert!(error.to_string().contains("certificate"), "{error}");
@@ -234,4 +246,61 @@ fn a_bucket_is_not_opened_without_credentials() {
         let expected = format!("no credentials for the archive {name}: {lacking}. They come from");
         assert!(error.to_string().starts_with(&expected), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_bucket_with_checksums_and_encryption_answers_as_memory_does() {
+    make("strict").await;
+    let url = format!("s3://strict?endpoint=http://{}&checksum=true&sse=AES256", MOTO.address);
+    let store = ArchiveStore::open(&url, &Config::default(), variable).unwrap();
+    compare(&**store.objects(), &every_step()).await;
+}
+
+/// No request is sent: opening fails first.
+#[test]
+fn a_value_that_fits_in_no_request_is_rejected_by_name() {
+    let (s3, azure) =
+        ("s3://m?endpoint=http://127.0.0.1:1", "az://m?account=a&endpoint=http://127.0.0.1:1");
+    let keys = &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"][..];
+    let role = &["AWS_ROLE_ARN", "AWS_WEB_IDENTITY_TOKEN_FILE"][..];
+    let service = &["AZURE_CLIENT_ID", "AZURE_CLIENT_SECRET", "AZURE_TENANT_ID"][..];
+    for (url, others, name, value) in [
+        (s3, keys, "AWS_ACCESS_KEY_ID", "s3cret\nb"),
+        (s3, keys, "AWS_SESSION_TOKEN", "s3cret\nb"),
+        (s3, keys, "AWS_REGION", "s3cret\nb"),
+        ("s3://m", keys, "AWS_REGION", "s3cret b"),
+        ("s3://m", keys, "AWS_ENDPOINT_URL", "http://s3cret{"),
+        (s3, role, "AWS_ENDPOINT_URL_STS", "s3cret"),
+        (
+            s3,
+            &["AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
+            "AWS_CONTAINER_CREDENTIALS_FULL_URI",
+            "s3cret",
+        ),
+        ("az://m", service, "AZURE_STORAGE_ACCOUNT", "s3cret{"),
+        (azure, service, "AZURE_TENANT_ID", "s3cret b"),
+        (azure, service, "AZURE_AUTHORITY_HOST", "s3cret"),
+    ] {
+        let value_of = |asked: &str| match asked == name {
+            true => Some(value.to_owned()),
+            false => others.contains(&asked).then(|| "a".to_owned()),
+        };
+        let said = ArchiveStore::open(url, &Config::default(), value_of).unwrap_err().to_string();
+        assert!(said.contains(name) && !said.contains("s3cret"), "{name}: {said}");
+    }
+}
+
+#[tokio::test]
+async fn a_token_file_that_fits_in_no_header_is_an_error() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "s3cret\n").unwrap();
+    let value_of = |name: &str| match name {
+        "AWS_CONTAINER_CREDENTIALS_FULL_URI" => Some("http://127.0.0.1:1/".to_owned()),
+        "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE" => Some(file.path().display().to_string()),
+        _ => None,
+    };
+    let store =
+        ArchiveStore::open("s3://m?endpoint=http://127.0.0.1:1", &Config::default(), value_of);
+    let said = store.unwrap().owner().await.unwrap_err().to_string();
+    assert!(said.contains("contains a line break") && !said.contains("s3cret"), "{said}");
 }

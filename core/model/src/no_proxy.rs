@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-/// Hosts that need no proxy. This machine is always one.
+/// Hosts that need no proxy.
 #[derive(Debug, Default)]
-pub(super) struct Exceptions {
+pub struct NoProxy {
     has_all: bool,
     rules: Vec<Rule>,
 }
@@ -29,8 +29,10 @@ enum Host {
     },
 }
 
-impl Exceptions {
-    pub(super) fn read(list: &str) -> Self {
+impl NoProxy {
+    /// Parses a comma-separated list. Entries without a host are ignored.
+    #[must_use]
+    pub fn read(list: &str) -> Self {
         let list = list.to_lowercase();
         let parts = || list.split(',').map(str::trim).filter(|part| !part.is_empty());
         Self {
@@ -39,11 +41,19 @@ impl Exceptions {
         }
     }
 
-    pub(super) fn have(&self, host: &str, port: u16) -> bool {
+    /// Whether the list has this host.
+    #[must_use]
+    pub fn has(&self, host: &str, port: u16) -> bool {
         let host = host.to_lowercase();
         let ip = host.parse::<IpAddr>().ok().map(|ip| ip.to_canonical());
-        let is_here = host == "localhost" || ip.is_some_and(|ip| ip.is_loopback());
-        is_here || self.has_all || self.rules.iter().any(|rule| rule.has(&host, ip, port))
+        self.has_all || self.rules.iter().any(|rule| rule.has(&host, ip, port))
+    }
+
+    /// Whether the list has this host, or the host is this machine, for which Go never uses a proxy.
+    #[must_use]
+    pub fn has_or_is_local(&self, host: &str, port: u16) -> bool {
+        let is_loopback = host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback());
+        is_loopback || host.eq_ignore_ascii_case("localhost") || self.has(host, port)
     }
 }
 
@@ -122,11 +132,11 @@ mod tests {
             ("2001:db8::/32,[2001:db9::1]:80", "2001:db8::7:1 2001:db9::1:80", "2001:db9::1:81"),
             (":80,/,..,10.0.0.0/40", "", "a:80"),
         ] {
-            let exceptions = Exceptions::read(list);
+            let exceptions = NoProxy::read(list);
             for (hosts, expected) in [(direct, true), (proxied, false)] {
                 for host in hosts.split_whitespace() {
                     let (name, port) = host.rsplit_once(':').unwrap();
-                    let found = exceptions.have(name, port.parse().unwrap());
+                    let found = exceptions.has_or_is_local(name, port.parse().unwrap());
                     assert_eq!(found, expected, "{host} by {list:?}");
                 }
             }
