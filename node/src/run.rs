@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use chassis::memory::ProcessMemory;
+use chassis::open_files::OpenFileLimit;
 use chassis::readiness::Phase;
 use chassis::telemetry::{self, LogLevel};
 use chassis::{Context, Readiness, blocking};
@@ -20,10 +22,14 @@ use crate::version::{Build, VERSION};
 /// usual when a leader is elected. Whoever wants fewer lines still wants to know who has changed what.
 const QUIET: [&str; 4] = ["openraft=error", "datafusion=warn", "hyper=warn", "varve::audit=info"];
 
+const WORKER_THREADS_MAX: usize = 4_096;
+
 /// Runs a node until it is told to stop.
 pub(crate) fn run(config: Config) -> anyhow::Result<()> {
     let (runtime, log_level) = prepare(&config.log, config.querier.concurrency_max)?;
-    runtime.block_on(live(config, Context { log_level: Some(log_level), ..Context::system() }))
+    let memory = ProcessMemory::new(config.ingester.memory_limit_bytes());
+    runtime
+        .block_on(live(config, Context { log_level: Some(log_level), memory, ..Context::system() }))
 }
 
 /// Starts the log of this process, and the threads for its nodes, which run at most `queries_max` queries at a time.
@@ -33,9 +39,10 @@ pub(crate) fn prepare(
 ) -> anyhow::Result<(Runtime, LogLevel)> {
     let log_level = telemetry::init(log, &QUIET)?;
     check_cpu()?;
+    check_worker_threads()?;
     report_slow_build();
     chassis::allocator::configure();
-    raise_fd_limit();
+    OpenFileLimit::raise();
     // Each may have a thread, where it waits for its data. More than that many are refused in a moment.
     let queries_max = queries_max.min(1 << 16);
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -47,6 +54,17 @@ pub(crate) fn prepare(
         .build()
         .context("cannot start the runtime's threads")?;
     Ok((runtime, log_level))
+}
+
+/// Tokio reads this variable itself, and panics unless it is a number of threads that it can start.
+fn check_worker_threads() -> anyhow::Result<()> {
+    let Some(value) = std::env::var_os("TOKIO_WORKER_THREADS") else { return Ok(()) };
+    let threads = value.to_str().and_then(|text| text.parse::<usize>().ok());
+    anyhow::ensure!(
+        threads.is_some_and(|threads| (1..=WORKER_THREADS_MAX).contains(&threads)),
+        "TOKIO_WORKER_THREADS must be a number between 1 and {WORKER_THREADS_MAX}; unset it for one thread per CPU"
+    );
+    Ok(())
 }
 
 /// The storage is compiled for what every x86-64 server has had since 2010 (`.cargo/config.toml`); an
@@ -190,14 +208,6 @@ async fn report_phase(readiness: Readiness, stopping: impl Future<Output = ()>) 
 fn notify(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
         warn!(%error, "cannot tell the service manager");
-    }
-}
-
-/// RocksDB keeps every file open; the soft limit of a login shell is too low for weeks of data.
-fn raise_fd_limit() {
-    match rlimit::increase_nofile_limit(u64::MAX) {
-        Ok(limit) => debug!(limit, "raised the limit of open files"),
-        Err(error) => warn!(%error, "cannot raise the limit of open files"),
     }
 }
 

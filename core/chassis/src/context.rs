@@ -8,6 +8,7 @@ use prometheus_client::registry::Registry;
 
 use crate::clock::SystemClock;
 use crate::egress::Egress;
+use crate::memory::ProcessMemory;
 use crate::network::Network;
 use crate::problems::Problems;
 use crate::task::Tasks;
@@ -25,6 +26,8 @@ pub struct Context {
     pub tasks: Tasks,
     /// What is wrong with this process right now.
     pub problems: Problems,
+    /// The memory limit, to which large allocations are charged.
+    pub memory: ProcessMemory,
     /// What the node listens on and reaches others by, if not the machine's own network.
     pub network: Option<Arc<dyn Network>>,
     /// Which addresses its clients may connect to: whoever acts for a configuration that came over HTTP narrows it.
@@ -43,6 +46,7 @@ impl Context {
             metrics,
             tasks: Tasks::new(),
             problems: Problems::default(),
+            memory: ProcessMemory::default(),
             network: None,
             egress: Egress::Anywhere,
             log_level: None,

@@ -40,6 +40,7 @@ use tower::{Service, ServiceExt};
 
 use crate::context::Context;
 use crate::listener::{Accepting, Listener, Socket};
+use crate::open_files::OpenFileLimit;
 use crate::task::Tasks;
 
 pub mod authority;
@@ -144,7 +145,9 @@ impl GrpcServer {
         let accepting = Accepting {
             accept_task: "grpc-accept",
             connection_task: "grpc-connection",
-            room: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            room: Arc::new(Semaphore::new(
+                CONNECTIONS_MAX.min(OpenFileLimit::current().listener_connections()),
+            )),
         };
         let tls = tls.map(Arc::new);
         let tls_to_greet = tls.clone();

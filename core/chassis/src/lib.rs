@@ -9,6 +9,7 @@
 //!    │               web_config and logins: the files for TLS and authentication
 //!    ├── grpc        a second listener, for other nodes, and channels to theirs
 //!    ├── limits      what each tenant may do
+//!    ├── memory      large allocations are charged first; open_files: connections leave a reserve
 //!    ├── readiness   starting (what, how far) → ready → stopping
 //!    └── drain       stop accepting, finish requests, stop tasks; each step has a deadline
 //! ```
@@ -32,7 +33,9 @@ pub mod hashed;
 pub mod jitter;
 pub mod limits;
 mod listener;
+pub mod memory;
 pub mod network;
+pub mod open_files;
 pub mod priority;
 pub mod problems;
 pub mod process;

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use crate::network::{Connection, Incoming};
+use crate::open_files::OpenFileLimit;
 use crate::task::Tasks;
 
 /// The pause after a failed `accept`, which mostly means that no file descriptor is free: without it
@@ -205,6 +206,7 @@ impl Socket for TcpListener {
 
     async fn accept(&self) -> io::Result<TcpStream> {
         let (stream, _) = Self::accept(self).await?;
+        OpenFileLimit::current().check_accepted(&stream)?;
         // Answers are written in one piece, so waiting for more to send only adds delay.
         if let Err(error) = stream.set_nodelay(true) {
             debug!(%error, "cannot switch off Nagle's algorithm");

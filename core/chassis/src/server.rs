@@ -35,9 +35,11 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
+use tracing::warn;
 
 use crate::context::Context;
 use crate::listener::{Accepting, Listener, Socket};
+use crate::open_files::OpenFileLimit;
 use crate::readiness::Readiness;
 use crate::routes::{RouteAccess, RouteTable, Routes};
 use authentication::Authenticator;
@@ -331,7 +333,7 @@ fn listen<L>(socket: L, config: &Config, shared: &Arc<Shared>) -> io::Result<Lis
 where
     L: Socket<Stream: AsyncRead + AsyncWrite + Unpin>,
 {
-    let room = Arc::new(Semaphore::new(config.web_max_connections.max(1)));
+    let room = Arc::new(Semaphore::new(connections_max(config)));
     let idle = IdleLimits { timeout: config.web_read_timeout, room: Arc::clone(&room) };
     let accepting =
         Accepting { accept_task: "http-accept", connection_task: "http-connection", room };
@@ -365,6 +367,18 @@ where
             .serve_connection(TokioIo::new(requests), service)
     };
     Listener::start(socket, accepting, tasks, greet, serve)
+}
+
+/// `--web.max-connections`, or as many as the limit of open files allows.
+fn connections_max(config: &Config) -> usize {
+    let allowed = OpenFileLimit::current().listener_connections();
+    if config.web_max_connections > allowed {
+        warn!(
+            allowed,
+            "the limit of open files allows fewer connections than --web.max-connections; raise it (ulimit -n, LimitNOFILE)"
+        );
+    }
+    config.web_max_connections.clamp(1, allowed)
 }
 
 const fn scheme(is_encrypted: bool) -> &'static str {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use chassis::Context;
 use chassis::egress::{Egress, REFUSAL};
 use chassis::network::Network;
+use chassis::open_files::OpenFileLimit;
 use futures::future::{Either, ready, select};
 use futures::{FutureExt, TryFutureExt, try_join};
 use http::header::HOST;
@@ -101,6 +102,8 @@ impl Connector {
         }
         let addresses = self.egress.select(self.look_up(host, port).await?)?;
         let stream = race(&addresses).await?;
+        let checked = OpenFileLimit::current().check_outgoing(&stream);
+        checked.map_err(|error| format!("dial tcp {host}:{port}: {error}"))?;
         let ends = stream.local_addr().and_then(|own| Ok(Ends(own, stream.peer_addr()?)));
         // A request is written in one piece, so waiting for more to send only adds delay.
         stream.set_nodelay(true).map_err(|error| format!("set tcp: {}", system_text(&error)))?;

@@ -38,10 +38,6 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const RESERVE_BYTES: u64 = 256 << 20;
 /// The reserve, as a part of the volume: 2 %.
 const RESERVE_DIVISOR: u64 = 50;
-/// New series are taken up to so many parts of the memory limit …
-const SERIES_PARTS: u64 = 16;
-/// … of these: 80 % of what the process may use, if the limit is 85 %.
-const LIMIT_PARTS: u64 = 17;
 /// What a follower takes while it has next to no room: who belongs to a group, that old samples may go. That is how
 /// room is made.
 const SMALL_BYTES: usize = 4 << 10;
@@ -229,7 +225,7 @@ impl Gate {
 impl Shared {
     /// The most resident memory with which new series are taken.
     const fn series_limit_bytes(&self) -> u64 {
-        self.memory_limit_bytes / LIMIT_PARTS * SERIES_PARTS
+        chassis::memory::series_limit_bytes(self.memory_limit_bytes)
     }
 }
 

@@ -13,6 +13,7 @@ mod tail;
 
 use std::path::Path;
 
+use chassis::open_files::OpenFileLimit;
 use model::storage::StorageError;
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, Error,
@@ -36,8 +37,6 @@ const INDEX: &str = "block_based_table_factory={index_type=kBinarySearchWithFirs
 const INFO_LOG_BYTES: usize = 4 << 20;
 /// How many of them are kept.
 const INFO_LOG_FILES: usize = 4;
-/// Files that are kept open; more are opened again when they are read.
-const OPEN_FILES_MAX: i32 = 512;
 /// RocksDB's words for a full volume (`status.cc`). Its C interface tells no more than them.
 const NO_ROOM: &str = "No space left on device";
 
@@ -64,7 +63,7 @@ fn database_options() -> Options {
     options.create_missing_column_families(true);
     options.set_paranoid_checks(true);
     options.set_max_background_jobs(2);
-    options.set_max_open_files(OPEN_FILES_MAX);
+    options.set_max_open_files(OpenFileLimit::current().database_files().cast_signed());
     options.set_log_level(LogLevel::Warn);
     options.set_max_log_file_size(INFO_LOG_BYTES);
     options.set_keep_log_file_num(INFO_LOG_FILES);
