@@ -15,7 +15,7 @@
 use model::{Failure, Histogram, TimestampMs};
 
 use crate::exemplar::SentExemplar;
-use crate::labels::SentLabels;
+use crate::labels::{LabelLimits, SentLabels};
 use crate::rejections::{InvalidHistogram, Rejections};
 use crate::series_cache::{CacheView, Fingerprint, SeriesLocation};
 
@@ -72,6 +72,11 @@ pub(crate) trait BatchSource: Send {
 
     /// A text of the batch's metadata.
     fn text(&self, at: ByteRange) -> &[u8];
+
+    /// The limits of its labels, unless they are the tenant's limits for remote write.
+    fn label_limits(&self) -> Option<LabelLimits> {
+        None
+    }
 
     /// Up to when another sender has brought the same series, if any has; as in [`cluster::Destination`].
     fn covered_ms(&self) -> Option<TimestampMs> {

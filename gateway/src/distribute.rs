@@ -137,7 +137,9 @@ impl Distributor {
         reserve: Reserve<'_>,
     ) -> Result<WriteOutcome, WriteError> {
         self.cache.follow(routes);
-        let all = self.sharder(tenant, routes, None);
+        let limits =
+            source.label_limits().unwrap_or_else(|| LabelLimits::of(&self.limits.of(tenant)));
+        let all = self.sharder(tenant, routes, limits, None);
         let mut outcome = all.run(source, buffers, reserve).await?;
         self.metrics.count_probes(buffers.cache_hits, buffers.cache_misses);
         let (newest_ms, covered_ms) = (buffers.newest_ms(), source.covered_ms());
@@ -147,7 +149,7 @@ impl Distributor {
         for (position, mut ack) in acks {
             if ack.has_unknown_ref() {
                 self.cache.forget(position);
-                let one = self.sharder(tenant, routes, Some(position));
+                let one = self.sharder(tenant, routes, limits, Some(position));
                 one.run(source, buffers, reserve).await?;
                 ack = self.append_again(routes, times, position, buffers.take()).await?;
             }
@@ -195,10 +197,10 @@ impl Distributor {
         &'a self,
         tenant: &'a TenantId,
         routes: &'a Arc<RoutingTable>,
+        label_limits: LabelLimits,
         only: Option<u16>,
     ) -> Sharder<'a> {
         let cache = self.cache.view(tenant, routes, only.is_none());
-        let label_limits = LabelLimits::of(&self.limits.of(tenant));
         Sharder { tenant, routes, cache, label_limits, only }
     }
 

@@ -10,7 +10,7 @@ use std::fmt;
 
 use chassis::limits::TenantLimits;
 use model::TenantId;
-use model::labels::{METRIC_NAME, is_legacy_name, put_text};
+use model::labels::{LABEL_BYTES_MAX, METRIC_NAME, is_legacy_name, put_text};
 use model::shard::{Slot, slot_of};
 use smallvec::SmallVec;
 
@@ -64,6 +64,13 @@ pub(crate) enum InvalidLabels<'a> {
 pub(crate) struct CheckedLabels<'a>(SmallVec<[(&'a str, &'a str); USUAL_LABELS]>);
 
 impl LabelLimits {
+    /// The most that can be stored.
+    pub(crate) const STORABLE: Self = Self {
+        names_per_series_max: 1 << 16,
+        name_bytes_max: LABEL_BYTES_MAX,
+        value_bytes_max: LABEL_BYTES_MAX,
+    };
+
     /// Those of one tenant.
     pub(crate) const fn of(limits: &TenantLimits) -> Self {
         Self {

@@ -115,7 +115,7 @@ impl Scraper {
             instants: Instants::default(),
             metrics: ScrapeMetrics::new(),
             failures: FailureLogs::default(),
-            room: BodyRoom::new(config.in_flight_bytes_max),
+            room: BodyRoom::new(config.in_flight_bytes_max, context.memory.clone()),
             pools: Mutex::default(),
             settings: settings.clone(),
             schedule,

@@ -16,7 +16,7 @@ use model::relabel::LabelMap;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::exposition::Format;
-use crate::scrape::page::{Page, PageStore, Scrape, TargetMemory};
+use crate::scrape::page::{Page, PageStore, Scrape, StorageLoss, TargetMemory};
 use crate::{Config, Gateway};
 
 /// One target that exposes the same page each time.
@@ -72,6 +72,7 @@ impl Pages {
             timeout: Duration::from_secs(10),
             body_bytes_max: 0,
             page: Ok(self.page.clone()),
+            loss: StorageLoss::default(),
         };
         self.runtime.block_on(async {
             let report = self.store.store(&mut self.memory, scrape).await;

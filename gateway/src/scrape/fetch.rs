@@ -4,12 +4,13 @@ use std::io::Read;
 
 use axum::http::{StatusCode, header};
 use bytes::Bytes;
+use chassis::memory::ProcessMemory;
 use client::ClientResponse;
 use flate2::read::MultiGzDecoder;
 use tokio::sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-use super::page::{BODY_LIMIT, Page};
+use super::page::{BODY_LIMIT, Page, PageError};
 use super::target::Target;
 use crate::exposition::Format;
 
@@ -33,6 +34,7 @@ pub(super) struct BodyRoom {
     beyond: Mutex<()>,
     /// The largest page that can be unpacked.
     page_bytes_max: u64,
+    memory: ProcessMemory,
 }
 
 /// The room that one body has; given back when it is dropped.
@@ -44,9 +46,9 @@ pub(super) struct BodyLease<'a> {
 }
 
 impl BodyRoom {
-    pub(super) fn new(page_bytes_max: usize) -> Self {
+    pub(super) fn new(page_bytes_max: usize, memory: ProcessMemory) -> Self {
         let bytes = Semaphore::new(BODY_BYTES_MAX);
-        Self { bytes, beyond: Mutex::default(), page_bytes_max: page_bytes_max as u64 }
+        Self { bytes, beyond: Mutex::default(), page_bytes_max: page_bytes_max as u64, memory }
     }
 
     pub(super) const fn lease(&self) -> BodyLease<'_> {
@@ -127,6 +129,7 @@ async fn read_body(
     let declared = declared.and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
     // Whoever declares more than comes takes no more room for that.
     let mut body = Vec::with_capacity(declared.unwrap_or_default().min(DECLARED_BYTES_MAX));
+    let mut memory = lease.room.memory.lease();
     while let Some(chunk) = response.chunk().await.map_err(|error| error.to_string())? {
         let bytes = (body.len() + chunk.len()) as u64;
         if limit.is_exceeded(bytes) {
@@ -138,6 +141,10 @@ async fn read_body(
                  expose less"
             ));
         }
+        // A buffer that grows is copied.
+        memory
+            .cover(body.len() + chunk.len())
+            .map_err(|error| PageError::Memory(error).to_string())?;
         lease.extend(chunk.len(), deadline).await?;
         body.extend_from_slice(&chunk);
     }

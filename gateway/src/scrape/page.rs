@@ -13,6 +13,7 @@ mod buckets;
 mod compare;
 mod idle_buffers;
 mod labeled_target;
+mod loss;
 mod metadata;
 mod metrics;
 mod read;
@@ -26,16 +27,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chassis::Context;
+use chassis::memory::MemoryExhausted;
 use config::scrape_job::PageSettings;
 use model::metadata::FamilyMetadata;
 use model::relabel::LabelMap;
 use model::sample::stale_nan;
 use model::{TenantId, TimestampMs};
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use self::compare::{ExposedPage, PageComparer, PageRoom, PendingScrape, Report};
 use self::labeled_target::LabeledTarget;
+pub(crate) use self::loss::StorageLoss;
 use self::metadata::families;
 use self::metrics::PageMetrics;
 use self::read::PageRead;
@@ -100,6 +102,8 @@ pub(crate) struct Scrape {
     pub(crate) body_bytes_max: u64,
     /// Why there is no page, or the page.
     pub(crate) page: Result<Page, String>,
+    /// Where to report samples that turn out not to be stored.
+    pub(crate) loss: StorageLoss,
 }
 
 /// The body of an answer.
@@ -124,17 +128,16 @@ pub(crate) struct ScrapeReport {
 
 /// Why a scrape has failed, in Prometheus' words.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-enum PageError {
+pub(super) enum PageError {
     /// The target has not answered.
     #[error("{0}")]
     NoPage(String),
     #[error("{BODY_LIMIT}")]
     BodyLimit,
-    #[error(
-        "body has more than {limit} bytes, the limit of --gateway.in-flight-bytes-max for all \
-         pages and write requests together"
-    )]
+    #[error("body has more than {limit} bytes, the limit of --gateway.in-flight-bytes-max")]
     NoRoom { limit: usize },
+    #[error("page is too large: {0}; add memory, or have the target expose less")]
+    Memory(#[from] MemoryExhausted),
     #[error("{0}")]
     Damaged(&'static str),
     #[error("{0}")]
@@ -152,21 +155,19 @@ enum PageError {
 }
 
 impl PageStore {
-    /// A store that sends to `distributor`; registers its metrics. Pages that are being read or sent take their bytes from
-    /// `in_flight`.
+    /// A store that sends to `distributor`; registers its metrics.
     pub(crate) fn new(
         config: &Config,
         context: &Context,
         distributor: &Arc<Distributor>,
-        in_flight: &Arc<Semaphore>,
         gateway_metrics: &Arc<GatewayMetrics>,
     ) -> Self {
         let metrics = Arc::new(PageMetrics::default());
         metrics.register(&mut context.metrics.lock());
         let comparer = Arc::new(PageComparer::new(
             Arc::clone(distributor),
-            Arc::clone(in_flight),
             config.in_flight_bytes_max,
+            context.memory.clone(),
         ));
         let sender = Arc::new(SampleSender::new(SenderParts {
             distributor: Arc::clone(distributor),
@@ -184,7 +185,7 @@ impl PageStore {
     /// of other targets, and again until they are stored.
     pub(crate) async fn store(&self, memory: &mut TargetMemory, scrape: Scrape) -> ScrapeReport {
         let start = Instant::now();
-        let mut pending = memory.begin(scrape.at_ms);
+        let mut pending = memory.begin(scrape.at_ms, scrape.loss.clone());
         let before = memory.exposed.iter().chain(&memory.last);
         let expected = before.map(|page| page.bytes).max().unwrap_or_default();
         let room = PageRoom { bytes_max: scrape.body_bytes_max, bytes: expected + expected / 8 };
@@ -220,6 +221,7 @@ impl PageStore {
         // What is not needed to send it once more is not kept.
         let is_stored = error.is_none() && report.page_bytes > 0;
         pending.page = scrape.page.ok().filter(|_| now.is_some());
+        pending.page_bytes = now.map_or(0, |now| now.samples.body.len());
         memory.remember(&pending, now);
         if compared.ended.is_none() {
             pending.before = None;
@@ -233,7 +235,7 @@ impl PageStore {
     /// Marks all series of a target that is gone.
     pub(crate) async fn end(&self, mut memory: TargetMemory, at_ms: TimestampMs) {
         let reported = memory.reported.take();
-        let mut pending = memory.begin(at_ms);
+        let mut pending = memory.begin(at_ms, StorageLoss::default());
         pending.reports.extend(reported.map(Report::ended));
         let compared = self.comparer.compare(&pending, None, None).await;
         let samples = self.comparer.collect(&pending, None, compared.ended);
@@ -269,7 +271,7 @@ impl TargetMemory {
     }
 
     /// A scrape that has nothing to store yet but the end of what went on before.
-    fn begin(&mut self, at_ms: TimestampMs) -> PendingScrape {
+    fn begin(&mut self, at_ms: TimestampMs, loss: StorageLoss) -> PendingScrape {
         let target = Arc::clone(&self.target);
         let has_metadata =
             self.metadata_sent.is_none_or(|sent| sent.elapsed() >= METADATA_INTERVAL);
@@ -282,6 +284,8 @@ impl TargetMemory {
             before: self.exposed.clone(),
             reports: renamed.into_iter().map(Report::ended).collect(),
             has_metadata,
+            page_bytes: 0,
+            loss,
         }
     }
 

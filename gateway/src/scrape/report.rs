@@ -180,7 +180,10 @@ impl TargetReport {
             scrape_pool: target.job.settings.name.clone(),
             scrape_url: target.url().to_owned(),
             global_url: global_url(target.url(), &shared.external_url(), shared.port),
-            last_error: health.error.unwrap_or_default(),
+            last_error: health
+                .error
+                .or_else(|| health.scraped_ms.and_then(|_| target.loss.get()))
+                .unwrap_or_default(),
             last_scrape: health.scraped_ms.map_or_else(|| NEVER.to_owned(), rfc3339),
             last_scrape_duration: health.duration.as_secs_f64(),
             health: state,

@@ -66,6 +66,7 @@ async fn scrape(shared: &Shared, target: &Target, at_ms: TimestampMs) {
         timeout: target.timeout,
         body_bytes_max: target.job.settings.request.body_bytes_max,
         page,
+        loss: target.loss.clone(),
     };
     let Some(report) = target.store(&shared.pages, scrape).await else { return };
     let job = &target.job.settings;

@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::instants::Grid;
 use super::job::ActiveJob;
-use super::page::{PageStore, Scrape, ScrapeReport, TargetMemory};
+use super::page::{PageStore, Scrape, ScrapeReport, StorageLoss, TargetMemory};
 use super::target_labels::{TargetLabels, UNIX_SOCKET, label};
 use super::url::target_url;
 
@@ -28,6 +28,7 @@ pub(super) struct Target {
     pub(super) labels: LabelMap,
     pub(super) grid: Grid,
     pub(super) timeout: Duration,
+    pub(super) loss: StorageLoss,
     tenant: TenantId,
     page: PageSettings,
     headers: HeaderMap,
@@ -86,6 +87,7 @@ impl Target {
             job: Arc::clone(job),
             labels,
             timeout,
+            loss: StorageLoss::default(),
             tenant,
             key,
             url_at,

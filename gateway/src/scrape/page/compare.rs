@@ -5,11 +5,13 @@
 
 use std::sync::Arc;
 
+use chassis::memory::{MemoryLease, ProcessMemory};
 use model::TimestampMs;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::idle_buffers::{IdleBuffers, PageBuffers};
 use super::labeled_target::LabeledTarget;
+use super::loss::StorageLoss;
 use super::metadata::families;
 use super::read::{PageRead, read};
 use super::samples::{PrintSet, TargetSamples};
@@ -22,6 +24,9 @@ const COMPARISONS_MAX: usize = 2;
 
 /// The least that a page is unpacked into.
 const ROOM_MIN: usize = 16 << 10;
+
+/// Memory that reading and sending a page takes besides the page itself, as a multiple of its size.
+const READ_FACTOR: usize = 2;
 
 /// A page whose series queries may still show.
 #[derive(Debug, Clone)]
@@ -44,6 +49,9 @@ pub(super) struct PendingScrape {
     pub(super) before: Option<ExposedPage>,
     pub(super) reports: Vec<Report>,
     pub(super) has_metadata: bool,
+    /// Size of the page, unpacked.
+    pub(super) page_bytes: usize,
+    pub(super) loss: StorageLoss,
 }
 
 /// Samples of a target that it does not expose, such as `up`.
@@ -75,8 +83,10 @@ pub(super) struct Comparison {
 #[derive(Debug)]
 pub(super) struct PageComparer {
     distributor: Arc<Distributor>,
+    /// Not shared with write requests, which get 503 instead of waiting.
     in_flight: Arc<Semaphore>,
     in_flight_bytes_max: usize,
+    memory: ProcessMemory,
     comparisons: Semaphore,
     idle: IdleBuffers,
 }
@@ -84,20 +94,21 @@ pub(super) struct PageComparer {
 impl PageComparer {
     pub(super) fn new(
         distributor: Arc<Distributor>,
-        in_flight: Arc<Semaphore>,
         in_flight_bytes_max: usize,
+        memory: ProcessMemory,
     ) -> Self {
         // Offsets into a page have 32 bits, and so have the semaphore's numbers.
         let in_flight_bytes_max = in_flight_bytes_max.min(u32::MAX as usize);
+        let in_flight = Arc::new(Semaphore::new(in_flight_bytes_max));
         let comparisons = Semaphore::new(COMPARISONS_MAX);
         let idle = IdleBuffers::default();
-        Self { distributor, in_flight, in_flight_bytes_max, comparisons, idle }
+        Self { distributor, in_flight, in_flight_bytes_max, memory, comparisons, idle }
     }
 
     /// Reads the page of a scrape. It waits until there is room for it among all bytes in flight.
     ///
     /// # Errors
-    /// When it cannot be unpacked. What fails the page later is in the answer.
+    /// When it cannot be unpacked, or there is no memory for it. What fails the page later is in the answer.
     pub(super) async fn read_new(
         &self,
         scrape: &PendingScrape,
@@ -105,21 +116,34 @@ impl PageComparer {
         room: PageRoom,
     ) -> Result<PageRead, PageError> {
         let (PageBuffers { body, rows }, room) = self.unpack(page, room).await?;
+        let mut memory = self.memory.lease();
+        memory.cover(READ_FACTOR * body.len())?;
         let samples = TargetSamples::new(Arc::clone(&scrape.target), scrape.at_ms);
-        let samples = TargetSamples { body, rows, room, ..samples };
+        let samples = TargetSamples { body, rows, room, memory: Some(memory), ..samples };
         let order = scrape.before.as_ref().map(|before| before.order);
-        Ok(self.read(scrape, samples, page, order).await)
+        match self.read(scrape, samples, page, order).await {
+            PageRead { error: Some(error @ PageError::Memory(_)), .. } => Err(error),
+            read => Ok(read),
+        }
     }
 
     /// Everything that a scrape has to store, once more.
-    pub(super) async fn read_again(&self, scrape: &PendingScrape) -> Vec<TargetSamples> {
+    ///
+    /// # Errors
+    /// When there is no memory for its page.
+    pub(super) async fn read_again(
+        &self,
+        scrape: &PendingScrape,
+    ) -> Result<Vec<TargetSamples>, PageError> {
         let mut now = None;
         if let Some(page) = &scrape.page {
+            let memory = self.charge_old(scrape.page_bytes)?;
             let samples = self.unpack_old(&scrape.target, scrape.at_ms, page);
-            now = Some(self.read(scrape, samples, page, None).await);
+            let read = now.insert(self.read(scrape, samples, page, None).await);
+            read.samples.memory = Some(memory);
         }
         let compared = self.compare(scrape, now.as_ref(), None).await;
-        self.collect(scrape, now, compared.ended)
+        Ok(self.collect(scrape, now, compared.ended))
     }
 
     /// Series that the cache knows, for tests.
@@ -157,6 +181,15 @@ impl PageComparer {
             return Comparison::default();
         }
         let Ok(_turn) = self.comparisons.acquire().await else { return Comparison::default() };
+        let old_bytes = before
+            .into_iter()
+            .chain(last.filter(|_| now.is_some() && !has_last))
+            .map(|old| old.bytes)
+            .max();
+        // Without stale markers, series end after the lookback.
+        let Ok(_memory) = self.charge_old(old_bytes.unwrap_or_default()) else {
+            return Comparison::default();
+        };
         let old = match before {
             Some(before) => Some((before, self.read_old(before).await)),
             None => None,
@@ -219,6 +252,13 @@ impl PageComparer {
         read(&self.distributor, samples, old.page.format, Some(old.order)).await.samples
     }
 
+    /// Charges the memory for unpacking and reading a page of `bytes` that was read before.
+    fn charge_old(&self, bytes: usize) -> Result<MemoryLease, PageError> {
+        let mut memory = self.memory.lease();
+        memory.cover((1 + READ_FACTOR) * bytes)?;
+        Ok(memory)
+    }
+
     fn unpack_old(
         &self,
         target: &Arc<LabeledTarget>,
@@ -248,11 +288,12 @@ impl PageComparer {
         };
         let least = if page.is_gzip { room.bytes.max(ROOM_MIN) } else { page.body.len() };
         let mut room = least.min(limit);
-        let mut buffers = self.idle.take();
+        let (mut buffers, mut memory) = (self.idle.take(), self.memory.lease());
         loop {
             let wanted = u32::try_from(room).unwrap_or(u32::MAX);
             let held = Arc::clone(&self.in_flight).acquire_many_owned(wanted).await;
             let mut held = held.map_err(|_| PageError::Damaged("the gateway stops"))?;
+            memory.cover(room)?;
             match unpack(page, room, &mut buffers.body) {
                 Ok(()) => {
                     drop(held.split(room - buffers.body.len()));

@@ -21,6 +21,9 @@ const ENTRIES_AT_ONCE: usize = 512;
 /// Such runs of entries between two moments at which other tasks may run: about a millisecond of work.
 const RUNS_AT_ONCE: u32 = 16;
 
+/// Memory that a sample still needs after it is read: in the sets that compare pages, and in a frame.
+const SAMPLE_BYTES: usize = 64;
+
 /// What a page has, as far as it could be read.
 #[derive(Debug)]
 pub(super) struct PageRead {
@@ -44,6 +47,8 @@ struct PageWalk<'a> {
     locations: Vec<Option<SeriesLocation>>,
     dropped: Vec<Fingerprint>,
     is_over_buckets: bool,
+    /// Bytes of the labels of new series.
+    new_label_bytes: usize,
 }
 
 /// How much there was of everything before a run of entries.
@@ -76,6 +81,7 @@ pub(super) async fn read(
         locations: Vec::new(),
         dropped: Vec::new(),
         is_over_buckets: false,
+        new_label_bytes: 0,
     };
     let mut reader = PageReader::new(&body, format, target.histogram_forms());
     for run in 1_u32.. {
@@ -114,7 +120,16 @@ impl PageWalk<'_> {
         }
         // A series that may not be stored comes before what could not be read.
         self.take_rows(start.rows, body)?;
+        self.charge()?;
         more
+    }
+
+    /// Charges what sending the samples will take. Short lines and long target labels need more than the page's size shows.
+    fn charge(&mut self) -> Result<(), PageError> {
+        let samples = &mut self.read.samples;
+        // Labels are copied into a frame, and from there into a log entry.
+        let bytes = samples.rows.len() * SAMPLE_BYTES + 2 * self.new_label_bytes;
+        Ok(samples.memory.as_mut().map_or(Ok(()), |memory| memory.cover(bytes))?)
     }
 
     fn fill(&mut self, reader: &mut PageReader<'_>, guesses: bool) -> Result<bool, PageError> {
@@ -275,6 +290,8 @@ impl PageWalk<'_> {
             self.dropped.push(row.print);
             return Ok(None);
         };
+        self.new_label_bytes +=
+            labels.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
         Ok(Some(samples.keep_labels(&labels)))
     }
 

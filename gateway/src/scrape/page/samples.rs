@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::Arc;
 
+use chassis::memory::MemoryLease;
 use cluster::RoutingTable;
 use model::metadata::FamilyMetadata;
 use model::relabel::LabelMap;
@@ -56,6 +57,8 @@ pub(super) struct TargetSamples {
     /// Room for the page among all bytes in flight.
     #[expect(dead_code, reason = "it is given back when this is dropped")]
     pub(super) room: Option<OwnedSemaphorePermit>,
+    /// Memory for reading and sending the page, if it is charged as it is read.
+    pub(super) memory: Option<MemoryLease>,
 }
 
 /// One sample.
@@ -136,6 +139,7 @@ impl TargetSamples {
             refused: Vec::new(),
             routes: None,
             room: None,
+            memory: None,
         }
     }
 

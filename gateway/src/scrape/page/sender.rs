@@ -11,6 +11,7 @@
 //! are idempotent.
 
 use std::collections::{HashMap, VecDeque};
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use tokio::sync::Semaphore;
 use tracing::warn;
 
 use super::compare::{PageComparer, PendingScrape};
+use super::loss::{exceeded_limit, lost_to};
 use super::metrics::PageMetrics;
 use super::samples::TargetSamples;
 use super::source::SamplesSource;
@@ -143,8 +145,8 @@ impl SampleSender {
         }
         match sent {
             Ok(()) => {}
-            Err(failure) if failure.is_retryable() => self.wait(pending),
-            Err(failure) => self.give_up(pending.len(), &failure),
+            Err(failure) if failure.is_retryable() => self.wait(pending, &failure),
+            Err(failure) => self.give_up(&pending, &failure),
         }
     }
 
@@ -153,8 +155,7 @@ impl SampleSender {
         let Some(first) = scrapes.first() else { return Ok(()) };
         let tenant = &first.scrape.target.tenant;
         let samples = scrapes.iter().flat_map(|read| &read.samples).collect();
-        let buckets_max = self.parts.distributor.limits().of(tenant).histogram_buckets_max();
-        let mut source = SamplesSource::new(samples, buckets_max, &self.recent_metadata);
+        let mut source = SamplesSource::new(samples, &self.recent_metadata);
         let mut buffers = self.idle.lock().pop().unwrap_or_default();
         // The frames are smaller than the pages, which have their room.
         let mut reserve = |_| Ok(());
@@ -170,13 +171,20 @@ impl SampleSender {
         source.finish();
         self.parts.gateway_metrics.count_outcome(tenant, &outcome);
         self.parts.metrics.count_rejections(&outcome.rejections);
+        let limit = exceeded_limit(&outcome.rejections);
+        for ReadScrape { scrape, samples } in scrapes {
+            let error = limit.as_ref().and_then(|it| lost_to(it, samples, &self.parts.distributor));
+            scrape.loss.set(scrape.at_ms, error);
+        }
         Ok(())
     }
 
     /// Keeps scrapes until an ingester takes them, or newer ones need their room.
-    fn wait(self: &Arc<Self>, pending: Vec<PendingScrape>) {
+    fn wait(self: &Arc<Self>, pending: Vec<PendingScrape>, failure: &Failure) {
         let mut waiting = self.waiting.lock();
         for scrape in pending {
+            let error = format!("the samples of the last scrape are not stored yet: {failure}");
+            scrape.loss.set(scrape.at_ms, Some(error));
             waiting.bytes += scrape.bytes();
             waiting.scrapes.push_back(scrape);
         }
@@ -196,6 +204,9 @@ impl SampleSender {
             && let Some(oldest) = waiting.scrapes.pop_front()
         {
             waiting.bytes -= oldest.bytes();
+            let error = "the samples of the last scrape were dropped: ingesters did not accept them, and \
+                         --scrape.held-bytes-max is exceeded";
+            oldest.loss.set(oldest.at_ms, Some(error.to_owned()));
             dropped += 1;
         }
         self.parts.metrics.dropped_pages.inc_by(dropped);
@@ -209,8 +220,11 @@ impl SampleSender {
             let Some(oldest) = self.take_oldest() else { return };
             let mut scrapes = Vec::new();
             for scrape in oldest {
-                let samples = self.parts.comparer.read_again(&scrape).await;
-                scrapes.push(ReadScrape { scrape, samples });
+                match self.parts.comparer.read_again(&scrape).await {
+                    Ok(samples) => scrapes.push(ReadScrape { scrape, samples }),
+                    // Keeping it would block all scrapes behind it.
+                    Err(error) => self.give_up(&[scrape], &error),
+                }
             }
             let sent = self.write(&scrapes).await;
             let scrapes = scrapes.into_iter().map(|read| read.scrape);
@@ -224,7 +238,7 @@ impl SampleSender {
                     }
                     self.limit(&mut waiting);
                 }
-                Err(failure) => self.give_up(scrapes.len(), &failure),
+                Err(failure) => self.give_up(&scrapes.collect::<Vec<_>>(), &failure),
             }
             if tokio::time::timeout(RETRY_INTERVAL, &mut stopping).await.is_ok() {
                 return;
@@ -250,7 +264,12 @@ impl SampleSender {
         Some(oldest).filter(|oldest| !oldest.is_empty())
     }
 
-    fn give_up(&self, scrapes: usize, failure: &Failure) {
+    fn give_up(&self, scrapes: &[PendingScrape], failure: &dyn Display) {
+        for scrape in scrapes {
+            let error = format!("the samples of the last scrape were dropped: {failure}");
+            scrape.loss.set(scrape.at_ms, Some(error));
+        }
+        let scrapes = scrapes.len();
         self.parts.metrics.dropped_pages.inc_by(scrapes as u64);
         warn!(scrapes, %failure, "scraped samples cannot be stored, and are dropped");
     }

@@ -1,5 +1,6 @@
 //! Samples of several targets as a source of batches, so that they travel in the same frames.
 
+use chassis::limits::HISTOGRAM_BUCKETS_MAX;
 use model::labels::{LabelsIter, METRIC_NAME};
 use model::metadata::{FAMILY_KINDS, FamilyMetadata};
 use model::{Failure, FailureKind};
@@ -10,7 +11,7 @@ use crate::batch::{
     Batch, BatchMetadata, BatchSeries, BatchSource, ByteRange, SentHistogram, offset32,
 };
 use crate::exemplar::SentExemplar;
-use crate::labels::SentLabels;
+use crate::labels::{LabelLimits, SentLabels};
 use crate::rejections::{InvalidHistogram, Rejections};
 use crate::remote_write::recent_metadata::{MetadataPrint, RecentMetadata, RecentView};
 use crate::series_cache::CacheView;
@@ -19,8 +20,6 @@ use crate::series_cache::CacheView;
 #[derive(Debug)]
 pub(super) struct SamplesSource<'a> {
     targets: Vec<&'a TargetSamples>,
-    /// The most that a histogram may have.
-    buckets_max: usize,
     /// The next target, and its next row.
     next: (usize, usize),
     /// Texts of the batch's metadata.
@@ -31,13 +30,9 @@ pub(super) struct SamplesSource<'a> {
 }
 
 impl<'a> SamplesSource<'a> {
-    pub(super) fn new(
-        targets: Vec<&'a TargetSamples>,
-        buckets_max: usize,
-        recent: &'a RecentMetadata,
-    ) -> Self {
+    pub(super) fn new(targets: Vec<&'a TargetSamples>, recent: &'a RecentMetadata) -> Self {
         let (texts, stored) = (Vec::new(), Vec::new());
-        Self { targets, buckets_max, next: (0, 0), texts, recent: recent.view(), stored }
+        Self { targets, next: (0, 0), texts, recent: recent.view(), stored }
     }
 
     /// Notes that all is stored.
@@ -191,7 +186,7 @@ impl BatchSource for SamplesSource<'_> {
         let (target, row) = self.target(at)?;
         let details = target.rows.get(row).map(|row| target.details(row)).ok_or_else(gone)?;
         let histogram = details.histogram.and_then(|i| target.histograms.get(i as usize));
-        let histogram = checked(histogram.ok_or_else(gone)?, self.buckets_max);
+        let histogram = checked(histogram.ok_or_else(gone)?, HISTOGRAM_BUCKETS_MAX);
         Ok(histogram.map(|value| SentHistogram {
             timestamp_ms: details.timestamp_ms.unwrap_or(target.at_ms),
             start_ms: details.start_ms,
@@ -213,6 +208,11 @@ impl BatchSource for SamplesSource<'_> {
 
     fn text(&self, at: ByteRange) -> &[u8] {
         at.of(&self.texts)
+    }
+
+    /// A scrape has only the limits of its job, which were applied when its page was read.
+    fn label_limits(&self) -> Option<LabelLimits> {
+        Some(LabelLimits::STORABLE)
     }
 }
 
@@ -267,7 +267,7 @@ mod tests {
         let (tenant, routes) = (TenantId::anonymous(), distributor.followed_routes());
         let (cache, recent) =
             (distributor.cache().view(&tenant, &routes, true), RecentMetadata::default());
-        let mut source = SamplesSource::new(vec![samples], 160, &recent);
+        let mut source = SamplesSource::new(vec![samples], &recent);
         let (mut batch, mut all) = (Batch::default(), Vec::new());
         loop {
             let more = source.next_batch(&cache, &mut batch, &mut Rejections::default()).unwrap();
@@ -286,7 +286,7 @@ mod tests {
         assert!(locations(&distributor, &new).iter().all(Option::is_none));
         let (tenant, recent) = (TenantId::anonymous(), RecentMetadata::default());
         let (mut buffers, mut source) =
-            (PartitionBuffers::default(), SamplesSource::new(vec![&new], 160, &recent));
+            (PartitionBuffers::default(), SamplesSource::new(vec![&new], &recent));
         let mut reserve = |_| Ok(());
         let written = distributor.write(&tenant, &mut source, &mut buffers, &mut reserve);
         assert_eq!(written.await.unwrap().samples(), 2_000);

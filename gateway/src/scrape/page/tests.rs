@@ -1,6 +1,7 @@
 //! Pages through the whole store, over partitions in memory: what is stored of them, and what is told.
 
 mod labels;
+mod limits;
 mod model;
 mod outage;
 
@@ -34,12 +35,15 @@ impl Bench {
     }
 
     fn with_config(config: &Config) -> Self {
-        let (partitions, context) = (Partitions::new(2), Context::system());
+        Self::with_context(config, Context::system())
+    }
+
+    fn with_context(config: &Config, context: Context) -> Self {
+        let partitions = Partitions::new(2);
         let client: Arc<dyn IngesterClient> = partitions.client();
         let metrics = Arc::new(GatewayMetrics::default());
         let distributor = Distributor::new(client, 100_000, config.limits(), Arc::clone(&metrics));
-        let in_flight = Arc::new(Semaphore::new(config.in_flight_bytes_max));
-        let store = PageStore::new(config, &context, &Arc::new(distributor), &in_flight, &metrics);
+        let store = PageStore::new(config, &context, &Arc::new(distributor), &metrics);
         Self { partitions, store, context }
     }
 
@@ -129,6 +133,7 @@ fn scrape(at_ms: TimestampMs, page: Result<&str, &str>) -> Scrape {
         timeout: Duration::from_secs(10),
         body_bytes_max: 0,
         page: page.map_err(str::to_owned),
+        loss: StorageLoss::default(),
     }
 }
 
@@ -339,8 +344,7 @@ async fn a_body_has_one_byte_less_than_its_limit_and_waits_for_room() {
         assert_eq!(bench.store.store(&mut memory, limited).await.error, error);
     }
     let too_long = bench.scrape(&mut memory, 3_000, Ok("m_a 1\nm_b 1\nm_c 1\nm_d 1\n")).await;
-    let text = "body has more than 20 bytes, the limit of --gateway.in-flight-bytes-max for all \
-                pages and write requests together";
+    let text = "body has more than 20 bytes, the limit of --gateway.in-flight-bytes-max";
     assert_eq!(too_long.error.as_deref(), Some(text));
     // Ten pages that need half of the room each.
     let scrapes = (0..10).map(|i| {
