@@ -49,7 +49,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use cluster::client::{CachedSteps, FragmentStream};
 use cluster::{IngesterClient, RoutingTableWatch};
 use futures::stream::StreamExt;
-use model::Failure;
+use model::{Failure, TimestampMs};
 use promql::annotation::Annotation;
 use promql::fragment::{Fragment, Window};
 use promql::meter::Meter;
@@ -67,6 +67,8 @@ use source_answer::{AnswerCollector, SourceAnswer, bytes_of};
 #[derive(Debug)]
 pub(crate) struct Cache {
     client: ArchiveClient,
+    /// The engine's own client, which knows what has left the partitions even if `client` bypasses it.
+    origin: ArchiveClient,
     lru: Arc<LruCache>,
     metrics: Arc<QuerierMetrics>,
 }
@@ -95,7 +97,7 @@ impl Cache {
         metrics: Arc<QuerierMetrics>,
     ) -> Self {
         let lru = Arc::new(LruCache::new(bytes_max, Arc::clone(&metrics)));
-        Self { client, lru, metrics }
+        Self { origin: client.clone(), client, lru, metrics }
     }
 
     /// For questions whose answers are never cached.
@@ -106,7 +108,25 @@ impl Cache {
     /// The same for another `client`, without caching: its answers may be stale, or lack a partition. It knows by itself
     /// where samples are.
     pub(crate) fn bypass(&self, client: Arc<dyn IngesterClient>) -> Self {
-        Self::new(ArchiveClient::of_partitions(client), 0, Arc::clone(&self.metrics))
+        let bypassing =
+            Self::new(ArchiveClient::of_partitions(client), 0, Arc::clone(&self.metrics));
+        Self { origin: self.origin.clone(), ..bypassing }
+    }
+
+    /// Waits for one of the archive's query slots, if a read from `start_ms` on may need the archive.
+    ///
+    /// # Errors
+    /// As [`QueryLimiter::enter_archive`].
+    pub(crate) async fn enter_archive_from(
+        &self,
+        start_ms: TimestampMs,
+        limiter: &QueryLimiter,
+    ) -> Result<(), Failure> {
+        if self.origin.may_read_archive(start_ms) {
+            // Boxed, so that other queries do not take the memory of all that waiting needs.
+            Box::pin(limiter.enter_archive()).await?;
+        }
+        Ok(())
     }
 
     /// The client's routes.
@@ -123,6 +143,7 @@ impl Cache {
         fragment: Fragment,
         limiter: &QueryLimiter,
     ) -> Result<FragmentStream, Failure> {
+        self.enter_archive_from(fragment.needs().start_ms, limiter).await?;
         let is_kept = is_worth_keeping(&fragment) && self.lru.extent_bytes_max() > 0;
         let Some(cache_use) = limiter.cache_use().filter(|_| is_kept) else {
             return self.client.run(fragment).await;

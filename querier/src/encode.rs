@@ -135,24 +135,28 @@ fn value_body(value: Value, details: &AnswerDetails) -> Result<Body, Failure> {
     Ok(Body::from_stream(futures::stream::iter(first.chain(chunks))))
 }
 
-/// The body of an answer whose data is a list of texts.
-pub(crate) fn texts_body<'a>(
-    texts: impl IntoIterator<Item = &'a str>,
-    warnings: &[&str],
-) -> Vec<u8> {
-    data_body(warnings, |out| put_strings(out, texts))
+/// Writes the body of an answer whose data is a list of texts.
+pub(crate) fn put_texts_body(out: &mut Vec<u8>, texts: &[String], warnings: &[&str]) {
+    out.extend_from_slice(HEAD.as_bytes());
+    put_strings(out, texts.iter().map(String::as_str));
+    put_end(out, warnings);
 }
 
-/// The body of an answer whose data is a list of label sets.
-pub(crate) fn series_body(series: &[Labels], warnings: &[&str]) -> Vec<u8> {
-    data_body(warnings, |out| {
-        out.push(b'[');
-        for (i, labels) in series.iter().enumerate() {
-            put_comma(out, i);
-            put_labels(out, labels);
-        }
-        out.push(b']');
-    })
+/// Writes the body of an answer whose data is a list of label sets.
+pub(crate) fn put_series_body(out: &mut Vec<u8>, series: &[Labels], warnings: &[&str]) {
+    out.extend_from_slice(HEAD.as_bytes());
+    put_series(out, series);
+    put_end(out, warnings);
+}
+
+/// Writes a list of label sets.
+pub(crate) fn put_series(out: &mut Vec<u8>, series: &[Labels]) {
+    out.push(b'[');
+    for (i, labels) in series.iter().enumerate() {
+        put_comma(out, i);
+        put_labels(out, labels);
+    }
+    out.push(b']');
 }
 
 /// The body of an answer whose data `put` writes.

@@ -169,8 +169,7 @@ impl QueryEngine {
             runtime,
         );
         let cache = Cache::new(client, config.cache_bytes_max, Arc::clone(&metrics));
-        let admission =
-            Admission::new(config.concurrency_max, config.queued_max, Arc::clone(&metrics));
+        let admission = Admission::for_users(config, &metrics);
         Ok(Self {
             shared: SharedResources { cache: Arc::new(cache), context: Arc::new(context), metrics },
             allowance: QueryAllowance::new(config.limits()),
@@ -185,7 +184,7 @@ impl QueryEngine {
 
     /// The same engine with turns for `running_max` rules: no dashboard can delay an alert. The ruler counts them itself.
     pub(crate) fn for_rules(&self, running_max: usize) -> Self {
-        let admission = Admission::new(running_max, RULES_QUEUED_MAX, Arc::default());
+        let admission = Admission::new(running_max, RULES_QUEUED_MAX, &QuerierMetrics::default());
         let allowance = self.allowance.for_rules();
         Self { admission, allowance, runs: Arc::default(), ..self.clone() }
     }

@@ -13,6 +13,7 @@ mod federate;
 mod labels;
 mod language;
 mod limit;
+mod list_memory;
 mod metadata;
 mod query;
 mod read;
@@ -30,6 +31,7 @@ use axum::response::Response;
 use axum::routing::{delete, get, post};
 use chassis::access::Right;
 use chassis::form::{self, bad_data, bad_parameter};
+use chassis::memory::ProcessMemory;
 use chassis::routes::RouteAccess;
 use chassis::{Routes, accept, tenant};
 use cluster::IngesterClient;
@@ -47,6 +49,7 @@ pub(crate) struct QueryApi {
     pub(crate) client: Arc<dyn IngesterClient>,
     pub(crate) activity: QueryActivity,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) memory: ProcessMemory,
 }
 
 impl QueryApi {

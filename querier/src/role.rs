@@ -54,7 +54,8 @@ impl Querier {
         let clock = Arc::clone(&context.clock);
         let (engine, client) = (Arc::new(engine), Arc::new(client));
         let activity = QueryActivity::new(config.slow());
-        Ok(Self { api: Arc::new(QueryApi { config, engine, client, activity, clock }) })
+        let memory = context.memory.clone();
+        Ok(Self { api: Arc::new(QueryApi { config, engine, client, activity, clock, memory }) })
     }
 
     /// The querier's routes: Prometheus' API for queries and labels.

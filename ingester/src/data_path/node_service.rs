@@ -14,6 +14,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use chassis::blocking;
+use chassis::memory::{MemoryExhausted, MemoryLease};
 use cluster::AppendAck;
 use cluster::client::node::{
     IndexAnswer, IndexQuery, IndexQueryKind, IngesterNode, NodeError, ReadScope,
@@ -100,7 +101,10 @@ impl IngesterNode for Ingester {
         self.await_split_end(&heads, &scope).await?;
         let answer = match fragments::at_once(|| answer_at_once(&heads, &question)) {
             Some(answer) => answer,
-            None => answer_on_thread(heads.clone(), question, self.limits().bytes_max).await?,
+            None => {
+                let lease = self.host().context().memory.lease();
+                answer_on_thread(heads.clone(), question, self.limits().bytes_max, lease).await?
+            }
         };
         reads::check_not_split(&heads, &scope)?;
         Ok(answer)
@@ -146,23 +150,37 @@ async fn answer_on_thread(
     heads: Vec<Arc<Head>>,
     question: IndexQuery,
     bytes_max: usize,
+    lease: MemoryLease,
 ) -> Result<IndexAnswer, Failure> {
     let answered =
-        blocking::run(move || answer(&heads, &question, bytes_max).map_err(|it| it.failure)).await;
+        blocking::run(move || answer(&heads, &question, bytes_max, lease).map_err(|it| it.failure))
+            .await;
     answered.map_err(|error| {
         Failure::new(FailureKind::Internal, "err-varve-internal", error.to_string())
     })?
+}
+
+fn list_too_large(error: MemoryExhausted) -> OpError {
+    let text = format!(
+        "the list of series is too large for this ingester: {error}; select fewer series, a shorter time, or set limit"
+    );
+    OpError::new(FailureKind::Execution, "err-varve-query-memory", text)
 }
 
 fn answer(
     heads: &[Arc<Head>],
     IndexQuery { subject, request }: &IndexQuery,
     bytes_max: usize,
+    mut lease: MemoryLease,
 ) -> Result<IndexAnswer, OpError> {
     let tenant = &request.tenant;
     let mut answer = IndexAnswer::default();
     match subject {
-        IndexQueryKind::Series => answer.series = select::series(heads, request, bytes_max)?,
+        IndexQueryKind::Series => {
+            // What is listed is resident already. Encoding it takes as much again.
+            let mut charge = |bytes| lease.cover(bytes).map_err(list_too_large);
+            answer.series = select::charged_series(heads, request, bytes_max, &mut charge)?;
+        }
         IndexQueryKind::LabelNames => answer.texts = select::label_names(heads, request)?,
         IndexQueryKind::LabelValues(name) => {
             answer.texts = select::label_values(heads, name, request)?;

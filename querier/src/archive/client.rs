@@ -64,6 +64,12 @@ impl ArchiveClient {
         fragment.needs().start_ms < self.completeness.since_ms()
     }
 
+    /// Whether a read of samples from `start_ms` on may have to wait for the archive.
+    pub(crate) fn may_read_archive(&self, start_ms: TimestampMs) -> bool {
+        start_ms < self.completeness.since_ms()
+            || (!self.completeness.is_known() && !self.archive.is_absent())
+    }
+
     /// The times of which the partitions have every sample.
     fn complete(&self) -> TimeRange {
         TimeRange::new(self.completeness.since_ms(), TimestampMs::MAX)

@@ -1,7 +1,7 @@
 //! Since when the partitions have every sample, as far as their answers have told.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use cluster::FragmentMessage;
 use cluster::client::FragmentStream;
@@ -13,23 +13,36 @@ pub(crate) const SAMPLES_ARCHIVED: &str = "err-varve-samples-archived";
 
 /// Since when all partitions have every sample. Days only ever leave, so this only grows; all clones are the same.
 #[derive(Debug, Clone)]
-pub(super) struct Completeness(Arc<AtomicI64>);
+pub(super) struct Completeness(Arc<Observed>);
+
+#[derive(Debug)]
+struct Observed {
+    since_ms: AtomicI64,
+    is_known: AtomicBool,
+}
 
 impl Default for Completeness {
     /// The first answers tell more.
     fn default() -> Self {
-        Self(Arc::new(AtomicI64::new(TimestampMs::MIN)))
+        let since_ms = AtomicI64::new(TimestampMs::MIN);
+        Self(Arc::new(Observed { since_ms, is_known: AtomicBool::new(false) }))
     }
 }
 
 impl Completeness {
     pub(super) fn since_ms(&self) -> TimestampMs {
-        self.0.load(Ordering::Relaxed)
+        self.0.since_ms.load(Ordering::Relaxed)
+    }
+
+    /// Whether any partition has answered yet.
+    pub(super) fn is_known(&self) -> bool {
+        self.0.is_known.load(Ordering::Relaxed)
     }
 
     /// Whether a partition that says that it is complete from `start_ms` on has everything from `needed_ms` on.
     pub(super) fn observe(&self, start_ms: TimestampMs, needed_ms: TimestampMs) -> bool {
-        self.0.fetch_max(start_ms, Ordering::Relaxed);
+        self.0.since_ms.fetch_max(start_ms, Ordering::Relaxed);
+        self.0.is_known.store(true, Ordering::Relaxed);
         start_ms <= needed_ms
     }
 

@@ -10,17 +10,26 @@
 //!
 //! When the queue is full, the tenant with the most waiting queries loses its last one to a tenant that would still
 //! have fewer.
+//!
+//! Nobody can hold every slot. A tenant leaves some to others ([`slots`]). A query that reads the archive also needs one
+//! of the archive's slots, which are half as many and have a queue of their own. It waits for that without holding an
+//! ordinary slot, so a store that hangs delays no query of recent samples.
+
+mod slots;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use model::{Failure, FailureKind, Tenants};
 use parking_lot::Mutex;
+use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::oneshot::{Receiver, Sender, channel};
 use tokio::time::Instant;
 
+use crate::config::Config;
 use crate::exec::limiter::timed_out;
 use crate::metrics::QuerierMetrics;
+use slots::Slots;
 
 /// Admits the queries of one querier. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -30,17 +39,24 @@ pub(crate) struct Admission(Arc<Shared>);
 struct Shared {
     queue: Mutex<WaitQueue>,
     queued_max: usize,
-    metrics: Arc<QuerierMetrics>,
+    /// What errors call the queue.
+    name: &'static str,
+    /// Admits queries to the archive, if that is limited.
+    archive: Option<Admission>,
+    running: Gauge,
+    queued: Gauge,
 }
 
 #[derive(Debug)]
 struct WaitQueue {
-    /// Permits that no query has. While any query waits, there is none.
-    free: usize,
-    /// The tenants with waiting queries; the first one is served next.
+    /// No waiting query may take one of those that are free.
+    slots: Slots,
+    /// The tenants with waiting queries; the first one that may take a slot is served next.
     tenants: VecDeque<TenantQueue>,
     /// Waiting queries of all tenants.
     queued: usize,
+    /// How many of them the metric includes.
+    reported: usize,
     /// The number of the next query that has to wait.
     next_number: u64,
 }
@@ -55,20 +71,56 @@ struct TenantQueue {
 
 /// A query may run for as long as it holds this.
 #[derive(Debug)]
-pub(crate) struct AdmissionPermit(Admission);
+pub(crate) struct AdmissionPermit {
+    admission: Admission,
+    tenants: Tenants,
+    /// Its slot for reading the archive.
+    archive: Option<Box<Self>>,
+}
 
 /// A waiting query. Dropped, it leaves the queue, and passes on a permit that it got in the meantime.
 struct Waiter<'a> {
     admission: &'a Admission,
+    tenants: &'a Tenants,
     number: u64,
     admitted: Receiver<()>,
 }
 
-impl Admission {
-    pub(crate) fn new(running_max: usize, queued_max: usize, metrics: Arc<QuerierMetrics>) -> Self {
+impl Shared {
+    fn new(slots: Slots, queued_max: usize, metrics: &QuerierMetrics) -> Self {
         let tenants = VecDeque::new();
-        let queue = Mutex::new(WaitQueue { free: running_max, tenants, queued: 0, next_number: 0 });
-        Self(Arc::new(Shared { queue, queued_max, metrics }))
+        let queue =
+            Mutex::new(WaitQueue { slots, tenants, queued: 0, reported: 0, next_number: 0 });
+        let (running, queued) = (metrics.running.clone(), metrics.queued.clone());
+        Self { queue, queued_max, name: "query queue", archive: None, running, queued }
+    }
+
+    /// Updates the metric of waiting queries, which two queues share.
+    fn report(&self, queue: &mut WaitQueue) {
+        self.queued.inc_by(gauge(queue.queued) - gauge(queue.reported));
+        queue.reported = queue.queued;
+    }
+}
+
+impl Admission {
+    /// Any query may take any slot.
+    pub(crate) fn new(running_max: usize, queued_max: usize, metrics: &QuerierMetrics) -> Self {
+        Self(Arc::new(Shared::new(Slots::new(running_max, false), queued_max, metrics)))
+    }
+
+    /// Neither one tenant nor the queries of the archive may take every slot.
+    pub(crate) fn for_users(config: &Config, metrics: &QuerierMetrics) -> Self {
+        let queue = |count| {
+            Shared::new(Slots::new(count, config.tenancy_enabled), config.queued_max, metrics)
+        };
+        let archive = Shared {
+            name: "query queue of the archive",
+            // Its queries are counted by their ordinary slots.
+            running: Gauge::default(),
+            ..queue((config.concurrency_max / 2).max(1))
+        };
+        let archive = Some(Self(Arc::new(archive)));
+        Self(Arc::new(Shared { archive, ..queue(config.concurrency_max) }))
     }
 
     /// Waits for a permit until `deadline`. After it none is given, even if one is free: a small query would be done
@@ -85,10 +137,10 @@ impl Admission {
             match tokio::time::timeout_at(deadline, &mut waiter.admitted).await {
                 Ok(Ok(())) => {}
                 Ok(Err(_)) => return Err(self.refused()),
-                Err(_) => return Err(timed_out("query queue").failure),
+                Err(_) => return Err(timed_out(self.0.name).failure),
             }
         }
-        let permit = self.permit();
+        let permit = self.permit(tenants);
         if Instant::now() < deadline {
             Ok(permit)
         } else {
@@ -97,35 +149,34 @@ impl Admission {
     }
 
     /// Takes a free permit, which is `None`, or joins the tenants' queue.
-    fn enter(&self, tenants: &Tenants) -> Result<Option<Waiter<'_>>, Failure> {
+    fn enter<'a>(&'a self, tenants: &'a Tenants) -> Result<Option<Waiter<'a>>, Failure> {
         let mut queue = self.0.queue.lock();
-        if queue.free > 0 {
-            queue.free -= 1;
+        if queue.slots.try_take(tenants) {
             return Ok(None);
         }
         if queue.queued >= self.0.queued_max && !queue.make_room(tenants) {
             return Err(self.refused());
         }
         let (number, admitted) = queue.push(tenants);
-        self.0.metrics.queued.set(gauge(queue.queued));
-        Ok(Some(Waiter { admission: self, number, admitted }))
+        self.0.report(&mut queue);
+        Ok(Some(Waiter { admission: self, tenants, number, admitted }))
     }
 
-    fn permit(&self) -> AdmissionPermit {
-        self.0.metrics.running.inc();
-        AdmissionPermit(self.clone())
+    fn permit(&self, tenants: &Tenants) -> AdmissionPermit {
+        self.0.running.inc();
+        AdmissionPermit { admission: self.clone(), tenants: tenants.clone(), archive: None }
     }
 
-    /// Admits the next query with a permit that was given back.
-    fn pass_on(&self) {
+    /// Frees a slot of `tenants`, and admits the queries that may run now.
+    fn pass_on(&self, tenants: &Tenants) {
         let mut queue = self.0.queue.lock();
+        queue.slots.release(tenants);
         // A query that gives up leaves the queue, so the next one there is waiting. If it gives up right now, its
         // `Waiter` finds the message and passes the permit on.
-        match queue.pop() {
-            Some(next) => drop(next.send(())),
-            None => queue.free += 1,
+        while let Some(next) = queue.pop() {
+            let _ = next.send(());
         }
-        self.0.metrics.queued.set(gauge(queue.queued));
+        self.0.report(&mut queue);
     }
 
     fn refused(&self) -> Failure {
@@ -133,8 +184,8 @@ impl Admission {
             FailureKind::Unavailable,
             "err-varve-too-many-queries",
             format!(
-                "{} queries are waiting for a turn already (--query.max-queued); please retry",
-                self.0.queued_max
+                "{} queries are waiting in the {} already (--query.max-queued); please retry",
+                self.0.queued_max, self.0.name
             ),
         )
     }
@@ -160,9 +211,10 @@ impl WaitQueue {
         (number, receiver)
     }
 
-    /// The query that is admitted next.
+    /// The query that is admitted next, for which a slot is taken.
     fn pop(&mut self) -> Option<Sender<()>> {
-        let mut first = self.tenants.pop_front()?;
+        let at = self.tenants.iter().position(|queue| self.slots.try_take(&queue.of))?;
+        let mut first = self.tenants.remove(at)?;
         let next = first.waiting.pop_front();
         if !first.waiting.is_empty() {
             self.tenants.push_back(first);
@@ -202,10 +254,33 @@ impl WaitQueue {
     }
 }
 
+impl AdmissionPermit {
+    /// The same with a slot for reading the archive. If it has to wait for that, it frees its own slot meanwhile.
+    ///
+    /// # Errors
+    /// As [`Admission::acquire`].
+    pub(crate) async fn for_archive(mut self, deadline: Instant) -> Result<Self, Failure> {
+        let admission = self.admission.clone();
+        let Some(archive) = &admission.0.archive else { return Ok(self) };
+        let tenants = self.tenants.clone();
+        let is_free = archive.0.queue.lock().slots.try_take(&tenants);
+        if is_free {
+            self.archive = Some(Box::new(archive.permit(&tenants)));
+            return Ok(self);
+        }
+        drop(self);
+        let slot = archive.acquire(&tenants, deadline).await?;
+        let mut permit = admission.acquire(&tenants, deadline).await?;
+        permit.archive = Some(Box::new(slot));
+        Ok(permit)
+    }
+}
+
 impl Drop for AdmissionPermit {
     fn drop(&mut self) {
-        self.0.0.metrics.running.dec();
-        self.0.pass_on();
+        drop(self.archive.take());
+        self.admission.0.running.dec();
+        self.admission.pass_on(&self.tenants);
     }
 }
 
@@ -213,136 +288,15 @@ impl Drop for Waiter<'_> {
     fn drop(&mut self) {
         let mut queue = self.admission.0.queue.lock();
         if queue.remove(self.number) {
-            self.admission.0.metrics.queued.set(gauge(queue.queued));
+            self.admission.0.report(&mut queue);
             return;
         }
         drop(queue);
         if self.admitted.try_recv().is_ok() {
-            self.admission.pass_on();
+            self.admission.pass_on(self.tenants);
         }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::pin::Pin;
-    use std::time::Duration;
-
-    use futures::poll;
-
-    use super::*;
-
-    type Waiting<'a> = Pin<Box<dyn Future<Output = Result<AdmissionPermit, Failure>> + Send + 'a>>;
-
-    fn tenant(name: &str) -> Tenants {
-        Tenants::parse(name).unwrap()
-    }
-
-    fn soon() -> Instant {
-        Instant::now() + Duration::from_secs(60)
-    }
-
-    /// Lets queries of these tenants wait.
-    async fn line_up<'a>(admission: &'a Admission, tenants: &'a [Tenants]) -> Vec<Waiting<'a>> {
-        let mut all: Vec<Waiting<'a>> = vec![];
-        for tenant in tenants {
-            let mut waiting: Waiting<'a> = Box::pin(admission.acquire(tenant, soon()));
-            assert!(poll!(&mut waiting).is_pending());
-            all.push(waiting);
-        }
-        all
-    }
-
-    /// The order in which they are admitted, one after the other.
-    async fn order(first: AdmissionPermit, mut waiting: Vec<Waiting<'_>>) -> Vec<usize> {
-        let mut order = vec![];
-        let mut running = Some(first);
-        while running.take().is_some() {
-            for (i, waiting) in waiting.iter_mut().enumerate() {
-                if !order.contains(&i)
-                    && let std::task::Poll::Ready(permit) = poll!(waiting)
-                {
-                    order.push(i);
-                    assert!(running.replace(permit.unwrap()).is_none(), "one runs at a time");
-                }
-            }
-        }
-        order
-    }
-
-    #[tokio::test]
-    async fn tenants_are_served_round_robin_and_each_in_order() {
-        let admission = Admission::new(1, 10, Arc::default());
-        let first = admission.acquire(&tenant("a"), soon()).await.unwrap();
-        let tenants = ["a", "a", "a", "b", "c", "b"].map(tenant);
-        let waiting = line_up(&admission, &tenants).await;
-        assert_eq!(order(first, waiting).await, [0, 3, 4, 1, 5, 2]);
-        assert_eq!(admission.0.queue.lock().free, 1);
-    }
-
-    #[tokio::test]
-    async fn queries_of_several_tenants_take_no_turn_of_one() {
-        let admission = Admission::new(1, 10, Arc::default());
-        let first = admission.acquire(&tenant("a"), soon()).await.unwrap();
-        let tenants = ["a|b", "b|a", "a|b", "a", "b"].map(tenant);
-        let waiting = line_up(&admission, &tenants).await;
-        assert_eq!(order(first, waiting).await, [0, 3, 4, 1, 2]);
-    }
-
-    #[tokio::test]
-    async fn a_full_queue_refuses() {
-        let admission = Admission::new(1, 1, Arc::default());
-        let a = tenant("a");
-        let first = admission.acquire(&a, soon()).await.unwrap();
-        let mut second = Box::pin(admission.acquire(&a, soon()));
-        assert!(poll!(&mut second).is_pending());
-        let third = admission.acquire(&a, soon()).await.unwrap_err();
-        assert_eq!(third.id, "err-varve-too-many-queries");
-        drop(first);
-        let second = second.await.unwrap();
-        let late = admission.acquire(&a, Instant::now()).await.unwrap_err();
-        assert_eq!(late.message, "query timed out in query queue");
-        let metrics = &admission.0.metrics;
-        assert_eq!((metrics.running.get(), metrics.queued.get()), (1, 0));
-        drop(second);
-        assert_eq!(metrics.running.get(), 0);
-    }
-
-    #[tokio::test]
-    async fn no_permit_is_given_after_the_deadline() {
-        let admission = Admission::new(1, 1, Arc::default());
-        let late = admission.acquire(&tenant("a"), Instant::now()).await.unwrap_err();
-        assert_eq!(late.message, "query timed out in query execution");
-        assert_eq!(admission.0.queue.lock().free, 1);
-    }
-
-    #[tokio::test]
-    async fn the_longest_queue_makes_room() {
-        let admission = Admission::new(1, 3, Arc::default());
-        let first = admission.acquire(&tenant("a"), soon()).await.unwrap();
-        let tenants = ["a", "a", "a", "b"].map(tenant);
-        let mut waiting = line_up(&admission, &tenants).await;
-        let last_of_a = waiting.remove(2).await.unwrap_err();
-        assert_eq!(last_of_a.id, "err-varve-too-many-queries");
-        let second_of_b = admission.acquire(&tenant("b"), soon()).await.unwrap_err();
-        assert_eq!(second_of_b.id, "err-varve-too-many-queries", "its queue would be as long");
-        assert_eq!(order(first, waiting).await, [0, 2, 1]);
-    }
-
-    #[tokio::test]
-    async fn a_query_that_gives_up_keeps_no_permit() {
-        let admission = Admission::new(1, 10, Arc::default());
-        let first = admission.acquire(&tenant("a"), soon()).await.unwrap();
-        let tenants = ["a", "b", "c"].map(tenant);
-        let mut waiting = line_up(&admission, &tenants).await;
-        drop(waiting.remove(1));
-        assert_eq!(admission.0.metrics.queued.get(), 2);
-        // The next one is admitted already when it gives up.
-        drop(first);
-        drop(waiting.remove(0));
-        let last = waiting.remove(0).await.unwrap();
-        drop(last);
-        let queue = admission.0.queue.lock();
-        assert_eq!((queue.free, queue.queued, queue.tenants.len()), (1, 0, 0));
-    }
-}
+mod tests;

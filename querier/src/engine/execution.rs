@@ -186,6 +186,10 @@ impl Execution {
         reads_samples: bool,
     ) -> Result<(PromqlExec, Rosters), Failure> {
         let Body { grid, fragments, tree } = body;
+        // Before any fragment is sent, so that a query that has to wait occupies no ingester.
+        if let Some(start_ms) = fragments.iter().map(|fragment| fragment.needs().start_ms).min() {
+            self.shared.cache.enter_archive_from(start_ms, &self.limiter).await?;
+        }
         let opened = fragments.into_iter().map(|fragment| self.open(fragment, reads_samples));
         let opened = try_join_all(opened).await?;
         let series = opened.iter().map(|(_, answers)| answers.series()).sum::<usize>();

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use cluster::client::SeriesRequest;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::future::try_join_all;
-use model::{Failure, Labels, Matcher, Tenants, TimeRange};
+use model::{Failure, Labels, Matcher, Tenants, TimeRange, TimestampMs};
 use promql::fragment::{Fragment, Selector, SeriesPage, StoredPart, Window};
 use promql::grid::Grid;
 use promql::meter::Meter;
@@ -114,6 +114,15 @@ impl QueryEngine {
         outcome.await.inspect_err(count)
     }
 
+    /// As [`crate::cache::Cache::enter_archive_from`], for requests that do not run fragments.
+    pub(crate) async fn enter_archive_from(
+        &self,
+        start_ms: TimestampMs,
+        limiter: &QueryLimiter,
+    ) -> Result<(), Failure> {
+        self.shared.cache.enter_archive_from(start_ms, limiter).await
+    }
+
     /// The newest sample of each selected series, stale markers among them; sorted by labels.
     pub(crate) async fn newest(
         &self,
@@ -162,6 +171,7 @@ impl QueryEngine {
         self.allowance.check_length(tenants.ids(), range_ms)?;
         let (mut parts, mut stored) = (selection.parts(), vec![]);
         if !selection.range.is_empty() {
+            self.enter_archive_from(selection.range.start_ms, limiter).await?;
             let client = self.shared.cache.client();
             let asked = parts.iter().map(|part| client.series(part.request()));
             let answers = try_join_all(asked).await?;

@@ -13,6 +13,7 @@ use promql::annotation::{Annotation, AnnotationSet};
 use promql::observe::QueryObserver;
 use promql::op::{OpError, OperatorRuntime};
 use promql::stage::MemoryEstimate;
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -46,6 +47,8 @@ pub(crate) struct QueryLimiter {
     cache_use: Option<CacheUse>,
     /// `None` as soon as there is an answer.
     permit: Mutex<Option<AdmissionPermit>>,
+    /// The result of waiting for one of the archive's slots, which all fragments share.
+    archive_entry: OnceCell<Result<(), Failure>>,
 }
 
 /// A finished answer, which stays charged until it is dropped.
@@ -74,12 +77,27 @@ impl QueryLimiter {
             recorder: None,
             cache_use: None,
             permit: Mutex::new(Some(permit)),
+            archive_entry: OnceCell::new(),
         }
     }
 
     /// The same with a record for statistics and trace, and with the use of the cache, if they are wanted.
     pub(crate) fn with(self, recorder: Option<QueryRecorder>, cache_use: Option<CacheUse>) -> Self {
         Self { recorder, cache_use, ..self }
+    }
+
+    /// Waits until the query may read the archive.
+    ///
+    /// # Errors
+    /// When too many queries wait already, or the deadline passes.
+    pub(crate) async fn enter_archive(&self) -> Result<(), Failure> {
+        let enter = || async {
+            let Some(permit) = self.permit.lock().take() else { return Ok(()) };
+            let permit = permit.for_archive(self.deadline).await?;
+            *self.permit.lock() = Some(permit);
+            Ok(())
+        };
+        self.archive_entry.get_or_init(enter).await.clone()
     }
 
     /// Admits the next query. What this one has in memory stays charged.

@@ -20,13 +20,15 @@ use super::*;
 use crate::archive::ArchiveClient;
 use crate::cache::Cache;
 use crate::engine::admission::Admission;
+use crate::metrics::QuerierMetrics;
 use crate::testing::MemoryIngesters;
 
 #[tokio::test]
 async fn a_plan_is_one_node_over_its_fragments() {
-    let (metrics, tenants) = (Arc::default(), Tenants::from(TenantId::anonymous()));
+    let (metrics, tenants) =
+        (Arc::<QuerierMetrics>::default(), Tenants::from(TenantId::anonymous()));
     let deadline = Instant::now() + std::time::Duration::from_secs(60);
-    let admission = Admission::new(1, 1, Arc::clone(&metrics));
+    let admission = Admission::new(1, 1, &metrics);
     let permit = admission.acquire(&tenants, deadline).await.unwrap();
     let limits = PerQueryLimits { memory_bytes_max: 1 << 20, samples_max: 1000 };
     let context = Arc::new(TaskContext::default());

@@ -25,8 +25,9 @@ use serde::Serialize;
 
 use super::form::Form;
 use super::limit::read_integer;
+use super::list_memory::series_json_bytes;
 use super::{QueryApi, bad_data, typed};
-use crate::encode::{put_comma, put_labels};
+use crate::encode::put_series;
 
 /// Entries of a list unless told otherwise.
 const LIMIT: usize = 20;
@@ -120,7 +121,7 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Response, Failu
     let bytes_max = at_most(request.limits.active_series_results_max_size_bytes);
     let tenants = request.tenant.clone().into();
     let listed = api.engine.as_query(&tenants, |limiter| async move {
-        let series = api.client.series(wanted).await?;
+        let series = api.gather_list(api.client.series(wanted)).await?;
         let bytes: usize = series.iter().map(labels_bytes).sum();
         if bytes > bytes_max {
             let text = format!(
@@ -130,13 +131,11 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Response, Failu
             return Err(Failure::new(FailureKind::Execution, "err-varve-cardinality-size", text));
         }
         limiter.reserve(bytes)?;
-        let mut body = br#"{"data":["#.to_vec();
-        for (i, labels) in series.iter().enumerate() {
-            put_comma(&mut body, i);
-            put_labels(&mut body, labels);
-        }
-        body.extend_from_slice(b"]}");
-        Ok(Body::from(limiter.charge_answer(body)?))
+        api.encode_list(&limiter, series_json_bytes(&series), |body| {
+            body.extend_from_slice(br#"{"data":"#);
+            put_series(body, &series);
+            body.push(b'}');
+        })
     });
     Ok(typed(HeaderValue::from_static("application/json"), listed.await?))
 }

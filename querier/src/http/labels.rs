@@ -17,9 +17,10 @@ use promql::roster::labels_bytes;
 use super::consistency::{ConsistencyHeader, ReadSettings};
 use super::form::{Form, unescape_url};
 use super::limit::{limit_of, one_more, truncate};
+use super::list_memory::series_json_bytes;
 use super::query::time_or;
 use super::{QueryApi, bad_data, bad_parameter, respond};
-use crate::encode::{series_body, texts_body};
+use crate::encode::{put_series_body, put_texts_body};
 use crate::exec::limiter::QueryLimiter;
 use crate::names::unescape;
 use crate::tenant_federation::{FederatedIndex, SeriesQuery};
@@ -77,11 +78,12 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Body, Failure> 
     let reads = ReadSettings::new(api, consistency, &form)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let index = FederatedIndex { client: reads.client(api), tenants };
-        let mut series = index.series(&query.series).await?;
+        api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
+        let mut series = api.gather_list(index.series(&query.series)).await?;
         limiter.reserve(series.iter().map(labels_bytes).sum())?;
         let (cut, lacking) = (truncate(&mut series, query.limit), reads.warnings());
-        let body = series_body(&series, &all_of(cut, &lacking));
-        Ok(Body::from(limiter.charge_answer(body)?))
+        let encode = |out: &mut Vec<u8>| put_series_body(out, &series, &all_of(cut, &lacking));
+        api.encode_list(&limiter, series_json_bytes(&series), encode)
     });
     answer.await
 }
@@ -94,8 +96,9 @@ async fn list_names(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let reads = ReadSettings::new(api, consistency, &form)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let index = FederatedIndex { client: reads.client(api), tenants };
+        api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
         let names = index.label_names(&query.series).await?;
-        list(names, query.limit, &reads, &limiter)
+        list(api, names, query.limit, &reads, &limiter)
     });
     answer.await
 }
@@ -112,13 +115,15 @@ async fn list_values(api: &QueryApi, name: &str, request: Request) -> Result<Bod
     let reads = ReadSettings::new(api, consistency, &form)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let index = FederatedIndex { client: reads.client(api), tenants };
-        let values = index.label_values(&name, &query.series).await?;
-        list(values, query.limit, &reads, &limiter)
+        api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
+        let values = api.gather_list(index.label_values(&name, &query.series)).await?;
+        list(api, values, query.limit, &reads, &limiter)
     });
     answer.await
 }
 
 fn list(
+    api: &QueryApi,
     mut texts: Vec<String>,
     limit: usize,
     reads: &ReadSettings,
@@ -126,8 +131,8 @@ fn list(
 ) -> Result<Body, Failure> {
     limiter.reserve(texts.iter().map(|text| size_of::<String>() + text.len()).sum())?;
     let (cut, lacking) = (truncate(&mut texts, limit), reads.warnings());
-    let body = texts_body(texts.iter().map(String::as_str), &all_of(cut, &lacking));
-    Ok(Body::from(limiter.charge_answer(body)?))
+    let bytes = texts.iter().map(|text| text.len() + r#""","#.len()).sum();
+    api.encode_list(limiter, bytes, |out| put_texts_body(out, &texts, &all_of(cut, &lacking)))
 }
 
 fn all_of<'a>(cut: &[&'a str], lacking: &'a [String]) -> Vec<&'a str> {

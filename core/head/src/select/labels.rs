@@ -38,6 +38,19 @@ pub fn series(
     request: &SeriesRequest,
     bytes_max: usize,
 ) -> Result<Vec<Labels>, OpError> {
+    charged_series(heads, request, bytes_max, &mut |_| Ok(()))
+}
+
+/// As [`series`]. `charge` is called with the size of the list in bytes as it grows.
+///
+/// # Errors
+/// As [`series`], and those of `charge`.
+pub fn charged_series(
+    heads: &[Arc<Head>],
+    request: &SeriesRequest,
+    bytes_max: usize,
+    charge: &mut dyn FnMut(usize) -> Result<(), OpError>,
+) -> Result<Vec<Labels>, OpError> {
     let (mut found, mut buffer, mut bytes) = (Vec::new(), Vec::new(), 0);
     let keep_first = |found: &mut Vec<Labels>| {
         found.sort_unstable();
@@ -56,7 +69,7 @@ pub fn series(
             let labels = state.index.labels(pairs, &mut buffer);
             bytes += labels_bytes(&labels);
             found.push(labels);
-            if bytes <= bytes_max { Ok(()) } else { Err(too_many_series(bytes_max)) }
+            if bytes <= bytes_max { charge(bytes) } else { Err(too_many_series(bytes_max)) }
         })?;
     }
     keep_first(&mut found);
