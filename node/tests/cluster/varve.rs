@@ -39,6 +39,8 @@ pub(crate) struct Varve {
     /// `127.0.0.1:<port>`: the same after every start, so that senders find it again.
     pub(crate) address: String,
     environment: Vec<(String, String)>,
+    /// A shell script that runs the program, `$0`, with its arguments.
+    script: Option<&'static str>,
     child: Option<Child>,
     starts: u32,
 }
@@ -60,6 +62,7 @@ impl Varve {
             data: folder.join("data"),
             address: free_address(),
             environment: Vec::new(),
+            script: None,
             child: None,
             starts: 0,
         }
@@ -68,6 +71,12 @@ impl Varve {
     /// Sets a variable of its environment.
     pub(crate) fn with_variable(mut self, name: &str, value: &str) -> Self {
         self.environment.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Starts it through a shell script, which ends in `exec "$0" "$@"`.
+    pub(crate) const fn with_script(mut self, script: &'static str) -> Self {
+        self.script = Some(script);
         self
     }
 
@@ -130,7 +139,11 @@ impl Varve {
         assert!(self.child.is_none(), "it runs already");
         self.starts += 1;
         let log = File::create(self.log_path()).expect("the folder is writable");
-        let child = Command::new(program())
+        let mut command = Command::new(self.script.map_or_else(program, |_| "sh".into()));
+        if let Some(script) = self.script {
+            command.args(["-c", script]).arg(program());
+        }
+        let child = command
             .arg("run")
             .arg(format!("--storage.path={}", self.data.display()))
             .arg(format!("--web.listen-address={}", self.address))

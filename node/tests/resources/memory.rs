@@ -1,0 +1,113 @@
+//! Pages and lists that exceed a limit fail alone, and say so.
+
+use std::fs;
+
+use loadtest::clock::now_ms;
+use loadtest::listener::{PageListener, ServedPage};
+use loadtest::server::free_address;
+use serde_json::Value as Json;
+
+use crate::varve::Varve;
+use crate::{await_that, series, write};
+
+const TEXT: &str = "text/plain; version=0.0.4";
+
+/// Serves each of `pages` at an address of its own, and has `node` scrape them.
+fn scraping(node: Varve, pages: Vec<ServedPage>) -> (Varve, PageListener) {
+    let addresses = pages.iter().map(|_| free_address().expect("a port is free")).collect();
+    let targets = PageListener::start(addresses, move |at, _| pages[at].clone());
+    let targets = targets.expect("nobody else listens there");
+    let addresses: Vec<_> = targets.addresses.iter().map(ToString::to_string).collect();
+    let text = format!(
+        "global: {{scrape_interval: 2s}}\nscrape_configs: [{{job_name: pages, static_configs: [{{targets: {addresses:?}}}]}}]"
+    );
+    let path = node.folder.join("prometheus.yml");
+    fs::write(&path, text).expect("the folder is writable");
+    (node.with_variable("VARVE_CONFIG_FILE", &path.display().to_string()), targets)
+}
+
+/// Health and `lastError` of the target with this position.
+fn target_state(node: &Varve, targets: &PageListener, at: usize) -> (String, String) {
+    let all = node.client().data::<Json>("/api/v1/targets", &[]).unwrap_or_default();
+    let instance = targets.addresses[at].to_string();
+    let mut active = all["activeTargets"].as_array().into_iter().flatten();
+    let target = active.find(|target| target["labels"]["instance"] == *instance);
+    let text = |key: &str| target.and_then(|it| it[key].as_str()).unwrap_or_default().to_owned();
+    (text("health"), text("lastError"))
+}
+
+/// A field of the process' status, such as `VmRSS:`.
+fn status_bytes(node: &Varve, field: &str) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("it runs");
+    let value = status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().next());
+    value.and_then(|kib| kib.parse::<u64>().ok()).expect("Linux has the field") << 10
+}
+
+#[test]
+fn a_page_that_does_not_fit_fails_its_scrape_within_the_memory_limit() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut node = Varve::new(folder.path());
+    node.start();
+    let limit_bytes = status_bytes(&node, "VmRSS:") + (160 << 20);
+    node.stop();
+    let line = format!("m{{l=\"{}\"}} 1\n", "x".repeat(86));
+    let page = ServedPage::gzipped("200 OK", TEXT, &line.repeat(1 << 20)).expect("memory takes it");
+    let node = node.with_variable("VARVE_INGESTER_MEMORY_LIMIT", &limit_bytes.to_string());
+    let (mut node, targets) = scraping(node, vec![page]);
+    node.start();
+    await_that("a scrape", &node, || {
+        ["up", "down"].contains(&&*target_state(&node, &targets, 0).0)
+    });
+    let (health, error) = target_state(&node, &targets, 0);
+    assert!(health == "down" && error.contains("--ingester.memory-limit"), "{health}: {error}");
+    write(&ureq::agent(), &node, vec![series(&[("__name__", "other")], [now_ms()])]);
+    let peak_bytes = status_bytes(&node, "VmHWM:");
+    assert!(peak_bytes < limit_bytes, "{peak_bytes} of {limit_bytes} bytes");
+}
+
+#[test]
+fn a_list_of_series_that_does_not_fit_is_refused() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut node =
+        Varve::new(folder.path()).with_variable("VARVE_LIMITS_LABEL_VALUE_BYTES_MAX", "1MiB");
+    node.start();
+    let (agent, long) = (ureq::agent(), "x".repeat(500_000));
+    for i in 0..20 {
+        let labels = [("__name__", "m"), ("i", &i.to_string()), ("long", &long)];
+        write(&agent, &node, vec![series(&labels, [now_ms()])]);
+    }
+    let list = |node: &Varve| {
+        node.client().get("/api/v1/series", &[("match[]", "m")]).expect("the node answers")
+    };
+    assert_eq!(list(&node).0, 200);
+    node.stop();
+    let mut node = node.with_variable("VARVE_INGESTER_MEMORY_LIMIT", "1MiB");
+    node.start();
+    let (status, body) = list(&node);
+    assert!(status == 422 && body.contains("--ingester.memory-limit"), "{status}: {body:.300}");
+    let few = node.client().data::<Vec<Json>>("/api/v1/series", &[("match[]", "m{i=~\"1.\"}")]);
+    assert_eq!(few.expect("a smaller list is answered").len(), 10);
+}
+
+#[test]
+fn only_the_target_that_lost_series_has_an_error() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let limits = folder.path().join("limits.yml");
+    let text = "overrides: {anonymous: {max_global_series_per_metric: 10}}";
+    fs::write(&limits, text).expect("the folder is writable");
+    let node = Varve::new(folder.path())
+        .with_variable("VARVE_LIMITS_FILE", &limits.display().to_string())
+        .with_variable("VARVE_INGESTER_PARTITIONS", "1");
+    let many: Vec<_> = (0..50).map(|i| format!("many{{i=\"{i}\"}} 1\n")).collect();
+    let long = format!("long{{l=\"{}\"}} 1\n", "x".repeat(3_000));
+    let pages = [many.concat(), long].map(|text| ServedPage::new("200 OK", TEXT, &text));
+    let (mut node, targets) = scraping(node, pages.into());
+    node.start();
+    let expected = "40 series of the last scrape were not stored: a metric may have 10 series \
+                    (max_global_series_per_metric in --limits.file) (err-varve-series-limit)";
+    await_that("the error", &node, || target_state(&node, &targets, 0).1 == expected);
+    await_that("a series beyond the limits of remote write", &node, || {
+        node.client().vector("long", now_ms()).is_ok_and(|series| series.len() == 1)
+    });
+    assert_eq!(target_state(&node, &targets, 1), ("up".to_owned(), String::new()));
+}

@@ -1,0 +1,91 @@
+//! A short query is answered while others, which would fill every slot, do not end.
+
+use std::thread::{self, JoinHandle};
+
+use loadtest::clock::now_ms;
+use loadtest::query::{QueryClient, seconds};
+use serde_json::Value as Json;
+
+use crate::front::{Front, Verdict, node_with_keys};
+use crate::varve::Varve;
+use crate::{await_that, metric, series, write};
+
+const HOUR_MS: i64 = 3_600_000;
+
+/// Takes hours, and little memory.
+const ENDLESS: &str = "max_over_time(quantile_over_time(0.5, vector(time())[30d:10s])[10d:10s])";
+
+/// Sends a request and ignores its answer.
+fn begin(
+    client: QueryClient,
+    path: &'static str,
+    params: Vec<(&'static str, String)>,
+) -> JoinHandle<()> {
+    thread::spawn(move || {
+        let params: Vec<_> = params.iter().map(|(name, value)| (*name, value.as_str())).collect();
+        drop(client.get(path, &params));
+    })
+}
+
+/// Waits until the node has all of `others`, and returns the answer to `count(up)`, which must come before theirs.
+fn count_beside(node: &Varve, client: &QueryClient, others: &[JoinHandle<()>]) -> Json {
+    let names = ["varve_querier_queries_running", "varve_querier_queries_queued"];
+    let agent = ureq::agent();
+    await_that("all queries to arrive", node, || {
+        metric(&agent, node, &names) >= others.len() as f64
+    });
+    let answer = client.data("/api/v1/query", &[("query", "count(up)"), ("timeout", "25s")]);
+    let answer = answer.expect("the short query gets a slot");
+    assert!(!others.iter().any(JoinHandle::is_finished), "the others have not ended");
+    answer
+}
+
+#[test]
+fn a_store_that_hangs_does_not_block_queries_of_recent_samples() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let front = Front::start("hanging", |_| Verdict::Pass);
+    let mut node =
+        node_with_keys(folder.path(), &front.url()).with_variable("VARVE_INGESTER_PARTITIONS", "1");
+    node.start();
+    let (agent, end_ms) = (ureq::agent(), now_ms());
+    let up = |at_ms| vec![series(&[("__name__", "up")], [at_ms])];
+    for hours in (0..=96).rev().step_by(12) {
+        write(&agent, &node, up(end_ms - hours * HOUR_MS));
+    }
+    let start_ms = end_ms - 96 * HOUR_MS;
+    await_that("a day to leave the partition", &node, || {
+        let status = node.client().data::<Json>("/api/v1/status/cluster", &[]).unwrap_or_default();
+        status["partitions"][0]["left_ms"].as_i64().is_some_and(|left_ms| left_ms >= start_ms)
+    });
+    write(&agent, &node, up(now_ms()));
+
+    front.set_rule(|_| Verdict::Hang);
+    let range = || vec![("start", seconds(start_ms - HOUR_MS)), ("end", seconds(end_ms))];
+    let panels = (0..25).map(|panel| {
+        let query = vec![("query", format!("up + {panel}")), ("step", "1h".to_owned())];
+        begin(node.client(), "/api/v1/query_range", [range(), query].concat())
+    });
+    let lists = (0..25).map(|_| begin(node.client(), "/api/v1/labels", range()));
+    let others: Vec<_> = panels.chain(lists).collect();
+    let answer = count_beside(&node, &node.client(), &others);
+    assert_eq!(answer["result"][0]["value"][1], "1");
+}
+
+#[test]
+fn one_tenant_does_not_take_every_slot() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut node = Varve::new(folder.path())
+        .with_variable("VARVE_TENANCY_ENABLED", "true")
+        .with_variable("VARVE_QUERY_MAX_CONCURRENCY", "2");
+    node.start();
+    let heavy = |_| {
+        begin(
+            node.client().of_tenant("noisy"),
+            "/api/v1/query",
+            vec![("query", ENDLESS.to_owned())],
+        )
+    };
+    let others: Vec<_> = (0..24).map(heavy).collect();
+    let answer = count_beside(&node, &node.client().of_tenant("quiet"), &others);
+    assert_eq!(answer["resultType"], "vector");
+}
