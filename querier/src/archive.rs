@@ -37,6 +37,7 @@ mod scan;
 mod series_union;
 mod shares;
 mod tiers;
+mod widening;
 
 use std::time::Duration;
 

@@ -32,4 +32,5 @@ pub mod select;
 pub mod smoothing;
 pub(crate) mod stats;
 mod total;
+mod widened;
 pub mod window;

@@ -125,8 +125,9 @@ impl<'a> BoundFragment<'a> {
         let row_bytes = rows_per_tile(steps) * steps * size_of::<f64>();
         rt.reserve(row_bytes)?;
         let block = SampleBlock::default();
-        let needs = fragment.rolls_up();
-        let mut blocks = Blocks { scan, block, rt, needs, samples_read: 0, bytes: 0 };
+        let (needs, is_downsampled) = (fragment.rolls_up(), !scan.downsampled().is_empty());
+        let mut blocks =
+            Blocks { scan, block, rt, needs, is_downsampled, samples_read: 0, bytes: 0 };
         let counts = match (&fragment.window, &fragment.aggregate, &fragment.choice) {
             (Window::Stored { part, .. }, ..) => {
                 stored::run(part, fragment.sends_starts(), &mut blocks, out)?
@@ -191,6 +192,8 @@ struct Blocks<'a> {
     rt: &'a dyn OperatorRuntime,
     /// What the fragment can be computed from instead of samples.
     needs: Option<RollupNeeds>,
+    /// Whether windows are widened to rollups anywhere.
+    is_downsampled: bool,
     samples_read: u64,
     /// What the largest block so far was charged.
     bytes: usize,
@@ -208,7 +211,8 @@ impl Blocks<'_> {
         let has_distributions = !detailed_rollups.all.rollups.is_empty();
         let may_have =
             |distributions| self.needs.is_some_and(|needs| needs.distributions == distributions);
-        if (has_rollups && !may_have(false)) || (has_distributions && !may_have(true)) {
+        let may_have_rollups = self.is_downsampled || may_have(false);
+        if (has_rollups && !may_have_rollups) || (has_distributions && !may_have(true)) {
             let text = "there are only rollups for a fragment that needs samples";
             return Err(OpError::new(FailureKind::Internal, "err-varve-internal", text));
         }
@@ -263,7 +267,12 @@ impl<'a> FragmentRows<'a> {
         if self.fragment.selector.reading == HistogramReading::Stats {
             samples = self.stats.of(samples);
         }
-        let has_value = self.kernel.run_series(samples, row.reborrow(), self.rt)?;
+        let has_value = if blocks.is_downsampled {
+            let source = (blocks.scan.downsampled(), blocks.needs);
+            self.kernel.run_downsampled(samples, source, row.reborrow(), self.rt)?
+        } else {
+            self.kernel.run_series(samples, row.reborrow(), self.rt)?
+        };
         if let Some(counter) = &mut self.counter {
             counter.add(&samples, row.as_ref());
         }

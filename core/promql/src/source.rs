@@ -117,6 +117,15 @@ pub struct SeriesSamples<'a> {
     pub detailed_rollups: SeriesRollups<'a, DetailedRollup>,
 }
 
+/// Times for which a source has only rollups that windows may cut ([`SampleScan::downsampled`]).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DownsampledRange {
+    /// Starts and ends with a rollup.
+    pub range: TimeRange,
+    /// The length of each rollup, which ends at a multiple of it; positive.
+    pub resolution_ms: i64,
+}
+
 /// What a selector asks for.
 #[derive(Debug, Clone)]
 pub struct Selection<'a> {
@@ -182,12 +191,26 @@ pub trait SampleScan {
         GroupMap::bind(&self.roster(), grouping, drops_name, meter)
     }
 
+    /// Where windows are widened to rollups, in ascending order. If there is any such range, blocks have its rollups whole,
+    /// also beside the samples of a fragment that needs samples.
+    fn downsampled(&self) -> &[DownsampledRange] {
+        &[]
+    }
+
     /// Clears `block` and fills it with the next series, about `samples_hint` samples.
     /// Returns `false` when there is none left. Series without samples in range may be left out.
     ///
     /// # Errors
     /// When stored bytes are damaged or the query was cancelled.
     fn next(&mut self, samples_hint: usize, block: &mut SampleBlock) -> Result<bool, OpError>;
+}
+
+impl DownsampledRange {
+    /// The resolution of the one among ascending `ranges` that contains `t`.
+    pub(crate) fn resolution_at(ranges: &[Self], t: TimestampMs) -> Option<i64> {
+        let found = ranges.get(ranges.partition_point(|it| it.range.end_ms < t));
+        found.filter(|it| it.range.contains(t)).map(|it| it.resolution_ms)
+    }
 }
 
 impl SampleBlock {

@@ -35,7 +35,7 @@ const PANELS: [&str; 8] = [
 /// How far a result may be from the right one if it says that it is not exact.
 const TOLERANCE: f64 = 0.1;
 /// What such an answer says.
-const APPROXIMATE: &str = "samples were read as rollups of";
+const APPROXIMATE: &str = "so these values are approximate";
 /// As much of a difference is shown.
 const SHOWN_CHARS: usize = 600;
 
@@ -222,7 +222,8 @@ mod tests {
 
     #[test]
     fn an_answer_is_right_or_says_that_it_is_only_near() {
-        let told = "\"up to 2025-12-30, samples were read as rollups of 1h\"";
+        let told =
+            "\"Data before 2025-12-31 is downsampled to 1h, so these values are approximate.\"";
         for (value, infos, is_exact, is_right) in [
             ("100", "", true, true),
             ("100.00000001", "", true, true),

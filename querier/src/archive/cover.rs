@@ -8,8 +8,8 @@
 //! A day of raw samples is one row of a file, so reading it for its first minutes costs as much as reading it whole. That
 //! is why a day has one tier, and a long range few stretches, which makes few and large reads.
 //!
-//! Where the samples are no longer kept that finely, the finest tier that is left answers. Then windows cut its rollups
-//! ([`super::shares`]), and the query is told ([`Approximation`]).
+//! Where the samples are no longer kept that finely, the finest tier that is left answers. Then windows cut its rollups.
+//! They are widened ([`super::widening`]) or get shares ([`super::shares`]), and the answer reports it ([`Approximation`]).
 
 use std::collections::BTreeSet;
 
@@ -51,6 +51,8 @@ pub(super) enum Spread {
 pub(super) struct Cover {
     /// In order of time. What lies between them nobody has.
     pub(super) stretches: Vec<Stretch>,
+    /// The whole days on which windows cut rollups or lack samples, ascending.
+    pub(super) approximate_days: Vec<Stretch>,
     /// `None` if everything is exact.
     approximation: Option<Approximation>,
 }
@@ -146,6 +148,10 @@ impl Cover {
 
     /// Remembers what is worst, and how far that reaches. Days come in their order.
     fn note(&mut self, next: Approximation) {
+        if matches!(next.loss, Loss::Shared | Loss::Thinned) {
+            let range = TimeRange::new(next.until.previous().end_ms() + 1, next.until.end_ms());
+            self.approximate_days.push(Stretch { tier: next.tier, range });
+        }
         let before = self.approximation.filter(|before| before.loss >= next.loss);
         self.approximation = Some(match before {
             Some(before) if before.loss > next.loss => before,

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use ::archive::raw::RollupNumber;
 use ::archive::select::{ArchiveSnapshot, ArchivedSeries, RolledSelection, Stretch, TierDays};
 use cluster::client::FragmentStream;
-use cluster::client::reads::SourceResolution;
+use cluster::client::reads::{ResolutionMode, SourceResolution};
 use futures::future::{BoxFuture, FutureExt, join, try_join};
 use model::rollup::CutGrid;
 use model::{Day, Failure, FailureKind, Rollup, Tier, TimeRange, TimestampMs};
@@ -40,6 +40,7 @@ use super::local_run::{self, ArchivedSource, LocalRuntime, OpenSource, read_ahea
 use super::partition_answers::PartitionAnswers;
 use super::read_ahead::{bytes_each, pages, usual_bytes};
 use super::scan::JoinedSamples;
+use super::widening::Widening;
 use expired::ExpiredSource;
 use scan::{RollupForm, TierParts, TierSource};
 
@@ -80,6 +81,7 @@ struct ArchivePlan {
 /// What it has selected for that.
 struct Selected {
     plan: ArchivePlan,
+    widening: Widening,
     samples: ArchivedSeries,
     rollups: RolledSelection,
 }
@@ -167,15 +169,16 @@ async fn join_with_archive(
     // Only now: what a partition gave up before it answered was in the archive already.
     let archive = client.snapshot(&fragment.tenant, fragment.needs()).await?;
     let demand = demand(client, &fragment, sent.since_ms, fragment.rolls_up());
-    let selected = Selected::new(&archive, &fragment, &demand, &sent).await?;
-    let Selected { plan, samples: archived, rollups: rolled } = selected;
+    let selected =
+        Selected::new(&archive, &fragment, &demand, &sent, client.resolution.mode).await?;
+    let Selected { plan, widening, samples: archived, rollups: rolled } = selected;
     let ArchivePlan { cover, samples, rollups, form } = plan;
     tell(&fragment, &cover);
     let answers = sent.samples.without_series();
     let Some(form) = form else {
         return Ok((local_run::run(fragment, sent.samples, archived, rt, place), answers));
     };
-    cover.annotation(fragment.selector.span).into_iter().for_each(|it| rt.annotate(it));
+    widening.annotations(&fragment, &cover).into_iter().for_each(|it| rt.annotate(it));
     let (sampled, sample_pages, archived) = read_ahead(&fragment, archived, samples, &rt);
     let (runs, series) = wanted_series(&fragment, rolled.series());
     let bytes = rollup_bytes(&rollups, demand.spread);
@@ -197,7 +200,8 @@ async fn join_with_archive(
             gone.retain(|part| part.tier != Tier::Raw);
             let open = move |meter: &mut Meter<'_>| {
                 let (samples, rolled) = (joined(meter)?, (series, rolled));
-                let source = ExpiredSource::new(rolled, &gone, samples, range, meter)?;
+                let downsampled = widening.ranges();
+                let source = ExpiredSource::new(rolled, &gone, samples, range, downsampled, meter)?;
                 Ok(Box::new(source) as Box<dyn ArchivedSource>)
             };
             (Box::new(open), pages.read().boxed())
@@ -208,14 +212,15 @@ async fn join_with_archive(
 }
 
 /// What an answer to `fragment` says of the tiers that are read for it, if all of it is computed here.
-pub(super) async fn annotation(
+pub(super) async fn annotations(
     client: &ArchiveClient,
     archive: &ArchiveSnapshot,
     fragment: &Fragment,
-) -> Result<Option<Annotation>, Failure> {
+) -> Result<Vec<Annotation>, Failure> {
     let demand = demand(client, fragment, client.completeness.since_ms(), fragment.rolls_up());
     let days = archive.tier_days(&fragment.tenant, &fragment.selector.matchers).await?;
-    Ok(Cover::new(&demand, &days, &BTreeSet::new()).annotation(fragment.selector.span))
+    let cover = Cover::new(&demand, &days, &BTreeSet::new());
+    Ok(Widening::new(client.resolution.mode, fragment, &cover).annotations(fragment, &cover))
 }
 
 /// Tells whoever wants to know what is read for `fragment`.
@@ -238,9 +243,9 @@ fn demand(
 ) -> Demand {
     let TimeRange { start_ms, end_ms } = fragment.needs();
     let range = TimeRange::new(start_ms, end_ms.min(since_ms - 1));
-    let SourceResolution { coarsest, is_fast } = client.resolution;
+    let SourceResolution { coarsest, mode } = client.resolution;
     let tolerance_ms = match fragment.grid {
-        _ if !is_fast => 0,
+        _ if mode != ResolutionMode::Fast => 0,
         grid if grid.is_instant() => fragment.window.width_ms() / 100,
         grid => grid.step_ms / 5,
     };
@@ -305,8 +310,22 @@ impl ArchivePlan {
             sampled.push(TimeRange::new(sent.since_ms, TimestampMs::MAX));
         }
         let cut_until_ms = cover.cut_until_ms();
-        let form = Form::Rollups(RollupForm { cuts, cut_until_ms, sampled, added });
+        let form =
+            Form::Rollups(RollupForm { cuts, cut_until_ms, downsampled: vec![], sampled, added });
         Ok(Self { cover, samples, rollups, form: Some(form) })
+    }
+
+    /// Keeps the rollups whole that `widening` needs, and reads the `adjacent` ones, too.
+    fn widen(&mut self, widening: &Widening, adjacent: Vec<Stretch>) {
+        let downsampled = widening.ranges();
+        if downsampled.is_empty() {
+            return;
+        }
+        self.rollups.extend(adjacent);
+        self.rollups.sort_by_key(|stretch| stretch.range.start_ms);
+        if let Some(Form::Rollups(form)) = &mut self.form {
+            (form.cut_until_ms, form.downsampled) = (TimestampMs::MIN, downsampled);
+        }
     }
 }
 
@@ -330,15 +349,20 @@ impl Selected {
         fragment: &Fragment,
         demand: &Demand,
         sent: &Sent,
+        mode: ResolutionMode,
     ) -> Result<Self, Failure> {
         let (tenant, matchers) = (&fragment.tenant, &fragment.selector.matchers);
         let days = archive.tier_days(tenant, matchers).await?;
-        let plan = ArchivePlan::new(demand, &days, fragment.needs(), sent)?;
+        let mut plan = ArchivePlan::new(demand, &days, fragment.needs(), sent)?;
+        let widening = Widening::new(mode, fragment, &plan.cover);
+        let width_ms = fragment.window.width_ms();
+        let adjacent = widening.adjacent(&plan.cover, &days, width_ms, sent.since_ms);
+        plan.widen(&widening, adjacent);
         let samples = archive.select(tenant, matchers, plan.samples);
         let rollups = archive.select_rolled(tenant, matchers, &plan.rollups);
         let (samples, rollups) = try_join(samples, rollups).await?;
         let rollups = rollups.with_numbers(numbers_for(&fragment.window));
-        Ok(Self { plan, samples, rollups })
+        Ok(Self { plan, widening, samples, rollups })
     }
 }
 
@@ -346,7 +370,9 @@ impl Selected {
 fn numbers_for(window: &Window) -> &'static [RollupNumber] {
     let Window::Range { function, .. } = window else { return &[] };
     match function {
-        RangeFunction::Rate | RangeFunction::Increase => &[RollupNumber::Corrections],
+        RangeFunction::Rate | RangeFunction::Increase | RangeFunction::Irate => {
+            &[RollupNumber::Corrections]
+        }
         RangeFunction::Changes => &[RollupNumber::Changes],
         RangeFunction::Resets => &[RollupNumber::Resets],
         RangeFunction::SumOverTime | RangeFunction::AvgOverTime => &[RollupNumber::Sum],

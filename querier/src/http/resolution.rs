@@ -3,7 +3,7 @@
 //! By default, the archive's tiers answer wherever that changes no result. The first parameter is Thanos', so Grafana's
 //! data sources can set it.
 
-use cluster::client::reads::SourceResolution;
+use cluster::client::reads::{ResolutionMode, SourceResolution};
 use model::{Failure, Tier};
 
 use super::bad_parameter;
@@ -23,12 +23,13 @@ pub(super) fn of(form: &Form) -> Result<SourceResolution, Failure> {
         }
     };
     let name = "resolution_mode";
-    let is_fast = match form.first(name) {
-        "" | "exact" => false,
-        "fast" => true,
+    let mode = match form.first(name) {
+        "" | "exact" => ResolutionMode::Exact,
+        "fast" => ResolutionMode::Fast,
+        "strict" => ResolutionMode::Strict,
         other => {
-            return Err(bad_parameter(name, format!("{other:?} is neither exact nor fast")));
+            return Err(bad_parameter(name, format!("{other:?} is not exact, fast or strict")));
         }
     };
-    Ok(SourceResolution { coarsest, is_fast })
+    Ok(SourceResolution { coarsest, mode })
 }

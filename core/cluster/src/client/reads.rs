@@ -41,8 +41,20 @@ pub struct ReadOptions {
 pub struct SourceResolution {
     /// The coarsest tier.
     pub coarsest: Tier,
-    /// Whether windows may begin and end a little beside the asked times, so that coarser tiers fit.
-    pub is_fast: bool,
+    /// What happens where windows do not align with rollups.
+    pub mode: ResolutionMode,
+}
+
+/// How a query treats windows that start or end inside a rollup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum ResolutionMode {
+    /// Reads a finer tier. Where none is left, windows are widened to the rollups.
+    #[default]
+    Exact,
+    /// As [`Self::Exact`], but a coarser tier is read if windows nearly align with it.
+    Fast,
+    /// As [`Self::Exact`], but windows are never widened, and may have no value.
+    Strict,
 }
 
 /// Partitions that an answer lacks, each with the reason.
@@ -65,7 +77,7 @@ impl FromStr for Consistency {
 impl Default for SourceResolution {
     /// As coarsely as results stay exact.
     fn default() -> Self {
-        Self { coarsest: Tier::OneDay, is_fast: false }
+        Self { coarsest: Tier::OneDay, mode: ResolutionMode::default() }
     }
 }
 

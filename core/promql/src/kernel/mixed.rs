@@ -122,7 +122,7 @@ impl MixedWindows<'_> {
     }
 
     /// Functions that know numbers only, over the window of a step.
-    fn of_numbers(
+    pub(super) fn of_numbers(
         &self,
         step: usize,
         NumberSamples { timestamps_ms: t, values: v }: NumberSamples<'_>,

@@ -23,6 +23,7 @@ use crate::source::{
 };
 use crate::tile::{ABSENT, has_absent, is_absent};
 
+mod downsampled;
 mod pieces;
 
 /// Computes rows; keeps scratch buffers from series to series.

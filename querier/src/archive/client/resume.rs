@@ -93,7 +93,7 @@ impl ArchiveClient {
         let complete = self.complete();
         // At least one step needs the archive, or this would not have been called.
         let older = fragment.at_steps(0..fragment.steps_within(complete).start.max(1));
-        let annotation = tiers::annotation(self, &archive, &older).await?;
+        let annotations = tiers::annotations(self, &archive, &older).await?;
         let archive = archive.version(&fragment.tenant, older.needs()).await?;
         let basis = ArchiveBasis { complete, archive };
         let standing = earlier.map_or(0, |earlier| basis.standing_steps(&fragment, earlier));
@@ -103,7 +103,7 @@ impl ArchiveClient {
             PartitionAnswers::empty(sources).without_series()
         } else {
             let rest = self.run_over_both(&fragment.after(standing), complete).await?;
-            annotated(rest, annotation)
+            annotated(rest, annotations)
         };
         let messages = partitions.with_resume_points(messages, standing);
         Ok(ResumableAnswer { messages, basis: Some(basis) })
@@ -128,14 +128,16 @@ impl ArchiveClient {
 }
 
 /// Has the archive's part of `messages` say what is said of all steps, also of those that the caller has.
-fn annotated(messages: FragmentStream, annotation: Option<Annotation>) -> FragmentStream {
-    let Some(annotation) = annotation else { return messages };
+fn annotated(messages: FragmentStream, of_all: Vec<Annotation>) -> FragmentStream {
+    if of_all.is_empty() {
+        return messages;
+    }
     let messages = messages.map(move |mut message| {
         if let Ok(FragmentMessage::End { source: SourceId::Archive, annotations, .. }) =
             &mut message
-            && !annotations.contains(&annotation)
         {
-            annotations.push(annotation.clone());
+            annotations.retain(|annotation| !of_all.contains(annotation));
+            annotations.extend_from_slice(&of_all);
         }
         message
     });

@@ -73,6 +73,11 @@ impl FilledArchive {
 
     /// Rolls the samples that `series` have of `day` up, for all tiers.
     pub(super) async fn roll_up(&self, day: Day, series: &[MemorySeries]) {
+        self.roll_up_for(&Tier::ALL[1..], day, series).await;
+    }
+
+    /// The same for some `tiers`.
+    pub(super) async fn roll_up_for(&self, tiers: &[Tier], day: Day, series: &[MemorySeries]) {
         let (tables, tenant) = (self.tables(), TenantId::anonymous());
         let numbers = series.iter().map(|of| {
             let samples = of.numbers.iter().map(|(t, value)| (*t, *value, 0));
@@ -87,7 +92,7 @@ impl FilledArchive {
             }
         };
         let numbers: Vec<_> = numbers.collect();
-        Box::pin(self.roll_up_into::<DetailedRollups>(tier, day, &numbers, of)).await;
+        Box::pin(self.roll_up_into::<DetailedRollups>(tier, tiers, day, &numbers, of)).await;
         let histograms = series.iter().map(|of| {
             let samples = of.histograms.iter().map(|(t, value)| (*t, Arc::clone(value), 0));
             (&of.labels, samples_of(day, samples))
@@ -96,7 +101,7 @@ impl FilledArchive {
         let of =
             |_: &Labels, t: &[TimestampMs], values: &[_]| HistogramRollup::of_samples(t, values);
         let histograms: Vec<_> = histograms.collect();
-        Box::pin(self.roll_up_into::<HistogramRollups>(tier, day, &histograms, of)).await;
+        Box::pin(self.roll_up_into::<HistogramRollups>(tier, tiers, day, &histograms, of)).await;
     }
 
     /// The same for samples of one kind, which `tables` have.
@@ -104,6 +109,7 @@ impl FilledArchive {
     async fn roll_up_into<T: Table<Value: SampleRollup>>(
         &self,
         tables: impl Fn(Tier) -> DeltaTable,
+        tiers: &[Tier],
         day: Day,
         series: &[(&Labels, DayBuffer<<T::Value as SampleRollup>::Sample>)],
         of: impl Fn(&Labels, &[TimestampMs], &[<T::Value as SampleRollup>::Sample]) -> T::Value,
@@ -111,7 +117,7 @@ impl FilledArchive {
         let Some(raw) = tables(Tier::Raw).snapshot().await.unwrap() else { return };
         let files = raw.files().filter(|file| day_of(file) == Some(day));
         let days = BTreeMap::from([(day, DayVersion::of(files.map(|file| &**file)))]);
-        for tier in &Tier::ALL[1..] {
+        for tier in tiers {
             let (table, step_ms) = (tables(*tier), tier.resolution_ms().unwrap());
             let first_ms = day.previous().end_ms() + step_ms;
             let cuts = CutGrid { first_ms, step_ms, steps: 288, width_ms: 0 };

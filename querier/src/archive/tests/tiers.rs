@@ -3,6 +3,7 @@
 
 mod complete;
 mod month;
+mod old_graphs;
 
 use std::fmt::Debug;
 use std::io::Write as _;
@@ -216,9 +217,15 @@ proptest! {
 fn infos(body: &Bytes) -> (Vec<String>, usize) {
     let answer = json(body);
     let infos = answer["infos"].as_array().into_iter().flatten();
-    let infos = infos.filter_map(Value::as_str).filter(|info| info.contains("up to 20"));
+    let is_of_archive = |info: &&str| info.contains("up to 20") || info.contains("Data before 20");
+    let infos = infos.filter_map(Value::as_str).filter(is_of_archive);
     let series = answer["data"]["result"].as_array().map_or(0, Vec::len);
     (infos.map(str::to_owned).collect(), series)
+}
+
+/// The same request with `resolution_mode=strict`.
+fn strictly(request: &Request) -> Request {
+    Request::get(format!("{}&resolution_mode=strict", request.uri())).body(Body::empty()).unwrap()
 }
 
 #[tokio::test]
@@ -256,17 +263,26 @@ async fn where_only_rollups_are_left_results_are_exact_or_say_that_they_are_not(
         ("stdvar_over_time(http_total[1h])", -2 * DAY + 60, 3_600, Some("distributions of 5m")),
         ("mad_over_time(http_total[1h])", -2 * DAY, 3_600, Some(thinned)),
     ] {
-        let [(status, body), (_, whole)] = sides.ask(|| range(query, start, 10, step)).await;
-        assert_eq!(status, 200, "{query}: {}", text(&body));
-        let (found, series) = infos(&body);
-        match expected {
-            None => assert!(is_close(&json(&body), &json(&whole)), "{query}: {}", text(&body)),
-            Some(expected) => {
-                assert!(found.len() == 1 && found[0].contains(expected), "{query}: {found:?}");
+        let request = || range(query, start, 10, step);
+        let [widened, (_, whole)] = sides.ask(request).await;
+        let strict = answer(&sides.divided, strictly(&request())).await;
+        let of_widened = expected.map(|expected| match expected {
+            _ if expected == hours => "before 2025-12-29 is downsampled to 1h, so these values are",
+            _ if expected.contains("distributions") => expected,
+            _ => "before 2025-12-31 is downsampled to 5m, so these values are approximate.",
+        });
+        for ((status, body), expected) in [(strict, expected), (widened, of_widened)] {
+            assert_eq!(status, 200, "{query}: {}", text(&body));
+            let (found, series) = infos(&body);
+            match expected {
+                None => assert!(is_close(&json(&body), &json(&whole)), "{query}: {}", text(&body)),
+                Some(expected) => {
+                    assert!(found.len() == 1 && found[0].contains(expected), "{query}: {found:?}");
+                }
             }
+            // What is there is never left out.
+            assert!(series >= infos(&whole).1 && series > 0, "{query}");
         }
-        // What is there is never left out.
-        assert!(series >= infos(&whole).1 && series > 0, "{query}");
     }
 }
 
@@ -348,7 +364,7 @@ async fn what_is_said_of_a_panel_keeps_it_in_the_cache() {
         let response = sides.divided.router().oneshot(request).await.unwrap();
         let known = response.headers()["cache-status"].to_str().unwrap().to_owned();
         let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
-        assert!(infos(&body).0[0].contains("2025-12-29, samples were read as rollups of 5m"));
+        assert!(infos(&body).0[0].contains("Data before 2025-12-30 is downsampled to 5m"));
         known
     };
     assert_eq!(ask(73).await, "varve; fwd=miss");

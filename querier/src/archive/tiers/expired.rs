@@ -1,5 +1,6 @@
 //! Samples as the kernels read them, and what tiers still know of those that have outlived their retention: how their values
 //! are spread if the fragment and the series have that, and else the first and the last one of each rollup.
+//! Where windows are widened, the kernels get the rollups, too.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use promql::meter::Meter;
 use promql::op::OpError;
 use promql::roster::{SharedRoster, series_index};
 use promql::source::{
-    HistogramSamples, SampleBlock, SampleScan, SampleSource, Selection, SeriesSamples,
+    DownsampledRange, HistogramSamples, SampleBlock, SampleScan, SampleSource, Selection,
+    SeriesSamples,
 };
 
 use super::super::local_run::ArchivedSource;
@@ -33,6 +35,8 @@ pub(super) struct ExpiredSource {
     range: TimeRange,
     /// When there are samples, if distributions stand for all others.
     sampled: Vec<TimeRange>,
+    /// Where windows are widened to rollups.
+    downsampled: Vec<DownsampledRange>,
 }
 
 struct ExpiredScan<'a> {
@@ -69,11 +73,12 @@ impl ExpiredSource {
         gone: &[Stretch],
         samples: JoinedSamples,
         range: TimeRange,
+        downsampled: Vec<DownsampledRange>,
         meter: &mut Meter<'_>,
     ) -> Result<Self, OpError> {
         let union = SeriesUnion::new(series, [samples.roster()], meter)?;
         let (rolled, sampled) = (RefCell::new(rolled), between(gone));
-        Ok(Self { union, rolled, samples, range, sampled })
+        Ok(Self { union, rolled, samples, range, sampled, downsampled })
     }
 }
 
@@ -114,6 +119,10 @@ impl SampleScan for ExpiredScan<'_> {
         SharedRoster::clone(&self.source.union.roster)
     }
 
+    fn downsampled(&self) -> &[DownsampledRange] {
+        &self.source.downsampled
+    }
+
     fn next(&mut self, samples_hint: usize, block: &mut SampleBlock) -> Result<bool, OpError> {
         block.clear();
         let mut buckets = 0;
@@ -129,11 +138,17 @@ impl SampleScan for ExpiredScan<'_> {
 impl ExpiredScan<'_> {
     /// Appends what there is of a series. Returns how many buckets its distributions have.
     fn append(&mut self, series: u32, block: &mut SampleBlock) -> Result<usize, OpError> {
-        let ExpiredSource { union, rolled, range, sampled, .. } = self.source;
+        let ExpiredSource { union, rolled, range, sampled, downsampled, .. } = self.source;
         let (mut numbers, mut histograms) = (RolledValues::default(), RolledValues::default());
         if union.archived.get(self.next_rolled) == Some(&series) {
             rolled.borrow_mut().page()?.take(&mut numbers, &mut histograms);
             self.next_rolled += 1;
+        }
+        if !downsampled.is_empty() {
+            for (end_ms, of) in numbers.ends_ms.iter().zip(&numbers.rollups) {
+                block.rollups.push(*end_ms, of.rollup);
+            }
+            block.histogram_rollups.extend(&histograms);
         }
         self.thinned.clear();
         let (before, mut buckets) = (block.detailed_rollups.all.rollups.len(), 0);

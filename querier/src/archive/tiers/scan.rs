@@ -10,7 +10,9 @@ use model::{Labels, TimeRange, TimestampMs};
 use promql::meter::Meter;
 use promql::op::OpError;
 use promql::roster::{SharedRoster, series_index};
-use promql::source::{SampleBlock, SampleScan, SampleSource, Selection, SeriesSamples};
+use promql::source::{
+    DownsampledRange, SampleBlock, SampleScan, SampleSource, Selection, SeriesSamples,
+};
 use promql::tile::RollupsView;
 
 use super::super::local_run::ArchivedSource;
@@ -52,8 +54,10 @@ pub(super) struct TierParts {
 #[derive(Debug)]
 pub(super) struct RollupForm {
     pub(super) cuts: CutGrid,
-    /// Until then the archive's rollups may lie across cuts.
+    /// Until then the archive's rollups are cut into shares.
     pub(super) cut_until_ms: TimestampMs,
+    /// Where they stay whole although they lie across cuts.
+    pub(super) downsampled: Vec<DownsampledRange>,
     /// When the samples are all that there is. At other times others stand for them.
     pub(super) sampled: Vec<TimeRange>,
     /// When samples are added to the rollups of a tier: some came late, and older ones have expired.
@@ -156,6 +160,10 @@ impl SampleSource for TierSource {
 impl SampleScan for TierScan<'_> {
     fn roster(&self) -> SharedRoster {
         SharedRoster::clone(&self.source.union.roster)
+    }
+
+    fn downsampled(&self) -> &[DownsampledRange] {
+        &self.source.form.downsampled
     }
 
     fn next(&mut self, samples_hint: usize, block: &mut SampleBlock) -> Result<bool, OpError> {
@@ -265,7 +273,7 @@ impl<R: Shares> JoinedRollups<R> {
         values: &[R::Sample],
         sent: impl Iterator<Item = (TimestampMs, R)>,
     ) {
-        let RollupForm { cuts, cut_until_ms, sampled, added } = form;
+        let RollupForm { cuts, cut_until_ms, sampled, added, .. } = form;
         for Stretch { tier, range } in added {
             let (places, width_ms) = (places(t, *range), tier.resolution_ms().unwrap_or(1));
             self.rolled.add_samples(R::of_samples, &t[places.clone()], &values[places], width_ms);

@@ -1,0 +1,107 @@
+//! Old graphs have lines: on days whose rollups are cut by windows, the kernels get these rollups whole, and widen the windows
+//! to them. This module tells the kernels which days these are, reads the adjacent rollups, and reports it in the answer.
+//!
+//! With `resolution_mode=strict` nothing is widened, and windows get [`super::shares`] of rollups.
+
+use std::collections::BTreeMap;
+
+use ::archive::select::{Stretch, TierDays};
+use cluster::client::reads::ResolutionMode;
+use model::time::format_duration;
+use model::{Day, Tier, TimeRange, TimestampMs};
+use promql::annotation::Annotation;
+use promql::fragment::{Fragment, SampleTime, Window};
+use promql::source::DownsampledRange;
+
+use super::cover::Cover;
+
+/// The days on which the windows of a fragment are widened.
+#[derive(Debug)]
+pub(super) struct Widening {
+    /// Whole days, ascending, each with the tier that is read.
+    days: Vec<Stretch>,
+    mode: ResolutionMode,
+}
+
+impl Widening {
+    pub(super) fn new(mode: ResolutionMode, fragment: &Fragment, cover: &Cover) -> Self {
+        // Exported samples are never made up, and rollups have no start timestamps.
+        let is_exempt = mode == ResolutionMode::Strict
+            || fragment.window.sends_samples()
+            || matches!(fragment.window, Window::Time { of: SampleTime::Start, .. });
+        Self { days: if is_exempt { vec![] } else { cover.approximate_days.clone() }, mode }
+    }
+
+    /// The same days for the kernels; empty if nothing is widened.
+    pub(super) fn ranges(&self) -> Vec<DownsampledRange> {
+        let range = |Stretch { tier, range }: &Stretch| {
+            Some(DownsampledRange { range: *range, resolution_ms: tier.resolution_ms()? })
+        };
+        self.days.iter().filter_map(range).collect()
+    }
+
+    /// The rollups next to those of `cover` that are longer than `width_ms`, as far as they end before `until_ms`. They
+    /// show whether a series continues where a window falls between two of its samples.
+    pub(super) fn adjacent(
+        &self,
+        cover: &Cover,
+        days: &TierDays,
+        width_ms: i64,
+        until_ms: TimestampMs,
+    ) -> Vec<Stretch> {
+        let is_widened = |t: TimestampMs| {
+            let resolution_ms = tier_at(&self.days, t).and_then(Tier::resolution_ms);
+            resolution_ms.is_some_and(|resolution_ms| resolution_ms > width_ms)
+        };
+        let beside = cover.stretches.iter().flat_map(|Stretch { range, .. }| {
+            let before = is_widened(range.start_ms).then(|| range.start_ms - 1);
+            before.into_iter().chain(is_widened(range.end_ms).then(|| range.end_ms + 1))
+        });
+        let rollup_at = |t: TimestampMs| {
+            let finest = || Tier::ALL.into_iter().find(|tier| days.has(*tier, Day::of(t)));
+            let tier = tier_at(&self.days, t).or_else(finest)?;
+            let resolution_ms = tier.resolution_ms()?;
+            let end_ms = t + (-t).rem_euclid(resolution_ms);
+            let range = TimeRange::new(end_ms - resolution_ms + 1, end_ms);
+            (end_ms < until_ms).then_some(Stretch { tier, range })
+        };
+        let unread = beside.filter(|t| tier_at(&cover.stretches, *t).is_none());
+        let mut adjacent: Vec<Stretch> = unread.filter_map(rollup_at).collect();
+        adjacent.dedup();
+        adjacent
+    }
+
+    /// What the answer to `fragment` says about the precision of `cover`: one info for each tier that was widened to.
+    pub(super) fn annotations(&self, fragment: &Fragment, cover: &Cover) -> Vec<Annotation> {
+        let span = fragment.selector.span;
+        if self.days.is_empty() {
+            return cover.annotation(span).into_iter().collect();
+        }
+        let newest: BTreeMap<Tier, TimestampMs> =
+            self.days.iter().map(|days| (days.tier, days.range.end_ms)).collect();
+        let info = |(tier, end_ms): (Tier, TimestampMs)| {
+            Annotation::info(span, self.text(&fragment.window, tier, Day::of(end_ms + 1)))
+        };
+        newest.into_iter().map(info).collect()
+    }
+
+    fn text(&self, window: &Window, tier: Tier, before: Day) -> String {
+        let (name, width_ms) = (tier.name(), window.width_ms());
+        // In this mode, finer data may still exist.
+        let is = if self.mode == ResolutionMode::Fast { "was read" } else { "is" };
+        let text = format!(
+            "Data before {before} {is} downsampled to {name}, so these values are approximate."
+        );
+        if tier.resolution_ms().is_none_or(|resolution_ms| resolution_ms <= width_ms) {
+            return text;
+        }
+        let kind = if matches!(window, Window::Range { .. }) { "range" } else { "lookback" };
+        format!("{text} The {} {kind} was widened to {name}.", format_duration(width_ms))
+    }
+}
+
+/// The tier of the one among ascending `stretches` that contains `t`.
+fn tier_at(stretches: &[Stretch], t: TimestampMs) -> Option<Tier> {
+    let found = stretches.get(stretches.partition_point(|stretch| stretch.range.end_ms < t));
+    found.filter(|stretch| stretch.range.contains(t)).map(|stretch| stretch.tier)
+}
