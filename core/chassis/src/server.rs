@@ -385,11 +385,11 @@ const fn scheme(is_encrypted: bool) -> &'static str {
     if is_encrypted { "https" } else { "http" }
 }
 
-/// Checks a file for `--web.config.file`, and the certificates and keys that it names.
+/// Checks a file for `--web.config.file`, and the certificates and keys that it names. Returns a warning, if there is one.
 ///
 /// # Errors
 /// For the first mistake.
-pub fn check_web_config(path: &Path) -> Result<(), WebFileError> {
+pub fn check_web_config(path: &Path) -> Result<Option<&'static str>, WebFileError> {
     authentication::files::check(path)
 }
 

@@ -27,6 +27,7 @@ use model::Labels;
 
 pub mod aws_error;
 pub mod distinct;
+mod excerpt;
 mod flag;
 pub mod inline;
 mod jobs;

@@ -7,12 +7,14 @@ use serde::de;
 use serde_saphyr::{Error, Location, MessageFormatter, UserMessageFormatter};
 use strsim::osa_distance;
 
+use crate::excerpt;
+
 /// The first thing in a file, or in one of its sections, that cannot be right.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Mistake {
     /// Where and what, in one line.
     pub line: String,
-    /// The lines of the file around it, with a mark.
+    /// The lines of the file around it, with a mark and without secrets.
     snippet: String,
 }
 
@@ -33,17 +35,23 @@ impl Mistake {
     /// `error` in the file `name`.
     #[must_use]
     pub fn new(name: &str, error: &Error) -> Self {
-        let reason = Words.format_message(error.without_snippet());
+        let render = |words: &Words<'_>| {
+            error.render_with_options(serde_saphyr::render_options! {
+                formatter: words,
+                source_name: Some(name),
+            })
+        };
+        let unmasked = render(&Words { snippet: "" });
+        let words = Words { snippet: &unmasked };
+        let reason = words.format_message(error.without_snippet());
         let line = match error.location() {
             Some(at) => format!("{name}:{}:{}: {reason}", at.line(), at.column()),
             None => format!("{name}: {reason}"),
         };
-        let shown = error.render_with_options(serde_saphyr::render_options! {
-            formatter: &Words,
-            source_name: Some(name),
-        });
+        let shown = render(&words);
         // The snippet repeats the message beside its line; without one there is only the message.
-        let snippet = shown.split_once('\n').map(|(_, snippet)| snippet.trim_end().to_owned());
+        let snippet = shown.split_once('\n').map(|(_, snippet)| excerpt::masked(snippet));
+        let snippet = snippet.filter(|snippet| !snippet.is_empty());
         Self { snippet: snippet.unwrap_or_else(|| line.clone()), line }
     }
 }
@@ -70,21 +78,49 @@ pub fn unknown_key<E: de::Error>(key: &str, lists: &[&'static [&'static str]]) -
     E::unknown_field(key, lists.iter().find(near).copied().unwrap_or_default())
 }
 
-/// The library's messages, except those about our keys and rules.
-struct Words;
+/// The library's messages, except those about our keys and rules, and those that quote what may be a secret.
+struct Words<'a> {
+    /// The lines around the mistake.
+    snippet: &'a str,
+}
 
-impl MessageFormatter for Words {
+impl MessageFormatter for Words<'_> {
     fn format_message<'a>(&self, error: &'a Error) -> Cow<'a, str> {
         match error {
-            Error::SerdeInvalidValue { unexpected, expected, .. } if expected.is_empty() => {
-                Cow::Borrowed(unexpected)
+            Error::AliasError { error, .. } | Error::WithSnippet { error, .. } => {
+                self.format_message(error)
             }
-            Error::SerdeUnknownField { field, expected, .. } => unknown("key", field, expected),
+            Error::SerdeInvalidValue { unexpected, expected, .. } if expected.is_empty() => {
+                Cow::Owned(excerpt::without_passwords(unexpected))
+            }
+            Error::SerdeInvalidType { unexpected, expected, .. } => {
+                let kind = unexpected.split(['"', '`']).next().unwrap_or_default().trim_end();
+                Cow::Owned(format!("invalid type: {kind}, expected {expected}"))
+            }
+            Error::UnsupportedTag { .. } => {
+                Cow::Borrowed("unsupported tag; quote a value that begins with !")
+            }
+            Error::SerdeUnknownField { field, expected, .. } => self.unknown_key(field, expected),
             Error::SerdeUnknownVariant { variant, expected, .. } => {
                 unknown("value", variant, expected)
             }
             error => UserMessageFormatter.format_message(error),
         }
+    }
+}
+
+impl Words<'_> {
+    /// A missing space or missing quotes turn a value, or a part of it, into a key.
+    fn unknown_key<'a>(&self, key: &str, known: &[&str]) -> Cow<'a, str> {
+        let start = excerpt::leading_key(key);
+        if start != key {
+            let text = format!("unknown key `{start}…`; a key ends with a colon and a space");
+            return Cow::Owned(text);
+        }
+        if nearest(key, known).is_none() && excerpt::is_no_key(self.snippet, key) {
+            return Cow::Borrowed("unknown key without a value; quote a value that has a comma");
+        }
+        unknown("key", key, known)
     }
 }
 

@@ -210,7 +210,11 @@ impl FromStr for Url {
         if text.is_empty() {
             return Ok(Self(String::new()));
         }
-        let wrong = |what: &str| format!("not a URL: {:?} {what}", shown_url(text));
+        // In what is no URL, the password or token cannot be told from the rest.
+        let wrong = |what: &str| match text.contains(['@', '?']) {
+            true => format!("not a URL: it {what}"),
+            false => format!("not a URL: {text:?} {what}"),
+        };
         let (scheme, rest) =
             text.split_once("://").ok_or_else(|| wrong("has no scheme, such as http://"))?;
         let is_part = |c: char| c.is_ascii_alphanumeric() || "+-.".contains(c);

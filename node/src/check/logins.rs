@@ -18,7 +18,8 @@ pub(super) fn check_web_config(files: &[PathBuf]) -> anyhow::Result<()> {
     for path in files {
         let name = path.display();
         let line = match server::check_web_config(path) {
-            Ok(()) => format!("{name} SUCCESS"),
+            Ok(None) => format!("{name} SUCCESS"),
+            Ok(Some(warning)) => format!("{name} WARNING: {warning}\n{name} SUCCESS"),
             Err(error) => format!("{name} FAILED: {error}"),
         };
         is_valid &= line.ends_with(" SUCCESS");
@@ -32,7 +33,11 @@ pub(super) fn check(files: &[PathBuf]) -> anyhow::Result<()> {
     let mut errors = Vec::new();
     for path in files {
         match LoginFile::read(path) {
-            Ok(file) => print(&format!("{} is valid\n{}", path.display(), shown(&file.logins)))?,
+            Ok(file) => {
+                let warning = file.warning().map(|warning| format!("\n  warning: {warning}"));
+                let (name, warning) = (path.display(), warning.unwrap_or_default());
+                print(&format!("{name} is valid{warning}\n{}", shown(&file.logins)))?;
+            }
             Err(error) => errors.push(error.to_string()),
         }
     }

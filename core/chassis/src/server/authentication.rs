@@ -36,6 +36,7 @@ mod accounts;
 mod failures;
 pub(super) mod files;
 mod guards;
+mod login_guards;
 mod passwords;
 mod rate_limit;
 mod rules;

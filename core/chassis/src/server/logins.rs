@@ -8,7 +8,7 @@
 //!     tenants: [team-a, team-b]
 //! ```
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
 use config::distinct::{Distinct, Named};
@@ -30,6 +30,8 @@ const NAME_CHARS_MAX: usize = 128;
 pub struct LoginFile {
     /// All have different names, tokens and certificates.
     pub logins: Vec<LoginSettings>,
+    /// The names of the logins with `all_tenants: true`.
+    pub(super) unrestricted: BTreeSet<String>,
 }
 
 /// Somebody who may log in.
@@ -71,7 +73,9 @@ struct WrittenLogin {
     password: Option<PasswordHash>,
     certificate: Option<NonEmpty>,
     rights: Vec<Right>,
+    #[serde(default, deserialize_with = "null_as_empty")]
     tenants: Option<Vec<Tenant>>,
+    all_tenants: Option<bool>,
 }
 
 #[derive(Debug)]
@@ -88,12 +92,41 @@ impl LoginFile {
         if logins.is_empty() {
             return Err(WebFileError::new(path, "there is no login in it, so nobody could log in"));
         }
+        let unrestricted = logins.iter().filter(|Checked(login)| login.all_tenants == Some(true));
+        let unrestricted = unrestricted.map(|Checked(login)| login.name.0.clone()).collect();
         let logins: Vec<_> = logins.into_iter().map(|Checked(login)| login.settings()).collect();
         match twice(&logins) {
-            None => Ok(Self { logins }),
+            None => Ok(Self { logins, unrestricted }),
             Some(reason) => Err(WebFileError::new(path, reason)),
         }
     }
+
+    /// The logins that reach all tenants only because they lack the key `tenants`.
+    pub(super) fn open_by_omission(&self) -> impl Iterator<Item = &str> {
+        let open = self.logins.iter().filter(|login| login.tenants.is_none());
+        open.map(|login| login.name.as_str()).filter(|name| !self.unrestricted.contains(*name))
+    }
+
+    /// A warning if some logins are restricted to tenants, and others may have lost their restriction.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        let names: Vec<_> = self.open_by_omission().map(|name| format!("{name:?}")).collect();
+        let has_restricted = self.logins.iter().any(|login| login.tenants.is_some());
+        (has_restricted && !names.is_empty()).then(|| {
+            format!(
+                "these logins have no tenants and so reach all of them, unlike others in the file: {}; if that is \
+                 meant, write `all_tenants: true`",
+                names.join(", ")
+            )
+        })
+    }
+}
+
+/// `tenants:` without a value is a list that has lost its last entry, not an absent key.
+fn null_as_empty<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Vec<Tenant>>, D::Error> {
+    Ok(Some(Option::deserialize(deserializer)?.unwrap_or_default()))
 }
 
 /// What is wrong if two logins prove who they are with the same.
@@ -141,7 +174,11 @@ impl Check for WrittenLogin {
             let all = Right::ALL.map(Right::name).join(", ");
             format!("login {name:?} may do nothing; give it some of the rights {all}")
         } else if self.tenants.as_ref().is_some_and(Vec::is_empty) {
-            format!("login {name:?} has no tenant; leave tenants out if it may reach all")
+            format!(
+                "login {name:?} has no tenant; list some, remove the login, or write `all_tenants: true` instead"
+            )
+        } else if self.all_tenants == Some(self.tenants.is_some()) {
+            format!("login {name:?} needs either tenants or `all_tenants: true`")
         } else {
             return Ok(());
         };
@@ -198,6 +235,21 @@ mod tests {
     }
 
     #[test]
+    fn a_login_without_tenants_beside_restricted_ones_is_warned_of() {
+        let warning = |first: &str, second: &str| {
+            let login = |name, rest| {
+                format!("- {{name: {name}, certificate: {name}, rights: [read], {rest}}}\n")
+            };
+            read(&format!("logins:\n{}{}", login("a", first), login("b", second)))
+                .unwrap()
+                .warning()
+        };
+        assert!(warning("tenants: [t]", "").unwrap().contains(r#"in the file: "b";"#));
+        assert_eq!(warning("tenants: [t]", "all_tenants: true"), None);
+        assert_eq!(warning("", ""), None);
+    }
+
+    #[test]
     fn a_mistake_is_named_with_its_place_and_no_secret() {
         let rest = "rights: [read]";
         for (text, expected) in [
@@ -240,6 +292,18 @@ mod tests {
                     "logins: [{{name: a, certificate: b, {rest}}}, {{name: c, certificate: b, {rest}}}]"
                 ),
                 r#"logins.yml: "a" and "c" have the same certificate"#,
+            ),
+            (format!("logins: [{{name: a, certificate: b, {rest}, tenants: }}]"), "no tenant"),
+            (format!("logins:\n- name: a\n  certificate: b\n  {rest}\n  tenants:\n"), "no tenant"),
+            (
+                format!("logins: [{{name: a, certificate: b, {rest}, all_tenants: false}}]"),
+                "either",
+            ),
+            (
+                format!(
+                    "logins: [{{name: a, certificate: b, {rest}, tenants: [c], all_tenants: true}}]"
+                ),
+                "either",
             ),
             ("login: []".to_owned(), "did you mean `logins`?"),
         ] {

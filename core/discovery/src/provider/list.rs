@@ -55,6 +55,8 @@ fn yaml_options() -> Options {
             max_events: 2 * YAML_NODES_MAX,
             max_total_scalar_bytes: ANSWER_BYTES_MAX,
         },
+        // Labels such as `__param_token` are secrets.
+        with_snippet: false,
     }
 }
 

@@ -1,5 +1,6 @@
 //! The files of `--web.config.file` and `--web.logins.file`, which are read again when they change.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,8 +9,9 @@ use prometheus_client::metrics::gauge::Gauge;
 use tracing::{error, info, warn};
 
 use super::Authenticator;
+use super::login_guards::GuardedLogins;
 use super::rules::{AccessRules, WebFile};
-use super::watched_file::{Reading, WatchedFile};
+use super::watched_file::WatchedFile;
 use crate::blocking;
 use crate::server::logins::LoginFile;
 use crate::server::web_config::WebFileError;
@@ -21,7 +23,7 @@ pub(crate) const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct AccessFiles {
     web: Option<WatchedFile<WebFile>>,
-    logins: Option<WatchedFile<LoginFile>>,
+    logins: Option<WatchedFile<GuardedLogins>>,
 }
 
 impl AccessFiles {
@@ -39,15 +41,18 @@ impl AccessFiles {
             return Ok(None);
         }
         let web = web.map(|path| WatchedFile::open(path, WebFile::read)).transpose()?;
-        let logins = logins.map(|path| WatchedFile::open(path, read_logins)).transpose()?;
+        let logins = logins.map(|path| WatchedFile::open(path, GuardedLogins::read)).transpose()?;
         Ok(Some(Self { web, logins }))
     }
 
     /// What the files ask for. Logs what is of no use in them.
     pub(crate) fn rules(&self) -> AccessRules {
         let web = self.web.as_ref().map(WatchedFile::value);
-        let rules = AccessRules::new(web, self.logins.as_ref().map(WatchedFile::value));
-        if let Some(warning) = rules.warning() {
+        let logins = self.logins.as_ref().map(|logins| &logins.value().file);
+        let rules = AccessRules::new(web, logins);
+        let of_logins = logins.and_then(LoginFile::warning);
+        let of_web = web.and_then(|web| web.warning);
+        for warning in [rules.warning(), of_web, of_logins.as_deref()].into_iter().flatten() {
             warn!("{warning}");
         }
         rules
@@ -91,24 +96,22 @@ impl AccessFiles {
             let change = file.look(WebFile::read_again);
             change.map(|change| report(file.path(), change))
         });
+        let nobody = BTreeMap::new();
+        let users = self.web.as_ref().map_or(&nobody, |web| &web.value().users);
         let logins = self.logins.as_mut().and_then(|file| {
-            let change = file.look(|path, _| read_logins(path));
+            let change = file.look(|path, before| before.read_again(path, users));
             change.map(|change| report(file.path(), change))
         });
         web == Some(true) || logins == Some(true)
     }
 }
 
-/// Reads a file for `--web.config.file`, and those that it names.
+/// Reads a file for `--web.config.file`, and those that it names. Returns a warning, if there is one.
 ///
 /// # Errors
 /// For the first mistake.
-pub(crate) fn check(path: &Path) -> Result<(), WebFileError> {
-    WebFile::read(path).map(|_| ())
-}
-
-fn read_logins(path: &Path) -> Result<Reading<LoginFile>, WebFileError> {
-    LoginFile::read(path).map(|value| Reading { value, named: Vec::new() })
+pub(crate) fn check(path: &Path) -> Result<Option<&'static str>, WebFileError> {
+    WebFile::read(path).map(|reading| reading.value.warning)
 }
 
 /// Logs what has become of a file that has changed. Tells whether it has been read.

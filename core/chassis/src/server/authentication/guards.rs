@@ -40,7 +40,7 @@ impl Guards {
                 key: "client_ca_file",
                 // Without it, the system's authorities are trusted. Where no certificate is asked for, there can be none.
                 is_on: if has_authority { Some(true) } else { is_asked.filter(|is| !is) },
-                remedy: "restart the node",
+                remedy: "restart the node, which then accepts certificates of any authority that the system trusts",
             },
             Guard {
                 key: "client_allowed_sans",

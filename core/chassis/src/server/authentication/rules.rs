@@ -14,7 +14,7 @@ use super::watched_file::Reading;
 use crate::hashed::PasswordHash;
 use crate::server::logins::LoginFile;
 use crate::server::tls::ServerTls;
-use crate::server::web_config::{ResponseHeaders, WebConfig, WebFileError};
+use crate::server::web_config::{ResponseHeaders, TlsServerConfig, WebConfig, WebFileError};
 
 /// What holds for connections and requests that begin from some moment on.
 #[derive(Debug)]
@@ -33,8 +33,10 @@ pub(super) struct WebFile {
     tls: Option<Arc<ServerTls>>,
     headers: Arc<ResponseHeaders>,
     rate_limit: Option<Arc<RateLimiter>>,
-    users: BTreeMap<String, PasswordHash>,
+    pub(super) users: BTreeMap<String, PasswordHash>,
     guards: Guards,
+    /// What is valid in it, and probably not meant.
+    pub(super) warning: Option<&'static str>,
 }
 
 impl AccessRules {
@@ -76,7 +78,8 @@ impl WebFile {
         let tls = tls.map_err(|reason| WebFileError::new(path, reason))?;
         let named = config.tls().into_iter().flat_map(|tls| tls.files()).flatten();
         let named = named.filter(|path| !path.is_empty()).map(Into::into).collect();
-        let guards = Guards::of(&config);
+        let (guards, warning) =
+            (Guards::of(&config), config.tls().and_then(TlsServerConfig::warning));
         let headers = config.http_server_config.and_then(|http| http.headers);
         let value = Self {
             tls: tls.map(Arc::new),
@@ -84,6 +87,7 @@ impl WebFile {
             rate_limit: config.rate_limit.and_then(RateLimiter::new).map(Arc::new),
             users: config.basic_auth_users.unwrap_or_default(),
             guards,
+            warning,
         };
         Ok(Reading { value, named })
     }

@@ -98,6 +98,14 @@ impl TlsServerConfig {
         is_given(self.client_ca.as_ref()) || is_given(self.client_ca_file.as_ref())
     }
 
+    /// A warning if it verifies clients, but against the system's authorities. Go's servers accept that, too.
+    pub(crate) fn warning(&self) -> Option<&'static str> {
+        (self.client_authentication().is_verified() && !self.has_authority()).then_some(
+            "client_auth_type verifies client certificates, but client_ca_file is not set: certificates of any \
+             authority that the system trusts are accepted, and those of your own are not; set client_ca_file",
+        )
+    }
+
     /// Whether any setting asks for TLS. Those that only say how ask for nothing.
     pub(super) fn is_enabled(&self) -> bool {
         let texts = [&self.cert, &self.client_ca];

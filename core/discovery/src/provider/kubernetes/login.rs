@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use config::mistake::Mistake;
 use config::sections::client::{Http, HttpClient};
 use config::sections::discovery::kubernetes::Kubernetes;
 use serde::Deserialize;
@@ -125,8 +126,8 @@ impl Login {
 
     fn of_file(file: &Path) -> Result<Self, String> {
         let text = std::fs::read_to_string(file).map_err(|error| error.to_string())?;
-        let config: KubeConfig =
-            serde_saphyr::from_str(&text).map_err(|error| error.to_string())?;
+        let config: KubeConfig = serde_saphyr::from_str(&text)
+            .map_err(|error| Mistake::new("kubeconfig", &error).line)?;
         let context = find("context", config.contexts, &config.current_context)?;
         let cluster = find("cluster", config.clusters, &context.cluster)?;
         let user = find("user", config.users, &context.user)?;

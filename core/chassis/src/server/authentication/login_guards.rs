@@ -1,0 +1,99 @@
+//! The restrictions of `--web.logins.file`, none of which ends because a part of the file is gone.
+//!
+//! A file that was cut off while it was written is often valid. A login in it may lack its tenants, and so reach all. Or it
+//! lacks a login whose name is also in `basic_auth_users`, and that user may do everything.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use super::watched_file::Reading;
+use crate::hashed::PasswordHash;
+use crate::server::logins::LoginFile;
+use crate::server::web_config::WebFileError;
+
+/// A version of the file, with what earlier versions have restricted.
+#[derive(Debug)]
+pub(super) struct GuardedLogins {
+    pub(super) file: LoginFile,
+    /// The names of the logins that have had tenants since the start. Also of those that are gone: a file that is written
+    /// slowly lacks a login first, and then its tenants.
+    restricted: BTreeSet<String>,
+}
+
+impl GuardedLogins {
+    /// Reads the file at the start.
+    pub(super) fn read(path: &Path) -> Result<Reading<Self>, WebFileError> {
+        Ok(Self::new(LoginFile::read(path)?, BTreeSet::new()))
+    }
+
+    /// Reads a newer version, unless it grants more only by what it lacks. `users` are those of `basic_auth_users`.
+    pub(super) fn read_again(
+        &self,
+        path: &Path,
+        users: &BTreeMap<String, PasswordHash>,
+    ) -> Result<Reading<Self>, WebFileError> {
+        let file = LoginFile::read(path)?;
+        if let Some(name) = file.open_by_omission().find(|name| self.restricted.contains(*name)) {
+            let reason = format!(
+                "login {name:?} no longer has tenants, as if the file were half written; if it is meant to reach \
+                 all tenants, write `all_tenants: true`"
+            );
+            return Err(WebFileError::new(path, reason));
+        }
+        let is_gone = |name: &&String| file.logins.iter().all(|login| login.name != **name);
+        let before = self.file.logins.iter().map(|login| &login.name);
+        if let Some(name) = before.filter(|name| users.contains_key(*name)).find(is_gone) {
+            let reason = format!(
+                "it no longer has login {name:?}, which would give that user of basic_auth_users full access; remove \
+                 the user there, too"
+            );
+            return Err(WebFileError::new(path, reason));
+        }
+        Ok(Self::new(file, self.restricted.clone()))
+    }
+
+    fn new(file: LoginFile, mut restricted: BTreeSet<String>) -> Reading<Self> {
+        restricted.retain(|name| !file.unrestricted.contains(name));
+        let with_tenants = file.logins.iter().filter(|login| login.tenants.is_some());
+        restricted.extend(with_tenants.map(|login| login.name.clone()));
+        Reading { value: Self { file, restricted }, named: Vec::new() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FIRST: &str = "logins:\n- {name: a, certificate: a, rights: [read]}\n";
+    const SECOND: &str = "- name: b\n  certificate: b\n  rights: [read]\n";
+
+    /// Which of the versions that follow one in which `b` has tenants are applied.
+    fn applied(versions: &[&str], users: &[&str]) -> Vec<bool> {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("logins.yml");
+        let write = |rest: &str| std::fs::write(&path, format!("{FIRST}{rest}")).unwrap();
+        let user = |name: &&str| ((*name).to_owned(), PasswordHash::nobodys(10));
+        let users = users.iter().map(user).collect();
+        write(&format!("{SECOND}  tenants: [t]\n"));
+        let mut logins = GuardedLogins::read(&path).unwrap().value;
+        let apply = |version: &&str| {
+            write(version);
+            logins.read_again(&path, &users).map(|reading| logins = reading.value).is_ok()
+        };
+        versions.iter().map(apply).collect()
+    }
+
+    #[test]
+    fn a_login_loses_its_tenants_only_if_the_file_says_so() {
+        assert_eq!(applied(&[SECOND], &[]), [false]);
+        assert_eq!(applied(&["", SECOND], &[]), [true, false], "written line by line");
+        let explicit = format!("{SECOND}  all_tenants: true\n");
+        assert_eq!(applied(&[&explicit, SECOND], &[]), [true, true]);
+    }
+
+    #[test]
+    fn a_user_gets_no_full_access_because_its_login_is_gone() {
+        assert_eq!(applied(&[""], &["b"]), [false]);
+        assert_eq!(applied(&[""], &["a"]), [true]);
+    }
+}
