@@ -1,0 +1,238 @@
+//! Probes and the cluster status say what is true of real processes, and guards fail closed.
+
+#[path = "health/guards.rs"]
+mod guards;
+#[path = "cluster/http.rs"]
+mod http;
+#[path = "cluster/load.rs"]
+mod load;
+#[path = "cluster/trio.rs"]
+mod trio;
+#[path = "cluster/varve.rs"]
+mod varve;
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::AtomicBool;
+use std::thread;
+use std::time::Duration;
+
+use ingester::control_plane::overview::{NodeOverview, Overview};
+
+use crate::trio::{ask, form, varve};
+use crate::varve::{Varve, await_for, free_address};
+
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+const PARTITIONS: (&str, &str) = ("VARVE_INGESTER_PARTITIONS", "4");
+
+fn get(node: &Varve, path: &str) -> (u16, String) {
+    node.client().get(path, &[]).expect("the node answers")
+}
+
+/// Waits until what `look` returns contains `text`, and returns that.
+fn await_text(text: &str, node: &Varve, look: impl Fn() -> String) -> String {
+    let seen = await_for(text, TIMEOUT, || Some(look()).filter(|seen| seen.contains(text)));
+    assert!(seen.is_some(), "{}\n{}", look(), node.log());
+    seen.unwrap_or_default()
+}
+
+fn await_ready(node: &Varve) {
+    await_text("Varve is ready", node, || get(node, "/-/ready").1);
+}
+
+fn await_problem(node: &Varve, kind: &str, is_set: bool) {
+    let series = format!("varve_problem{{kind=\"{kind}\"}} {}", u8::from(is_set));
+    await_text(&series, node, || {
+        let metrics = get(node, "/metrics").1;
+        metrics.lines().filter(|line| line.starts_with("varve_problem")).collect()
+    });
+}
+
+fn await_status(node: &Varve, text: &str) -> String {
+    let status = || ask(&["cluster", "status", "--url", &node.url()]).unwrap_or_else(|error| error);
+    await_text(text, node, status)
+}
+
+/// A process with the settings of `node` that plays only the role `target`, running.
+fn standalone(node: &Varve, folder: &Path, target: &str) -> Varve {
+    let folder = folder.join(target);
+    fs::create_dir(&folder).expect("there is room");
+    let mut process = node.beside(&folder, target);
+    process.start();
+    process
+}
+
+fn start_together(nodes: &mut [Varve]) {
+    thread::scope(|scope| nodes.iter_mut().for_each(|node| drop(scope.spawn(|| node.start()))));
+}
+
+/// The id and the cluster address of `node`.
+fn identify(node: &Varve) -> NodeOverview {
+    let overview: Overview =
+        node.client().data("/api/v1/status/cluster", &[]).expect("the node answers");
+    overview.nodes.into_iter().find(|known| known.node == overview.node).expect("it is listed")
+}
+
+#[test]
+fn no_process_is_ready_before_it_has_seen_a_quorum() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut nodes = form(folder.path(), &[PARTITIONS]);
+    await_status(&nodes[0], "all is well");
+    nodes.iter_mut().for_each(Varve::kill);
+    nodes[0].start();
+    let gateway = standalone(&nodes[0], folder.path(), "gateway");
+    for process in [&nodes[0], &gateway] {
+        let (status, text) = get(process, "/-/ready");
+        assert!(status == 503 && text.contains("waiting for a quorum"), "{status} {text}");
+        assert_eq!(get(process, "/-/healthy").0, 200);
+        await_problem(process, "quorum_lost", true);
+    }
+    await_status(&nodes[0], "no quorum for partitions 0, 1, 2, 3");
+    nodes[1].start();
+    for process in [&nodes[0], &nodes[1], &gateway] {
+        await_ready(process);
+        await_problem(process, "quorum_lost", false);
+    }
+    nodes[1].kill();
+    await_problem(&nodes[0], "quorum_lost", true);
+    assert_eq!(get(&nodes[0], "/-/ready").0, 200, "it stays in service, to say what is wrong");
+}
+
+#[test]
+fn nodes_with_new_addresses_rejoin() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut nodes = form(folder.path(), &[PARTITIONS]);
+    await_status(&nodes[0], "all is well");
+    let addresses = [free_address(), free_address()];
+    let peers = format!("{},{}", addresses.join(","), identify(&nodes[2]).address);
+    let relocate = |(mut node, address): (Varve, &String)| {
+        node.stop();
+        node.with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", address)
+            .with_variable("VARVE_CLUSTER_PEERS", &peers)
+    };
+    let mut moved: Vec<Varve> = nodes.drain(..2).zip(&addresses).map(relocate).collect();
+    start_together(&mut moved);
+    for node in moved.iter().chain(&nodes) {
+        let status = await_status(node, "all is well");
+        assert!(addresses.iter().all(|address| status.contains(address)), "{status}");
+        await_ready(node);
+    }
+}
+
+#[test]
+fn a_forgotten_node_is_not_ready_and_says_why() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut nodes = form(folder.path(), &[PARTITIONS]);
+    let (url, id) = (nodes[0].url(), identify(&nodes[2]).node.to_string());
+    await_status(&nodes[0], "all is well");
+    varve(&["cluster", "set-replication", "2", "--url", &url]);
+    varve(&["cluster", "drain", &id, "--url", &url]);
+    nodes[2].stop();
+    let forget = || ask(&["cluster", "forget", &id, "--url", &url]).ok();
+    await_for("the node to be forgotten", TIMEOUT, forget).expect("the meta group has a leader");
+    await_status(&nodes[0], "2 nodes, 4 partitions, 2 replicas each; all is well");
+    nodes[2].start();
+    await_text("the node was forgotten", &nodes[2], || get(&nodes[2], "/-/ready").1);
+    assert_eq!(get(&nodes[2], "/-/ready").0, 503);
+    await_problem(&nodes[2], "node_forgotten", true);
+    for node in [&nodes[0], &nodes[2]] {
+        let status = await_status(node, &format!("node {id}: the node was forgotten"));
+        assert!(!status.contains("all is well"), "{status}");
+    }
+    // As the message advises.
+    nodes[2].stop();
+    fs::rename(&nodes[2].data, folder.path().join("forgotten")).expect("the folder is there");
+    nodes[2].start();
+    await_ready(&nodes[2]);
+    await_status(&nodes[0], "3 nodes, 4 partitions, 2 replicas each");
+}
+
+#[test]
+fn refused_writes_are_a_problem_of_every_process() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let address = free_address();
+    let mut node = Varve::new(folder.path())
+        .with_variable(PARTITIONS.0, PARTITIONS.1)
+        .with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", &address)
+        .with_variable("VARVE_CLUSTER_PEERS", &address)
+        .with_variable("VARVE_CLUSTER_REPLICATION_FACTOR", "1")
+        .with_variable("VARVE_INSECURE_INTERNAL", "true")
+        .with_variable("VARVE_INGESTER_MEMORY_LIMIT", "1048576");
+    node.start();
+    let ruler = standalone(&node, folder.path(), "ruler");
+    let status = await_status(&node, ": writes to partitions 0, 1, 2, 3 are refused: on node 1");
+    assert!(status.contains("--ingester.memory-limit"), "{status}");
+    assert!(!status.contains("all is well"), "{status}");
+    await_problem(&node, "writes_refused", true);
+    await_problem(&ruler, "writes_refused", true);
+    let json = || varve(&["cluster", "status", "-o", "json", "--url", &node.url()]);
+    await_text(r#"{"process":"ruler at "#, &node, json);
+    node.stop();
+    let mut node = node.with_variable("VARVE_INGESTER_MEMORY_LIMIT", "0");
+    node.start();
+    await_problem(&ruler, "writes_refused", false);
+    await_status(&node, "all is well");
+}
+
+#[test]
+fn an_archive_that_cannot_be_used_is_a_problem() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let archive = folder.path().join("archive").display().to_string();
+    let start = |name: &str| {
+        let own = folder.path().join(name);
+        fs::create_dir(&own).expect("there is room");
+        let mut node = Varve::new(&own)
+            .with_variable(PARTITIONS.0, PARTITIONS.1)
+            .with_variable("VARVE_ARCHIVE_URL", &archive);
+        node.start();
+        node
+    };
+    let owner = start("owner");
+    await_text(r#""state":"used""#, &owner, || get(&owner, "/api/v1/status/archive").1);
+    let other = start("other");
+    let status = await_status(&other, "node 1: the archive cannot be used");
+    assert!(!status.contains("all is well"), "{status}");
+    await_problem(&other, "archive_failing", true);
+    await_problem(&owner, "archive_failing", false);
+}
+
+#[test]
+fn writes_that_a_restored_volume_has_lost_are_reported() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut nodes = form(folder.path(), &[PARTITIONS]);
+    await_status(&nodes[0], "all is well");
+    nodes[0].stop();
+    nodes[1].stop();
+    let backup = folder.path().join("backup");
+    let copied = Command::new("cp").arg("-a").arg(&nodes[1].data).arg(&backup).status();
+    assert!(copied.expect("cp is installed").success());
+    nodes[1].start();
+    await_ready(&nodes[1]);
+    let ledger = folder.path().join("ledger");
+    let load = load::blast(&nodes[2].url(), 1, 5, &ledger);
+    load.run(&AtomicBool::new(false)).expect("two nodes accept the load");
+    load::assert_all_there(&nodes[2].url(), &ledger);
+    nodes[2].stop();
+    nodes[1].kill();
+    fs::remove_dir_all(&nodes[1].data).expect("the folder is there");
+    fs::rename(&backup, &nodes[1].data).expect("the copy is there");
+    start_together(&mut nodes[..2]);
+    await_ready(&nodes[0]);
+    nodes[2].start();
+    let status = await_status(&nodes[0], "acknowledged writes were lost");
+    assert!(!status.contains("all is well"), "{status}");
+}
+
+#[test]
+fn probes_answer_at_the_root_under_a_route_prefix() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut node = Varve::new(folder.path())
+        .with_variable("VARVE_WEB_EXTERNAL_URL", "https://metrics.example.org/varve");
+    node.start();
+    for path in ["/-/healthy", "/-/ready", "/varve/-/healthy", "/varve/-/ready"] {
+        assert_eq!(get(&node, path).0, 200, "{path}");
+    }
+    assert_eq!(get(&node, "/api/v1/labels").0, 404);
+}
