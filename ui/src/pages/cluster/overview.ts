@@ -13,6 +13,7 @@ export interface ClusterNode {
   replicas: number;
   leads: number;
   clock_ahead_s?: number;
+  shortage?: string;
 }
 
 export interface Replica {
@@ -26,6 +27,7 @@ export interface Partition {
   partition: number;
   series: number;
   made_from?: number;
+  is_leader_isolated?: boolean;
   replicas: Replica[];
 }
 
@@ -40,6 +42,8 @@ export interface Overview {
   scraping?: { is_enabled: boolean; gateways: { name: string; jobs: string }[] };
   rules?: { is_enabled: boolean; rulers: { name: string; units: number }[] };
   forwarding?: { storage: string; behind_ms: number; trouble?: string }[];
+  lacks_meta_quorum?: boolean;
+  problems?: { process: string; kind: string; message: string }[];
 }
 
 /** As in `varve cluster status`: a remote storage may be this far behind while all is well. */
@@ -53,16 +57,27 @@ export function lacksQuorum({ replicas }: Partition): boolean {
 
 /** A sentence for each thing that is not as it should be. */
 export function troubles(overview: Overview): string[] {
-  return [...nodeTroubles(overview), ...partitionTroubles(overview), ...serviceTroubles(overview)];
+  return [nodeTroubles, partitionTroubles, serviceTroubles, processTroubles].flatMap((find) => find(overview));
+}
+
+/** All processes report refused writes and a lost quorum, so each of these is shown once. */
+function processTroubles({ problems = [], lacks_meta_quorum }: Overview): string[] {
+  const texts = new Map<string, string>();
+  for (const { process, kind, message } of problems) {
+    const key = kind === "writes_refused" || kind === "quorum_lost" ? kind : `${kind} ${message}`;
+    if (!texts.has(key)) texts.set(key, `Reported by ${process}: ${message}`);
+  }
+  return [...(lacks_meta_quorum ? ["The meta group has no quorum."] : []), ...texts.values()];
 }
 
 function nodeTroubles({ nodes }: Overview): string[] {
-  return nodes.flatMap(({ node, answers, drains, replicas, clock_ahead_s: ahead }) => [
+  return nodes.flatMap(({ node, answers, drains, replicas, clock_ahead_s: ahead, shortage }) => [
     ...(answers ? [] : [`Node ${node} does not answer.`]),
     ...(drains
       ? [replicas > 0 ? `Node ${node} gives its replicas away.` : `Node ${node} is drained, and takes no replicas.`]
       : []),
     ...(ahead ? [`The clock of node ${node} is ${Math.abs(ahead)} s ${ahead > 0 ? "ahead" : "behind"}.`] : []),
+    ...(shortage ? [`Node ${node} refuses writes: ${shortage}`] : []),
   ]);
 }
 
@@ -70,7 +85,11 @@ function partitionTroubles({ partitions, replication_factor: wanted, nodes }: Ov
   const whole = partitions.filter(({ made_from }) => made_from === undefined);
   const has = ({ replicas }: Partition, ...states: string[]) => replicas.some(({ state }) => states.includes(state));
   const stays = ({ node, state }: Replica) => state !== "leaves" && nodes.some((known) => known.node === node);
+  const isCutOff = ({ node, state }: Replica) =>
+    state === "silent" && nodes.some((it) => it.node === node && it.answers);
   const findings: [Partition[], string][] = [
+    [whole.filter((it) => it.is_leader_isolated), "With a leader that no quorum answers"],
+    [whole.filter((it) => it.replicas.some(isCutOff)), "With a running replica that the leader cannot reach"],
     [whole.filter((it) => !has(it, "leads")), "Without a leader"],
     [whole.filter((it) => has(it, "lags")), "With a replica that lags"],
     [whole.filter((it) => has(it, "joins", "leaves")), "Being copied"],
