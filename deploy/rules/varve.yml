@@ -134,15 +134,6 @@ groups:
 
   - name: varve-samples
     rules:
-      - alert: VarveWritesRefused
-        expr: sum by (instance, reason) (rate(varve_http_errors_total{reason=~"err-varve-(disk|memory)-full"}[5m])) > 0
-        for: 2m
-        labels:
-          severity: critical
-        annotations:
-          summary: "{{ $labels.instance }} refuses writes: {{ $labels.reason }}"
-          description: Senders wait and try again, until their own buffers are full.
-          runbook_url: docs/operations/runbooks.md#varvewritesrefused
       - alert: VarveSamplesDiscarded
         expr: sum by (reason) (rate(varve_gateway_discarded_total[5m])) > 0
         for: 15m

@@ -118,7 +118,7 @@ pub enum StartError {
     /// A setting of the querier is out of its range.
     #[error(transparent)]
     Querier(#[from] querier::Error),
-    /// A setting of the ruler is out of its range.
+    /// A setting of the ruler is out of its range, or its `alertmanager.yml` is invalid.
     #[error(transparent)]
     Ruler(#[from] ruler::Error),
 }
@@ -294,7 +294,7 @@ impl Node {
                 takes_part: target.has(Role::Ruler),
             },
         };
-        let (others, clients) = routes_over(parts, &target, &context)?;
+        let (others, clients) = routes_over(parts, &target, &context).await?;
         let compactor = target.has(Role::Compactor).then_some(settings.compactor);
         let compactor = compactor.map(|config| Compactor::new(config, &context));
         let own = tasks::router(ingesters.clone(), compactor.clone(), tenancy_enabled);
@@ -423,11 +423,12 @@ struct ClientRoles {
 }
 
 /// The routes of the roles that write to ingesters and read from them.
-fn routes_over(
+async fn routes_over(
     parts: RouteParts,
     target: &Target,
     context: &Context,
 ) -> Result<(Routes, ClientRoles), StartError> {
+    parts.ruler.check().await?;
     let RouteParts { client, archive, retention, scraping, .. } = parts;
     let (writes, reads) = (target.has(Role::Gateway), target.has(Role::Querier));
     let has_rules = reads || target.has(Role::Ruler);

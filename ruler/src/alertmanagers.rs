@@ -98,6 +98,11 @@ impl AlertmanagerQueues {
         !self.queues.lock().is_empty()
     }
 
+    /// Whether there is any whose last request did not fail.
+    pub(crate) fn is_any_reachable(&self) -> bool {
+        self.queues.lock().values().any(|queue| !queue.has_failed())
+    }
+
     /// Has a queue for each Alertmanager. Never completes.
     pub(crate) async fn follow(self: Arc<Self>) {
         let mut found = self.found.clone();

@@ -44,6 +44,7 @@ pub(crate) struct HeldGroup {
     pub(crate) interval: Duration,
     /// How far before its instants it reads and writes.
     pub(crate) query_offset_ms: i64,
+    pub(crate) is_from_file: bool,
 }
 
 impl RuleBook {
@@ -133,6 +134,7 @@ impl HeldGroup {
             batches: rules.batches(),
             interval: record.defaults.interval(&rules),
             query_offset_ms: i64::try_from(query_offset.as_millis()).unwrap_or(i64::MAX),
+            is_from_file: record.is_from_file,
             rules,
         }
     }

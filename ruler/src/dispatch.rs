@@ -10,6 +10,7 @@
 //! All that anybody has to remember is in the [records](cluster::records): alerts, silences, what receivers were last told. So
 //! a message is sent by one ruler, and whoever takes a tenant over goes on where the former owner stopped.
 
+mod builtin_alerts;
 mod cleaning;
 mod delivery;
 mod flush;
@@ -30,10 +31,12 @@ mod tenant_dispatcher;
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
+mod undelivered;
 
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use chassis::{Context, Routes};
@@ -41,8 +44,10 @@ use cluster::records::{Condition, Fence, RecordWrite, RecordWriteError, Records,
 use futures::future::select;
 use model::{Failure, FailureKind, TenantId, TimestampMs};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
+pub(crate) use self::builtin_alerts::FallbackDispatcher;
 pub(crate) use self::posted_configuration::{HeldConfiguration, PostedConfiguration};
 pub(crate) use self::posting::TooManyAlerts;
 pub use self::routing::AlertmanagerFile;
@@ -54,6 +59,7 @@ use self::store::{AlertStore, RecordKind, Tenant};
 use self::teller::Teller;
 use self::tenant_dispatcher::TenantDispatcher;
 use crate::config::Config;
+use crate::hold::AlertHold;
 use crate::metrics::RulerMetrics;
 use crate::node_files::RulerSettings;
 use crate::proposal::Proposer;
@@ -69,6 +75,9 @@ pub(crate) const CONFIGURATION: &str = "unit/notify";
 
 /// There is no record below this: reading it shows whether somebody answers.
 const NOTHING: &str = "nothing/";
+
+/// How long a node that starts waits for a quorum, if it depends on the configuration of its cluster.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Notifies people of alerts.
 #[derive(Debug)]
@@ -91,6 +100,8 @@ pub(crate) struct DispatcherParts {
     pub(crate) lease: Arc<dyn RulerLease>,
     /// What receivers are reached by.
     pub(crate) services: Arc<dyn Connect>,
+    /// `None` for a dispatcher that gets no alerts from rules.
+    pub(crate) hold: Option<Arc<AlertHold>>,
 }
 
 /// A tenant whose people this process notifies. That ends when this is dropped.
@@ -103,7 +114,11 @@ struct OwnedTenant {
 impl Dispatcher {
     /// Begins to follow the records, to notify the people of tenants that this process owns, and to have this node's
     /// `alertmanager.yml` hold.
-    pub(crate) fn start(parts: &RulerParts, metrics: &Arc<RulerMetrics>) -> Arc<Self> {
+    pub(crate) fn start(
+        parts: &RulerParts,
+        metrics: &Arc<RulerMetrics>,
+        hold: &Arc<AlertHold>,
+    ) -> Arc<Self> {
         let proposer = Proposer {
             kind: "notify",
             node: Arc::clone(&parts.name),
@@ -127,6 +142,7 @@ impl Dispatcher {
             records: Arc::clone(&parts.records),
             lease: Arc::clone(&parts.lease),
             services: Arc::new(services),
+            hold: Some(Arc::clone(hold)),
         };
         let dispatcher = Self::follow(own);
         let settings = Arc::clone(&parts.settings.borrow());
@@ -256,6 +272,27 @@ impl Dispatcher {
 /// The value of a record that has a tenant's alerts be looked after although nobody is told.
 pub(crate) fn unconfigured_record() -> Bytes {
     Routing::unconfigured_record()
+}
+
+/// Whether the cluster has receivers for a tenant. Waits for a quorum.
+///
+/// # Errors
+/// When there is none in time.
+pub(crate) async fn is_configured(
+    records: &dyn Records,
+    tenant: &TenantId,
+) -> Result<bool, Failure> {
+    let (key, deadline) = (RecordKind::Notify.key(tenant, &[]), Instant::now() + QUORUM_TIMEOUT);
+    loop {
+        match records.read(&key).await {
+            Ok(found) => {
+                let mut own = found.records.iter().filter(|record| *record.key == *key);
+                return Ok(own.any(|record| record.value != unconfigured_record()));
+            }
+            Err(failure) if Instant::now() >= deadline => return Err(failure),
+            Err(_) => chassis::jitter::sleep(Duration::from_secs(1)).await,
+        }
+    }
 }
 
 /// Runs `work` until it is over, or the node stops.

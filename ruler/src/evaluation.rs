@@ -8,6 +8,7 @@
 //! In this order nothing is told that is not recorded, and the next rule sees what this one has stored. An evaluation that is
 //! refused leaves nothing behind.
 
+mod holding;
 mod queries;
 mod restoration;
 
@@ -29,8 +30,10 @@ use model::{Failure, Labels, Sample, TimestampMs};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use self::holding::{Evidence, keep_active};
 use crate::book::HeldGroup;
 use crate::dispatch::TooManyAlerts;
+use crate::hold::{Hold, is_watchdog};
 use crate::packed::pack;
 use crate::runner::RuleRunner;
 
@@ -126,6 +129,8 @@ impl RuleEvaluation<'_> {
         if let Some(reason) = &error {
             let (group, rule) = (self.group.id.to_string(), self.group.rules.rules[index].name());
             tracing::warn!(group, rule, reason, "a rule cannot be evaluated");
+            // They resolve what they do not receive again.
+            self.tell_alertmanagers(state);
         }
         (state.evaluated_ms, state.took, state.error) = (Some(begun_ms), took, error);
         true
@@ -157,11 +162,17 @@ impl RuleEvaluation<'_> {
         let result = self.query(&rule.expression, self.sample_ms()).await?;
         // Native histograms count as zero, as in Prometheus.
         let value = |series: &TimeSeries| series.samples.first().map_or(0.0, |it| it.value);
-        let result: Vec<(Labels, f64)> =
+        let mut result: Vec<(Labels, f64)> =
             result.into_iter().map(|series| (series.labels.clone(), value(&series))).collect();
+        let evidence = self.evidence(rule, state, !result.is_empty()).await;
+        if evidence == Evidence::Unusable {
+            result.clear();
+        }
         let mut evaluated = match self.step(rule, &state.alerts, &result).await {
             Ok(evaluated) => evaluated,
-            Err(error @ EvaluationError::TooManyAlerts { .. }) => {
+            Err(error @ EvaluationError::TooManyAlerts { .. })
+                if evidence == Evidence::Complete =>
+            {
                 let ended = end_alerts(&state.alerts, self.at_ms);
                 self.write_alerts(rule_key, &ended).await?;
                 state.alerts = Arc::new(ended.alerts);
@@ -170,6 +181,9 @@ impl RuleEvaluation<'_> {
             }
             Err(error) => return Err(error.into()),
         };
+        if evidence != Evidence::Complete {
+            keep_active(&mut evaluated, &state.alerts);
+        }
         if state.evaluated_ms.is_none() && state.alerts.is_empty() {
             self.restore(rule, &mut evaluated).await;
         }
@@ -269,7 +283,7 @@ impl RuleEvaluation<'_> {
     }
 
     /// Hands the alerts over that the Alertmanagers of `alerting` have to hear of.
-    fn tell_alertmanagers(&self, state: &RuleState) {
+    pub(crate) fn tell_alertmanagers(&self, state: &RuleState) {
         let RuleRunner { parts, alertmanagers, .. } = self.runner;
         if !alertmanagers.has_any() {
             return;
@@ -279,9 +293,11 @@ impl RuleEvaluation<'_> {
         let ends_at_ms = at_ms + 4 * delay_ms.max(self.group.interval_ms());
         let (alerts, mut told_ms) = (&state.alerts, state.told_ms.lock());
         told_ms.retain(|fingerprint, _| alerts.contains_key(fingerprint));
+        let stops_watchdog = self.runner.hold.now().is_some_and(Hold::stops_watchdog);
         let mut due = Vec::new();
         for (fingerprint, alert) in &**alerts {
             if alert.is_due(told_ms.get(fingerprint).copied(), at_ms, delay_ms)
+                && !(stops_watchdog && is_watchdog(&alert.labels))
                 && let Some(posted) = alert.posted()
             {
                 told_ms.insert(*fingerprint, at_ms);

@@ -15,8 +15,10 @@
 //! # Guarantees
 //! - Rules of a group see what the rules before them have stored at the same instant.
 //! - An alert ends because an evaluation has found that, and never because there was none: not after a restart, nor while
-//!   partitions cannot be read.
-//! - Calm rules write no records.
+//!   partitions cannot be read. Nor does it end because samples could not be stored ([`hold`]).
+//! - Varve's own failures are reported by alerts that need neither samples nor records ([`builtin`]).
+//! - A missing file removes no rules ([`removal`]).
+//! - Rules whose alerts do not change write no records. A ruler that owns anything writes a heartbeat every three seconds.
 //! - A group is evaluated at fixed instants. One that is missed is counted, and never made up.
 //!
 //! # Limits
@@ -25,9 +27,11 @@
 
 mod alertmanagers;
 mod book;
+mod builtin;
 mod config;
 mod dispatch;
 mod evaluation;
+mod hold;
 mod http;
 mod measured_records;
 mod metrics;
@@ -36,6 +40,7 @@ mod orphans;
 mod owned_group;
 mod packed;
 mod proposal;
+mod removal;
 mod role;
 mod rule_files;
 mod runner;

@@ -1,7 +1,8 @@
 //! What the configuration of a node says of rules and alerts, read and checked.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use alerting::rule_file::RuleFileOptions;
@@ -21,8 +22,14 @@ pub struct RulerSettings {
     pub(crate) rule_files: Vec<ProposedFile>,
     /// That of `--alertmanager.config-file`, unless it has a mistake.
     pub(crate) alertmanager_file: Option<Arc<AlertmanagerFile>>,
-    /// Whether all files could be read. Until they can, what earlier ones said goes on to hold.
+    /// Why that file cannot be used at all.
+    pub(crate) alertmanager_errors: Vec<String>,
+    /// Whether all rule files could be read. Until they can, none counts as removed.
     pub(crate) is_complete: bool,
+    /// The folders that `rule_files` names, and in which it finds nothing.
+    pub(crate) empty_folders: BTreeMap<PathBuf, EmptyFolder>,
+    /// How many entries `rule_files` has; `None` if the configuration lacks that key.
+    pub(crate) rule_patterns: Option<usize>,
     /// What holds for groups that do not say it themselves.
     pub(crate) defaults: GroupDefaults,
     /// `global.external_labels`.
@@ -33,6 +40,14 @@ pub struct RulerSettings {
     pub(crate) has_alertmanagers: bool,
     /// Grows whenever somebody asks the node to read its files again. Then they hold, whether they have changed or not.
     pub(crate) requests: u64,
+}
+
+/// A folder without rule files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EmptyFolder {
+    Present,
+    /// It does not exist, or cannot be read.
+    Missing,
 }
 
 /// What [`RulerSettings`] are read from.
@@ -75,17 +90,24 @@ impl RulerSettings {
                 Err(errors) => mistakes.extend(errors),
             }
         }
-        let alertmanager_file =
-            config.notifications.alertmanager_config_file.as_deref().filter(|_| reads_files);
-        let alertmanager_file = alertmanager_file
-            .map(AlertmanagerFile::read)
-            .and_then(|read| read.map(Arc::new).map_err(|errors| mistakes.extend(errors)).ok());
+        let is_complete = mistakes.is_empty() && paths.is_some();
+        let path = config.notifications.alertmanager_config_file.as_deref().filter(|_| reads_files);
+        let (alertmanager_file, alertmanager_errors) = match path.map(AlertmanagerFile::read) {
+            None => (None, vec![]),
+            Some(Ok(file)) => (Some(Arc::new(file)), vec![]),
+            Some(Err(error)) => (None, vec![error]),
+        };
+        mistakes.extend(alertmanager_errors.iter().cloned());
+        mistakes.extend(alertmanager_file.iter().flat_map(|file| file.template_errors.clone()));
         let alerting = file.sections().alerting.as_ref();
         let alertmanagers = alerting.and_then(|alerting| alerting.alertmanagers.as_ref());
         let settings = Self {
+            empty_folders: empty_folders(file, &rule_files),
+            rule_patterns: file.sections().rule_files.as_ref().map(Vec::len),
             rule_files,
             alertmanager_file,
-            is_complete: mistakes.is_empty() && paths.is_some(),
+            alertmanager_errors,
+            is_complete,
             defaults,
             external_labels: file.external_labels(),
             external_url: external_url.trim_end_matches('/').to_owned(),
@@ -94,6 +116,17 @@ impl RulerSettings {
         };
         (settings, mistakes)
     }
+}
+
+fn empty_folders(file: &ConfigFile, found: &[ProposedFile]) -> BTreeMap<PathBuf, EmptyFolder> {
+    let has_files =
+        |folder: &Path| found.iter().any(|it| Path::new(&it.name).parent() == Some(folder));
+    let empty = file.rule_folders().filter(|folder| !has_files(folder)).map(|folder| {
+        // The folder of a relative path may be the empty path.
+        let is_present = fs::read_dir(folder.join(".")).is_ok();
+        (folder.to_owned(), if is_present { EmptyFolder::Present } else { EmptyFolder::Missing })
+    });
+    empty.collect()
 }
 
 /// `None` if there is no such file.

@@ -18,6 +18,7 @@ use tracing::{info, warn};
 
 use crate::book::{HeldGroups, RuleBook};
 use crate::evaluation::alert_writes;
+use crate::hold::Hold;
 use crate::packed::unpack;
 use crate::runner::RuleRunner;
 
@@ -40,7 +41,8 @@ pub(crate) async fn end_orphans(runner: Arc<RuleRunner>, book: RuleBook) {
         let units = Arc::clone(&runner.parts.lease.units().borrow());
         let is_first = held.keys().next().is_none_or(|first| units.contains_key(first));
         if is_first
-            && runner.parts.lease.is_fresh()
+            // During a hold, a group that was only renamed may have no alerts of its own yet.
+            && !runner.hold.now().is_some_and(Hold::covers_all_rules)
             && let Err(error) = end_orphans_once(&runner, &held).await
         {
             warn!(%error, "alerts of groups that are gone do not end yet");

@@ -89,6 +89,7 @@ impl OwnedGroup {
     ) {
         let (begun, begun_ms) = (Instant::now(), runner.now_ms());
         let evaluation = RuleEvaluation { runner, group, fence: &self.fence, at_ms };
+        runner.hold.check().await;
         if let Err(error) = self.follow(group, &evaluation).await {
             warn!(group = %group.id, %error, "a group is not evaluated: its alerts are not known");
             self.counters.failures.inc_by(group.rule_keys.len() as u64);
@@ -105,6 +106,14 @@ impl OwnedGroup {
         runner.metrics.observe_group(took);
         let mut state = self.state.lock();
         (state.evaluated_ms, state.took) = (Some(begun_ms), took);
+    }
+
+    /// Sends the last known alerts to the Alertmanagers of `alerting` again, as far as that is due.
+    pub(crate) fn resend(&self, runner: &RuleRunner) {
+        let GroupState { group, rules, .. } = &self.state();
+        let evaluation =
+            RuleEvaluation { runner, group, fence: &self.fence, at_ms: runner.now_ms() };
+        rules.iter().for_each(|rule| evaluation.tell_alertmanagers(rule));
     }
 
     /// Has a state for each rule of the group as it is by now. For the first time, that is what the last owner has left.

@@ -10,8 +10,8 @@
 //! configuration again. Otherwise what holds goes on to hold. So a node that starts with yesterday's file takes nothing
 //! back. It says that its file differs, in its log and by `varve_rules_file_differs`.
 //!
-//! What a node no longer has ends as well, if it still holds as this node proposed it, and only if all of its files can be read:
-//! a mistake in one must not silence an alert. What others have put in its place, over HTTP for example, stays.
+//! A file of which the cluster has nothing is always proposed. One that a node no longer has is not ended here: see
+//! [`crate::removal`].
 //!
 //! What a node has proposed is a record as well, `proposed/KIND/NODE/FILE`: it has to survive the node's restart.
 
@@ -30,6 +30,7 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 use xxhash_rust::xxh3::Xxh3Default;
 
+use crate::dispatch::unconfigured_record;
 use crate::metrics::RulerMetrics;
 use crate::node_files::RulerSettings;
 use crate::packed::json;
@@ -88,8 +89,6 @@ struct LastProposal {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NodeFiles<'a> {
     pub(crate) files: &'a [ProposedFile],
-    /// Whether these are all. Otherwise nothing ends.
-    pub(crate) is_complete: bool,
     /// Whether somebody wants them to hold, changed or not.
     pub(crate) is_requested: bool,
 }
@@ -119,11 +118,7 @@ impl Proposer {
         loop {
             let current = Arc::clone(&settings.borrow_and_update());
             let own = files(&current);
-            let node = NodeFiles {
-                files: &own,
-                is_complete: current.is_complete,
-                is_requested: current.requests != requests,
-            };
+            let node = NodeFiles { files: &own, is_requested: current.requests != requests };
             let pause = match self.propose(node).await {
                 Ok(differing) => {
                     (requests, complaint) = (current.requests, String::new());
@@ -154,11 +149,11 @@ impl Proposer {
     /// # Errors
     /// When records cannot be read or written.
     pub(crate) async fn propose(&self, node: NodeFiles<'_>) -> Result<BTreeSet<String>, Failure> {
-        let own = prefix(PROPOSED, &[self.kind, &self.node]);
+        let proposals = prefix(PROPOSED, &[self.kind]);
         let all = format!("{UNIT}{}/", self.kind);
         for _ in 0..ATTEMPTS_MAX {
             let (proposed, held) =
-                tokio::try_join!(self.records.read(&own), self.records.read(&all))?;
+                tokio::try_join!(self.records.read(&proposals), self.records.read(&all))?;
             let plan = self.plan(node, &proposed, &held);
             match self.carry_out(&plan, &held).await {
                 Ok(()) => return Ok(plan.differing),
@@ -172,9 +167,15 @@ impl Proposer {
     }
 
     fn plan(&self, node: NodeFiles<'_>, proposed: &RecordSet, held: &RecordSet) -> Plan {
-        let NodeFiles { files, is_complete, is_requested } = node;
-        let last: BTreeMap<String, LastProposal> =
-            proposed.records.iter().filter_map(last_proposal).collect();
+        let NodeFiles { files, is_requested } = node;
+        let own = prefix(PROPOSED, &[self.kind, &self.node]);
+        let own = proposed.records.iter().filter(|record| record.key.starts_with(&own));
+        let last: BTreeMap<String, LastProposal> = own.filter_map(last_proposal).collect();
+        // A version of a file without groups has no records either, and must not be undone by an older one.
+        let (nothing, unconfigured) = (hash(&BTreeMap::new()), unconfigured_record());
+        let all = proposed.records.iter().filter_map(last_proposal);
+        let emptied: BTreeSet<String> =
+            all.filter(|(_, it)| it.hash == nothing).map(|(_, it)| it.key).collect();
         let mut plan = Plan::default();
         for file in files {
             let records = &file.records;
@@ -183,7 +184,9 @@ impl Proposer {
             let holds = held_of(held, &file.key);
             let is_equal = holds.len() == records.len()
                 && holds.iter().all(|record| is_among(record, records));
-            if is_equal || is_changed || is_requested {
+            let is_vacant = holds.iter().all(|record| record.value == unconfigured)
+                && !emptied.contains(&file.key);
+            if is_equal || is_changed || is_requested || is_vacant {
                 plan.replace(&holds, records);
             } else {
                 plan.differing.insert(file.name.clone());
@@ -194,16 +197,10 @@ impl Proposer {
                 plan.proposed.push((key, value.into()));
             }
         }
-        // What this node proposed and no longer has.
-        for (name, former) in last.iter().filter(|_| is_complete) {
-            let holds = held_of(held, &former.key);
-            let values: BTreeMap<String, Bytes> =
-                holds.iter().map(|record| (record.key.to_string(), record.value.clone())).collect();
-            let is_unchanged = hash(&values) == former.hash;
-            if is_unchanged && !files.iter().any(|file| file.key == former.key) {
-                plan.replace(&holds, &BTreeMap::new());
-            }
-            if !files.iter().any(|file| file.name == *name) {
+        // As long as a file is active, the node may return with the version that it had.
+        for (name, former) in &last {
+            let is_gone = !files.iter().any(|file| file.name == *name);
+            if is_gone && held_of(held, &former.key).is_empty() {
                 plan.forgotten.push(key(PROPOSED, &[self.kind, &self.node, name]));
             }
         }

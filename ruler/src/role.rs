@@ -17,14 +17,17 @@ use tracing::warn;
 
 use crate::alertmanagers::{AlertmanagerQueues, Alertmanagers};
 use crate::book::RuleBook;
+use crate::builtin::BuiltinAlerts;
 use crate::config::Config;
-use crate::dispatch::Dispatcher;
+use crate::dispatch::{Dispatcher, is_configured};
+use crate::hold::AlertHold;
 use crate::http::RulesApi;
 use crate::measured_records::MeasuredRecords;
 use crate::metrics::RulerMetrics;
 use crate::node_files::RulerSettings;
 use crate::orphans::end_orphans;
 use crate::proposal::Proposer;
+use crate::removal::FileRemoval;
 use crate::runner::RuleRunner;
 use crate::schedule::Schedule;
 
@@ -68,6 +71,17 @@ pub enum Error {
     /// A setting that it cannot work with.
     #[error(transparent)]
     Config(#[from] RangeError),
+    /// Rules would be evaluated, and nobody notified.
+    #[error(
+        "{errors}\n--alertmanager.config-file is invalid, and {fallback}, so nobody would be notified of alerts; correct \
+         the file (`varve check alertmanager-config` checks it), or start without the flag"
+    )]
+    AlertmanagerFile {
+        /// What is wrong with the file, a line each.
+        errors: String,
+        /// Why the cluster's configuration cannot be used instead.
+        fallback: String,
+    },
 }
 
 impl Ruler {
@@ -88,9 +102,16 @@ impl Ruler {
         spawn(&parts.context, "rule-records", following);
         let alertmanagers = AlertmanagerQueues::new(parts, &metrics);
         spawn(&parts.context, "alertmanagers", Arc::clone(&alertmanagers).follow());
-        let dispatcher = Dispatcher::start(parts, &metrics);
-        let runner = Arc::new(RuleRunner::new(parts, &metrics, &alertmanagers, &dispatcher));
+        let hold = AlertHold::new(parts);
+        spawn(&parts.context, "alert-hold", Arc::clone(&hold).run());
+        let dispatcher = Dispatcher::start(parts, &metrics, &hold);
+        let undelivered =
+            Arc::clone(&dispatcher).report_undelivered(parts.clone(), Arc::clone(&alertmanagers));
+        spawn(&parts.context, "notify-undelivered", undelivered);
+        let runner = RuleRunner::new(parts, &metrics, &alertmanagers, &dispatcher, &book, hold);
+        let runner = Arc::new(runner);
         let schedule = Schedule::new(&runner, &book);
+        spawn(&parts.context, "builtin-alerts", BuiltinAlerts::new(&runner, &schedule).run());
         metrics.register(&mut parts.context.metrics.lock(), &schedule);
         let proposer = Proposer {
             kind: "rules",
@@ -100,12 +121,33 @@ impl Ruler {
         };
         let files = |settings: &RulerSettings| settings.rule_files.clone();
         spawn(&parts.context, "rule-files", proposer.run(parts.settings.clone(), files));
+        spawn(&parts.context, "rule-files-removed", FileRemoval::new(parts, &book).run());
         spawn(&parts.context, "rules-gone", end_orphans(runner, book.clone()));
         let (stopping, mut is_stopping) = watch::channel(false);
         let is_stopping = async move { drop(is_stopping.wait_for(|it| *it).await) };
         spawn(&parts.context, "rules", Arc::clone(&schedule).run(is_stopping));
         let api = RulesApi { parts: parts.clone(), book, schedule, alertmanagers };
         Ok(Self { api: Arc::new(api), dispatcher, stopping })
+    }
+
+    /// Checks that a node whose `alertmanager.yml` is invalid can use the configuration of its cluster instead.
+    ///
+    /// # Errors
+    /// When the cluster has none, or that cannot be determined.
+    pub async fn check_notifications(
+        settings: &RulerSettings,
+        config: &Config,
+        records: &dyn Records,
+    ) -> Result<(), Error> {
+        if settings.alertmanager_errors.is_empty() {
+            return Ok(());
+        }
+        let fallback = match is_configured(records, &config.tenant_of_files()).await {
+            Ok(true) => return Ok(()),
+            Ok(false) => "the cluster has no valid configuration to use instead".to_owned(),
+            Err(failure) => format!("the configuration of the cluster cannot be read ({failure})"),
+        };
+        Err(Error::AlertmanagerFile { errors: settings.alertmanager_errors.join("\n"), fallback })
     }
 
     /// The routes of Prometheus' API for a process without a ruler: where people send their queries, they look for rules,

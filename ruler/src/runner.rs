@@ -11,8 +11,10 @@ use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tracing::warn;
 
 use crate::alertmanagers::AlertmanagerQueues;
+use crate::book::RuleBook;
 use crate::dispatch::Dispatcher;
 use crate::evaluation::markers;
+use crate::hold::AlertHold;
 use crate::metrics::RulerMetrics;
 use crate::role::RulerParts;
 
@@ -24,6 +26,8 @@ pub(crate) struct RuleRunner {
     pub(crate) alertmanagers: Arc<AlertmanagerQueues>,
     /// Knows all alerts of the cluster.
     pub(crate) dispatcher: Arc<Dispatcher>,
+    pub(crate) book: RuleBook,
+    pub(crate) hold: Arc<AlertHold>,
     /// What this process owns, with terms.
     units: watch::Receiver<Arc<BTreeMap<Arc<str>, u64>>>,
     turns: Semaphore,
@@ -35,8 +39,12 @@ impl RuleRunner {
         metrics: &Arc<RulerMetrics>,
         alertmanagers: &Arc<AlertmanagerQueues>,
         dispatcher: &Arc<Dispatcher>,
+        book: &RuleBook,
+        hold: Arc<AlertHold>,
     ) -> Self {
         Self {
+            book: book.clone(),
+            hold,
             metrics: Arc::clone(metrics),
             alertmanagers: Arc::clone(alertmanagers),
             dispatcher: Arc::clone(dispatcher),

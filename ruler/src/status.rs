@@ -15,6 +15,7 @@ use crate::http::RulesApi;
 use crate::http::remote::RemoteRequest;
 use crate::orphans::place_of;
 use crate::packed::{pack, unpack};
+use crate::removal::LoadedFiles;
 use crate::schedule::Schedule;
 
 /// Longest wait for other rulers; one that is silent has three seconds. What it owns is shown as it is recorded then.
@@ -28,6 +29,8 @@ pub(crate) enum RulerQuestion {
     Groups(String),
     /// What a user of another process wants to see. One ruler answers.
     Show(RemoteRequest),
+    /// Which rule files and `alertmanager.yml` it has.
+    Files,
 }
 
 /// Groups by the keys of their records.
@@ -110,6 +113,7 @@ impl RulesApi {
                 Ok(pack(&statuses.unwrap_or_default()))
             }
             RulerQuestion::Show(request) => Ok(pack(&self.show(request).await)),
+            RulerQuestion::Files => Ok(pack(&LoadedFiles::of_process(&self.parts))),
         }
     }
 }

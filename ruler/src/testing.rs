@@ -12,6 +12,7 @@ use async_trait::async_trait;
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use chassis::limits::LimitsWatch;
+use chassis::problems::ProblemKind;
 use chassis::{Context, Routes};
 use cluster::records::{MemoryRecords, Records};
 use cluster::{Append, Appended, Evaluate, Evaluated, Evaluation, TimeSeries};
@@ -238,24 +239,29 @@ impl RulerSite {
     /// The same with something that goes wrong.
     pub(crate) fn start_with(rules: &str, flaws: &[Flaw]) -> Self {
         let clock = TestClock(Instant::now());
-        Self::join(MemoryRecords::default(), Arc::default(), clock, rules, flaws)
+        Self::join(MemoryRecords::default(), Arc::default(), clock, settings_of(rules, 0), flaws)
     }
 
     /// The next process of the same node, after a crash.
     pub(crate) fn restart(&self, rules: &str) -> Self {
+        self.restart_with(settings_of(rules, 0))
+    }
+
+    /// The same with any settings.
+    pub(crate) fn restart_with(&self, settings: RulerSettings) -> Self {
         self.parts.context.tasks.stop();
         let samples = Arc::clone(&self.samples);
-        Self::join(self.records.clone(), samples, self.clock, rules, &self.flaws)
+        Self::join(self.records.clone(), samples, self.clock, settings, &self.flaws)
     }
 
     fn join(
         records: MemoryRecords,
         samples: Arc<MemorySamples>,
         clock: TestClock,
-        rules: &str,
+        settings: RulerSettings,
         flaws: &[Flaw],
     ) -> Self {
-        let settings = watch::Sender::new(Arc::new(settings_of(rules, 0)));
+        let settings = watch::Sender::new(Arc::new(settings));
         let flawed = FlawedRecords::new(&records, flaws);
         let parts = RulerParts {
             config: Arc::new(Config { limits: Some(LimitsWatch::default()), ..Config::default() }),
@@ -276,6 +282,11 @@ impl RulerSite {
     pub(crate) fn reload(&self, rules: &str) {
         let requests = self.settings.borrow().requests + 1;
         self.settings.send_replace(Arc::new(settings_of(rules, requests)));
+    }
+
+    /// Sets or clears a problem of the process.
+    pub(crate) fn set_problem(&self, kind: ProblemKind, is_set: bool) {
+        self.parts.context.problems.set(kind, is_set.then(|| "cause and remedy".to_owned()));
     }
 
     /// Waits until so many seconds after the start.
@@ -311,17 +322,21 @@ async fn ask(routes: Routes, method: &str, path: &str, body: &str) -> (u16, Stri
     (status, String::from_utf8(body.to_vec()).unwrap())
 }
 
-/// What a node has read that has a file with these rules, which are evaluated every half minute.
-pub(crate) fn settings_of(rules: &str, requests: u64) -> RulerSettings {
-    let (file, config) = (ConfigFile::default(), Config::default());
-    let (settings, mistakes) = RulerSettings::read(&SettingsSource {
-        file: &file,
-        config: &config,
+/// What a node with the default flags reads from a configuration, and the mistakes in that.
+pub(crate) fn read_settings(file: &ConfigFile, requests: u64) -> (RulerSettings, Vec<String>) {
+    RulerSettings::read(&SettingsSource {
+        file,
+        config: &Config::default(),
         reads_files: true,
         promql: ParseOptions::default(),
         external_url: "http://varve:9009/",
         requests,
-    });
+    })
+}
+
+/// What a node has read that has a file with these rules, which are evaluated every half minute.
+pub(crate) fn settings_of(rules: &str, requests: u64) -> RulerSettings {
+    let (settings, mistakes) = read_settings(&ConfigFile::default(), requests);
     assert!(mistakes.is_empty(), "{mistakes:?}");
     let defaults = GroupDefaults { interval_ms: 30_000, query_offset_ms: 0 };
     let (tenant, options) = (TenantId::anonymous(), RuleFileOptions::default());

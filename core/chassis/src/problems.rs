@@ -39,7 +39,11 @@ pub enum ProblemKind {
 
 /// The current problems of one node, shared by its clones.
 #[derive(Debug, Clone, Default)]
-pub struct Problems(Arc<Mutex<BTreeMap<ProblemKind, String>>>);
+pub struct Problems {
+    own: Arc<Mutex<BTreeMap<ProblemKind, String>>>,
+    /// What the processes of the cluster have reported, one message for each kind.
+    reported: Arc<Mutex<BTreeMap<ProblemKind, String>>>,
+}
 
 impl ProblemKind {
     /// Every kind.
@@ -80,17 +84,36 @@ impl Problems {
 
     /// Sets a problem, with a message that names the cause and the remedy, or clears it with `None`.
     pub fn set(&self, kind: ProblemKind, message: Option<String>) {
-        let mut problems = self.0.lock();
+        let mut problems = self.own.lock();
         match message {
             Some(message) => problems.insert(kind, message),
             None => problems.remove(&kind),
         };
     }
 
+    /// Whether a problem of this kind is set.
+    #[must_use]
+    pub fn has(&self, kind: ProblemKind) -> bool {
+        self.own.lock().contains_key(&kind)
+    }
+
     /// Each problem that is set, with its message.
     #[must_use]
     pub fn current(&self) -> BTreeMap<ProblemKind, String> {
-        self.0.lock().clone()
+        self.own.lock().clone()
+    }
+
+    /// Replaces what the processes of the cluster have reported. It does not count as a problem of this process.
+    pub fn set_reported(&self, reported: BTreeMap<ProblemKind, String>) {
+        *self.reported.lock() = reported;
+    }
+
+    /// The problems of this process, and those that only others have. A single ruler sends the built-in alerts of all.
+    #[must_use]
+    pub fn of_cluster(&self) -> BTreeMap<ProblemKind, String> {
+        let mut all = self.current();
+        all.extend(self.reported.lock().clone());
+        all
     }
 }
 

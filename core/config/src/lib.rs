@@ -286,6 +286,11 @@ impl ConfigFile {
             .then(|| self.named.rules().collect())
     }
 
+    /// The folders in which `rule_files` looks for files.
+    pub fn rule_folders(&self) -> impl Iterator<Item = &Path> {
+        self.named.rule_folders()
+    }
+
     /// One line for each mistake because of which rules or Alertmanagers are not taken up.
     pub fn rule_errors(&self) -> impl Iterator<Item = String> {
         let mistakes = self.rule_mistakes.iter();

@@ -35,6 +35,11 @@ impl NamedFiles {
         self.rules.iter().flat_map(|pattern| matching(pattern))
     }
 
+    /// The folders in which files with rules are looked for.
+    pub(super) fn rule_folders(&self) -> impl Iterator<Item = &Path> {
+        self.rules.iter().filter_map(|pattern| pattern.parent())
+    }
+
     /// Returns what `check` says about each file with rules, whose text it gets.
     pub(super) fn check_rules(&self, check: &dyn Fn(&str) -> Vec<String>) -> Vec<Mistake> {
         let mistakes = self.rules().flat_map(|path| {

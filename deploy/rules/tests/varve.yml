@@ -19,7 +19,6 @@ tests:
       - { series: 'varve_archive_behind_seconds{instance="a"}', values: 21600x120 }
       - { series: 'varve_archive_up{instance="a"}', values: 1x120 }
       - { series: 'varve_compactor_set_aside{instance="a"}', values: 0x120 }
-      - { series: 'varve_http_errors_total{instance="a", reason="err-varve-disk-full"}', values: 7x120 }
       - { series: 'varve_gateway_discarded_total{instance="a", reason="err-varve-invalid-labels"}', values: 7x120 }
       - { series: 'varve_scrape_dropped_pages_total{instance="a"}', values: 7x120 }
       - { series: 'prometheus_remote_storage_samples_failed_total{job="varve", remote_name="b"}', values: 7x120 }
@@ -55,7 +54,6 @@ tests:
       - { series: 'varve_archive_behind_seconds{instance="a"}', values: 25200x120 }
       - { series: 'varve_archive_up{instance="a", reason="err-varve-archive-away"}', values: 0x120 }
       - { series: 'varve_compactor_set_aside{instance="a"}', values: 1x120 }
-      - { series: 'varve_http_errors_total{instance="a", reason="err-varve-disk-full"}', values: 0+1x120 }
       - { series: 'varve_gateway_discarded_total{instance="a", reason="err-varve-invalid-labels"}', values: 0+60x120 }
       - { series: 'varve_scrape_dropped_pages_total{instance="a"}', values: 0+1x120 }
       - { series: 'prometheus_remote_storage_samples_failed_total{job="varve", remote_name="b"}', values: 0+1x120 }
@@ -93,7 +91,6 @@ tests:
           - { labels: '{alertname="VarveSamplesDiscarded", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveScrapeJobsDiffer", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveScrapedPagesDropped", severity="critical"}', value: 1 }
-          - { labels: '{alertname="VarveWritesRefused", severity="critical"}', value: 1 }
           - { labels: '{alertname="Watchdog", severity="info"}', value: 1 }
     alert_rule_test:
       - eval_time: 2h

@@ -34,6 +34,12 @@ pub(super) struct RunningRuler {
 }
 
 impl RulerPlan {
+    /// Refuses to start a ruler that could notify nobody because its `alertmanager.yml` is invalid.
+    pub(super) async fn check(&self) -> Result<(), ruler::Error> {
+        let settings = Arc::clone(&self.reloader.rules().borrow());
+        Ruler::check_notifications(&settings, &self.config, &self.ingesters.records()).await
+    }
+
     /// Starts the ruler. Returns it if it takes part, and its routes.
     pub(super) fn start(
         self,

@@ -80,6 +80,12 @@ impl Varve {
         self
     }
 
+    /// Removes a variable from its environment.
+    pub(crate) fn without_variable(mut self, name: &str) -> Self {
+        self.environment.retain(|(known, _)| known != name);
+        self
+    }
+
     /// Its base URL.
     pub(crate) fn url(&self) -> String {
         format!("http://{}", self.address)

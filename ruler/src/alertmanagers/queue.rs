@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use bytes::Bytes;
@@ -33,6 +34,7 @@ pub(super) struct AlertQueue {
     has_changed: Notify,
     /// How many alerts wait or are being sent.
     left: watch::Sender<usize>,
+    has_failed: AtomicBool,
     metrics: Arc<RulerMetrics>,
 }
 
@@ -70,6 +72,7 @@ impl AlertQueue {
             waiting: Mutex::new(waiting),
             has_changed: Notify::new(),
             left: watch::Sender::new(0),
+            has_failed: AtomicBool::new(false),
             metrics: Arc::clone(metrics),
         });
         let (running, stopping) = (Arc::clone(&queue), parts.context.tasks.stopping());
@@ -96,7 +99,12 @@ impl AlertQueue {
         *self.left.borrow()
     }
 
-    /// Completes when there are none.
+    /// Whether the last request failed.
+    pub(super) fn has_failed(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// Completes when no alerts are left.
     pub(super) async fn drained(&self) {
         // The sender is part of the queue.
         drop(self.left.subscribe().wait_for(|left| *left == 0).await);
@@ -166,6 +174,7 @@ impl AlertQueue {
             body: Bytes::from(body),
         };
         let outcome = batch.client.send(request).await;
+        self.has_failed.store(outcome.is_err(), Ordering::Relaxed);
         let notifications = &self.metrics.notifications;
         match outcome {
             Ok(()) => notifications.count_sent(&self.url, count, begun.elapsed()),

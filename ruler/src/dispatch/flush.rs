@@ -33,6 +33,9 @@ pub(super) struct FlushTerms {
     pub(super) first_flush_ms: TimestampMs,
     /// Nobody knows whether alerts have ended: only those are told that fire.
     pub(super) firing_only: bool,
+    /// Rules cannot be trusted, so the watchdog alert is left out. It is not resolved: a dead man's switch may take any
+    /// message as a sign of life.
+    pub(super) stops_watchdog: bool,
 }
 
 /// The messages of a flush.
@@ -68,7 +71,9 @@ impl TenantAlerts {
         let now_ms = terms.at_ms;
         let is_mute = !self.routing.intervals.muted_by(route, now_ms).is_empty();
         let is_told = |held: &&HeldAlert| {
+            let is_stopped = terms.stops_watchdog && held.is_own_watchdog();
             !is_mute
+                && !is_stopped
                 && self.inhibitions.inhibited_by(&held.alert.labels, now_ms).is_none()
                 && held.silenced_by(&self.silences, now_ms).is_empty()
         };
@@ -95,7 +100,12 @@ impl TenantAlerts {
     ) -> Option<(&AlertGroup, &PostedAlert)> {
         let group = self.group(id)?;
         let (_, receiver) = self.routing.route(id.route)?;
-        let terms = FlushTerms { at_ms: now_ms, first_flush_ms: 0, firing_only: false };
+        let terms = FlushTerms {
+            at_ms: now_ms,
+            first_flush_ms: 0,
+            firing_only: false,
+            stops_watchdog: false,
+        };
         let alerts = self.alerts_to_tell(group, receiver, terms).into_iter();
         let first = alerts
             .map(|held| &*held.alert)

@@ -11,6 +11,7 @@ use model::{Labels, TimestampMs};
 use parking_lot::Mutex;
 
 use super::tenant_alerts::GroupId;
+use crate::hold::is_watchdog;
 
 /// What all records together say of an alert.
 #[derive(Debug)]
@@ -94,6 +95,11 @@ impl HeldAlert {
         source.alert = Arc::new(renewed);
         self.alert = merged(&self.sources);
         true
+    }
+
+    /// Whether it says that the rules of this cluster work. That of another sender speaks for that sender.
+    pub(super) fn is_own_watchdog(&self) -> bool {
+        is_watchdog(&self.alert.labels) && self.sources().any(|(_, it)| it.own_labels.is_some())
     }
 
     /// The ids of the tenant's `silences` that mute it at a time. They ascend.

@@ -72,8 +72,8 @@ impl PostedConfiguration {
                 "it has {bytes} bytes when it is compressed, and {VALUE_BYTES_MAX} are allowed"
             ));
         }
-        Routing::new(record, &Services::unreachable(Context::system()))?;
-        Ok(value)
+        let routing = Routing::new(record, &Services::unreachable(Context::system()))?;
+        routing.template_errors.into_iter().next().map_or(Ok(value), Err)
     }
 }
 

@@ -17,7 +17,7 @@ use alerting::config::receiver::Receiver;
 use alerting::interval::TimeIntervals;
 use alerting::notification::Notification;
 use alerting::route::{RouteNode, RouteTree};
-use alerting::template::{NotificationScope, Template, TemplateError};
+use alerting::template::{NotificationScope, Template, TemplateSet};
 use alerting::{default_templates, payload};
 use bytes::Bytes;
 use chassis::Context;
@@ -48,6 +48,8 @@ pub struct AlertmanagerFile {
     pub text: String,
     /// The texts of the files with templates, by their paths.
     pub templates: BTreeMap<String, String>,
+    /// What is wrong with its templates, a line each. Only the receivers that use them fail.
+    pub template_errors: Vec<String>,
 }
 
 /// The value of a record `unit/notify/TENANT`.
@@ -76,18 +78,22 @@ pub(crate) struct Routing {
     pub(super) deliver: Arc<dyn Deliver>,
     /// Those of each route, which notifications carry.
     route_labels: Vec<BTreeMap<String, Template>>,
+    /// What it is built from.
+    pub(super) record: RoutingRecord,
+    /// What is wrong with its templates, a line each.
+    pub(super) template_errors: Vec<String>,
 }
 
 impl AlertmanagerFile {
     /// Reads the file at `path`, and what it names. This blocks.
     ///
     /// # Errors
-    /// Lists what is wrong, with positions.
-    pub fn read(path: &Path) -> Result<Self, Vec<String>> {
+    /// Says with its position what makes the whole file unusable.
+    pub fn read(path: &Path) -> Result<Self, String> {
         let name = path.display().to_string();
-        let text = read_text(path).map_err(|error| vec![error])?;
+        let text = read_text(path)?;
         let config = AlertmanagerConfig::read(&name, &text);
-        let config = config.map_err(|mistake| vec![mistake.to_string()])?;
+        let config = config.map_err(|mistake| mistake.to_string())?;
         let patterns = config.templates.iter().map(Path::new);
         let (mut templates, mut errors) = (BTreeMap::new(), Vec::new());
         for path in patterns.flat_map(matching) {
@@ -96,12 +102,10 @@ impl AlertmanagerFile {
                 Err(error) => errors.push(error),
             }
         }
-        if !errors.is_empty() {
-            return Err(errors);
-        }
-        let file = Self { path: name, text, templates };
+        let mut file = Self { path: name, text, templates, template_errors: errors };
         let services = Services::unreachable(Context::system());
-        Routing::new(file.record(&Labels::empty()), &services).map_err(|error| vec![error])?;
+        let routing = Routing::new(file.record(&Labels::empty()), &services)?;
+        file.template_errors.extend(routing.template_errors);
         Ok(file)
     }
 
@@ -121,6 +125,23 @@ impl AlertmanagerFile {
         let posted = RoutingRecord::posted(text, templates, external_labels);
         RoutingRecord { path: self.path.clone(), ..posted }
     }
+}
+
+/// The labels of a route. One whose template is invalid is left out, and added to `errors`.
+fn parse_labels(
+    route: &RouteNode,
+    templates: &TemplateSet,
+    file: &str,
+    errors: &mut Vec<String>,
+) -> BTreeMap<String, Template> {
+    let mut labels = BTreeMap::new();
+    for (label, text) in &route.labels {
+        match templates.parse(label, text) {
+            Ok(template) => drop(labels.insert(label.clone(), template)),
+            Err(error) => errors.push(format!("{file}: label of a route: {error}")),
+        }
+    }
+    labels
 }
 
 fn read_text(path: &Path) -> Result<String, String> {
@@ -152,17 +173,19 @@ impl Routing {
         Self::new(unpack(value).map_err(|failure| failure.to_string())?, services)
     }
 
+    /// An invalid template is no error here: it must not keep other receivers from being notified.
     pub(super) fn new(record: RoutingRecord, services: &dyn Connect) -> Result<Self, String> {
         let name = if record.path.is_empty() { "alertmanager.yml" } else { &record.path };
         let config = AlertmanagerConfig::read(name, &record.text);
         let config = config.map_err(|mistake| mistake.to_string())?;
-        let mut templates = default_templates::define();
+        let (mut templates, mut errors) = (default_templates::define(), Vec::new());
         for (file, text) in &record.templates {
-            templates.define(file, text).map_err(|error| format!("{file}: {error}"))?;
+            errors
+                .extend(templates.define(file, text).err().map(|error| format!("{file}: {error}")));
         }
         for receiver in &config.receivers {
-            payload::check(receiver, &templates)
-                .map_err(|error| format!("{name}: receiver {:?}: {error}", receiver.name))?;
+            let error = payload::check(receiver, &templates).err();
+            errors.extend(error.map(|it| format!("{name}: receiver {:?}: {it}", receiver.name)));
         }
         let source = match record.path.is_empty() {
             true => ConfigSource::Http,
@@ -170,22 +193,18 @@ impl Routing {
         };
         let deliver = services.connect(&config, &templates, source);
         let routes = RouteTree::new(&config.route);
-        let parse = |route: &RouteNode| {
-            let labels = route.labels.iter();
-            let parse = |(label, text): (&String, &String)| {
-                Ok((label.clone(), templates.parse(label, text)?))
-            };
-            labels.map(parse).collect::<Result<BTreeMap<_, _>, TemplateError>>()
-        };
-        let route_labels = routes.nodes().iter().map(parse).collect::<Result<_, _>>();
+        let nodes = routes.nodes().iter();
+        let route_labels =
+            nodes.map(|it| parse_labels(it, &templates, name, &mut errors)).collect();
         Ok(Self {
-            route_labels: route_labels
-                .map_err(|error| format!("{name}: label of a route: {error}"))?,
+            route_labels,
             intervals: TimeIntervals::new(&config.time_intervals),
             external_labels: Labels::from_pairs(&record.external_labels),
             deliver: deliver.map_err(|error| format!("{name}: {error}"))?,
             config,
             routes,
+            record,
+            template_errors: errors,
         })
     }
 
@@ -219,6 +238,11 @@ impl Routing {
 impl RoutingRecord {
     fn unconfigured() -> Self {
         Self::posted(UNCONFIGURED.to_owned(), BTreeMap::new(), &Labels::empty())
+    }
+
+    /// Whether nobody has configured any receiver.
+    pub(super) fn is_unconfigured(&self) -> bool {
+        self.path.is_empty() && self.text == UNCONFIGURED
     }
 
     /// That of a configuration which is from no file.

@@ -19,6 +19,7 @@ use super::delivery::Connect;
 use super::renewals::RenewalRecord;
 use super::routing::Routing;
 use super::tenant_alerts::TenantAlerts;
+use super::undelivered::FailedIntegrations;
 use super::{CONFIGURATION, DispatcherParts};
 use crate::packed::unpack;
 
@@ -48,6 +49,8 @@ pub(super) enum RecordKind {
     Notify,
     /// An alert of a rule.
     Alert,
+    /// A built-in alert.
+    Builtin,
     /// An alert of another sender.
     Posted,
     /// Later ends of such alerts.
@@ -66,6 +69,7 @@ pub(crate) struct Tenant {
     pub(crate) alerts: RwLock<TenantAlerts>,
     /// Told after each change.
     pub(super) changed: Notify,
+    pub(super) failed: FailedIntegrations,
 }
 
 /// The revisions of the records that have arrived, by key.
@@ -126,6 +130,12 @@ impl AlertStore {
         known.unwrap_or_else(|| self.new_tenant(id))
     }
 
+    /// The same for a caller that adds something.
+    pub(super) fn tenant_or_insert(&self, id: &TenantId) -> Arc<Tenant> {
+        let mut tenants = self.tenants.write();
+        Arc::clone(tenants.entry(id.clone()).or_insert_with(|| self.new_tenant(id)))
+    }
+
     /// Whether a tenant's alerts have an owner.
     pub(super) fn is_configured(&self, id: &TenantId) -> bool {
         !Arc::ptr_eq(&self.tenant(id).alerts.read().routing, &self.unconfigured)
@@ -137,7 +147,8 @@ impl AlertStore {
 
     fn new_tenant(&self, id: &TenantId) -> Arc<Tenant> {
         let alerts = TenantAlerts::new(id.clone(), Arc::clone(&self.unconfigured));
-        Arc::new(Tenant { id: id.clone(), alerts: RwLock::new(alerts), changed: Notify::new() })
+        let (changed, failed) = (Notify::new(), FailedIntegrations::default());
+        Arc::new(Tenant { id: id.clone(), alerts: RwLock::new(alerts), changed, failed })
     }
 
     fn apply(&self, event: RecordEvent, known: &mut Known) {
@@ -176,9 +187,7 @@ impl AlertStore {
     fn place_of(&self, key: &str) -> Option<(RecordKind, Arc<Tenant>)> {
         let (kind, parts) = RecordKind::read(key)?;
         let tenant = TenantId::new(parts.first()?).ok()?;
-        let mut tenants = self.tenants.write();
-        let known = tenants.entry(tenant).or_insert_with_key(|tenant| self.new_tenant(tenant));
-        Some((kind, Arc::clone(known)))
+        Some((kind, self.tenant_or_insert(&tenant)))
     }
 
     fn put(&self, kind: RecordKind, tenant: &Tenant, record: &Record) {
@@ -198,11 +207,13 @@ impl AlertStore {
         let alerts = || tenant.alerts.write();
         match kind {
             RecordKind::Notify => {}
-            RecordKind::Alert => match read::<Alert>(record).map(|alert| alert.posted()) {
-                Some(Some(posted)) => alerts().put_rule_alert(key, posted, revision),
-                Some(None) => alerts().remove_source(key, self.clock.now_ms()),
-                None => {}
-            },
+            RecordKind::Alert | RecordKind::Builtin => {
+                match read::<Alert>(record).map(|alert| alert.posted()) {
+                    Some(Some(posted)) => alerts().put_rule_alert(key, posted, revision),
+                    Some(None) => alerts().remove_source(key, self.clock.now_ms()),
+                    None => {}
+                }
+            }
             RecordKind::Posted => {
                 let posted = read(record).into_iter();
                 posted.for_each(|posted| alerts().put_posted(key, posted, revision));
@@ -232,7 +243,7 @@ impl AlertStore {
         let mut alerts = tenant.alerts.write();
         match kind {
             RecordKind::Notify => alerts.set_routing(Arc::clone(&self.unconfigured)),
-            RecordKind::Alert | RecordKind::Posted => {
+            RecordKind::Alert | RecordKind::Builtin | RecordKind::Posted => {
                 alerts.remove_source(key, self.clock.now_ms());
             }
             RecordKind::Renewal => drop(alerts.renewals.remove(key)),
@@ -255,9 +266,10 @@ impl AlertStore {
 }
 
 impl RecordKind {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Notify,
         Self::Alert,
+        Self::Builtin,
         Self::Posted,
         Self::Renewal,
         Self::Silence,
@@ -269,6 +281,7 @@ impl RecordKind {
         match self {
             Self::Notify => CONFIGURATION,
             Self::Alert => "alert",
+            Self::Builtin => "builtin",
             Self::Posted => "posted",
             Self::Renewal => "renewal",
             Self::Silence => "silence",

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::DispatcherParts;
+use super::delivery::Kept;
 use super::flush::{Flush, FlushMessage};
 use super::store::{AlertStore, Tenant};
 use super::tenant_alerts::GroupId;
@@ -22,6 +23,9 @@ use crate::packed::pack;
 
 /// The shortest time that receivers have to take a message, as in Alertmanager.
 const DELIVERY_TIMEOUT_MIN: Duration = Duration::from_secs(10);
+
+/// A notification that has not arrived after this time counts as failing, although it is still retried.
+const FAILING_AFTER: Duration = Duration::from_secs(30);
 
 /// How often it looks whether its lease is still fresh while a message is on its way.
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -103,6 +107,8 @@ impl Teller {
             let notification = flush.notification(receiver, &update);
             let deliver = &flush.routing.deliver;
             let delivery = deliver.deliver(integration, &notification, &notice.kept, deadline);
+            let name = format!("{}/{}", receiver.name, receiver.integration_key(integration));
+            let delivery = self.track(delivery, &name, flush.interval());
             let delivered = tokio::select! {
                 biased;
                 // Whoever owns the tenant by then tells it.
@@ -137,6 +143,28 @@ impl Teller {
             self.write_notice(notice_key, notice).await;
         }
         Told::Done
+    }
+
+    /// Waits for a delivery, and notes whether its integration works.
+    async fn track(
+        &self,
+        mut delivery: BoxFuture<'_, Result<Kept, String>>,
+        integration: &str,
+        group_interval: Duration,
+    ) -> Result<Kept, String> {
+        let failed = &self.tenant.failed;
+        let delivered = match tokio::time::timeout(FAILING_AFTER, &mut delivery).await {
+            Ok(delivered) => delivered,
+            Err(_) => {
+                failed.fail(integration, group_interval);
+                delivery.await
+            }
+        };
+        match &delivered {
+            Ok(_) => failed.succeed(integration),
+            Err(_) => failed.fail(integration, group_interval),
+        }
+        delivered
     }
 
     async fn lease_lost(&self) {

@@ -33,6 +33,7 @@ use super::routing::Routing;
 use super::store::RecordKind;
 use super::teller::{FlushEnd, LATE_MS, Teller};
 use super::tenant_alerts::GroupId;
+use crate::hold::Hold;
 use crate::packed::pack;
 
 /// How long the last owner waits for a majority before it goes on alone.
@@ -195,16 +196,26 @@ impl TenantDispatcher {
             Standing::Owner => false,
             Standing::Alone => true,
         };
+        let hold = self.hold().await;
+        // Other senders could not renew their alerts during the outage.
+        let firing_only = is_alone || matches!(hold, Some(Hold::CatchUp { .. }));
+        let stops_watchdog = is_alone || hold.is_some_and(Hold::stops_watchdog);
         let now_ms = self.teller.now_ms();
         for DueGroup { id, due_ms, first_flush_ms } in self.timers.take_due(now_ms) {
             let at_ms = if now_ms - due_ms < LATE_MS { due_ms } else { now_ms };
-            let terms = FlushTerms { at_ms, first_flush_ms, firing_only: is_alone };
+            let terms = FlushTerms { at_ms, first_flush_ms, firing_only, stops_watchdog };
             let flush = self.teller.tenant.alerts.read().flush(&id, terms);
             match flush.filter(|flush| !flush.messages.is_empty()) {
                 Some(flush) => flushes.push(self.teller.tell_all(id, flush, is_alone)),
                 None => self.finish(&id),
             }
         }
+    }
+
+    async fn hold(&self) -> Option<Hold> {
+        let hold = self.teller.parts.hold.as_ref()?;
+        hold.check().await;
+        hold.now()
     }
 
     /// Whether this process owns the tenant, and knows all silences that somebody has an answer for.

@@ -135,6 +135,7 @@ impl Site {
             records: Arc::<FlawedRecords>::clone(&flawed),
             lease: flawed,
             services: Arc::new(services),
+            hold: None,
         });
         Self { dispatcher, records, receivers, clock, flaws: flaws.to_vec() }
     }

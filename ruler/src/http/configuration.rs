@@ -23,6 +23,7 @@ use model::{Failure, FailureKind, TenantId};
 use super::RulesApi;
 use super::edit::yaml_text;
 use crate::dispatch::{CONFIGURATION, HeldConfiguration, PostedConfiguration, unconfigured_record};
+use crate::removal::LoadedFiles;
 
 /// The largest body, in bytes.
 const BODY_BYTES_MAX: usize = 4 << 20;
@@ -105,11 +106,14 @@ impl RulesApi {
         }
     }
 
-    /// Has the value of a record hold, unless that of a file does.
+    /// Has the value of a record hold, unless that of a file does which a running ruler has.
     async fn configure(&self, tenant: &TenantId, value: Bytes) -> Result<(), ConfigurationError> {
         let (revision, held) = self.configuration(tenant).await?;
         if let Some(held) = held.filter(|held| !held.file.is_empty()) {
-            return Err(ConfigurationError::OfFile(held.file));
+            let loaded = LoadedFiles::of_cluster(&self.parts).await;
+            if !loaded.is_ok_and(|loaded| !loaded.has_alertmanager_file(tenant)) {
+                return Err(ConfigurationError::OfFile(held.file));
+            }
         }
         let key = key(CONFIGURATION, &[tenant.as_str()]);
         let write = RecordWrite {
@@ -151,7 +155,8 @@ impl IntoResponse for ConfigurationError {
             ),
             Self::OfFile(file) => {
                 let text = format!(
-                    "what holds is {file}: change that file, and reload a node that has it"
+                    "what holds is {file}: change that file, and reload a node that has it; it can be changed here \
+                     once no running node has --alertmanager.config-file"
                 );
                 refusal(StatusCode::CONFLICT, "err-varve-alertmanager-from-file", text)
             }

@@ -27,6 +27,7 @@ use serde_json::{Value, json};
 
 use super::RulesApi;
 use crate::packed::unpack;
+use crate::removal::LoadedFiles;
 use crate::rule_files::{GroupRecord, RULES};
 
 /// The largest group that is read, in bytes.
@@ -127,11 +128,11 @@ async fn delete_group(
     request: Request,
 ) -> Edited {
     let id = RuleGroupId { tenant: api.writer(&request)?, namespace, name };
-    match api.record(&id).await? {
-        None => Err(EditError::Missing("group does not exist")),
-        Some(known) if known.is_from_file => Err(EditError::OfFile(id.namespace)),
-        Some(_) => api.delete(&id.tenant, vec![id.unit()]).await,
+    let known = api.record(&id).await?.ok_or(EditError::Missing("group does not exist"))?;
+    if known.is_from_file {
+        api.check_file_is_gone(&id.tenant, &id.namespace).await?;
     }
+    api.delete(&id.tenant, vec![id.unit()]).await
 }
 
 async fn delete_namespace(
@@ -145,7 +146,7 @@ async fn delete_namespace(
         return Err(EditError::Missing("group namespace does not exist"));
     }
     if records.iter().any(|(_, record)| record.is_from_file) {
-        return Err(EditError::OfFile(namespace));
+        api.check_file_is_gone(&tenant, &namespace).await?;
     }
     let keys = records.into_iter().map(|(record, _)| record.key.to_string()).collect();
     api.delete(&tenant, keys).await
@@ -156,6 +157,15 @@ impl RulesApi {
     pub(super) fn writer(&self, request: &Request) -> Result<TenantId, Failure> {
         check_web_page(request.headers(), self.parts.config.cors_origin.as_ref())?;
         self.tenant(request)
+    }
+
+    /// Refuses to delete the groups of a file that a running ruler has, or may have.
+    async fn check_file_is_gone(&self, tenant: &TenantId, file: &str) -> Result<(), EditError> {
+        let loaded = LoadedFiles::of_cluster(&self.parts).await;
+        match loaded.is_ok_and(|loaded| !loaded.has_rule_file(tenant, file)) {
+            true => Ok(()),
+            false => Err(EditError::OfFile(file.to_owned())),
+        }
     }
 
     /// Refuses a group that has too many rules, or is one too many. What files have is the operator's, and has no limit.
@@ -295,7 +305,8 @@ impl IntoResponse for EditError {
             }
             Self::OfFile(file) => {
                 let text = format!(
-                    "the groups of {file} are from a file: change it, and reload a node that has it"
+                    "the groups of {file} are from a file: change it, and reload a node that has it; they can be deleted \
+                     here once no running node has the file"
                 );
                 refusal(StatusCode::CONFLICT, "err-varve-rules-from-file", text)
             }

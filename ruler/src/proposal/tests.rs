@@ -24,7 +24,7 @@ fn file(texts: &[&str]) -> ProposedFile {
 
 /// Has a node propose what it has. Returns the files for which something else holds.
 async fn propose(node: &Proposer, files: &[ProposedFile], is_requested: bool) -> usize {
-    let files = NodeFiles { files, is_complete: true, is_requested };
+    let files = NodeFiles { files, is_requested };
     node.propose(files).await.unwrap().len()
 }
 
@@ -53,29 +53,31 @@ async fn a_node_with_yesterdays_file_takes_nothing_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_node_no_longer_has_ends_only_if_all_its_files_can_be_read() {
+async fn a_node_without_its_file_ends_nothing_and_takes_nothing_back_when_it_returns() {
     let records = MemoryRecords::default();
     let (one, two) = (proposer("one", &records), proposer("two", &records));
     propose(&one, &[file(&["a"])], false).await;
-    // Another node never had it.
-    propose(&two, &[], true).await;
-    let incomplete = NodeFiles { files: &[], is_complete: false, is_requested: true };
-    one.propose(incomplete).await.unwrap();
+    propose(&one, &[], true).await;
     assert_eq!(held(&records).await, ["a"]);
-    propose(&one, &[], false).await;
-    assert_eq!(held(&records).await, [""; 0]);
-    assert!(records.read("proposed/").await.unwrap().records.is_empty());
+    propose(&two, &[file(&["b"])], false).await;
+    assert_eq!(propose(&one, &[file(&["a"])], false).await, 1);
+    assert_eq!(held(&records).await, ["b"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_others_have_put_in_its_place_stays() {
+async fn an_ended_file_returns_with_a_node_that_has_it_but_an_emptied_one_does_not() {
     let records = MemoryRecords::default();
     let (one, two) = (proposer("one", &records), proposer("two", &records));
     propose(&one, &[file(&["a"])], false).await;
-    propose(&two, &[file(&["b"])], false).await;
-    propose(&one, &[], false).await;
-    assert_eq!(held(&records).await, ["b"]);
+    propose(&two, &[file(&["a"])], false).await;
+    let deletes = vec![format!("{KEY}/0")];
+    records.write(RecordWrite { deletes, ..RecordWrite::default() }).await.unwrap();
     propose(&two, &[], false).await;
+    assert_eq!(records.read("proposed/rules/two/").await.unwrap().records, []);
+    assert_eq!(propose(&one, &[file(&["a"])], false).await, 0);
+    assert_eq!(held(&records).await, ["a"]);
+    propose(&two, &[file(&[])], false).await;
+    assert_eq!(propose(&one, &[file(&["a"])], false).await, 1);
     assert_eq!(held(&records).await, [""; 0]);
 }
 

@@ -1,6 +1,7 @@
 //! Whole rulers, as time goes by.
 
 mod faults;
+mod holds;
 
 use serde_json::json;
 

@@ -7,7 +7,7 @@ use chassis::problems::{ProblemKind, Problems};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::control_plane::overview::Overview;
+use crate::control_plane::overview::{Overview, ProblemOverview};
 
 /// How long a quorum may be missing before that is a problem. An election takes a second or two.
 const QUORUM_GRACE: Duration = Duration::from_secs(5);
@@ -25,6 +25,8 @@ pub(super) struct Verdict {
     writes: Condition,
     quorum: Condition,
     archive: Condition,
+    /// The problems of all processes. Those of a silent node are the last that it reported.
+    reported: Vec<ProblemOverview>,
 }
 
 /// Something that is a problem once it has lasted for a while.
@@ -45,12 +47,14 @@ impl Verdict {
             writes: Condition::new(ProblemKind::WritesRefused, Duration::ZERO),
             quorum: Condition::new(ProblemKind::QuorumLost, QUORUM_GRACE),
             archive: Condition::new(ProblemKind::ArchiveFailing, ARCHIVE_GRACE),
+            reported: Vec::new(),
         }
     }
 
     /// Takes a view of the cluster. Returns what the process waits for unless each partition has had a quorum.
     pub(super) fn note_cluster(&mut self, overview: &Overview) -> Option<String> {
         self.writes.note(refused_writes(overview), &self.problems);
+        self.note_reported(overview);
         let lacking = without_quorum(overview);
         let all = overview.partitions.iter().map(|partition| partition.partition);
         self.seen.extend(all.filter(|id| !lacking.contains(id)));
@@ -66,6 +70,22 @@ impl Verdict {
         (!unseen.is_empty()).then(|| {
             format!("waiting for a quorum for {}; {}", partitions(&unseen), remedy(overview))
         })
+    }
+
+    /// Passes on the problems of all processes, except the kinds that this one judges by its own view.
+    fn note_reported(&mut self, overview: &Overview) {
+        let silent = || overview.nodes.iter().filter(|node| !node.answers);
+        self.reported.retain(|problem| silent().any(|node| problem.is_of_node(node.node)));
+        self.reported.extend(overview.problems.iter().cloned());
+        self.reported.sort_by(|a, b| (&a.kind, &a.process).cmp(&(&b.kind, &b.process)));
+        self.reported.dedup_by(|a, b| a.kind == b.kind && a.process == b.process);
+        let judged_here = [self.writes.kind, self.quorum.kind];
+        let kinds = ProblemKind::ALL.iter().filter(|kind| !judged_here.contains(kind));
+        let reported = kinds.filter_map(|kind| {
+            let problem = self.reported.iter().find(|problem| problem.is(*kind))?;
+            Some((*kind, format!("{}: {}", problem.process, problem.message)))
+        });
+        self.problems.set_reported(reported.collect());
     }
 
     /// No node answers, for this `reason`. Returns what a process waits for that is not ready yet.
@@ -158,6 +178,24 @@ mod tests {
         let mut overview = moving();
         partitions.iter().for_each(|at| overview.partitions[*at].is_leader_isolated = true);
         overview
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_problem_of_another_node_lasts_until_that_node_says_that_it_is_over() {
+        let problems = Problems::default();
+        let (mut verdict, mut overview) = (Verdict::new(problems.clone()), moving());
+        let kind = ProblemKind::RetentionStuck;
+        let (process, message) = (ProblemOverview::node_name(4), "refused".to_owned());
+        overview.problems =
+            vec![ProblemOverview { process, kind: kind.name().to_owned(), message }];
+        verdict.note_cluster(&overview);
+        overview.problems.clear();
+        verdict.note_cluster(&overview);
+        assert_eq!(problems.of_cluster()[&kind], "node 4: refused");
+        assert!(!problems.has(kind));
+        overview.nodes.iter_mut().for_each(|node| node.answers = true);
+        verdict.note_cluster(&overview);
+        assert!(problems.of_cluster().is_empty());
     }
 
     #[tokio::test(start_paused = true)]

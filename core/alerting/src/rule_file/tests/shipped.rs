@@ -80,7 +80,9 @@ fn shipped_rules_ask_for_metrics_that_there_are() {
 
 #[test]
 fn each_shipped_alert_has_a_severity_a_runbook_and_a_test() {
-    let runbooks = text(RUNBOOKS);
+    let page = text(RUNBOOKS);
+    // The ruler checks the runbooks of its built-in alerts.
+    let (runbooks, _) = page.split_once("\n## Built-in alerts\n").unwrap();
     let headings: BTreeSet<&str> =
         runbooks.lines().filter_map(|line| line.strip_prefix("### ")).collect();
     let tests = files(&format!("{RULES}/tests"));

@@ -1,0 +1,295 @@
+//! Bad days of rules and notifications, with real processes: Varve's own failure resolves no alert and is reported, and a
+//! missing file removes nothing.
+
+#![expect(clippy::panic, reason = "a node that misbehaves fails the test, with its log")]
+
+#[path = "cluster/trio.rs"]
+mod trio;
+#[path = "cluster/varve.rs"]
+mod varve;
+
+use std::fs;
+use std::path::Path;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use loadtest::blast::Blast;
+use loadtest::clock::{Stopwatch, now_ms};
+use loadtest::fleet::{Fleet, Shape};
+use loadtest::identity::Cadence;
+use loadtest::ledger::LoadPlan;
+use loadtest::webhooks::WebhookSink;
+use serde_json::Value as Json;
+use varve::{Varve, await_for, free_address};
+
+const TIMEOUT: Duration = Duration::from_secs(180);
+
+/// Longer than the lookback of these tests, and than the shortest outage.
+const OUTAGE: Duration = Duration::from_secs(9);
+
+/// `Down` fires for a scraped series, `Sent` for a received one.
+const RULES: &str = "
+groups:
+- name: g
+  rules:
+  - {alert: Watchdog, expr: vector(1)}
+  - {alert: Down, expr: up == 0}
+  - {alert: Sent, expr: count(node_cpu_seconds_total) > 0}
+  - {alert: Absent, expr: absent(node_cpu_seconds_total) and on () vector(ARMED) == 1}
+";
+
+const PROMETHEUS: &str = "
+global: {evaluation_interval: 1s}
+rule_files: [rules/*.yml]
+scrape_configs: [{job_name: gone, scrape_interval: 1s, static_configs: [{targets: ['127.0.0.1:1']}]}]
+";
+
+/// The files of a node, and the webhook that they name.
+struct Site {
+    folder: tempfile::TempDir,
+    sink: WebhookSink,
+}
+
+impl Site {
+    fn new() -> Self {
+        let folder = tempfile::tempdir().expect("there is room");
+        let site = Self { folder, sink: WebhookSink::start().expect("a port is free") };
+        fs::create_dir(site.path("rules")).expect("there is room");
+        site.write("prometheus.yml", PROMETHEUS);
+        site.write_alertmanager("", "");
+        site
+    }
+
+    fn root(&self) -> &Path {
+        self.folder.path()
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.root().join(name).display().to_string()
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.path(name), text).expect("the folder is writable");
+    }
+
+    /// A rule file with one alert of its name, which always fires.
+    fn write_alert(&self, name: &str) {
+        let rules = format!("groups: [{{name: g, rules: [{{alert: {name}, expr: vector(1)}}]}}]");
+        self.write(&format!("rules/{name}.yml"), &rules);
+    }
+
+    /// Alerts go to the webhook, every second, except those that `routes` sends to further `receivers`.
+    fn write_alertmanager(&self, routes: &str, receivers: &str) {
+        let url = &self.sink.url;
+        let times = "group_wait: 0s, group_interval: 1s, repeat_interval: 1s";
+        let config = format!(
+            "route: {{receiver: sink, group_by: [alertname], {times}, routes: [{routes}]}}\n\
+             receivers: [{{name: sink, webhook_configs: [{{url: '{url}'}}]}}, {receivers}]\n"
+        );
+        self.write("alertmanager.yml", &config);
+    }
+
+    fn variables(&self) -> [(&'static str, String); 3] {
+        [
+            ("VARVE_CONFIG_FILE", self.path("prometheus.yml")),
+            ("VARVE_ALERTMANAGER_CONFIG_FILE", self.path("alertmanager.yml")),
+            ("VARVE_QUERY_LOOKBACK_DELTA", "7s".to_owned()),
+        ]
+    }
+
+    /// A node with these files. Each has another port, and all have the same data.
+    fn node(&self) -> Varve {
+        let variables = self.variables();
+        variables
+            .iter()
+            .fold(Varve::new(self.root()), |it, (name, value)| it.with_variable(name, value))
+    }
+
+    fn trio(&self) -> Vec<Varve> {
+        let variables = self.variables();
+        let variables: Vec<_> =
+            variables.iter().map(|(name, value)| (*name, value.as_str())).collect();
+        trio::form(self.root(), &variables)
+    }
+
+    /// How many notifications of an alert with a status have arrived since they were last taken.
+    fn count(&self, alert: &str, status: &str) -> usize {
+        let received = self.sink.received();
+        let own = received.iter().filter(|it| it.is_about("alertname", alert));
+        own.filter(|it| it.body["status"] == status).count()
+    }
+
+    fn await_count(&self, node: &Varve, alert: &str, status: &str, count: usize) {
+        let what = format!("{count} notifications that {alert} is {status}");
+        await_that(node, &what, || self.count(alert, status) >= count);
+    }
+
+    /// Starts a node, and leaves it running with `Down` and `Sent` firing.
+    fn start_with_alerts(&self) -> Varve {
+        self.write("rules/a.yml", &RULES.replace("ARMED", "0"));
+        let mut node = self.node();
+        node.start();
+        let mut sent_ms = 0;
+        await_that(&node, "the alerts", || {
+            if now_ms() - sent_ms > 1_000 {
+                sent_ms = now_ms();
+                send_sample(&node);
+            }
+            ["Watchdog", "Down", "Sent"].iter().all(|alert| self.count(alert, "firing") > 0)
+        });
+        node
+    }
+
+    /// Stops the node, and lets `Absent` fire from its next start on.
+    fn stop_and_arm(&self, mut node: Varve) {
+        send_sample(&node);
+        node.kill();
+        self.write("rules/a.yml", &RULES.replace("ARMED", "1"));
+        drop(self.sink.take());
+    }
+
+    fn assert_held(&self) {
+        let wrong = [("Down", "resolved"), ("Sent", "resolved"), ("Absent", "firing")];
+        assert_eq!(wrong.map(|(alert, status)| self.count(alert, status)), [0; 3], "{wrong:?}");
+    }
+}
+
+fn await_that(node: &Varve, what: &str, mut is_so: impl FnMut() -> bool) {
+    await_for(what, TIMEOUT, || is_so().then_some(()))
+        .unwrap_or_else(|| panic!("waited in vain for {what}:\n{}", node.log()));
+}
+
+fn send_sample(node: &Varve) {
+    let fleet = Fleet {
+        hosts: 1,
+        series_per_host: 1,
+        run: format!("at-{}", now_ms()),
+        shape: Shape::Counters,
+    };
+    let cadence = Cadence { start_ms: now_ms(), step_ms: 1_000 };
+    let load = LoadPlan { fleet, cadence, samples_per_request: 1 };
+    let stored = Blast::new(node.url(), load, 1).run(&AtomicBool::new(false));
+    assert_eq!(stored.expect("the node takes it").samples_acked, 1);
+}
+
+/// The names of the cluster's rules; `None` while the node does not know them.
+fn rules(node: &Varve) -> Option<Vec<String>> {
+    let rules: Json = node.client().data("/api/v1/rules", &[]).ok()?;
+    let names = rules["groups"].as_array()?.iter().map(|group| &group["rules"][0]["name"]);
+    names.map(|name| name.as_str().map(str::to_owned)).collect()
+}
+
+fn await_rules(node: &Varve, expected: &[&str]) {
+    await_that(node, &format!("{expected:?}"), || rules(node).is_some_and(|it| it == expected));
+}
+
+fn await_problem(node: &Varve, text: &str) {
+    let url = format!("--url={}", node.url());
+    let status = || trio::ask(&["cluster", "status", &url]).unwrap_or_else(|error| error);
+    let metrics = || node.client().get("/metrics", &[]).map(|(_, it)| it).unwrap_or_default();
+    let problem = "varve_problem{kind=\"notifications_undelivered\"} 1";
+    await_that(node, problem, || metrics().contains(problem));
+    await_that(node, text, || status().contains(text));
+}
+
+#[test]
+fn refused_writes_resolve_no_alert_and_are_reported() {
+    let site = Site::new();
+    site.stop_and_arm(site.start_with_alerts());
+    let mut node = site.node().with_variable("VARVE_INGESTER_MEMORY_LIMIT", "1048576");
+    node.start();
+    // There is at most one a second, so all samples are older than the lookback by then.
+    site.await_count(&node, "VarveWritesRefused", "firing", 10);
+    site.await_count(&node, "Sent", "firing", 10);
+    site.assert_held();
+    assert_eq!(site.count("Watchdog", "firing") + site.count("Watchdog", "resolved"), 0);
+}
+
+#[test]
+fn after_downtime_alerts_wait_for_scrapes_and_senders() {
+    let site = Site::new();
+    site.stop_and_arm(site.start_with_alerts());
+    Stopwatch::start().wait_until(OUTAGE);
+    let mut node = site.node();
+    node.start();
+    await_that(&node, "several evaluations", || {
+        site.count("Sent", "firing") >= 5 || site.count("Sent", "resolved") > 0
+    });
+    site.assert_held();
+    // The sender never returns.
+    site.await_count(&node, "Sent", "resolved", 1);
+    site.await_count(&node, "Absent", "firing", 1);
+    assert_eq!(site.count("Down", "resolved"), 0);
+}
+
+#[test]
+fn a_node_without_files_removes_nothing_and_reports_a_lost_quorum() {
+    let site = Site::new();
+    site.write_alert("Kept");
+    let mut nodes = site.trio();
+    site.await_count(&nodes[0], "Kept", "firing", 1);
+    let mut bare = nodes.remove(0);
+    bare.stop();
+    site.write("bare.yml", "rule_files: [unmounted/*.yml]\n");
+    let mut bare = bare
+        .with_variable("VARVE_CONFIG_FILE", &site.path("bare.yml"))
+        .without_variable("VARVE_ALERTMANAGER_CONFIG_FILE");
+    bare.start();
+    await_rules(&bare, &["Kept"]);
+    drop(site.sink.take());
+    site.await_count(&bare, "Kept", "firing", 10);
+    assert_eq!(rules(&bare), Some(vec!["Kept".to_owned()]));
+
+    nodes.iter_mut().for_each(Varve::kill);
+    site.await_count(&bare, "VarveQuorumLost", "firing", 1);
+    assert_eq!(site.count("Kept", "resolved"), 0);
+}
+
+#[test]
+fn a_removed_file_ends_although_the_port_has_changed() {
+    let site = Site::new();
+    site.write_alert("Kept");
+    site.write_alert("Removed");
+    let mut node = site.node();
+    node.start();
+    await_rules(&node, &["Kept", "Removed"]);
+    node.stop();
+    fs::remove_file(site.path("rules/Removed.yml")).expect("it is there");
+    node.address = free_address();
+    node.start();
+    await_rules(&node, &["Kept"]);
+}
+
+#[test]
+fn an_invalid_alertmanager_file_stops_the_start_unless_the_cluster_has_a_valid_one() {
+    let site = Site::new();
+    site.write_alert("Always");
+    let invalid = "route: {receiver: missing}\nreceivers: []\n";
+    site.write("alertmanager.yml", invalid);
+    let mut node = site.node();
+    let exit = node.try_start().expect_err("nobody would be notified");
+    assert!(!exit.status.success() && exit.log.contains("no valid configuration"), "{exit:?}");
+
+    site.write_alertmanager("", "");
+    node.start();
+    site.await_count(&node, "Always", "firing", 1);
+    node.stop();
+    drop(site.sink.take());
+    site.write("alertmanager.yml", invalid);
+    node.start();
+    site.await_count(&node, "Always", "firing", 1);
+}
+
+#[test]
+fn a_bad_template_costs_only_its_receiver_and_shows_in_the_status() {
+    let site = Site::new();
+    site.write_alert("Always");
+    site.write_alertmanager(
+        "{receiver: chat, continue: true}, {receiver: sink}",
+        "{name: chat, slack_configs: [{api_url: 'http://127.0.0.1:1/', channel: a, text: '{{ oops }}'}]}",
+    );
+    let mut node = site.node();
+    node.start();
+    site.await_count(&node, "Always", "firing", 1);
+    await_problem(&node, "notifications to chat/slack[0] fail");
+}

@@ -1,0 +1,265 @@
+//! Built-in alerts: the problems of the cluster's nodes, as alerts of the operator's tenant. They need no stored sample, and
+//! no record either.
+//!
+//! ```text
+//!  problems of nodes ─► every ruler ─┬► its copy of the tenant's alerts ─► receivers, if it owns the tenant
+//!                                    ├► its fallback dispatcher ─► receivers, while it has no lease
+//!                                    └► the Alertmanagers of `alerting`
+//! ```
+//!
+//! The tenant's owner also records them when it can, so that one that ends with a restart is still resolved.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use alerting::alert::{ALERT_NAME, Alert, AlertState};
+use alerting::posted_alert::{Fingerprint, PostedAlert};
+use chassis::problems::ProblemKind;
+use model::{Labels, TenantId, TimestampMs};
+use tokio::time::{Instant, timeout};
+
+use crate::dispatch::FallbackDispatcher;
+use crate::runner::RuleRunner;
+use crate::schedule::Schedule;
+
+/// Between two looks at the problems.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long an alert keeps firing after its problem has gone. Memory goes above and below its limit.
+const KEEP_FIRING: Duration = Duration::from_secs(10);
+
+/// How long a ruler has no lease before it assumes that no other ruler notifies.
+const ISOLATED_AFTER: Duration = Duration::from_secs(15);
+
+/// How long a process leaves the records alone after its start: roles take a while to notice their problems again.
+const SETTLE_TIME: Duration = Duration::from_secs(60);
+
+/// Longest wait for the records.
+const RECORDS_TIMEOUT: Duration = Duration::from_secs(2);
+
+const RUNBOOKS: &str = "docs/operations/runbooks.md";
+
+/// The alert that reports a kind of problem.
+#[derive(Debug)]
+struct Definition {
+    kind: ProblemKind,
+    name: &'static str,
+    severity: &'static str,
+    summary: &'static str,
+}
+
+/// [`ProblemKind::NotificationsUndelivered`] has none: it would not be delivered either.
+const DEFINITIONS: [Definition; 8] = [
+    Definition {
+        kind: ProblemKind::WritesRefused,
+        name: "VarveWritesRefused",
+        severity: "critical",
+        summary: "Varve refuses writes.",
+    },
+    Definition {
+        kind: ProblemKind::QuorumLost,
+        name: "VarveQuorumLost",
+        severity: "critical",
+        summary: "Varve has lost its quorum.",
+    },
+    Definition {
+        kind: ProblemKind::NodeForgotten,
+        name: "VarveNodeForgotten",
+        severity: "warning",
+        summary: "A node that was removed from the cluster is still running.",
+    },
+    Definition {
+        kind: ProblemKind::ArchiveFailing,
+        name: "VarveArchiveFailing",
+        severity: "warning",
+        summary: "Varve cannot use its archive.",
+    },
+    Definition {
+        kind: ProblemKind::ArchiveIncomplete,
+        name: "VarveArchiveIncomplete",
+        severity: "critical",
+        summary: "Data is missing from the archive.",
+    },
+    Definition {
+        kind: ProblemKind::ArchiveContested,
+        name: "VarveArchiveContested",
+        severity: "critical",
+        summary: "Another cluster with the same id uses the archive.",
+    },
+    Definition {
+        kind: ProblemKind::RetentionStuck,
+        name: "VarveRetentionStuck",
+        severity: "warning",
+        summary: "Expired data cannot be deleted.",
+    },
+    Definition {
+        kind: ProblemKind::WritesLost,
+        name: "VarveWritesLost",
+        severity: "critical",
+        summary: "Acknowledged writes were lost.",
+    },
+];
+
+/// Raises and resolves the built-in alerts of one ruler.
+#[derive(Debug)]
+pub(crate) struct BuiltinAlerts {
+    runner: Arc<RuleRunner>,
+    schedule: Arc<Schedule>,
+    tenant: TenantId,
+    fallback: FallbackDispatcher,
+    firing: BTreeMap<Fingerprint, FiringAlert>,
+    /// The term in which this process last recorded the alerts, and which ones.
+    recorded: Option<(u64, BTreeSet<Fingerprint>)>,
+}
+
+#[derive(Debug)]
+struct FiringAlert {
+    alert: Alert,
+    /// When its problem was last seen.
+    seen: Instant,
+    /// When it was last sent to the Alertmanagers of `alerting`.
+    sent_ms: Option<TimestampMs>,
+    /// Whether the tenant's alerts have it.
+    is_shared: bool,
+    /// Whether the fallback dispatcher has it. That then also sends its end.
+    is_in_fallback: bool,
+}
+
+impl BuiltinAlerts {
+    pub(crate) fn new(runner: &Arc<RuleRunner>, schedule: &Arc<Schedule>) -> Self {
+        let tenant = runner.parts.config.tenant_of_files();
+        Self {
+            runner: Arc::clone(runner),
+            schedule: Arc::clone(schedule),
+            fallback: FallbackDispatcher::new(&runner.dispatcher, &tenant),
+            tenant,
+            firing: BTreeMap::new(),
+            recorded: None,
+        }
+    }
+
+    /// Never completes.
+    pub(crate) async fn run(mut self) {
+        let started = Instant::now();
+        let (mut leased, mut was_isolated) = (started, false);
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            if self.runner.parts.lease.is_fresh() {
+                leased = Instant::now();
+            }
+            let is_isolated = leased.elapsed() >= ISOLATED_AFTER;
+            if is_isolated {
+                if !was_isolated {
+                    let settings = Arc::clone(&self.runner.parts.settings.borrow());
+                    self.fallback.configure(&settings).await;
+                }
+                self.resend_rule_alerts();
+            }
+            was_isolated = is_isolated;
+            for alert in self.current() {
+                self.raise(alert, is_isolated);
+            }
+            self.resolve_ended();
+            self.send_to_alertmanagers();
+            if started.elapsed() >= SETTLE_TIME {
+                self.record().await;
+            }
+        }
+    }
+
+    /// An alert for each kind of problem that there is now. It names no node, so all rulers raise the same one.
+    fn current(&self) -> Vec<Alert> {
+        let (problems, now_ms) =
+            (self.runner.parts.context.problems.of_cluster(), self.runner.now_ms());
+        let alerts =
+            DEFINITIONS.iter().filter_map(|it| Some(it.alert(problems.get(&it.kind)?, now_ms)));
+        alerts.collect()
+    }
+
+    fn raise(&mut self, alert: Alert, is_isolated: bool) {
+        let (fingerprint, annotations) = (alert.fingerprint(), alert.annotations.clone());
+        let seen = Instant::now();
+        let new =
+            FiringAlert { alert, seen, sent_ms: None, is_shared: false, is_in_fallback: false };
+        let firing = self.firing.entry(fingerprint).or_insert(new);
+        (firing.alert.annotations, firing.seen) = (annotations, seen);
+        firing.is_in_fallback |= is_isolated;
+        firing.is_shared |= !firing.is_in_fallback;
+        if firing.is_shared {
+            self.runner.dispatcher.set_builtin(&self.tenant, fingerprint, firing.alert.posted());
+        }
+        if firing.is_in_fallback {
+            self.fallback.set(fingerprint, firing.alert.posted());
+        }
+    }
+
+    fn resolve_ended(&mut self) {
+        let ends_at_ms = Some(self.runner.now_ms());
+        let ended = self.firing.extract_if(.., |_, it| it.seen.elapsed() >= KEEP_FIRING);
+        for (fingerprint, FiringAlert { alert, .. }) in ended {
+            self.runner.dispatcher.set_builtin(&self.tenant, fingerprint, None);
+            self.fallback.set(fingerprint, None);
+            let resolved = alert.posted().map(|posted| PostedAlert { ends_at_ms, ..posted });
+            self.runner.alertmanagers.send(&self.tenant, resolved.into_iter().collect());
+        }
+    }
+
+    /// Every ruler sends them: Alertmanagers deduplicate.
+    fn send_to_alertmanagers(&mut self) {
+        if !self.runner.alertmanagers.has_any() {
+            return;
+        }
+        let (now_ms, delay_ms) = (self.runner.now_ms(), self.runner.parts.config.resend_delay_ms);
+        let ends_at_ms = Some(now_ms + 4 * delay_ms.max(60_000));
+        let due =
+            self.firing.values_mut().filter(|it| it.alert.is_due(it.sent_ms, now_ms, delay_ms));
+        let due = due.filter_map(|firing| {
+            firing.sent_ms = Some(now_ms);
+            Some(PostedAlert { ends_at_ms, ..firing.alert.posted()? })
+        });
+        self.runner.alertmanagers.send(&self.tenant, due.collect());
+    }
+
+    /// Without a lease no rule is evaluated, and the Alertmanagers of `alerting` resolve what they do not receive again.
+    fn resend_rule_alerts(&self) {
+        for (_, owned) in self.schedule.owned() {
+            owned.resend(&self.runner);
+        }
+    }
+
+    /// Makes the records match the alerts, if this process owns the tenant and something has changed.
+    async fn record(&mut self) {
+        let Some(fence) = self.runner.dispatcher.fence(&self.tenant) else { return };
+        let shared = self.firing.iter().filter(|(_, it)| it.is_shared);
+        let alerts: BTreeMap<Fingerprint, &Alert> =
+            shared.map(|(fingerprint, it)| (*fingerprint, &it.alert)).collect();
+        let wanted = Some((fence.term, alerts.keys().copied().collect()));
+        if self.recorded == wanted {
+            return;
+        }
+        let recording = self.runner.dispatcher.record_builtin(&self.tenant, fence, &alerts);
+        let is_recorded = timeout(RECORDS_TIMEOUT, recording).await.is_ok_and(|it| it.is_ok());
+        self.recorded = wanted.filter(|_| is_recorded);
+    }
+}
+
+impl Definition {
+    fn alert(&self, description: &str, now_ms: TimestampMs) -> Alert {
+        let labels = [(ALERT_NAME, self.name), ("severity", self.severity)];
+        let annotations = [
+            ("summary", self.summary.to_owned()),
+            ("description", description.to_owned()),
+            ("runbook_url", format!("{RUNBOOKS}#{}", self.name.to_lowercase())),
+        ];
+        Alert {
+            annotations: annotations.map(|(name, text)| (name.to_owned(), text)).into(),
+            state: AlertState::Firing,
+            fired_at_ms: Some(now_ms),
+            ..Alert::pending(Labels::from_pairs(labels), now_ms)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,90 @@
+//! Notices when the notifications of the operator's tenant reach nobody, and sets that as a problem of this process. The
+//! receivers of other tenants are theirs to repair.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chassis::problems::ProblemKind;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::Dispatcher;
+use crate::alertmanagers::AlertmanagerQueues;
+use crate::node_files::RulerSettings;
+use crate::role::RulerParts;
+
+/// Between two checks.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Added to the time for which a failure counts, for flushes that are late.
+const MARGIN: Duration = Duration::from_secs(60);
+
+/// The integrations whose last notification failed, as `receiver/webhook[0]`, each with the time until which that counts.
+#[derive(Debug, Default)]
+pub(super) struct FailedIntegrations(Mutex<BTreeMap<String, Instant>>);
+
+impl FailedIntegrations {
+    /// A notification is retried every `group_interval`. If it no longer is, nothing is left to deliver.
+    pub(super) fn fail(&self, integration: &str, group_interval: Duration) {
+        let (now, mut failed) = (Instant::now(), self.0.lock());
+        failed.retain(|_, until| *until > now);
+        failed.insert(integration.to_owned(), now + group_interval * 2 + MARGIN);
+    }
+
+    pub(super) fn succeed(&self, integration: &str) {
+        self.0.lock().remove(integration);
+    }
+
+    fn first(&self) -> Option<String> {
+        let now = Instant::now();
+        self.0.lock().iter().find(|(_, until)| **until > now).map(|(name, _)| name.clone())
+    }
+}
+
+impl Dispatcher {
+    /// Sets and clears the problem. Never completes.
+    pub(crate) async fn report_undelivered(
+        self: Arc<Self>,
+        parts: RulerParts,
+        alertmanagers: Arc<AlertmanagerQueues>,
+    ) {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            let settings = Arc::clone(&parts.settings.borrow());
+            let message = self.undelivered(&settings, &alertmanagers);
+            parts.context.problems.set(ProblemKind::NotificationsUndelivered, message);
+        }
+    }
+
+    fn undelivered(
+        &self,
+        settings: &RulerSettings,
+        alertmanagers: &AlertmanagerQueues,
+    ) -> Option<String> {
+        let id = self.parts.config.tenant_of_files();
+        let tenant = self.store.tenant(&id);
+        if let Some(integration) = self.fence(&id).and_then(|_| tenant.failed.first()) {
+            return Some(format!(
+                "notifications to {integration} fail; the log of this node has the receiver's error"
+            ));
+        }
+        let (alerts, now_ms) = (tenant.alerts.read(), self.now_ms());
+        let has_receivers =
+            settings.alertmanager_file.is_some() || !alerts.routing.record.is_unconfigured();
+        let message = match settings.has_alertmanagers {
+            true if alertmanagers.is_any_reachable() => return None,
+            true => {
+                "alerts fire, but no Alertmanager of the section alerting accepts them; see /api/v1/alertmanagers and the \
+                 log of this node"
+            }
+            false if has_receivers => return None,
+            false => {
+                "alerts fire, but no notifications are configured; set --alertmanager.config-file, or list Alertmanagers in \
+                 the section alerting"
+            }
+        };
+        let is_any_firing = alerts.alerts().any(|held| !held.alert.is_resolved_at(now_ms));
+        is_any_firing.then(|| message.to_owned())
+    }
+}

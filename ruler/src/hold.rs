@@ -1,0 +1,249 @@
+//! When alerts are held: while samples cannot be stored, and afterwards until scrapes and senders have caught up. A missing
+//! sample is then no evidence that an alert has ended, or that a series is absent.
+//!
+//! ```text
+//!  ── outage ──┬── catch-up: 3 × the outage, at most 5m ──┬── backlog: until 3 × the outage, at most 1h ──┬── normal
+//!   all alerts │ all alerts                               │ rules whose series have not all returned      │
+//! ```
+//!
+//! An outage is a time in which no ruler saw a quorum that accepts writes. Rulers record a heartbeat while they see one, so a
+//! process that starts, or was cut off, learns whether the cluster had an outage or only it had.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use alerting::alert::ALERT_NAME;
+use chassis::problems::{ProblemKind, Problems};
+use cluster::records::{RecordWrite, Records, RulerLease};
+use model::{Clock, Labels, TimestampMs};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tracing::{debug, info, warn};
+
+use crate::packed::{pack, unpack};
+use crate::role::RulerParts;
+
+/// The key of the heartbeat's record.
+const HEARTBEAT_KEY: &str = "heartbeat/rules";
+
+/// Between two checks of this process.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Between two writes of the heartbeat.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Shorter interruptions, such as elections, are no outage.
+const OUTAGE_MS_MIN: i64 = 8_000;
+
+/// Alerts are held for so many times the length of an outage.
+const HOLD_FACTOR: i64 = 3;
+
+/// Several scrapes at the usual intervals, and the recording rules that follow them.
+const CATCH_UP_MS_MAX: i64 = 5 * 60_000;
+
+/// Series that have not returned by then are considered gone.
+const BACKLOG_MS_MAX: i64 = 60 * 60_000;
+
+/// After a shorter outage, such as a restart, the watchdog resumes at once: nobody should be paged for an upgrade.
+const LONG_OUTAGE_MS: i64 = 60_000;
+
+/// An outage that ends further in the future was measured by a clock that has since been set back.
+const CLOCK_SKEW_MS_MAX: i64 = 60_000;
+
+/// The usual names of the alert that always fires, for a dead man's switch.
+const WATCHDOGS: [&str; 2] = ["Watchdog", "DeadMansSwitch"];
+
+/// Why alerts are held.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Hold {
+    /// Samples cannot be stored, or it is not known whether they can.
+    Outage,
+    /// Scrapes and senders are resuming.
+    CatchUp { is_after_long_outage: bool },
+    /// Senders may still be working through what they have queued since `since_ms`.
+    Backlog { since_ms: TimestampMs },
+}
+
+/// Tracks outages, and says whether alerts are held.
+#[derive(Debug)]
+pub(crate) struct AlertHold {
+    records: Arc<dyn Records>,
+    lease: Arc<dyn RulerLease>,
+    clock: Arc<dyn Clock>,
+    problems: Problems,
+    /// `None` until this process has seen a healthy cluster.
+    last: Mutex<Option<Heartbeat>>,
+}
+
+/// The value of the heartbeat's record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Heartbeat {
+    /// When a ruler last saw a quorum that accepts writes.
+    at_ms: TimestampMs,
+    /// The last one before that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    outage: Option<Outage>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Outage {
+    from_ms: TimestampMs,
+    until_ms: TimestampMs,
+    /// Less than the time between the two, if several outages have followed each other.
+    length_ms: i64,
+}
+
+impl AlertHold {
+    pub(crate) fn new(parts: &RulerParts) -> Arc<Self> {
+        Arc::new(Self {
+            records: Arc::clone(&parts.records),
+            lease: Arc::clone(&parts.lease),
+            clock: Arc::clone(&parts.context.clock),
+            problems: parts.context.problems.clone(),
+            last: Mutex::new(None),
+        })
+    }
+
+    /// Checks the cluster and records heartbeats. Never completes.
+    pub(crate) async fn run(self: Arc<Self>) {
+        tokio::join!(self.check_periodically(), self.write_heartbeats());
+    }
+
+    /// Why alerts are held whose rules read the samples at `sample_ms`; `None` if they are not.
+    pub(crate) fn at(&self, sample_ms: TimestampMs) -> Option<Hold> {
+        let Some(heartbeat) = self.current() else { return Some(Hold::Outage) };
+        heartbeat.outage?.hold(sample_ms)
+    }
+
+    /// The same for the present.
+    pub(crate) fn now(&self) -> Option<Hold> {
+        self.at(self.clock.now_ms())
+    }
+
+    /// Brings the hold up to date. Called before it is used, so that the first evaluation after a start is not held in vain.
+    pub(crate) async fn check(&self) {
+        if !self.is_healthy() {
+            return;
+        }
+        let mut recorded = None;
+        if self.current().is_none() {
+            let Ok(found) = self.records.read(HEARTBEAT_KEY).await else { return };
+            recorded = found.records.first().and_then(|record| unpack(&record.value).ok());
+        }
+        let now_ms = self.clock.now_ms();
+        let mut last = self.last.lock();
+        let known = [*last, recorded].into_iter().flatten().reduce(Heartbeat::merge);
+        let first = Heartbeat { at_ms: now_ms, outage: None };
+        *last = Some(known.map_or(first, |known| known.next(now_ms)));
+    }
+
+    fn is_healthy(&self) -> bool {
+        let stops_writes = [ProblemKind::WritesRefused, ProblemKind::QuorumLost];
+        self.lease.is_fresh() && !stops_writes.into_iter().any(|kind| self.problems.has(kind))
+    }
+
+    /// The last heartbeat, if the cluster is healthy and no outage can have followed it.
+    fn current(&self) -> Option<Heartbeat> {
+        let last = (*self.last.lock())?;
+        let is_recent = self.clock.now_ms() - last.at_ms < OUTAGE_MS_MIN;
+        (is_recent && self.is_healthy()).then_some(last)
+    }
+
+    fn owns_units(&self) -> bool {
+        !self.lease.units().borrow().is_empty()
+    }
+
+    async fn check_periodically(&self) {
+        let mut was_held = false;
+        loop {
+            self.check().await;
+            let is_held = self.owns_units() && self.now().is_some_and(Hold::covers_all_rules);
+            match (std::mem::replace(&mut was_held, is_held), is_held) {
+                (false, true) => warn!(
+                    "alerts are held until writes succeed, and scrapes and senders have caught up"
+                ),
+                (true, false) => info!("alerts are no longer held"),
+                _ => {}
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn write_heartbeats(&self) {
+        loop {
+            // A cluster without rules or receivers needs none, and may not have records enabled.
+            let Some(heartbeat) = self.current().filter(|_| self.owns_units()) else {
+                tokio::time::sleep(CHECK_INTERVAL).await;
+                continue;
+            };
+            let puts = vec![(HEARTBEAT_KEY.to_owned(), pack(&heartbeat))];
+            let written = self.records.write(RecordWrite { puts, ..RecordWrite::default() }).await;
+            if let Err(error) = written {
+                debug!(%error, "the heartbeat of rules is not recorded");
+            }
+            tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+        }
+    }
+}
+
+impl Hold {
+    pub(crate) const fn covers_all_rules(self) -> bool {
+        !matches!(self, Self::Backlog { .. })
+    }
+
+    /// Whether notifications of the watchdog alert are withheld.
+    pub(crate) const fn stops_watchdog(self) -> bool {
+        matches!(self, Self::Outage | Self::CatchUp { is_after_long_outage: true })
+    }
+}
+
+/// Whether an alert says that alerting works.
+pub(crate) fn is_watchdog(labels: &Labels) -> bool {
+    labels.get(ALERT_NAME).is_some_and(|name| WATCHDOGS.contains(&name))
+}
+
+impl Heartbeat {
+    /// What two rulers know together.
+    fn merge(self, other: Self) -> Self {
+        let outages = self.outage.into_iter().chain(other.outage);
+        let outage = outages.max_by_key(|outage| outage.end_ms(CATCH_UP_MS_MAX));
+        Self { at_ms: self.at_ms.max(other.at_ms), outage }
+    }
+
+    /// The heartbeat that follows this one at `now_ms`.
+    fn next(self, now_ms: TimestampMs) -> Self {
+        let plausible = self.outage.filter(|it| it.until_ms <= now_ms + CLOCK_SKEW_MS_MAX);
+        let length_ms = now_ms - self.at_ms;
+        if length_ms < OUTAGE_MS_MIN {
+            return Self { at_ms: now_ms, outage: plausible };
+        }
+        // A short outage must not end the catch-up after a long one.
+        let earlier = plausible.filter(|it| self.at_ms < it.end_ms(CATCH_UP_MS_MAX));
+        let outage = Outage {
+            from_ms: earlier.map_or(self.at_ms, |it| it.from_ms),
+            until_ms: now_ms,
+            length_ms: earlier.map_or(length_ms, |it| it.length_ms.max(length_ms)),
+        };
+        Self { at_ms: now_ms, outage: Some(outage) }
+    }
+}
+
+impl Outage {
+    /// When a phase of the hold ends that lasts at most `phase_ms_max`.
+    fn end_ms(self, phase_ms_max: i64) -> TimestampMs {
+        self.until_ms + self.length_ms.saturating_mul(HOLD_FACTOR).min(phase_ms_max)
+    }
+
+    fn hold(self, sample_ms: TimestampMs) -> Option<Hold> {
+        if sample_ms < self.end_ms(CATCH_UP_MS_MAX) {
+            return Some(Hold::CatchUp { is_after_long_outage: self.length_ms >= LONG_OUTAGE_MS });
+        }
+        let backlog = Hold::Backlog { since_ms: self.from_ms };
+        (sample_ms < self.end_ms(BACKLOG_MS_MAX)).then_some(backlog)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,169 @@
+//! Ends the groups of rule files that were removed. That takes evidence of two kinds:
+//!
+//! - No running ruler has the file. All are asked, so their names do not matter; one that does not answer may have it.
+//! - This node could have found the file, and did not. A node that finds no rule files where it is told to look, or is not
+//!   told to look at all, has a missing input: it removes nothing.
+//!
+//! A file that nobody has, and for whose removal there is no evidence, stays active until it is deleted over HTTP.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use alerting::record_key::{key, prefix};
+use cluster::records::{Condition, RecordWrite, RecordWriteError};
+use model::{Failure, TenantId};
+use serde::{Deserialize, Serialize};
+use tracing::{debug, info, warn};
+
+use crate::book::RuleBook;
+use crate::dispatch::CONFIGURATION;
+use crate::node_files::{EmptyFolder, RulerSettings};
+use crate::packed::{pack, unpack};
+use crate::role::RulerParts;
+use crate::rule_files::{GroupRecord, RULES};
+use crate::status::RulerQuestion;
+
+/// Between two surveys. A file must be missing in two of them: a new leader knows all rulers only after three seconds.
+const INTERVAL: Duration = Duration::from_secs(4);
+
+/// The files that rulers have, by the keys of their records. A key that ends with a slash stands for all below it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LoadedFiles(BTreeSet<String>);
+
+/// Looks for removed rule files.
+#[derive(Debug)]
+pub(crate) struct FileRemoval {
+    parts: RulerParts,
+    book: RuleBook,
+    tenant: TenantId,
+    /// The active files that this process has had since its start.
+    seen: BTreeSet<String>,
+    /// The files that nobody had in the last survey, with the number of such surveys in a row.
+    missing: BTreeMap<String, u32>,
+}
+
+impl LoadedFiles {
+    /// Those of this process. One that is invalid counts, too.
+    pub(crate) fn of_process(parts: &RulerParts) -> Self {
+        let (settings, tenant) = (parts.settings.borrow(), parts.config.tenant_of_files());
+        let mut keys: BTreeSet<String> =
+            settings.rule_files.iter().map(|file| file.key.clone()).collect();
+        if !settings.is_complete {
+            keys.insert(prefix(RULES, &[tenant.as_str()]));
+        }
+        if parts.config.notifications.alertmanager_config_file.is_some() {
+            keys.insert(key(CONFIGURATION, &[tenant.as_str()]));
+        }
+        Self(keys)
+    }
+
+    /// Those of all running rulers.
+    ///
+    /// # Errors
+    /// When one does not answer, or is too old to understand the question.
+    pub(crate) async fn of_cluster(parts: &RulerParts) -> Result<Self, Failure> {
+        let mut all = Self::of_process(parts);
+        for (_, answer) in parts.lease.ask(pack(&RulerQuestion::Files)).await {
+            all.0.extend(unpack::<Self>(&answer?)?.0);
+        }
+        Ok(all)
+    }
+
+    pub(crate) fn has_rule_file(&self, tenant: &TenantId, name: &str) -> bool {
+        self.0.contains(&key(RULES, &[tenant.as_str(), name]))
+            || self.0.contains(&prefix(RULES, &[tenant.as_str()]))
+    }
+
+    pub(crate) fn has_alertmanager_file(&self, tenant: &TenantId) -> bool {
+        self.0.contains(&key(CONFIGURATION, &[tenant.as_str()]))
+    }
+}
+
+impl FileRemoval {
+    pub(crate) fn new(parts: &RulerParts, book: &RuleBook) -> Self {
+        let (tenant, seen) = (parts.config.tenant_of_files(), names(&parts.settings.borrow()));
+        Self { parts: parts.clone(), book: book.clone(), tenant, seen, missing: BTreeMap::new() }
+    }
+
+    /// Never completes.
+    pub(crate) async fn run(mut self) {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            if let Err(error) = self.survey().await {
+                debug!(%error, "removed rule files do not end yet");
+                self.missing.clear();
+            }
+        }
+    }
+
+    async fn survey(&mut self) -> Result<(), RecordWriteError> {
+        let Some(groups) = self.book.of_tenant(&self.tenant) else { return Ok(()) };
+        let settings = Arc::clone(&self.parts.settings.borrow());
+        let from_files = groups.iter().filter(|group| group.is_from_file);
+        let active: BTreeSet<String> = from_files.map(|group| group.id.namespace.clone()).collect();
+        let own = names(&settings);
+        self.seen.retain(|name| active.contains(name));
+        self.seen.extend(own.iter().cloned());
+        let before = std::mem::take(&mut self.missing);
+        if active.is_subset(&own) || !self.parts.lease.is_fresh() {
+            return Ok(());
+        }
+        let loaded = LoadedFiles::of_cluster(&self.parts).await?;
+        for name in active.difference(&own) {
+            if loaded.has_rule_file(&self.tenant, name) {
+                continue;
+            }
+            let surveys = before.get(name).map_or(1, |surveys| surveys.saturating_add(1));
+            self.missing.insert(name.clone(), surveys);
+            if surveys >= 2 && is_removed(&settings, name, self.seen.contains(name)) {
+                self.end(name).await?;
+            } else if surveys == 2 {
+                warn!(
+                    file = name,
+                    "no running node has this rule file, and its rules stay active; restore the file, or delete its \
+                     rules with DELETE /config/v1/rules/FILE"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    async fn end(&self, name: &str) -> Result<(), RecordWriteError> {
+        let records = &self.parts.records;
+        let groups = records.read(&prefix(RULES, &[self.tenant.as_str(), name])).await?.records;
+        let mut write = RecordWrite::default();
+        for record in groups {
+            if unpack::<GroupRecord>(&record.value).is_ok_and(|group| group.is_from_file) {
+                let key = record.key.to_string();
+                write.conditions.push(Condition { key: key.clone(), revision: record.revision });
+                write.deletes.push(key);
+            }
+        }
+        if !write.is_empty() {
+            records.write(write).await?;
+            info!(file = name, "the rule file was removed from all nodes, so its groups end");
+        }
+        Ok(())
+    }
+}
+
+fn names(settings: &RulerSettings) -> BTreeSet<String> {
+    settings.rule_files.iter().map(|file| file.name.clone()).collect()
+}
+
+/// Whether the settings of a node that lacks a file are evidence of its removal. `was_seen` if this process had it earlier.
+fn is_removed(settings: &RulerSettings, name: &str, was_seen: bool) -> bool {
+    let folder = Path::new(name).parent().and_then(|folder| settings.empty_folders.get(folder));
+    match folder {
+        _ if !settings.is_complete => false,
+        Some(EmptyFolder::Missing) => false,
+        // At the start, this is also what a mount point without its volume looks like.
+        Some(EmptyFolder::Present) => was_seen,
+        None => was_seen || !settings.rule_files.is_empty() || settings.rule_patterns == Some(0),
+    }
+}
+
+#[cfg(test)]
+mod tests;

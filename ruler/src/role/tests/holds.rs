@@ -1,0 +1,84 @@
+//! Alerts while samples cannot be stored, and afterwards.
+
+use chassis::problems::ProblemKind;
+
+use crate::testing::RulerSite;
+
+const RULES: &str = "
+groups:
+- name: g
+  rules:
+  - {alert: Down, expr: up == 0}
+  - {alert: Absent, expr: absent(sent)}
+  - {record: sent_missing, expr: absent(sent)}
+  - {alert: RecordedAbsent, expr: sent_missing == 1}
+";
+
+/// The names of the active alerts, each with its job if it has one.
+async fn active(site: &RulerSite) -> Vec<String> {
+    let alerts = site.get("/api/v1/alerts").await;
+    let names = alerts["alerts"].as_array().unwrap().iter().map(|alert| {
+        let label = |name: &str| alert["labels"][name].as_str().unwrap_or_default();
+        format!("{} {}", label("alertname"), label("job")).trim().to_owned()
+    });
+    let mut names: Vec<String> = names.collect();
+    names.sort();
+    names
+}
+
+/// A ruler 100 seconds after its start, when the samples of its series stop.
+async fn before_the_outage() -> RulerSite {
+    let site = RulerSite::start(RULES);
+    site.samples.add("up a", 0, 100, 0.0);
+    site.samples.add("sent", 0, 100, 1.0);
+    site.at(100).await;
+    assert_eq!(active(&site).await, ["Down a"]);
+    site
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_writes_end_no_alert_and_only_samples_begin_one() {
+    let site = before_the_outage().await;
+    site.set_problem(ProblemKind::WritesRefused, true);
+    // Another partition still takes writes.
+    site.samples.add("up b", 600, 700, 0.0);
+    site.at(1200).await;
+    assert_eq!(active(&site).await, ["Down a", "Down b"]);
+    site.set_problem(ProblemKind::WritesRefused, false);
+    site.samples.add("up a", 1260, 2000, 1.0);
+    site.samples.add("sent", 1260, 2000, 1.0);
+    site.at(1490).await;
+    assert_eq!(active(&site).await, ["Down a", "Down b"]);
+    site.at(1560).await;
+    assert_eq!(active(&site).await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_downtime_alerts_wait_for_their_series_but_not_for_ever() {
+    let site = before_the_outage().await;
+    site.parts.context.tasks.stop();
+    site.at(700).await;
+    let next = site.restart(RULES);
+    next.at(990).await;
+    assert_eq!(active(&next).await, ["Down a"]);
+    next.at(2400).await;
+    let waiting = active(&next).await;
+    assert!(
+        waiting.contains(&"Down a".into()) && !waiting.contains(&"Absent".into()),
+        "{waiting:?}"
+    );
+    next.at(2600).await;
+    assert_eq!(active(&next).await, ["Absent", "RecordedAbsent"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn firing_alerts_without_any_receiver_are_a_problem() {
+    let site = before_the_outage().await;
+    let problems = || site.parts.context.problems.current();
+    let message = &problems()[&ProblemKind::NotificationsUndelivered];
+    assert!(message.contains("--alertmanager.config-file"), "{message}");
+    let config = "alertmanager_config: '{route: {receiver: a}, receivers: [{name: a}]}'";
+    assert_eq!(site.ask("POST", "/alerting/api/v1/alerts", config).await.0, 201);
+    site.at(110).await;
+    assert_eq!(problems().len(), 0);
+}
