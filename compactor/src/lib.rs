@@ -17,6 +17,7 @@
 //!   and the bits of each value.
 //! - A day's samples are rolled up when they are merged, into all tiers, and in the same pass. A day leaves a tier only when
 //!   the next one has it, from the same samples.
+//! - Data is deleted only by the retention that is stored with the archive. A missing setting never shortens it.
 //! - Several compactors may make the same part. The first commit counts, and the other's files are garbage. Claims only
 //!   save work.
 //! - A damaged shipment ends a merge without receipts, so its partition ships the samples again. A tenant's day that
@@ -43,7 +44,10 @@ mod role;
 mod upkeep;
 
 pub use progress::MergeProgress;
-pub use retention::{Retention, RetentionError};
+pub use retention::{
+    PendingRetention, Retention, RetentionError, RetentionInEffect, RetentionSettings,
+    RetentionSummary, StoredRetention,
+};
 pub use role::{Compactor, Config};
 
 #[cfg(test)]

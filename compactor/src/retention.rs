@@ -9,9 +9,16 @@
 //!
 //! Of several overrides the first one counts that has a series. So a tier may still have some series of a day, and not the
 //! others ([`KeptSeries`]).
+//!
+//! The retention is stored with the archive, so it is the same for every process ([`StoredRetention`]).
 
+mod change;
+mod policy;
 mod series;
+mod stored;
+mod summary;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -21,8 +28,11 @@ use model::time::format_duration;
 use model::{Day, Labels, MatchOp, Matcher, TenantId, Tier};
 use promql::parse::MatchError;
 
+pub use self::policy::RetentionSettings;
 use self::series::ChosenSeries;
 pub(crate) use self::series::{Distributions, satisfies};
+pub use self::stored::{RetentionInEffect, StoredRetention};
+pub use self::summary::{PendingRetention, RetentionSummary};
 
 /// The most selectors that can apply to the series of one tenant, and the longest one. For each different age, all files of a
 /// day are written once more, and say whose samples are left.
@@ -157,6 +167,22 @@ impl Retention {
         Duration::from_millis(ages[tier as usize].unsigned_abs())
     }
 
+    /// The longest time in milliseconds for which raw samples of any series are kept: for all tenants, and for those with
+    /// a longer one of their own.
+    #[must_use]
+    pub fn longest_raw_ms(&self) -> (i64, BTreeMap<TenantId, i64>) {
+        let common = self.overrides.iter().filter(|one| one.series.tenant.is_none());
+        let common_ms = common.map(|one| one.ages[0]).fold(self.ages[0], i64::max);
+        let mut tenants = BTreeMap::new();
+        for Override { series, ages } in self.overrides.iter().filter(|it| it.ages[0] > common_ms) {
+            if let Some(tenant) = &series.tenant {
+                let longest_ms = tenants.entry(tenant.clone()).or_insert(ages[0]);
+                *longest_ms = ages[0].max(*longest_ms);
+            }
+        }
+        (common_ms, tenants)
+    }
+
     fn check_selectors(&self) -> Result<(), Reason> {
         // Whoever is not named has no more than those who are.
         let named = self.overrides.iter().filter_map(|one| one.series.tenant.clone());
@@ -246,11 +272,7 @@ fn with(inherited: &Ages, set: &TierAges) -> Result<Ages, Reason> {
 impl Override {
     fn read(one: &RetentionOverride, inherited: &Ages, before: &[Self]) -> Result<Self, Reason> {
         let series = ChosenSeries::read(one.tenant.as_deref(), one.selector.as_deref())?;
-        let hides = |Self { series: other, .. }: &Self| {
-            let is_wider = other.matchers.iter().all(|matcher| series.matchers.contains(matcher));
-            is_wider && (other.tenant.is_none() || other.tenant == series.tenant)
-        };
-        if let Some(before) = before.iter().position(hides) {
+        if let Some(before) = before.iter().position(|other| other.series.includes(&series)) {
             return Err(Reason::Hidden { before });
         }
         let ages = with(inherited, &one.ages_ms)?;

@@ -4,6 +4,7 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use archive::store::ArchiveStore;
+use chassis::problems::{ProblemKind, Problems};
 use chassis::{Context, jitter};
 use model::{Clock, Day, Failure, FailureKind};
 use tokio::sync::watch;
@@ -15,8 +16,8 @@ use crate::history::History;
 use crate::merge::Merger;
 use crate::metrics::CompactorMetrics;
 use crate::progress::{MergeProgress, Progress};
-use crate::retention::{Distributions, Retention};
-use crate::upkeep::Upkeep;
+use crate::retention::{Distributions, Retention, StoredRetention};
+use crate::upkeep::schedule::Schedule;
 
 /// The pause between two looks at the archive when there is nothing to do, or its store is away.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -34,6 +35,7 @@ pub struct Config {
 #[derive(Debug, Clone)]
 pub struct Compactor {
     config: Config,
+    stored: Option<StoredRetention>,
     context: Context,
     progress: Progress,
     /// The archive that it works on. `None` while it rests.
@@ -53,6 +55,8 @@ pub(crate) struct Looker {
 #[derive(Debug)]
 struct ArchiveWork {
     config: Config,
+    stored: Option<StoredRetention>,
+    problems: Problems,
     clock: Arc<dyn Clock>,
     metrics: CompactorMetrics,
     progress: Progress,
@@ -64,7 +68,13 @@ impl Compactor {
     pub fn new(config: Config, context: &Context) -> Self {
         let progress = Progress::new(Arc::clone(&context.clock));
         let (store, started) = (watch::Sender::new(None), Arc::new(Once::new()));
-        Self { config, context: context.clone(), progress, store, started }
+        Self { config, stored: None, context: context.clone(), progress, store, started }
+    }
+
+    /// The same, but it deletes by the archive's stored retention. Only the distributions of its own config apply then.
+    #[must_use]
+    pub fn with_stored_retention(self, stored: StoredRetention) -> Self {
+        Self { stored: Some(stored), ..self }
     }
 
     /// Works on the archive in `store`, which is this cluster's, from now on; without one it is idle.
@@ -82,7 +92,8 @@ impl Compactor {
         let metrics = CompactorMetrics::default();
         metrics.register(&mut context.metrics.lock());
         let (clock, progress) = (Arc::clone(&context.clock), self.progress.clone());
-        let work = ArchiveWork { config, clock, metrics, progress };
+        let (stored, problems) = (self.stored.clone(), context.problems.clone());
+        let work = ArchiveWork { config, stored, problems, clock, metrics, progress };
         let stores = self.store.subscribe();
         let stopping = context.tasks.stopping();
         // Merging computes for hours, so it has a thread of its own: queries and writes keep all of theirs.
@@ -100,7 +111,7 @@ impl Compactor {
 
     /// Works on the archive in `store` for as long as somebody polls this; for simulations, which have one thread.
     pub async fn run_in_place(config: Config, clock: Arc<dyn Clock>, store: ArchiveStore) {
-        work(config, Merger::new(Archive::new(store, clock))).await;
+        work(config, None, Problems::default(), Merger::new(Archive::new(store, clock))).await;
     }
 
     /// What this node merges at the moment.
@@ -164,26 +175,26 @@ impl ArchiveWork {
     }
 
     async fn run(&self, store: Option<ArchiveStore>) {
+        // That was about another store.
+        self.problems.set(ProblemKind::RetentionStuck, None);
         let Some(store) = store else { return std::future::pending().await };
-        // What a bucket takes is nobody's disk.
-        let bytes_max = self.config.bytes_max.filter(|_| store.is_folder());
         let archive = Archive::new(store, Arc::clone(&self.clock));
         let (metrics, progress) = (self.metrics.clone(), self.progress.clone());
-        let config = Config { bytes_max, ..self.config.clone() };
         let merger = Merger { archive, metrics, progress, distributions: Distributions::default() };
-        work(config, merger).await;
+        work(self.config.clone(), self.stored.clone(), self.problems.clone(), merger).await;
     }
 }
 
 /// Merges, and deletes what nobody needs. It never ends.
-async fn work(config: Config, merger: Merger) {
+async fn work(config: Config, stored: Option<StoredRetention>, problems: Problems, merger: Merger) {
     let distributions = config.retention.distributions.clone();
     let merger = Merger { distributions, ..merger };
-    let upkeep = Upkeep::new(config, merger.archive.clone(), merger.metrics.clone());
+    let (archive, metrics) = (merger.archive.clone(), merger.metrics.clone());
+    let upkeep = Schedule::new(config, stored, archive, metrics, problems);
     tokio::select! {
         biased;
         () = Looker::new(merger).run() => {}
-        () = upkeep.run() => {}
+        () = Box::pin(upkeep.run()) => {}
     }
 }
 

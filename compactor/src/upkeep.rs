@@ -2,26 +2,22 @@
 //! any more, and shipments that were merged a day ago. Days that do not change any more are joined.
 
 mod day_sets;
+pub(crate) mod inventory;
 mod rewrite;
+pub(crate) mod schedule;
 mod tenant;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use archive::Path;
-use chassis::jitter;
 use model::{Day, Failure, TenantId, Tier};
-use tracing::debug;
+use parking_lot::Mutex;
 
-use self::day_sets::day_sets;
-use self::tenant::{TenantUpkeep, tables_of};
+use self::inventory::Inventory;
+use self::tenant::TenantUpkeep;
 use crate::archive::Archive;
 use crate::history::History;
 use crate::metrics::CompactorMetrics;
 use crate::role::Config;
-
-/// How often it is looked whether an hour has passed.
-const PAUSE: Duration = Duration::from_secs(60);
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -34,6 +30,7 @@ pub(crate) struct Upkeep {
     config: Config,
     archive: Archive,
     metrics: CompactorMetrics,
+    today: Day,
 }
 
 /// How many bytes the days of all tables have.
@@ -41,88 +38,49 @@ type DayBytes = BTreeMap<Day, u64>;
 
 impl Upkeep {
     pub(crate) const fn new(config: Config, archive: Archive, metrics: CompactorMetrics) -> Self {
-        Self { config, archive, metrics }
+        Self { config, archive, metrics, today: Day(i64::MAX) }
     }
 
-    pub(crate) async fn run(self) {
-        let mut last_hour = None;
-        loop {
-            let hour = self.archive.clock.now_ms().div_euclid(HOUR_MS);
-            if last_hour != Some(hour) {
-                match self.clean_up_in(hour).await {
-                    Ok(()) => last_hour = Some(hour),
-                    // That the store is away is told by whoever merges.
-                    Err(error) => debug!(%error, "the archive was not cleaned up"),
-                }
-            }
-            jitter::sleep(PAUSE).await;
-        }
+    /// The same, but no age is measured from a day after `today`.
+    fn until(self, today: Day) -> Self {
+        Self { today, ..self }
     }
 
-    /// Cleans up, if no other node does it in this hour. What fails is left to the next hour.
-    async fn clean_up_in(&self, hour: i64) -> Result<(), Failure> {
-        if self.claim(hour).await? {
-            self.clean_up().await?;
-        }
-        Ok(())
-    }
-
-    /// Whether this node does it in this hour.
-    async fn claim(&self, hour: i64) -> Result<bool, Failure> {
-        let (claims, hour) = (&self.archive.claims, u64::try_from(hour).unwrap_or_default());
-        let text = hour.to_string();
-        let is_ours = claims.take_once(&["upkeep", &text].into_iter().collect::<Path>()).await?;
-        if is_ours {
-            claims.forget_before("upkeep", hour).await?;
-        }
-        Ok(is_ours)
-    }
-
-    /// Does all that can be done now.
-    pub(crate) async fn clean_up(&self) -> Result<(), Failure> {
+    /// Does all that can be done now. Returns why a damaged table was skipped, if one was.
+    pub(crate) async fn clean_up(&self) -> Result<Option<Failure>, Failure> {
         let mut history = History::default();
         history.follow(&self.archive.merges).await?;
-        let (tenants, archived) = (self.archive.tables.tenants().await?, history.archived());
-        let first = self.first_within_size(&tenants).await?;
-        let tenants = tenants.iter().map(|tenant| TenantUpkeep {
+        let inventory = Inventory::read(&self.archive, history.archived().min(self.today)).await?;
+        let (archived, first) = (inventory.newest, inventory.first_within(self.config.bytes_max));
+        let skipped = Mutex::default();
+        let tenants = inventory.tenants().map(|tenant| TenantUpkeep {
             archive: &self.archive,
             metrics: &self.metrics,
             tenant,
             retention: self.config.retention.of_tenant(tenant),
             archived,
             first,
+            skipped: &skipped,
         });
         let tenants: Vec<_> = tenants.collect();
         for tenant in &tenants {
             tenant.delete_days().await?;
         }
-        self.delete_shipments(&history, first).await?;
+        self.delete_shipments(&history, archived, first).await?;
         for tenant in &tenants {
             tenant.rewrite().await?;
         }
-        Ok(())
-    }
-
-    /// The oldest day that stays so that all tables are small enough. A file of several days counts for its last one.
-    async fn first_within_size(&self, tenants: &[TenantId]) -> Result<Day, Failure> {
-        let Some(bytes_max) = self.config.bytes_max else { return Ok(Day::NONE) };
-        let mut days = DayBytes::new();
-        let tables = tenants.iter().flat_map(|tenant| tables_of(&self.archive.tables, tenant));
-        let tables = tables.flatten();
-        for table in tables {
-            // What cannot be read is not counted, and told when it is cleaned up.
-            let Ok(Some(snapshot)) = table.table.snapshot().await else { continue };
-            for set in day_sets(&snapshot) {
-                let bytes: u64 = set.files.iter().map(|file| file.bytes).sum();
-                *days.entry(set.last()).or_default() += bytes;
-            }
-        }
-        Ok(first_within(&days, bytes_max))
+        Ok(skipped.into_inner())
     }
 
     /// Deletes what was merged a day ago, but for days of tenants that are set aside, as long as a tier would keep them.
-    async fn delete_shipments(&self, history: &History, first: Day) -> Result<(), Failure> {
-        let (retention, archived) = (&self.config.retention, history.archived());
+    async fn delete_shipments(
+        &self,
+        history: &History,
+        archived: Day,
+        first: Day,
+    ) -> Result<(), Failure> {
+        let retention = &self.config.retention;
         let is_kept = |(tenant, day): &(TenantId, Day)| {
             let is_over = retention.of_tenant(tenant).kept(Tier::OneDay, *day, archived).is_none();
             *day >= first && !is_over

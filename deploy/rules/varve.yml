@@ -131,6 +131,15 @@ groups:
           summary: "{{ $value }} days of tenants could not be merged into the archive."
           description: Queries of these days fail. No sample is lost.
           runbook_url: docs/operations/runbooks.md#varvearchivedaysetaside
+      - alert: VarveRetentionShortened
+        expr: max(varve_archive_retention_pending_timestamp_seconds) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A shorter retention takes effect at {{ $value | humanizeTimestamp }}.
+          description: It will delete data from the archive.
+          runbook_url: docs/operations/runbooks.md#varveretentionshortened
 
   - name: varve-samples
     rules:

@@ -67,7 +67,8 @@ pub struct Config {
     #[serde(deserialize_with = "duration_field")]
     pub idle_series_timeout: Duration,
 
-    /// How long samples are kept.
+    /// How long raw samples are kept. An archive stores this setting: without the flag, the stored value applies, and a
+    /// shorter value takes effect after 24 hours.
     #[arg(long = "storage.retention.time", default_value = "15d", value_parser = parse_duration)]
     #[serde(deserialize_with = "duration_field")]
     pub retention_time: Duration,
@@ -87,6 +88,12 @@ pub struct Config {
     #[arg(skip)]
     #[serde(skip)]
     pub has_archive: bool,
+
+    /// Whether the node will report the retention that is stored with the archive. If the cluster has an archive, nothing
+    /// expires until then. Set by the node.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub awaits_stored_retention: bool,
 
     /// Maximum size of what partitions keep for remote storages that are behind, in total; beyond it, these miss the
     /// oldest samples.
@@ -196,6 +203,7 @@ impl Default for Config {
             retention_size: 0,
             archive_late: Duration::from_secs(12 * 3_600),
             has_archive: false,
+            awaits_stored_retention: false,
             forward_log_bytes: 4 << 30,
             exemplars_max: 100_000,
             query_samples_max: 2_000_000_000,

@@ -5,7 +5,7 @@
 //! | [`node_service`], [`partitions`] | the entry point of reads and writes, and the local replicas that they go to |
 //! | [`append`], [`gate`] | writes: admission, batching, and rejection when disk or memory run short |
 //! | [`fragments`] | reads: runs query fragments on the heads |
-//! | [`maintenance`], [`retention`], [`idle_series`] | checkpoints, retention, and eviction of series that have ended |
+//! | [`maintenance`], [`retention`], [`readmission`], [`idle_series`] | checkpoints, retention, raised retention, and eviction of series that have ended |
 //! | [`misplaced`] | moves series to the partition that owns their slot |
 //! | [`hand_over`], [`remote_archive`] | ships samples to the archive; reads an archive in another node's folder |
 //! | [`forwarding`] | sends committed samples to remote storages |
@@ -20,5 +20,6 @@ pub(crate) mod maintenance;
 pub(crate) mod misplaced;
 pub(crate) mod node_service;
 pub(crate) mod partitions;
+pub(crate) mod readmission;
 pub(crate) mod remote_archive;
 pub(crate) mod retention;

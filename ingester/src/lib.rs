@@ -53,5 +53,6 @@ pub use control_plane::cluster_archive::{ArchiveUsers, ProcessArchive};
 pub use control_plane::health::HealthMonitor;
 pub use control_plane::recover::{Recovery, recover, survive};
 pub use data_path::hand_over::ShipmentProgress;
+pub use data_path::retention::RawRetention;
 pub use http::observer::Observer;
 pub use role::{Error, Ingester};

@@ -39,7 +39,8 @@ use crate::data_path::fragments::QueryLimits;
 use crate::data_path::gate::{Ballast, Gate, Measure, System};
 use crate::data_path::hand_over::HandOverTask;
 use crate::data_path::partitions::LocalPartition;
-use crate::data_path::{idle_series, maintenance, misplaced};
+use crate::data_path::retention::RawRetention;
+use crate::data_path::{idle_series, maintenance, misplaced, readmission};
 use crate::grpc::archive::{ArchiveService, SharedFolder};
 use crate::metrics::IngesterMetrics;
 
@@ -125,8 +126,7 @@ impl Ingester {
         let routes = meta.group.machine().routes();
         let state = Arc::clone(opener.raft.storage().state());
         let topology = opener.topology.clone();
-        let host =
-            Host::new(opener, routes.clone(), gate.clone(), &config, context, progress.clone());
+        let host = Host::new(opener, routes.clone(), gate, &config, context, progress.clone());
         let host = Arc::new(host);
         for (id, group) in partitions {
             host.publish(id, group);
@@ -135,7 +135,7 @@ impl Ingester {
         let local = host.partitions();
         IngesterMetrics::register(&mut context.metrics.lock(), local.view(), &state);
         let archive = ArchiveUse::new(&config, topology.clone());
-        maintenance::start(local.clone(), gate, &config, archive, &context.tasks);
+        maintenance::start(&host, archive);
         let reconciler_tasks = membership.as_ref().map(|membership| {
             let latency = host.storage().disk_latency().clone();
             membership.service.accept_nodes(meta.clone(), local.view(), latency);
@@ -177,8 +177,14 @@ impl Ingester {
         ingester.meta.gateways.register(&mut context.metrics.lock());
         misplaced::start(&ingester, &context.tasks);
         idle_series::start(&ingester, config.idle_series_timeout, &context.tasks);
+        readmission::start(&ingester, &context.tasks);
         scrapers::start(&ingester, &context.tasks);
         Ok(ingester)
+    }
+
+    /// Keeps and accepts samples by `retention` from now on, in place of `--storage.retention.time`.
+    pub fn set_retention(&self, retention: RawRetention) {
+        self.host.retention.set(retention);
     }
 
     /// What gateways and queriers of this process ask.

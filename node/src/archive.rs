@@ -1,9 +1,11 @@
 //! `varve archive …`: what is in an archive, and whether it is as it was written. Reads the store itself, with the flags
-//! of a node. Three commands change something: `retry` asks running nodes for a merge, `move` has the cluster bring its
-//! archive elsewhere, and `accept-loss` forgets which days have lost samples.
+//! of a node. Some commands request a change, and running nodes do the work: `retry` a merge, `retention --apply` a shorter
+//! retention, `take-over` a transfer of leases, and `move` another store. `accept-loss` forgets which days have lost samples.
 
 mod contents;
+mod retention;
 mod show;
+mod take_over;
 mod verify;
 
 use ::archive::store::{ArchiveStore, Config, open_store};
@@ -51,6 +53,17 @@ pub(crate) enum Archive {
     },
     /// Let queries answer with what is left of the days that have lost samples. Until then, queries of these days fail.
     AcceptLoss(ArchiveArgs),
+    /// Show the retention that is stored with the archive, and a shorter one that is pending.
+    Retention {
+        /// Apply the pending retention now instead of after 24 hours. This deletes data.
+        #[arg(long)]
+        apply: bool,
+        #[command(flatten)]
+        args: ArchiveArgs,
+    },
+    /// Let running nodes that were restored from a backup write to the archive. Refuses while the original nodes are
+    /// running. Takes 20 seconds.
+    TakeOver(ArchiveArgs),
     /// Copy the archive to another store, and use it there. Nothing has to stop for that. Waits until it is done; if you
     /// interrupt it, the nodes go on.
     Move(MoveArgs),
@@ -99,6 +112,8 @@ impl Archive {
                     Output::Json => serde_json::to_string(&overview)?,
                 })
             }
+            Self::Retention { apply, args } => retention::run(&args, apply).await,
+            Self::TakeOver(args) => take_over::run(&args).await,
             Self::Show { day, args } => {
                 let files = args.open().await?.files(&[day]).await?;
                 if files.is_empty() {
@@ -124,28 +139,26 @@ impl Archive {
                     Output::Json => serde_json::json!({ "accepted": days }).to_string(),
                 })
             }
-            Self::Retry { day, args } => {
-                let contents = args.open().await?;
-                let is_set_aside = contents.set_aside().await?.iter().any(|part| part.day == day);
-                if !is_set_aside
-                    && contents.files(&[day]).await?.iter().all(ArchivedFile::is_rolled)
-                {
-                    bail!(
-                        "there are no samples of {day} to be merged; varve archive ls lists the days that have some"
-                    );
-                }
-                let merge = contents.retry(day).await?;
-                print(&match args.output {
-                    Output::Text => {
-                        format!(
-                            "merge {merge} of {day} has begun; varve archive ls shows when it has ended"
-                        )
-                    }
-                    Output::Json => format!(r#"{{"merge":{merge}}}"#),
-                })
-            }
+            Self::Retry { day, args } => retry(day, &args).await,
         }
     }
+}
+
+async fn retry(day: Day, args: &ArchiveArgs) -> anyhow::Result<()> {
+    let contents = args.open().await?;
+    let is_set_aside = contents.set_aside().await?.iter().any(|part| part.day == day);
+    if !is_set_aside && contents.files(&[day]).await?.iter().all(ArchivedFile::is_rolled) {
+        bail!(
+            "there are no samples of {day} to be merged; varve archive ls lists the days that have some"
+        );
+    }
+    let merge = contents.retry(day).await?;
+    print(&match args.output {
+        Output::Text => {
+            format!("merge {merge} of {day} has begun; varve archive ls shows when it has ended")
+        }
+        Output::Json => format!(r#"{{"merge":{merge}}}"#),
+    })
 }
 
 impl MoveArgs {

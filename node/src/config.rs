@@ -8,6 +8,7 @@ use config::parse_duration;
 
 mod flags;
 pub(crate) mod prometheus;
+pub(crate) mod retention;
 
 use crate::cli::Storage;
 use crate::roles::Target;

@@ -9,8 +9,8 @@
 //!                                  └──► --limits.file ─► what each tenant may do, in all roles
 //! ```
 //!
-//! A file that is not valid changes nothing. How long the archive keeps samples and the external labels of answers are
-//! read when a node starts: the log says so when they have changed.
+//! A file that is not valid changes nothing. The archive's distributions and the external labels of answers are read when a
+//! node starts: the log says so when they have changed.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
@@ -34,6 +34,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval_at};
 use tracing::{error, info, warn};
 
 use crate::config::Config;
+use crate::config::retention::RetentionFlags;
 
 mod http;
 mod limits;
@@ -78,6 +79,7 @@ struct ReloadTask {
     path: Option<PathBuf>,
     external_url: Option<String>,
     has_tenants: bool,
+    retention: RetentionFlags,
     clock: Arc<dyn Clock>,
     loaded: watch::Sender<LoadedConfig>,
     scraping: watch::Sender<Arc<ScrapeSettings>>,
@@ -141,6 +143,7 @@ impl Reloader {
             path: config.config_file.clone(),
             external_url,
             has_tenants: config.tenancy_enabled,
+            retention: RetentionFlags::of(config),
             clock: Arc::clone(&context.clock),
             loaded: watch::Sender::new(loaded),
             scraping: watch::Sender::new(settings),
@@ -280,6 +283,10 @@ impl ReloadTask {
             move || NewSettings::read(path.as_deref(), &rule_source, requests, has_tenants)
         });
         let read = read.await.unwrap_or_else(|given_up| Err(given_up.to_string()));
+        let read = read.and_then(|new| match self.retention.with(&new.file) {
+            Ok(_) => Ok(new),
+            Err(error) => Err(error.to_string()),
+        });
         let now_ms = self.clock.now_ms();
         let result = match read {
             Ok(NewSettings { file, rules, forwarding }) => {
@@ -302,8 +309,10 @@ impl ReloadTask {
 
     fn replace(&self, file: ConfigFile, now_ms: TimestampMs) {
         let earlier = Arc::clone(&self.loaded.borrow().file);
-        if earlier.archive_retention() != file.archive_retention() {
-            warn!("storage.archive has changed, which has an effect when the node starts again");
+        if earlier.archive_retention().distributions != file.archive_retention().distributions {
+            warn!(
+                "storage.archive.distributions has changed, which has an effect when the node starts again"
+            );
         }
         if earlier.external_labels() != file.external_labels() {
             warn!(

@@ -21,7 +21,7 @@ use chassis::task::DrainTimeout;
 use chassis::{Context, Readiness, Routes, process};
 use cluster::client::{Enlistment, HaPairsClient, ScrapersClient};
 use cluster::{Append, IngesterClient};
-use compactor::Compactor;
+use compactor::StoredRetention;
 use config::ConfigFile;
 use discovery::Discovery;
 use forward::ForwardSettings;
@@ -244,11 +244,11 @@ impl Node {
         readiness: Readiness,
     ) -> Result<Self, StartError> {
         let file = read_config_file(&config)?;
-        let archive = NodeArchive::open(&config, &context)?;
+        let archive = NodeArchive::open(&config, &file, &context)?;
         let limits = LimitsSource::open(&config)?;
         let settings = Settings::of(&config, &file, archive.process.is_wanted(), limits.limits())?;
         let reloader = Reloader::start(&config, file, limits, &context);
-        let status = Status::new(&config, &reloader, Arc::clone(&context.clock));
+        let status = Status::new(&config, &reloader, &archive.retention, &context);
         let quit = Arc::new(Notify::new());
         let lifecycle = LifecycleApi {
             reloader: reloader.clone(),
@@ -281,7 +281,7 @@ impl Node {
             gateway: gateway::Config { cluster: ingesters.cluster_id(), ..settings.gateway },
             querier: settings.querier,
             archive: archive.queries.clone(),
-            retention: settings.compactor.retention.clone(),
+            retention: archive.retention.clone(),
             scrapers: ingesters.scrapers(),
             scraping,
             ha_pairs: ingesters.ha_pairs(),
@@ -296,7 +296,7 @@ impl Node {
         };
         let (others, clients) = routes_over(parts, &target, &context).await?;
         let compactor = target.has(Role::Compactor).then_some(settings.compactor);
-        let compactor = compactor.map(|config| Compactor::new(config, &context));
+        let compactor = compactor.map(|config| archive.compactor(config, &context));
         let own = tasks::router(ingesters.clone(), compactor.clone(), tenancy_enabled);
         let own = own.merge(status.router()).merge(lifecycle.router());
         let routes = ingesters.router().merge(others).merge(own);
@@ -305,7 +305,7 @@ impl Node {
             // Its certificate is good for writing alone.
             archive.disable();
         } else {
-            archive.start(ingesters, compactor, &context);
+            archive.start(ingesters, compactor, &reloader, &context);
         }
         server.install(routes);
         readiness.ready();
@@ -403,8 +403,7 @@ struct RouteParts {
     gateway: gateway::Config,
     querier: querier::Config,
     archive: querier::Archive,
-    /// As configured in this process; the compactors should have the same.
-    retention: compactor::Retention,
+    retention: StoredRetention,
     /// Asks all gateways about their targets.
     scrapers: ScrapersClient,
     /// If this process has one.
@@ -457,8 +456,10 @@ async fn routes_over(
         clients.ruler = started.0;
         routes = routes.merge(started.1);
         if reads {
-            let timeline =
-                querier.timeline_router(archive, move |tenant, tier| retention.usual(tenant, tier));
+            let retention = retention.in_effect();
+            let timeline = querier.timeline_router(archive, move |tenant, tier| {
+                retention.borrow().config.retention.usual(tenant, tier)
+            });
             routes = routes.merge(querier.router()).merge(timeline);
         }
     }

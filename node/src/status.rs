@@ -9,6 +9,7 @@ mod user_limits;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
@@ -16,17 +17,19 @@ use axum::response::Response;
 use axum::routing::get;
 use chassis::access::Right;
 use chassis::routes::RouteAccess;
-use chassis::{Routes, process, status};
+use chassis::{Context, Routes, process, status};
+use compactor::StoredRetention;
 use model::calendar::rfc3339;
 use model::size::format_size;
 use model::time::format_duration;
-use model::{Clock, TimestampMs};
+use model::{Clock, TenantId, TimestampMs};
 use serde::Serialize;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use self::user_limits::UserLimitsApi;
 use crate::config::Config;
+use crate::config::retention::ShownRetention;
 use crate::reload::{LoadedConfig, Reloader};
 use crate::version::VERSION;
 
@@ -42,7 +45,8 @@ pub(crate) struct Status {
     flags: BTreeMap<String, String>,
     config: watch::Receiver<LoadedConfig>,
     memory_limit_bytes: i64,
-    retention: String,
+    retention: ShownRetention,
+    retention_size: u64,
     limits: UserLimitsApi,
 }
 
@@ -109,8 +113,14 @@ struct Notification {
 
 impl Status {
     /// The status of a node that starts now with `config`.
-    pub(crate) fn new(config: &Config, reloader: &Reloader, clock: Arc<dyn Clock>) -> Self {
-        let ingester = &config.ingester;
+    pub(crate) fn new(
+        config: &Config,
+        reloader: &Reloader,
+        stored: &StoredRetention,
+        context: &Context,
+    ) -> Self {
+        let (ingester, clock) = (&config.ingester, Arc::clone(&context.clock));
+        let retention = ShownRetention::new(config, stored);
         Self {
             started_ms: clock.now_ms(),
             clock,
@@ -118,8 +128,9 @@ impl Status {
             config: reloader.loaded(),
             // As in Go, the greatest number is no limit.
             memory_limit_bytes: i64::try_from(ingester.memory_limit_bytes()).unwrap_or(i64::MAX),
-            retention: retention(ingester),
-            limits: UserLimitsApi::new(config, reloader.limits()),
+            retention_size: ingester.retention_size,
+            limits: UserLimitsApi::new(config, reloader.limits(), retention.clone()),
+            retention,
         }
     }
 
@@ -154,7 +165,10 @@ impl Status {
             memory_limit_bytes: self.memory_limit_bytes,
             garbage_collection: "",
             debug: "",
-            storage_retention: self.retention.clone(),
+            storage_retention: retention(
+                self.retention.raw(&TenantId::anonymous()),
+                self.retention_size,
+            ),
         }
     }
 }
@@ -181,10 +195,9 @@ async fn runtime(State(node): State<Arc<Status>>) -> Response {
 }
 
 /// `15d or 10GiB`.
-fn retention(config: &ingester::Config) -> String {
-    let time =
-        format_duration(i64::try_from(config.retention_time.as_millis()).unwrap_or(i64::MAX));
-    match config.retention_size {
+fn retention(time: Duration, bytes: u64) -> String {
+    let time = format_duration(i64::try_from(time.as_millis()).unwrap_or(i64::MAX));
+    match bytes {
         0 => time,
         bytes => format!("{time} or {}", format_size(bytes)),
     }
@@ -196,10 +209,7 @@ mod tests {
 
     #[test]
     fn times_and_sizes_are_written_as_prometheus_writes_them() {
-        let config = |args: [&str; 2]| Config::from_args(args).unwrap().ingester;
-        let ten = "--storage.retention.size=1610612736";
-        assert_eq!(retention(&config(["--storage.retention.time=15d", ten])), "15d or 1GiB512MiB");
-        let none = "--storage.retention.size=0";
-        assert_eq!(retention(&config(["--storage.retention.time=36h", none])), "36h");
+        assert_eq!(retention(Duration::from_hours(15 * 24), 1_610_612_736), "15d or 1GiB512MiB");
+        assert_eq!(retention(Duration::from_hours(36), 0), "36h");
     }
 }

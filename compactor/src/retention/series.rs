@@ -3,7 +3,7 @@
 use std::fmt;
 
 use config::SeriesSetting;
-use model::{Labels, Matcher, TenantId};
+use model::{Labels, MatchOp, Matcher, TenantId};
 use promql::parse::parse_match;
 
 use super::{Reason, RetentionError, SELECTOR_BYTES_MAX, SELECTORS_MAX};
@@ -43,6 +43,28 @@ impl ChosenSeries {
     /// Whether these are all series there are.
     pub(super) const fn is_all(&self) -> bool {
         self.tenant.is_none() && self.matchers.is_empty()
+    }
+
+    /// Whether it certainly has all series of `other`.
+    pub(super) fn includes(&self, other: &Self) -> bool {
+        (self.tenant.is_none() || self.tenant == other.tenant)
+            && self.matchers.iter().all(|matcher| other.matchers.contains(matcher))
+    }
+
+    /// The series that both have; `None` if there are certainly none.
+    pub(super) fn intersection(&self, other: &Self) -> Option<Self> {
+        if other.tenant.as_ref().is_some_and(|tenant| !self.may_be_of(tenant)) {
+            return None;
+        }
+        let more = other.matchers.iter().filter(|matcher| !self.matchers.contains(matcher));
+        let matchers: Vec<Matcher> = self.matchers.iter().chain(more).cloned().collect();
+        let is_excluded = |equal: &Matcher| {
+            matchers.iter().any(|it| it.name() == equal.name() && !it.matches(equal.value()))
+        };
+        if matchers.iter().filter(|it| it.op() == MatchOp::Equal).any(is_excluded) {
+            return None;
+        }
+        Some(Self { tenant: self.tenant.clone().or_else(|| other.tenant.clone()), matchers })
     }
 
     /// Whether a tenant may have some of them.

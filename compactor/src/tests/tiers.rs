@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use archive::delta::DeltaTable;
+use archive::merges::MergePlan;
 use archive::raw::{DaySamples, DetailedRollups, HistogramRollups, Rollups, Table};
 use archive::select::ArchiveReader;
 use archive::tables::{SampleTables, histogram_table};
@@ -286,4 +287,29 @@ async fn each_series_is_kept_in_each_tier_for_its_time() {
         let is_long = labels.metric_name() == "long";
         assert_eq!(of.distribution.is_some(), is_long, "{labels} {end_ms}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn empty_days_before_a_sample_from_a_wrong_clock_expire_nothing() {
+    let (store, samples) = (TestStore::default(), samples());
+    let mut partition = Partition::new(0, 1);
+    ship(std::slice::from_mut(&mut partition), &samples, &store).await;
+    let number = merge_all(&store).await.last().unwrap().number + 1;
+    let (merges, day) = (archive(&store).merges, Day(DAY.0 + 30));
+    merges.begin(MergePlan { number, day, archived: day, inputs: Vec::new() }).await.unwrap();
+    let (received, set_aside) = (Vec::new(), BTreeSet::new());
+    merges
+        .finish(FinishedMerge {
+            number,
+            day,
+            archived: day,
+            received,
+            set_aside,
+            tables: BTreeMap::new(),
+        })
+        .await
+        .unwrap();
+    let config = Config { retention: Retention::default(), bytes_max: None };
+    upkeep(config, &store).clean_up().await.unwrap();
+    assert_eq!(read(&store, DAY).await, expected(&samples, DAY));
 }

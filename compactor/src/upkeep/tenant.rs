@@ -10,6 +10,7 @@ use archive::delta::{DeltaTable, TableChange, TableSnapshot, TransactionVersion}
 use archive::raw::{DetailedRollups, Floats, HistogramRollups, Histograms, Table};
 use archive::tables::SampleTables;
 use model::{Day, Failure, Matcher, TenantId, Tier};
+use parking_lot::Mutex;
 use tracing::{info, warn};
 use xxhash_rust::xxh3::Xxh3Default;
 
@@ -31,10 +32,12 @@ pub(super) struct TenantUpkeep<'a> {
     pub(super) metrics: &'a CompactorMetrics,
     pub(super) tenant: &'a TenantId,
     pub(super) retention: TenantRetention<'a>,
-    /// The newest day of the archive.
+    /// The day that ages are measured from.
     pub(super) archived: Day,
     /// Days before this one go, whatever their age, since all together take too much.
     pub(super) first: Day,
+    /// Why the last damaged table was skipped.
+    pub(super) skipped: &'a Mutex<Option<Failure>>,
 }
 
 /// A table whose days go some time.
@@ -82,7 +85,7 @@ impl TenantUpkeep<'_> {
                 }
                 Ok(table.table.clean_up().await.map(drop)?)
             };
-            table.go_on_after(deleted.await)?;
+            self.go_on_after(&table, deleted.await)?;
         }
         Ok(())
     }
@@ -103,11 +106,11 @@ impl TenantUpkeep<'_> {
         S: Table<Value: Bits>,
         R: Table<Value: Bits>,
     {
-        samples.go_on_after(self.delete_series::<S>(samples).await)?;
+        self.go_on_after(samples, self.delete_series::<S>(samples).await)?;
         for table in rollups {
-            table.go_on_after(self.delete_series::<R>(table).await)?;
+            self.go_on_after(table, self.delete_series::<R>(table).await)?;
         }
-        samples.go_on_after(self.join_days::<R>(samples, rollups).await)
+        self.go_on_after(samples, self.join_days::<R>(samples, rollups).await)
     }
 
     /// Joins the days of tiers that have months.
@@ -121,9 +124,21 @@ impl TenantUpkeep<'_> {
         let whole = whole.find(|(_, day)| day.kept.is_none());
         let changing = whole.map_or(self.archived, |(day, _)| day);
         for table in rollups.iter().filter(|table| table.tier > Tier::FiveMinutes) {
-            table.go_on_after(Box::pin(join::<R>(self.archive, table, changing)).await)?;
+            self.go_on_after(table, Box::pin(join::<R>(self.archive, table, changing)).await)?;
         }
         Ok(())
+    }
+
+    /// A damaged table keeps no other from its upkeep. If the store is away, all wait.
+    fn go_on_after(&self, table: &KeptTable, done: Result<(), Failure>) -> Result<(), Failure> {
+        match done {
+            Err(error) if !error.is_retryable() => {
+                warn!(table = %table.table.path(), %error, "a table of the archive cannot be cleaned up");
+                *self.skipped.lock() = Some(error);
+                Ok(())
+            }
+            other => other,
+        }
     }
 
     async fn expired(&self, table: &KeptTable) -> Result<Option<Expired<'_>>, Failure> {
@@ -189,17 +204,6 @@ impl KeptTable {
             let next = Tier::ALL.get(tier as usize + 1).map(|next| table(*next));
             Self { table: table(tier), tier, next }
         })
-    }
-
-    /// One that is damaged keeps no other from its upkeep. If the store is away, all wait.
-    fn go_on_after(&self, done: Result<(), Failure>) -> Result<(), Failure> {
-        match done {
-            Err(error) if !error.is_retryable() => {
-                warn!(table = %self.table.path(), %error, "a table of the archive cannot be cleaned up");
-                Ok(())
-            }
-            other => other,
-        }
     }
 }
 

@@ -28,7 +28,7 @@ const PART_BYTES: u64 = 16 << 20;
 /// Objects that are copied at a time.
 const COPIES_AT_ONCE: usize = 4;
 /// What belongs to a place, or to those who work there at the moment.
-const LEFT_OUT: [&str; 5] = ["varve.json", "nodes", "probe", "claims", "claims.now"];
+const LEFT_OUT: [&str; 6] = ["varve.json", "nodes", "leases", "probe", "claims", "claims.now"];
 
 /// Copies the objects of one archive.
 #[derive(Debug, Clone)]

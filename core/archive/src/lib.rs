@@ -7,6 +7,8 @@
 //!  merges      which shipments are in the tables                            │
 //!  gaps        which days have lost samples                                 │
 //!  claims      who merges what at the moment                                │
+//!  leases      which copy of a node's data folder may write                 │
+//!  retention   how long samples are kept                                    │
 //!  day_files   a tenant's day in one table, written and read as a whole     │
 //!  tables      whose tables there are                                       ├ objects of an archive
 //!  delta       which files a table has: a log with a commit for each change │
@@ -42,10 +44,12 @@ mod failure;
 pub mod gaps;
 pub mod hand_over;
 pub mod inbox;
+pub mod leases;
 mod lru;
 pub mod merges;
 mod random_id;
 pub mod raw;
+pub mod retention;
 pub mod select;
 pub mod store;
 pub mod tables;

@@ -69,6 +69,7 @@ const RULES: [&str; 2] = ["rule_files", "alerting"];
 pub struct ConfigFile {
     external_labels: Labels,
     archive_retention: ArchiveRetention,
+    lists_archive_overrides: bool,
     jobs: Vec<Arc<ScrapeJob>>,
     /// Whether `global` has a mistake, so that nobody knows what the jobs inherit.
     has_wrong_global: bool,
@@ -200,6 +201,7 @@ impl ConfigFile {
             has_wrong_global: sections.global.is_none() && present.contains(&"global"),
             external_labels,
             archive_retention: archive.as_ref().map(Archive::retention).unwrap_or_default(),
+            lists_archive_overrides: archive.as_ref().is_some_and(|it| it.overrides.is_some()),
             scrape_mistakes: scrape_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
             rule_mistakes: rule_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
             forward_mistakes: forward_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
@@ -256,6 +258,12 @@ impl ConfigFile {
     #[must_use]
     pub const fn archive_retention(&self) -> &ArchiveRetention {
         &self.archive_retention
+    }
+
+    /// Whether it has `storage.archive.overrides`, even if as an empty list.
+    #[must_use]
+    pub const fn lists_archive_overrides(&self) -> bool {
+        self.lists_archive_overrides
     }
 
     /// All sections, down to the last key. One that is not valid is absent.

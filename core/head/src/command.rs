@@ -16,6 +16,7 @@
 //!  kind 17, write records   see `core/model/src/records/codec.rs`
 //!  kind 18, forwarded       { remote storage u64 │ entry u64 } …
 //!  kind 19, seal pages      { page u32 } …
+//!  kind 20, readmit         from_ms i64
 //! ```
 //!
 //! Integers are little endian. A frame's own bytes are described in [`model::frame`].
@@ -47,6 +48,7 @@ const KEEP_WINDOW: u8 = 16;
 const WRITE_RECORDS: u8 = 17;
 const FORWARDED: u8 = 18;
 const SEAL_PAGES: u8 = 19;
+const READMIT: u8 = 20;
 
 /// A command that has been read.
 #[derive(Debug, Clone)]
@@ -96,6 +98,11 @@ pub(crate) enum Command<'a> {
     Forwarded(ForwardPositions),
     /// Seal all that the series of these pages hold.
     SealPages(Vec<u32>),
+    /// Accept samples again for windows that retention has dropped.
+    Readmit {
+        /// An instant in the first of these windows.
+        from_ms: TimestampMs,
+    },
 }
 
 /// Why a payload is not a command.
@@ -251,6 +258,14 @@ pub fn encode_seal_pages(pages: &[u32]) -> Vec<u8> {
     out
 }
 
+/// The command after which samples from `from_ms` on are accepted again. Needs feature level 10.
+#[must_use]
+pub fn encode_readmit(from_ms: TimestampMs) -> Vec<u8> {
+    let mut out = vec![VERSION, READMIT];
+    out.extend_from_slice(&from_ms.to_le_bytes());
+    out
+}
+
 impl<'a> Command<'a> {
     /// Reads a payload.
     pub(crate) fn decode(payload: &'a [u8]) -> Result<Self, CommandError> {
@@ -309,6 +324,10 @@ impl<'a> Command<'a> {
             [VERSION, SEAL_PAGES, pages @ ..] => {
                 let (pages, []) = pages.as_chunks::<4>() else { return Err(malformed()) };
                 Ok(Self::SealPages(pages.iter().copied().map(u32::from_le_bytes).collect()))
+            }
+            [VERSION, READMIT, from_ms @ ..] => {
+                let from_ms = from_ms.try_into().map_err(|_| malformed())?;
+                Ok(Self::Readmit { from_ms: i64::from_le_bytes(from_ms) })
             }
             [VERSION, FRAMES] | [VERSION] | [] => Err(malformed()),
             [VERSION, kind, ..] => Err(CommandError::Kind(*kind)),

@@ -9,7 +9,7 @@ use model::machine::{Checkpointed, CommandLog, GroupId, Machine};
 use model::records::RecordMap;
 use model::storage::{Column, PoisonedEntry, StateBatch, StateStore, StorageError};
 use model::{Labels, PartitionId, SeriesRef, SlotSet, TenantId, TimestampMs};
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::checkpoint::restore::HeadError;
 use crate::command;
@@ -322,7 +322,8 @@ impl Machine for Head {
         let mut state = self.state.write();
         let gone = state.end_epoch(checkpointed);
         state.evict();
-        drop(state);
+        // Held until the windows are deleted: the next command may readmit samples to them.
+        let _state = RwLockWriteGuard::downgrade(state);
         let Some(hours) = gone else { return };
         let [from, to] = [hours.start, hours.end].map(|hour| ChunkKey::first(hour, 0));
         let (from, to) = (from.encode(self.stid()), to.encode(self.stid()));

@@ -14,13 +14,13 @@
 use std::collections::BTreeMap;
 
 use model::chunk::XorChunk;
-use model::storage::StorageError;
+use model::storage::{Column, StorageError};
 use model::{Day, TimestampMs};
 
 use crate::append::seal;
 use crate::dirty_pages::PAGE_LEN;
 use crate::pages::Page;
-use crate::sealed_chunks::{WINDOW_MS, window_hour, window_start_ms};
+use crate::sealed_chunks::{ChunkKey, WINDOW_MS, window_hour, window_start_ms};
 use crate::state::{State, StoreView};
 
 /// A series is idle when its newest sample is this much older than the partition's newest.
@@ -58,6 +58,31 @@ impl State {
             self.drop_series(before_ms);
         }
         self.seal_idle();
+        Ok(())
+    }
+
+    /// Accepts samples again from the window of `from_ms` on. What was dropped stays dropped.
+    ///
+    /// # Errors
+    /// When dropped chunks cannot be deleted.
+    pub(crate) fn readmit(
+        &mut self,
+        from_ms: TimestampMs,
+        store: &StoreView<'_>,
+    ) -> Result<(), StorageError> {
+        let from_ms = window_start_ms(from_ms).max(TimestampMs::MIN + 1);
+        if from_ms >= self.counters.dropped_before_ms {
+            return Ok(());
+        }
+        // A replica that has had no checkpoint since the drop still stores these chunks, and must not read them again.
+        let hours = [from_ms, self.counters.dropped_before_ms].map(window_hour);
+        let [from, to] = hours.map(|hour| ChunkKey::first(hour, 0).encode(store.stid));
+        store.store.delete_range(Column::Chunks, &from, &to)?;
+        self.counters.dropped_before_ms = from_ms;
+        // Nor may a checkpoint that is under way delete the new ones.
+        let progress = &mut self.progress;
+        progress.checkpointed_hour = progress.checkpointed_hour.min(hours[0]);
+        progress.deleted_hour = progress.deleted_hour.min(hours[0]);
         Ok(())
     }
 

@@ -184,6 +184,7 @@ impl State {
             }
             Command::Forwarded(positions) => self.forwarding.advance(positions),
             Command::SealPages(pages) => self.seal_pages(pages),
+            Command::Readmit { from_ms } => self.readmit(from_ms, store)?,
         }
         Ok(HeadReply::default())
     }

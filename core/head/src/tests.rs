@@ -31,7 +31,8 @@ use promql::source::{SampleBlock, SampleScan, SampleSource, Selection};
 use crate::applied_frame::AppliedFrame;
 use crate::command::{
     encode_close, encode_digest, encode_forget_foreign, encode_keep_window, encode_limits,
-    encode_receipt, encode_release, encode_retention, encode_split, encode_split_end,
+    encode_readmit, encode_receipt, encode_release, encode_retention, encode_split,
+    encode_split_end,
 };
 use crate::head::Head;
 use crate::sealed_chunks::ChunkKey;

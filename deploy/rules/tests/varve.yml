@@ -19,6 +19,7 @@ tests:
       - { series: 'varve_archive_behind_seconds{instance="a"}', values: 21600x120 }
       - { series: 'varve_archive_up{instance="a"}', values: 1x120 }
       - { series: 'varve_compactor_set_aside{instance="a"}', values: 0x120 }
+      - { series: 'varve_archive_retention_pending_timestamp_seconds{instance="a"}', values: 0x120 }
       - { series: 'varve_gateway_discarded_total{instance="a", reason="err-varve-invalid-labels"}', values: 7x120 }
       - { series: 'varve_scrape_dropped_pages_total{instance="a"}', values: 7x120 }
       - { series: 'prometheus_remote_storage_samples_failed_total{job="varve", remote_name="b"}', values: 7x120 }
@@ -54,6 +55,7 @@ tests:
       - { series: 'varve_archive_behind_seconds{instance="a"}', values: 25200x120 }
       - { series: 'varve_archive_up{instance="a", reason="err-varve-archive-away"}', values: 0x120 }
       - { series: 'varve_compactor_set_aside{instance="a"}', values: 1x120 }
+      - { series: 'varve_archive_retention_pending_timestamp_seconds{instance="a"}', values: 86400x120 }
       - { series: 'varve_gateway_discarded_total{instance="a", reason="err-varve-invalid-labels"}', values: 0+60x120 }
       - { series: 'varve_scrape_dropped_pages_total{instance="a"}', values: 0+1x120 }
       - { series: 'prometheus_remote_storage_samples_failed_total{job="varve", remote_name="b"}', values: 0+1x120 }
@@ -85,6 +87,7 @@ tests:
           - { labels: '{alertname="VarveNotificationsFail", severity="critical"}', value: 1 }
           - { labels: '{alertname="VarveReplicaBehind", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveRestarts", severity="warning"}', value: 1 }
+          - { labels: '{alertname="VarveRetentionShortened", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveRuleFileDiffers", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveRulesFail", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveRulesSkipped", severity="warning"}', value: 1 }

@@ -3,9 +3,11 @@
 //! This file has what an ingester does about it: proposing a location, sharing its own folder, and switching to a new
 //! store. [`process_archive`] starts the tasks that call these, [`follower`] and [`mover`], and [`status`] reports their state.
 //! [`audit`] reports what the archive has lost.
+//! [`lease`] keeps a started copy of the data folder from writing to the archive.
 
 mod audit;
 mod follower;
+mod lease;
 mod mover;
 mod process_archive;
 mod status;
@@ -64,6 +66,11 @@ impl ArchiveUse {
         let topology = self.topology.current();
         (self.is_configured || topology.archive.location.is_some())
             && topology.lone_archive_node().is_none()
+    }
+
+    /// Whether the cluster has an archive or will have one, even if no samples leave for it.
+    pub(crate) fn exists(&self) -> bool {
+        self.is_on() || self.topology.current().archive.location.is_some()
     }
 }
 

@@ -30,7 +30,7 @@ use crate::data_path::append::{Appender, AppenderParts};
 use crate::data_path::gate::Gate;
 use crate::data_path::hand_over::status::HandOverStatus;
 use crate::data_path::partitions::{LocalPartition, LocalPartitions};
-use crate::data_path::retention::RetentionLimits;
+use crate::data_path::retention::CurrentRetention;
 use crate::metrics::RepairMetrics;
 use crate::planted::{self, Bug};
 use crate::role::Error;
@@ -58,6 +58,8 @@ pub(crate) struct Host {
     pub(crate) metrics: RepairMetrics,
     /// What has left for the archive.
     pub(crate) hand_over: HandOverStatus,
+    /// How long samples are kept.
+    pub(crate) retention: CurrentRetention,
 }
 
 impl Host {
@@ -78,6 +80,7 @@ impl Host {
             opener,
             hand_over: HandOverStatus::register(&mut registry, partitions.view(), archive, late_ms),
             metrics: RepairMetrics::register(&mut registry),
+            retention: CurrentRetention::of(config),
             partitions,
             routes,
             gate,
@@ -136,7 +139,7 @@ impl Host {
             clock: Arc::clone(&self.context.clock),
             timeout: Duration::from_millis(self.config.write_timeout_ms),
             limits: self.config.limits(),
-            retention: RetentionLimits::of(&self.config),
+            retention: self.retention.clone(),
             queue_bytes_max: usize::try_from(self.config.queue_bytes_max).unwrap_or(usize::MAX),
         };
         let appender = Appender::start(parts, &self.context.tasks);

@@ -11,6 +11,7 @@
 //! | 7 | forwarding: `forwarded` in the logs of partitions |
 //! | 8 | HA pairs: which replica of each is elected, in the meta group's table |
 //! | 9 | eviction: `seal pages` in the logs of partitions |
+//! | 10 | readmission: `readmit` in the logs of partitions |
 //!
 //! Nodes are upgraded one after the other. A replica that does not know a command skips it, and has another state
 //! than the others from then on. So whatever needs a level is refused until every node has it. Each tells its own
@@ -47,8 +48,10 @@ pub(crate) const FORWARDING: u32 = 7;
 pub(crate) const HA_PAIRS: u32 = 8;
 /// Series that have ended can be sealed early, to leave memory.
 pub(crate) const EVICTION: u32 = 9;
+/// Partitions can accept samples again that are older than those that retention has dropped.
+pub(crate) const READMISSION: u32 = 10;
 /// What this version knows.
-pub(crate) const NEWEST: u32 = EVICTION;
+pub(crate) const NEWEST: u32 = READMISSION;
 
 /// A node has no place in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -35,7 +35,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::data_path::gate::Gate;
 use crate::data_path::partitions::LocalPartitionsView;
-use crate::data_path::retention::RetentionLimits;
+use crate::data_path::retention::CurrentRetention;
 use crate::planted::{self, Bug};
 use admission::{Admitted, Terms};
 use bounds::Moment;
@@ -65,7 +65,7 @@ pub(crate) struct Appender {
     clock: Arc<dyn Clock>,
     timeout: Duration,
     limits: LimitsWatch,
-    retention: RetentionLimits,
+    retention: CurrentRetention,
     queue: Arc<Queue>,
     stop: CancellationToken,
 }
@@ -90,7 +90,7 @@ pub(crate) struct AppenderParts {
     /// How many series each tenant may have, in all partitions.
     pub(crate) limits: LimitsWatch,
     /// How long samples are kept; none is taken that is older.
-    pub(crate) retention: RetentionLimits,
+    pub(crate) retention: CurrentRetention,
     /// Bytes that may wait.
     pub(crate) queue_bytes_max: usize,
 }
@@ -165,11 +165,10 @@ impl Appender {
             now_ms: self.clock.now_ms(),
             extent: self.partitions.extent(),
             newest_ms: to.newest_ms,
-            retention: self.retention,
         };
         let shortage = self.gate.series_shortage();
         let room = Room { shortage, limits: &self.limits, routes: &self.routes };
-        Terms { head: self.group.machine(), moment, room }
+        Terms { head: self.group.machine(), moment, retention: &self.retention, room }
     }
 
     fn check_generation(&self, generation: u64) -> Result<(), Failure> {

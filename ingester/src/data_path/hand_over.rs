@@ -49,6 +49,7 @@ use tracing::{error, info, warn};
 use crate::control_plane::level;
 use crate::control_plane::meta::MetaCommand;
 use crate::data_path::partitions::LocalPartition;
+use crate::data_path::retention::Held;
 use crate::planted::{self, Bug};
 use crate::role::Ingester;
 use archive_state::ArchiveState;
@@ -72,6 +73,10 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Shipments that are written before the store is looked at again.
 const SHIPMENTS_AT_A_TIME: usize = 16;
+
+/// After a longer gap in samples, windows are closed only once samples have continued: the clock may have jumped ahead, and
+/// a window cannot be opened again.
+const GAP_MS_MAX: i64 = 32 * 24 * 3_600_000;
 
 /// Hands over what the partitions of one node have.
 pub(crate) struct HandOver {
@@ -204,10 +209,22 @@ impl HandOver {
 
     /// Up to where partitions could close by what this node has.
     fn newest_closed(&self, ingester: &Ingester) -> TimestampMs {
-        match ingester.host().partitions().view().extent().newest_ms {
-            TimestampMs::MIN => TimestampMs::MIN,
-            newest_ms => closed_before(newest_ms, self.late_ms),
-        }
+        let (partitions, now_ms) =
+            (ingester.partitions(), ingester.host().context().clock.now_ms());
+        let newest_ms = match ingester.host().partitions().view().extent().newest_ms {
+            TimestampMs::MIN => None,
+            // Backfilled, so it was not dated by this clock.
+            newest_ms if newest_ms < now_ms.saturating_sub(GAP_MS_MAX) => Some(newest_ms),
+            newest_ms => {
+                let mut held = Held { newest_ms: Some(newest_ms), ..Held::of(&partitions) };
+                // Shows a gap even if the samples before it have left, or are in open chunks.
+                for local in &partitions {
+                    held.note(local.group.machine().closed().days.last().before_ms);
+                }
+                held.confirmed_ms(now_ms, GAP_MS_MAX)
+            }
+        };
+        newest_ms.map_or(TimestampMs::MIN, |newest_ms| closed_before(newest_ms, self.late_ms))
     }
 
     /// Looks at the store and at all partitions that this node leads, and does what is missing. One that fails does not

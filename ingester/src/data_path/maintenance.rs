@@ -7,19 +7,22 @@
 //! taken again until there is one, or the log would grow forever.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use chassis::Tasks;
+use consensus::GroupError;
 use head::command::encode_retention;
+use model::Clock;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::config::Config;
 use crate::control_plane::cluster_archive::ArchiveUse;
+use crate::control_plane::host::Host;
 use crate::control_plane::split::cleanup;
+use crate::data_path::append::FUTURE_MS_MAX;
 use crate::data_path::gate::Gate;
 use crate::data_path::partitions::{LocalPartition, LocalPartitions};
-use crate::data_path::retention::{self, Held, RetentionLimits};
+use crate::data_path::retention::{self, CurrentRetention, Held, RetentionLimits};
 
 /// Between two looks at how much was logged.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -33,14 +36,10 @@ const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
 /// samples: a partition may not have heard of it, or is led here only now.
 const RETENTION_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// Starts the maintenance of `partitions`. Checkpoints hurry when `gate` is near to closing.
-pub(crate) fn start(
-    partitions: LocalPartitions,
-    gate: Gate,
-    config: &Config,
-    archive: ArchiveUse,
-    tasks: &Tasks,
-) {
+/// Starts the maintenance of the partitions of `host`. Checkpoints hurry when its gate is near to closing.
+pub(crate) fn start(host: &Host, archive: ArchiveUse) {
+    let (partitions, gate) = (host.partitions().clone(), host.gate().clone());
+    let (config, tasks) = (host.config(), &host.context().tasks);
     let interval = Duration::from_millis(config.checkpoint_interval_ms);
     let checkpoints = Checkpointing {
         partitions: partitions.clone(),
@@ -56,8 +55,8 @@ pub(crate) fn start(
     tasks.spawn("sweep", async move {
         futures::future::select(std::pin::pin!(cleanup), std::pin::pin!(stopping)).await;
     });
-    let limits = RetentionLimits::of(config);
-    let retention = Retention { partitions, limits, archive };
+    let (current, clock) = (host.retention.clone(), Arc::clone(&host.context().clock));
+    let retention = Retention { partitions, current, clock, archive };
     let stopping = tasks.stopping();
     tasks.spawn("retention", async move {
         futures::future::select(std::pin::pin!(retention.run()), std::pin::pin!(stopping)).await;
@@ -81,7 +80,8 @@ struct Due {
 
 struct Retention {
     partitions: LocalPartitions,
-    limits: RetentionLimits,
+    current: CurrentRetention,
+    clock: Arc<dyn Clock>,
     archive: ArchiveUse,
 }
 
@@ -165,17 +165,28 @@ impl Retention {
         }
     }
 
-    /// What may go by time and room, judged by all heads together. Beside an archive, only time counts.
+    /// The limits of all partitions together. Beside an archive, only time counts.
+    fn limits(&self) -> RetentionLimits {
+        let limits = self.current.longest();
+        RetentionLimits { bytes: if self.archive.is_on() { 0 } else { limits.bytes }, ..limits }
+    }
+
+    /// What may go by the newest sample, judged by all heads together. Partitions are notified whenever this moves.
     fn cut(&self) -> Option<i64> {
-        let mut held = Held::default();
-        for local in self.partitions.all().into_iter().filter(|local| !local.is_copy()) {
-            let head = local.group.machine();
-            let stats = head.stats();
-            let newest_ms = (stats.samples > 0).then_some(stats.newest_ms);
-            held.add(newest_ms, head.window_bytes());
+        let mut held = Held::of(&self.partitions.all());
+        let latest_ms = self.clock.now_ms().saturating_add(FUTURE_MS_MAX);
+        held.newest_ms = held.newest_ms.map(|newest_ms| newest_ms.min(latest_ms));
+        retention::cut(&held, self.limits())
+    }
+
+    /// What does go: nothing by a sample that may come from a wrong clock, or by a flag that the archive may overrule.
+    fn confirmed_cut(&self) -> i64 {
+        if self.archive.exists() && !self.current.is_final() {
+            return i64::MIN;
         }
-        let bytes = if self.archive.is_on() { 0 } else { self.limits.bytes };
-        retention::cut(&held, RetentionLimits { bytes, ..self.limits })
+        let (mut held, limits) = (Held::of(&self.partitions.all()), self.limits());
+        held.newest_ms = held.confirmed_ms(self.clock.now_ms(), limits.gap_ms());
+        retention::cut(&held, limits).unwrap_or(i64::MIN)
     }
 
     /// Has the partition forget what is older than `cut_ms`, and seal what idle series hold open. Followers hear it from
@@ -186,18 +197,28 @@ impl Retention {
         if !local.group.leads() || stats.samples == 0 || stats.dropped_before_ms >= cut_ms {
             return false;
         }
-        let (partition, has_archive) = (local.id.0, self.archive.is_on());
-        let before_ms = match has_archive {
-            true => retention::cut_beside_archive(&head.closed().days, self.limits),
-            false => cut_ms,
-        };
-        let told = local.group.execute(encode_retention(before_ms).into()).await;
-        match &told {
-            Ok(_) if has_archive => {}
-            Ok(_) => info!(partition, before_ms, "old samples are dropped"),
-            Err(error) => warn!(partition, %error, "retention has to wait"),
+        let told = self.drop_expired(local).await;
+        if let Err(error) = &told {
+            warn!(partition = local.id.0, %error, "retention has to wait");
         }
         told.is_ok()
+    }
+
+    async fn drop_expired(&self, local: &LocalPartition) -> Result<(), GroupError> {
+        let drop_before = |before_ms| local.group.execute(encode_retention(before_ms).into());
+        if self.archive.is_on() {
+            let closed = local.group.machine().closed().days;
+            let before_ms = retention::cut_beside_archive(&closed, self.limits());
+            return drop_before(before_ms.min(self.confirmed_cut())).await.map(drop);
+        }
+        // This only seals. A gap before the newest samples does not show while the older ones are in open chunks.
+        drop_before(i64::MIN).await?;
+        let before_ms = self.confirmed_cut();
+        if before_ms > local.group.machine().stats().dropped_before_ms {
+            drop_before(before_ms).await?;
+            info!(partition = local.id.0, before_ms, "old samples are dropped");
+        }
+        Ok(())
     }
 }
 

@@ -3,6 +3,10 @@
 //! Pure: the caller hands in what the heads report and proposes the result to each partition,
 //! whose log then decides. Time is the newest sample's, never a clock's, so a node that stood
 //! still for a month does not wake up and delete what it has, and old samples can be loaded in their order.
+//! A sample from a clock that jumped ahead must not expire the others, so samples after a gap count only once they have
+//! continued for a while ([`Held::confirmed_ms`]).
+
+mod current;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,9 +16,17 @@ use model::TimestampMs;
 use model::closed_days::ClosedDays;
 use model::time::format_duration;
 
-use crate::config::Config;
+use crate::data_path::append::FUTURE_MS_MAX;
+use crate::data_path::partitions::LocalPartition;
+
+pub(crate) use current::CurrentRetention;
+pub use current::RawRetention;
 
 const HOUR_MS: i64 = 3_600_000;
+const WINDOW_MS: i64 = WINDOW_HOURS as i64 * HOUR_MS;
+
+/// How long samples have to continue after a gap before they count as the present.
+const CONFIRMATION_MS: i64 = 24 * HOUR_MS;
 
 /// What the operator allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,12 +102,9 @@ fn by_size(windows: &BTreeMap<i32, u64>, bytes: u64) -> Option<TimestampMs> {
 }
 
 impl RetentionLimits {
-    /// What the flags say.
-    pub(crate) fn of(config: &Config) -> Self {
-        Self {
-            age_ms: i64::try_from(config.retention_time.as_millis()).unwrap_or(i64::MAX),
-            bytes: config.retention_size,
-        }
+    /// The longest gap in samples that retention does not wait after.
+    pub(crate) fn gap_ms(self) -> i64 {
+        self.age_ms.min(CONFIRMATION_MS)
     }
 }
 
@@ -118,6 +127,17 @@ impl fmt::Display for Horizon {
 }
 
 impl Held {
+    /// What these partitions hold.
+    pub(crate) fn of(partitions: &[LocalPartition]) -> Self {
+        let mut held = Self::default();
+        for local in partitions.iter().filter(|local| !local.is_copy()) {
+            let head = local.group.machine();
+            let stats = head.stats();
+            held.add((stats.samples > 0).then_some(stats.newest_ms), head.window_bytes());
+        }
+        held
+    }
+
     /// Adds what one head holds.
     pub(crate) fn add(
         &mut self,
@@ -127,6 +147,31 @@ impl Held {
         self.newest_ms = self.newest_ms.max(newest_ms);
         for (hour, bytes) in windows {
             *self.windows.entry(hour).or_default() += bytes;
+        }
+        if let Some(newest_ms) = newest_ms {
+            self.note(newest_ms);
+        }
+    }
+
+    /// Notes that there are, or were, samples at `t`, although no sealed chunk may show it.
+    pub(crate) fn note(&mut self, t: TimestampMs) {
+        if let Ok(hour) = i32::try_from(window_start_ms(t) / HOUR_MS) {
+            self.windows.entry(hour).or_default();
+        }
+    }
+
+    /// The newest timestamp, without samples that are ahead of the clock, and without those after a gap of more than
+    /// `gap_ms` that have not continued for as long, or for a day.
+    pub(crate) fn confirmed_ms(&self, now_ms: TimestampMs, gap_ms: i64) -> Option<TimestampMs> {
+        let (newest_ms, latest_ms) = (self.newest_ms?, now_ms.saturating_add(FUTURE_MS_MAX));
+        let starts = self.windows.keys().rev().map(|hour| i64::from(*hour) * HOUR_MS);
+        // The first and the last of them may have a single sample.
+        let count = usize::try_from(gap_ms.min(CONFIRMATION_MS) / WINDOW_MS).unwrap_or(0) + 2;
+        let starts: Vec<_> = starts.filter(|start_ms| *start_ms <= latest_ms).take(count).collect();
+        match starts.windows(2).rfind(|pair| pair[0] - pair[1] - WINDOW_MS > gap_ms) {
+            Some(pair) => Some(pair[1] + WINDOW_MS - 1),
+            None if newest_ms <= latest_ms => Some(newest_ms),
+            None => starts.first().copied(),
         }
     }
 }
@@ -209,6 +254,26 @@ mod tests {
             assert!(cut(&held, limits).unwrap() <= horizon.oldest_ms, "it would be deleted");
         }
         assert_eq!(horizon(Extent::NONE, limits).oldest_ms, i64::MIN);
+    }
+
+    #[test]
+    fn samples_after_a_gap_count_once_they_have_continued() {
+        const YEAR: i32 = 365 * 24;
+        let confirmed_hour = |hours_after: i32, now_hour: i32, gap_ms| {
+            let after = (YEAR..=YEAR + hours_after).step_by(2);
+            let windows: Vec<_> =
+                [0, 2, 4].into_iter().chain(after).map(|hour| (hour, 1)).collect();
+            let held = held(i64::from(YEAR + hours_after), &windows);
+            let confirmed_ms = held.confirmed_ms(i64::from(now_hour) * HOUR_MS, gap_ms);
+            i32::try_from(confirmed_ms.unwrap() / HOUR_MS).unwrap()
+        };
+        assert_eq!(confirmed_hour(0, YEAR, DAY_MS), 5);
+        assert_eq!(confirmed_hour(24, YEAR + 24, DAY_MS), 5);
+        assert_eq!(confirmed_hour(26, YEAR + 26, DAY_MS), YEAR + 26);
+        assert_eq!(confirmed_hour(26, 5, DAY_MS), 4, "the clock was set back");
+        assert_eq!(confirmed_hour(2, YEAR + 2, 2 * HOUR_MS), 5);
+        assert_eq!(confirmed_hour(4, YEAR + 4, 2 * HOUR_MS), YEAR + 4, "a short retention");
+        assert_eq!(confirmed_hour(0, YEAR, 400 * DAY_MS), YEAR, "a gap that is allowed");
     }
 
     #[test]

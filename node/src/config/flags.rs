@@ -1,8 +1,9 @@
 //! What each flag of a running node says, by its name: for `/api/v1/status/flags`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::error::ErrorKind;
+use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 
 use super::Config;
@@ -17,9 +18,16 @@ pub(crate) struct Flags {
     pub(crate) values: BTreeMap<String, String>,
     /// Names of Prometheus' flags that were given and have no effect.
     unused: Vec<String>,
+    /// Names of those that were given on the command line or as variables.
+    given: BTreeSet<String>,
 }
 
 impl Flags {
+    /// Whether a flag was given, even if with its default value.
+    pub(crate) fn is_given(&self, name: &str) -> bool {
+        self.given.contains(name)
+    }
+
     /// Prometheus' flags that were given and have no effect, as they were given.
     pub(crate) fn unused(&self) -> Option<String> {
         let given = self.unused.iter().map(|name| format!("--{name}={}", self.values[name]));
@@ -44,6 +52,9 @@ impl FromArgMatches for Flags {
             let mut values: Vec<_> = values.map(|value| value.to_string_lossy()).collect();
             if flag.is_hide_set() && values.is_empty() {
                 continue;
+            }
+            if matches.value_source(id).is_some_and(|source| source != ValueSource::DefaultValue) {
+                flags.given.insert(name.to_owned());
             }
             let alias = ALIASES.iter().find(|(ours, _)| *ours == name);
             if let Some((_, theirs)) = alias {

@@ -1,19 +1,23 @@
-//! Connects the querier and the compactor of this process to the cluster's archive.
+//! Connects the roles of this process to the cluster's archive, and to the retention that is stored with it.
 
+use std::pin::pin;
 use std::sync::Arc;
 
-use archive::store::{self, ArchiveStore};
+use archive::store::ArchiveStore;
 use chassis::Context;
-use compactor::Compactor;
+use compactor::{Compactor, StoredRetention};
+use config::ConfigFile;
 use futures::FutureExt;
-use futures::future::BoxFuture;
-use ingester::{ArchiveUsers, ProcessArchive};
+use futures::future::{BoxFuture, select};
+use ingester::{ArchiveUsers, Ingester, ProcessArchive, RawRetention};
 use model::{Clock, Failure};
 use querier::ArchiveCache;
 
 use super::ingesters::Ingesters;
-use super::{Role, is_alone};
+use super::{Role, StartError, is_alone};
 use crate::config::Config;
+use crate::config::retention::RetentionFlags;
+use crate::reload::Reloader;
 
 /// Where a node that is alone has its archive, below the storage path.
 const ARCHIVE_FOLDER: &str = "archive";
@@ -26,6 +30,8 @@ const CACHE_FOLDER: &str = "archive-cache";
 pub(super) struct NodeArchive {
     pub(super) process: ProcessArchive,
     pub(super) queries: querier::Archive,
+    pub(super) retention: StoredRetention,
+    flags: RetentionFlags,
     cache: ArchiveCache,
 }
 
@@ -36,21 +42,34 @@ struct Users {
     cache: ArchiveCache,
     clock: Arc<dyn Clock>,
     compactor: Option<Compactor>,
+    retention: StoredRetention,
 }
 
 impl NodeArchive {
     /// # Errors
-    /// As [`ProcessArchive::open`].
-    pub(super) fn open(config: &Config, context: &Context) -> Result<Self, store::Error> {
+    /// As [`ProcessArchive::open`], and when the retention settings contradict each other.
+    pub(super) fn open(
+        config: &Config,
+        file: &ConfigFile,
+        context: &Context,
+    ) -> Result<Self, StartError> {
         let Config { archive, querier, storage, target, .. } = config;
         let folder = |name| storage.storage_path.join(name);
         let own_folder = folder(ARCHIVE_FOLDER);
         let process = ProcessArchive::open(archive, &own_folder, is_alone(config), context)?;
+        let flags = RetentionFlags::of(config);
+        let deletes = target.has(Role::Ingester) || target.has(Role::Compactor);
+        let retention = StoredRetention::start(deletes.then_some(flags.with(file)?), context);
         let has_queries = target.has(Role::Querier) || target.has(Role::Ruler);
         let cache_folder = has_queries.then(|| folder(CACHE_FOLDER));
         let registry = &mut context.metrics.lock();
         let cache = ArchiveCache::new(cache_folder, querier.archive_cache_bytes_max, registry);
-        Ok(Self { process, queries: querier::Archive::default(), cache })
+        Ok(Self { process, queries: querier::Archive::default(), retention, flags, cache })
+    }
+
+    /// A compactor that deletes by the stored retention.
+    pub(super) fn compactor(&self, config: compactor::Config, context: &Context) -> Compactor {
+        Compactor::new(config, context).with_stored_retention(self.retention.clone())
     }
 
     /// This process uses no archive.
@@ -64,11 +83,13 @@ impl NodeArchive {
         self,
         ingesters: Ingesters,
         compactor: Option<Compactor>,
+        reloader: &Reloader,
         context: &Context,
     ) {
-        let Self { process, queries, cache } = self;
+        self.follow_retention(ingesters.own().cloned(), reloader, context);
+        let Self { process, queries, retention, cache, .. } = self;
         let clock = Arc::clone(&context.clock);
-        let users = Box::new(Users { queries, cache, clock, compactor });
+        let users = Box::new(Users { queries, cache, clock, compactor, retention });
         match ingesters {
             Ingesters::Here(ingester) => process.follow_with_ingester(ingester, users, context),
             Ingesters::Elsewhere { observer, .. } => {
@@ -76,10 +97,45 @@ impl NodeArchive {
             }
         }
     }
+
+    /// Passes reloaded settings on to the stored retention, and the result to the ingester.
+    fn follow_retention(
+        &self,
+        ingester: Option<Arc<Ingester>>,
+        reloader: &Reloader,
+        context: &Context,
+    ) {
+        let (stored, flags) = (self.retention.clone(), self.flags);
+        let (mut loaded, mut in_effect) = (reloader.loaded(), stored.in_effect());
+        in_effect.mark_changed();
+        let stopping = context.tasks.stopping();
+        let following = async move {
+            loop {
+                tokio::select! {
+                    Ok(()) = loaded.changed() => {
+                        let file = Arc::clone(&loaded.borrow_and_update().file);
+                        // A reload refuses a file that is not valid.
+                        flags.with(&file).into_iter().for_each(|settings| stored.configure(settings));
+                    }
+                    Ok(()) = in_effect.changed() => {
+                        let now = in_effect.borrow_and_update().clone();
+                        let (age_ms, tenants_ms) = now.config.retention.longest_raw_ms();
+                        let raw = RawRetention { age_ms, tenants_ms, is_final: now.is_stored };
+                        ingester.iter().for_each(|ingester| ingester.set_retention(raw.clone()));
+                    }
+                    else => return,
+                }
+            }
+        };
+        context.tasks.spawn("follow-retention", async move {
+            select(pin!(following), pin!(stopping)).await;
+        });
+    }
 }
 
 impl ArchiveUsers for Users {
     fn query_from<'a>(&'a self, store: &'a ArchiveStore) -> BoxFuture<'a, ()> {
+        self.retention.read_from(store.clone());
         let reader = self.cache.reader(store, Arc::clone(&self.clock));
         reader.map(|reader| self.queries.set(reader)).boxed()
     }
@@ -93,6 +149,7 @@ impl ArchiveUsers for Users {
     }
 
     fn compact(&self, store: Option<ArchiveStore>) {
+        self.retention.allow_writes(store.is_some());
         if let Some(compactor) = &self.compactor {
             compactor.set_store(store);
         }

@@ -47,6 +47,7 @@ impl Settings {
         let ingester = ingester::Config {
             cluster: config.cluster.clone(),
             has_archive,
+            awaits_stored_retention: true,
             limits: limits.clone(),
             ..config.ingester.clone()
         };

@@ -10,13 +10,14 @@ use chassis::{Routes, status, tenant};
 use serde::Serialize;
 
 use crate::config::Config;
+use crate::config::retention::ShownRetention;
 
 /// Knows the limits of all tenants.
 #[derive(Debug, Clone)]
 pub(super) struct UserLimitsApi {
     limits: LimitsWatch,
     tenancy_enabled: bool,
-    retention_s: u64,
+    retention: ShownRetention,
     exemplars_max: u32,
 }
 
@@ -33,11 +34,11 @@ struct UserLimits<'a> {
 }
 
 impl UserLimitsApi {
-    pub(super) fn new(config: &Config, limits: &LimitsWatch) -> Self {
+    pub(super) fn new(config: &Config, limits: &LimitsWatch, retention: ShownRetention) -> Self {
         Self {
             limits: limits.clone(),
             tenancy_enabled: config.tenancy_enabled,
-            retention_s: config.ingester.retention_time.as_secs(),
+            retention,
             exemplars_max: config.ingester.exemplars_max,
         }
     }
@@ -53,7 +54,7 @@ async fn limits(State(api): State<UserLimitsApi>, request: Request) -> Response 
         Err(failure) => return status::text(&failure),
     };
     let limits = UserLimits {
-        compactor_blocks_retention_period_seconds: api.retention_s,
+        compactor_blocks_retention_period_seconds: api.retention.raw(&tenant).as_secs(),
         max_global_exemplars_per_user: api.exemplars_max,
         max_fetched_chunks_per_query: 0,
         max_fetched_series_per_query: 0,
@@ -66,6 +67,8 @@ async fn limits(State(api): State<UserLimitsApi>, request: Request) -> Response 
 #[cfg(test)]
 mod tests {
     use axum::body::{Body, to_bytes};
+    use chassis::Context;
+    use compactor::StoredRetention;
     use tower::ServiceExt;
 
     use super::*;
@@ -75,7 +78,9 @@ mod tests {
         let config = Config::from_args(["--tenancy.enabled", "--storage.retention.time=1d"]);
         let limits =
             LimitsWatch::new(TenantLimits { ingestion_rate: 1_000.5, ..TenantLimits::default() });
-        let router = UserLimitsApi::new(&config.unwrap(), &limits).router();
+        let (config, stored) = (config.unwrap(), StoredRetention::start(None, &Context::system()));
+        let router =
+            UserLimitsApi::new(&config, &limits, ShownRetention::new(&config, &stored)).router();
         let ask = async |tenant: Option<&str>| {
             let mut request = Request::get("/api/v1/user_limits");
             if let Some(tenant) = tenant {

@@ -26,6 +26,8 @@ pub(crate) enum Access {
     Missing,
     /// Read.
     ReadOnly,
+    /// All but delete.
+    NoDeletes,
     /// All, but conditions are ignored: the last of several writers wins.
     Unconditional,
 }
@@ -101,7 +103,8 @@ fn pass(client: TcpStream, access: Access) -> io::Result<()> {
     let mut body = vec![0; length];
     client.read_exact(&mut body)?;
     let reads = head.starts_with("GET") || head.starts_with("HEAD");
-    if access == Access::ReadOnly && !reads {
+    let deletes = head.starts_with("DELETE") || head.contains("?delete");
+    if (access == Access::ReadOnly && !reads) || (access == Access::NoDeletes && deletes) {
         return client.get_mut().write_all(FORBIDDEN.as_bytes());
     }
     let mut server = TcpStream::connect(MOTO.address)?;

@@ -73,7 +73,7 @@ impl ArchiveStore {
     }
 
     /// The bytes of an object that may not have been written yet.
-    pub(super) async fn read_if_there(&self, path: &ObjectPath) -> Result<Option<Bytes>, Error> {
+    pub(crate) async fn read_if_there(&self, path: &ObjectPath) -> Result<Option<Bytes>, Error> {
         let read = async { self.objects().get(path).await?.bytes().await };
         match read.await {
             Ok(bytes) => Ok(Some(bytes)),

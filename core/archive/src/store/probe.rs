@@ -45,6 +45,19 @@ impl ArchiveStore {
         raced.map(drop)
     }
 
+    /// Writes an object and deletes it. Its name is always the same, so a store that refuses deletes keeps only one.
+    ///
+    /// # Errors
+    /// When the store refuses either, or does not answer.
+    pub async fn probe_delete(&self) -> Result<(), Error> {
+        let path = ObjectPath::from("probe/delete");
+        self.objects().put(&path, "{}".into()).await.map_err(|error| self.explain(&error))?;
+        match self.objects().delete(&path).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(self.explain(&error)),
+        }
+    }
+
     /// One race for `path`.
     async fn race(&self, path: &ObjectPath) -> Result<(), Error> {
         let writers = (0..WRITERS).map(async |writer| {

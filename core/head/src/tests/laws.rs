@@ -176,6 +176,31 @@ proptest! {
     }
 
     #[test]
+    fn readmission_accepts_older_samples_and_restores_no_dropped_ones(
+        before in prop::collection::vec(step(), 1..20),
+        (dropped, readmitted) in (0_i64..900, 0_i64..900),
+        is_checkpointed: bool,
+        after in prop::collection::vec(step(), 1..20),
+    ) {
+        let (mut rig, mut naive) = (TestHead::new(), Naive::default());
+        let dropping = [Step::Spill, Step::Retention { minute: dropped }];
+        before.iter().chain(&dropping).for_each(|step| run(&mut rig, &mut naive, step));
+        if is_checkpointed {
+            rig.checkpoint();
+        }
+        let from_ms = BASE_MS + readmitted * MINUTE_MS;
+        rig.apply(encode_readmit(from_ms));
+        naive.dropped_before_ms = naive.dropped_before_ms.min(Some(window_start_ms(from_ms)));
+        if !is_checkpointed {
+            rig.checkpoint();
+        }
+        for step in &after {
+            run(&mut rig, &mut naive, step);
+            prop_assert_eq!(&rig.read(&[], TimeRange::ALL), &naive.samples);
+        }
+    }
+
+    #[test]
     fn a_range_is_a_cut_of_the_whole(
         steps in prop::collection::vec(step(), 1..30),
         start in 0_i64..900,

@@ -1,18 +1,23 @@
 //! Brings the cluster's archive to the roles of this process, wherever it is, and follows it when it moves.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use archive::leases::{NodeLease, POLL_INTERVAL};
 use archive::merges::Merges;
 use archive::store::{self, ArchiveStore, Member, is_same_place};
+use chassis::problems::ProblemKind;
 use chassis::{Tasks, jitter};
 use cluster::{ArchiveLocation, ClusterArchive, Topology};
 use futures::future::select;
 use model::{Failure, FailureKind};
 use tracing::{error, info, warn};
 
+use super::lease::{LeaseKeeper, Standing};
 use super::process_archive::{ArchiveUsers, ProcessArchive};
 use super::status::ArchiveState;
 use super::{audit, cluster_member};
@@ -77,12 +82,17 @@ impl Follower {
     /// Tries until the roles have what they should have, and waits then. Dropped as soon as the situation is another one.
     async fn settle(&self, now: &Situation) {
         self.warn_of_other_place(now);
+        self.archive.problems.set(ProblemKind::ArchiveContested, None);
         // How often each error has come. Nodes that start together find each other a moment later: only what comes twice is
         // worth a line.
         let mut tries = BTreeMap::<&str, u32>::new();
         while let Err(Refusal { failure, is_final }) = self.bring(now).await {
             let (id, text) = (failure.id, failure.message.clone());
             let archive = self.name(now);
+            if is_final || id == "err-varve-archive-not-shared" {
+                // A move is the way out of a store that cannot be used.
+                self.archive.may_move.store(true, Ordering::Relaxed);
+            }
             // What was read until now has queries wait for the new place. Not for ever.
             if (now.location.is_some() || self.has_handed_over()) && (!tries.is_empty() || is_final)
             {
@@ -123,7 +133,18 @@ impl Follower {
         }
         let store = self.store(location)?;
         let mut member = self.member();
+        let is_recovered = matches!(location, ArchiveLocation::Url(_))
+            && !member.former_clusters.is_empty()
+            && store.owner().await?.is_some_and(|owner| member.former_clusters.contains(&owner));
         match location {
+            // It may have been recovered from a copy. Only the surviving node has a lease that can show that.
+            ArchiveLocation::Url(_) if is_recovered => {
+                let first = member.nodes.first().copied();
+                if member.node.is_some() && member.node != first {
+                    let (archive, missing) = (store.to_string(), Vec::from_iter(first));
+                    return Err(store::Error::NotShared { archive, missing }.into());
+                }
+            }
             ArchiveLocation::Url(_) => store.join(&member).await?,
             ArchiveLocation::Node(node) if member.node == Some(*node) => {
                 member.nodes = [*node].into();
@@ -139,11 +160,103 @@ impl Follower {
             ArchiveLocation::Node(_) => {}
         }
         self.users.query_from(&store).await;
-        let is_remote =
-            matches!(location, ArchiveLocation::Node(node) if member.node != Some(*node));
+        // A copy of the data folder has its own copy of an archive inside it.
+        let is_shared = matches!(location, ArchiveLocation::Url(_))
+            || (now.location == self.own_location() && self.own_folder().is_symlink());
+        match own.filter(|_| is_shared) {
+            // The audit only reads, so it needs no lease.
+            Some(ingester) => tokio::select! {
+                refused = self.follow_lease(ingester, &store, now, is_recovered) => refused,
+                () = audit::run(ingester, store.clone()) => Ok(()),
+            },
+            None => self.write_to(&store, now).await,
+        }
+    }
+
+    /// Writes to the archive whenever this data folder holds its lease. Returns only with an error.
+    async fn follow_lease(
+        &self,
+        ingester: &Ingester,
+        store: &ArchiveStore,
+        now: &Situation,
+        is_recovered: bool,
+    ) -> Result<(), Refusal> {
+        let (archive, folder) = (store.to_string(), self.own_folder());
+        let lease = NodeLease::new(store.clone(), ingester.node());
+        let mut keeper = LeaseKeeper::open(lease, folder.parent().unwrap_or(&folder)).await;
+        let mut last: Option<Standing> = None;
+        loop {
+            let holds = matches!(last, Some(Standing::Holds { .. }));
+            match keeper.poll().await {
+                Ok(standing) if last.as_ref() == Some(&standing) => {}
+                Ok(standing) => {
+                    if !matches!(standing, Standing::Holds { .. }) {
+                        self.archive.may_move.store(false, Ordering::Relaxed);
+                        ingester.keep_samples();
+                        self.users.compact(None);
+                    } else if !holds {
+                        self.take_over(store, now, is_recovered).await?;
+                    }
+                    self.note_standing(&archive, &standing, now);
+                    last = Some(standing);
+                }
+                // Hand-over reports a store that fails.
+                Err(_) if holds => {}
+                Err(failure) => {
+                    self.archive.status.note(&archive, ArchiveState::Joining, Some(failure));
+                    last = None;
+                }
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Begins to write, after a recovery as the archive's new owner.
+    async fn take_over(
+        &self,
+        store: &ArchiveStore,
+        now: &Situation,
+        is_recovered: bool,
+    ) -> Result<(), Refusal> {
+        if is_recovered {
+            store.join(&self.member()).await?;
+        }
+        self.write_to(store, now).await
+    }
+
+    fn note_standing(&self, archive: &str, standing: &Standing, now: &Situation) {
+        let problem = standing.problem(archive);
+        if let Some(failure) = &problem {
+            warn!(error_id = failure.id, "{failure}");
+        }
+        let text = problem.as_ref().map(|failure| failure.message.to_string());
+        self.archive.problems.set(ProblemKind::ArchiveContested, text);
+        let state = match standing {
+            Standing::Holds { .. } if now.has_one_copy => return,
+            Standing::Holds { .. } => ArchiveState::Used,
+            Standing::Waits => {
+                info!(archive, "checking that no other copy of this data folder uses the archive");
+                ArchiveState::Joining
+            }
+            Standing::Outdated { .. } => ArchiveState::ReadOnly,
+        };
+        self.archive.status.note(archive, state, problem);
+    }
+
+    /// Where this node has an archive of its own, or would have: directly in its data folder.
+    fn own_folder(&self) -> PathBuf {
+        self.archive.stores.own_place().into()
+    }
+
+    /// Hands the archive to the roles that write to it.
+    async fn write_to(&self, store: &ArchiveStore, now: &Situation) -> Result<(), Refusal> {
+        let own = self.ingester.as_ref();
+        let is_remote = matches!(now.location, Some(ArchiveLocation::Node(_)))
+            && now.location != self.own_location();
+        self.archive.may_move.store(true, Ordering::Relaxed);
         self.users.compact((!is_remote).then(|| store.clone()));
         if now.has_one_copy {
-            return self.only_read(&store, now).await;
+            return self.only_read(store, now).await;
         }
         if let Some(ingester) = own {
             ingester.hand_over(store.clone());
@@ -155,7 +268,7 @@ impl Follower {
 
     /// Has the cluster, which has no archive, use the one that this node was told of. All hear of that by the topology.
     async fn found(&self) -> Result<(), Refusal> {
-        let ProcessArchive { stores, has_own_folder, status } = &self.archive;
+        let ProcessArchive { stores, has_own_folder, status, .. } = &self.archive;
         let own = self.ingester.as_ref();
         if let Some(ingester) = own {
             ingester.keep_samples();

@@ -13,6 +13,7 @@
 //! store, when whoever looks at the old one hears that it is old. Partitions keep what has not been merged.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use archive::copy::ArchiveCopy;
@@ -40,6 +41,7 @@ const ROUNDS_MAX: usize = 16;
 pub(super) struct Mover {
     ingester: Arc<Ingester>,
     stores: Stores,
+    may_move: Arc<AtomicBool>,
 }
 
 /// One move.
@@ -52,8 +54,12 @@ struct Move {
 }
 
 impl Mover {
-    pub(super) const fn new(ingester: Arc<Ingester>, stores: Stores) -> Self {
-        Self { ingester, stores }
+    pub(super) const fn new(
+        ingester: Arc<Ingester>,
+        stores: Stores,
+        may_move: Arc<AtomicBool>,
+    ) -> Self {
+        Self { ingester, stores, may_move }
     }
 
     pub(super) async fn run(self) {
@@ -199,6 +205,7 @@ impl Mover {
     /// The archive's store, if this node is the one that moves it.
     async fn own_duty(&self, location: &ArchiveLocation) -> Result<Option<ArchiveStore>, Failure> {
         Ok(match location {
+            _ if !self.may_move.load(Ordering::Relaxed) => None,
             ArchiveLocation::Node(node) if *node == self.ingester.node() => {
                 Some(self.stores.own_folder()?)
             }

@@ -19,8 +19,10 @@ use std::fmt::Debug;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use archive::store::{self, ArchiveStore, Stores};
+use chassis::problems::Problems;
 use chassis::{Context, Routes};
 use futures::future::{BoxFuture, select};
 use model::Failure;
@@ -42,7 +44,7 @@ pub trait ArchiveUsers: Debug + Send + Sync {
     /// Queries that need the archive fail with `failure` from now on.
     fn fail_queries(&self, failure: Failure);
 
-    /// The compactor, if this process has one, works on `store` from now on, or is idle without one.
+    /// The compactor, if this process has one, works on `store` from now on. Without one, the process writes nothing there.
     fn compact(&self, store: Option<ArchiveStore>);
 }
 
@@ -52,6 +54,9 @@ pub struct ProcessArchive {
     pub(super) stores: Stores,
     /// Whether the node proposes its own folder if there is no archive.
     pub(super) has_own_folder: bool,
+    /// False while this process may be a copy of another one.
+    pub(super) may_move: Arc<AtomicBool>,
+    pub(super) problems: Problems,
     pub(crate) status: ArchiveStatus,
 }
 
@@ -73,7 +78,8 @@ impl ProcessArchive {
         if let Some(known) = stores.configured() {
             status.note(&known.store.to_string(), ArchiveState::Joining, None);
         }
-        Ok(Self { stores, has_own_folder, status })
+        let (may_move, problems) = (Arc::default(), context.problems.clone());
+        Ok(Self { stores, has_own_folder, may_move, problems, status })
     }
 
     /// Whether samples are to leave this node, whatever the cluster has agreed on.
@@ -99,7 +105,8 @@ impl ProcessArchive {
         users: Box<dyn ArchiveUsers>,
         context: &Context,
     ) {
-        let mover = Mover::new(Arc::clone(&ingester), self.stores.clone());
+        let mover =
+            Mover::new(Arc::clone(&ingester), self.stores.clone(), Arc::clone(&self.may_move));
         let stopping = context.tasks.stopping();
         context.tasks.spawn("move-archive", async move {
             select(pin!(mover.run()), pin!(stopping)).await;

@@ -16,6 +16,7 @@ use model::{Failure, FailureKind, Labels, SeriesRef, TenantId};
 use super::bounds::{Bounds, Moment};
 use super::room::Room;
 use super::sift::{FirstRefused, Refused, sift};
+use crate::data_path::retention::CurrentRetention;
 
 /// A frame that may be proposed.
 #[derive(Debug)]
@@ -33,6 +34,8 @@ pub(super) struct Terms<'a> {
     pub(super) head: &'a Head,
     /// Decides which times are taken.
     pub(super) moment: Moment,
+    /// How long each tenant's samples are kept.
+    pub(super) retention: &'a CurrentRetention,
     /// Decides which new series are.
     pub(super) room: Room<'a>,
 }
@@ -73,7 +76,7 @@ fn invalid(error: &impl ToString) -> Failure {
 impl Terms<'_> {
     /// Takes out of a frame what is too old or lies in the future; `None` when nothing does.
     fn cut_untimely(&self, view: &FrameView<'_>, tenant: &TenantId) -> Option<(Bytes, Refused)> {
-        let bounds = Bounds::broken_by(view, &self.moment)?;
+        let bounds = Bounds::broken_by(view, &self.moment, self.retention.of_tenant(tenant))?;
         let (rest, mut refused) = sift(view, tenant, |_, timestamp_ms| bounds.refuse(timestamp_ms));
         refused.text = refused.first.map(|FirstRefused { reason, series, timestamp_ms }| {
             let labels = self.labels(view, series);

@@ -25,8 +25,6 @@ pub(super) struct Moment {
     pub(super) extent: Extent,
     /// The newest sample of the frame's request, if other frames have some of it.
     pub(super) newest_ms: Option<TimestampMs>,
-    /// How long the node keeps samples.
-    pub(super) retention: RetentionLimits,
 }
 
 /// The oldest and the newest timestamp that are taken.
@@ -38,13 +36,20 @@ pub(super) struct Bounds {
 
 impl Bounds {
     /// Those of a frame whose histograms have been checked; `None` when everything keeps to them.
-    pub(super) fn broken_by(view: &FrameView<'_>, moment: &Moment) -> Option<Self> {
+    pub(super) fn broken_by(
+        view: &FrameView<'_>,
+        moment: &Moment,
+        retention: RetentionLimits,
+    ) -> Option<Self> {
         let latest_ms = moment.now_ms.saturating_add(FUTURE_MS_MAX);
         let histograms = histogram_times(view);
         let samples = view.runs().map(|(t, _)| t).chain(histograms.iter().copied());
         let newest_ms = samples.clone().chain(moment.newest_ms).filter(|t| *t <= latest_ms).max();
         let own = Extent { newest_ms: newest_ms.unwrap_or(TimestampMs::MIN), ..Extent::NONE };
-        let horizon = retention::horizon(moment.extent.join(own), moment.retention);
+        let mut extent = moment.extent.join(own);
+        // A later sample was stored while the clock was ahead.
+        extent.newest_ms = extent.newest_ms.min(latest_ms);
+        let horizon = retention::horizon(extent, retention);
         let bounds = Self { horizon, latest_ms };
         let exemplars = view.exemplars().map(|record| record.timestamp_ms);
         samples.chain(exemplars).any(|t| bounds.refuse(t).is_some()).then_some(bounds)

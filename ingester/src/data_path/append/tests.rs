@@ -83,7 +83,7 @@ impl Bench {
                 max_global_series_per_user: series_max,
                 ..TenantLimits::default()
             }),
-            retention: RetentionLimits::of(&Config::default()),
+            retention: CurrentRetention::of(&Config::default()),
             queue_bytes_max: 1 << 20,
         };
         let appender = Appender::start(parts, &tasks);

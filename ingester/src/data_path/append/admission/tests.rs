@@ -1,6 +1,7 @@
 //! What is left of a frame: every sample is judged by itself, whatever else came with it.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use chassis::limits::{LimitsWatch, TenantLimits};
 use cluster::frame::ExemplarRecord;
@@ -16,7 +17,7 @@ use proptest::prelude::{Strategy, prop, prop_assert_eq, proptest};
 use super::*;
 use crate::config::Config;
 use crate::data_path::append::bounds::FUTURE_MS_MAX;
-use crate::data_path::retention::RetentionLimits;
+use crate::data_path::retention::CurrentRetention;
 
 const NO_REF: SeriesRef = SeriesRef(SeriesRef::LIMIT);
 const DAY_MS: i64 = 24 * 3_600_000;
@@ -31,10 +32,11 @@ struct SeriesRules {
 
 /// By default settings, at [`BASE_MS`], on a node that has no samples elsewhere.
 fn terms<'a>(rig: &'a TestHead, rules: &'a SeriesRules) -> Terms<'a> {
-    let retention = RetentionLimits::of(&Config::default());
-    let moment = Moment { now_ms: BASE_MS, extent: Extent::NONE, newest_ms: None, retention };
+    static RETENTION: LazyLock<CurrentRetention> =
+        LazyLock::new(|| CurrentRetention::of(&Config::default()));
+    let moment = Moment { now_ms: BASE_MS, extent: Extent::NONE, newest_ms: None };
     let room = Room { shortage: None, limits: &rules.limits, routes: &rules.routes };
-    Terms { head: &rig.head, moment, room }
+    Terms { head: &rig.head, moment, retention: &RETENTION, room }
 }
 
 /// Something of a series: 0 to 2 are known, others new.

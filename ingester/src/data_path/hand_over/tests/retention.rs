@@ -110,3 +110,23 @@ async fn exemplars_stay_for_their_retention_when_their_day_has_left() {
     until("what is past its retention goes", async || node.traces().await == younger).await;
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sample_from_a_clock_that_jumped_ahead_closes_no_window() {
+    let (folder, mut archive) = (tempfile::tempdir().unwrap(), TestArchive::new("memory:"));
+    let (mut node, mut written) =
+        (Node::start(folder.path(), &archive).await, SamplesBySeries::new());
+    node.write_hours(-72, 0, &mut written).await;
+    node.settle(&mut archive, &written).await;
+    let year_hours = 365 * 24;
+    node.clock.advance(year_hours * HOUR_MS);
+    node.write_hours(year_hours, year_hours, &mut written).await;
+    node.settle(&mut archive, &written).await;
+    assert_eq!(node.ingester.host().hand_over.archived(), day(-24));
+    // The node was in fact down for a year.
+    node.clock.advance(48 * HOUR_MS);
+    node.write_hours(year_hours + 2, year_hours + 48, &mut written).await;
+    node.settle(&mut archive, &written).await;
+    assert_eq!(node.ingester.host().hand_over.archived(), day(year_hours + 24));
+    node.stop().await;
+}

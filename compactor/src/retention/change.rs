@@ -1,0 +1,88 @@
+//! How a process changes the stored retention: a function of the record, its own settings and the time.
+//!
+//! - What it wants to keep longer is kept longer at once. That cancels a pending change which would delete it.
+//! - What it wants to keep for a shorter time becomes pending, and applies after [`DELAY_MS`].
+//! - Only a process that wants exactly the pending change applies it. Without one, the change lapses.
+//!
+//! So of two processes with different settings, the longer one applies for as long as both run.
+
+use archive::retention::{PendingPolicies, RetentionRecord};
+use model::{Failure, FailureKind, TimestampMs};
+
+use super::policy::{RetentionSettings, without_redundant};
+use crate::role::Config;
+
+const HOUR_MS: i64 = 3_600_000;
+
+/// How long a shorter retention is pending.
+const DELAY_MS: i64 = 24 * HOUR_MS;
+
+/// How long it stays pending beyond that, for a process that wants it.
+const LAPSE_MS: i64 = HOUR_MS;
+
+/// The most policies that apply at a time.
+const POLICIES_MAX: usize = 8;
+
+/// Whether a process may request a shorter retention. Two that disagree must not overrule each other at every poll.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Turn {
+    /// Its settings are new: it may replace another request.
+    First,
+    /// It may repeat its request if none is pending.
+    Repeat,
+    /// It has made one recently.
+    Wait,
+}
+
+/// The record that follows `record`, if a process with `settings` has anything to change.
+pub(super) fn next(
+    record: &RetentionRecord,
+    settings: &RetentionSettings,
+    now_ms: TimestampMs,
+    turn: Turn,
+) -> Result<Option<RetentionRecord>, Failure> {
+    let wanted = settings.applied_to_all(&record.policies);
+    if wanted == record.policies && record.pending.is_none() {
+        return Ok(None);
+    }
+    let (current, target) = (Config::of_policies(&record.policies)?, Config::of_policies(&wanted)?);
+    let is_shorter = !target.covers(&current);
+    let mut next = record.clone();
+    if !current.covers(&target) {
+        next.policies = without_redundant(record.policies.iter().chain(&wanted).cloned())?;
+        next.pending = None;
+    } else if let Some(pending) = &record.pending {
+        let planned = Config::of_policies(&pending.policies)?;
+        let amended = Config::of_policies(&settings.applied_to_all(&pending.policies))?;
+        let is_own = is_shorter && planned.covers(&target) && target.covers(&planned);
+        if is_own && now_ms >= pending.due_ms {
+            return Ok(applied(record));
+        }
+        let has_lapsed = now_ms >= pending.due_ms.saturating_add(LAPSE_MS);
+        let is_replaced = turn == Turn::First && !amended.covers(&planned);
+        if !planned.covers(&amended) || has_lapsed || is_replaced {
+            next.pending = None;
+        }
+    }
+    if is_shorter && next.pending.is_none() && turn != Turn::Wait {
+        let (policies, due_ms) = (without_redundant(wanted)?, now_ms.saturating_add(DELAY_MS));
+        next.pending = Some(PendingPolicies { policies, due_ms });
+    }
+    if next.policies.len() > POLICIES_MAX {
+        let text = format!(
+            "the retention was changed {POLICIES_MAX} times without a shorter part taking effect; run varve archive \
+             retention --apply"
+        );
+        return Err(Failure::new(FailureKind::Unavailable, "err-varve-archive-conflict", text));
+    }
+    Ok((next != *record).then(|| RetentionRecord { number: record.number + 1, ..next }))
+}
+
+/// The record in which the pending change applies, if there is one.
+pub(super) fn applied(record: &RetentionRecord) -> Option<RetentionRecord> {
+    let policies = record.pending.as_ref()?.policies.clone();
+    Some(RetentionRecord { number: record.number + 1, policies, pending: None })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,292 @@
+//! Keeps a process and the retention that is stored with the archive in step.
+//!
+//! Every process reads the record. One with an ingester or a compactor also changes it by its own settings
+//! ([`super::change`]), if it may write to the archive.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::retention::{RetentionPolicy, RetentionRecord};
+use archive::store::ArchiveStore;
+use chassis::{Context, jitter};
+use model::{Clock, Failure, Tier};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::change::{self, Turn};
+use super::policy::{RetentionSettings, without_redundant};
+use super::summary::{RetentionSummary, changed_meanwhile};
+use super::{AGE_MS_MAX, Retention};
+use crate::archive::Archive;
+use crate::metrics::RetentionMetrics;
+use crate::role::Config;
+use crate::upkeep::inventory::Inventory;
+
+/// Between two reads of the record.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Between two warnings of a pending change, and between two requests of a process that is overruled.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(3_600);
+
+/// Reads of the record in one refresh. Each but the last is followed by a change.
+const READS_MAX: usize = 5;
+
+/// The archive's retention, as one process follows it. Clones are the same.
+#[derive(Debug, Clone)]
+pub struct StoredRetention(Arc<Shared>);
+
+/// The retention that a process works with.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RetentionInEffect {
+    /// The stored one, extended at once by longer settings of this process.
+    pub config: Config,
+    /// Whether a stored one has been read. Until then it follows from the settings alone.
+    pub is_stored: bool,
+}
+
+#[derive(Debug)]
+struct Shared {
+    clock: Arc<dyn Clock>,
+    metrics: RetentionMetrics,
+    inputs: watch::Sender<Inputs>,
+    in_effect: watch::Sender<RetentionInEffect>,
+    /// The last record that was read, and from which store.
+    last: Mutex<Option<(String, RetentionRecord)>>,
+    /// Held during a refresh.
+    requests: tokio::sync::Mutex<Requests>,
+}
+
+#[derive(Debug, Clone)]
+struct Inputs {
+    /// `None` in a process that only reads.
+    settings: Option<RetentionSettings>,
+    store: Option<ArchiveStore>,
+    may_write: bool,
+}
+
+/// What this process has requested.
+#[derive(Debug, Default)]
+struct Requests {
+    /// The settings that the record has last been compared with.
+    settings: Option<RetentionSettings>,
+    shortened: Option<Instant>,
+}
+
+impl StoredRetention {
+    /// Starts following the store that it will be given. Without `settings`, the process never changes the retention.
+    #[must_use]
+    pub fn start(settings: Option<RetentionSettings>, context: &Context) -> Self {
+        let metrics = RetentionMetrics::default();
+        metrics.register(&mut context.metrics.lock());
+        let config = Config { retention: Retention::default(), bytes_max: None };
+        let stored = Self(Arc::new(Shared {
+            clock: Arc::clone(&context.clock),
+            metrics,
+            inputs: watch::Sender::new(Inputs { settings, store: None, may_write: false }),
+            in_effect: watch::Sender::new(RetentionInEffect { config, is_stored: false }),
+            last: Mutex::default(),
+            requests: tokio::sync::Mutex::default(),
+        }));
+        stored.publish();
+        let (following, stopping) = (stored.clone(), context.tasks.stopping());
+        context.tasks.spawn("stored-retention", async move {
+            tokio::select! {
+                () = stopping => {}
+                () = following.run() => {}
+            }
+        });
+        stored
+    }
+
+    /// Replaces the settings of a process that has some.
+    pub fn configure(&self, settings: RetentionSettings) {
+        self.0.inputs.send_modify(|inputs| {
+            inputs.settings = inputs.settings.is_some().then_some(settings);
+        });
+        self.publish();
+    }
+
+    /// Reads the retention from `store` from now on.
+    pub fn read_from(&self, store: ArchiveStore) {
+        self.0.inputs.send_modify(|inputs| (inputs.store, inputs.may_write) = (Some(store), false));
+    }
+
+    /// Whether this process may write to that store.
+    pub fn allow_writes(&self, may_write: bool) {
+        self.0.inputs.send_modify(|inputs| inputs.may_write = may_write);
+    }
+
+    /// The retention and its changes.
+    #[must_use]
+    pub fn in_effect(&self) -> watch::Receiver<RetentionInEffect> {
+        self.0.in_effect.subscribe()
+    }
+
+    async fn run(self) {
+        let mut changes = self.0.inputs.subscribe();
+        let mut reported = None;
+        loop {
+            let inputs = changes.borrow_and_update().clone();
+            tokio::select! {
+                _ = changes.changed() => {}
+                () = self.follow(&inputs, &mut reported) => {}
+            }
+        }
+    }
+
+    async fn follow(&self, inputs: &Inputs, reported: &mut Option<(RetentionRecord, Instant)>) {
+        let Some(store) = &inputs.store else { return std::future::pending().await };
+        let mut has_failed = false;
+        loop {
+            let followed = match self.refresh(store, inputs.may_write).await {
+                Ok(Some(record)) => self.report(store, record, reported).await,
+                other => other.map(drop),
+            };
+            if let Err(error) = &followed
+                && !has_failed
+            {
+                warn!(%error, "the archive's retention cannot be read or changed for now");
+            }
+            has_failed = followed.is_err();
+            jitter::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// What a compactor may delete by, and its record's number. Longer settings of this process are stored first.
+    pub(crate) async fn for_deleting(
+        &self,
+        store: &ArchiveStore,
+    ) -> Result<(u64, Config), Failure> {
+        let record = self.refresh(store, true).await?.ok_or_else(changed_meanwhile)?;
+        Ok((record.number, Config::of_policies(&record.policies)?))
+    }
+
+    /// Reads the record, changes it if this process has to, and returns the one that applies then.
+    async fn refresh(
+        &self,
+        store: &ArchiveStore,
+        may_write: bool,
+    ) -> Result<Option<RetentionRecord>, Failure> {
+        let mut requests = self.0.requests.lock().await;
+        let settings = self.0.inputs.borrow().settings.clone();
+        let Some(mut settings) = settings.filter(|_| may_write) else {
+            return self.read(store).await;
+        };
+        // A bucket takes no disk of ours.
+        settings.bytes_max = settings.bytes_max.filter(|_| store.is_folder());
+        let turn = match requests.shortened {
+            _ if requests.settings.as_ref() != Some(&settings) => Turn::First,
+            Some(at) if at.elapsed() < REPEAT_INTERVAL => Turn::Wait,
+            _ => Turn::Repeat,
+        };
+        for _ in 0..READS_MAX {
+            let record = self.read(store).await?;
+            let next = match &record {
+                Some(record) => change::next(record, &settings, self.0.clock.now_ms(), turn)?,
+                None => Some(first_record(&self.archive(store), &settings).await?),
+            };
+            let Some(next) = next else {
+                requests.settings = Some(settings);
+                return Ok(record);
+            };
+            next.create(store).await?;
+            if next.pending.is_some() {
+                requests.shortened = Some(Instant::now());
+            }
+        }
+        Err(changed_meanwhile())
+    }
+
+    async fn read(&self, store: &ArchiveStore) -> Result<Option<RetentionRecord>, Failure> {
+        let (name, last) = (store.to_string(), self.0.last.lock().clone());
+        let known = last.filter(|(from, _)| *from == name).map(|(_, record)| record);
+        let record = RetentionRecord::newest(store, known.as_ref()).await?;
+        if record.is_some() && record != known {
+            *self.0.last.lock() = record.clone().map(|record| (name, record));
+            self.publish();
+        }
+        Ok(record)
+    }
+
+    fn publish(&self) {
+        // Held until the end, so that an older value does not replace a newer one.
+        let last = self.0.last.lock();
+        let settings = self.0.inputs.borrow().settings.clone().unwrap_or_default();
+        let policies = match &*last {
+            Some((_, record)) => {
+                [record.policies.clone(), settings.applied_to_all(&record.policies)].concat()
+            }
+            None => vec![settings.applied_to(&RetentionPolicy::default())],
+        };
+        // A record that cannot be used is reported by the refresh.
+        let config = without_redundant(policies).and_then(|it| Config::of_policies(&it));
+        let Ok(config) = config else { return };
+        let new = RetentionInEffect { config, is_stored: last.is_some() };
+        self.0.in_effect.send_if_modified(|old| std::mem::replace(old, new) != *old);
+    }
+
+    /// Logs what has changed, and warns of a pending change once an hour.
+    async fn report(
+        &self,
+        store: &ArchiveStore,
+        record: RetentionRecord,
+        reported: &mut Option<(RetentionRecord, Instant)>,
+    ) -> Result<(), Failure> {
+        let is_fresh = |at: &Instant| record.pending.is_none() || at.elapsed() < REPEAT_INTERVAL;
+        if reported.as_ref().is_some_and(|(before, at)| *before == record && is_fresh(at)) {
+            return Ok(());
+        }
+        let summary = RetentionSummary::of(record.clone(), &self.archive(store)).await?;
+        let line = |config: &Config| config.to_string().replace('\n', "; ");
+        let before = reported.replace((record.clone(), Instant::now())).map(|(before, _)| before);
+        if before.as_ref().is_none_or(|before| before.policies != record.policies) {
+            info!(retention = line(&summary.current), "using the archive's stored retention");
+            if summary.current.retention.ages.contains(&AGE_MS_MAX) {
+                warn!(
+                    "some tiers of the archive never expire; if that is not intended, set --storage.retention.time and \
+                     storage.archive.retention"
+                );
+            }
+        } else if before.is_some_and(|before| before.pending.is_some()) && record.pending.is_none()
+        {
+            warn!(
+                "the pending shorter retention is canceled: a process has a longer setting, or none has the shorter one"
+            );
+        }
+        if let Some(pending) = &summary.pending {
+            warn!(
+                current = line(&summary.current),
+                requested = line(&pending.config),
+                "{pending}; restore the setting to cancel it, or apply it now with varve archive retention --apply"
+            );
+        }
+        self.0.metrics.set(summary.pending.as_ref());
+        Ok(())
+    }
+
+    fn archive(&self, store: &ArchiveStore) -> Archive {
+        Archive::new(store.clone(), Arc::clone(&self.0.clock))
+    }
+}
+
+/// The first record of an archive. If the archive has data, an older version has written it with unknown settings: a tier
+/// that has more than these settings would keep does not expire, and overrides that delete early are pending at first.
+async fn first_record(
+    archive: &Archive,
+    settings: &RetentionSettings,
+) -> Result<RetentionRecord, Failure> {
+    let own = settings.applied_to(&RetentionPolicy::default());
+    let inventory = Inventory::current(archive).await?;
+    let mut policies = vec![own.clone()];
+    if inventory.tenants().next().is_some() {
+        let mut earlier = RetentionPolicy { overrides: Vec::new(), ..own.clone() };
+        let longest = Config::of_policies(&[earlier.clone(), own.clone()])?.retention;
+        for tier in Tier::ALL.into_iter().filter(|tier| inventory.exceeds(&longest, *tier)) {
+            earlier.ages_ms[tier as usize] = Some(AGE_MS_MAX);
+        }
+        policies = without_redundant([earlier, own])?;
+    }
+    Ok(RetentionRecord { number: 1, policies, pending: None })
+}

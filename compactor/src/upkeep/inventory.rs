@@ -1,0 +1,98 @@
+//! Which days all tables have, and how large they are: what retention is measured from, and what it would delete.
+
+use model::{Day, Failure, TenantId, Tier};
+
+use super::day_sets::day_sets;
+use super::tenant::tables_of;
+use super::{DayBytes, first_within};
+use crate::archive::Archive;
+use crate::retention::Retention;
+use crate::role::Config;
+
+/// The files of an archive.
+#[derive(Debug)]
+pub(crate) struct Inventory {
+    tenants: Vec<(TenantId, Vec<DayFiles>)>,
+    /// The day that ages are measured from: the newest archived one that has samples, and is not in the future. A single
+    /// sample from a clock that jumped ahead makes the empty days before it count as archived.
+    pub(crate) newest: Day,
+}
+
+/// Files of one table. Those of several days count for the last one.
+#[derive(Debug)]
+struct DayFiles {
+    tier: Tier,
+    day: Day,
+    bytes: u64,
+}
+
+impl Inventory {
+    /// Reads all tables. Days after `latest` are not archived yet, or lie in the future.
+    pub(crate) async fn read(archive: &Archive, latest: Day) -> Result<Self, Failure> {
+        let mut tenants = Vec::new();
+        for tenant in archive.tables.tenants().await? {
+            let mut files = Vec::new();
+            for table in tables_of(&archive.tables, &tenant).into_iter().flatten() {
+                let snapshot = match table.table.snapshot().await.map_err(Failure::from) {
+                    Ok(Some(snapshot)) => snapshot,
+                    Err(failure) if failure.is_retryable() => return Err(failure),
+                    // A damaged table is reported when it is cleaned up.
+                    Ok(None) | Err(_) => continue,
+                };
+                files.extend(day_sets(&snapshot).iter().map(|set| DayFiles {
+                    tier: table.tier,
+                    day: set.last(),
+                    bytes: set.files.iter().map(|file| file.bytes).sum(),
+                }));
+            }
+            tenants.push((tenant, files));
+        }
+        let days = tenants.iter().flat_map(|(_, files)| files).map(|files| files.day);
+        let newest = days.filter(|day| *day <= latest).max().unwrap_or(Day::NONE);
+        Ok(Self { tenants, newest })
+    }
+
+    /// The same for the archive as it is now.
+    pub(crate) async fn current(archive: &Archive) -> Result<Self, Failure> {
+        let archived = archive.merges.newest().await?.map_or(Day::NONE, |merge| merge.archived);
+        Self::read(archive, archived.min(Day::of(archive.clock.now_ms()))).await
+    }
+
+    pub(crate) fn tenants(&self) -> impl Iterator<Item = &TenantId> {
+        self.tenants.iter().map(|(tenant, _)| tenant)
+    }
+
+    /// The oldest day that stays so that all tables are small enough.
+    pub(crate) fn first_within(&self, bytes_max: Option<u64>) -> Day {
+        let Some(bytes_max) = bytes_max else { return Day::NONE };
+        let mut days = DayBytes::new();
+        for files in self.tenants.iter().flat_map(|(_, files)| files) {
+            *days.entry(files.day).or_default() += files.bytes;
+        }
+        first_within(&days, bytes_max)
+    }
+
+    /// Whether a tier has days that `retention` would have deleted before the newest day was archived.
+    pub(crate) fn exceeds(&self, retention: &Retention, tier: Tier) -> bool {
+        self.tenants.iter().any(|(tenant, files)| {
+            let retention = retention.of_tenant(tenant);
+            let mut files = files.iter().filter(|files| files.tier == tier);
+            files.any(|files| retention.kept(tier, files.day, self.newest.previous()).is_none())
+        })
+    }
+
+    /// The size of the files of which `shorter` deletes more than `current`.
+    pub(crate) fn bytes_lost(&self, current: &Config, shorter: &Config) -> u64 {
+        let too_large = self.first_within(current.bytes_max)..self.first_within(shorter.bytes_max);
+        let of_tenant = |(tenant, files): &(TenantId, Vec<DayFiles>)| -> u64 {
+            let [current, shorter] = [current, shorter].map(|it| it.retention.of_tenant(tenant));
+            let is_lost = |files: &&DayFiles| {
+                let now = current.kept(files.tier, files.day, self.newest);
+                let then = shorter.kept(files.tier, files.day, self.newest);
+                too_large.contains(&files.day) || (!then.is_all() && then.sets() != now.sets())
+            };
+            files.iter().filter(is_lost).map(|files| files.bytes).sum()
+        };
+        self.tenants.iter().map(of_tenant).sum()
+    }
+}

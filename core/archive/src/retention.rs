@@ -1,0 +1,203 @@
+//! The retention that is stored with the archive, so that every process uses the same one.
+//!
+//! `retention/<N>.json` is the Nth version, and the highest number applies. Each is created once, so of two concurrent changes
+//! one succeeds, and the other is made again on top of it. The compactor decides what a record means.
+
+use futures::TryStreamExt as _;
+use model::{Failure, TimestampMs};
+use object_store::path::Path;
+use object_store::{Error as StoreError, ObjectStoreExt as _, PutMode};
+use serde::{Deserialize, Serialize};
+
+use crate::checksum;
+use crate::error::ArchiveError;
+use crate::store::ArchiveStore;
+
+const FOLDER: &str = "retention";
+
+/// The version of records that is written, and the newest that is read.
+const FORMAT: u32 = 1;
+
+/// Older records are deleted.
+const RECORDS_MAX: u64 = 100;
+
+/// For each tier, finest first, the configured age in milliseconds.
+pub type ConfiguredAges = [Option<i64>; 4];
+
+/// One set of retention settings.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetentionPolicy {
+    /// Of series without an override.
+    pub ages_ms: ConfiguredAges,
+    /// The first one that has a series applies.
+    pub overrides: Vec<PolicyOverride>,
+    /// The size limit of an archive in a folder.
+    pub bytes_max: Option<u64>,
+}
+
+/// Series that are kept for another time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PolicyOverride {
+    /// Whose series; those of all tenants without one.
+    pub tenant: Option<String>,
+    /// Which series; all without one.
+    pub selector: Option<String>,
+    /// How long they are kept.
+    pub ages_ms: ConfiguredAges,
+}
+
+/// One version of the archive's retention.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetentionRecord {
+    /// The first one is 1.
+    pub number: u64,
+    /// A sample is kept if any of these keeps it.
+    pub policies: Vec<RetentionPolicy>,
+    /// A shorter retention that has been requested.
+    pub pending: Option<PendingPolicies>,
+}
+
+/// Policies that do not apply yet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PendingPolicies {
+    /// What will replace [`RetentionRecord::policies`].
+    pub policies: Vec<RetentionPolicy>,
+    /// When.
+    pub due_ms: TimestampMs,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Object {
+    format: u32,
+    retention: RetentionRecord,
+    /// Behind everything that users have named.
+    checksum: String,
+}
+
+#[derive(Debug, Deserialize)]
+struct Version {
+    format: u32,
+}
+
+impl RetentionRecord {
+    /// The newest record, if any. `known` is not read again.
+    ///
+    /// # Errors
+    /// When the store does not answer, the archive is not there, or the record is damaged.
+    pub async fn newest(
+        store: &ArchiveStore,
+        known: Option<&Self>,
+    ) -> Result<Option<Self>, Failure> {
+        let folder = Path::from(FOLDER);
+        let newest = store.objects().list(Some(&folder)).try_fold(0, |newest: u64, object| {
+            let name = object.location.filename().and_then(|name| name.strip_suffix(".json"));
+            let number = name.and_then(|number| number.parse().ok());
+            std::future::ready(Ok(newest.max(number.unwrap_or_default())))
+        });
+        let number = newest.await.map_err(ArchiveError::store("list", &folder))?;
+        if number == 0 {
+            store.check_is_there().await?;
+            return Ok(None);
+        }
+        if let Some(known) = known.filter(|known| known.number == number) {
+            return Ok(Some(known.clone()));
+        }
+        let path = path_of(number);
+        let read = async { store.objects().get(&path).await?.bytes().await };
+        let object = read.await.map_err(ArchiveError::store("read", &path))?;
+        Ok(Some(Self::decode(&path, &object)?))
+    }
+
+    /// Stores it, unless its number is taken. Read the newest record afterwards to learn which one applies.
+    ///
+    /// # Errors
+    /// When the store refuses, or does not answer.
+    pub async fn create(&self, store: &ArchiveStore) -> Result<(), ArchiveError> {
+        let path = path_of(self.number);
+        let object = self.encode(&path)?;
+        match store.objects().put_opts(&path, object.into(), PutMode::Create.into()).await {
+            Ok(_) | Err(StoreError::AlreadyExists { .. }) => {}
+            Err(error) => return Err(ArchiveError::store("create", &path)(error)),
+        }
+        if self.number > RECORDS_MAX {
+            // The compactor reports a store that refuses deletes.
+            _ = store.objects().delete(&path_of(self.number - RECORDS_MAX)).await;
+        }
+        Ok(())
+    }
+
+    fn encode(&self, path: &Path) -> Result<Vec<u8>, ArchiveError> {
+        let checksum = checksum::UNSEALED.to_owned();
+        let object = Object { format: FORMAT, retention: self.clone(), checksum };
+        let mut object = serde_json::to_vec(&object).map_err(|error| ArchiveError::Unfit {
+            object: path.clone(),
+            what: error.to_string(),
+        })?;
+        checksum::seal(path.filename().unwrap_or_default(), &mut object);
+        Ok(object)
+    }
+
+    fn decode(path: &Path, object: &[u8]) -> Result<Self, ArchiveError> {
+        let damaged = |reason: String| ArchiveError::Damaged {
+            object: path.clone(),
+            reason: format!("{reason}; delete it, and the record before it applies"),
+        };
+        checksum::verify(path.filename().unwrap_or_default(), object)
+            .map_err(|wrong| damaged(wrong.to_string()))?;
+        let unread = |error: serde_json::Error| damaged(error.to_string());
+        let Version { format } = serde_json::from_slice(object).map_err(unread)?;
+        if format > FORMAT {
+            return Err(ArchiveError::Newer { object: path.clone(), found: format, known: FORMAT });
+        }
+        Ok(serde_json::from_slice::<Object>(object).map_err(unread)?.retention)
+    }
+}
+
+fn path_of(number: u64) -> Path {
+    Path::from_iter([FOLDER, &format!("{number:020}.json")])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestStore;
+
+    const GOLDEN: &[u8] = include_bytes!("retention/00000000000000000007.json");
+
+    fn example() -> RetentionRecord {
+        let policy = |raw_ms| RetentionPolicy {
+            ages_ms: [Some(raw_ms), None, None, None],
+            ..RetentionPolicy::default()
+        };
+        let overrides = vec![PolicyOverride {
+            tenant: Some("a".to_owned()),
+            selector: Some("{job=\"b\"}".to_owned()),
+            ages_ms: [None, Some(259_200_000), None, None],
+        }];
+        let policies =
+            vec![RetentionPolicy { overrides, bytes_max: Some(9), ..policy(172_800_000) }];
+        let pending = Some(PendingPolicies { policies: vec![policy(86_400_000)], due_ms: 5 });
+        RetentionRecord { number: 7, policies, pending }
+    }
+
+    #[test]
+    fn a_record_is_stored_as_documented() {
+        assert_eq!(example().encode(&path_of(7)).unwrap(), GOLDEN);
+        assert_eq!(RetentionRecord::decode(&path_of(7), GOLDEN).unwrap(), example());
+    }
+
+    #[tokio::test]
+    async fn the_first_record_with_the_highest_number_applies_unless_it_is_damaged() {
+        let objects = TestStore::default();
+        let store = objects.open();
+        assert_eq!(RetentionRecord::newest(&store, None).await.unwrap(), None);
+        let other = |number| RetentionRecord { number, pending: None, ..example() };
+        for record in [other(6), example(), other(7)] {
+            record.create(&store).await.unwrap();
+        }
+        assert_eq!(RetentionRecord::newest(&store, None).await.unwrap(), Some(example()));
+        objects.damage(&path_of(7)).await;
+        let failure = RetentionRecord::newest(&store, None).await.unwrap_err();
+        assert_eq!(failure.id, "err-varve-archive-file-damaged");
+    }
+}

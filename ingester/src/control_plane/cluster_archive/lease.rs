@@ -1,0 +1,195 @@
+//! Decides whether this data folder, and not a copy of it, may write to the archive ([`archive::leases`]).
+//!
+//! | the archive's lease is | the process |
+//! |---|---|
+//! | missing | takes it |
+//! | the folder's or an older one, and the folder is where it was | takes it: the folder's lock shows that the last run has ended |
+//! | the same, but the folder was copied or moved, or the machine was restarted | contends, and takes it if the holder does not respond |
+//! | any other | contends until an operator transfers it: this folder is an outdated copy |
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use archive::leases::{Lease, LeaseRole, NodeLease, POLL_INTERVAL, RESPONSE_POLLS};
+use chassis::{blocking, process};
+use model::{Failure, FailureKind};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+use tracing::debug;
+use uuid::Uuid;
+
+/// In the data folder.
+const FILE: &str = "archive-lease.json";
+
+/// A snapshot of a running node's folder is outdated after this time.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(600);
+
+/// What this process may do with the archive.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Standing {
+    /// It may write. `contender` is a running copy, which may not.
+    Holds { contender: Option<String> },
+    /// It waits for a response of the previous holder.
+    Waits,
+    /// Another copy of the folder has used the archive since this one.
+    Outdated { holder: String },
+}
+
+/// The contents of [`FILE`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct SavedLease {
+    lease: Lease,
+    /// Boot id, device and inode of the folder. A copy has others.
+    identity: Option<String>,
+}
+
+/// Takes and renews the lease of this node.
+#[derive(Debug)]
+pub(super) struct LeaseKeeper {
+    node: NodeLease,
+    folder: PathBuf,
+    identity: Option<String>,
+    /// What this run writes as a contender.
+    own: Lease,
+    saved: Option<SavedLease>,
+    /// The other contender's last write, and when it was seen to change.
+    contender: Option<Lease>,
+    contended: Option<Instant>,
+    has_polled: bool,
+    /// Since when the previous holder has had the chance to respond.
+    waits_since: Option<Instant>,
+    /// `None` when a renewal is due.
+    renewed: Option<Instant>,
+}
+
+impl LeaseKeeper {
+    /// Reads what `folder` has. A file that cannot be read is no lease.
+    pub(super) async fn open(node: NodeLease, folder: &Path) -> Self {
+        let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
+        let path = folder.clone();
+        let read = blocking::run(move || (fs::read(path.join(FILE)).ok(), identity(&path)));
+        let (file, identity) = read.await.unwrap_or_default();
+        let process = format!("{}:{}", process::hostname(), folder.display());
+        Self {
+            node,
+            folder,
+            identity,
+            own: Lease::new(0, Uuid::new_v4().to_string(), process),
+            saved: file.and_then(|file| serde_json::from_slice(&file).ok()),
+            contender: None,
+            contended: None,
+            has_polled: false,
+            waits_since: None,
+            renewed: None,
+        }
+    }
+
+    /// Reads the lease, and renews it or contends for it. To be called once in each [`POLL_INTERVAL`].
+    ///
+    /// # Errors
+    /// When the store fails. The standing is unchanged then.
+    pub(super) async fn poll(&mut self) -> Result<Standing, Failure> {
+        // Before the lease: whoever has written this is outdated by the renewal below.
+        let contender = self.node.read(LeaseRole::Contender).await?;
+        let stored = self.node.read(LeaseRole::Holder).await?;
+        self.note_contender(contender);
+        if let Some(stored) = stored.as_ref().filter(|stored| stored.run != self.own.run) {
+            let is_current =
+                |saved: &&SavedLease| saved.lease == *stored || saved.lease.serial > stored.serial;
+            let Some(saved) = self.saved.as_ref().filter(is_current) else {
+                (self.waits_since, self.renewed) = (None, None);
+                // A copy may have read-only credentials.
+                _ = self.contend().await;
+                return Ok(Standing::Outdated { holder: stored.process.clone() });
+            };
+            let is_in_place = self.identity.is_some() && saved.identity == self.identity;
+            let has_waited = |since: Instant| since.elapsed() >= POLL_INTERVAL * RESPONSE_POLLS;
+            if !is_in_place && !self.waits_since.is_some_and(has_waited) {
+                self.contend().await?;
+                self.waits_since.get_or_insert_with(Instant::now);
+                return Ok(Standing::Waits);
+            }
+            self.renewed = None;
+        }
+        if stored.is_none() || self.renewed.is_none_or(|at| at.elapsed() >= RENEWAL_INTERVAL) {
+            match self.renew(stored.as_ref()).await {
+                Ok(()) => self.renewed = Some(Instant::now()),
+                // A full disk must not stop the archiving that frees it.
+                Err(error) => debug!(%error, "the lease of the archive is not renewed"),
+            }
+        }
+        let is_alive = |at: Instant| at.elapsed() < POLL_INTERVAL * (RESPONSE_POLLS + 1);
+        let contender = self.contender.as_ref().filter(|_| self.contended.is_some_and(is_alive));
+        Ok(Standing::Holds { contender: contender.map(|contender| contender.process.clone()) })
+    }
+
+    fn note_contender(&mut self, contender: Option<Lease>) {
+        let contender = contender.filter(|contender| contender.run != self.own.run);
+        // What is there at the first poll may be years old.
+        let has_polled = std::mem::replace(&mut self.has_polled, true);
+        if has_polled && contender.is_some() && contender != self.contender {
+            (self.contended, self.renewed) = (Some(Instant::now()), None);
+        }
+        self.contender = contender;
+    }
+
+    async fn contend(&mut self) -> Result<(), Failure> {
+        self.own.serial += 1;
+        Ok(self.node.write(LeaseRole::Contender, &self.own).await?)
+    }
+
+    /// Stores the next lease in the folder, then in the archive. After a crash between both, the folder is ahead.
+    async fn renew(&mut self, stored: Option<&Lease>) -> Result<(), Failure> {
+        let next = stored.map_or(0, |stored| stored.serial).saturating_add(1);
+        let mut lease = self.own.clone();
+        lease.serial = next.max(self.saved.as_ref().map_or(0, |saved| saved.lease.serial));
+        let saved = SavedLease { lease: lease.clone(), identity: self.identity.clone() };
+        let (folder, file) = (self.folder.clone(), saved.clone());
+        let written = blocking::run(move || save(&folder, &file)).await;
+        written.unwrap_or_else(|error| Err(io::Error::other(error.to_string()))).map_err(
+            |error| Failure::new(FailureKind::Unavailable, "err-varve-storage", error.to_string()),
+        )?;
+        self.saved = Some(saved);
+        Ok(self.node.write(LeaseRole::Holder, &lease).await?)
+    }
+}
+
+impl Standing {
+    /// What an operator has to know, if anything.
+    pub(super) fn problem(&self, archive: &str) -> Option<Failure> {
+        let text = match self {
+            Self::Holds { contender: None } | Self::Waits => return None,
+            Self::Holds { contender: Some(contender) } => format!(
+                "a copy of this node's data folder runs at {contender} and also uses the archive {archive}; only this node \
+                 writes to the archive; stop the copy"
+            ),
+            Self::Outdated { holder } => format!(
+                "this data folder is a copy or a restored backup: the archive {archive} was last used by {holder}, so this \
+                 node neither writes to it nor deletes from it; if that node is permanently gone, run varve archive \
+                 take-over"
+            ),
+        };
+        Some(Failure::new(FailureKind::Unavailable, "err-varve-archive-contested", text))
+    }
+}
+
+fn identity(folder: &Path) -> Option<String> {
+    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    let folder = fs::metadata(folder).ok()?;
+    Some(format!("{} {} {}", boot.trim(), folder.dev(), folder.ino()))
+}
+
+fn save(folder: &Path, saved: &SavedLease) -> io::Result<()> {
+    let (path, unfinished) = (folder.join(FILE), folder.join(format!("{FILE}.new")));
+    let mut file = File::create(&unfinished)?;
+    file.write_all(&serde_json::to_vec(saved)?)?;
+    file.sync_all()?;
+    fs::rename(unfinished, path)?;
+    File::open(folder)?.sync_all()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,79 @@
+//! Lets older samples in again after the retention was raised, or the clock was set back.
+//!
+//! A partition refuses samples from before the last windows that it has dropped. Its leader moves that bound back when the
+//! retention would keep older samples.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use chassis::Tasks;
+use head::command::encode_readmit;
+use head::{Extent, WINDOW_HOURS};
+use tracing::{info, warn};
+
+use crate::control_plane::cluster_archive::ArchiveUse;
+use crate::control_plane::level::{self, NotRaised};
+use crate::data_path::append::FUTURE_MS_MAX;
+use crate::data_path::retention::horizon;
+use crate::role::Ingester;
+
+/// Between two checks.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// After a failure. During an upgrade, each attempt asks all nodes for their levels.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// The previous leader may have seen a slightly newer sample. That is no reason to raise the feature level.
+const TOLERANCE_MS: i64 = WINDOW_HOURS as i64 * 3_600_000;
+
+/// Starts following the retention.
+pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
+    let (following, stopping) = (run(Arc::downgrade(ingester)), tasks.stopping());
+    tasks.spawn("readmission", async move {
+        futures::future::select(std::pin::pin!(following), std::pin::pin!(stopping)).await;
+    });
+}
+
+async fn run(ingester: Weak<Ingester>) {
+    let mut pause = POLL_INTERVAL;
+    loop {
+        tokio::time::sleep(pause).await;
+        let Some(ingester) = ingester.upgrade() else { return };
+        pause = match readmit(&ingester).await {
+            Ok(()) => POLL_INTERVAL,
+            Err(reason) => {
+                warn!(%reason, "the retention was raised, but older samples are still refused");
+                RETRY_INTERVAL
+            }
+        };
+    }
+}
+
+/// Moves the bound back in the partitions that this node leads.
+async fn readmit(ingester: &Ingester) -> Result<(), NotRaised> {
+    let host = ingester.host();
+    let (limits, archive) =
+        (host.retention.longest(), ArchiveUse::new(host.config(), ingester.topology()));
+    if archive.exists() && !host.retention.is_final() {
+        return Ok(());
+    }
+    // The size limit may have set the bound, and would delete older samples at once.
+    if limits.bytes > 0 && !archive.is_on() {
+        return Ok(());
+    }
+    let latest_ms = host.context().clock.now_ms().saturating_add(FUTURE_MS_MAX);
+    let newest_ms = host.partitions().view().extent().newest_ms.min(latest_ms);
+    let from_ms = horizon(Extent { newest_ms, ..Extent::NONE }, limits).oldest_ms;
+    for local in ingester.partitions().iter().filter(|it| it.group.leads() && !it.is_copy()) {
+        let dropped_before_ms = local.group.machine().extent().dropped_before_ms;
+        if dropped_before_ms <= from_ms.saturating_add(TOLERANCE_MS) {
+            continue;
+        }
+        level::begin(level::READMISSION, ingester).await?;
+        // So that no replay needs the dropped chunks, which the command deletes.
+        local.group.checkpoint().await?;
+        // Otherwise another node leads, and finds the same bound.
+        if local.group.execute(encode_readmit(from_ms).into()).await.is_ok() {
+            info!(partition = local.id.0, from_ms, "older samples are accepted again");
+        }
+    }
+    Ok(())
+}
