@@ -79,6 +79,11 @@ pub(super) async fn is_committed(part: &Part<'_>) -> Result<bool, MergeError> {
     Ok(TableState::read(numbers).await?.merge() >= Some(number))
 }
 
+/// How many samples files have, or their rollups come from.
+fn samples_in(files: &[Arc<DataFile>]) -> u64 {
+    files.iter().filter_map(|file| samples_of(file)).sum()
+}
+
 impl PartTables {
     pub(super) async fn read(part: &Part<'_>) -> Result<Self, MergeError> {
         let (tables, tenant) = (&part.archive.tables, part.tenant);
@@ -178,6 +183,12 @@ impl PartTables {
                 .await?;
             }
         }
+        // An earlier attempt has committed these rollups, and the older samples of the day have expired since.
+        let ([.., coarsest], [.., of_coarsest]) = (&tables.old.tiers, &tables.tiers);
+        let is_repeated = of_coarsest.merge() == Some(self.number);
+        if is_repeated && samples_in(coarsest) > samples_in(&new.tiers[ROLLED_TIERS.len() - 1]) {
+            return Ok(mark_rest(&new.samples, &days, &[]));
+        }
         Ok(mark_days(&new.samples, &days))
     }
 
@@ -216,11 +227,8 @@ impl KindTables {
     /// Whether samples of the day have expired, and its rollups may lack some of the `new` ones. A merge without shipments
     /// adds all samples: older versions left late ones out.
     fn has_late_samples(&self, part: &Part<'_>, new: &KindFiles) -> bool {
-        let count = |files: &KindFiles| -> u64 {
-            files.samples.iter().filter_map(|file| samples_of(file)).sum()
-        };
-        let known = if part.plan.inputs.is_empty() { 0 } else { count(&self.old) };
-        self.left.is_some() && count(new) > known
+        let known = if part.plan.inputs.is_empty() { 0 } else { samples_in(&self.old.samples) };
+        self.left.is_some() && samples_in(&new.samples) > known
     }
 
     /// What each tier of rollups has of the day.
@@ -233,10 +241,15 @@ impl KindTables {
     fn left_samples(&self, day: Day, archived: Day, merge: i64) -> Option<LeftSamples> {
         let of_day =
             |files: &[Arc<DataFile>]| days_of(files.iter().map(|file| &**file)).remove(&day);
-        if let Some(samples) = of_day(&self.old.samples) {
-            return samples.kept.map(|kept| LeftSamples { version: samples.version, kept });
-        }
         let ([.., coarsest], [.., of_coarsest]) = (&self.old.tiers, &self.tiers);
+        if let Some(samples) = of_day(&self.old.samples) {
+            // Samples may have expired after an earlier attempt of this merge had committed its rollups.
+            let version = match of_coarsest.merge() == Some(merge) {
+                true => DayVersion::of_merge(merge.cast_unsigned()),
+                false => samples.version,
+            };
+            return samples.kept.map(|kept| LeftSamples { version, kept });
+        }
         // Rollups without samples are what retention leaves. Or this merge has got no further the last time.
         let is_left = day < archived && of_coarsest.merge() < Some(merge);
         let rolled = of_day(coarsest).filter(|_| is_left)?;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use archive::day_files::delete_files;
 use archive::gaps::ArchiveGap;
 use archive::select::ArchiveReader;
 use config::{ArchiveRetention, RetentionOverride};
@@ -9,6 +10,7 @@ use futures::TryStreamExt as _;
 use model::{Tier, TimeRange};
 
 use super::*;
+use crate::backlog::days_in;
 
 /// An archive that gets a day at a time.
 struct Days {
@@ -169,4 +171,26 @@ async fn a_running_compactor_forgets_the_merges_that_the_archive_has_lost() {
     days.delete(&format!("merges/{:020}", newest.number)).await;
     assert!(running.look().await.unwrap(), "its shipments are new again");
     assert_eq!(archive(&days.store).merges.newest().await.unwrap(), Some(newest));
+}
+
+#[tokio::test(start_paused = true)]
+async fn samples_that_expire_during_a_merge_do_not_leave_the_late_ones_as_the_whole_day() {
+    let mut days = Days::new(3).await;
+    let (archive, tenant) = (archive(&days.store), TenantId::anonymous());
+    days.write(&[Sent::number("new", BASE_MS + 20, 2.0)]);
+    days.partition.ship(&archive.inbox, days.archived.end_ms() + 4 * HOUR_MS, days.archived).await;
+    let newest = merge_all(&days.store).await.pop().unwrap();
+    assert_eq!(newest.day, DAY);
+    // In place of the merge's last commit, retention deletes the day.
+    let raw = archive.tables.tier(&tenant, Tier::Raw);
+    let version = raw.snapshot().await.unwrap().unwrap().version();
+    days.delete(&format!("/raw/_delta_log/{version:020}")).await;
+    days.delete(&format!("merges/{:020}.done", newest.number)).await;
+    let snapshot = raw.snapshot().await.unwrap().unwrap();
+    let files: Vec<_> =
+        snapshot.files().filter(|file| day_of(file) == Some(DAY)).cloned().collect();
+    raw.commit(&delete_files(&snapshot, &files)).await.unwrap();
+    merge_all(&days.store).await;
+    assert_eq!(days_in(&raw).await.unwrap()[&DAY].kept, Some(Vec::new()));
+    check_rollups(&days.store, &days.sent, days.archived).await;
 }
