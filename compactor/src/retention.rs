@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use config::{ArchiveRetention, RetentionOverride, TierAges};
 use model::tenant::TenantIdError;
+use model::tier::SeriesRetention;
 use model::time::format_duration;
 use model::{Day, Labels, MatchOp, Matcher, TenantId, Tier};
 use promql::parse::MatchError;
@@ -181,6 +182,25 @@ impl Retention {
             }
         }
         (common_ms, tenants)
+    }
+
+    /// How long any tier keeps each series. Empty if that is never less than [`Self::longest_raw_ms`].
+    #[must_use]
+    pub fn by_series(&self) -> Vec<SeriesRetention> {
+        let rest = ChosenSeries { tenant: None, matchers: Vec::new() };
+        let all = || {
+            let overrides = self.overrides.iter().map(|one| (&one.series, one.ages));
+            overrides.chain([(&rest, self.ages)])
+        };
+        let longest_raw_ms = all().map(|(_, [raw_ms, ..])| raw_ms).max();
+        if all().all(|(_, [.., age_ms])| Some(age_ms) >= longest_raw_ms) {
+            return Vec::new();
+        }
+        let of = |(series, [.., age_ms]): (&ChosenSeries, Ages)| {
+            let ChosenSeries { tenant, matchers } = series.clone();
+            SeriesRetention { tenant, matchers, age_ms }
+        };
+        all().map(of).collect()
     }
 
     fn check_selectors(&self) -> Result<(), Reason> {

@@ -130,6 +130,27 @@ fn an_acknowledged_late_sample_is_in_every_answer_although_other_samples_of_its_
 }
 
 #[test]
+fn samples_that_no_tier_would_keep_are_refused_and_the_others_of_their_request_are_stored() {
+    let node = ArchivingNode::start(
+        "{overrides: [{match: 'brief{keep=\"1\"}', raw: 9d}, {match: brief, raw: 2d, 5m: 2d, 1h: 2d, 1d: 3d}]}",
+    );
+    assert_eq!(node.write(&["up"], &hours_of(5)).0, 204);
+    let mut attempt = 0;
+    // The retention applies once the node has opened the archive.
+    node.await_that("a refusal", || {
+        attempt += 1;
+        node.write(&[&format!("brief probe={attempt}")], &hours_of(0)).0 == 400
+    });
+    let (status, text) = node.write(&["brief", "brief keep=1", "other"], &hours_of(1));
+    assert_eq!(status, 400);
+    let expected =
+        "24 of 72 samples refused: too old sample (no tier keeps this series for more than 3d";
+    assert!(text.starts_with(expected), "{text}");
+    assert_eq!(["brief", "other"].map(|name| node.count(name, 1, "auto")), [Ok(24), Ok(24)]);
+    assert_eq!(node.write(&["brief"], &hours_of(3)).0, 204, "the tier 1d keeps these");
+}
+
+#[test]
 fn lists_without_start_have_the_series_that_only_rollups_have() {
     let mut node = ArchivingNode::start("{retention: {raw: 2d}}");
     assert_eq!(node.write(&["ended pod=old"], &hours_of(0)).0, 204);

@@ -1,5 +1,7 @@
 //! The layers of time: resolution and default retention of each. They stand nowhere else.
 
+use crate::{Matcher, TenantId};
+
 /// A resolution at which samples are kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Tier {
@@ -11,6 +13,17 @@ pub enum Tier {
     OneHour,
     /// One row per series and day.
     OneDay,
+}
+
+/// How long any tier keeps some series. Of several, the first one that has a series applies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SeriesRetention {
+    /// Whose series; those of all tenants without one.
+    pub tenant: Option<TenantId>,
+    /// Which series; all without any.
+    pub matchers: Vec<Matcher>,
+    /// The retention of the coarsest tier.
+    pub age_ms: i64,
 }
 
 const MINUTE_MS: i64 = 60_000;

@@ -13,6 +13,7 @@
 mod admission;
 mod bounds;
 mod covered;
+mod expired;
 mod queue;
 mod room;
 mod sift;

@@ -120,7 +120,9 @@ impl NodeArchive {
                     Ok(()) = in_effect.changed() => {
                         let now = in_effect.borrow_and_update().clone();
                         let (age_ms, tenants_ms) = now.config.retention.longest_raw_ms();
-                        let raw = RawRetention { age_ms, tenants_ms, is_final: now.is_stored };
+                        // The settings alone may be shorter than the stored retention.
+                        let by_series = if now.is_stored { now.config.retention.by_series() } else { Vec::new() };
+                        let raw = RawRetention { age_ms, tenants_ms, by_series, is_final: now.is_stored };
                         ingester.iter().for_each(|ingester| ingester.set_retention(raw.clone()));
                     }
                     else => return,

@@ -1,7 +1,7 @@
 //! Admission: whether bytes are a frame of a tenant, and which of its samples go into the log.
 //!
 //! ```text
-//!  frame ─► shape ─► bounds: too old? in the future? ─► room: may there be new series? ─► log
+//!  frame ─► shape ─► bounds: too old? in the future? ─► expired from all tiers? ─► room: may there be new series? ─► log
 //! ```
 //!
 //! Whatever depends on a clock, on settings, or on what else the node has, the leader judges here: apply has to come to
@@ -62,11 +62,20 @@ pub(super) fn admit(frame: Bytes, terms: &Terms<'_>) -> Result<Admitted, Failure
         Some(timely) => FrameView::parse(timely).map_err(|error| invalid(&error))?,
         None => view,
     };
+    let mut kept = None;
+    if let Some((unexpired, expired)) = terms.cut_expired(&view, &tenant) {
+        refused.push(expired);
+        kept = Some(unexpired);
+    }
+    let view = match &kept {
+        Some(kept) => FrameView::parse(kept).map_err(|error| invalid(&error))?,
+        None => view,
+    };
     if let Some((fitting, excess)) = terms.cut_excess(&view, &tenant) {
         refused.push(excess);
-        rest = Some(fitting);
+        kept = Some(fitting);
     }
-    Ok(Admitted { frame: rest.unwrap_or(frame), refused })
+    Ok(Admitted { frame: kept.or(rest).unwrap_or(frame), refused })
 }
 
 fn invalid(error: &impl ToString) -> Failure {

@@ -64,7 +64,7 @@ impl Bounds {
     }
 }
 
-fn histogram_times(view: &FrameView<'_>) -> Vec<TimestampMs> {
+pub(super) fn histogram_times(view: &FrameView<'_>) -> Vec<TimestampMs> {
     let (mut columns, mut times) = (Columns::default(), Vec::new());
     for run in view.histograms() {
         columns.clear();

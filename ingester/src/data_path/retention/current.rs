@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, Guard};
 use model::TenantId;
+use model::tier::SeriesRetention;
 
 use super::RetentionLimits;
 use crate::config::Config;
@@ -16,6 +17,8 @@ pub struct RawRetention {
     pub age_ms: i64,
     /// The longest age of any series of these tenants.
     pub tenants_ms: BTreeMap<TenantId, i64>,
+    /// Empty unless no tier keeps some series for these ages.
+    pub by_series: Vec<SeriesRetention>,
     /// Whether samples may be deleted by it. Otherwise the archive may still turn out to store a longer retention.
     pub is_final: bool,
 }
@@ -33,6 +36,7 @@ impl CurrentRetention {
         let raw = RawRetention {
             age_ms: i64::try_from(config.retention_time.as_millis()).unwrap_or(i64::MAX),
             tenants_ms: BTreeMap::new(),
+            by_series: Vec::new(),
             is_final: !config.awaits_stored_retention,
         };
         Self { raw: Arc::new(ArcSwap::from_pointee(raw)), bytes: config.retention_size }
@@ -40,6 +44,10 @@ impl CurrentRetention {
 
     pub(crate) fn set(&self, raw: RawRetention) {
         self.raw.store(Arc::new(raw));
+    }
+
+    pub(crate) fn get(&self) -> Guard<Arc<RawRetention>> {
+        self.raw.load()
     }
 
     /// As [`RawRetention::is_final`].
