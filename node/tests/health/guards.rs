@@ -92,3 +92,13 @@ fn a_mistake_beside_a_password_does_not_show_it() {
         assert!(said.contains("did you mean `username`") && !said.contains("canary"), "{said}");
     }
 }
+
+#[test]
+fn a_target_that_is_refused_is_shown_without_its_password() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let file = folder.path().join("prometheus.yml");
+    let job = "{job_name: a, static_configs: [{targets: ['http://anna:canary@a/metrics']}]}";
+    fs::write(&file, format!("scrape_configs: [{job}]\n")).expect("there is room");
+    let said = ask(&["check", "config", &file.display().to_string()]).expect_err("it is wrong");
+    assert!(said.contains("http://anna:xxxxx@a/metrics") && !said.contains("canary"), "{said}");
+}
