@@ -39,6 +39,11 @@ fn archive(store: &TestStore) -> Archive {
     Archive::new(store.open(), clock)
 }
 
+/// Gives the archive an owner. Without one, missing tables mean that its folder is not mounted.
+async fn claim(store: &TestStore) {
+    store.open().claim(uuid::Uuid::nil()).await.unwrap();
+}
+
 fn compactor(store: &TestStore) -> Looker {
     Looker::new(Merger::new(archive(store)))
 }

@@ -24,6 +24,7 @@ impl Days {
     /// `count` days of numbers and histograms. The series `ended` has samples on the first day only.
     async fn new(count: i64) -> Self {
         let (store, partition) = (TestStore::default(), Partition::new(0, 1));
+        claim(&store).await;
         let mut days = Self { store, partition, sent: Vec::new(), archived: Day::NONE };
         days.write(&[
             Sent::number("ended", BASE_MS + 10, 1.0),

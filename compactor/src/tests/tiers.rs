@@ -149,6 +149,7 @@ async fn days_without_rollups_get_them_afterwards() {
     let (store, samples) = (TestStore::default(), samples());
     let mut partition = Partition::new(0, 1);
     ship(std::slice::from_mut(&mut partition), &samples, &store).await;
+    claim(&store).await;
     let merges = merge_all(&store).await.len();
     let objects = Arc::clone(archive(&store).store.objects());
     let all: Vec<_> = objects.list(None).try_collect().await.unwrap();

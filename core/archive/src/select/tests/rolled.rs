@@ -201,11 +201,11 @@ async fn a_tier_has_a_day_if_its_rollups_come_from_all_samples() {
     assert_eq!(tiers(&world, &[], days[1]).await, ["raw", "1h"]);
     // Whoever asks for that time still finds its series.
     let snapshot = world.reader(CACHE_BYTES).snapshot().await.unwrap();
-    for (start_ms, jobs) in [(START_MS + 1, vec!["a", "b"]), (TimeRange::ALL.start_ms, vec![])] {
+    for start_ms in [START_MS + 1, TimeRange::ALL.start_ms] {
         let range = TimeRange::new(start_ms, START_MS + DAY_MS);
         let tenant = world.tenant.clone();
         let request = SeriesRequest { tenant, matcher_sets: vec![], range, limit: 0 };
-        assert_eq!(snapshot.label_values("job", &request).await.unwrap(), jobs);
+        assert_eq!(snapshot.label_values("job", &request).await.unwrap(), ["a", "b"]);
     }
 }
 
