@@ -190,6 +190,9 @@ mod tests {
     async fn the_first_record_with_the_highest_number_applies_unless_it_is_damaged() {
         let objects = TestStore::default();
         let store = objects.open();
+        let unmounted = RetentionRecord::newest(&store, None).await.unwrap_err();
+        assert_eq!(unmounted.id, "err-varve-archive-gone");
+        store.claim(uuid::Uuid::nil()).await.unwrap();
         assert_eq!(RetentionRecord::newest(&store, None).await.unwrap(), None);
         let other = |number| RetentionRecord { number, pending: None, ..example() };
         for record in [other(6), example(), other(7)] {

@@ -87,6 +87,7 @@ async fn a_backup_is_granted_the_lease_only_when_the_original_is_gone() {
 #[tokio::test(start_paused = true)]
 async fn an_archive_that_is_restored_from_an_older_copy_is_still_the_folders() {
     let store = TestStore::default();
+    store.open().claim(Uuid::nil()).await.unwrap();
     let node = NodeLease::new(store.open(), 1);
     let (folder, _) = original(&node).await;
     let older = NodeLease::new(store.copy().open(), 1);
