@@ -140,7 +140,10 @@ fn faults(query: &str, found: &Lines, raw: &Lines) -> Vec<String> {
         if let Some(first) = lost.first() {
             return Some(format!("{series} loses {} points, the first at {first}", lost.len()));
         }
-        let ratio = raw.keys().filter_map(point).sum::<f64>() / raw.values().sum::<f64>();
+        // `scalar()` of nothing is NaN over raw samples, too.
+        let numbers = || raw.iter().filter(|(_, value)| !value.is_nan());
+        let sum: f64 = numbers().filter_map(|(t, _)| point(t)).sum();
+        let ratio = sum / numbers().map(|(_, value)| value).sum::<f64>();
         let is_near = (ratio - 1.0).abs() <= 0.02 || raw.values().all(|value| *value == 0.0);
         (is_rate && !is_near).then(|| format!("{series} has {ratio} times the mean"))
     };
@@ -206,6 +209,12 @@ async fn sparse_series_and_native_histograms_have_lines_at_any_step() {
     let hours = (-4 * 24..0).map(|hour| ((MIDNIGHT + hour * 3_600 + 1_800) * 1000, hour as f64));
     let hourly = MemorySeries::of_numbers(labels(&[("__name__", "hourly")]), hours.collect());
     history.series.insert(0, hourly);
+    let mut steady = MemorySeries::of_numbers(labels(&[("__name__", "steady")]), vec![]);
+    for i in 1..=DAYS * DAY / INTERVAL {
+        let t = (MIDNIGHT - DAYS * DAY + i * INTERVAL) * 1000 - 17;
+        steady.histograms.push((t, Arc::new(histogram(i))));
+    }
+    history.series.push(steady);
     let mut sides = Sides::new(&history, &history, 1, features(false));
     for day in days() {
         sides.archive.merge(day, &history.series).await;
@@ -225,9 +234,14 @@ async fn sparse_series_and_native_histograms_have_lines_at_any_step() {
         assert_eq!(counts.map(|count| count as i64), [steps; 2], "{gauge:?} {delta:?}");
         assert!(delta["{}"].values().all(|delta| (delta - 0.1).abs() < 1e-9), "{delta:?}");
     }
-    for query in ["latency", "rate(latency[10m])", "irate(latency[10m])", "increase(latency[2h])"] {
-        let answers = sides.ask(|| range(query, -3 * DAY + 61, 400, 421)).await;
-        let [found, raw] = answers.each_ref().map(lines);
-        assert_eq!((faults(query, &found, &raw), raw.len()), (vec![], 2), "{query}");
+    // `latency` lacks one sample in eight, which lowers PromQL's own rates by 5 %: only its points are compared.
+    for (metric, series, has_mean) in [("latency", 2, false), ("steady", 1, true)] {
+        for query in ["M", "rate(M[10m])", "irate(M[10m])", "increase(M[2h])"] {
+            let query = query.replace('M', metric);
+            let answers = sides.ask(|| range(&query, -3 * DAY + 61, 400, 421)).await;
+            let [found, raw] = answers.each_ref().map(lines);
+            let faults = faults(if has_mean { query.as_str() } else { "" }, &found, &raw);
+            assert_eq!((faults, raw.len()), (vec![], series), "{query}");
+        }
     }
 }
