@@ -152,7 +152,7 @@ fn samples_that_no_tier_would_keep_are_refused_and_the_others_of_their_request_a
 
 #[test]
 fn lists_without_start_have_the_series_that_only_rollups_have() {
-    let mut node = ArchivingNode::start("{retention: {raw: 2d}}");
+    let mut node = ArchivingNode::start("{overrides: [{tenant: anonymous, raw: 2d}]}");
     assert_eq!(node.write(&["ended pod=old"], &hours_of(0)).0, 204);
     node.archive_days(&["up"], 0..=3);
     node.expire();
