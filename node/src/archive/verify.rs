@@ -5,6 +5,7 @@ use std::io::{IsTerminal, Write};
 use std::sync::Arc;
 
 use anyhow::bail;
+use archive::MOVED;
 use archive::gaps::ArchiveGap;
 use archive::raw::{self, FileBytes, FileError};
 use futures::{StreamExt, stream};
@@ -56,7 +57,11 @@ pub(super) async fn verify(
     output: Output,
 ) -> anyhow::Result<()> {
     let files = contents.files(days).await?;
-    let mut gaps = contents.gaps().find().await?;
+    let mut gaps = match contents.gaps().find().await {
+        // The store that an archive has left has no newest merge, but its files can still be verified.
+        Err(failure) if failure.id == MOVED => contents.gaps().recorded().await?,
+        found => found?,
+    };
     let has = |gap: &ArchiveGap, day: &Day| (gap.first..=gap.last).contains(day);
     gaps.retain(|gap| days.is_empty() || days.iter().any(|day| has(gap, day)));
     let is_unknown = |day: &&Day| {
