@@ -13,7 +13,7 @@ use super::series::{ChosenSeries, Distributions};
 use super::{Ages, Override, Retention, RetentionError};
 use crate::role::Config;
 
-/// What a process was told about retention. The default is a process without any setting.
+/// The retention settings of a process. The default is a process without any setting.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RetentionSettings {
     pub(super) ages_ms: ConfiguredAges,

@@ -210,7 +210,7 @@ impl FromStr for Url {
         if text.is_empty() {
             return Ok(Self(String::new()));
         }
-        // In what is no URL, the password or token cannot be told from the rest.
+        // In an invalid URL, a password or token is indistinguishable from the rest.
         let wrong = |what: &str| match text.contains(['@', '?']) {
             true => format!("not a URL: it {what}"),
             false => format!("not a URL: {text:?} {what}"),

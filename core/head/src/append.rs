@@ -261,7 +261,7 @@ impl State {
         if t < self.counters.dropped_before_ms {
             return SampleOutcome::Rejected(RejectReason::TooOld);
         }
-        // A sender that retries must not be told that stored samples were refused, however long its request is.
+        // A sender that retries must not get a refusal for stored samples, however long its request is.
         let is_too_old = t < last_ms.saturating_sub(LATE_MS);
         let is_newest = t == last_ms && open.newest_is_float();
         let newest = is_newest.then(|| StoredValue::Float(open.last_bits()));
