@@ -23,6 +23,7 @@
 
 mod disk_latency;
 pub(crate) mod simulated;
+mod writer_thread;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -39,6 +40,7 @@ use crate::storage::log::order::LogEnds;
 use crate::storage::log::{LogOp, LogRead, LogStore};
 
 pub use disk_latency::DiskLatency;
+use writer_thread::WriterThread;
 
 /// What may wait to be written; beyond it `submit` waits, and with it the groups.
 const QUEUE_BYTES: u32 = 32 << 20;
@@ -67,6 +69,8 @@ pub(crate) struct LogWriter {
 #[derive(Debug)]
 struct Handle {
     shared: Arc<Shared>,
+    /// `None` in simulations, where the writer is a task.
+    thread: Option<WriterThread>,
 }
 
 struct Shared {
@@ -139,8 +143,8 @@ impl LogWriter {
     ) -> std::io::Result<Self> {
         let shared = Arc::new(Shared::new(store, metrics, on_fatal, gather_max));
         let writer = Arc::clone(&shared);
-        tasks.spawn_thread("log", move || writer.run())?;
-        Ok(Self { handle: Arc::new(Handle { shared }) })
+        let thread = Some(WriterThread::spawn(tasks, move || writer.run())?);
+        Ok(Self { handle: Arc::new(Handle { shared, thread }) })
     }
 
     /// What production does when the disk cannot be written.
@@ -258,6 +262,9 @@ impl ProposalCount {
 impl Drop for Handle {
     fn drop(&mut self) {
         self.shared.end(&End::Closed);
+        if let Some(thread) = self.thread.take() {
+            thread.wait();
+        }
     }
 }
 

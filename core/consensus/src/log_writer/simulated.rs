@@ -26,7 +26,7 @@ impl LogWriter {
         shared.task_wakes = Some(Arc::clone(&submitted));
         let shared = Arc::new(shared);
         tasks.spawn("log", Arc::clone(&shared).run_simulated(sync_time, submitted));
-        Self { handle: Arc::new(Handle { shared }) }
+        Self { handle: Arc::new(Handle { shared, thread: None }) }
     }
 }
 

@@ -223,3 +223,12 @@ async fn the_thread_ends_with_the_last_handle() {
     drop(writer);
     tasks.drain(Duration::from_secs(10)).await.unwrap();
 }
+
+#[tokio::test]
+async fn the_store_is_released_when_the_last_handle_is_dropped() {
+    let store = Arc::new(Odd { delay: DELAY, ..Odd::default() });
+    let writer = writer(&store, Box::new(|failure| panic!("{failure}")));
+    writer.submit(vote(1), None).await.unwrap();
+    drop(writer);
+    assert_eq!(Arc::strong_count(&store), 1, "the writer's thread would close the database");
+}
