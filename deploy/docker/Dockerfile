@@ -4,7 +4,7 @@
 #   docker build --file deploy/docker/Dockerfile --tag varve .
 #
 # The first build takes as long as one without Docker, because it compiles RocksDB and DataFusion. Later ones find these in
-# BuildKit's cache.
+# BuildKit's cache. `cargo xtask dist` builds an equivalent image without Docker; keep deploy/docker/archive in sync.
 
 FROM rust:1.95-slim-bookworm AS build
 # Debian keeps only the newest version of a package, so a pinned one would be gone after its next security update.

@@ -89,6 +89,13 @@ pub(crate) const GIT: &[Need] = &[need("git", "checks earlier commits out", Sign
 pub(crate) const VALGRIND: &[Need] =
     &[need("valgrind", "counts instructions", Sign::Program("valgrind"))];
 
+/// What builds the release artifacts.
+pub(crate) const DIST: &[Need] = &[
+    need("binutils", "strips the program", Sign::Program("strip")),
+    need("dpkg", "builds the Debian package", Sign::Program("dpkg-deb")),
+    need("umoci", "builds the OCI image", Sign::Program("umoci")),
+];
+
 const PROGRAM_DIRS: &[&str] =
     &["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin", "/sbin", "/bin"];
 

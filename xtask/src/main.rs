@@ -13,6 +13,7 @@ mod cache;
 mod checkout;
 mod checks;
 mod dashboards;
+mod dist;
 mod greeting;
 mod instructions;
 mod ledger;
@@ -53,6 +54,8 @@ enum Command {
         #[arg(default_value = "varve", value_parser = ["varve", "varve-loadtest"])]
         program: String,
     },
+    /// Build the release artifacts in `target/dist`: tarball, Debian package, OCI image, Helm chart and checksums.
+    Dist(dist::Dist),
     /// Run the tests, or those of one crate; installs the programs that they need.
     Test(suite::Test),
     /// Run the tests that need Prometheus' PromQL test scripts.
@@ -166,6 +169,7 @@ fn run(Cli { command, cargo }: Cli) -> Result<()> {
             println!("{}", cargo.shipped()?.program(&program)?.display());
             Ok(())
         }
+        Command::Dist(dist) => dist.run(&cargo),
         Command::Test(test) => test.run(&cargo),
         Command::Conformance { folder } => suite::conformance(&cargo, folder.as_deref()),
         Command::Lint => verify::lint(&cargo),
