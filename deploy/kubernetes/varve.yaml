@@ -296,10 +296,10 @@ metadata:
     app.kubernetes.io/managed-by: Helm
 data:
   slo.yml: |
-    # Service level objectives, by how fast their error budgets burn: 1 uses a budget up in exactly 30 days.
+    # Burn rate alerts for service level objectives. A burn rate of 1 exhausts the error budget in exactly 30 days.
     #
-    # To add a service of your own, add a rule to each of the first three groups, with a `service` of its own and the share of
-    # failed requests divided by the share that may fail. The alerts at the end hold for all services.
+    # To add a service, add a rule to each of the first three groups, with a new `service` label and the error ratio divided by
+    # the allowed error ratio. The alerts at the end apply to all services.
   
     groups:
       - name: slo-5m
@@ -362,7 +362,7 @@ data:
               (1 - sum(rate(varve_http_request_duration_seconds_bucket{handler=~"/api/v1/query(_range)?", le="0.5"}[1d]))
                 / sum(rate(varve_http_request_duration_seconds_count{handler=~"/api/v1/query(_range)?"}[1d]))) / 0.01
   
-      # The long window says that it matters, the short one that it still goes on.
+      # The long window shows that the burn is significant, the short one that it is ongoing.
       - name: slo
         rules:
           # 2 % of the budget in an hour.
@@ -372,8 +372,8 @@ data:
             labels:
               severity: critical
             annotations:
-              summary: The error budget of {{ $labels.service }} burns {{ $value | humanize }} times too fast.
-              description: At this rate, the errors that are allowed in 30 days have happened in about two days.
+              summary: The error budget of {{ $labels.service }} is burning at {{ $value | humanize }} times the sustainable rate.
+              description: At this rate, the 30-day error budget is exhausted in about two days.
               runbook_url: docs/operations/runbooks.md#errorbudgetburns
           # 10 % of the budget in a day.
           - alert: ErrorBudgetBurns
@@ -382,24 +382,24 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: The error budget of {{ $labels.service }} burns {{ $value | humanize }} times too fast.
-              description: At this rate, the errors that are allowed in 30 days have happened in ten days or less.
+              summary: The error budget of {{ $labels.service }} is burning at {{ $value | humanize }} times the sustainable rate.
+              description: At this rate, the 30-day error budget is exhausted in ten days or less.
               runbook_url: docs/operations/runbooks.md#errorbudgetburns
   targets.yml: |
-    # Alerts about whatever is scraped, and trends of what it uses. Those of the group `hosts` need a node_exporter on each host.
+    # Alerts about scrape targets and their resource usage. The `hosts` group requires node_exporter on each host.
   
     groups:
       - name: targets
         rules:
-          # Nodes of Varve have alerts of their own.
+          # Varve nodes have separate alerts.
           - alert: TargetDown
             expr: up{job!="varve"} == 0
             for: 10m
             labels:
               severity: warning
             annotations:
-              summary: "{{ $labels.instance }} of {{ $labels.job }} is down."
-              description: Its scrapes have failed for 10 minutes.
+              summary: "Target {{ $labels.instance }} of job {{ $labels.job }} is down."
+              description: Scrapes of the target have failed for 10 minutes.
               runbook_url: docs/operations/runbooks.md#targetdown
           - alert: OpenFilesNearLimit
             expr: process_open_fds / process_max_fds > 0.8
@@ -407,8 +407,8 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: "{{ $labels.instance }} of {{ $labels.job }} has {{ $value | humanizePercentage }} of its files open."
-              description: At 100 %, it can accept no more connections.
+              summary: "Target {{ $labels.instance }} of job {{ $labels.job }} is using {{ $value | humanizePercentage }} of its file descriptor limit."
+              description: At the limit, the process cannot accept new connections.
               runbook_url: docs/operations/runbooks.md#openfilesnearlimit
           # 1 if a process uses as much memory as a day ago.
           - record: instance:memory_growth:ratio1d
@@ -419,14 +419,14 @@ data:
             labels:
               severity: info
             annotations:
-              summary: "{{ $labels.instance }} of {{ $labels.job }} uses {{ $value | humanize }} times the memory of yesterday."
-              description: It has more than 1 GB, and may have a leak.
+              summary: "Target {{ $labels.instance }} of job {{ $labels.job }} is using {{ $value | humanize }} times as much memory as a day ago."
+              description: The process uses more than 1 GB and may have a memory leak.
               runbook_url: docs/operations/runbooks.md#memorygrows
   
       - name: hosts
         interval: 5m
         rules:
-          # When a file system is full if it fills up as in the last six hours; none for those that do not.
+          # Seconds until a file system is full, at the rate of the last six hours. Absent unless its usage is growing.
           - record: mountpoint:disk_full_seconds:deriv6h
             expr: |
               node_filesystem_avail_bytes{fstype!~"tmpfs|ramfs|overlay|squashfs"}
@@ -443,8 +443,8 @@ data:
             labels:
               severity: critical
             annotations:
-              summary: "{{ $labels.mountpoint }} of {{ $labels.instance }} is full in {{ $value | humanizeDuration }}."
-              description: That is if it goes on as in the last six hours.
+              summary: "File system {{ $labels.mountpoint }} on {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}."
+              description: The prediction is based on the last six hours.
               runbook_url: docs/operations/runbooks.md#diskfullsoon
           - alert: DiskFullSoon
             expr: mountpoint:disk_full_seconds:deriv6h < 4 * 86400 and mountpoint:disk_free:ratio < 0.4
@@ -452,8 +452,8 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: "{{ $labels.mountpoint }} of {{ $labels.instance }} is full in {{ $value | humanizeDuration }}."
-              description: That is if it goes on as in the last six hours.
+              summary: "File system {{ $labels.mountpoint }} on {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}."
+              description: The prediction is based on the last six hours.
               runbook_url: docs/operations/runbooks.md#diskfullsoon
           - alert: DiskFull
             expr: mountpoint:disk_free:ratio < 0.05
@@ -461,8 +461,8 @@ data:
             labels:
               severity: critical
             annotations:
-              summary: "{{ $labels.mountpoint }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} left."
-              description: Varve refuses writes on a disk that is nearly full.
+              summary: "File system {{ $labels.mountpoint }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free space left."
+              description: Varve rejects writes when its disk is nearly full.
               runbook_url: docs/operations/runbooks.md#diskfull
           - alert: HostMemoryFull
             expr: instance:memory_used:ratio > 0.95
@@ -470,25 +470,25 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory."
-              description: The system may end any of its processes.
+              summary: "Host {{ $labels.instance }} is using {{ $value | humanizePercentage }} of its memory."
+              description: The OOM killer may terminate any process on the host.
               runbook_url: docs/operations/runbooks.md#hostmemoryfull
   varve.yml: |
-    # Alerts about Varve itself. The job that scrapes it is called `varve`, as in deploy/prometheus.yml.
+    # Alerts about Varve itself. They expect its scrape job to be named `varve`, as in deploy/prometheus.yml.
     #
-    # `critical` wakes somebody, `warning` is for working hours, and `info` is for dashboards and inhibit rules.
+    # `critical` is for paging, `warning` for working hours, and `info` for dashboards and inhibition rules.
   
     groups:
       - name: varve-nodes
         rules:
-          # Always fires: whoever misses it knows that alerting itself is down.
+          # Always fires, as a dead man's switch: if its notifications stop, alerting is down.
           - alert: Watchdog
             expr: vector(1)
             labels:
               severity: info
             annotations:
-              summary: Alerts reach people.
-              description: This alert always fires. Route it to a service that calls you when it stops.
+              summary: The alerting pipeline is working.
+              description: This alert always fires. Route it to a service that pages you when its notifications stop.
               runbook_url: docs/operations/runbooks.md#watchdog
           - alert: VarveNodeDown
             expr: up{job="varve"} == 0
@@ -496,8 +496,8 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: "{{ $labels.instance }} does not answer."
-              description: The other nodes of a cluster do its work meanwhile.
+              summary: "Varve node {{ $labels.instance }} is down."
+              description: In a cluster, the other nodes take over its work.
               runbook_url: docs/operations/runbooks.md#varvenodedown
           - alert: VarveNodesDown
             expr: count(up{job="varve"} == 0) > 1
@@ -505,16 +505,16 @@ data:
             labels:
               severity: critical
             annotations:
-              summary: "{{ $value }} nodes do not answer."
-              description: Partitions that have lost most of their replicas take no writes and answer no queries.
+              summary: "{{ $value }} Varve nodes are down."
+              description: Partitions that have lost their quorum cannot serve writes or queries.
               runbook_url: docs/operations/runbooks.md#varvenodesdown
           - alert: VarveRestarts
             expr: changes(process_start_time_seconds{job="varve"}[30m]) > 2
             labels:
               severity: warning
             annotations:
-              summary: "{{ $labels.instance }} has started {{ $value }} times in half an hour."
-              description: Something ends the process again and again.
+              summary: "{{ $labels.instance }} has restarted {{ $value }} times in 30 minutes."
+              description: The process is crashing or being killed repeatedly.
               runbook_url: docs/operations/runbooks.md#varverestarts
           - alert: VarveConfigNotLoaded
             expr: prometheus_config_last_reload_successful{job="varve"} == 0
@@ -522,8 +522,8 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: "{{ $labels.instance }} has a mistake in its configuration."
-              description: The node goes on with the earlier one, or without what has the mistake.
+              summary: "{{ $labels.instance }} failed to load its configuration."
+              description: The node keeps its previous configuration, or runs without the invalid part.
               runbook_url: docs/operations/runbooks.md#varveconfignotloaded
           - alert: VarveScrapeJobsDiffer
             expr: varve_ingester_scrape_job_sets > 1
@@ -540,8 +540,8 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} off."
-              description: From 30 seconds on, the node leads no partition.
+              summary: "The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}."
+              description: At a clock skew of 30 seconds, the node gives up leadership of all partitions.
               runbook_url: docs/operations/runbooks.md#varveclockwrong
   
       - name: varve-storage
@@ -552,8 +552,8 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: "The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} for a sync."
-              description: Every write waits for one.
+              summary: "The 99th percentile of disk sync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+              description: Every write waits for a disk sync.
               runbook_url: docs/operations/runbooks.md#varvediskslow
           - alert: VarveReplicaBehind
             expr: varve_ingester_stragglers > 0
@@ -561,16 +561,16 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: "{{ $value }} replicas of partitions that {{ $labels.instance }} leads are behind."
-              description: A partition with a replica that is behind can lose one node less.
+              summary: "{{ $value }} replicas of partitions led by {{ $labels.instance }} are lagging."
+              description: A partition with a lagging replica tolerates one fewer node failure.
               runbook_url: docs/operations/runbooks.md#varvereplicabehind
           - alert: VarveEntryNotApplied
             expr: varve_ingester_poisoned_entries_total > 0
             labels:
               severity: critical
             annotations:
-              summary: "{{ $labels.instance }} could not apply {{ $value }} entries of its log."
-              description: This is a bug in Varve. The samples of these entries are missing.
+              summary: "{{ $labels.instance }} failed to apply {{ $value }} log entries."
+              description: This is a bug in Varve. The samples in these entries are missing.
               runbook_url: docs/operations/runbooks.md#varveentrynotapplied
           - alert: VarveClusterStateStopped
             expr: varve_ingester_meta_group_stopped == 1
@@ -578,8 +578,8 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: "{{ $labels.instance }} does not see changes of the cluster."
-              description: It works with what it last knew.
+              summary: "{{ $labels.instance }} is not receiving cluster state updates."
+              description: The node uses the last known cluster state.
               runbook_url: docs/operations/runbooks.md#varveclusterstatestopped
           - alert: VarveArchiveBehind
             expr: max(varve_archive_behind_seconds) > 6 * 3600
@@ -587,8 +587,8 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: The archive is {{ $value | humanizeDuration }} behind.
-              description: Samples stay on the nodes, whose disks fill up.
+              summary: Archiving is {{ $value | humanizeDuration }} behind.
+              description: Samples accumulate on the nodes and may fill their disks.
               runbook_url: docs/operations/runbooks.md#varvearchivebehind
           - alert: VarveArchiveDown
             expr: varve_archive_up == 0
@@ -596,16 +596,16 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: "{{ $labels.instance }} does not use the archive: {{ $labels.reason }}"
-              description: Queries of archived days may fail, and samples stay on the nodes.
+              summary: "{{ $labels.instance }} cannot use the archive: {{ $labels.reason }}"
+              description: Queries of archived data may fail, and samples accumulate on the nodes.
               runbook_url: docs/operations/runbooks.md#varvearchivedown
           - alert: VarveArchiveDaySetAside
             expr: varve_compactor_set_aside > 0
             labels:
               severity: warning
             annotations:
-              summary: "{{ $value }} days of tenants could not be merged into the archive."
-              description: Queries of these days fail. No sample is lost.
+              summary: "Compaction failed for {{ $value }} days of tenant data."
+              description: Queries of these days fail. No samples are lost.
               runbook_url: docs/operations/runbooks.md#varvearchivedaysetaside
           - alert: VarveRetentionShortened
             expr: max(varve_archive_retention_pending_timestamp_seconds) > 0
@@ -614,7 +614,7 @@ data:
               severity: warning
             annotations:
               summary: A shorter retention takes effect at {{ $value | humanizeTimestamp }}.
-              description: It will delete data from the archive.
+              description: Data older than the new retention will be deleted from the archive.
               runbook_url: docs/operations/runbooks.md#varveretentionshortened
   
       - name: varve-samples
@@ -625,8 +625,8 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: "{{ $value | humanize }} samples a second are not stored: {{ $labels.reason }}"
-              description: Their senders do not send them again.
+              summary: "{{ $value | humanize }} samples per second are being discarded: {{ $labels.reason }}"
+              description: Senders do not retry these samples.
               runbook_url: docs/operations/runbooks.md#varvesamplesdiscarded
           - alert: VarveScrapedPagesDropped
             expr: sum by (instance) (rate(varve_scrape_dropped_pages_total[5m])) > 0
@@ -634,8 +634,8 @@ data:
             labels:
               severity: critical
             annotations:
-              summary: "{{ $labels.instance }} loses what it scrapes."
-              description: The ingesters have not taken it in time.
+              summary: "{{ $labels.instance }} is dropping scraped samples."
+              description: The ingesters did not accept the samples in time.
               runbook_url: docs/operations/runbooks.md#varvescrapedpagesdropped
           - alert: VarveForwardingLosesSamples
             expr: |
@@ -645,8 +645,8 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: The remote storage {{ $labels.remote_name }} misses samples.
-              description: It refuses them, or was away for too long. Varve itself has them.
+              summary: Remote write endpoint {{ $labels.remote_name }} is missing samples.
+              description: The endpoint rejects them, or was unavailable for too long. The samples are still stored in Varve.
               runbook_url: docs/operations/runbooks.md#varveforwardinglosessamples
   
       - name: varve-rules
@@ -659,8 +659,8 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: "{{ $value | humanizePercentage }} of the evaluations of {{ $labels.rule_group }} fail."
-              description: Alerts of a rule that fails stay as they are, and its series have gaps.
+              summary: "{{ $value | humanizePercentage }} of the evaluations in rule group {{ $labels.rule_group }} are failing."
+              description: The alerts of a failing rule keep their current state, and its recorded series have gaps.
               runbook_url: docs/operations/runbooks.md#varverulesfail
           - alert: VarveRulesSkipped
             expr: |
@@ -670,8 +670,8 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: "{{ $value | humanizePercentage }} of the evaluations of {{ $labels.rule_group }} are skipped."
-              description: The group takes longer than its interval.
+              summary: "{{ $value | humanizePercentage }} of the evaluations in rule group {{ $labels.rule_group }} are skipped."
+              description: The group takes longer to evaluate than its interval.
               runbook_url: docs/operations/runbooks.md#varverulesskipped
           - alert: VarveRuleFileDiffers
             expr: varve_rules_file_differs == 1
@@ -679,8 +679,8 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: "{{ $labels.file }} of {{ $labels.instance }} is not what holds in the cluster."
-              description: The file has no effect.
+              summary: "Rule file {{ $labels.file }} on {{ $labels.instance }} differs from the active version."
+              description: This node's copy of the file has no effect.
               runbook_url: docs/operations/runbooks.md#varverulefilediffers
           - alert: VarveNotificationsFail
             expr: sum by (integration, reason) (increase(varve_notifications_failed_total[30m])) > 0
@@ -688,8 +688,8 @@ data:
             labels:
               severity: critical
             annotations:
-              summary: "People are not notified by {{ $labels.integration }}: {{ $labels.reason }}"
-              description: Varve tries again with each interval of a group.
+              summary: "Notifications via {{ $labels.integration }} are failing: {{ $labels.reason }}"
+              description: Varve retries at every group_interval.
               runbook_url: docs/operations/runbooks.md#varvenotificationsfail
           - alert: VarveAlertsNotSent
             expr: |
@@ -699,21 +699,21 @@ data:
             labels:
               severity: warning
             annotations:
-              summary: "{{ $labels.alertmanager }} does not get all alerts."
-              description: It is one of those that `alerting` names.
+              summary: "Some alerts are not delivered to {{ $labels.alertmanager }}."
+              description: This is an external Alertmanager from the `alerting` section of the configuration.
               runbook_url: docs/operations/runbooks.md#varvealertsnotsent
   windows.yml: |
-    # What a dashboard asks for again and again, computed once: windows of 5 minutes, an hour and a day. Each is evaluated as
-    # often as it is worth it, so that a day is not read every minute.
+    # Recording rules for common dashboard queries, over windows of 5 minutes, an hour and a day. Longer windows are evaluated
+    # less often, so that a day of samples is not read every minute.
     #
-    # Queries look back five minutes for a sample. Ask for the longer windows with last_over_time(job:up:avg1h[10m]) and
+    # Queries look back five minutes for a sample, so query the longer windows with last_over_time(job:up:avg1h[10m]) and
     # last_over_time(job:up:avg1d[2h]).
   
     groups:
       - name: windows-5m
         interval: 1m
         rules:
-          # How much of the time the targets of a job were up: 1 is all of it.
+          # The fraction of time that a job's targets were up.
           - record: job:up:avg5m
             expr: avg by (job) (avg_over_time(up[5m]))
           # Busy cores.
@@ -721,12 +721,12 @@ data:
             expr: sum by (job) (rate(process_cpu_seconds_total[5m]))
           - record: job:memory_bytes:max5m
             expr: sum by (job) (max_over_time(process_resident_memory_bytes[5m]))
-          # Requests a second to Varve, and how long the slowest of a hundred takes.
+          # Varve's request rate and 99th percentile latency.
           - record: handler_code:http_requests:rate5m
             expr: sum by (handler, code) (rate(varve_http_requests_total[5m]))
           - record: handler:http_request_seconds:p99_5m
             expr: histogram_quantile(0.99, sum by (handler, le) (rate(varve_http_request_duration_seconds_bucket[5m])))
-          # Samples a second that Varve receives.
+          # Samples received per second.
           - record: job:samples_received:rate5m
             expr: sum by (job) (rate(varve_gateway_samples_total[5m]))
   

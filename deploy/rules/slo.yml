@@ -1,7 +1,7 @@
-# Service level objectives, by how fast their error budgets burn: 1 uses a budget up in exactly 30 days.
+# Burn rate alerts for service level objectives. A burn rate of 1 exhausts the error budget in exactly 30 days.
 #
-# To add a service of your own, add a rule to each of the first three groups, with a `service` of its own and the share of
-# failed requests divided by the share that may fail. The alerts at the end hold for all services.
+# To add a service, add a rule to each of the first three groups, with a new `service` label and the error ratio divided by
+# the allowed error ratio. The alerts at the end apply to all services.
 
 groups:
   - name: slo-5m
@@ -64,7 +64,7 @@ groups:
           (1 - sum(rate(varve_http_request_duration_seconds_bucket{handler=~"/api/v1/query(_range)?", le="0.5"}[1d]))
             / sum(rate(varve_http_request_duration_seconds_count{handler=~"/api/v1/query(_range)?"}[1d]))) / 0.01
 
-  # The long window says that it matters, the short one that it still goes on.
+  # The long window shows that the burn is significant, the short one that it is ongoing.
   - name: slo
     rules:
       # 2 % of the budget in an hour.
@@ -74,8 +74,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: The error budget of {{ $labels.service }} burns {{ $value | humanize }} times too fast.
-          description: At this rate, the errors that are allowed in 30 days have happened in about two days.
+          summary: The error budget of {{ $labels.service }} is burning at {{ $value | humanize }} times the sustainable rate.
+          description: At this rate, the 30-day error budget is exhausted in about two days.
           runbook_url: docs/operations/runbooks.md#errorbudgetburns
       # 10 % of the budget in a day.
       - alert: ErrorBudgetBurns
@@ -84,6 +84,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The error budget of {{ $labels.service }} burns {{ $value | humanize }} times too fast.
-          description: At this rate, the errors that are allowed in 30 days have happened in ten days or less.
+          summary: The error budget of {{ $labels.service }} is burning at {{ $value | humanize }} times the sustainable rate.
+          description: At this rate, the 30-day error budget is exhausted in ten days or less.
           runbook_url: docs/operations/runbooks.md#errorbudgetburns

@@ -1,17 +1,17 @@
-# Alerts about whatever is scraped, and trends of what it uses. Those of the group `hosts` need a node_exporter on each host.
+# Alerts about scrape targets and their resource usage. The `hosts` group requires node_exporter on each host.
 
 groups:
   - name: targets
     rules:
-      # Nodes of Varve have alerts of their own.
+      # Varve nodes have separate alerts.
       - alert: TargetDown
         expr: up{job!="varve"} == 0
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} is down."
-          description: Its scrapes have failed for 10 minutes.
+          summary: "Target {{ $labels.instance }} of job {{ $labels.job }} is down."
+          description: Scrapes of the target have failed for 10 minutes.
           runbook_url: docs/operations/runbooks.md#targetdown
       - alert: OpenFilesNearLimit
         expr: process_open_fds / process_max_fds > 0.8
@@ -19,8 +19,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} has {{ $value | humanizePercentage }} of its files open."
-          description: At 100 %, it can accept no more connections.
+          summary: "Target {{ $labels.instance }} of job {{ $labels.job }} is using {{ $value | humanizePercentage }} of its file descriptor limit."
+          description: At the limit, the process cannot accept new connections.
           runbook_url: docs/operations/runbooks.md#openfilesnearlimit
       # 1 if a process uses as much memory as a day ago.
       - record: instance:memory_growth:ratio1d
@@ -31,14 +31,14 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} uses {{ $value | humanize }} times the memory of yesterday."
-          description: It has more than 1 GB, and may have a leak.
+          summary: "Target {{ $labels.instance }} of job {{ $labels.job }} is using {{ $value | humanize }} times as much memory as a day ago."
+          description: The process uses more than 1 GB and may have a memory leak.
           runbook_url: docs/operations/runbooks.md#memorygrows
 
   - name: hosts
     interval: 5m
     rules:
-      # When a file system is full if it fills up as in the last six hours; none for those that do not.
+      # Seconds until a file system is full, at the rate of the last six hours. Absent unless its usage is growing.
       - record: mountpoint:disk_full_seconds:deriv6h
         expr: |
           node_filesystem_avail_bytes{fstype!~"tmpfs|ramfs|overlay|squashfs"}
@@ -55,8 +55,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.mountpoint }} of {{ $labels.instance }} is full in {{ $value | humanizeDuration }}."
-          description: That is if it goes on as in the last six hours.
+          summary: "File system {{ $labels.mountpoint }} on {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}."
+          description: The prediction is based on the last six hours.
           runbook_url: docs/operations/runbooks.md#diskfullsoon
       - alert: DiskFullSoon
         expr: mountpoint:disk_full_seconds:deriv6h < 4 * 86400 and mountpoint:disk_free:ratio < 0.4
@@ -64,8 +64,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.mountpoint }} of {{ $labels.instance }} is full in {{ $value | humanizeDuration }}."
-          description: That is if it goes on as in the last six hours.
+          summary: "File system {{ $labels.mountpoint }} on {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}."
+          description: The prediction is based on the last six hours.
           runbook_url: docs/operations/runbooks.md#diskfullsoon
       - alert: DiskFull
         expr: mountpoint:disk_free:ratio < 0.05
@@ -73,8 +73,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.mountpoint }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} left."
-          description: Varve refuses writes on a disk that is nearly full.
+          summary: "File system {{ $labels.mountpoint }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free space left."
+          description: Varve rejects writes when its disk is nearly full.
           runbook_url: docs/operations/runbooks.md#diskfull
       - alert: HostMemoryFull
         expr: instance:memory_used:ratio > 0.95
@@ -82,6 +82,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory."
-          description: The system may end any of its processes.
+          summary: "Host {{ $labels.instance }} is using {{ $value | humanizePercentage }} of its memory."
+          description: The OOM killer may terminate any process on the host.
           runbook_url: docs/operations/runbooks.md#hostmemoryfull

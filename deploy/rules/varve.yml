@@ -1,18 +1,18 @@
-# Alerts about Varve itself. The job that scrapes it is called `varve`, as in deploy/prometheus.yml.
+# Alerts about Varve itself. They expect its scrape job to be named `varve`, as in deploy/prometheus.yml.
 #
-# `critical` wakes somebody, `warning` is for working hours, and `info` is for dashboards and inhibit rules.
+# `critical` is for paging, `warning` for working hours, and `info` for dashboards and inhibition rules.
 
 groups:
   - name: varve-nodes
     rules:
-      # Always fires: whoever misses it knows that alerting itself is down.
+      # Always fires, as a dead man's switch: if its notifications stop, alerting is down.
       - alert: Watchdog
         expr: vector(1)
         labels:
           severity: info
         annotations:
-          summary: Alerts reach people.
-          description: This alert always fires. Route it to a service that calls you when it stops.
+          summary: The alerting pipeline is working.
+          description: This alert always fires. Route it to a service that pages you when its notifications stop.
           runbook_url: docs/operations/runbooks.md#watchdog
       - alert: VarveNodeDown
         expr: up{job="varve"} == 0
@@ -20,8 +20,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
-          description: The other nodes of a cluster do its work meanwhile.
+          summary: "Varve node {{ $labels.instance }} is down."
+          description: In a cluster, the other nodes take over its work.
           runbook_url: docs/operations/runbooks.md#varvenodedown
       - alert: VarveNodesDown
         expr: count(up{job="varve"} == 0) > 1
@@ -29,16 +29,16 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} nodes do not answer."
-          description: Partitions that have lost most of their replicas take no writes and answer no queries.
+          summary: "{{ $value }} Varve nodes are down."
+          description: Partitions that have lost their quorum cannot serve writes or queries.
           runbook_url: docs/operations/runbooks.md#varvenodesdown
       - alert: VarveRestarts
         expr: changes(process_start_time_seconds{job="varve"}[30m]) > 2
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has started {{ $value }} times in half an hour."
-          description: Something ends the process again and again.
+          summary: "{{ $labels.instance }} has restarted {{ $value }} times in 30 minutes."
+          description: The process is crashing or being killed repeatedly.
           runbook_url: docs/operations/runbooks.md#varverestarts
       - alert: VarveConfigNotLoaded
         expr: prometheus_config_last_reload_successful{job="varve"} == 0
@@ -46,8 +46,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has a mistake in its configuration."
-          description: The node goes on with the earlier one, or without what has the mistake.
+          summary: "{{ $labels.instance }} failed to load its configuration."
+          description: The node keeps its previous configuration, or runs without the invalid part.
           runbook_url: docs/operations/runbooks.md#varveconfignotloaded
       - alert: VarveScrapeJobsDiffer
         expr: varve_ingester_scrape_job_sets > 1
@@ -64,8 +64,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} off."
-          description: From 30 seconds on, the node leads no partition.
+          summary: "The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}."
+          description: At a clock skew of 30 seconds, the node gives up leadership of all partitions.
           runbook_url: docs/operations/runbooks.md#varveclockwrong
 
   - name: varve-storage
@@ -76,8 +76,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} for a sync."
-          description: Every write waits for one.
+          summary: "The 99th percentile of disk sync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+          description: Every write waits for a disk sync.
           runbook_url: docs/operations/runbooks.md#varvediskslow
       - alert: VarveReplicaBehind
         expr: varve_ingester_stragglers > 0
@@ -85,16 +85,16 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} replicas of partitions that {{ $labels.instance }} leads are behind."
-          description: A partition with a replica that is behind can lose one node less.
+          summary: "{{ $value }} replicas of partitions led by {{ $labels.instance }} are lagging."
+          description: A partition with a lagging replica tolerates one fewer node failure.
           runbook_url: docs/operations/runbooks.md#varvereplicabehind
       - alert: VarveEntryNotApplied
         expr: varve_ingester_poisoned_entries_total > 0
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} could not apply {{ $value }} entries of its log."
-          description: This is a bug in Varve. The samples of these entries are missing.
+          summary: "{{ $labels.instance }} failed to apply {{ $value }} log entries."
+          description: This is a bug in Varve. The samples in these entries are missing.
           runbook_url: docs/operations/runbooks.md#varveentrynotapplied
       - alert: VarveClusterStateStopped
         expr: varve_ingester_meta_group_stopped == 1
@@ -102,8 +102,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not see changes of the cluster."
-          description: It works with what it last knew.
+          summary: "{{ $labels.instance }} is not receiving cluster state updates."
+          description: The node uses the last known cluster state.
           runbook_url: docs/operations/runbooks.md#varveclusterstatestopped
       - alert: VarveArchiveBehind
         expr: max(varve_archive_behind_seconds) > 6 * 3600
@@ -111,8 +111,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The archive is {{ $value | humanizeDuration }} behind.
-          description: Samples stay on the nodes, whose disks fill up.
+          summary: Archiving is {{ $value | humanizeDuration }} behind.
+          description: Samples accumulate on the nodes and may fill their disks.
           runbook_url: docs/operations/runbooks.md#varvearchivebehind
       - alert: VarveArchiveDown
         expr: varve_archive_up == 0
@@ -120,16 +120,16 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not use the archive: {{ $labels.reason }}"
-          description: Queries of archived days may fail, and samples stay on the nodes.
+          summary: "{{ $labels.instance }} cannot use the archive: {{ $labels.reason }}"
+          description: Queries of archived data may fail, and samples accumulate on the nodes.
           runbook_url: docs/operations/runbooks.md#varvearchivedown
       - alert: VarveArchiveDaySetAside
         expr: varve_compactor_set_aside > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} days of tenants could not be merged into the archive."
-          description: Queries of these days fail. No sample is lost.
+          summary: "Compaction failed for {{ $value }} days of tenant data."
+          description: Queries of these days fail. No samples are lost.
           runbook_url: docs/operations/runbooks.md#varvearchivedaysetaside
       - alert: VarveRetentionShortened
         expr: max(varve_archive_retention_pending_timestamp_seconds) > 0
@@ -138,7 +138,7 @@ groups:
           severity: warning
         annotations:
           summary: A shorter retention takes effect at {{ $value | humanizeTimestamp }}.
-          description: It will delete data from the archive.
+          description: Data older than the new retention will be deleted from the archive.
           runbook_url: docs/operations/runbooks.md#varveretentionshortened
 
   - name: varve-samples
@@ -149,8 +149,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanize }} samples a second are not stored: {{ $labels.reason }}"
-          description: Their senders do not send them again.
+          summary: "{{ $value | humanize }} samples per second are being discarded: {{ $labels.reason }}"
+          description: Senders do not retry these samples.
           runbook_url: docs/operations/runbooks.md#varvesamplesdiscarded
       - alert: VarveScrapedPagesDropped
         expr: sum by (instance) (rate(varve_scrape_dropped_pages_total[5m])) > 0
@@ -158,8 +158,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} loses what it scrapes."
-          description: The ingesters have not taken it in time.
+          summary: "{{ $labels.instance }} is dropping scraped samples."
+          description: The ingesters did not accept the samples in time.
           runbook_url: docs/operations/runbooks.md#varvescrapedpagesdropped
       - alert: VarveForwardingLosesSamples
         expr: |
@@ -169,8 +169,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The remote storage {{ $labels.remote_name }} misses samples.
-          description: It refuses them, or was away for too long. Varve itself has them.
+          summary: Remote write endpoint {{ $labels.remote_name }} is missing samples.
+          description: The endpoint rejects them, or was unavailable for too long. The samples are still stored in Varve.
           runbook_url: docs/operations/runbooks.md#varveforwardinglosessamples
 
   - name: varve-rules
@@ -183,8 +183,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the evaluations of {{ $labels.rule_group }} fail."
-          description: Alerts of a rule that fails stay as they are, and its series have gaps.
+          summary: "{{ $value | humanizePercentage }} of the evaluations in rule group {{ $labels.rule_group }} are failing."
+          description: The alerts of a failing rule keep their current state, and its recorded series have gaps.
           runbook_url: docs/operations/runbooks.md#varverulesfail
       - alert: VarveRulesSkipped
         expr: |
@@ -194,8 +194,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the evaluations of {{ $labels.rule_group }} are skipped."
-          description: The group takes longer than its interval.
+          summary: "{{ $value | humanizePercentage }} of the evaluations in rule group {{ $labels.rule_group }} are skipped."
+          description: The group takes longer to evaluate than its interval.
           runbook_url: docs/operations/runbooks.md#varverulesskipped
       - alert: VarveRuleFileDiffers
         expr: varve_rules_file_differs == 1
@@ -203,8 +203,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.file }} of {{ $labels.instance }} is not what holds in the cluster."
-          description: The file has no effect.
+          summary: "Rule file {{ $labels.file }} on {{ $labels.instance }} differs from the active version."
+          description: This node's copy of the file has no effect.
           runbook_url: docs/operations/runbooks.md#varverulefilediffers
       - alert: VarveNotificationsFail
         expr: sum by (integration, reason) (increase(varve_notifications_failed_total[30m])) > 0
@@ -212,8 +212,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "People are not notified by {{ $labels.integration }}: {{ $labels.reason }}"
-          description: Varve tries again with each interval of a group.
+          summary: "Notifications via {{ $labels.integration }} are failing: {{ $labels.reason }}"
+          description: Varve retries at every group_interval.
           runbook_url: docs/operations/runbooks.md#varvenotificationsfail
       - alert: VarveAlertsNotSent
         expr: |
@@ -223,6 +223,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.alertmanager }} does not get all alerts."
-          description: It is one of those that `alerting` names.
+          summary: "Some alerts are not delivered to {{ $labels.alertmanager }}."
+          description: This is an external Alertmanager from the `alerting` section of the configuration.
           runbook_url: docs/operations/runbooks.md#varvealertsnotsent

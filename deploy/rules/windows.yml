@@ -1,14 +1,14 @@
-# What a dashboard asks for again and again, computed once: windows of 5 minutes, an hour and a day. Each is evaluated as
-# often as it is worth it, so that a day is not read every minute.
+# Recording rules for common dashboard queries, over windows of 5 minutes, an hour and a day. Longer windows are evaluated
+# less often, so that a day of samples is not read every minute.
 #
-# Queries look back five minutes for a sample. Ask for the longer windows with last_over_time(job:up:avg1h[10m]) and
+# Queries look back five minutes for a sample, so query the longer windows with last_over_time(job:up:avg1h[10m]) and
 # last_over_time(job:up:avg1d[2h]).
 
 groups:
   - name: windows-5m
     interval: 1m
     rules:
-      # How much of the time the targets of a job were up: 1 is all of it.
+      # The fraction of time that a job's targets were up.
       - record: job:up:avg5m
         expr: avg by (job) (avg_over_time(up[5m]))
       # Busy cores.
@@ -16,12 +16,12 @@ groups:
         expr: sum by (job) (rate(process_cpu_seconds_total[5m]))
       - record: job:memory_bytes:max5m
         expr: sum by (job) (max_over_time(process_resident_memory_bytes[5m]))
-      # Requests a second to Varve, and how long the slowest of a hundred takes.
+      # Varve's request rate and 99th percentile latency.
       - record: handler_code:http_requests:rate5m
         expr: sum by (handler, code) (rate(varve_http_requests_total[5m]))
       - record: handler:http_request_seconds:p99_5m
         expr: histogram_quantile(0.99, sum by (handler, le) (rate(varve_http_request_duration_seconds_bucket[5m])))
-      # Samples a second that Varve receives.
+      # Samples received per second.
       - record: job:samples_received:rate5m
         expr: sum by (job) (rate(varve_gateway_samples_total[5m]))
 

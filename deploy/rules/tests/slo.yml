@@ -36,13 +36,13 @@ tests:
         exp_alerts:
           - exp_labels: { service: writes, severity: critical }
             exp_annotations:
-              summary: The error budget of writes burns 20 times too fast.
-              description: At this rate, the errors that are allowed in 30 days have happened in about two days.
+              summary: The error budget of writes is burning at 20 times the sustainable rate.
+              description: At this rate, the 30-day error budget is exhausted in about two days.
               runbook_url: docs/operations/runbooks.md#errorbudgetburns
           - exp_labels: { service: writes, severity: warning }
             exp_annotations:
-              summary: The error budget of writes burns 7.357 times too fast.
-              description: At this rate, the errors that are allowed in 30 days have happened in ten days or less.
+              summary: The error budget of writes is burning at 7.357 times the sustainable rate.
+              description: At this rate, the 30-day error budget is exhausted in ten days or less.
               runbook_url: docs/operations/runbooks.md#errorbudgetburns
 
   - name: one query in twenty is slow, all day long
@@ -56,6 +56,6 @@ tests:
         exp_alerts:
           - exp_labels: { service: fast-queries, severity: warning }
             exp_annotations:
-              summary: The error budget of fast-queries burns 5 times too fast.
-              description: At this rate, the errors that are allowed in 30 days have happened in ten days or less.
+              summary: The error budget of fast-queries is burning at 5 times the sustainable rate.
+              description: At this rate, the 30-day error budget is exhausted in ten days or less.
               runbook_url: docs/operations/runbooks.md#errorbudgetburns

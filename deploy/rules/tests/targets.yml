@@ -36,16 +36,16 @@ tests:
         exp_alerts:
           - exp_labels: { job: shop, instance: a, severity: warning }
             exp_annotations:
-              summary: a of shop is down.
-              description: Its scrapes have failed for 10 minutes.
+              summary: Target a of job shop is down.
+              description: Scrapes of the target have failed for 10 minutes.
               runbook_url: docs/operations/runbooks.md#targetdown
       - eval_time: 20m
         alertname: OpenFilesNearLimit
         exp_alerts:
           - exp_labels: { job: shop, instance: b, severity: warning }
             exp_annotations:
-              summary: b of shop has 90% of its files open.
-              description: At 100 %, it can accept no more connections.
+              summary: Target b of job shop is using 90% of its file descriptor limit.
+              description: At the limit, the process cannot accept new connections.
               runbook_url: docs/operations/runbooks.md#openfilesnearlimit
 
   - name: disks and memory fill up
@@ -67,34 +67,34 @@ tests:
         exp_alerts:
           - exp_labels: { instance: a, mountpoint: /data, fstype: ext4, severity: critical }
             exp_annotations:
-              summary: /data of a is full in 1h 40m 0s.
-              description: That is if it goes on as in the last six hours.
+              summary: File system /data on a will be full in 1h 40m 0s.
+              description: The prediction is based on the last six hours.
               runbook_url: docs/operations/runbooks.md#diskfullsoon
           - exp_labels: { instance: a, mountpoint: /data, fstype: ext4, severity: warning }
             exp_annotations:
-              summary: /data of a is full in 1h 40m 0s.
-              description: That is if it goes on as in the last six hours.
+              summary: File system /data on a will be full in 1h 40m 0s.
+              description: The prediction is based on the last six hours.
               runbook_url: docs/operations/runbooks.md#diskfullsoon
           - exp_labels: { instance: b, mountpoint: /data, fstype: ext4, severity: warning }
             exp_annotations:
-              summary: /data of b is full in 2d 0h 0m 0s.
-              description: That is if it goes on as in the last six hours.
+              summary: File system /data on b will be full in 2d 0h 0m 0s.
+              description: The prediction is based on the last six hours.
               runbook_url: docs/operations/runbooks.md#diskfullsoon
       - eval_time: 8h
         alertname: DiskFull
         exp_alerts:
           - exp_labels: { instance: c, mountpoint: /data, fstype: ext4, severity: critical }
             exp_annotations:
-              summary: /data of c has 4% left.
-              description: Varve refuses writes on a disk that is nearly full.
+              summary: File system /data on c has 4% free space left.
+              description: Varve rejects writes when its disk is nearly full.
               runbook_url: docs/operations/runbooks.md#diskfull
       - eval_time: 8h
         alertname: HostMemoryFull
         exp_alerts:
           - exp_labels: { instance: a, severity: warning }
             exp_annotations:
-              summary: a uses 98% of its memory.
-              description: The system may end any of its processes.
+              summary: Host a is using 98% of its memory.
+              description: The OOM killer may terminate any process on the host.
               runbook_url: docs/operations/runbooks.md#hostmemoryfull
 
   - name: a process uses twice the memory of yesterday
@@ -107,6 +107,6 @@ tests:
         exp_alerts:
           - exp_labels: { job: shop, instance: a, severity: info }
             exp_annotations:
-              summary: a of shop uses 2 times the memory of yesterday.
-              description: It has more than 1 GB, and may have a leak.
+              summary: Target a of job shop is using 2 times as much memory as a day ago.
+              description: The process uses more than 1 GB and may have a memory leak.
               runbook_url: docs/operations/runbooks.md#memorygrows

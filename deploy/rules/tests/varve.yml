@@ -101,6 +101,6 @@ tests:
         exp_alerts:
           - exp_labels: { instance: a, severity: warning }
             exp_annotations:
-              summary: The disk of a takes 595ms for a sync.
-              description: Every write waits for one.
+              summary: The 99th percentile of disk sync latency on a is 595ms.
+              description: Every write waits for a disk sync.
               runbook_url: docs/operations/runbooks.md#varvediskslow
