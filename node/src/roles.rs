@@ -259,7 +259,8 @@ impl Node {
         let cluster = &settings.ingester.cluster;
         target.check_certificate(cluster, &context)?;
         register_metrics(&context);
-        let server = Server::bind_with_ui(&web, &context, &readiness, Some(web_ui())).await?;
+        let (ui, folder) = (Some(web_ui()), Some(storage.storage_path.as_path()));
+        let server = Server::bind_with_ui(&web, &context, &readiness, ui, folder).await?;
         let ingesters = if target.has(Role::Ingester) {
             let (folder, progress) = (&storage.storage_path, readiness.clone());
             let started = Ingester::start(settings.ingester, &context, folder, progress);

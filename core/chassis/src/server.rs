@@ -230,10 +230,10 @@ impl Server {
         context: &Context,
         readiness: &Readiness,
     ) -> Result<Self, Error> {
-        Self::bind_with_ui(config, context, readiness, None).await
+        Self::bind_with_ui(config, context, readiness, None, None).await
     }
 
-    /// As [`Server::bind`], with pages that are served at once, too.
+    /// As [`Server::bind`], with pages that are served at once, too. The data `folder` keeps which logins are restricted.
     ///
     /// # Errors
     /// As [`Server::bind`].
@@ -242,6 +242,7 @@ impl Server {
         context: &Context,
         readiness: &Readiness,
         ui: Option<WebUi>,
+        folder: Option<&Path>,
     ) -> Result<Self, Error> {
         let (route_prefix, url) = (&config.web_route_prefix, &config.web_external_url);
         let prefix = prefix::route_prefix(route_prefix.as_deref(), url.as_deref());
@@ -255,6 +256,7 @@ impl Server {
         let files = AccessFiles::open(
             config.web_config_file.as_deref(),
             config.web_logins_file.as_deref(),
+            folder,
         )?;
         let authenticator =
             files.as_ref().map(|files| Arc::new(Authenticator::new(files.rules(), &reach.prefix)));

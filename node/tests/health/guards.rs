@@ -44,6 +44,27 @@ fn a_login_that_loses_its_tenants_reaches_no_others() {
 }
 
 #[test]
+fn a_restart_does_not_accept_a_login_that_has_lost_its_tenants() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let file = folder.path().join("logins.yml");
+    let write = |rest: &str| fs::write(&file, format!("{LOGIN}{rest}")).expect("there is room");
+    let mut node = Varve::new(folder.path())
+        .with_variable("VARVE_TENANCY_ENABLED", "true")
+        .with_variable("VARVE_WEB_LOGINS_FILE", &file.display().to_string());
+    write("  tenants: [a]\n");
+    node.start();
+    node.kill();
+    write("");
+    let exit = node.try_start().expect_err("the login would reach all tenants");
+    assert!(exit.log.contains("no longer has tenants"), "{}", exit.log);
+    for rest in ["  all_tenants: true\n", ""] {
+        write(rest);
+        node.start();
+        node.kill();
+    }
+}
+
+#[test]
 fn verifying_clients_without_an_authority_is_warned_of() {
     let folder = tempfile::tempdir().expect("there is room");
     let certificates = folder.path().join("certificates").display().to_string();

@@ -37,6 +37,7 @@ mod failures;
 pub(super) mod files;
 mod guards;
 mod login_guards;
+mod login_history;
 mod passwords;
 mod rate_limit;
 mod rules;

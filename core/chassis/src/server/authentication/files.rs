@@ -10,9 +10,11 @@ use tracing::{error, info, warn};
 
 use super::Authenticator;
 use super::login_guards::GuardedLogins;
+use super::login_history::HistoryFile;
 use super::rules::{AccessRules, WebFile};
 use super::watched_file::WatchedFile;
 use crate::blocking;
+use crate::hashed::PasswordHash;
 use crate::server::logins::LoginFile;
 use crate::server::web_config::WebFileError;
 
@@ -24,16 +26,18 @@ pub(crate) const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct AccessFiles {
     web: Option<WatchedFile<WebFile>>,
     logins: Option<WatchedFile<GuardedLogins>>,
+    history: Option<HistoryFile>,
 }
 
 impl AccessFiles {
-    /// Reads the files; `None` if there are none to be read.
+    /// Reads the files; `None` if there are none to be read. `folder` keeps which logins are restricted.
     ///
     /// # Errors
-    /// When one of them cannot be read.
+    /// When one of them cannot be read, or the logins have lost a restriction.
     pub(crate) fn open(
         web: Option<&Path>,
         logins: Option<&Path>,
+        folder: Option<&Path>,
     ) -> Result<Option<Self>, WebFileError> {
         let is_given = |path: &&Path| !path.as_os_str().is_empty();
         let (web, logins) = (web.filter(is_given), logins.filter(is_given));
@@ -41,8 +45,19 @@ impl AccessFiles {
             return Ok(None);
         }
         let web = web.map(|path| WatchedFile::open(path, WebFile::read)).transpose()?;
-        let logins = logins.map(|path| WatchedFile::open(path, GuardedLogins::read)).transpose()?;
-        Ok(Some(Self { web, logins }))
+        let history = logins.and(folder).map(HistoryFile::open).transpose()?;
+        let before = history.as_ref().map(|file| file.saved.clone()).unwrap_or_default();
+        let read = |path: &Path| GuardedLogins::read(path, &before, users(web.as_ref()));
+        let logins = logins.map(|path| WatchedFile::open(path, read)).transpose()?;
+        let mut files = Self { web, logins, history };
+        files.save_history();
+        Ok(Some(files))
+    }
+
+    fn save_history(&mut self) {
+        if let (Some(file), Some(logins)) = (&mut self.history, &self.logins) {
+            file.save(logins.value().history(users(self.web.as_ref())));
+        }
     }
 
     /// What the files ask for. Logs what is of no use in them.
@@ -96,14 +111,24 @@ impl AccessFiles {
             let change = file.look(WebFile::read_again);
             change.map(|change| report(file.path(), change))
         });
-        let nobody = BTreeMap::new();
-        let users = self.web.as_ref().map_or(&nobody, |web| &web.value().users);
+        let users = users(self.web.as_ref());
         let logins = self.logins.as_mut().and_then(|file| {
-            let change = file.look(|path, before| before.read_again(path, users));
+            let change =
+                file.look(|path, before| GuardedLogins::read(path, &before.history(users), users));
             change.map(|change| report(file.path(), change))
         });
-        web == Some(true) || logins == Some(true)
+        let has_changed = web == Some(true) || logins == Some(true);
+        if has_changed {
+            self.save_history();
+        }
+        has_changed
     }
+}
+
+/// Those of `basic_auth_users`.
+fn users(web: Option<&WatchedFile<WebFile>>) -> &BTreeMap<String, PasswordHash> {
+    static NOBODY: BTreeMap<String, PasswordHash> = BTreeMap::new();
+    web.map_or(&NOBODY, |web| &web.value().users)
 }
 
 /// Reads a file for `--web.config.file`, and those that it names. Returns a warning, if there is one.

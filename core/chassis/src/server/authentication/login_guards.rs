@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use super::login_history::LoginHistory;
 use super::watched_file::Reading;
 use crate::hashed::PasswordHash;
 use crate::server::logins::LoginFile;
@@ -15,25 +16,20 @@ use crate::server::web_config::WebFileError;
 #[derive(Debug)]
 pub(super) struct GuardedLogins {
     pub(super) file: LoginFile,
-    /// The names of the logins that have had tenants since the start. Also of those that are gone: a file that is written
-    /// slowly lacks a login first, and then its tenants.
-    restricted: BTreeSet<String>,
+    /// As [`LoginHistory::with_tenants`].
+    with_tenants: BTreeSet<String>,
 }
 
 impl GuardedLogins {
-    /// Reads the file at the start.
-    pub(super) fn read(path: &Path) -> Result<Reading<Self>, WebFileError> {
-        Ok(Self::new(LoginFile::read(path)?, BTreeSet::new()))
-    }
-
-    /// Reads a newer version, unless it grants more only by what it lacks. `users` are those of `basic_auth_users`.
-    pub(super) fn read_again(
-        &self,
+    /// Reads the file, unless it grants more than `history` only by what it lacks. `users` are those of `basic_auth_users`.
+    pub(super) fn read(
         path: &Path,
+        history: &LoginHistory,
         users: &BTreeMap<String, PasswordHash>,
     ) -> Result<Reading<Self>, WebFileError> {
         let file = LoginFile::read(path)?;
-        if let Some(name) = file.open_by_omission().find(|name| self.restricted.contains(*name)) {
+        let mut with_tenants = history.with_tenants.clone();
+        if let Some(name) = file.open_by_omission().find(|name| with_tenants.contains(*name)) {
             let reason = format!(
                 "login {name:?} no longer has tenants, as if the file were half written; if it is meant to reach \
                  all tenants, write `all_tenants: true`"
@@ -41,22 +37,25 @@ impl GuardedLogins {
             return Err(WebFileError::new(path, reason));
         }
         let is_gone = |name: &&String| file.logins.iter().all(|login| login.name != **name);
-        let before = self.file.logins.iter().map(|login| &login.name);
-        if let Some(name) = before.filter(|name| users.contains_key(*name)).find(is_gone) {
+        let of_users = history.of_users.iter();
+        if let Some(name) = of_users.filter(|name| users.contains_key(*name)).find(is_gone) {
             let reason = format!(
                 "it no longer has login {name:?}, which would give that user of basic_auth_users full access; remove \
                  the user there, too"
             );
             return Err(WebFileError::new(path, reason));
         }
-        Ok(Self::new(file, self.restricted.clone()))
+        with_tenants.retain(|name| !file.unrestricted.contains(name));
+        let restricted = file.logins.iter().filter(|login| login.tenants.is_some());
+        with_tenants.extend(restricted.map(|login| login.name.clone()));
+        Ok(Reading { value: Self { file, with_tenants }, named: Vec::new() })
     }
 
-    fn new(file: LoginFile, mut restricted: BTreeSet<String>) -> Reading<Self> {
-        restricted.retain(|name| !file.unrestricted.contains(name));
-        let with_tenants = file.logins.iter().filter(|login| login.tenants.is_some());
-        restricted.extend(with_tenants.map(|login| login.name.clone()));
-        Reading { value: Self { file, restricted }, named: Vec::new() }
+    /// What the next version of the file is compared with.
+    pub(super) fn history(&self, users: &BTreeMap<String, PasswordHash>) -> LoginHistory {
+        let names = self.file.logins.iter().map(|login| &login.name);
+        let of_users = names.filter(|name| users.contains_key(*name)).cloned().collect();
+        LoginHistory { with_tenants: self.with_tenants.clone(), of_users }
     }
 }
 
@@ -75,10 +74,12 @@ mod tests {
         let user = |name: &&str| ((*name).to_owned(), PasswordHash::nobodys(10));
         let users = users.iter().map(user).collect();
         write(&format!("{SECOND}  tenants: [t]\n"));
-        let mut logins = GuardedLogins::read(&path).unwrap().value;
+        let mut logins =
+            GuardedLogins::read(&path, &LoginHistory::default(), &users).unwrap().value;
         let apply = |version: &&str| {
             write(version);
-            logins.read_again(&path, &users).map(|reading| logins = reading.value).is_ok()
+            let read = GuardedLogins::read(&path, &logins.history(&users), &users);
+            read.map(|reading| logins = reading.value).is_ok()
         };
         versions.iter().map(apply).collect()
     }
