@@ -13,7 +13,7 @@
 //!  tables      whose tables there are                                       ├ objects of an archive
 //!  delta       which files a table has: a log with a commit for each change │
 //!  raw         what a file has: samples to the bit, or their rollups        │
-//!  store       where they are: a folder, S3 or Azure                        ┘
+//!  store       where they are: a folder, S3, Azure or Google Cloud Storage  ┘
 //!  copy        brings all of it to another store
 //! ```
 //!

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  --archive.url ─► location ─┬─ /folder        folder   files and names synced before anybody is told
-//!                             ├─ s3:// az://    bucket   object_store, over our own HTTP client
+//!                             ├─ s3: az: gs:    bucket   object_store, over our own HTTP client
 //!                             └─ memory:                 for tests
 //!  another node's folder ───────── remote                 read only, through that node
 //!                                  │
@@ -20,7 +20,7 @@
 //!   compare.
 //! - Requests are repeated for half a minute when the store does not answer, or says that it is busy. If an answer breaks
 //!   off, what is missing is asked for.
-//! - Deleting what is gone succeeds in folders and S3, and may be `NotFound` in others, such as Azure.
+//! - Deleting what is gone succeeds in folders and S3, and may be `NotFound` in others, such as Azure and Google Cloud Storage.
 //! - A listing from an offset may begin before it, since Azure's emulator does not know offsets: skip what is known.
 //! - Azure knows no range that is counted from an object's end: the log of a table has the size of each file.
 //!
@@ -78,14 +78,15 @@ pub use stores::{ConfiguredStore, Stores, open_store};
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
     /// Where samples go that leave the nodes: `s3://bucket/prefix?region=eu-west-1`,
-    /// `s3://bucket?endpoint=http://minio:9000`, `az://container/prefix?account=name`, or a folder like `/mnt/archive`
-    /// that all nodes share. By default, that is what the cluster uses already; a new node that is alone uses the folder
-    /// `archive` in its storage path. With `none`, a new node has no archive, and deletes old samples.
+    /// `s3://bucket?endpoint=http://minio:9000`, `az://container/prefix?account=name`, `gs://bucket/prefix`, or a folder
+    /// like `/mnt/archive` that all nodes share. By default, that is what the cluster uses already; a new node that is
+    /// alone uses the folder `archive` in its storage path. With `none`, a new node has no archive, and deletes old samples.
     #[arg(long = "archive.url", id = "archive_url", value_name = "URL")]
     pub url: Option<String>,
 
     /// File with the credentials for the bucket: `NAME=value` lines with the names of the usual environment variables,
-    /// or as in `~/.aws/credentials`. Read again when it changes. By default they come from the environment.
+    /// or as in `~/.aws/credentials`, or the JSON key of a Google service account. Read again when it changes. By default
+    /// they come from the environment.
     #[arg(long = "archive.credentials-file", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
 
@@ -187,11 +188,12 @@ impl ArchiveStore {
             }
             Location::S3(bucket) => access()?.s3(bucket)?,
             Location::Azure(container) => access()?.azure(container)?,
+            Location::Gcs(bucket) => access()?.gcs(bucket)?,
         };
         let kind = match &location {
             Location::Memory => StoreKind::Memory,
             Location::Folder(_) => StoreKind::Folder,
-            Location::S3(_) | Location::Azure(_) => StoreKind::Remote,
+            Location::S3(_) | Location::Azure(_) | Location::Gcs(_) => StoreKind::Remote,
         };
         Ok(Self { kind, ..Self::new(&name, objects) })
     }

@@ -45,8 +45,8 @@ compactor:
 
 # Where old samples go. Without it, the ingesters keep them all.
 archive:
-  url: ""             # s3://bucket/prefix?region=eu-west-1
-  secret: ""          # a Secret with AWS_ACCESS_KEY_ID and so on; not needed if the service account has a role
+  url: ""             # s3://bucket/prefix?region=eu-west-1, az://container/prefix?account=name or gs://bucket/prefix
+  secret: ""          # a Secret with AWS_ACCESS_KEY_ID, GOOGLE_SERVICE_ACCOUNT_KEY or the like; not needed with a role
 
 # How processes know each other: a Secret for each component, such as varve-ingester, with ca.pem, node.pem and node.key.
 certificates:
@@ -94,6 +94,7 @@ alertmanagerYml: |
   receivers: [{name: nobody}]
 
 # The service account's annotations can name a role of the cloud, for the archive.
+# GKE Workload Identity also needs VARVE_ARCHIVE_INSTANCE_CREDENTIALS: "true" in env.
 serviceAccount:
   annotations: {}
 

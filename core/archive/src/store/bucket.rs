@@ -1,4 +1,4 @@
-//! Buckets of S3 and containers of Azure, by `object_store`.
+//! Buckets of S3 and Google Cloud Storage, and containers of Azure, by `object_store`.
 //!
 //! The library would look for credentials itself and end at the metadata service of the machine. Here it only gets what
 //! an operator gave: keys from a file or the environment, a token that Kubernetes put beside them, and the machine's
@@ -8,6 +8,7 @@
 //! once for requests, with that provider behind a guard.
 
 mod azure;
+mod gcs;
 mod s3;
 
 use std::sync::Arc;

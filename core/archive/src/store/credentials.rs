@@ -2,8 +2,8 @@
 //! environment or from a file.
 //!
 //! One file serves all stores. `NAME=value` lines, as systemd and Kubernetes write them, are read as well as the
-//! `[default]` section of Amazon's `~/.aws/credentials`. A file is looked at before each request, and read anew when it
-//! has changed, so that keys can be replaced while a node runs.
+//! `[default]` section of Amazon's `~/.aws/credentials`, and the JSON key of a Google service account. A file is looked at
+//! before each request, and read again when it has changed, so that keys can be replaced while a node runs.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use async_trait::async_trait;
 use object_store::aws::AwsCredential;
 use object_store::azure::{AzureAccessKey, AzureCredential, split_sas};
+use object_store::gcp::GcpCredential;
 use object_store::{CredentialProvider, StaticCredentialProvider};
 use tracing::{info, warn};
 
@@ -23,6 +24,9 @@ use super::variables::{TOKEN_BYTES_MAX, ValueOf, check_characters, checked};
 
 /// The most that a file of credentials may hold.
 const FILE_BYTES_MAX: u64 = 64 << 10;
+
+/// The variable that has the JSON key of a Google service account.
+pub(super) const GOOGLE_KEY: &str = "GOOGLE_SERVICE_ACCOUNT_KEY";
 
 /// Makes a credential of named values: `None` when there is none, and what is wrong when one is half there.
 pub(super) type Parse<T> = fn(ValueOf<'_>) -> Result<Option<T>, String>;
@@ -77,6 +81,12 @@ impl HeaderParts for AzureCredential {
             Self::BearerToken(token) => vec![token],
             Self::AccessKey(_) | Self::SASToken(_) => Vec::new(),
         }
+    }
+}
+
+impl HeaderParts for GcpCredential {
+    fn header_parts(&self) -> Vec<&str> {
+        vec![&self.bearer]
     }
 }
 
@@ -237,6 +247,9 @@ fn version(path: &Path) -> io::Result<Version> {
 
 /// The values in a file, by their names in capitals; those of other sections than `[default]` are another account's.
 fn values(text: &str) -> BTreeMap<String, String> {
+    if text.trim_start().starts_with('{') {
+        return BTreeMap::from([(GOOGLE_KEY.to_owned(), text.to_owned())]);
+    }
     let mut is_ours = true;
     let mut values = BTreeMap::new();
     for line in text.lines().map(str::trim) {

@@ -16,7 +16,7 @@ const WRONG_REGION: &str = "PermanentRedirect";
 /// How `object_store` tells of that redirect, without its code.
 const BARE_REDIRECT: &str = "redirect without LOCATION";
 
-/// Codes of S3 and Azure that stay until somebody acts, and what that somebody has to do.
+/// Codes of S3, Azure and Google Cloud Storage that stay until somebody acts, and what that somebody has to do.
 const REFUSALS: &[(&[&str], &str)] = &[
     (
         &["NoSuchBucket", "ContainerNotFound"],
@@ -39,6 +39,9 @@ const REFUSALS: &[(&[&str], &str)] = &[
             "InvalidToken",
             "AuthenticationFailed",
             "InvalidAuthenticationInfo",
+            "AuthenticationRequired",
+            "InvalidAuthentication",
+            "InvalidSecurity",
         ],
         "its credentials are wrong: correct them where they come from, see --archive.credentials-file",
     ),
@@ -52,6 +55,18 @@ const REFUSALS: &[(&[&str], &str)] = &[
         "the bucket is probably in another region: name it as --archive.url=s3://bucket?region=eu-west-1 does",
     ),
     (&["QuotaExceeded", "AccountIsDisabled", "InvalidObjectState"], "ask whoever runs the store"),
+    (
+        &["AccountProblem", "UserProjectAccountProblem", "UserProjectMissing"],
+        "check the billing account of the bucket's project, and turn off Requester Pays",
+    ),
+    (
+        &["SecurityPolicyViolated"],
+        "allow this machine in the bucket's VPC Service Controls perimeter",
+    ),
+    (
+        &["RetentionPolicyNotMet", "ObjectUnderActiveHold"],
+        "a retention policy or a hold prevents overwrites and deletes: use a bucket without one",
+    ),
     (&["MissingContentMD5"], CHECKSUM_REMEDY),
     (
         &["KMS.DisabledException", "KMS.NotFoundException", "KMS.KMSInvalidStateException"],
@@ -303,7 +318,8 @@ fn refusal(said: &str) -> Option<(&str, &'static str)> {
     Some((code, cause.map_or(*remedy, |(_, remedy)| *remedy)))
 }
 
-/// The first line of `<Message>` in an answer. Azure adds a request ID and a time in further lines.
+/// The first line of `<Message>` in an answer, and of `<Details>`, where Google has the cause. Azure adds a request ID and
+/// a time in further lines.
 fn message(said: &str) -> Option<String> {
     const ENTITIES: [(&str, &str); 7] = [
         ("&quot;", "\""),
@@ -314,8 +330,10 @@ fn message(said: &str) -> Option<String> {
         ("&gt;", ">"),
         ("&amp;", "&"),
     ];
-    let (text, _) = said.split_once("<Message>")?.1.split_once("</Message>")?;
-    let line = text.trim().lines().next()?.to_owned();
+    let first_line =
+        |start: &str, end: &str| said.split_once(start)?.1.split_once(end)?.0.trim().lines().next();
+    let details = first_line("<Details>", "</Details>").unwrap_or_default();
+    let line = format!("{} {details}", first_line("<Message>", "</Message>")?);
     Some(shorten(&ENTITIES.iter().fold(line, |line, (from, to)| line.replace(from, to))))
 }
 
@@ -331,7 +349,7 @@ fn condense(said: &str) -> String {
     format!("{} {code}: {message}", shorten(request))
 }
 
-/// The code in an answer of S3 or Azure, which is XML: `<Error><Code>NoSuchBucket</Code>…`.
+/// The code in an answer of a store, which is XML: `<Error><Code>NoSuchBucket</Code>…`.
 fn code(said: &str) -> Option<&str> {
     let Some((_, behind)) = said.split_once("<Code>") else {
         return said.contains(BARE_REDIRECT).then_some(WRONG_REGION);

@@ -14,7 +14,8 @@ use url::Url;
 use super::Error;
 use super::variables::check_characters;
 
-const FORMS: &str = "it has to be a folder like /var/lib/archive, or begin with s3:// or az://";
+const FORMS: &str =
+    "it has to be a folder like /var/lib/archive, or begin with s3://, az:// or gs://";
 
 /// The longest URL of a store or an endpoint, in bytes. Requests add the name of an object to it.
 const URL_BYTES_MAX: usize = 4 << 10;
@@ -36,6 +37,8 @@ pub(super) enum Location {
     S3(Bucket),
     /// Azure Blob Storage.
     Azure(Container),
+    /// Google Cloud Storage, where a bucket has no other setting than an endpoint.
+    Gcs(Bucket),
 }
 
 /// A bucket, and the part of it that is ours.
@@ -43,7 +46,7 @@ pub(super) enum Location {
 pub(super) struct Bucket {
     pub(super) name: String,
     pub(super) prefix: ObjectPath,
-    /// The server, if it is not Amazon's.
+    /// The server, if it is not Amazon's or Google's.
     pub(super) endpoint: Option<Url>,
     pub(super) region: Option<String>,
     /// Whether the bucket stands in the path of a request, and not before the server's name.
@@ -97,9 +100,7 @@ impl Location {
             "memory" if url.path().is_empty() => Ok(Self::Memory),
             "s3" | "s3a" => Bucket::of(&url).map(Self::S3),
             "az" | "azure" | "abfs" | "abfss" => Container::of(&url).map(Self::Azure),
-            "gs" | "gcs" => Err(wrong(
-                "Google Cloud Storage is not supported yet; use a bucket that speaks S3, Azure, or a folder",
-            )),
+            "gs" | "gcs" => Bucket::of_google(&url).map(Self::Gcs),
             _ => Err(wrong(FORMS)),
         }
     }
@@ -121,7 +122,7 @@ impl Location {
             (Self::Folder(one), Self::Folder(other)) => {
                 one.starts_with(other) || other.starts_with(one)
             }
-            (Self::S3(one), Self::S3(other)) => {
+            (Self::S3(one), Self::S3(other)) | (Self::Gcs(one), Self::Gcs(other)) => {
                 (&one.name, &one.endpoint) == (&other.name, &other.endpoint)
                     && is_nested(&one.prefix, &other.prefix)
             }
@@ -143,6 +144,7 @@ impl fmt::Display for Location {
             Self::Memory => return f.write_str("memory:"),
             Self::S3(bucket) => ("s3", &bucket.name, &bucket.prefix),
             Self::Azure(container) => ("az", &container.name, &container.prefix),
+            Self::Gcs(bucket) => ("gs", &bucket.name, &bucket.prefix),
         };
         let slash = if prefix.is_root() { "" } else { "/" };
         write!(f, "{scheme}://{name}{slash}{prefix}")
@@ -150,15 +152,33 @@ impl fmt::Display for Location {
 }
 
 impl Bucket {
-    fn of(url: &Url) -> Result<Self, Error> {
+    /// Its name and prefix. Errors have examples with `scheme`.
+    fn named_in(url: &Url, scheme: &str) -> Result<Self, Error> {
         let name = url.host_str().filter(|name| !name.is_empty());
-        let name = name.ok_or_else(|| wrong("it names no bucket, as s3://metrics/varve does"))?;
+        let name = name.ok_or_else(|| {
+            wrong(format!("it names no bucket, as {scheme}://metrics/varve does"))
+        })?;
         if !url.username().is_empty() || url.port().is_some() {
-            return Err(wrong(
-                "behind s3:// stands the bucket; the server is a parameter, ?endpoint=https://host:port",
-            ));
+            return Err(wrong(format!(
+                "behind {scheme}:// stands the bucket; the server is a parameter, ?endpoint=https://host:port"
+            )));
         }
-        let mut bucket = Self { name: name.to_owned(), prefix: prefix(url)?, ..Self::default() };
+        Ok(Self { name: name.to_owned(), prefix: prefix(url)?, ..Self::default() })
+    }
+
+    fn of_google(url: &Url) -> Result<Self, Error> {
+        let mut bucket = Self::named_in(url, "gs")?;
+        for (key, value) in url.query_pairs() {
+            if key != "endpoint" {
+                return Err(wrong(format!("it has a parameter {key:?}; gs:// has only endpoint")));
+            }
+            bucket.endpoint = Some(endpoint(&value)?);
+        }
+        Ok(bucket)
+    }
+
+    fn of(url: &Url) -> Result<Self, Error> {
+        let mut bucket = Self::named_in(url, "s3")?;
         for (key, value) in url.query_pairs() {
             match key.as_ref() {
                 "endpoint" => bucket.endpoint = Some(endpoint(&value)?),
@@ -294,6 +314,7 @@ mod tests {
             ("/var/lib/a b", Location::Folder("/var/lib/a b".into()), "/var/lib/a b"),
             ("file:///var/lib/a%20b", Location::Folder("/var/lib/a b".into()), "/var/lib/a b"),
             ("memory:", Location::Memory, "memory:"),
+            ("gcs://my_metrics/x/", Location::Gcs(bucket("my_metrics", "x")), "gs://my_metrics/x"),
             ("s3://metrics", Location::S3(bucket("metrics", "")), "s3://metrics"),
             ("s3://Metrics/eu/1/", Location::S3(bucket("Metrics", "eu/1")), "s3://Metrics/eu/1"),
             (
@@ -349,6 +370,8 @@ mod tests {
             ("s3://m?endpoint=http://a:9000", "s3://m?endpoint=http://b:9000", false),
             ("az://m/x?account=a", "az://m/x?account=b", false),
             ("az://m/x/y?account=a", "az://m/x?account=a", true),
+            ("gs://m", "gs://m/x", true),
+            ("gs://m", "s3://m", false),
             ("s3://m", "/m", false),
         ] {
             let [one, other] = [one, other].map(|url| Location::parse(url).unwrap());
@@ -366,7 +389,8 @@ mod tests {
             ("", "it has to be a folder like"),
             ("archive", "it has to be a folder like"),
             ("ftp://h/x", "it has to be a folder like"),
-            ("gs://metrics", "Google Cloud Storage"),
+            ("gs:///x", "names no bucket, as gs://"),
+            ("gs://metrics?region=s3cret", "gs:// has only endpoint"),
             ("s3://", "names no bucket"),
             ("s3:///x", "names no bucket"),
             ("az:///x", "names no container"),

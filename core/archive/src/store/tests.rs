@@ -4,6 +4,8 @@ mod azure;
 mod contract;
 mod faults;
 mod folder;
+mod gcs;
+mod gcs_server;
 mod program;
 mod proxy;
 mod s3;

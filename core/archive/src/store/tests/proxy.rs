@@ -167,6 +167,7 @@ fn pass(client: impl Read + Write, upstream: SocketAddr, faults: &Faults) -> io:
         Fault::Unconditional => {
             request.remove("if-none-match");
             request.remove("if-match");
+            request.remove("x-goog-if-generation-match");
         }
         Fault::Nothing | Fault::Cut | Fault::Lost | Fault::Unsure => {}
     }

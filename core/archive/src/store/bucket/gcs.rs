@@ -1,0 +1,154 @@
+//! Opens a bucket of Google Cloud Storage, which is used through its XML API.
+//!
+//! A service account's key signs its own tokens, so no request is needed for them. Only `--archive.instance-credentials`
+//! lets `object_store` look for credentials itself.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use object_store::gcp::{GcpCredential, GcpSigningCredential, GoogleCloudStorageBuilder};
+use object_store::{CredentialProvider, ObjectStore};
+use serde::{Deserialize, Serialize};
+use url::Url;
+
+use super::{Access, below, options, retries, without_slash};
+use crate::store::Error;
+use crate::store::credentials::{self, GOOGLE_KEY, Provider};
+use crate::store::http::Connections;
+use crate::store::location::Bucket;
+use crate::store::variables::{ValueOf, trimmed};
+
+const ENDPOINT: &str = "https://storage.googleapis.com";
+
+/// The variable that names a key file, as in Google's own libraries.
+const KEY_FILE: &str = "GOOGLE_APPLICATION_CREDENTIALS";
+
+/// The shortest pause before a retry. Google allows one write per second to an object, and processes share some objects.
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+
+/// Where credentials come from.
+#[derive(Debug, PartialEq, Eq)]
+enum KeySource {
+    /// A file that is read again when it changes.
+    File(PathBuf),
+    /// [`GOOGLE_KEY`] in the environment.
+    Variable,
+    /// The default credentials of `gcloud`, or else the metadata server of Compute Engine or GKE.
+    Instance,
+}
+
+/// The parts of a key that are passed on. `object_store` knows others, which replace the endpoint or turn off authentication.
+#[derive(Deserialize, Serialize)]
+struct KeyFile {
+    client_email: String,
+    private_key_id: String,
+    private_key: String,
+}
+
+/// The tokens of whichever key is current.
+#[derive(Debug)]
+struct Tokens(Provider<Provider<GcpCredential>>);
+
+impl Access<'_> {
+    /// A bucket of Google Cloud Storage.
+    pub(in crate::store) fn gcs(&self, bucket: &Bucket) -> Result<Arc<dyn ObjectStore>, Error> {
+        let google = || Url::parse(ENDPOINT).expect("it is a URL");
+        let endpoint = bucket.endpoint.clone().unwrap_or_else(google);
+        let mut retries = retries();
+        retries.backoff.init_backoff = PAUSE_MIN;
+        let store = builder(&bucket.name, self.connections.clone())
+            .with_base_url(without_slash(&endpoint))
+            .with_client_options(options(&endpoint))
+            .with_retry(retries)
+            .with_credentials(credentials::guarded(&self.gcs_credentials(bucket)?, None))
+            .build();
+        Ok(below(&bucket.prefix, store.map_err(|error| self.unusable(&error))?))
+    }
+
+    fn gcs_credentials(&self, bucket: &Bucket) -> Result<Provider<GcpCredential>, Error> {
+        let unset = || format!("neither {GOOGLE_KEY} nor {KEY_FILE} is set");
+        let provider = match self.key_source() {
+            None => Err(unset()),
+            Some(KeySource::Variable) => {
+                service_account(self.value_of).and_then(|key| key.ok_or_else(unset))
+            }
+            Some(KeySource::File(path)) => credentials::from_file(&path, service_account)
+                .map(|keys| -> Provider<GcpCredential> { Arc::new(Tokens(keys)) }),
+            Some(KeySource::Instance) => {
+                let builder = builder(&bucket.name, self.connections.direct());
+                let store = builder.with_retry(retries()).build();
+                store.map(|store| Arc::clone(store.credentials())).map_err(|it| it.to_string())
+            }
+        };
+        provider.map_err(|reason| self.lacking(reason))
+    }
+
+    /// The first source that is configured. It reads no file and sends no request.
+    fn key_source(&self) -> Option<KeySource> {
+        let of_flag = self.config.credentials_file.clone().map(KeySource::File);
+        of_flag
+            .or_else(|| self.is_set(GOOGLE_KEY).then_some(KeySource::Variable))
+            .or_else(|| trimmed(self.value_of, KEY_FILE).map(|path| KeySource::File(path.into())))
+            .or_else(|| self.config.instance_credentials.then_some(KeySource::Instance))
+    }
+}
+
+#[async_trait]
+impl CredentialProvider for Tokens {
+    type Credential = GcpCredential;
+
+    async fn get_credential(&self) -> object_store::Result<Arc<GcpCredential>> {
+        let key = self.0.get_credential().await?;
+        key.get_credential().await
+    }
+}
+
+fn builder(bucket: &str, connections: Connections) -> GoogleCloudStorageBuilder {
+    // No URL is ever signed. By default, the library would ask the metadata server for the signer.
+    let signer = GcpSigningCredential { email: String::new(), private_key: None };
+    GoogleCloudStorageBuilder::new()
+        .with_bucket_name(bucket)
+        .with_signing_credentials(credentials::fixed(signer))
+        .with_http_connector(connections)
+}
+
+/// Signs tokens with the key in [`GOOGLE_KEY`]. Errors of the parsers are dropped, since they may quote the key.
+fn service_account(value_of: ValueOf<'_>) -> Result<Option<Provider<GcpCredential>>, String> {
+    let Some(text) = trimmed(value_of, GOOGLE_KEY) else { return Ok(None) };
+    let key = serde_json::from_str::<KeyFile>(&text).and_then(|key| serde_json::to_string(&key));
+    let key = key.map_err(|_| {
+        "the key is not the JSON key of a service account, with client_email, private_key_id and private_key"
+            .to_owned()
+    })?;
+    let store = builder("unused", Connections::new(None)).with_service_account_key(key).build();
+    let store = store
+        .map_err(|_| "the service account's private_key is not an RSA key in PEM".to_owned())?;
+    Ok(Some(Arc::clone(store.credentials())))
+}
+
+/// Only values are compared here; no store is built.
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::Config;
+
+    #[test]
+    fn the_metadata_server_is_the_last_source_and_needs_its_flag() {
+        let file = |path: &str| Some(KeySource::File(path.into()));
+        for (flag, variables, instance_credentials, expected) in [
+            (Some("/flag"), &[GOOGLE_KEY, KEY_FILE][..], true, file("/flag")),
+            (None, &[GOOGLE_KEY, KEY_FILE], true, Some(KeySource::Variable)),
+            (None, &[KEY_FILE], true, file("/variable")),
+            (None, &[], true, Some(KeySource::Instance)),
+            (None, &["HOME", "GCE_METADATA_HOST"], false, None),
+        ] {
+            let credentials_file = flag.map(PathBuf::from);
+            let config = Config { credentials_file, instance_credentials, ..Config::default() };
+            let value_of = |name: &str| variables.contains(&name).then(|| "/variable\n".to_owned());
+            let access = Access::new("gs://m", &config, &value_of).unwrap();
+            assert_eq!(access.key_source(), expected, "{variables:?}");
+        }
+    }
+}
