@@ -41,6 +41,7 @@ mod part;
 mod progress;
 mod retention;
 mod role;
+mod store_failure;
 mod upkeep;
 
 pub use progress::MergeProgress;

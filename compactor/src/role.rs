@@ -17,6 +17,7 @@ use crate::merge::Merger;
 use crate::metrics::CompactorMetrics;
 use crate::progress::{MergeProgress, Progress};
 use crate::retention::{Distributions, Retention, StoredRetention};
+use crate::store_failure::StoreFailure;
 use crate::upkeep::schedule::Schedule;
 
 /// The pause between two looks at the archive when there is nothing to do, or its store is away.
@@ -190,10 +191,11 @@ async fn work(config: Config, stored: Option<StoredRetention>, problems: Problem
     let distributions = config.retention.distributions.clone();
     let merger = Merger { distributions, ..merger };
     let (archive, metrics) = (merger.archive.clone(), merger.metrics.clone());
+    let store_failure = StoreFailure::new(problems.clone());
     let upkeep = Schedule::new(config, stored, archive, metrics, problems);
     tokio::select! {
         biased;
-        () = Looker::new(merger).run() => {}
+        () = Looker::new(merger).run(store_failure) => {}
         () = Box::pin(upkeep.run()) => {}
     }
 }
@@ -203,10 +205,10 @@ impl Looker {
         Self { merger, history: History::default(), backlog: Backlog::default() }
     }
 
-    async fn run(mut self) {
+    async fn run(mut self, mut store_failure: StoreFailure) {
         let mut is_waiting = false;
         loop {
-            let looked = self.look().await;
+            let looked = store_failure.watch(Box::pin(self.look())).await;
             if let Err(failure) = &looked
                 && failure.id != "err-varve-archive-conflict"
                 && !std::mem::replace(&mut is_waiting, true)

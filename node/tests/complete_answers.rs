@@ -5,6 +5,10 @@
 
 #[path = "complete_answers/archiving_node.rs"]
 mod archiving_node;
+#[path = "../../core/archive/src/store/tests/gcs_server.rs"]
+mod gcs_server;
+#[path = "complete_answers/stores.rs"]
+mod stores;
 #[path = "cluster/varve.rs"]
 mod varve;
 

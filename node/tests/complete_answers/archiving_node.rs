@@ -23,7 +23,7 @@ const FIRST_DAY: i64 = 20_454;
 const TIMEOUT: Duration = Duration::from_secs(240);
 
 pub(crate) struct ArchivingNode {
-    node: Varve,
+    pub(crate) node: Varve,
     /// The folder of the archive.
     pub(crate) archive: PathBuf,
     _folder: TempDir,
@@ -45,12 +45,18 @@ pub(crate) fn hours_of(number: i64) -> Vec<i64> {
 impl ArchivingNode {
     /// Starts one whose configuration file has this section `storage.archive`.
     pub(crate) fn start(settings: &str) -> Self {
+        Self::start_with(settings, |node| node)
+    }
+
+    /// The same, after `adapt` has changed its environment.
+    pub(crate) fn start_with(settings: &str, adapt: impl FnOnce(Varve) -> Varve) -> Self {
         let folder = tempfile::tempdir().expect("there is room");
         let (archive, file) = (folder.path().join("archive"), folder.path().join("prometheus.yml"));
         fs::write(&file, format!("storage: {{archive: {settings}}}\n")).expect("there is room");
-        let mut node = Varve::new(folder.path())
+        let node = Varve::new(folder.path())
             .with_variable("VARVE_ARCHIVE_URL", &archive.display().to_string())
             .with_variable("VARVE_CONFIG_FILE", &file.display().to_string());
+        let mut node = adapt(node);
         node.start();
         Self { node, archive, _folder: folder }
     }

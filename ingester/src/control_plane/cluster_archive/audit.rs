@@ -58,12 +58,25 @@ impl Ingester {
 }
 
 /// Keeps the problem up to date for the archive in `store`. It never ends.
-pub(super) async fn run(ingester: &Ingester, store: ArchiveStore) {
+///
+/// While it `records_gaps`, it also stores which merges the archive has lost. `varve archive` sees only the store, and not the
+/// receipts of the partitions.
+pub(super) async fn run(
+    ingester: &Ingester,
+    store: ArchiveStore,
+    records_gaps: impl Fn() -> bool + Send + Sync,
+) {
     let context = ingester.host().context();
     let gaps = ArchiveGaps::new(store.clone(), Arc::clone(&context.clock));
     let (recorded, tables_due) = (BTreeSet::new(), Instant::now());
     let mut audit = Audit { ingester, store, gaps, recorded, of_tables: None, tables_due };
     loop {
+        if records_gaps() {
+            let handed_over = ingester.handed_over();
+            if let Err(error) = Box::pin(audit.gaps.catch_up(&handed_over)).await {
+                debug!(%error, "lost merges of the archive were not recorded");
+            }
+        }
         match audit.check().await {
             Ok(problem) => {
                 let before = context.problems.current().remove(&ProblemKind::ArchiveIncomplete);
@@ -106,7 +119,7 @@ impl Audit<'_> {
     }
 
     async fn check_tables(&self) -> Result<Option<String>, Failure> {
-        // Hand-over records these, but it does not run while the archive is read-only.
+        // These may not be recorded: a node on an outdated copy of its data folder writes nothing to the archive.
         let handed_over = self.ingester.handed_over();
         let mut gaps = handed_over.gaps(Merges::new(self.store.clone()).newest().await?.as_ref());
         gaps.extend(self.gaps.find().await?);

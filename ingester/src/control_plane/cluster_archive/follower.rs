@@ -115,12 +115,23 @@ impl Follower {
             }
             jitter::sleep(RETRY_PAUSE).await;
         }
-        if let (Some(ingester), Some(location)) = (&self.ingester, &now.location)
+        if let Some(location) = &now.location
             && let Ok(store) = self.store(location)
         {
-            audit::run(ingester, store).await;
+            match &self.ingester {
+                Some(ingester) => audit::run(ingester, store, self.records_gaps(now)).await,
+                None => self.archive.status.watch(&store).await,
+            }
         }
         std::future::pending::<()>().await;
+    }
+
+    /// Whether the audit records lost merges in place of hand-over, which does not run while the archive has one copy. Only
+    /// the node with the folder does, and only while its data folder is not an outdated copy.
+    fn records_gaps(&self, now: &Situation) -> impl Fn() -> bool + Send + Sync + use<> {
+        let is_own = now.has_one_copy && now.location == self.own_location();
+        let is_original = Arc::clone(&self.archive.may_move);
+        move || is_own && is_original.load(Ordering::Relaxed)
     }
 
     /// Hands the archive to all who work with it.
@@ -164,10 +175,10 @@ impl Follower {
         let is_shared = matches!(location, ArchiveLocation::Url(_))
             || (now.location == self.own_location() && self.own_folder().is_symlink());
         match own.filter(|_| is_shared) {
-            // The audit only reads, so it needs no lease.
+            // Without the lease, the audit only reads.
             Some(ingester) => tokio::select! {
                 refused = self.follow_lease(ingester, &store, now, is_recovered) => refused,
-                () = audit::run(ingester, store.clone()) => Ok(()),
+                () = audit::run(ingester, store.clone(), self.records_gaps(now)) => Ok(()),
             },
             None => self.write_to(&store, now).await,
         }

@@ -1,11 +1,13 @@
 //! What a process tells about its archive: `GET /api/v1/status/archive`, and the metric that alerts look at.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use archive::store::ArchiveStore;
 use axum::response::Response;
 use axum::routing::get;
 use chassis::access::Right;
-use chassis::{Routes, status};
+use chassis::{Routes, jitter, status};
 use model::Failure;
 use parking_lot::Mutex;
 use prometheus_client::encoding::EncodeLabelSet;
@@ -13,15 +15,25 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use serde::Serialize;
+use tokio::time::timeout;
 
 use crate::data_path::hand_over::DamagedWindow;
 use crate::role::Ingester;
+
+/// Between two checks of a store that works.
+const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+/// Between two checks of a store that fails. A single failure must end before it counts as a problem.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// Requests to a bucket end by themselves, but those to a mounted folder may not.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Clones are the same.
 #[derive(Debug, Clone)]
 pub(crate) struct ArchiveStatus {
     shown: Arc<Mutex<Shown>>,
     up: Family<Reason, Gauge>,
+    /// Why the store fails since it was opened, in a process without an ingester.
+    store_failure: Arc<Mutex<Option<String>>>,
 }
 
 /// The same, with what the archive does not get from this process.
@@ -76,7 +88,7 @@ impl ArchiveStatus {
         );
         let (archive, state) = (String::new(), ArchiveState::Joining);
         let shown = Shown { archive, state, error: None, error_id: None };
-        Self { shown: Arc::new(Mutex::new(shown)), up }
+        Self { shown: Arc::new(Mutex::new(shown)), up, store_failure: Arc::default() }
     }
 
     pub(super) fn router(&self, ingester: Option<Arc<Ingester>>) -> Routes {
@@ -92,12 +104,29 @@ impl ArchiveStatus {
     pub(crate) fn failure(&self) -> Option<String> {
         let shown = self.shown.lock();
         let is_unused = matches!(shown.state, ArchiveState::Joining | ArchiveState::Refused);
-        shown.error.clone().filter(|_| is_unused)
+        shown.error.clone().filter(|_| is_unused).or_else(|| self.store_failure.lock().clone())
+    }
+
+    /// Keeps [`Self::failure`] up to date for a store that is in use. It never ends.
+    ///
+    /// Hand-over does that in an ingester. Other processes have their own credentials and network, and may not send a
+    /// request for days.
+    pub(super) async fn watch(&self, store: &ArchiveStore) {
+        loop {
+            let failure = match timeout(CHECK_TIMEOUT, store.check_is_there()).await {
+                Ok(checked) => checked.err().map(|error| error.to_string()),
+                Err(_) => Some(format!("the archive {store} does not respond")),
+            };
+            let pause = if failure.is_some() { RECHECK_INTERVAL } else { CHECK_INTERVAL };
+            *self.store_failure.lock() = failure;
+            jitter::sleep(pause).await;
+        }
     }
 
     /// Notes how the archive is, and where.
     pub(super) fn note(&self, archive: &str, state: ArchiveState, failure: Option<Failure>) {
         let reason = failure.as_ref().map_or("", |failure| failure.id);
+        *self.store_failure.lock() = None;
         self.up.clear();
         if state != ArchiveState::None {
             self.up.get_or_create(&Reason { reason }).set(i64::from(state == ArchiveState::Used));

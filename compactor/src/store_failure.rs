@@ -1,0 +1,103 @@
+//! Reports a store that keeps failing the compactor, as the problem [`ProblemKind::ArchiveFailing`].
+//!
+//! Nothing else would notice a standalone compactor whose credentials allow it to read, but not to write.
+
+use std::time::Duration;
+
+use chassis::problems::{ProblemKind, Problems};
+use model::Failure;
+
+/// The errors that say something about the store, and not about one of its objects.
+const IDS: [&str; 3] =
+    ["err-varve-archive-refused", "err-varve-archive-away", "err-varve-archive-gone"];
+
+/// An attempt that has not failed after this time shows that the store works. A merge may take hours.
+const RECOVERY_TIME: Duration = Duration::from_secs(60);
+
+/// Sets the problem from the second failure in a row, and clears it when dropped.
+#[derive(Debug)]
+pub(crate) struct StoreFailure {
+    problems: Problems,
+    failures: u32,
+}
+
+impl StoreFailure {
+    pub(crate) const fn new(problems: Problems) -> Self {
+        Self { problems, failures: 0 }
+    }
+
+    /// Awaits `attempt`, and notes how it ends.
+    pub(crate) async fn watch(
+        &mut self,
+        mut attempt: impl Future<Output = Result<bool, Failure>> + Unpin,
+    ) -> Result<bool, Failure> {
+        let outcome = match tokio::time::timeout(RECOVERY_TIME, &mut attempt).await {
+            Ok(outcome) => outcome,
+            Err(_) => {
+                self.clear();
+                attempt.await
+            }
+        };
+        match &outcome {
+            Err(failure) if IDS.contains(&failure.id) => self.note(failure),
+            _ => self.clear(),
+        }
+        outcome
+    }
+
+    fn note(&mut self, failure: &Failure) {
+        self.failures = self.failures.saturating_add(1);
+        if self.failures > 1 {
+            let text = format!("the archive cannot be used, so nothing is merged: {failure}");
+            self.problems.set(ProblemKind::ArchiveFailing, Some(text));
+        }
+    }
+
+    /// Clears only what it has set itself: the health check of the process reports the same kind of problem.
+    fn clear(&mut self) {
+        if std::mem::take(&mut self.failures) > 1 {
+            self.problems.set(ProblemKind::ArchiveFailing, None);
+        }
+    }
+}
+
+impl Drop for StoreFailure {
+    fn drop(&mut self) {
+        self.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use model::FailureKind;
+
+    use super::*;
+
+    async fn fail(watcher: &mut StoreFailure, id: &'static str) -> bool {
+        let failure = Failure::new(FailureKind::Unavailable, id, "no");
+        watcher.watch(ready(Err(failure))).await.unwrap_err();
+        watcher.problems.has(ProblemKind::ArchiveFailing)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn repeated_failures_of_the_store_are_a_problem_until_it_works() {
+        let problems = Problems::default();
+        let mut watcher = StoreFailure::new(problems.clone());
+        for ending in ["success", "a long merge", "another store"] {
+            assert!(!fail(&mut watcher, "err-varve-archive-conflict").await);
+            assert!(!fail(&mut watcher, IDS[0]).await);
+            assert!(fail(&mut watcher, IDS[0]).await);
+            match ending {
+                "success" => assert!(watcher.watch(ready(Ok(true))).await.unwrap()),
+                "a long merge" => {
+                    let merge = tokio::time::timeout(2 * RECOVERY_TIME, watcher.watch(pending()));
+                    merge.await.unwrap_err();
+                }
+                _ => watcher = StoreFailure::new(problems.clone()),
+            }
+            assert!(!problems.has(ProblemKind::ArchiveFailing), "{ending}");
+        }
+    }
+}
