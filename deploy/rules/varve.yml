@@ -96,6 +96,15 @@ groups:
           summary: "{{ $labels.instance }} failed to apply {{ $value }} log entries."
           description: This is a bug in Varve. The samples in these entries are missing.
           runbook_url: docs/operations/runbooks.md#varveentrynotapplied
+      - alert: VarveSeriesRefsLow
+        expr: varve_ingester_series_refs_left < 5e8
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "A partition on {{ $labels.instance }} has {{ $value | humanize }} series refs left."
+          description: Refs are not being reused. Without any, the partition rejects new series.
+          runbook_url: docs/operations/runbooks.md#varveseriesrefslow
       - alert: VarveClusterStateStopped
         expr: varve_ingester_meta_group_stopped == 1
         for: 10m

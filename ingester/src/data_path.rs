@@ -6,6 +6,7 @@
 //! | [`append`], [`gate`] | writes: admission, batching, and rejection when disk or memory run short |
 //! | [`fragments`] | reads: runs query fragments on the heads |
 //! | [`maintenance`], [`retention`], [`readmission`], [`idle_series`] | checkpoints, retention, raised retention, and eviction of series that have ended |
+//! | [`ref_reuse`] | reuses the refs of series that are gone |
 //! | [`misplaced`] | moves series to the partition that owns their slot |
 //! | [`hand_over`], [`remote_archive`] | ships samples to the archive; reads an archive in another node's folder |
 //! | [`forwarding`] | sends committed samples to remote storages |
@@ -21,5 +22,6 @@ pub(crate) mod misplaced;
 pub(crate) mod node_service;
 pub(crate) mod partitions;
 pub(crate) mod readmission;
+pub(crate) mod ref_reuse;
 pub(crate) mod remote_archive;
 pub(crate) mod retention;

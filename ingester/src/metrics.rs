@@ -209,6 +209,8 @@ impl Collector for IngesterMetrics {
         let partitions = self.partitions.all();
         let stragglers: usize = partitions.iter().map(|local| local.group.stragglers().len()).sum();
         let partitions = partitions.iter().filter(|local| !local.is_copy());
+        let refs_left = partitions.clone().map(|local| local.group.machine().ref_usage().left());
+        let refs_left = refs_left.min().unwrap_or(model::SeriesRef::LIMIT);
         let stats: Vec<HeadStats> = partitions.map(|local| local.group.machine().stats()).collect();
         let total = |figure: fn(&HeadStats) -> u64| {
             i64::try_from(stats.iter().map(figure).sum::<u64>()).unwrap_or(i64::MAX)
@@ -219,6 +221,11 @@ impl Collector for IngesterMetrics {
                 "varve_ingester_series",
                 "Series in memory",
                 total(|stats| stats.series - stats.evicted_series),
+            ),
+            (
+                "varve_ingester_series_refs_left",
+                "Series refs that are left for new series, in the local partition with the fewest",
+                i64::from(refs_left),
             ),
             (
                 "varve_ingester_evicted_series",

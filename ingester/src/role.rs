@@ -40,7 +40,7 @@ use crate::data_path::gate::{Ballast, Gate, Measure, System};
 use crate::data_path::hand_over::HandOverTask;
 use crate::data_path::partitions::LocalPartition;
 use crate::data_path::retention::RawRetention;
-use crate::data_path::{idle_series, maintenance, misplaced, readmission};
+use crate::data_path::{idle_series, maintenance, misplaced, readmission, ref_reuse};
 use crate::grpc::archive::{ArchiveService, SharedFolder};
 use crate::metrics::IngesterMetrics;
 
@@ -178,6 +178,7 @@ impl Ingester {
         misplaced::start(&ingester, &context.tasks);
         idle_series::start(&ingester, config.idle_series_timeout, &context.tasks);
         readmission::start(&ingester, &context.tasks);
+        ref_reuse::start(&ingester, &context.tasks);
         scrapers::start(&ingester, &context.tasks);
         Ok(ingester)
     }

@@ -9,7 +9,8 @@ use crate::new_series::NO_SERIES;
 /// The outcome of one frame, decided in apply and so the same on every replica.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AppliedFrame {
-    /// Nothing was applied: some of it belongs to another partition.
+    /// Nothing was applied: the sender's routes are stale. Some of it belongs to another partition, or its refs are of an older
+    /// generation.
     pub is_elsewhere: bool,
     /// Some samples are refused only because this replica cannot read whether it has them.
     pub is_unsure: bool,

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!  meta      stid │ 10             counters, tenants, windows with their bytes
+//!            stid │ 11             refs that are free or retired, see [`crate::ref_reuse`]
 //!  symbols   stid │ 01 │ page u32  256 strings           stid │ 02 │ page u32  256 label pairs
 //!  series    stid │ page u32       who lives, fingerprints, pairs: 256 series
 //!  pages     stid │ page u32       open chunks and late samples of the same series
@@ -28,6 +29,8 @@ use crate::state::State;
 
 /// The machine's key in the column `meta`.
 pub(crate) const STATE_TAG: u8 = 0x10;
+/// The key of the record of reused refs there.
+const REF_REUSE_TAG: u8 = 0x11;
 /// Kinds of records in the column `symbols`.
 pub(crate) const STRINGS: u8 = 1;
 pub(crate) const PAIRS: u8 = 2;
@@ -58,6 +61,13 @@ pub(crate) fn state_key(stid: u64) -> [u8; 9] {
     key
 }
 
+/// The key of the record of reused refs.
+pub(crate) fn ref_reuse_key(stid: u64) -> [u8; 9] {
+    let mut key = [REF_REUSE_TAG; 9];
+    key[..8].copy_from_slice(&stid.to_be_bytes());
+    key
+}
+
 /// The key of a tenant's family.
 pub(crate) fn family_key(stid: u64, tenant: u32, family: &str) -> Vec<u8> {
     [&stid.to_be_bytes()[..], &tenant.to_be_bytes(), family.as_bytes()].concat()
@@ -68,6 +78,7 @@ impl State {
     pub(crate) fn put_changes(&self, stid: u64, batch: &mut StateBatch) {
         let mut record = RecordWriter::default();
         self.put_state(stid, batch, &mut record);
+        self.put_reuse(stid, batch, &mut record);
         self.put_symbols(stid, batch, &mut record);
         self.put_series(stid, batch, &mut record);
         self.put_pages(stid, batch, &mut record);

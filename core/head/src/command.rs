@@ -17,6 +17,8 @@
 //!  kind 18, forwarded       { remote storage u64 │ entry u64 } …
 //!  kind 19, seal pages      { page u32 } …
 //!  kind 20, readmit         from_ms i64
+//!  kind 22, reuse refs      step u8 │ its fields, see `ref_reuse.rs`
+//!  kind 23, frames          partition u32 │ n_frames u16 │ { generation u64 │ len u32 │ frame } …
 //! ```
 //!
 //! Integers are little endian. A frame's own bytes are described in [`model::frame`].
@@ -25,11 +27,12 @@ use model::closed_days::Receipt;
 use model::codec::FieldReader;
 use model::frame::{FrameError, FrameView};
 use model::records::RecordWrite;
-use model::{SeriesRef, TimestampMs};
+use model::{PartitionId, SeriesRef, TimestampMs};
 
 use crate::digest;
 use crate::forwarding::ForwardPositions;
 use crate::misplaced::Release;
+use crate::ref_reuse::{Generation, ReuseStep};
 use crate::split::{Split, SplitEnd};
 
 /// The version that this code writes.
@@ -49,12 +52,16 @@ const WRITE_RECORDS: u8 = 17;
 const FORWARDED: u8 = 18;
 const SEAL_PAGES: u8 = 19;
 const READMIT: u8 = 20;
+const REUSE_REFS: u8 = 22;
+const FRAMES_OF_GENERATIONS: u8 = 23;
 
 /// A command that has been read.
 #[derive(Debug, Clone)]
 pub(crate) enum Command<'a> {
-    /// Append the samples of these frames, in this order.
-    Frames(Vec<FrameView<'a>>),
+    /// Append the samples of these frames, in this order. Each may name the generation that its refs are of.
+    Frames(Vec<(FrameView<'a>, Option<Generation>)>),
+    /// A step towards reusing the refs of empty pages.
+    ReuseRefs(ReuseStep),
     /// Drop the windows that end at `before_ms` or earlier, and series that have nothing else.
     Retention {
         /// Milliseconds since the Unix epoch.
@@ -130,11 +137,37 @@ pub fn encode_frames<'a>(frames: impl ExactSizeIterator<Item = &'a [u8]>, out: &
     let count = u16::try_from(frames.len()).unwrap_or(u16::MAX);
     out.extend_from_slice(&[VERSION, FRAMES]);
     out.extend_from_slice(&count.to_le_bytes());
-    for frame in frames.take(usize::from(count)) {
-        let len = u32::try_from(frame.len()).unwrap_or(u32::MAX);
-        out.extend_from_slice(&len.to_le_bytes());
-        out.extend_from_slice(frame);
+    frames.take(usize::from(count)).for_each(|frame| put_frame(frame, out));
+}
+
+/// As [`encode_frames`], each frame with the generation of `partition` that its refs are of. Needs feature level 10.
+pub fn encode_frames_of_generations<'a>(
+    partition: PartitionId,
+    frames: impl ExactSizeIterator<Item = (u64, &'a [u8])>,
+    out: &mut Vec<u8>,
+) {
+    let count = u16::try_from(frames.len()).unwrap_or(u16::MAX);
+    out.extend_from_slice(&[VERSION, FRAMES_OF_GENERATIONS]);
+    out.extend_from_slice(&partition.0.to_le_bytes());
+    out.extend_from_slice(&count.to_le_bytes());
+    for (generation, frame) in frames.take(usize::from(count)) {
+        out.extend_from_slice(&generation.to_le_bytes());
+        put_frame(frame, out);
     }
+}
+
+fn put_frame(frame: &[u8], out: &mut Vec<u8>) {
+    let len = u32::try_from(frame.len()).unwrap_or(u32::MAX);
+    out.extend_from_slice(&len.to_le_bytes());
+    out.extend_from_slice(frame);
+}
+
+/// The command that takes a step towards reusing refs. Needs feature level 10.
+#[must_use]
+pub fn encode_reuse_step(step: ReuseStep) -> Vec<u8> {
+    let mut out = vec![VERSION, REUSE_REFS];
+    step.encode(&mut out);
+    out
 }
 
 /// The command that drops what lies before `before_ms`.
@@ -166,14 +199,17 @@ pub(crate) fn asks_for_digest(payload: &[u8]) -> bool {
 
 /// Whether a payload carries frames. Does not read it otherwise.
 pub(crate) fn has_frames(payload: &[u8]) -> bool {
-    matches!(payload, [VERSION, FRAMES, ..])
+    matches!(payload, [VERSION, FRAMES | FRAMES_OF_GENERATIONS, ..])
 }
 
 /// Whether a payload has the head look at many series at once.
 pub(crate) fn is_long(payload: &[u8]) -> bool {
     let [VERSION, kind, ..] = *payload else { return false };
     asks_for_digest(payload)
-        || matches!(kind, RETENTION | FORGET_FOREIGN | RELEASE | CLOSE | RECEIPT | SEAL_PAGES)
+        || matches!(
+            kind,
+            RETENTION | FORGET_FOREIGN | RELEASE | CLOSE | RECEIPT | SEAL_PAGES | REUSE_REFS
+        )
 }
 
 /// The command after which a part of the slots is for another partition.
@@ -271,9 +307,16 @@ impl<'a> Command<'a> {
     pub(crate) fn decode(payload: &'a [u8]) -> Result<Self, CommandError> {
         let malformed = || CommandError::Malformed { bytes: payload.len() };
         match payload {
-            [VERSION, FRAMES, a, b, rest @ ..] => {
-                let frames = usize::from(u16::from_le_bytes([*a, *b]));
-                Self::decode_frames(frames, rest).ok_or_else(malformed)?
+            [VERSION, FRAMES, rest @ ..] => {
+                Self::decode_frames(None, rest).ok_or_else(malformed)?
+            }
+            [VERSION, FRAMES_OF_GENERATIONS, rest @ ..] => {
+                let (partition, rest) = rest.split_first_chunk().ok_or_else(malformed)?;
+                let partition = PartitionId(u32::from_le_bytes(*partition));
+                Self::decode_frames(Some(partition), rest).ok_or_else(malformed)?
+            }
+            [VERSION, REUSE_REFS, fields @ ..] => {
+                ReuseStep::decode(fields).map(Self::ReuseRefs).ok_or_else(malformed)
             }
             [VERSION, RETENTION, before_ms @ ..] => {
                 let before_ms = before_ms.try_into().map_err(|_| malformed())?;
@@ -314,6 +357,14 @@ impl<'a> Command<'a> {
                 let start_ms = i64::from_le_bytes(*start_ms);
                 Ok(Self::KeepWindow { start_ms, series: series.collect() })
             }
+            _ => Self::decode_rest(payload),
+        }
+    }
+
+    /// Reads a payload of the remaining kinds.
+    fn decode_rest(payload: &[u8]) -> Result<Self, CommandError> {
+        let malformed = || CommandError::Malformed { bytes: payload.len() };
+        match payload {
             [VERSION, WRITE_RECORDS, fields @ ..] => {
                 let write = RecordWrite::decode(&mut FieldReader(fields));
                 Ok(Self::WriteRecords(write.map_err(|_| malformed())?))
@@ -329,20 +380,31 @@ impl<'a> Command<'a> {
                 let from_ms = from_ms.try_into().map_err(|_| malformed())?;
                 Ok(Self::Readmit { from_ms: i64::from_le_bytes(from_ms) })
             }
-            [VERSION, FRAMES] | [VERSION] | [] => Err(malformed()),
+            [VERSION] | [] => Err(malformed()),
             [VERSION, kind, ..] => Err(CommandError::Kind(*kind)),
             [version, ..] => Err(CommandError::Version(*version)),
         }
     }
 
-    /// `None` when the lengths do not add up.
-    fn decode_frames(count: usize, mut rest: &'a [u8]) -> Option<Result<Self, CommandError>> {
+    /// With a `partition`, each frame has one of its generations. `None` when the lengths do not add up.
+    fn decode_frames(
+        partition: Option<PartitionId>,
+        fields: &'a [u8],
+    ) -> Option<Result<Self, CommandError>> {
+        let (count, mut rest) = fields.split_first_chunk()?;
+        let count = usize::from(u16::from_le_bytes(*count));
         let mut frames = Vec::with_capacity(count.min(rest.len() / 4));
         for _ in 0..count {
+            let mut generation = None;
+            if let Some(partition) = partition {
+                let (number, tail) = rest.split_first_chunk()?;
+                generation = Some(Generation { partition, number: u64::from_le_bytes(*number) });
+                rest = tail;
+            }
             let (len, tail) = rest.split_first_chunk::<4>()?;
             let (frame, tail) = tail.split_at_checked(u32::from_le_bytes(*len) as usize)?;
             match FrameView::parse(frame) {
-                Ok(view) => frames.push(view),
+                Ok(view) => frames.push((view, generation)),
                 Err(error) => return Some(Err(error.into())),
             }
             rest = tail;

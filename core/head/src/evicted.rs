@@ -209,6 +209,7 @@ impl State {
     fn is_idle(&self, number: u32, page: &Page, idle_ms: i64) -> bool {
         let before_ms = self.counters.newest_ms.saturating_sub(idle_ms);
         refs_of(number).end <= self.counters.next_ref
+            && !self.reuse.is_filling(number)
             && page.open_chunks().iter().all(|open| open.last_ms() < before_ms)
     }
 

@@ -274,7 +274,7 @@ impl Index {
         });
     }
 
-    /// Lists series again whose pages are loaded. `series` are pairs with a series that has each, sorted.
+    /// Lists series whose refs may be lower than others: their pages are loaded, or reused. `series` are pairs with a series that has each, sorted.
     pub(crate) fn load(&mut self, series: &[(u32, u32)]) {
         self.for_each_pair(series, |pair, series| pair.postings.merge(series));
     }

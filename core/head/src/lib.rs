@@ -23,11 +23,11 @@
 //!
 //! **Guarantees.** Apply is a function of state and command. It happens under the write lock, so a reader sees a
 //! request's samples in this partition all or not at all. A sample's timestamp is stored at most once per series, as a
-//! float or as a histogram; of two values the first committed stays. Refs are never given twice. Memory follows the
+//! float or as a histogram; of two values the first committed stays. A ref is reused only when nothing can name its former series. Memory follows the
 //! active series, not the ones that ever were. A damaged chunk fails the queries that need it, by name, instead of
 //! leaving a gap.
 //!
-//! **Limits.** 2^31 series over a partition's life, 2 h of lateness, retention in steps of 2 h.
+//! **Limits.** 2^23 pages of series at a time, 2 h of lateness, retention in steps of 2 h.
 
 mod append;
 mod applied_frame;
@@ -53,6 +53,7 @@ mod new_series;
 mod pages;
 mod record;
 mod records;
+mod ref_reuse;
 mod reply;
 mod retention;
 mod sealed_chunks;
@@ -74,6 +75,7 @@ pub use extent::Extent;
 pub use head::{Head, HeadStats};
 pub use histograms::HistogramSample;
 pub use new_series::{ReachedLimit, SeriesLimits};
+pub use ref_reuse::{Generation, RefUsage, ReuseStage, ReuseStep};
 pub use reply::HeadReply;
 pub use sealed_chunks::{WINDOW_HOURS, window_start_ms};
 pub use truncation::delete_sealed_after;

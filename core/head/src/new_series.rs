@@ -57,7 +57,7 @@ impl State {
         store: &StoreView<'_>,
     ) -> Result<Vec<SeriesRef>, StorageError> {
         let mut neighbour = PreviousSeries::default();
-        let mut pairs = Vec::new();
+        let (mut pairs, mut reused) = (Vec::new(), Vec::new());
         let mut refs = Vec::with_capacity(frame.new_series());
         for encoded in frame.series() {
             let Ok(labels) = LabelsIter::checked(encoded) else {
@@ -72,8 +72,11 @@ impl State {
             pairs.clear();
             self.pairs_of(tenant_number, labels, &mut neighbour, &mut pairs);
             let returning = self.load_returning(fingerprint, &pairs, store)?;
-            refs.push(returning.map_or_else(|| self.create(fingerprint, &pairs), SeriesRef));
+            let create = || self.create(fingerprint, &pairs, &mut reused);
+            refs.push(returning.map_or_else(create, SeriesRef));
         }
+        reused.sort_unstable();
+        self.index.load(&reused);
         Ok(refs)
     }
 
@@ -224,17 +227,29 @@ impl State {
         }
     }
 
-    fn create(&mut self, fingerprint: u64, pairs: &[u32]) -> SeriesRef {
-        let series = self.counters.next_ref;
-        if series >= REF_LIMIT {
+    /// Creates a series. One with a reused ref is not in the postings yet, but in `reused` under each of its pairs: to insert a
+    /// ref copies a list, so that is done once a frame.
+    fn create(
+        &mut self,
+        fingerprint: u64,
+        pairs: &[u32],
+        reused: &mut Vec<(u32, u32)>,
+    ) -> SeriesRef {
+        let series = if let Some(series) = self.reuse.take() {
+            reused.extend(pairs.iter().map(|pair| (*pair, series)));
+            series
+        } else if self.counters.next_ref < REF_LIMIT {
+            let series = self.counters.next_ref;
+            self.counters.next_ref += 1;
+            self.index.add(series, pairs);
+            series
+        } else {
             tracing::error!("all refs of the partition are used up; no new series can be stored");
             return NO_REF;
-        }
-        self.counters.next_ref += 1;
+        };
         self.counters.series += 1;
         self.pages.push(series, fingerprint, pairs);
         self.series_dirty.mark(series);
-        self.index.add(series, pairs);
         self.enter(fingerprint, series);
         SeriesRef(series)
     }

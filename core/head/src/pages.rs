@@ -1,7 +1,7 @@
 //! Pages: 256 consecutive refs each, with what memory holds of their series.
 //!
 //! A page keeps only the series that live: once some of them are gone, a ref finds its place by
-//! counting bits. So memory follows the living series, although refs are never given twice, and a
+//! counting bits. So memory follows the living series, although refs are reused only by whole pages, and a
 //! page whose series are all gone costs one null pointer. Pages are also what a checkpoint writes.
 
 use model::chunk::XorChunk;
@@ -9,7 +9,7 @@ use model::chunk::XorChunk;
 use crate::dirty_pages::PAGE_LEN;
 use crate::live_refs::LiveRefs;
 
-/// The most series of a partition; refs are never given twice.
+/// One more than the largest ref.
 pub(crate) const REF_LIMIT: u32 = model::SeriesRef::LIMIT;
 
 /// The series of a partition that are in memory, by ref.
@@ -69,7 +69,7 @@ impl Pages {
         self.find(series).map_or(&[], |(page, at)| page.pairs(at))
     }
 
-    /// Adds a series without samples, whose ref is greater than all before.
+    /// Adds a series without samples, whose ref is greater than all others of its page.
     pub(crate) fn push(&mut self, series: u32, fingerprint: u64, pairs: &[u32]) {
         let page = self.slot(series / PAGE_LEN).get_or_insert_default();
         page.add(series % PAGE_LEN, fingerprint, pairs);

@@ -27,6 +27,7 @@ use crate::metadata::{Metadata, NO_TIME_MS};
 use crate::new_series::why_missing;
 use crate::pages::Pages;
 use crate::records::ReplicatedRecords;
+use crate::ref_reuse::{Generation, RefReuse};
 use crate::reply::HeadReply;
 use crate::sealed_chunks::{SealedChunks, window_hour};
 use crate::split::ownership::Ownership;
@@ -48,6 +49,7 @@ pub(crate) struct State {
     pub(crate) metadata: Metadata,
     pub(crate) records: ReplicatedRecords,
     pub(crate) counters: Counters,
+    pub(crate) reuse: RefReuse,
     pub(crate) ownership: Ownership,
     pub(crate) closed: ClosedDays,
     pub(crate) late_merges: LateMerges,
@@ -83,7 +85,7 @@ pub(crate) struct Progress {
 pub(crate) struct Counters {
     /// The log index of the last command.
     pub(crate) applied: u64,
-    /// The next new series' ref.
+    /// The first ref that was never assigned.
     pub(crate) next_ref: u32,
     /// Series that live, in memory or evicted.
     pub(crate) series: u32,
@@ -129,6 +131,7 @@ impl Default for State {
                 dropped_before_ms: TimestampMs::MIN + 1,
                 samples: 0,
             },
+            reuse: RefReuse::default(),
             ownership: Ownership::default(),
             closed: ClosedDays::default(),
             late_merges: LateMerges::default(),
@@ -162,7 +165,7 @@ impl State {
         self.counters.applied = index;
         match Command::decode(payload)? {
             Command::Frames(frames) => {
-                let applied = frames.iter().map(|frame| self.apply_frame(frame, store));
+                let applied = frames.iter().map(|(frame, of)| self.apply_frame(frame, *of, store));
                 let mut applied = applied.collect::<Result<Vec<_>, _>>()?;
                 self.forwarding.note(index, &mut applied);
                 return Ok(HeadReply::Frames(applied));
@@ -183,6 +186,7 @@ impl State {
                 return Ok(HeadReply::Records(written));
             }
             Command::Forwarded(positions) => self.forwarding.advance(positions),
+            Command::ReuseRefs(step) => self.advance_reuse(step),
             Command::SealPages(pages) => self.seal_pages(pages),
             Command::Readmit { from_ms } => self.readmit(from_ms, store)?,
         }
@@ -192,8 +196,12 @@ impl State {
     fn apply_frame(
         &mut self,
         frame: &FrameView<'_>,
+        generation: Option<Generation>,
         store: &StoreView<'_>,
     ) -> Result<AppliedFrame, StorageError> {
+        if self.reuse.is_stale(generation) {
+            return Ok(AppliedFrame { is_elsewhere: true, ..AppliedFrame::default() });
+        }
         let Ok(tenant) = TenantId::new(frame.tenant()) else {
             tracing::error!(tenant = frame.tenant(), "a frame without a valid tenant is skipped");
             return Ok(AppliedFrame::default());

@@ -14,6 +14,7 @@ mod misplaced;
 mod mixed;
 mod months;
 mod records;
+mod ref_reuse;
 mod select;
 mod semantics;
 mod split;

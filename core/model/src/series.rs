@@ -14,7 +14,8 @@ use crate::time::TimeRange;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SeriesKey(pub u128);
 
-/// The number of a series inside its partition, given in log order and never used again.
+/// The number of a series inside its partition, assigned in log order. Once the series is gone, a later generation of the
+/// partition may reuse it.
 ///
 /// The top bit is free: a frame uses it to point at its own new series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -15,6 +15,7 @@ tests:
       - { series: 'varve_ingester_log_sync_seconds_bucket{instance="a", le="+Inf"}', values: 0+60x120 }
       - { series: 'varve_ingester_stragglers{instance="a"}', values: 0x120 }
       - { series: 'varve_ingester_poisoned_entries_total{instance="a"}', values: 0x120 }
+      - { series: 'varve_ingester_series_refs_left{instance="a"}', values: 1.8e9x120 }
       - { series: 'varve_ingester_meta_group_stopped{instance="a"}', values: 0x120 }
       - { series: 'varve_archive_behind_seconds{instance="a"}', values: 21600x120 }
       - { series: 'varve_archive_up{instance="a"}', values: 1x120 }
@@ -51,6 +52,7 @@ tests:
       - { series: 'varve_ingester_log_sync_seconds_bucket{instance="a", le="+Inf"}', values: 0+60x120 }
       - { series: 'varve_ingester_stragglers{instance="a"}', values: 1x120 }
       - { series: 'varve_ingester_poisoned_entries_total{instance="a"}', values: 1x120 }
+      - { series: 'varve_ingester_series_refs_left{instance="a"}', values: 4e8x120 }
       - { series: 'varve_ingester_meta_group_stopped{instance="a"}', values: 1x120 }
       - { series: 'varve_archive_behind_seconds{instance="a"}', values: 25200x120 }
       - { series: 'varve_archive_up{instance="a", reason="err-varve-archive-away"}', values: 0x120 }
@@ -94,6 +96,7 @@ tests:
           - { labels: '{alertname="VarveSamplesDiscarded", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveScrapeJobsDiffer", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveScrapedPagesDropped", severity="critical"}', value: 1 }
+          - { labels: '{alertname="VarveSeriesRefsLow", severity="warning"}', value: 1 }
           - { labels: '{alertname="Watchdog", severity="info"}', value: 1 }
     alert_rule_test:
       - eval_time: 2h

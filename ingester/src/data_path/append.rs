@@ -28,7 +28,7 @@ use cluster::{AppendAck, Destination, RoutingTableWatch};
 use consensus::{COMMAND_BYTES_MAX, Group, GroupError, Proposal};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use head::command::encode_frames;
+use head::command::{encode_frames, encode_frames_of_generations};
 use head::{Head, HeadReply};
 use model::{Clock, Failure, FailureKind, PartitionId};
 use tokio::sync::oneshot;
@@ -100,6 +100,8 @@ pub(crate) struct AppenderParts {
 #[derive(Debug)]
 struct Waiting {
     frame: Bytes,
+    /// The generation that its refs are of.
+    generation: u64,
     refused: Vec<Refused>,
     answer: oneshot::Sender<Result<AppendAck, Failure>>,
 }
@@ -141,7 +143,7 @@ impl Appender {
         let Admitted { frame, mut refused } = admission::admit(frame, &self.terms(to))?;
         refused.splice(0..0, covered);
         let (answer, answered) = oneshot::channel();
-        self.queue.push(Waiting { frame, refused, answer })?;
+        self.queue.push(Waiting { frame, generation: to.generation, refused, answer })?;
         if planted::has(Bug::AckBeforeCommit) {
             return Ok(AppendAck::default());
         }
@@ -211,9 +213,14 @@ impl Appender {
     }
 
     async fn propose(&self, batch: &[Waiting]) -> Result<Proposal<HeadReply>, GroupError> {
-        let bytes: usize = batch.iter().map(|waiting| waiting.frame.len() + 4).sum();
-        let mut command = Vec::with_capacity(bytes + 4);
-        encode_frames(batch.iter().map(|waiting| &waiting.frame[..]), &mut command);
+        let bytes: usize = batch.iter().map(|waiting| waiting.frame.len() + 12).sum();
+        let mut command = Vec::with_capacity(bytes + 8);
+        if self.group.machine().needs_generations() {
+            let frames = batch.iter().map(|waiting| (waiting.generation, &waiting.frame[..]));
+            encode_frames_of_generations(self.partition, frames, &mut command);
+        } else {
+            encode_frames(batch.iter().map(|waiting| &waiting.frame[..]), &mut command);
+        }
         self.group.propose(command.into()).await
     }
 
@@ -280,10 +287,11 @@ pub(crate) fn no_leader(partition: PartitionId) -> Failure {
     Failure::new(FailureKind::Unavailable, "err-varve-no-leader", text)
 }
 
-/// A frame with series that belong to another partition now, or will in a moment.
+/// A frame with series that belong to another partition now, or will in a moment; or with refs of an older generation.
 fn elsewhere(partition: PartitionId) -> Failure {
     let text = format!(
-        "partition {} gives some of these series to another one; retry with fresh routes",
+        "partition {} gives some of these series to another one, or has reused their refs; \
+         retry with fresh routes",
         partition.0
     );
     Failure::new(FailureKind::Unavailable, "err-varve-stale-routes", text)

@@ -13,7 +13,7 @@ use model::storage::{Column, StorageError};
 use model::{PartitionId, TenantId};
 
 use crate::checkpoint::page_records::{read_open_chunks, read_series};
-use crate::checkpoint::{PAGE_KEY_BYTES, PAIRS, STRINGS, page_key, state_key};
+use crate::checkpoint::{PAGE_KEY_BYTES, PAIRS, STRINGS, page_key, ref_reuse_key, state_key};
 use crate::closed::{ClosedWindows, LateMerges};
 use crate::dirty_pages::PAGE_LEN;
 use crate::forwarding::Forwarding;
@@ -23,6 +23,7 @@ use crate::index::{PairId, PairRecord, TenantNumber};
 use crate::metadata::Family;
 use crate::record::{RecordError, RecordReader};
 use crate::records::RECORDS_TENANT;
+use crate::ref_reuse::RefReuse;
 use crate::sealed_chunks::{WindowStats, window_hour};
 use crate::split::ownership::Ownership;
 use crate::state::{Counters, State, StoreView};
@@ -95,6 +96,10 @@ impl State {
             what: "counters",
             reason,
         })?;
+        if let Some(record) = store.store.get(Column::Meta, &ref_reuse_key(store.stid))? {
+            state.reuse = RefReuse::decode(&record, state.counters.next_ref)
+                .map_err(|reason| HeadError::Damaged { partition, what: "reused refs", reason })?;
+        }
         let reader = Reader { partition, store };
         reader.all("symbols", Column::Symbols, |key, value| state.read_symbols(key, value))?;
         let pages_read = state.read_pages(&reader)?;

@@ -53,7 +53,7 @@ impl ForwardedCommand {
     pub fn frames(&self) -> Vec<ForwardedFrame> {
         let Ok(Command::Frames(frames)) = Command::decode(&self.command) else { return Vec::new() };
         let places = frames.iter().zip(0..=u16::MAX);
-        let read = places.filter_map(|(frame, place)| {
+        let read = places.filter_map(|((frame, _), place)| {
             let unstored = match self.unstored.get(&place) {
                 Some(UnstoredPart::All) => return None,
                 Some(UnstoredPart::Samples(samples)) => samples.as_slice(),

@@ -31,7 +31,7 @@ impl Postings {
         self.len == 0
     }
 
-    /// The newest ref.
+    /// The highest ref, which is mostly that of the newest series.
     pub(crate) fn last(&self) -> Option<u32> {
         (!self.is_empty()).then_some(self.last)
     }

@@ -193,6 +193,7 @@ impl State {
         self.counters.samples = proportion(self.counters.samples, kept, before);
         self.sealed.resize_windows(|bytes| proportion(bytes, kept, before));
         self.ownership.foreign_from_hour = Some(i32::MIN);
+        self.reuse.note_move();
         self.progress.last_unseen = self.progress.epoch;
     }
 

@@ -28,11 +28,9 @@ pub(crate) fn change(table: &mut Table, command: MetaCommand) -> MetaReply {
         MetaCommand::Bootstrap { cluster, placement, level } => {
             bootstrap(table, cluster, &placement, level)
         }
-        MetaCommand::RaiseGeneration { partition } => {
-            table.partition_mut(partition).map_or(Change::None, |known| {
-                known.generation += 1;
-                Change::RoutingTable
-            })
+        MetaCommand::RaiseGeneration { partition } => raise_generation(table, partition, None),
+        MetaCommand::RaiseGenerationFrom { partition, from } => {
+            raise_generation(table, partition, Some(from))
         }
         MetaCommand::Locate { node, address, zone } => locate(table, node, address, zone),
         MetaCommand::Place { partition, nodes } => place(table, partition, &nodes),
@@ -110,6 +108,15 @@ fn enrol(
     table.nodes.push(Node { id: node, ident, meta_replica: replica, duty, address, zone });
     table.made(&Change::Topology);
     MetaReply::Enrolled { node, replica }
+}
+
+fn raise_generation(table: &mut Table, id: PartitionId, from: Option<u64>) -> Change {
+    let Some(partition) = table.partition_mut(id) else { return Change::None };
+    if from.is_some_and(|from| from != partition.generation) {
+        return Change::None;
+    }
+    partition.generation += 1;
+    Change::RoutingTable
 }
 
 fn raise(table: &mut Table, level: u32, nodes: &[u64]) -> Change {

@@ -35,6 +35,7 @@ const GIVE_UP_ARCHIVE: u8 = 17;
 const ENABLE: u8 = 18;
 const SCHEDULE_SCRAPERS: u8 = 19;
 const ELECT_HA_REPLICAS: u8 = 20;
+const RAISE_GENERATION_FROM: u8 = 21;
 
 /// A change of the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +53,13 @@ pub(crate) enum MetaCommand {
     RaiseGeneration {
         /// Which partition.
         partition: PartitionId,
+    },
+    /// The same, without effect unless the generation is `from`: the proposer then knows which one it has begun.
+    RaiseGenerationFrom {
+        /// Which partition.
+        partition: PartitionId,
+        /// The generation that ends.
+        from: u64,
     },
     /// Takes a new node in and gives it its ids; the same ids when it asks again. A node that was known
     /// at its address is gone. Without effect if the cluster's level has risen above that of the node.
@@ -218,9 +226,10 @@ impl MetaCommand {
                 out.extend_from_slice(cluster);
                 out.extend_from_slice(&node.to_le_bytes());
             }
-            Self::Replace { partition, replica } => {
+            Self::Replace { partition, replica: number }
+            | Self::RaiseGenerationFrom { partition, from: number } => {
                 out.extend_from_slice(&partition.0.to_le_bytes());
-                out.extend_from_slice(&replica.to_le_bytes());
+                out.extend_from_slice(&number.to_le_bytes());
             }
             Self::Raise { level, nodes } => {
                 out.extend_from_slice(&level.to_le_bytes());
@@ -245,6 +254,7 @@ impl MetaCommand {
         match self {
             Self::Bootstrap { .. } => BOOTSTRAP,
             Self::RaiseGeneration { .. } => RAISE_GENERATION,
+            Self::RaiseGenerationFrom { .. } => RAISE_GENERATION_FROM,
             Self::Enrol { .. } => ENROL,
             Self::Locate { .. } => LOCATE,
             Self::Place { .. } => PLACE,
@@ -284,6 +294,10 @@ impl MetaCommand {
                 Self::Bootstrap { cluster, placement, level: level::take(&mut fields)? }
             }
             RAISE_GENERATION => Self::RaiseGeneration { partition: PartitionId(fields.u32()?) },
+            RAISE_GENERATION_FROM => Self::RaiseGenerationFrom {
+                partition: PartitionId(fields.u32()?),
+                from: fields.u64()?,
+            },
             ENROL => Self::Enrol {
                 ident: fields.take()?,
                 address: take_text(&mut fields)?,

@@ -53,6 +53,10 @@ fn a_generation_only_grows_and_is_published() {
     let generations: Vec<u64> =
         meta.routes().current().partitions.iter().map(|route| route.generation).collect();
     assert_eq!(generations, [1, 1, 2, 1]);
+    let from = |from| MetaCommand::RaiseGenerationFrom { partition: PartitionId(2), from };
+    assert_eq!(apply(&meta, &from(1)), MetaReply::Unchanged);
+    assert_eq!(apply(&meta, &from(2)), MetaReply::Changed);
+    assert_eq!(meta.routes().current().partitions[2].generation, 3);
     let nobody = MetaCommand::RaiseGeneration { partition: PartitionId(9) };
     assert_eq!(apply(&meta, &nobody), MetaReply::Unchanged);
     assert_eq!(meta.apply(1, &[1, 99]), MetaReply::Unknown);
@@ -356,6 +360,7 @@ fn commands_survive_their_encoding() {
         bootstrap(),
         enrol(3, "b:9095"),
         MetaCommand::RaiseGeneration { partition: PartitionId(2) },
+        MetaCommand::RaiseGenerationFrom { partition: PartitionId(2), from: 7 },
         MetaCommand::Locate { node: 5, address: text(), zone: text() },
         MetaCommand::Place { partition: PartitionId(1), nodes: vec![3, 1] },
         MetaCommand::ConfirmReplicas { partition: PartitionId(1), replicas: vec![8] },

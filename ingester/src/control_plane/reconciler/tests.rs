@@ -7,6 +7,7 @@ mod hand_over;
 mod lonely;
 mod moves;
 mod records;
+mod ref_reuse;
 mod repair;
 mod replication;
 mod restart;

@@ -107,7 +107,7 @@ mod tests {
 
     fn waiting(bytes: usize) -> Waiting {
         let (frame, answer) = (Bytes::from(vec![0; bytes]), oneshot::channel().0);
-        Waiting { frame, refused: Vec::new(), answer }
+        Waiting { frame, generation: 1, refused: Vec::new(), answer }
     }
 
     #[tokio::test]

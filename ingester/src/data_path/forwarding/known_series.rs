@@ -13,7 +13,8 @@ use tokio::time::Instant;
 
 /// The most series that are remembered. The others are relabeled again in each frame.
 const SERIES_MAX: usize = 1 << 16;
-/// How long they are: series that have ended make room for others.
+/// How long they are: series that have ended make room for others. Shorter than the grace period before a ref is reused
+/// ([`crate::data_path::ref_reuse`]).
 const AGE_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// See the module's documentation.

@@ -22,7 +22,11 @@ impl Node {
 }
 
 /// Writes a sample of each of these series of the first partition, and returns their refs.
-async fn write_at(node: &Node, series: std::ops::Range<u32>, timestamp_ms: i64) -> Vec<SeriesRef> {
+pub(super) async fn write_at(
+    node: &Node,
+    series: std::ops::Range<u32>,
+    timestamp_ms: i64,
+) -> Vec<SeriesRef> {
     let routes = node.ingester.routes().current();
     let (route, mut builder) = (&routes.partitions[0], FrameBuilder::default());
     builder.start(&TenantId::anonymous());
@@ -33,7 +37,8 @@ async fn write_at(node: &Node, series: std::ops::Range<u32>, timestamp_ms: i64) 
     let (client, frame) = (node.ingester.client(), builder.finish());
     let writing = async {
         loop {
-            match client.append(routes.destination(route), frame.clone()).await {
+            let routes = node.ingester.routes().current();
+            match client.append(routes.destination(&routes.partitions[0]), frame.clone()).await {
                 Ok(ack) => return ack.new_refs,
                 Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
             }
