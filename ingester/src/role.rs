@@ -232,6 +232,12 @@ impl Ingester {
         Uuid::from_bytes(self.meta.group.machine().table().cluster)
     }
 
+    /// This node's id in the cluster.
+    #[must_use]
+    pub fn node_id(&self) -> u64 {
+        self.host().node()
+    }
+
     /// What the ingester itself answers over HTTP.
     pub fn router(self: &Arc<Self>) -> Routes {
         crate::http::router(self)

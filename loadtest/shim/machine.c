@@ -8,6 +8,7 @@
  *   full          nothing can be written to a file
  *   cramped       nothing can be written to a file in a folder `state`
  *   archive_full  nothing can be written to a file in a folder `archive`
+ *   low           volumes report no free space, and still take writes; needs VARVE_TEST_STATFS
  *
  * With VARVE_TEST_LIE set, fdatasync says that the disk has everything without asking it: the node then acks
  * what is not synced, which is a mistake that tests have to find. VARVE_TEST_SKEW_S sets the node's clock
@@ -15,11 +16,20 @@
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
+#include <fcntl.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
+#include <signal.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
+#include <sys/syscall.h>
 #include <time.h>
+#include <ucontext.h>
 #include <unistd.h>
 
 static int (*real_fdatasync)(int);
@@ -47,8 +57,6 @@ static void find(void) {
     skew_s = skew ? atol(skew) : 0;
 }
 
-__attribute__((constructor)) static void start(void) { find(); }
-
 static int is_on(const char *fault) {
     char path[4096];
     if (!faults || snprintf(path, sizeof path, "%s/%s", faults, fault) >= (int)sizeof path) {
@@ -58,6 +66,57 @@ static int is_on(const char *fault) {
     int is = access(path, F_OK) == 0;
     errno = before;
     return is;
+}
+
+#if defined(__x86_64__)
+#define FIRST_ARGUMENT gregs[REG_RDI]
+#define SECOND_ARGUMENT gregs[REG_RSI]
+#define RESULT gregs[REG_RAX]
+#else /* AArch64 */
+#define FIRST_ARGUMENT regs[0]
+#define SECOND_ARGUMENT regs[1]
+#define RESULT regs[0]
+#endif
+
+/* Answers a trapped statfs by fstatfs. */
+static void on_statfs(int signal, siginfo_t *info, void *context) {
+    mcontext_t *call = &((ucontext_t *)context)->uc_mcontext;
+    struct statfs *volume = (struct statfs *)call->SECOND_ARGUMENT;
+    int before = errno;
+    int fd = open((const char *)call->FIRST_ARGUMENT, O_PATH | O_CLOEXEC);
+    long result = fd >= 0 && fstatfs(fd, volume) == 0 ? 0 : -errno;
+    if (fd >= 0) {
+        close(fd);
+    }
+    if (result == 0 && is_on("low")) {
+        volume->f_bavail = 0;
+    }
+    call->RESULT = result;
+    errno = before;
+}
+
+/* The node makes this system call without the C library, so there is no function to replace. */
+static void trap_statfs(void) {
+    struct sigaction action = {.sa_sigaction = on_statfs, .sa_flags = SA_SIGINFO};
+    struct sock_filter filter[] = {
+        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_statfs, 0, 1),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_TRAP),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+    };
+    struct sock_fprog program = {sizeof filter / sizeof *filter, filter};
+    if (sigaction(SIGSYS, &action, NULL) || prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) ||
+        prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &program)) {
+        perror("statfs cannot be trapped");
+        _exit(1);
+    }
+}
+
+__attribute__((constructor)) static void start(void) {
+    find();
+    if (getenv("VARVE_TEST_STATFS")) {
+        trap_statfs();
+    }
 }
 
 static int is_below(int fd, const char *folder) {

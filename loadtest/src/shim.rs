@@ -16,6 +16,8 @@ pub const PRELOAD: &str = "LD_PRELOAD";
 pub const FAULTS: &str = "VARVE_TEST_FAULTS";
 /// Has the disk say that it has what it was never asked to keep.
 pub const LIE: &str = "VARVE_TEST_LIE";
+/// Lets the fault `low` change how much free space a volume reports.
+pub const STATFS: &str = "VARVE_TEST_STATFS";
 /// By how many seconds the clock is wrong.
 pub const SKEW_S: &str = "VARVE_TEST_SKEW_S";
 

@@ -9,8 +9,8 @@
 //!                                  └──► --limits.file ─► what each tenant may do, in all roles
 //! ```
 //!
-//! A file that is not valid changes nothing. The archive's distributions and the external labels of answers are read when a
-//! node starts: the log says so when they have changed.
+//! A file that is not valid changes nothing. An invalid notification template is reported, but costs only its receivers. The
+//! archive's distributions and the external labels of answers are read when a node starts: the log says so when they have changed.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ mod limits;
 mod rules;
 
 use self::limits::LOOK_INTERVAL;
-use self::rules::RuleSource;
+use self::rules::{RuleSource, check_templates};
 
 pub(crate) use self::http::LifecycleApi;
 pub(crate) use self::limits::LimitsSource;
@@ -125,10 +125,10 @@ impl Reloader {
         let rule_source = RuleSource::new(config);
         let (rules, mistakes) = rule_source.read(&file, 0);
         mistakes.iter().for_each(|line| error!("{line}; what it concerns stays as it is"));
+        let has_mistakes = check_templates(&rules).is_err() || !mistakes.is_empty();
         let forwarding = ForwardSettings::new(&file, config.tenancy_enabled);
         let mut errors = file.scrape_errors().chain(file.forward_errors());
-        let has_errors =
-            errors.next().is_some() || !mistakes.is_empty() || !forwarding.refused.is_empty();
+        let has_errors = errors.next().is_some() || has_mistakes || !forwarding.refused.is_empty();
         drop(errors);
         let loaded = LoadedConfig {
             file: Arc::new(file),
@@ -169,7 +169,7 @@ impl Reloader {
     /// Reads the file again, and returns once everybody can see what it says.
     ///
     /// # Errors
-    /// When it is not valid. Then nothing has changed.
+    /// When it is not valid. Then nothing has changed, unless only notification templates are invalid.
     pub(crate) async fn reload(&self) -> Result<(), String> {
         let (sender, done) = oneshot::channel();
         let is_stopping = || "the node is stopping".to_owned();
@@ -292,10 +292,11 @@ impl ReloadTask {
             Ok(NewSettings { file, rules, forwarding }) => {
                 self.digest = digest;
                 self.path.iter().for_each(|path| log_warnings(path, &file, &forwarding));
-                self.replace(file, now_ms);
+                let templates = check_templates(&rules);
+                self.replace(file, now_ms, templates.is_err().then_some(now_ms));
                 self.rules.send_replace(Arc::new(rules));
                 self.forwarding.send_replace(Arc::new(forwarding));
-                Ok(())
+                templates
             }
             Err(reason) => {
                 error!(error = reason, "the configuration is not reloaded; the earlier one holds");
@@ -307,7 +308,7 @@ impl ReloadTask {
         result
     }
 
-    fn replace(&self, file: ConfigFile, now_ms: TimestampMs) {
+    fn replace(&self, file: ConfigFile, now_ms: TimestampMs, failed_ms: Option<TimestampMs>) {
         let earlier = Arc::clone(&self.loaded.borrow().file);
         if earlier.archive_retention().distributions != file.archive_retention().distributions {
             warn!(
@@ -323,7 +324,7 @@ impl ReloadTask {
         let settings = file.scrape_settings(self.external_url.clone());
         info!(jobs = settings.jobs.len(), "the configuration is reloaded");
         self.scraping.send_replace(Arc::new(settings));
-        let loaded = LoadedConfig { file: Arc::new(file), loaded_ms: now_ms, failed_ms: None };
+        let loaded = LoadedConfig { file: Arc::new(file), loaded_ms: now_ms, failed_ms };
         self.loaded.send_replace(loaded);
     }
 }

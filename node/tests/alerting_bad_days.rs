@@ -8,6 +8,7 @@ mod trio;
 #[path = "cluster/varve.rs"]
 mod varve;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
@@ -18,6 +19,8 @@ use loadtest::clock::{Stopwatch, now_ms};
 use loadtest::fleet::{Fleet, Shape};
 use loadtest::identity::Cadence;
 use loadtest::ledger::LoadPlan;
+use loadtest::process::signal;
+use loadtest::shim;
 use loadtest::webhooks::WebhookSink;
 use serde_json::Value as Json;
 use varve::{Varve, await_for, free_address};
@@ -48,16 +51,40 @@ scrape_configs: [{job_name: gone, scrape_interval: 1s, static_configs: [{targets
 struct Site {
     folder: tempfile::TempDir,
     sink: WebhookSink,
+    /// Stands for an external Alertmanager, after [`Site::with_external_alertmanager`].
+    external: WebhookSink,
 }
 
 impl Site {
     fn new() -> Self {
         let folder = tempfile::tempdir().expect("there is room");
-        let site = Self { folder, sink: WebhookSink::start().expect("a port is free") };
+        let sink = || WebhookSink::start().expect("a port is free");
+        let site = Self { folder, sink: sink(), external: sink() };
         fs::create_dir(site.path("rules")).expect("there is room");
         site.write("prometheus.yml", PROMETHEUS);
         site.write_alertmanager("", "");
         site
+    }
+
+    fn with_external_alertmanager(self) -> Self {
+        let address = self.external.url.trim_start_matches("http://").trim_end_matches('/');
+        let alerting = format!("alertmanagers: [{{static_configs: [{{targets: ['{address}']}}]}}]");
+        let config = PROMETHEUS.replace("global: {", "global: {external_labels: {site: a}, ");
+        self.write("prometheus.yml", &format!("{config}alerting: {{{alerting}}}\n"));
+        self
+    }
+
+    /// How many different ends the external Alertmanager has received of each of these alerts, at least. Only a firing alert
+    /// gets later ones.
+    fn renewals(&self, names: &[&str]) -> usize {
+        let received = self.external.received();
+        let count = |name: &&str| {
+            let alerts = received.iter().filter_map(|it| it.body.as_array()).flatten();
+            let own = alerts
+                .filter(|it| it["labels"]["alertname"] == *name && it["labels"]["site"] == "a");
+            own.filter_map(|it| it["endsAt"].as_str()).collect::<BTreeSet<_>>().len()
+        };
+        names.iter().map(count).min().unwrap_or_default()
     }
 
     fn root(&self) -> &Path {
@@ -89,11 +116,12 @@ impl Site {
         self.write("alertmanager.yml", &config);
     }
 
-    fn variables(&self) -> [(&'static str, String); 3] {
+    fn variables(&self) -> [(&'static str, String); 4] {
         [
             ("VARVE_CONFIG_FILE", self.path("prometheus.yml")),
             ("VARVE_ALERTMANAGER_CONFIG_FILE", self.path("alertmanager.yml")),
             ("VARVE_QUERY_LOOKBACK_DELTA", "7s".to_owned()),
+            ("VARVE_RULES_ALERT_RESEND_DELAY", "1s".to_owned()),
         ]
     }
 
@@ -125,9 +153,8 @@ impl Site {
     }
 
     /// Starts a node, and leaves it running with `Down` and `Sent` firing.
-    fn start_with_alerts(&self) -> Varve {
+    fn start_with_alerts(&self, mut node: Varve) -> Varve {
         self.write("rules/a.yml", &RULES.replace("ARMED", "0"));
-        let mut node = self.node();
         node.start();
         let mut sent_ms = 0;
         await_that(&node, "the alerts", || {
@@ -195,7 +222,7 @@ fn await_problem(node: &Varve, text: &str) {
 #[test]
 fn refused_writes_resolve_no_alert_and_are_reported() {
     let site = Site::new();
-    site.stop_and_arm(site.start_with_alerts());
+    site.stop_and_arm(site.start_with_alerts(site.node()));
     let mut node = site.node().with_variable("VARVE_INGESTER_MEMORY_LIMIT", "1048576");
     node.start();
     // There is at most one a second, so all samples are older than the lookback by then.
@@ -206,9 +233,60 @@ fn refused_writes_resolve_no_alert_and_are_reported() {
 }
 
 #[test]
+fn a_full_disk_resolves_no_alert_in_any_alertmanager_and_is_reported() {
+    let site = Site::new().with_external_alertmanager();
+    let library = shim::build(site.root()).expect("the shim compiles");
+    let node = site
+        .node()
+        .with_variable(shim::PRELOAD, &library.display().to_string())
+        .with_variable(shim::FAULTS, &site.path(""))
+        .with_variable(shim::STATFS, "1")
+        .with_variable("VARVE_QUERY_LOOKBACK_DELTA", "15s");
+    let node = site.start_with_alerts(node);
+    send_sample(&node);
+    drop(site.sink.take());
+    site.write("low", "");
+    site.await_count(&node, "VarveWritesRefused", "firing", 3);
+    await_that(&node, "the built-in alert", || site.renewals(&["VarveWritesRefused"]) >= 3);
+    site.write("rules/a.yml", &RULES.replace("ARMED", "1"));
+    signal(node.pid(), "-HUP").expect("it runs");
+    let watchdogs = || (site.count("Watchdog", "firing"), site.renewals(&["Watchdog"]));
+    drop(site.external.take());
+    let before = watchdogs();
+    // There is at most one a second, so all samples are older than the lookback by then.
+    await_that(&node, "held alerts", || site.renewals(&["Sent", "Down"]) >= 17);
+    site.assert_held();
+    assert_eq!((watchdogs(), site.renewals(&["Absent"])), (before, 0));
+}
+
+#[test]
+fn a_node_without_configuration_sends_its_alerts_through_the_others() {
+    let site = Site::new().with_external_alertmanager();
+    let names: Vec<String> = (0..36).map(|i| format!("Always{i}")).collect();
+    for name in &names {
+        let rule = format!("{{alert: {name}, expr: vector(1)}}");
+        let rules = format!("groups: [{{name: g, interval: 4s, rules: [{rule}]}}]");
+        site.write(&format!("rules/{name}.yml"), &rules);
+    }
+    site.write("alertmanager.yml", "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n");
+    let mut nodes = site.trio();
+    let mut bare = nodes.remove(0);
+    bare.stop();
+    let mut bare = bare
+        .without_variable("VARVE_CONFIG_FILE")
+        .without_variable("VARVE_ALERTMANAGER_CONFIG_FILE");
+    bare.start();
+    let metrics = || bare.client().get("/metrics", &[]).map(|(_, it)| it).unwrap_or_default();
+    await_that(&bare, "groups of its own", || metrics().contains("varve_rule_group_rules{"));
+    drop(site.external.take());
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    await_that(&bare, "all alerts", || site.renewals(&names) >= 3);
+}
+
+#[test]
 fn after_downtime_alerts_wait_for_scrapes_and_senders() {
     let site = Site::new();
-    site.stop_and_arm(site.start_with_alerts());
+    site.stop_and_arm(site.start_with_alerts(site.node()));
     Stopwatch::start().wait_until(OUTAGE);
     let mut node = site.node();
     node.start();
@@ -258,6 +336,11 @@ fn a_removed_file_ends_although_the_port_has_changed() {
     node.address = free_address();
     node.start();
     await_rules(&node, &["Kept"]);
+    node.stop();
+    fs::remove_file(site.path("rules/Kept.yml")).expect("it is there");
+    node.address = free_address();
+    node.start();
+    await_rules(&node, &[]);
 }
 
 #[test]

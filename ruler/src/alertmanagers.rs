@@ -6,9 +6,11 @@
 //! ```
 //!
 //! A queue drops its oldest alerts when it is full. A request that fails is not repeated: alerts that still fire are sent again
-//! soon anyway, and an Alertmanager wants the newest state.
+//! soon anyway, and an Alertmanager wants the newest state. A ruler without Alertmanagers sends its alerts through the others
+//! ([`outbox`]).
 
 mod client;
+mod outbox;
 mod queue;
 
 use std::collections::BTreeMap;
@@ -17,6 +19,7 @@ use std::time::Duration;
 
 use alerting::annotations::Annotations;
 use alerting::posted_alert::PostedAlert;
+use chassis::jitter;
 use model::calendar::rfc3339;
 use model::relabel::{LabelMap, LabelRule, relabel};
 use model::{Labels, TenantId};
@@ -25,12 +28,21 @@ use serde::Serialize;
 use tokio::sync::watch;
 
 pub use self::client::AlertmanagerClient;
+use self::outbox::{Outbox, RelayedAlert};
 use self::queue::AlertQueue;
 use crate::metrics::RulerMetrics;
+use crate::packed::{pack, unpack};
 use crate::role::RulerParts;
+use crate::status::RulerQuestion;
 
 /// Longest wait for the queues when a node stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Between two requests for the alerts of rulers without Alertmanagers.
+const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The same while there is no such ruler.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// All Alertmanagers of a configuration, as far as they have been found.
 #[derive(Debug, Clone, Default)]
@@ -76,6 +88,7 @@ pub(crate) struct AlertmanagerQueues {
     metrics: Arc<RulerMetrics>,
     found: watch::Receiver<Arc<Alertmanagers>>,
     queues: Mutex<BTreeMap<QueueId, Arc<AlertQueue>>>,
+    outbox: Mutex<Outbox>,
 }
 
 impl AlertmanagerQueues {
@@ -85,6 +98,7 @@ impl AlertmanagerQueues {
             metrics: Arc::clone(metrics),
             found: parts.alertmanagers.clone(),
             queues: Mutex::default(),
+            outbox: Mutex::default(),
         })
     }
 
@@ -93,9 +107,41 @@ impl AlertmanagerQueues {
         Arc::clone(&self.found.borrow())
     }
 
-    /// Whether there is any.
+    /// Whether there is any, of this ruler or of one that collects its alerts.
     pub(crate) fn has_any(&self) -> bool {
+        self.has_own() || self.outbox.lock().has_collector()
+    }
+
+    fn has_own(&self) -> bool {
         !self.queues.lock().is_empty()
+    }
+
+    /// The next alerts for a ruler that collects them; `None` if this one sends its alerts itself.
+    pub(crate) fn take_outbox(&self) -> Option<Vec<RelayedAlert>> {
+        let count = self.parts.config.queue.batch_alerts_max;
+        (!self.has_own()).then(|| self.outbox.lock().take(count))
+    }
+
+    /// Sends the alerts of rulers that have no Alertmanagers. Never completes.
+    pub(crate) async fn collect(self: Arc<Self>) {
+        loop {
+            let outboxes = self.ask_for_outboxes().await;
+            if outboxes.iter().all(Vec::is_empty) {
+                jitter::sleep(if outboxes.is_empty() { IDLE_INTERVAL } else { COLLECT_INTERVAL })
+                    .await;
+            }
+            let alerts = outboxes.into_iter().flatten().filter_map(RelayedAlert::into_posted);
+            alerts.for_each(|(tenant, alert)| self.send(&tenant, vec![alert]));
+        }
+    }
+
+    async fn ask_for_outboxes(&self) -> Vec<Vec<RelayedAlert>> {
+        if !self.has_own() || !self.parts.lease.is_fresh() {
+            return Vec::new();
+        }
+        let answers = self.parts.lease.ask(pack(&RulerQuestion::Alerts)).await;
+        let read = |answer: &[u8]| unpack::<Option<Vec<RelayedAlert>>>(answer).ok().flatten();
+        answers.into_iter().filter_map(|(_, answer)| read(&answer.ok()?)).collect()
     }
 
     /// Whether there is any whose last request did not fail.
@@ -142,6 +188,10 @@ impl AlertmanagerQueues {
     /// Sends alerts to all Alertmanagers. Returns at once.
     pub(crate) fn send(&self, tenant: &TenantId, alerts: Vec<PostedAlert>) {
         if alerts.is_empty() {
+            return;
+        }
+        if !self.has_own() {
+            self.outbox.lock().push(tenant, alerts, self.parts.config.queue.alerts_max);
             return;
         }
         let (found, settings) = (self.found(), Arc::clone(&self.parts.settings.borrow()));

@@ -149,13 +149,11 @@ impl BuiltinAlerts {
                 leased = Instant::now();
             }
             let is_isolated = leased.elapsed() >= ISOLATED_AFTER;
-            if is_isolated {
-                if !was_isolated {
-                    let settings = Arc::clone(&self.runner.parts.settings.borrow());
-                    self.fallback.configure(&settings).await;
-                }
-                self.resend_rule_alerts();
+            if is_isolated && !was_isolated {
+                let settings = Arc::clone(&self.runner.parts.settings.borrow());
+                self.fallback.configure(&settings).await;
             }
+            self.resend_rule_alerts();
             was_isolated = is_isolated;
             for alert in self.current() {
                 self.raise(alert, is_isolated);
@@ -221,10 +219,14 @@ impl BuiltinAlerts {
         self.runner.alertmanagers.send(&self.tenant, due.collect());
     }
 
-    /// Without a lease no rule is evaluated, and the Alertmanagers of `alerting` resolve what they do not receive again.
+    /// The Alertmanagers of `alerting` resolve what they do not receive again, also if a group is not evaluated because the
+    /// lease is lost or a query hangs.
     fn resend_rule_alerts(&self) {
+        if !self.runner.alertmanagers.has_any() {
+            return;
+        }
         for (_, owned) in self.schedule.owned() {
-            owned.resend(&self.runner);
+            owned.resend_if_overdue(&self.runner);
         }
     }
 

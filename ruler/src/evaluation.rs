@@ -8,6 +8,7 @@
 //! In this order nothing is told that is not recorded, and the next rule sees what this one has stored. An evaluation that is
 //! refused leaves nothing behind.
 
+mod expressions;
 mod holding;
 mod queries;
 mod restoration;
@@ -53,6 +54,8 @@ pub(crate) struct RuleState {
     pub(crate) alerts: Arc<BTreeMap<Fingerprint, Alert>>,
     /// What it stored last.
     pub(crate) series: Arc<HashSet<Labels>>,
+    /// Since when it has had a result without interruption, from which a hold lets no alert begin.
+    withheld_since_ms: Option<TimestampMs>,
     /// When the Alertmanagers of `alerting` were last told of each alert. All clones have the same.
     told_ms: Arc<Mutex<HashMap<Fingerprint, TimestampMs>>>,
 }

@@ -22,8 +22,8 @@
 //! - A group is evaluated at fixed instants. One that is missed is counted, and never made up.
 //!
 //! # Limits
-//! `--rules.max-concurrent-evals` rules are evaluated at a time, and none waits for dashboards. A group's record has 64 KiB
-//! when it is compressed.
+//! `--rules.max-concurrent-evals` rules are evaluated at a time, half of them on the archive, and none waits for dashboards.
+//! A group's record has 64 KiB when it is compressed.
 
 mod alertmanagers;
 mod book;

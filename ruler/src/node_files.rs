@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
 use alerting::rule_file::RuleFileOptions;
 use config::ConfigFile;
@@ -26,8 +28,8 @@ pub struct RulerSettings {
     pub(crate) alertmanager_errors: Vec<String>,
     /// Whether all rule files could be read. Until they can, none counts as removed.
     pub(crate) is_complete: bool,
-    /// The folders that `rule_files` names, and in which it finds nothing.
-    pub(crate) empty_folders: BTreeMap<PathBuf, EmptyFolder>,
+    /// The folders that `rule_files` names.
+    pub(crate) rule_folders: BTreeMap<PathBuf, RuleFolder>,
     /// How many entries `rule_files` has; `None` if the configuration lacks that key.
     pub(crate) rule_patterns: Option<usize>,
     /// What holds for groups that do not say it themselves.
@@ -42,12 +44,13 @@ pub struct RulerSettings {
     pub(crate) requests: u64,
 }
 
-/// A folder without rule files.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum EmptyFolder {
-    Present,
-    /// It does not exist, or cannot be read.
-    Missing,
+/// A folder in which rule files are looked for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RuleFolder {
+    /// Distinguishes it from other folders that have had its path, such as the mount point below a volume. `None` if it does
+    /// not exist, or cannot be read.
+    pub(crate) id: Option<String>,
+    pub(crate) has_files: bool,
 }
 
 /// What [`RulerSettings`] are read from.
@@ -98,11 +101,10 @@ impl RulerSettings {
             Some(Err(error)) => (None, vec![error]),
         };
         mistakes.extend(alertmanager_errors.iter().cloned());
-        mistakes.extend(alertmanager_file.iter().flat_map(|file| file.template_errors.clone()));
         let alerting = file.sections().alerting.as_ref();
         let alertmanagers = alerting.and_then(|alerting| alerting.alertmanagers.as_ref());
         let settings = Self {
-            empty_folders: empty_folders(file, &rule_files),
+            rule_folders: rule_folders(file, &rule_files),
             rule_patterns: file.sections().rule_files.as_ref().map(Vec::len),
             rule_files,
             alertmanager_file,
@@ -116,17 +118,34 @@ impl RulerSettings {
         };
         (settings, mistakes)
     }
+
+    /// What is wrong with the templates of notifications, a line each. Only the receivers that use them fail.
+    #[must_use]
+    pub fn template_errors(&self) -> &[String] {
+        self.alertmanager_file.as_deref().map_or(&[], |file| file.template_errors.as_slice())
+    }
+
+    /// The folder of a rule file, if `rule_files` names it.
+    pub(crate) fn folder_of(&self, file: &str) -> Option<&RuleFolder> {
+        self.rule_folders.get(Path::new(file).parent()?)
+    }
 }
 
-fn empty_folders(file: &ConfigFile, found: &[ProposedFile]) -> BTreeMap<PathBuf, EmptyFolder> {
-    let has_files =
-        |folder: &Path| found.iter().any(|it| Path::new(&it.name).parent() == Some(folder));
-    let empty = file.rule_folders().filter(|folder| !has_files(folder)).map(|folder| {
+fn rule_folders(file: &ConfigFile, found: &[ProposedFile]) -> BTreeMap<PathBuf, RuleFolder> {
+    let folders = file.rule_folders().map(|folder| {
+        let has_files = found.iter().any(|it| Path::new(&it.name).parent() == Some(folder));
         // The folder of a relative path may be the empty path.
-        let is_present = fs::read_dir(folder.join(".")).is_ok();
-        (folder.to_owned(), if is_present { EmptyFolder::Present } else { EmptyFolder::Missing })
+        (folder.to_owned(), RuleFolder { id: folder_id(&folder.join(".")), has_files })
     });
-    empty.collect()
+    folders.collect()
+}
+
+fn folder_id(path: &Path) -> Option<String> {
+    let metadata = fs::read_dir(path).and_then(|_| fs::metadata(path)).ok()?;
+    // Inodes are reused, and the number of a device may change with a reboot.
+    let created = metadata.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    let origin = created.map_or(u128::from(metadata.dev()), |created| created.as_nanos());
+    Some(format!("{}-{origin}", metadata.ino()))
 }
 
 /// `None` if there is no such file.

@@ -25,6 +25,7 @@ use tracing::{info, warn};
 
 use crate::book::HeldGroup;
 use crate::evaluation::{RuleEvaluation, RuleState, alert_writes};
+use crate::hold::is_watchdog;
 use crate::metrics::GroupCounters;
 use crate::packed::unpack;
 use crate::runner::RuleRunner;
@@ -108,12 +109,20 @@ impl OwnedGroup {
         (state.evaluated_ms, state.took) = (Some(begun_ms), took);
     }
 
-    /// Sends the last known alerts to the Alertmanagers of `alerting` again, as far as that is due.
-    pub(crate) fn resend(&self, runner: &RuleRunner) {
+    /// Sends the last known alerts to the Alertmanagers of `alerting` again, if an evaluation is overdue. The watchdog is left
+    /// out: it says that rules are evaluated.
+    pub(crate) fn resend_if_overdue(&self, runner: &RuleRunner) {
+        let at_ms = runner.now_ms();
+        if !self.state.lock().is_overdue(at_ms) {
+            return;
+        }
         let GroupState { group, rules, .. } = &self.state();
-        let evaluation =
-            RuleEvaluation { runner, group, fence: &self.fence, at_ms: runner.now_ms() };
-        rules.iter().for_each(|rule| evaluation.tell_alertmanagers(rule));
+        let evaluation = RuleEvaluation { runner, group, fence: &self.fence, at_ms };
+        for rule in rules {
+            if !rule.alerts.values().any(|alert| is_watchdog(&alert.labels)) {
+                evaluation.tell_alertmanagers(rule);
+            }
+        }
     }
 
     /// Has a state for each rule of the group as it is by now. For the first time, that is what the last owner has left.
@@ -138,7 +147,7 @@ impl OwnedGroup {
     async fn evaluate_batch(&self, evaluation: &RuleEvaluation<'_>, batch: &Range<usize>) -> bool {
         let (state, counters) = (&self.state, &self.counters);
         let evaluated = join_all(batch.clone().map(|index| async move {
-            let _turn = evaluation.runner.turn().await;
+            let _turn = evaluation.turn(index).await;
             let mut rule = state.lock().rules[index].clone();
             if !evaluation.runner.owns(evaluation.fence) || !evaluation.run(index, &mut rule).await
             {
@@ -168,6 +177,12 @@ impl OwnedGroup {
 }
 
 impl GroupState {
+    /// Whether the evaluation after the last complete one should have ended by now.
+    fn is_overdue(&self, now_ms: TimestampMs) -> bool {
+        let overdue_ms = self.group.interval_ms().saturating_mul(2);
+        self.evaluated_ms.is_none_or(|begun_ms| now_ms - begun_ms >= overdue_ms)
+    }
+
     /// Gives each rule of a changed group the state that it had, and keeps what the others have left.
     fn follow(&mut self, group: &HeldGroup) {
         let states = std::mem::take(&mut self.rules);

@@ -1,13 +1,15 @@
-//! Ends the groups of rule files that were removed. That takes evidence of two kinds:
+//! Ends the groups of rule files that were removed. That takes evidence of three kinds:
 //!
 //! - No running ruler has the file. All are asked, so their names do not matter; one that does not answer may have it.
+//! - This node has had the file ([`holders`]). One that never had it knows nothing of it, and the others may only be down.
 //! - This node could have found the file, and did not. A node that finds no rule files where it is told to look, or is not
-//!   told to look at all, has a missing input: it removes nothing.
+//!   told to look at all, has a missing input: it removes nothing, unless it looks into the very folder that had the file.
 //!
 //! A file that nobody has, and for whose removal there is no evidence, stays active until it is deleted over HTTP.
 
+mod holders;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,9 +19,11 @@ use model::{Failure, TenantId};
 use serde::{Deserialize, Serialize};
 use tracing::{debug, info, warn};
 
+pub(crate) use self::holders::record_holdings;
+use self::holders::{Holding, former_holding};
 use crate::book::RuleBook;
 use crate::dispatch::CONFIGURATION;
-use crate::node_files::{EmptyFolder, RulerSettings};
+use crate::node_files::{RuleFolder, RulerSettings};
 use crate::packed::{pack, unpack};
 use crate::role::RulerParts;
 use crate::rule_files::{GroupRecord, RULES};
@@ -99,10 +103,8 @@ impl FileRemoval {
     }
 
     async fn survey(&mut self) -> Result<(), RecordWriteError> {
-        let Some(groups) = self.book.of_tenant(&self.tenant) else { return Ok(()) };
+        let Some(active) = active_files(&self.book, &self.tenant) else { return Ok(()) };
         let settings = Arc::clone(&self.parts.settings.borrow());
-        let from_files = groups.iter().filter(|group| group.is_from_file);
-        let active: BTreeSet<String> = from_files.map(|group| group.id.namespace.clone()).collect();
         let own = names(&settings);
         self.seen.retain(|name| active.contains(name));
         self.seen.extend(own.iter().cloned());
@@ -117,13 +119,18 @@ impl FileRemoval {
             }
             let surveys = before.get(name).map_or(1, |surveys| surveys.saturating_add(1));
             self.missing.insert(name.clone(), surveys);
-            if surveys >= 2 && is_removed(&settings, name, self.seen.contains(name)) {
+            if surveys < 2 {
+                continue;
+            }
+            let (held, was_seen) =
+                (former_holding(&self.parts, name).await?, self.seen.contains(name));
+            if held.is_some_and(|held| is_removed(&settings, name, &held, was_seen)) {
                 self.end(name).await?;
             } else if surveys == 2 {
                 warn!(
                     file = name,
-                    "no running node has this rule file, and its rules stay active; restore the file, or delete its \
-                     rules with DELETE /config/v1/rules/FILE"
+                    "no running node has this rule file, and its rules stay active; start a node that has it, restore \
+                     the file, or delete its rules with DELETE /config/v1/rules/FILE"
                 );
             }
         }
@@ -149,19 +156,26 @@ impl FileRemoval {
     }
 }
 
+/// The files whose groups are evaluated; `None` if that is not known yet.
+fn active_files(book: &RuleBook, tenant: &TenantId) -> Option<BTreeSet<String>> {
+    let groups = book.of_tenant(tenant)?;
+    let from_files = groups.iter().filter(|group| group.is_from_file);
+    Some(from_files.map(|group| group.id.namespace.clone()).collect())
+}
+
 fn names(settings: &RulerSettings) -> BTreeSet<String> {
     settings.rule_files.iter().map(|file| file.name.clone()).collect()
 }
 
-/// Whether the settings of a node that lacks a file are evidence of its removal. `was_seen` if this process had it earlier.
-fn is_removed(settings: &RulerSettings, name: &str, was_seen: bool) -> bool {
-    let folder = Path::new(name).parent().and_then(|folder| settings.empty_folders.get(folder));
-    match folder {
+/// Whether the settings of a node that has `held` a file and lacks it are evidence of its removal. `was_seen` if this process had
+/// it earlier.
+fn is_removed(settings: &RulerSettings, name: &str, held: &Holding, was_seen: bool) -> bool {
+    match settings.folder_of(name) {
         _ if !settings.is_complete => false,
-        Some(EmptyFolder::Missing) => false,
-        // At the start, this is also what a mount point without its volume looks like.
-        Some(EmptyFolder::Present) => was_seen,
-        None => was_seen || !settings.rule_files.is_empty() || settings.rule_patterns == Some(0),
+        Some(RuleFolder { id: None, .. }) => false,
+        // Another empty folder is what a mount point without its volume looks like.
+        Some(RuleFolder { id, has_files: false }) => was_seen || *id == held.folder,
+        _ => was_seen || !settings.rule_files.is_empty() || settings.rule_patterns == Some(0),
     }
 }
 

@@ -27,7 +27,7 @@ use crate::metrics::RulerMetrics;
 use crate::node_files::RulerSettings;
 use crate::orphans::end_orphans;
 use crate::proposal::Proposer;
-use crate::removal::FileRemoval;
+use crate::removal::{FileRemoval, record_holdings};
 use crate::runner::RuleRunner;
 use crate::schedule::Schedule;
 
@@ -43,6 +43,8 @@ pub struct RulerParts {
     pub context: Context,
     /// This process among the rulers. It has the same name when it starts again.
     pub name: Arc<str>,
+    /// Its id in the cluster if it stores samples, which stays when its host name or port changes.
+    pub node: Option<u64>,
     /// What all rulers know.
     pub records: Arc<dyn Records>,
     /// What this one owns.
@@ -102,6 +104,7 @@ impl Ruler {
         spawn(&parts.context, "rule-records", following);
         let alertmanagers = AlertmanagerQueues::new(parts, &metrics);
         spawn(&parts.context, "alertmanagers", Arc::clone(&alertmanagers).follow());
+        spawn(&parts.context, "alertmanagers-collect", Arc::clone(&alertmanagers).collect());
         let hold = AlertHold::new(parts);
         spawn(&parts.context, "alert-hold", Arc::clone(&hold).run());
         let dispatcher = Dispatcher::start(parts, &metrics, &hold);
@@ -121,6 +124,7 @@ impl Ruler {
         };
         let files = |settings: &RulerSettings| settings.rule_files.clone();
         spawn(&parts.context, "rule-files", proposer.run(parts.settings.clone(), files));
+        spawn(&parts.context, "rule-files-held", record_holdings(parts.clone(), book.clone()));
         spawn(&parts.context, "rule-files-removed", FileRemoval::new(parts, &book).run());
         spawn(&parts.context, "rules-gone", end_orphans(runner, book.clone()));
         let (stopping, mut is_stopping) = watch::channel(false);

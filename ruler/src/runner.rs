@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster::records::Fence;
 use cluster::{Appended, Evaluation, Expression, TimeSeries};
@@ -31,6 +32,15 @@ pub(crate) struct RuleRunner {
     /// What this process owns, with terms.
     units: watch::Receiver<Arc<BTreeMap<Arc<str>, u64>>>,
     turns: Semaphore,
+    /// Half as many. A rule that may read the archive needs one of each.
+    archive_turns: Semaphore,
+}
+
+/// A rule may be evaluated for as long as this is held.
+#[derive(Debug)]
+pub(crate) struct Turn<'a> {
+    _any: SemaphorePermit<'a>,
+    _archive: Option<SemaphorePermit<'a>>,
 }
 
 impl RuleRunner {
@@ -50,6 +60,7 @@ impl RuleRunner {
             dispatcher: Arc::clone(dispatcher),
             units: parts.lease.units(),
             turns: Semaphore::new(parts.config.evaluations_max),
+            archive_turns: Semaphore::new((parts.config.evaluations_max / 2).max(1)),
             parts: parts.clone(),
         }
     }
@@ -58,9 +69,14 @@ impl RuleRunner {
         self.parts.context.clock.now_ms()
     }
 
-    /// Waits until fewer than `--rules.max-concurrent-evals` rules are evaluated.
-    pub(crate) async fn turn(&self) -> SemaphorePermit<'_> {
-        self.turns.acquire().await.expect("it is never closed")
+    /// Waits until fewer than `--rules.max-concurrent-evals` rules are evaluated. Those that may read the archive leave
+    /// turns to the others, so a store that hangs does not stop alerts on recent samples.
+    pub(crate) async fn turn(&self, may_read_archive: bool) -> Turn<'_> {
+        let archive = match may_read_archive {
+            true => Some(self.archive_turns.acquire().await.expect("it is never closed")),
+            false => None,
+        };
+        Turn { _any: self.turns.acquire().await.expect("it is never closed"), _archive: archive }
     }
 
     /// Whether a unit certainly is this process' still.
@@ -74,9 +90,10 @@ impl RuleRunner {
         tenant: &TenantId,
         expression: &Arc<Expression>,
         grid: Grid,
+        timeout: Option<Duration>,
     ) -> Result<Vec<TimeSeries>, Failure> {
         let (tenant, expression) = (tenant.clone(), Arc::clone(expression));
-        let evaluation = Evaluation { tenant, expression, grid, timeout: None };
+        let evaluation = Evaluation { tenant, expression, grid, timeout };
         Ok(self.parts.evaluator.evaluate(evaluation).await?.series)
     }
 
@@ -91,7 +108,7 @@ impl RuleRunner {
         let expression = expression.map_err(|errors| {
             Failure::new(FailureKind::Invalid, "err-varve-invalid-query", errors.to_string())
         })?;
-        self.evaluate(tenant, &Arc::new(expression), grid).await
+        self.evaluate(tenant, &Arc::new(expression), grid, None).await
     }
 
     /// Stores samples. Returns why some of them are not there, if the storage does not want them.

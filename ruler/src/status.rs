@@ -31,6 +31,8 @@ pub(crate) enum RulerQuestion {
     Show(RemoteRequest),
     /// Which rule files and `alertmanager.yml` it has.
     Files,
+    /// Which alerts it cannot send itself, because it has no Alertmanagers.
+    Alerts,
 }
 
 /// Groups by the keys of their records.
@@ -114,6 +116,7 @@ impl RulesApi {
             }
             RulerQuestion::Show(request) => Ok(pack(&self.show(request).await)),
             RulerQuestion::Files => Ok(pack(&LoadedFiles::of_process(&self.parts))),
+            RulerQuestion::Alerts => Ok(pack(&self.alertmanagers.take_outbox())),
         }
     }
 }

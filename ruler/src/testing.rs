@@ -44,6 +44,12 @@ pub(crate) const START_MS: TimestampMs = 1_767_225_600_000;
 /// The file that the rules of tests are from.
 pub(crate) const FILE: &str = "/etc/rules.yml";
 
+/// Queries with this range read an archive that hangs.
+const HANGING_RANGE: &str = "[30d]";
+
+/// How long a query may take by default.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(120);
+
 /// Shows the time of a runtime, which a test may have paused.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TestClock(Instant);
@@ -151,7 +157,11 @@ impl Evaluate for MemorySamples {
         if let Some(why) = *self.failure.lock() {
             return Err(Failure::new(FailureKind::Unavailable, "err-varve-no-leader", why));
         }
-        let Evaluation { tenant, expression, grid, .. } = evaluation;
+        let Evaluation { tenant, expression, grid, timeout } = evaluation;
+        if expression.text().contains(HANGING_RANGE) {
+            tokio::time::sleep(timeout.unwrap_or(QUERY_TIMEOUT)).await;
+            return Err(Failure::new(FailureKind::Timeout, "err-varve-query-timeout", "timed out"));
+        }
         let context = PlanContext {
             tenant: &tenant,
             grid,
@@ -239,7 +249,14 @@ impl RulerSite {
     /// The same with something that goes wrong.
     pub(crate) fn start_with(rules: &str, flaws: &[Flaw]) -> Self {
         let clock = TestClock(Instant::now());
-        Self::join(MemoryRecords::default(), Arc::default(), clock, settings_of(rules, 0), flaws)
+        Self::join(
+            MemoryRecords::default(),
+            Arc::default(),
+            clock,
+            None,
+            settings_of(rules, 0),
+            flaws,
+        )
     }
 
     /// The next process of the same node, after a crash.
@@ -249,15 +266,21 @@ impl RulerSite {
 
     /// The same with any settings.
     pub(crate) fn restart_with(&self, settings: RulerSettings) -> Self {
+        self.replace_with(self.parts.node, settings)
+    }
+
+    /// A process of any node, after this one has crashed.
+    pub(crate) fn replace_with(&self, node: Option<u64>, settings: RulerSettings) -> Self {
         self.parts.context.tasks.stop();
         let samples = Arc::clone(&self.samples);
-        Self::join(self.records.clone(), samples, self.clock, settings, &self.flaws)
+        Self::join(self.records.clone(), samples, self.clock, node, settings, &self.flaws)
     }
 
     fn join(
         records: MemoryRecords,
         samples: Arc<MemorySamples>,
         clock: TestClock,
+        node: Option<u64>,
         settings: RulerSettings,
         flaws: &[Flaw],
     ) -> Self {
@@ -267,6 +290,7 @@ impl RulerSite {
             config: Arc::new(Config { limits: Some(LimitsWatch::default()), ..Config::default() }),
             context: Context::new(Arc::new(clock)),
             name: "ruler:9009".into(),
+            node,
             records: Arc::<FlawedRecords>::clone(&flawed),
             lease: flawed,
             evaluator: Arc::<MemorySamples>::clone(&samples),

@@ -7,6 +7,7 @@
 //! | `alert/TENANT/NAMESPACE/GROUP/RULE/FINGERPRINT` | an [`Alert`](crate::alert::Alert) | the group's owner |
 //! | `builtin/TENANT/FINGERPRINT` | a built-in [`Alert`](crate::alert::Alert) that fires | the tenant's owner |
 //! | `heartbeat/rules` | when samples could last be stored, and the last outage | any ruler that owns a unit |
+//! | `holder/TENANT/FILE/NODE` | in which folder a node has found a rule file | that node |
 //! | `posted/TENANT/FINGERPRINT` | a [`PostedAlert`](crate::posted_alert::PostedAlert) of another sender | any ruler |
 //! | `renewal/TENANT/ID` | later ends of such alerts | any ruler |
 //! | `silence/TENANT/ID` | a silence | any ruler |

@@ -1,8 +1,11 @@
 //! What the configuration says of rules and alerts, for the ruler of this process.
 
+use std::collections::BTreeMap;
+
 use config::ConfigFile;
 use promql::parse::ParseOptions;
-use ruler::{RulerSettings, SettingsSource};
+use ruler::{AlertmanagerFile, RulerSettings, SettingsSource};
+use tracing::error;
 
 use crate::config::Config;
 
@@ -48,14 +51,28 @@ impl RuleSource {
         })
     }
 
-    /// What stands in the files that only flags name; equal as long as nothing has changed.
-    pub(super) fn text(&self) -> Option<Vec<u8>> {
+    /// What stands in the files that only flags name, and in their templates; equal as long as nothing has changed.
+    pub(super) fn text(&self) -> Option<(Vec<u8>, BTreeMap<String, String>)> {
         let path = self
             .config
             .notifications
             .alertmanager_config_file
             .as_ref()
             .filter(|_| self.is_ruler)?;
-        std::fs::read(path).ok()
+        let templates = AlertmanagerFile::read(path).map(|file| file.templates).unwrap_or_default();
+        Some((std::fs::read(path).ok()?, templates))
     }
+}
+
+/// Logs and returns what is wrong with the templates of notifications.
+pub(super) fn check_templates(settings: &RulerSettings) -> Result<(), String> {
+    if settings.template_errors().is_empty() {
+        return Ok(());
+    }
+    let errors = settings.template_errors().join("\n");
+    let text = format!(
+        "{errors}\nthe receivers that use these templates fail; everything else is applied"
+    );
+    error!("{text}");
+    Err(text)
 }

@@ -135,3 +135,26 @@ async fn a_changed_file_is_found_and_one_that_is_not_valid_is_tried_again() {
     scraping.changed().await.unwrap();
     assert_eq!(site.jobs(), ["b"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_invalid_template_is_reported_and_does_not_stop_a_reload() {
+    let folder = tempfile::tempdir().unwrap();
+    let (path, template) = (folder.path().join("alertmanager.yml"), folder.path().join("a.tmpl"));
+    let templates = format!("templates: ['{}']", template.display());
+    let config = format!("route: {{receiver: a}}\nreceivers: [{{name: a}}]\n{templates}\n");
+    std::fs::write(&path, config).unwrap();
+    std::fs::write(&template, "{{ oops }}").unwrap();
+    let flag = format!("--alertmanager.config-file={}", path.display());
+    let site = Site::new(&[&flag, "--config.auto-reload"], VALID);
+    assert!(!site.is_successful());
+
+    site.write("scrape_configs: [{job_name: b}]\n");
+    let reason = site.reloader.reload().await.unwrap_err();
+    assert!(reason.contains("oops") && reason.contains("everything else is applied"), "{reason}");
+    assert!(site.jobs() == ["b"] && !site.is_successful());
+
+    std::fs::write(&template, "fixed").unwrap();
+    let mut loaded = site.reloader.loaded();
+    let reloaded = async { loaded.wait_for(|loaded| loaded.failed_ms.is_none()).await.is_ok() };
+    assert_eq!(tokio::time::timeout(Duration::from_secs(600), reloaded).await, Ok(true));
+}

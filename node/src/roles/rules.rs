@@ -60,6 +60,7 @@ impl RulerPlan {
             config: Arc::new(self.config),
             context: context.clone(),
             name,
+            node: self.ingesters.own().map(|ingester| ingester.node_id()),
             records: Arc::new(client),
             lease: Arc::<RulerMembership>::clone(&membership),
             evaluator,

@@ -78,7 +78,7 @@ impl Dispatcher {
                 "alerts fire, but no Alertmanager of the section alerting accepts them; see /api/v1/alertmanagers and the \
                  log of this node"
             }
-            false if has_receivers => return None,
+            false if has_receivers || alertmanagers.has_any() => return None,
             false => {
                 "alerts fire, but no notifications are configured; set --alertmanager.config-file, or list Alertmanagers in \
                  the section alerting"

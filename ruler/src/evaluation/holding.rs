@@ -1,5 +1,6 @@
 //! What a [hold](crate::hold) means for one alerting rule. No alert ends. One may begin only if missing samples cannot be the
-//! cause: `up == 0` may fire, while `absent(up)`, `count(up) < 3` and `rate(x[5m]) == 0` wait.
+//! cause: `up == 0` may fire, while `absent(up)`, `count(up) < 3` and `rate(x[5m]) == 0` wait. Since an outage of
+//! some partitions can last, rules such as `rate(errors[5m]) > 1` wait only for [`WITHHELD_MS_MAX`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,11 +9,15 @@ use alerting::evaluation::EvaluatedAlerts;
 use alerting::group::{AlertingRule, Rule};
 use alerting::posted_alert::Fingerprint;
 use model::TimestampMs;
-use promql::ast::{BinaryOp, Expr, ExprKind, VectorSelector};
+use promql::ast::{Expr, ExprKind, VectorSelector};
 use promql::grid::Grid;
 
+use super::expressions::{is_threshold, selectors, tests_absence, tests_shortage};
 use super::{RuleEvaluation, RuleState};
 use crate::hold::Hold;
+
+/// A result that lasts longer is no side effect of samples that have just stopped, or are just returning.
+const WITHHELD_MS_MAX: i64 = 10 * 60_000;
 
 /// How much of a rule's result counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,14 +35,25 @@ impl RuleEvaluation<'_> {
     pub(super) async fn evidence(
         &self,
         rule: &AlertingRule,
-        state: &RuleState,
+        state: &mut RuleState,
         has_result: bool,
     ) -> Evidence {
         let expr = rule.expression.expr();
+        let withheld_since_ms = state.withheld_since_ms.take();
         let may_begin = match self.runner.hold.at(self.sample_ms()) {
             None => return Evidence::Complete,
             Some(Hold::Outage | Hold::CatchUp { .. }) => {
-                has_result && is_threshold(expr) && !self.reads_recorded_series(expr)
+                let is_certain =
+                    has_result && is_threshold(expr) && !self.reads_recorded_series(expr);
+                if has_result
+                    && !is_certain
+                    && !self.detects_missing_samples(expr)
+                    && self.has_recent_samples(expr).await
+                {
+                    state.withheld_since_ms = withheld_since_ms.or(Some(self.at_ms));
+                }
+                let has_lasted = |since_ms: TimestampMs| self.at_ms - since_ms >= WITHHELD_MS_MAX;
+                is_certain || state.withheld_since_ms.is_some_and(has_lasted)
             }
             Some(Hold::Backlog { since_ms }) => {
                 let tests_absence = tests_absence(expr);
@@ -61,12 +77,40 @@ impl RuleEvaluation<'_> {
         selectors(expr).iter().any(|it| it.name.is_empty() || recorded.contains(it.name.as_str()))
     }
 
+    /// Whether missing samples alone can give an expression a lasting result, also through the recording rules that it reads.
+    fn detects_missing_samples(&self, expr: &Expr) -> bool {
+        let groups = self.runner.book.of_tenant(&self.group.id.tenant).unwrap_or_default();
+        let rules = groups.iter().flat_map(|group| &group.rules.rules);
+        let recording: Vec<&Rule> = rules.filter(|it| matches!(it, Rule::Recording(_))).collect();
+        let (mut open, mut names) = (vec![expr], BTreeSet::new());
+        while let Some(part) = open.pop() {
+            if tests_absence(part) || tests_shortage(part) {
+                return true;
+            }
+            for selector in selectors(part).into_iter().filter(|it| names.insert(&it.name)) {
+                let sources = recording.iter().filter(|rule| rule.name() == selector.name);
+                open.extend(sources.map(|rule| rule.expression().expr()));
+            }
+        }
+        false
+    }
+
+    /// Whether some series of an expression still get samples.
+    async fn has_recent_samples(&self, expr: &Expr) -> bool {
+        for selector in selectors(expr) {
+            let text =
+                counting(&VectorSelector { offset: None, at: None, ..selector.clone() }, expr);
+            if self.count(&text, self.sample_ms()).await.is_some_and(|count| count > 0.0) {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Whether a selector of an expression has fewer series than at `since_ms`, or that is not known.
     async fn lacks_series(&self, expr: &Expr, since_ms: TimestampMs) -> bool {
         for selector in selectors(expr) {
-            let instant = VectorSelector { extension: None, ..selector.clone() };
-            let text =
-                format!("count({})", Expr { kind: ExprKind::Vector(instant), span: expr.span });
+            let text = counting(selector, expr);
             let before = self.count(&text, since_ms).await;
             let now = self.count(&text, self.sample_ms()).await;
             if before.zip(now).is_none_or(|(before, now)| now < before) {
@@ -98,77 +142,12 @@ pub(super) fn keep_active(evaluated: &mut EvaluatedAlerts, known: &BTreeMap<Fing
     evaluated.series = evaluated.alerts.values().flat_map(Alert::series).collect();
 }
 
+/// The query for the number of series that a selector of `expr` matches.
+fn counting(selector: &VectorSelector, expr: &Expr) -> String {
+    let instant = VectorSelector { extension: None, ..selector.clone() };
+    format!("count({})", Expr { kind: ExprKind::Vector(instant), span: expr.span })
+}
+
 fn is_active(alert: &Alert) -> bool {
     alert.state != AlertState::Inactive
-}
-
-/// Whether an expression only compares the latest samples of series, so that a missing sample can only shrink its result.
-fn is_threshold(expr: &Expr) -> bool {
-    subexpressions(expr).iter().all(|part| match &part.kind {
-        ExprKind::Binary(binary) => !matches!(binary.op, BinaryOp::Or | BinaryOp::Unless),
-        ExprKind::Number { .. }
-        | ExprKind::Paren(_)
-        | ExprKind::Unary { .. }
-        | ExprKind::Vector(_) => true,
-        _ => false,
-    })
-}
-
-/// Whether an expression can have a result because a series is missing.
-fn tests_absence(expr: &Expr) -> bool {
-    subexpressions(expr).iter().any(|part| match &part.kind {
-        ExprKind::Binary(binary) => matches!(binary.op, BinaryOp::Or | BinaryOp::Unless),
-        ExprKind::Call { function, .. } => matches!(function.name, "absent" | "absent_over_time"),
-        _ => false,
-    })
-}
-
-fn selectors(expr: &Expr) -> Vec<&VectorSelector> {
-    let selectors = subexpressions(expr).into_iter().filter_map(|part| match &part.kind {
-        ExprKind::Vector(selector) | ExprKind::Matrix { selector, .. } => Some(selector),
-        _ => None,
-    });
-    selectors.collect()
-}
-
-/// An expression and all below it.
-fn subexpressions(expr: &Expr) -> Vec<&Expr> {
-    let (mut found, mut open) = (Vec::new(), vec![expr]);
-    while let Some(part) = open.pop() {
-        match &part.kind {
-            ExprKind::Paren(inner) | ExprKind::Unary { inner, .. } => open.push(inner),
-            ExprKind::Binary(binary) => open.extend([&binary.left, &binary.right]),
-            ExprKind::Aggregate(it) => open.extend(it.param.iter().chain([&it.inner])),
-            ExprKind::Call { args, .. } => open.extend(args),
-            ExprKind::Subquery(subquery) => open.push(&subquery.inner),
-            _ => {}
-        }
-        found.push(part);
-    }
-    found
-}
-
-#[cfg(test)]
-mod tests {
-    use promql::parse::{ParseOptions, parse};
-
-    use super::*;
-
-    #[test]
-    fn expressions_are_classified_by_what_missing_samples_do_to_them() {
-        for (text, expected) in [
-            ("up == 0", (true, false)),
-            ("-(free / size) > -0.1 and readonly == 0", (true, false)),
-            ("count(up) < 3", (false, false)),
-            ("rate(requests[5m]) == 0", (false, false)),
-            ("time() - heartbeat > 60", (false, false)),
-            ("absent(up)", (false, true)),
-            ("max_over_time(sum(absent_over_time(up[1m]))[5m:]) > 0", (false, true)),
-            ("wanted unless up", (false, true)),
-            ("(up or vector(0)) == 0", (false, true)),
-        ] {
-            let expr = parse(text, &ParseOptions::default()).unwrap();
-            assert_eq!((is_threshold(&expr), tests_absence(&expr)), expected, "{text}");
-        }
-    }
 }

@@ -1,19 +1,39 @@
 //! What rules and their templates ask of the querier's engine.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use alerting::template::QuerySample;
+use chassis::problems::ProblemKind;
 use cluster::{Expression, TimeSeries};
 use model::TimestampMs;
 use promql::ast::ValueType;
 use promql::grid::Grid;
 
+use super::expressions::lookback_ms;
 use super::{EvaluationFailure, RuleEvaluation};
+use crate::runner::Turn;
 
 /// Queries that the templates of a rule may have at one instant, for all of its alerts together.
 const TEMPLATE_QUERIES_MAX: usize = 1_000;
 
+/// Younger samples are never in the archive: they are handed over after 12 hours at the earliest.
+const RECENT_MS: i64 = 11 * 3_600_000;
+
+/// How long a query may take that reads an archive which is known to fail. The other rules of its group wait for it.
+const FAILING_ARCHIVE_TIMEOUT: Duration = Duration::from_secs(10);
+
 impl RuleEvaluation<'_> {
+    /// Waits until a rule of the group, by its number, may be evaluated.
+    pub(crate) async fn turn(&self, index: usize) -> Turn<'_> {
+        let expression = self.group.rules.rules[index].expression();
+        self.runner.turn(self.may_read_archive(expression)).await
+    }
+
+    fn may_read_archive(&self, expression: &Expression) -> bool {
+        lookback_ms(expression.expr()).saturating_add(self.group.query_offset_ms) > RECENT_MS
+    }
+
     /// The result of an expression at one instant.
     pub(super) async fn query(
         &self,
@@ -25,7 +45,10 @@ impl RuleEvaluation<'_> {
             let text = "rule result is not a vector or scalar";
             return Err(EvaluationFailure::Failed(text.to_owned()));
         }
-        Ok(self.runner.evaluate(&self.group.id.tenant, expression, Grid::instant(at_ms)).await?)
+        let may_hang = self.runner.parts.context.problems.has(ProblemKind::ArchiveFailing)
+            && self.may_read_archive(expression);
+        let (grid, timeout) = (Grid::instant(at_ms), may_hang.then_some(FAILING_ARCHIVE_TIMEOUT));
+        Ok(self.runner.evaluate(&self.group.id.tenant, expression, grid, timeout).await?)
     }
 
     /// The answer to a query of a template, which is the rule's `number`th at this instant.

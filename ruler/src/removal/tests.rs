@@ -1,7 +1,9 @@
 //! What counts as the removal of a rule file, and what as a missing input.
 
 use std::fs;
+use std::path::Path;
 
+use cluster::records::Records;
 use config::ConfigFile;
 
 use super::*;
@@ -34,7 +36,8 @@ fn only_a_node_that_could_have_found_a_file_removes_it() {
         fs::write(path("prometheus.yml"), config).unwrap();
         let (settings, _) = read_settings(&ConfigFile::load(&path("prometheus.yml")).unwrap(), 0);
         let name = path(file).display().to_string();
-        let removed = [false, true].map(|was_seen| is_removed(&settings, &name, was_seen));
+        let removed = [false, true]
+            .map(|was_seen| is_removed(&settings, &name, &Holding::default(), was_seen));
         assert_eq!(removed, expected, "{config}: {file}");
     }
 }
@@ -52,4 +55,64 @@ async fn a_file_that_nobody_has_stays_until_it_is_deleted_over_http() {
     let restored = next.restart(GROUP);
     restored.at(610).await;
     assert_eq!(restored.keys("unit/rules/").await.len(), 1, "it needs no reload");
+}
+
+/// A process of a node that has read `rule_files: [rules/*.yml]` below `root`, after the process of `site` has crashed.
+fn start_next(site: &RulerSite, node: Option<u64>, root: &Path) -> RulerSite {
+    let path = root.join("prometheus.yml");
+    fs::write(&path, "rule_files: [rules/*.yml]").unwrap();
+    site.replace_with(node, read_settings(&ConfigFile::load(&path).unwrap(), 0).0)
+}
+
+/// A folder with these files in its folder `rules`.
+fn folder_with(files: &[&str]) -> tempfile::TempDir {
+    let root = tempfile::tempdir().unwrap();
+    fs::create_dir(root.path().join("rules")).unwrap();
+    files.iter().for_each(|file| fs::write(root.path().join("rules").join(file), GROUP).unwrap());
+    root
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_file_stays_while_the_nodes_that_have_it_are_down() {
+    let (site, root) = (RulerSite::start("groups: []"), folder_with(&["a.yml", "b.yml"]));
+    let holder = start_next(&site, Some(1), root.path());
+    holder.at(10).await;
+    fs::remove_file(root.path().join("rules/b.yml")).unwrap();
+    let other = start_next(&holder, Some(2), root.path());
+    other.at(600).await;
+    assert_eq!(other.keys("unit/rules/").await.len(), 2);
+    let holder = start_next(&other, Some(1), root.path());
+    holder.at(620).await;
+    assert_eq!(holder.keys("unit/rules/").await.len(), 1);
+    assert_eq!(holder.keys("holder/").await.len(), 2, "those of a.yml");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_file_of_a_folder_ends_with_a_restart_but_not_with_a_missing_volume() {
+    let (site, root) = (RulerSite::start("groups: []"), folder_with(&["a.yml"]));
+    let (rules, volume) = (root.path().join("rules"), root.path().join("volume"));
+    let first = start_next(&site, None, root.path());
+    first.at(10).await;
+    fs::rename(&rules, &volume).unwrap();
+    fs::create_dir(&rules).unwrap();
+    let unmounted = start_next(&first, None, root.path());
+    unmounted.at(600).await;
+    assert_eq!(unmounted.keys("unit/rules/").await.len(), 1);
+    fs::remove_dir(&rules).unwrap();
+    fs::rename(&volume, &rules).unwrap();
+    fs::remove_file(rules.join("a.yml")).unwrap();
+    let emptied = start_next(&unmounted, None, root.path());
+    emptied.at(620).await;
+    assert_eq!(emptied.keys("unit/rules/").await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_record_of_a_holder_has_its_documented_form() {
+    let site = RulerSite::start(GROUP);
+    site.at(1).await;
+    let record = site.records.read("holder/").await.unwrap().records.remove(0);
+    assert_eq!(&*record.key, "holder/anonymous/%2Fetc%2Frules.yml/stateless");
+    assert_eq!(record.value, r#"{"folder":null}"#);
+    let holding: Holding = unpack(br#"{"folder":"131-1767361020000000000","later":1}"#).unwrap();
+    assert_eq!(holding.folder.as_deref(), Some("131-1767361020000000000"));
 }

@@ -1,5 +1,6 @@
 //! Whole rulers, as time goes by.
 
+mod archive;
 mod faults;
 mod holds;
 

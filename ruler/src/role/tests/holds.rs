@@ -82,3 +82,32 @@ async fn firing_alerts_without_any_receiver_are_a_problem() {
     site.at(110).await;
     assert_eq!(problems().len(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lasting_outage_of_some_partitions_delays_real_alerts_by_ten_minutes() {
+    let site = RulerSite::start(
+        "
+groups:
+- name: g
+  rules:
+  - {alert: Errors, expr: 'avg_over_time(errors[1m]) > 1'}
+  - {alert: Stopped, expr: 'time() - max_over_time(timestamp(stopped)[1h:1m]) > 400'}
+  - {alert: TooFew, expr: count(errors) < 2}
+  - {record: stopped_missing, expr: absent(stopped)}
+  - {alert: RecordedAbsent, expr: stopped_missing == 1}
+",
+    );
+    site.samples.add("errors a", 0, 100, 0.0);
+    site.samples.add("errors b", 0, 100, 0.0);
+    site.samples.add("stopped", 0, 100, 0.0);
+    site.at(100).await;
+    site.set_problem(ProblemKind::WritesRefused, true);
+    // Its partition still takes writes.
+    site.samples.add("errors a", 200, 2000, 5.0);
+    site.at(790).await;
+    assert_eq!(active(&site).await, [""; 0]);
+    site.at(840).await;
+    assert_eq!(active(&site).await, ["Errors a"]);
+    site.at(1900).await;
+    assert_eq!(active(&site).await, ["Errors a"]);
+}

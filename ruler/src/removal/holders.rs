@@ -1,0 +1,117 @@
+//! Which nodes have had a rule file, and in which folder: the records `holder/TENANT/FILE/NODE`.
+//!
+//! Only a node that has had a file can miss it. A node is known by its id, which survives a change of host name and port.
+//! Rulers without an ingester have none, and replace each other in a rollout, so they count as one node.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use alerting::record_key::{key, parts, prefix};
+use bytes::Bytes;
+use chassis::jitter;
+use cluster::records::{RecordWrite, RecordWriteError};
+use model::Failure;
+use serde::{Deserialize, Serialize};
+use tracing::debug;
+
+use super::{active_files, names};
+use crate::book::RuleBook;
+use crate::packed::{pack, unpack};
+use crate::role::RulerParts;
+
+/// Begins the keys.
+const HOLDER: &str = "holder";
+
+/// Stands for all rulers without a node id.
+const STATELESS: &str = "stateless";
+
+/// Until records that could not be read or written are tried again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The value of a record.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Holding {
+    /// The id of the folder in which the node found the file.
+    pub(super) folder: Option<String>,
+}
+
+/// The active files, each with the value of its record if this node has it.
+type Holdings = BTreeMap<String, Option<Bytes>>;
+
+/// Keeps the records of this node up to date. Never completes as long as there are settings.
+pub(crate) async fn record_holdings(ruler: RulerParts, book: RuleBook) {
+    let (mut settings, mut groups) = (ruler.settings.clone(), book.subscribe());
+    let mut recorded: Option<Holdings> = None;
+    loop {
+        let wanted = holdings(&ruler, &book);
+        if let Some(holdings) = wanted.as_ref().filter(|_| wanted != recorded)
+            && let Err(error) = write(&ruler, holdings).await
+        {
+            debug!(%error, "the rule files of this node are not recorded yet");
+            jitter::sleep(RETRY_INTERVAL).await;
+            continue;
+        }
+        recorded = wanted;
+        tokio::select! {
+            Ok(()) = settings.changed() => {}
+            Ok(()) = groups.changed() => {}
+            else => return,
+        }
+    }
+}
+
+/// What this node had of a file that it lacks; `None` if only other nodes have had it. A file that no node has recorded is from
+/// an earlier version, and counts as every node's.
+pub(super) async fn former_holding(
+    ruler: &RulerParts,
+    file: &str,
+) -> Result<Option<Holding>, Failure> {
+    let tenant = ruler.config.tenant_of_files();
+    let found = ruler.records.read(&prefix(HOLDER, &[tenant.as_str(), file])).await?.records;
+    if found.is_empty() {
+        return Ok(Some(Holding::default()));
+    }
+    let own = own_key(ruler, file);
+    found.iter().find(|record| *record.key == *own).map(|it| unpack(&it.value)).transpose()
+}
+
+fn own_key(ruler: &RulerParts, file: &str) -> String {
+    let node = ruler.node.map_or_else(|| STATELESS.to_owned(), |id| id.to_string());
+    key(HOLDER, &[ruler.config.tenant_of_files().as_str(), file, &node])
+}
+
+/// `None` until the active files are known.
+fn holdings(ruler: &RulerParts, book: &RuleBook) -> Option<Holdings> {
+    let active = active_files(book, &ruler.config.tenant_of_files())?;
+    let settings = ruler.settings.borrow();
+    let own = names(&settings);
+    let holdings = active.into_iter().map(|file| {
+        let folder = settings.folder_of(&file).and_then(|folder| folder.id.clone());
+        let value = own.contains(&file).then(|| pack(&Holding { folder }));
+        (file, value)
+    });
+    Some(holdings.collect())
+}
+
+/// Records the files that this node has. Its other records stay until their files have ended.
+async fn write(ruler: &RulerParts, holdings: &Holdings) -> Result<(), RecordWriteError> {
+    let all = prefix(HOLDER, &[ruler.config.tenant_of_files().as_str()]);
+    let own = holdings.iter().filter_map(|(file, it)| Some((own_key(ruler, file), it.clone()?)));
+    let mut puts: BTreeMap<String, Bytes> = own.collect();
+    let mut deletes = Vec::new();
+    for record in ruler.records.read(&all).await?.records {
+        let file = parts(HOLDER, &record.key).and_then(|parts| parts.into_iter().nth(1));
+        let Some(file) = file.filter(|file| *record.key == *own_key(ruler, file)) else { continue };
+        if !holdings.contains_key(&file) {
+            deletes.push(record.key.to_string());
+        } else if puts.get(&*record.key) == Some(&record.value) {
+            puts.remove(&*record.key);
+        }
+    }
+    let write = RecordWrite { puts: puts.into_iter().collect(), deletes, ..RecordWrite::default() };
+    if !write.is_empty() {
+        ruler.records.write(write).await?;
+    }
+    Ok(())
+}
