@@ -102,6 +102,11 @@ pub struct Config {
     /// Connect to the bucket through the proxy in `HTTPS_PROXY` or `HTTP_PROXY`, except for hosts in `NO_PROXY`.
     #[arg(long = "archive.proxy-from-environment")]
     pub proxy_from_environment: bool,
+
+    /// The first file descriptor that is reserved for local storage, so that no connection may have it.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub first_reserved_descriptor: Option<u32>,
 }
 
 /// The URL of those who want no archive.

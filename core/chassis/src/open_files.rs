@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!  0 ─── outgoing connections ───┤
-//!  0 ─── accepted connections ───────┤
+//!  0 ─── accepted, and the archive's ┤
 //!  0 ─── files ──────────────────────────────┤ limit
 //! ```
 
@@ -34,6 +34,12 @@ impl OpenFileLimit {
         }
     }
 
+    /// A limit of so many files.
+    #[must_use]
+    pub const fn new(files: u32) -> Self {
+        Self(files)
+    }
+
     /// The soft limit as it is now.
     #[must_use]
     pub fn current() -> Self {
@@ -57,7 +63,7 @@ impl OpenFileLimit {
         self.check(socket, self.sockets())
     }
 
-    /// Checks a socket that was just connected. These leave room for the connections of clients and other nodes.
+    /// Checks a socket before it connects, which may take long. These leave room for the connections of clients and other nodes.
     ///
     /// # Errors
     /// When its descriptor is reserved; the caller must close it.
@@ -66,7 +72,8 @@ impl OpenFileLimit {
     }
 
     /// The first descriptor that is reserved for files.
-    fn sockets(self) -> u32 {
+    #[must_use]
+    pub fn sockets(self) -> u32 {
         self.0 - 2 * self.database_files() - (self.0 / 8).min(OTHER_FILES_MAX)
     }
 

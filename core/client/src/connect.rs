@@ -19,7 +19,7 @@ use http_body_util::Empty;
 use hyper::client::conn::http1;
 use hyper_util::client::legacy::connect::proxy::SocksV5;
 use hyper_util::rt::TokioIo;
-use tokio::net::{TcpStream, UnixStream, lookup_host};
+use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
 use tokio::sync::Semaphore;
 use tokio_rustls::rustls::ClientConfig;
 use tower::{ServiceExt, service_fn};
@@ -102,8 +102,6 @@ impl Connector {
         }
         let addresses = self.egress.select(self.look_up(host, port).await?)?;
         let stream = race(&addresses).await?;
-        let checked = OpenFileLimit::current().check_outgoing(&stream);
-        checked.map_err(|error| format!("dial tcp {host}:{port}: {error}"))?;
         let ends = stream.local_addr().and_then(|own| Ok(Ends(own, stream.peer_addr()?)));
         // A request is written in one piece, so waiting for more to send only adds delay.
         stream.set_nodelay(true).map_err(|error| format!("set tcp: {}", system_text(&error)))?;
@@ -175,7 +173,7 @@ async fn race(addresses: &[SocketAddr]) -> Result<TcpStream, String> {
 async fn try_each(addresses: &[SocketAddr]) -> Result<TcpStream, String> {
     let mut failure = None;
     for (index, address) in addresses.iter().enumerate() {
-        let connecting = TcpStream::connect(address);
+        let connecting = connect_within(OpenFileLimit::current(), *address);
         let is_last = index + 1 == addresses.len();
         let connected = match is_last {
             true => connecting.await.map_err(|error| format!("connect: {}", system_text(&error))),
@@ -192,6 +190,13 @@ async fn try_each(addresses: &[SocketAddr]) -> Result<TcpStream, String> {
         }
     }
     Err(failure.unwrap_or_default())
+}
+
+/// Connects unless the socket has a reserved descriptor, which a server that does not answer would block until the timeout.
+async fn connect_within(limit: OpenFileLimit, address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    limit.check_outgoing(&socket)?;
+    socket.connect(address).await
 }
 
 /// Has a SOCKS5 proxy connect to a server. The proxy looks its name up.
@@ -234,4 +239,20 @@ async fn through_http(stream: Stream, proxy: &Proxy, address: &Address) -> Resul
     };
     let ((), parts) = try_join!(answered, driver.without_shutdown().map_err(broken))?;
     Ok(parts.io.into_inner())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_reserved_descriptor_is_refused_before_it_connects() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let address = listener.local_addr().unwrap();
+        let error = connect_within(OpenFileLimit::new(1), address).await.unwrap_err();
+        assert!(system_text(&error).contains("too many open files"), "{error}");
+        assert_eq!(listener.accept().unwrap_err().kind(), io::ErrorKind::WouldBlock);
+        connect_within(OpenFileLimit::current(), address).await.unwrap();
+    }
 }

@@ -49,7 +49,8 @@ impl<'a> Access<'a> {
         value_of: ValueOf<'a>,
     ) -> Result<Self, Error> {
         let mut connections =
-            Connections::new(authorities::trust(config.ca_file.as_deref(), value_of)?);
+            Connections::new(authorities::trust(config.ca_file.as_deref(), value_of)?)
+                .below(config.first_reserved_descriptor);
         if config.proxy_from_environment {
             connections =
                 connections.through(Proxies::from_environment(value_of).map_err(invalid)?);

@@ -9,6 +9,7 @@
 use std::error::Error as StdError;
 use std::io::{self, IoSlice};
 use std::iter::successors;
+use std::os::fd::AsRawFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -30,7 +31,7 @@ use object_store::client::{
 };
 use object_store::{ClientConfigKey, ClientOptions};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
@@ -59,6 +60,7 @@ pub(super) struct Connections {
     proxies: Arc<Proxies>,
     /// Whether plain HTTP is allowed even where `object_store` forbids it.
     allows_plain: bool,
+    first_reserved_descriptor: Option<u32>,
 }
 
 /// Sends requests over connections that it keeps.
@@ -76,6 +78,7 @@ struct Dial {
     proxies: Arc<Proxies>,
     /// Whether anything may go over the wire that others can read.
     may_be_plain: bool,
+    first_reserved_descriptor: Option<u32>,
 }
 
 /// A connection, encrypted or not.
@@ -96,7 +99,17 @@ impl<T: AsyncRead + AsyncWrite + Send> Duplex for T {}
 impl Connections {
     /// Without `trust`, only servers that speak plain HTTP can be reached.
     pub(super) fn new(trust: Option<Arc<ClientConfig>>) -> Self {
-        Self { trust, proxies: Arc::default(), allows_plain: false }
+        Self {
+            trust,
+            proxies: Arc::default(),
+            allows_plain: false,
+            first_reserved_descriptor: None,
+        }
+    }
+
+    /// The same, but connections fail rather than take a reserved descriptor.
+    pub(super) fn below(self, first_reserved_descriptor: Option<u32>) -> Self {
+        Self { first_reserved_descriptor, ..self }
     }
 
     /// The same through `proxies`.
@@ -124,7 +137,13 @@ impl HttpConnector for Connections {
         let allowed = options.get_config_value(&ClientConfigKey::AllowHttp);
         let tls = self.trust.clone().map(TlsConnector::from);
         let may_be_plain = self.allows_plain || allowed.as_deref() == Some("true");
-        let dial = Dial { tcp, tls, proxies: Arc::clone(&self.proxies), may_be_plain };
+        let dial = Dial {
+            tcp,
+            tls,
+            proxies: Arc::clone(&self.proxies),
+            may_be_plain,
+            first_reserved_descriptor: self.first_reserved_descriptor,
+        };
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
@@ -203,11 +222,16 @@ impl Dial {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+        // The connector shows its socket only once it is connected. Until then, this one shows the next free descriptor.
+        if let Ok(probe) = TcpSocket::new_v4() {
+            check_descriptor(&probe, self.first_reserved_descriptor)?;
+        }
         let proxy = self.proxies.select(&uri);
         let tcp = match proxy {
             None => self.tcp.oneshot(uri).await.map_err(io::Error::other)?.into_inner(),
             Some(proxy) => connect_through(proxy, self.tcp, uri).await?,
         };
+        check_descriptor(&tcp, self.first_reserved_descriptor)?;
         if is_plain {
             return Ok(TokioIo::new(Wire { stream: Box::pin(tcp), is_proxied: proxy.is_some() }));
         }
@@ -220,6 +244,15 @@ impl Dial {
         let stream = Box::pin(tls.connect(name, tcp).await?);
         Ok(TokioIo::new(Wire { stream, is_proxied: false }))
     }
+}
+
+/// The kernel assigns the lowest free descriptor, so a high one shows that few are left.
+fn check_descriptor(socket: &impl AsRawFd, first_reserved: Option<u32>) -> io::Result<()> {
+    if first_reserved.is_none_or(|first| socket.as_raw_fd().unsigned_abs() < first) {
+        return Ok(());
+    }
+    let text = "too many open files: the rest of the limit is reserved for storage; raise it (ulimit -n, LimitNOFILE)";
+    Err(io::Error::other(text))
 }
 
 /// Connects to `proxy`, and opens a tunnel to `uri` if that is encrypted.
@@ -300,5 +333,24 @@ impl AsyncWrite for Wire {
 
     fn is_write_vectored(&self) -> bool {
         self.stream.is_write_vectored()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_connection_takes_no_reserved_descriptor() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let options = ClientOptions::new().with_allow_http(true);
+        let client = Connections::new(None).below(Some(1)).connect(&options).unwrap();
+        let request = http::Request::get(format!("http://{}/", listener.local_addr().unwrap()));
+        let error = client.execute(request.body(HttpRequestBody::empty()).unwrap()).await;
+        let error = error.unwrap_err();
+        assert!(error.to_string().contains("too many open files"), "{error}");
+        assert_eq!(error.kind(), HttpErrorKind::Connect, "it is retried");
+        assert_eq!(listener.accept().unwrap_err().kind(), io::ErrorKind::WouldBlock);
     }
 }

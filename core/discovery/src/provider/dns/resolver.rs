@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chassis::blocking;
+use chassis::open_files::OpenFileLimit;
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, Record, RecordType};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -124,6 +125,7 @@ async fn ask(server: SocketAddr, question: &Message) -> Result<Message, String> 
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
     let socket = UdpSocket::bind((any, 0)).await.map_err(text)?;
+    OpenFileLimit::current().check_outgoing(&socket).map_err(text)?;
     socket.connect(server).await.map_err(text)?;
     socket.send(&encoded(&question)?).await.map_err(text)?;
     let mut packet = vec![0; usize::from(UDP_BYTES_MAX)];
@@ -139,6 +141,8 @@ async fn ask(server: SocketAddr, question: &Message) -> Result<Message, String> 
         }
     }
 
+    // Its descriptor, which was checked, is free for the next socket.
+    drop(socket);
     question.edns = None;
     let bytes = encoded(&question)?;
     let mut stream = TcpStream::connect(server).await.map_err(text)?;
