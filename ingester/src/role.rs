@@ -152,7 +152,7 @@ impl Ingester {
             reconciler_tasks,
             routes,
             topology,
-            limits: QueryLimits::of(&config),
+            limits: QueryLimits::of(&config, context.memory.clone()),
             state,
             leaving: Mutex::default(),
             shared_folder: SharedFolder::default(),

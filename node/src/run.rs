@@ -100,7 +100,8 @@ async fn live(config: Config, context: Context) -> anyhow::Result<()> {
     let storage_path = absolute(&config.storage.storage_path);
     info!(version = VERSION, storage = %storage_path.display(), "starting");
     let readiness = Readiness::new();
-    context.tasks.spawn("trim", chassis::allocator::trim(context.tasks.stopping()));
+    let trim = chassis::allocator::trim(context.memory.clone(), context.tasks.stopping());
+    context.tasks.spawn("trim", trim);
     context.tasks.spawn("report-phase", report_phase(readiness.clone(), context.tasks.stopping()));
     // Asked for before anything is opened, so that no signal meets a half-started node unprepared.
     let mut stop = Stop::listen()?;

@@ -18,10 +18,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chassis::memory::ProcessMemory;
 use cluster::IngesterClient;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::execution::TaskContext;
-use datafusion::execution::memory_pool::{GreedyMemoryPool, MemoryPool};
+use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::prelude::SessionConfig;
 use model::{Failure, FailureKind, Tenants, TimestampMs};
@@ -40,6 +41,7 @@ use crate::cache::{Cache, CacheUse};
 use crate::config::Config;
 use crate::encode::AnswerDetails;
 use crate::exec::limiter::{QueryLimiter, timed_out};
+use crate::exec::query_pool::QueryPool;
 use crate::exec::recorder::QueryRecorder;
 use crate::features::Features;
 use crate::metrics::QuerierMetrics;
@@ -67,6 +69,7 @@ const SHARED_WAIT_PARTS: u32 = 10;
 pub(crate) struct QueryEngine {
     shared: SharedResources,
     allowance: QueryAllowance,
+    pool: QueryPool,
     timeout: Duration,
     lookback_ms: i64,
     features: Features,
@@ -154,10 +157,12 @@ impl QueryEngine {
     pub(crate) fn new(
         config: &Config,
         client: ArchiveClient,
+        memory: ProcessMemory,
         metrics: Arc<QuerierMetrics>,
     ) -> DataFusionResult<Self> {
-        let pool = Arc::new(GreedyMemoryPool::new(config.total_memory_bytes()));
-        let runtime = RuntimeEnvBuilder::new().with_memory_pool(pool).build_arc()?;
+        let pool = QueryPool::new(config.total_memory_bytes(), config.tenancy_enabled, memory);
+        let runtime =
+            RuntimeEnvBuilder::new().with_memory_pool(Arc::clone(pool.total())).build_arc()?;
         let context = TaskContext::new(
             None,
             "promql".to_owned(),
@@ -173,6 +178,7 @@ impl QueryEngine {
         Ok(Self {
             shared: SharedResources { cache: Arc::new(cache), context: Arc::new(context), metrics },
             allowance: QueryAllowance::new(config.limits()),
+            pool,
             timeout: Duration::from_millis(config.timeout_ms.unsigned_abs()),
             lookback_ms: config.lookback_ms,
             features: Features::named(&config.features),
@@ -185,8 +191,8 @@ impl QueryEngine {
     /// The same engine with turns for `running_max` rules: no dashboard can delay an alert. The ruler counts them itself.
     pub(crate) fn for_rules(&self, running_max: usize) -> Self {
         let admission = Admission::new(running_max, RULES_QUEUED_MAX, &QuerierMetrics::default());
-        let allowance = self.allowance.for_rules();
-        Self { admission, allowance, runs: Arc::default(), ..self.clone() }
+        let (allowance, pool) = (self.allowance.for_rules(), self.pool.for_rules());
+        Self { admission, allowance, pool, runs: Arc::default(), ..self.clone() }
     }
 
     /// The pool from which all queries take their memory.
@@ -336,10 +342,9 @@ impl QueryEngine {
         let timings = Timings { queue: waiting.elapsed(), ..Timings::default() };
         let is_watched = query.statistics.is_some() || query.is_traced;
         let recorder = is_watched.then(|| QueryRecorder::new(query.grid));
-        let context = &self.shared.context;
+        let limits = self.allowance.per_query(tenants);
         let cache_use = query.uses_cache.then(CacheUse::default);
-        let limiter =
-            QueryLimiter::new(context, self.allowance.per_query(tenants), deadline, permit);
+        let limiter = QueryLimiter::new(&self.pool, tenants, limits, deadline, permit);
         let limiter = Arc::new(limiter.with(recorder, cache_use));
         let mut context = self.plan_context(query, &*limiter);
         let mut program = Program::plan(&query.text, expr, &context)?;

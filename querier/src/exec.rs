@@ -17,6 +17,7 @@
 pub(crate) mod answers;
 mod failure;
 pub(crate) mod limiter;
+pub(crate) mod query_pool;
 pub(crate) mod recorder;
 pub(crate) mod remote;
 pub(crate) mod trace;

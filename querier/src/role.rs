@@ -49,12 +49,13 @@ impl Querier {
             None => ArchiveClient::of_partitions(client),
         };
         let metrics = Arc::new(QuerierMetrics::default());
-        let engine = QueryEngine::new(&config, client.clone(), Arc::clone(&metrics))?;
+        let memory = context.memory.clone();
+        let engine =
+            QueryEngine::new(&config, client.clone(), memory.clone(), Arc::clone(&metrics))?;
         metrics.register(&mut context.metrics.lock(), engine.memory_pool());
         let clock = Arc::clone(&context.clock);
         let (engine, client) = (Arc::new(engine), Arc::new(client));
         let activity = QueryActivity::new(config.slow());
-        let memory = context.memory.clone();
         Ok(Self { api: Arc::new(QueryApi { config, engine, client, activity, clock, memory }) })
     }
 

@@ -22,7 +22,7 @@
 //!
 //! # Limits
 //! What is kept in memory has the bound that [`ArchiveReader::new`] is given. A query holds the labels of its series, a
-//! gigabyte at most, and the samples of the series that it reads at a time, which the caller chooses.
+//! gigabyte at most and within its [`SelectionLimit`], and the samples of the series that it reads at a time, which the caller chooses.
 
 mod catalog;
 mod completeness;
@@ -40,7 +40,7 @@ mod version;
 
 pub use rolled::{RolledPage, RolledSelection, RollupReader, Stretch};
 pub use samples::{ArchivedSamples, ReadCost, SampleReader};
-pub use selection::ArchivedSeries;
+pub use selection::{ArchivedSeries, SelectionLimit};
 pub use snapshot::{ArchiveReader, ArchiveSnapshot};
 pub use tier_days::TierDays;
 pub use timeline::{DaySpan, TierTimeline};

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tikv_jemalloc_ctl::{Access, AsName, arenas, epoch, stats};
 
 use crate::blocking;
+use crate::memory::ProcessMemory;
 
 /// How long freed pages are kept for reuse, in milliseconds. With a quarter of a second a steady load frees and
 /// faults in the same pages all the time, a twentieth of its CPU.
@@ -49,8 +50,9 @@ pub fn configure() {
     }
 }
 
-/// Gives freed pages back to the system whenever there are many, until `stopping` completes.
-pub async fn trim(stopping: impl Future<Output = ()>) {
+/// Gives freed pages back to the system whenever there are many, until `stopping` completes. They count as used, so
+/// it does not wait while `memory` is short.
+pub async fn trim(memory: ProcessMemory, stopping: impl Future<Output = ()>) {
     tokio::pin!(stopping);
     let mut in_a_row = 0;
     loop {
@@ -60,7 +62,7 @@ pub async fn trim(stopping: impl Future<Output = ()>) {
             () = &mut stopping => return,
         }
         in_a_row = if Pages::count().is_some_and(Pages::are_many) { in_a_row + 1 } else { 0 };
-        if in_a_row == LOOKS {
+        if in_a_row == LOOKS || (in_a_row > 0 && memory.is_short()) {
             in_a_row = 0;
             // It may take a tenth of a second for each gigabyte, so it must not run on a runtime's worker.
             if blocking::run(purge).await.is_err() {

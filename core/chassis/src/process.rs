@@ -19,6 +19,10 @@ use crate::allocator::allocated_bytes;
 /// scaled to 100 on every architecture we build for.
 const TICKS_PER_S: f64 = 100.0;
 
+/// Address space that is mapped for each resident byte, with a margin. Each arena of the allocator keeps the ranges that it
+/// has freed, and each thread reserves a stack: 2.4 was measured under load.
+const MAPPED_PER_RESIDENT: u64 = 3;
+
 /// Registers the `process_*` metrics and the allocator's `varve_memory_*`.
 pub fn register(registry: &mut Registry) {
     registry.register_collector(Box::new(Process));
@@ -30,15 +34,28 @@ pub fn resident_bytes() -> Option<u64> {
     field_kib(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
 }
 
-/// Bytes of memory that this process may use: its cgroup's limit, or the machine's memory if that is less.
-/// `None` where neither can be told.
+/// Bytes of memory that this process may use: the least of its cgroup's limit, the machine's memory, and what fits into
+/// its address space. `None` if none of them is known.
 #[must_use]
 pub fn usable_memory_bytes() -> Option<u64> {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let cgroup = cgroup::memory_limit_bytes(Path::new("/sys/fs/cgroup"), &groups);
     let machine = fs::read_to_string("/proc/meminfo").ok();
     let machine = machine.and_then(|text| field_kib(&text, "MemTotal:"));
-    cgroup.into_iter().chain(machine).min()
+    let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
+    cgroup.into_iter().chain(machine).chain(within_address_space(&limits)).min()
+}
+
+/// The resident memory that `ulimit -v` and `ulimit -d` allow, if either is set.
+fn within_address_space(limits: &str) -> Option<u64> {
+    let names = ["Max address space", "Max data size"];
+    let mapped_bytes = names.into_iter().filter_map(|name| soft_limit(limits, name)).min()?;
+    Some(mapped_bytes / MAPPED_PER_RESIDENT)
+}
+
+/// A soft limit in the text of `/proc/self/limits`; `None` if it is `unlimited`.
+fn soft_limit(limits: &str, name: &str) -> Option<u64> {
+    limits.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }
 
 /// The machine's name; empty without a `/proc`.
@@ -127,11 +144,7 @@ impl Reading {
             resident_bytes: field_kib(status, "VmRSS:"),
             virtual_bytes: field_kib(status, "VmSize:"),
             open_fds: None,
-            max_fds: limits
-                .lines()
-                .find_map(|line| line.strip_prefix("Max open files"))
-                .and_then(|rest| rest.split_whitespace().next())
-                .and_then(|soft| soft.parse().ok()),
+            max_fds: soft_limit(limits, "Max open files"),
             allocated_bytes: None,
         }
     }
@@ -201,6 +214,18 @@ mod tests {
     fn a_process_may_use_more_than_it_does() {
         let (usable, used) = (usable_memory_bytes().unwrap(), resident_bytes().unwrap());
         assert!(used > 0 && used < usable, "{used} of {usable} bytes");
+    }
+
+    #[test]
+    fn a_third_of_a_limited_address_space_is_usable() {
+        let usable = |data: &str, all: &str| {
+            within_address_space(&format!(
+                "Max data size  {data}  unlimited  bytes\nMax address space  {all}  unlimited  bytes\n"
+            ))
+        };
+        assert_eq!(usable("unlimited", "unlimited"), None);
+        assert_eq!(usable("unlimited", "3000"), Some(1_000));
+        assert_eq!(usable("900", "3000"), Some(300));
     }
 
     #[test]

@@ -38,7 +38,8 @@ pub use cardinality::{cardinality, partial_cardinality};
 pub use exemplars::exemplars;
 pub use label_cardinality::label_cardinality;
 pub use labels::{
-    charged_series, label_names, label_values, label_values_at_once, metadata, series,
+    charged_label_values, charged_series, label_names, label_values, label_values_at_once,
+    metadata, series,
 };
 pub use remaining::RemainingFragment;
 

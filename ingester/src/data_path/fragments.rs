@@ -25,6 +25,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use chassis::memory::{MemoryGuard, ProcessMemory};
 use chassis::{blocking, priority};
 use cluster::FragmentMessage;
 use cluster::client::{CachedSteps, FragmentStream};
@@ -76,6 +77,8 @@ pub(crate) struct QueryLimits {
     pub(crate) workers: usize,
     /// The workers of all fragments of this node.
     pub(crate) pool: WorkerPool,
+    /// What all of them share with the rest of the process.
+    pub(crate) memory: ProcessMemory,
 }
 
 /// A running fragment, shared by its workers.
@@ -93,6 +96,7 @@ struct Job {
     workers: AtomicUsize,
     samples: AtomicU64,
     bytes: AtomicUsize,
+    guard: MemoryGuard,
     backlog: Backlog,
 }
 
@@ -133,13 +137,14 @@ pub(crate) fn at_once<T>(attempt: impl FnOnce() -> Option<T>) -> Option<T> {
 
 impl QueryLimits {
     /// What `config` allows.
-    pub(crate) fn of(config: &Config) -> Self {
+    pub(crate) fn of(config: &Config, memory: ProcessMemory) -> Self {
         Self {
             samples_max: config.query_samples_max,
             bytes_max: usize::try_from(config.query_bytes_max).unwrap_or(usize::MAX),
             timeout: Duration::from_millis(config.query_timeout_ms),
             workers: std::thread::available_parallelism().map_or(1, std::num::NonZero::get),
             pool: WorkerPool::default(),
+            memory,
         }
     }
 }
@@ -156,6 +161,7 @@ impl Job {
             known,
             heads,
             deadline: Instant::now() + limits.timeout,
+            guard: limits.memory.guard(),
             limits,
             next: AtomicUsize::new(0),
             workers: AtomicUsize::new(1),

@@ -34,6 +34,9 @@ pub(crate) use ballast::Ballast;
 /// Between two measurements. Short enough that neither fills up in between: at 100 MB/s that is
 /// 50 MB, a fifth of the least reserve.
 const INTERVAL: Duration = Duration::from_millis(500);
+/// The same while less than [`SHORT_BYTES`] of memory are left for series, which can take that within a second.
+const SHORT_INTERVAL: Duration = Duration::from_millis(50);
+const SHORT_BYTES: u64 = 256 << 20;
 /// The least reserve of free disk.
 const RESERVE_BYTES: u64 = 256 << 20;
 /// The reserve, as a part of the volume: 2 %.
@@ -172,9 +175,19 @@ impl Gate {
 
     /// Whether it will be closed soon, if nothing makes room.
     pub(crate) fn is_near(&self) -> bool {
-        let Figures { disk, memory_bytes } = self.last();
-        disk.is_some_and(|disk| disk.free_bytes / 2 < disk.reserve_bytes())
-            || memory_bytes.is_some_and(|used| used > self.shared.series_limit_bytes())
+        self.last().disk.is_some_and(|disk| disk.free_bytes / 2 < disk.reserve_bytes())
+            || self.lacks_memory_for(0)
+    }
+
+    /// Whether new series would be refused if the process used `bytes` more.
+    pub(crate) fn lacks_memory_for(&self, bytes: u64) -> bool {
+        let limit_bytes = self.shared.series_limit_bytes();
+        self.last().memory_bytes.is_some_and(|used| used.saturating_add(bytes) > limit_bytes)
+    }
+
+    /// The time until the next measurement.
+    fn interval(&self) -> Duration {
+        if self.lacks_memory_for(SHORT_BYTES) { SHORT_INTERVAL } else { INTERVAL }
     }
 
     /// Whether a follower has room for `bytes` more of the log. The others keep for it what it refuses.
@@ -211,11 +224,10 @@ impl Gate {
         let stopping = tasks.stopping();
         tasks.spawn("gate", async move {
             let mut stopping = std::pin::pin!(stopping);
-            let mut ticks = tokio::time::interval(INTERVAL);
             loop {
                 tokio::select! {
                     () = &mut stopping => return,
-                    _ = ticks.tick() => gate.measure(),
+                    () = tokio::time::sleep(gate.interval()) => gate.measure(),
                 }
             }
         });
@@ -334,6 +346,18 @@ mod tests {
         assert_eq!(state(1 << 30), (true, true, [true, true]));
         assert_eq!(state(1 << 29), (true, true, [true, false]));
         assert_eq!(state(4 << 30), (false, false, [true, true]));
+    }
+
+    #[test]
+    fn memory_is_measured_more_often_when_little_is_left() {
+        let injected = Injected(Arc::new(Mutex::new((50 << 30, 0))));
+        let gate = Gate::new(Box::new(injected.clone()), 850 << 20);
+        let interval = |used_mib: u64| {
+            injected.0.lock().1 = used_mib << 20;
+            gate.measure();
+            gate.interval()
+        };
+        assert_eq!([500, 600].map(interval), [INTERVAL, SHORT_INTERVAL]);
     }
 
     #[test]

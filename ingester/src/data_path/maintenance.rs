@@ -30,6 +30,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// So many times as often checkpoints come while disk or memory run short: each makes some room.
 const PRESSURE_SPEEDUP: u32 = 4;
+/// A checkpoint of new series takes up to so many times the size of their log: it is copied on its way into RocksDB.
+const CHECKPOINT_COPIES: u64 = 4;
 /// Between two looks at what is past its retention.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
 /// What is past its retention is looked at again after this long even if no time passes in the
@@ -109,7 +111,10 @@ impl Checkpointing {
     /// How long until a partition's next checkpoint, and how much it may log until then.
     fn pace(&self) -> (Duration, u64) {
         let times = if self.gate.is_near() { PRESSURE_SPEEDUP } else { 1 };
-        (self.interval / times, self.log_bytes / u64::from(times))
+        // Smaller checkpoints have to begin while there is still room for one of the full size.
+        let is_short = self.gate.lacks_memory_for(self.log_bytes.saturating_mul(CHECKPOINT_COPIES));
+        let parts = if is_short { PRESSURE_SPEEDUP } else { times };
+        (self.interval / times, self.log_bytes / u64::from(parts))
     }
 }
 
@@ -225,6 +230,33 @@ impl Retention {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::data_path::gate::{Disk, Measure};
+
+    #[derive(Debug)]
+    struct Resident(u64);
+
+    impl Measure for Resident {
+        fn disk(&self) -> Option<Disk> {
+            None
+        }
+
+        fn memory_bytes(&self) -> Option<u64> {
+            Some(self.0)
+        }
+    }
+
+    #[test]
+    fn checkpoints_get_smaller_while_there_is_still_memory_for_a_large_one() {
+        let pace = |used_mib: u64| {
+            let gate = Gate::new(Box::new(Resident(used_mib << 20)), 850 << 20);
+            gate.measure();
+            let (partitions, interval) = (LocalPartitions::default(), Duration::from_secs(60));
+            let (interval, bytes) =
+                Checkpointing { partitions, gate, interval, log_bytes: 48 << 20 }.pace();
+            (interval.as_secs(), bytes >> 20)
+        };
+        assert_eq!([600, 610, 801].map(pace), [(60, 48), (60, 12), (15, 12)]);
+    }
 
     #[test]
     fn a_full_log_brings_a_checkpoint_forward_unless_the_last_one_has_failed() {

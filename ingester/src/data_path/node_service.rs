@@ -162,7 +162,7 @@ async fn answer_on_thread(
 
 fn list_too_large(error: MemoryExhausted) -> OpError {
     let text = format!(
-        "the list of series is too large for this ingester: {error}; select fewer series, a shorter time, or set limit"
+        "the list is too large for this ingester: {error}; select fewer series, a shorter time, or set limit"
     );
     OpError::new(FailureKind::Execution, "err-varve-query-memory", text)
 }
@@ -175,15 +175,15 @@ fn answer(
 ) -> Result<IndexAnswer, OpError> {
     let tenant = &request.tenant;
     let mut answer = IndexAnswer::default();
+    // What is listed is resident already. Encoding it takes as much again.
+    let mut charge = |bytes| lease.cover(bytes).map_err(list_too_large);
     match subject {
         IndexQueryKind::Series => {
-            // What is listed is resident already. Encoding it takes as much again.
-            let mut charge = |bytes| lease.cover(bytes).map_err(list_too_large);
             answer.series = select::charged_series(heads, request, bytes_max, &mut charge)?;
         }
         IndexQueryKind::LabelNames => answer.texts = select::label_names(heads, request)?,
         IndexQueryKind::LabelValues(name) => {
-            answer.texts = select::label_values(heads, name, request)?;
+            answer.texts = select::charged_label_values(heads, name, request, &mut charge)?;
         }
         IndexQueryKind::Metadata(family) => {
             answer.families = select::metadata(heads, tenant, family.as_deref());

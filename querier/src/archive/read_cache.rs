@@ -4,10 +4,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-use ::archive::select::ArchiveReader;
+use ::archive::select::{ArchiveReader, SelectionLimit};
 use ::archive::store::{ArchiveStore, DiskCache, ReadCache, ReadMetrics};
 use chassis::blocking;
-use model::Clock;
+use chassis::memory::ProcessMemory;
+use model::{Clock, Failure};
 use prometheus_client::registry::Registry;
 use tracing::warn;
 
@@ -22,6 +23,17 @@ pub struct ArchiveCache {
     /// Opened once, however often the archive moves meanwhile.
     disk: Arc<OnceLock<Option<DiskCache>>>,
     metrics: ReadMetrics,
+    memory: ProcessMemory,
+}
+
+/// Keeps what queries select of the archive within the memory of the process.
+#[derive(Debug)]
+struct WithinProcess(ProcessMemory);
+
+impl SelectionLimit for WithinProcess {
+    fn check(&self, bytes: usize) -> Result<(), Failure> {
+        self.0.guard().check(bytes, 0, || bytes)
+    }
 }
 
 impl ArchiveCache {
@@ -31,16 +43,22 @@ impl ArchiveCache {
     pub fn new(
         folder: Option<PathBuf>,
         disk_bytes_max: Option<u64>,
+        memory: ProcessMemory,
         registry: &mut Registry,
     ) -> Self {
         let metrics = ReadMetrics::register(registry);
-        Self { folder, disk_bytes_max, disk: Arc::default(), metrics }
+        Self { folder, disk_bytes_max, disk: Arc::default(), metrics, memory }
     }
 
     /// A reader of the archive in `store` that uses this cache.
     pub async fn reader(&self, store: &ArchiveStore, clock: Arc<dyn Clock>) -> ArchiveReader {
         let disk = if store.is_remote() { self.disk().await } else { None };
-        let cache = ReadCache { memory_bytes: MEMORY_BYTES, disk, metrics: self.metrics.clone() };
+        let cache = ReadCache {
+            memory_bytes: MEMORY_BYTES,
+            disk,
+            metrics: self.metrics.clone(),
+            selection_limit: Some(Arc::new(WithinProcess(self.memory.clone()))),
+        };
         ArchiveReader::with_cache(store.clone(), clock, cache)
     }
 

@@ -104,9 +104,9 @@ impl QueryEngine {
         let outcome = async {
             let _place = self.allowance.begin(tenants.ids())?;
             let permit = self.admission.acquire(tenants, deadline).await?;
-            let context = &self.shared.context;
             let limits = self.allowance.per_query(tenants.ids());
-            let limiter = Arc::new(QueryLimiter::new(context, limits, deadline, permit));
+            let limiter =
+                Arc::new(QueryLimiter::new(&self.pool, tenants.ids(), limits, deadline, permit));
             let _stop = limiter.stop().clone().drop_guard();
             finish_by(deadline, work(limiter)).await
         };

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use datafusion::execution::TaskContext;
-use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
-use model::{Failure, FailureKind};
+use datafusion::execution::memory_pool::MemoryReservation;
+use model::{Failure, FailureKind, TenantId};
 use parking_lot::Mutex;
 use promql::account::Account;
 use promql::annotation::{Annotation, AnnotationSet};
@@ -17,6 +16,7 @@ use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::query_pool::{QueryMemory, QueryPool};
 use super::recorder::QueryRecorder;
 use crate::cache::CacheUse;
 use crate::engine::admission::AdmissionPermit;
@@ -35,7 +35,7 @@ pub(crate) struct PerQueryLimits {
 /// admission permit is given back earlier, as soon as there is an answer.
 #[derive(Debug)]
 pub(crate) struct QueryLimiter {
-    reservation: MemoryReservation,
+    memory: QueryMemory,
     limits: PerQueryLimits,
     samples: AtomicUsize,
     samples_peak: AtomicUsize,
@@ -59,15 +59,16 @@ struct ChargedAnswer {
 }
 
 impl QueryLimiter {
-    /// The limiter of a query that was admitted; its memory is taken from the pool of `context`.
+    /// The limiter of a query of `tenants` that was admitted; its memory is taken from `pool`.
     pub(crate) fn new(
-        context: &TaskContext,
+        pool: &QueryPool,
+        tenants: &[TenantId],
         limits: PerQueryLimits,
         deadline: Instant,
         permit: AdmissionPermit,
     ) -> Self {
         Self {
-            reservation: MemoryConsumer::new("query").register(context.memory_pool()),
+            memory: pool.register(tenants),
             limits,
             samples: AtomicUsize::new(0),
             samples_peak: AtomicUsize::new(0),
@@ -138,7 +139,7 @@ impl QueryLimiter {
         if samples > samples_max {
             return Err(too_many_samples(&format!("at least {samples}"), samples_max).failure);
         }
-        let bytes = self.reservation.size().saturating_add(needs.bytes);
+        let bytes = self.memory.reservation.size().saturating_add(needs.bytes);
         if bytes > memory_bytes_max {
             return Err(too_much_memory(&format!("at least {bytes}"), memory_bytes_max).failure);
         }
@@ -148,7 +149,7 @@ impl QueryLimiter {
     /// Splits off memory that the caller has reserved, and that has to outlive the query: it is given back when the
     /// result is dropped.
     pub(crate) fn split_off(&self, bytes: usize) -> MemoryReservation {
-        self.reservation.split(bytes)
+        self.memory.reservation.split(bytes)
     }
 
     /// Charges for a finished answer until its last byte is sent.
@@ -180,20 +181,13 @@ impl QueryLimiter {
 impl OperatorRuntime for QueryLimiter {
     fn reserve(&self, bytes: usize) -> Result<(), OpError> {
         let max = self.limits.memory_bytes_max;
-        let needed = self.reservation.size().saturating_add(bytes);
+        let needed = self.memory.reservation.size().saturating_add(bytes);
         if needed > max {
             return Err(too_much_memory(&needed.to_string(), max));
         }
-        self.reservation.try_grow(bytes).map_err(|_| {
-            OpError::new(
-                FailureKind::Unavailable,
-                "err-varve-total-query-memory",
-                "the running queries use all of their memory (--query.total-memory-bytes-max); \
-                 please retry",
-            )
-        })?;
+        self.memory.grow(bytes)?;
         // Other threads of the query may have reserved at the same moment.
-        let needed = self.reservation.size();
+        let needed = self.memory.reservation.size();
         if needed <= max {
             return Ok(());
         }
@@ -202,7 +196,7 @@ impl OperatorRuntime for QueryLimiter {
     }
 
     fn release(&self, bytes: usize) {
-        let released = self.reservation.try_shrink(bytes);
+        let released = self.memory.reservation.try_shrink(bytes);
         debug_assert!(released.is_ok(), "more was released than reserved");
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chassis::memory::ProcessMemory;
 use datafusion::execution::TaskContext;
 use datafusion::physical_plan::{ExecutionPlan, displayable};
 use expect_test::expect;
@@ -15,6 +16,7 @@ use tokio::time::Instant;
 
 use super::answers::FragmentAnswers;
 use super::limiter::{PerQueryLimits, QueryLimiter};
+use super::query_pool::QueryPool;
 use super::remote::RemoteFragmentExec;
 use super::*;
 use crate::archive::ArchiveClient;
@@ -32,7 +34,8 @@ async fn a_plan_is_one_node_over_its_fragments() {
     let permit = admission.acquire(&tenants, deadline).await.unwrap();
     let limits = PerQueryLimits { memory_bytes_max: 1 << 20, samples_max: 1000 };
     let context = Arc::new(TaskContext::default());
-    let limiter = Arc::new(QueryLimiter::new(&context, limits, deadline, permit));
+    let pool = QueryPool::new(1 << 20, false, ProcessMemory::default());
+    let limiter = Arc::new(QueryLimiter::new(&pool, tenants.ids(), limits, deadline, permit));
     let window = Window::Instant { lookback_ms: 300_000 };
     let (grid, selector) = (Grid::instant(1_000), Selector::new(vec![]));
     let fragment = Fragment::new(TenantId::anonymous(), grid, selector, window);

@@ -97,7 +97,7 @@ async fn list_names(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let index = FederatedIndex { client: reads.client(api), tenants };
         api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
-        let names = index.label_names(&query.series).await?;
+        let names = api.gather_list(index.label_names(&query.series)).await?;
         list(api, names, query.limit, &reads, &limiter)
     });
     answer.await

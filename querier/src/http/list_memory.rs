@@ -12,7 +12,7 @@ use crate::exec::limiter::QueryLimiter;
 const ENVELOPE_BYTES: usize = 256;
 
 impl QueryApi {
-    /// Waits for a list. Other nodes and the archive cannot tell its size in advance, so memory is watched as it arrives.
+    /// Waits for a list. Other nodes cannot report its size in advance, so memory is watched as it arrives.
     pub(super) async fn gather_list<T>(
         &self,
         list: impl Future<Output = Result<T, Failure>>,

@@ -155,7 +155,7 @@ async fn samples(
             let mut result = vec![];
             let shown = external.clone();
             let pages = engine.pages(stored, move |labels| shown.show(labels), &limiter);
-            let mut pages = pages.await?;
+            let mut pages = api.gather_list(pages).await?;
             while let Some(runs) = pages.next(engine, Arc::clone(&limiter)).await? {
                 let before = result.len();
                 encode(&runs, &external, &mut result, put_series).await?;
@@ -208,7 +208,7 @@ impl ChunkedAnswer {
     /// The frames of the next page. Each page is a query of its own, and so is the list of series: a slow
     /// reader holds that list, and what it has not taken yet, but no admission permit.
     async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
-        let engine = &*self.api.engine;
+        let (api, engine) = (&*self.api, &*self.api.engine);
         loop {
             let current = self.current.as_mut().filter(|(_, pages, _)| !pages.is_done());
             let Some((query, pages, external)) = current else {
@@ -216,7 +216,8 @@ impl ChunkedAnswer {
                 let Selection { stored, external } = selection;
                 let shown = external.clone();
                 let pages = engine.as_query(&self.tenants, |limiter| async move {
-                    engine.pages(stored, move |labels| shown.show(labels), &limiter).await
+                    let pages = engine.pages(stored, move |labels| shown.show(labels), &limiter);
+                    api.gather_list(pages).await
                 });
                 let pages = pages.await?;
                 self.current = Some((query, pages, external));

@@ -11,7 +11,7 @@ use model::{Day, Failure, Labels, Matcher, Tier, TimeRange};
 
 use super::catalog::TableKind;
 use super::row_groups::Wanted;
-use super::selection::Selection;
+use super::selection::{Gathered, Selection};
 use super::series_index::SeriesIndex;
 use super::snapshot::ArchiveSnapshot;
 use crate::failure;
@@ -76,7 +76,7 @@ impl ArchiveSnapshot {
         Ok(self.look(request, Texts::default(), add).await?.into_list(request.limit))
     }
 
-    async fn look<T: Send + 'static>(
+    async fn look<T: Gathered>(
         &self,
         request: &SeriesRequest,
         found: T,
@@ -127,6 +127,12 @@ fn find(index: &SeriesIndex, matcher_sets: &[Vec<Matcher>]) -> Vec<u32> {
             found.dedup();
             found
         }
+    }
+}
+
+impl Gathered for Texts {
+    fn bytes(&self) -> usize {
+        self.bytes
     }
 }
 

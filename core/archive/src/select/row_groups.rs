@@ -11,7 +11,7 @@ use model::labels::METRIC_NAME;
 use model::{Day, Failure, Matcher, TenantId, TimeRange};
 
 use super::catalog::{Archived, ArchivedFile, TableKind};
-use super::selection::{SelectedSeries, Selection};
+use super::selection::{Gathered, SelectedSeries, Selection};
 use super::series_index::SeriesIndex;
 use super::snapshot::Shared;
 use crate::beside::beside;
@@ -121,7 +121,7 @@ impl Shared {
     }
 
     /// Shows `look` the series of all row groups, one after the other, and returns what it has made of `found`.
-    pub(super) async fn look_at_series<T: Send + 'static>(
+    pub(super) async fn look_at_series<T: Gathered>(
         &self,
         groups: &[RowGroup],
         mut found: T,
@@ -131,11 +131,15 @@ impl Shared {
         for groups in groups.chunks(INDEXES_AT_ONCE) {
             let indexes: Vec<_> = groups.iter().map(|group| self.index(group)).collect();
             let indexes = try_join_all(indexes).await?;
-            let (first, look) = (place, look.clone());
+            let (first, look, limit) = (place, look.clone(), self.selection_limit.clone());
             place += groups.len();
             let looked = beside(move || {
-                let mut places = (first..).zip(&indexes);
-                places.try_for_each(|(place, index)| look(&mut found, place, index))?;
+                for (place, index) in (first..).zip(&indexes) {
+                    let before = found.bytes();
+                    look(&mut found, place, index)?;
+                    let limit = limit.as_ref().filter(|_| found.bytes() > before);
+                    limit.map_or(Ok(()), |limit| limit.check(found.bytes()))?;
+                }
                 Ok::<_, Failure>(found)
             });
             found = looked.await??;

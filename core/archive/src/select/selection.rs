@@ -1,6 +1,7 @@
 //! The series that a query has selected, and where their samples are.
 
 use std::collections::HashMap;
+use std::fmt::Debug;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -14,6 +15,21 @@ use crate::raw::compare_series;
 
 /// What a selected series takes in memory, beside its labels.
 const SERIES_BYTES: usize = 96;
+
+/// Decides whether the process has memory for the series or labels that a query gathers.
+pub trait SelectionLimit: Debug + Send + Sync {
+    /// Is called whenever a row group has made them grow, with their size.
+    ///
+    /// # Errors
+    /// When the query may not go on.
+    fn check(&self, bytes: usize) -> Result<(), Failure>;
+}
+
+/// What is gathered from the series of row groups.
+pub(super) trait Gathered: Send + 'static {
+    /// Its size in memory.
+    fn bytes(&self) -> usize;
+}
 
 /// Series that were selected, whose samples can be read. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -122,6 +138,12 @@ impl Selection {
         }
         let series = order.iter().map(|series| found[*series as usize].clone()).collect();
         SelectedSeries { series, rows, ends, groups, range, is_cold }
+    }
+}
+
+impl Gathered for Selection {
+    fn bytes(&self) -> usize {
+        self.bytes
     }
 }
 

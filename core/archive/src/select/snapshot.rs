@@ -9,7 +9,7 @@ use tokio::sync::Semaphore;
 
 use super::catalog::{Archived, Catalog, TableKind};
 use super::row_groups::Wanted;
-use super::selection::ArchivedSeries;
+use super::selection::{ArchivedSeries, SelectionLimit};
 use super::series_index::SeriesIndex;
 use crate::lru::LoadingCache;
 use crate::raw::TableFile;
@@ -31,6 +31,7 @@ pub(super) struct Shared {
     /// One for each thread that may decode samples. More would only take memory.
     pub(super) decoders: Arc<Semaphore>,
     pub(super) threads: usize,
+    pub(super) selection_limit: Option<Arc<dyn SelectionLimit>>,
 }
 
 /// The archive after the merges that were finished at one moment.
@@ -60,6 +61,7 @@ impl ArchiveReader {
             // The system keeps the files of a folder in memory.
             (store, 0)
         };
+        let selection_limit = cache.selection_limit.clone();
         let objects = ReadCache { memory_bytes: object_bytes, ..cache };
         Self(Arc::new(Shared {
             catalog: Catalog::new(&store, clock, eighth),
@@ -68,6 +70,7 @@ impl ArchiveReader {
             indexes: LoadingCache::new(6 * eighth - object_bytes),
             decoders: Arc::new(Semaphore::new(threads)),
             threads,
+            selection_limit,
         }))
     }
 

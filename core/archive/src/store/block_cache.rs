@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use object_store::path::Path;
@@ -9,6 +10,7 @@ use object_store::path::Path;
 use super::disk_cache::DiskCache;
 use super::metrics::{Lookups, ReadMetrics};
 use crate::lru::LruCache;
+use crate::select::SelectionLimit;
 
 /// What is kept or evicted together. Checksums of files cover as much, so most reads are made of whole blocks.
 pub(super) const BLOCK_LENGTH: usize = 64 * 1024;
@@ -22,6 +24,8 @@ pub struct ReadCache {
     pub disk: Option<DiskCache>,
     /// Counts hits and misses.
     pub metrics: ReadMetrics,
+    /// Limits the series and labels that a query gathers.
+    pub selection_limit: Option<Arc<dyn SelectionLimit>>,
 }
 
 /// Blocks of a store's objects, by their numbers. Objects never change, so no block gets old.
@@ -34,7 +38,7 @@ pub(super) struct BlockCache {
 
 impl BlockCache {
     pub(super) fn new(cache: ReadCache) -> Self {
-        let ReadCache { memory_bytes, disk, metrics } = cache;
+        let ReadCache { memory_bytes, disk, metrics, .. } = cache;
         Self { memory: LruCache::new(memory_bytes), disk, metrics }
     }
 

@@ -20,9 +20,20 @@ use crate::state::State;
 /// Values that may be looked at for an answer at once, in all heads together. Each takes a tenth of a microsecond or so.
 const VALUES_AT_ONCE_MAX: usize = 1024;
 
+/// Texts that are gathered before those beyond a request's limit are dropped.
+const GATHERED_MIN: usize = 16_384;
+
+/// Is called with the size of a list in bytes as it grows, and may refuse it.
+type Charge<'a> = &'a mut dyn FnMut(usize) -> Result<(), OpError>;
+
 /// Label names or values while they are gathered.
-struct Texts {
+struct Texts<'a> {
     found: HashSet<String>,
+    /// What they take in memory.
+    bytes: usize,
+    charge: Charge<'a>,
+    /// How many are wanted; 0 for all.
+    limit: usize,
     /// What the head that is asked now has of the request's range.
     range: TimeRange,
     /// Its evicted pages of which only some series are in range, and that may have other texts.
@@ -49,7 +60,7 @@ pub fn charged_series(
     heads: &[Arc<Head>],
     request: &SeriesRequest,
     bytes_max: usize,
-    charge: &mut dyn FnMut(usize) -> Result<(), OpError>,
+    charge: Charge<'_>,
 ) -> Result<Vec<Labels>, OpError> {
     let (mut found, mut buffer, mut bytes) = (Vec::new(), Vec::new(), 0);
     let keep_first = |found: &mut Vec<Labels>| {
@@ -81,13 +92,18 @@ pub fn charged_series(
 /// # Errors
 /// When an evicted page cannot be read.
 pub fn label_names(heads: &[Arc<Head>], request: &SeriesRequest) -> Result<Vec<String>, OpError> {
-    let of_index = |state: &State, tenant, names: &mut Texts| {
+    let of_index = |state: &State, tenant, names: &mut Texts<'_>| {
         for name in state.index.names(tenant) {
-            names.add_if_in_range(state, state.index.name_text(name), state.index.pairs_of(name));
+            names.add_if_in_range(
+                state,
+                state.index.name_text(name),
+                state.index.pairs_of(name),
+            )?;
         }
+        Ok(())
     };
-    gather(heads, request, of_index, |state, pairs, names| {
-        state.index.texts(pairs).for_each(|(name, _)| names.add(name));
+    gather(heads, request, &mut |_| Ok(()), of_index, |state, pairs, names| {
+        state.index.texts(pairs).try_for_each(|(name, _)| names.add(name))
     })
 }
 
@@ -100,16 +116,29 @@ pub fn label_values(
     name: &str,
     request: &SeriesRequest,
 ) -> Result<Vec<String>, OpError> {
-    let of_index = |state: &State, tenant, values: &mut Texts| {
+    charged_label_values(heads, name, request, &mut |_| Ok(()))
+}
+
+/// As [`label_values`]. `charge` is called with the size of the list in bytes as it grows.
+///
+/// # Errors
+/// As [`label_values`], and those of `charge`.
+pub fn charged_label_values(
+    heads: &[Arc<Head>],
+    name: &str,
+    request: &SeriesRequest,
+    charge: Charge<'_>,
+) -> Result<Vec<String>, OpError> {
+    let of_index = |state: &State, tenant, values: &mut Texts<'_>| {
         let name = state.index.find_name(tenant, name);
         for pair in name.map_or(&[][..], |name| state.index.pairs_of(name)) {
-            values.add_if_in_range(state, state.index.value(*pair), &[*pair]);
+            values.add_if_in_range(state, state.index.value(*pair), &[*pair])?;
         }
+        Ok(())
     };
-    gather(heads, request, of_index, |state, pairs, values| {
-        if let Some((_, value)) = state.index.texts(pairs).find(|(other, _)| *other == name) {
-            values.add(value);
-        }
+    gather(heads, request, charge, of_index, |state, pairs, values| {
+        let pair = state.index.texts(pairs).find(|(other, _)| *other == name);
+        pair.map_or(Ok(()), |(_, value)| values.add(value))
     })
 }
 
@@ -169,17 +198,19 @@ pub fn metadata(
 fn gather(
     heads: &[Arc<Head>],
     request: &SeriesRequest,
-    of_index: impl Fn(&State, TenantNumber, &mut Texts),
-    of_series: impl Fn(&State, &[u32], &mut Texts),
+    charge: Charge<'_>,
+    of_index: impl Fn(&State, TenantNumber, &mut Texts<'_>) -> Result<(), OpError>,
+    of_series: impl Fn(&State, &[u32], &mut Texts<'_>) -> Result<(), OpError>,
 ) -> Result<Vec<String>, OpError> {
-    let mut texts = Texts { found: HashSet::new(), range: request.range, unread: BTreeSet::new() };
+    let (found, limit, range) = (HashSet::new(), request.limit, request.range);
+    let mut texts = Texts { found, bytes: 0, charge, limit, range, unread: BTreeSet::new() };
     for head in heads {
         let state = head.read();
         texts.range = state.held(request.range);
         let tenant = state.index.find_tenant(request.tenant.as_str());
         let Some(tenant) = tenant.filter(|_| !texts.range.is_empty()) else { continue };
         let (refs, evicted) = if request.matcher_sets.is_empty() {
-            of_index(&state, tenant, &mut texts);
+            of_index(&state, tenant, &mut texts)?;
             let unread = std::mem::take(&mut texts.unread);
             (Vec::new(), EvictedSelection::of_pages(head, &state, unread, request.range))
         } else {
@@ -189,7 +220,7 @@ fn gather(
         visit_found(head, &refs, evicted, &mut |state, _, pairs| {
             // Tenants share pages.
             if state.index.tenant_of(pairs) == Some(tenant) {
-                of_series(state, pairs, &mut texts);
+                of_series(state, pairs, &mut texts)?;
             }
             Ok(())
         })?;
@@ -246,18 +277,35 @@ fn too_many_series(bytes_max: usize) -> OpError {
     OpError::new(FailureKind::Execution, "err-varve-query-memory", message)
 }
 
-impl Texts {
-    fn add(&mut self, text: &str) {
-        if !self.found.contains(text) {
-            self.found.insert(text.to_owned());
+impl Texts<'_> {
+    fn add(&mut self, text: &str) -> Result<(), OpError> {
+        if self.found.contains(text) { Ok(()) } else { self.insert(text) }
+    }
+
+    fn insert(&mut self, text: &str) -> Result<(), OpError> {
+        // The set has room for up to twice its entries.
+        let bytes = |text: &str| text.len() + 2 * size_of::<String>();
+        if self.limit > 0 && self.found.len() >= self.limit.saturating_mul(2).max(GATHERED_MIN) {
+            let first = listed(self.found.drain().collect(), self.limit);
+            self.bytes = first.iter().map(|text| bytes(text)).sum();
+            self.found.extend(first);
         }
+        self.bytes += bytes(text);
+        (self.charge)(self.bytes)?;
+        self.found.insert(text.to_owned());
+        Ok(())
     }
 
     /// Adds a text if a series with one of `pairs` is in range, or notes the pages that have to be read to tell.
-    fn add_if_in_range(&mut self, state: &State, text: &str, pairs: &[PairId]) {
+    fn add_if_in_range(
+        &mut self,
+        state: &State,
+        text: &str,
+        pairs: &[PairId],
+    ) -> Result<(), OpError> {
         // Most texts are in every head; one of them answers for all.
         if self.found.contains(text) {
-            return;
+            return Ok(());
         }
         let range = self.range;
         let evicted = pairs.iter().filter(|_| state.evicted.may_overlap(range));
@@ -266,10 +314,10 @@ impl Texts {
         if pairs.iter().any(|pair| is_in_range(state, *pair, range))
             || evicted.clone().any(|page| page.is_all_in(range))
         {
-            self.found.insert(text.to_owned());
-        } else {
-            self.unread.extend(evicted.filter(|it| it.overlaps(range)).map(|it| it.number()));
+            return self.insert(text);
         }
+        self.unread.extend(evicted.filter(|it| it.overlaps(range)).map(|it| it.number()));
+        Ok(())
     }
 }
 
@@ -292,5 +340,30 @@ fn has_samples(state: &State, series: u32, range: TimeRange) -> bool {
 fn truncate<T>(list: &mut Vec<T>, limit: usize) {
     if limit > 0 {
         list.truncate(limit);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::loaded_heads;
+
+    #[test]
+    fn label_values_are_charged_as_they_are_gathered() {
+        let (tenant, range) = (TenantId::anonymous(), TimeRange::ALL);
+        let request = SeriesRequest { tenant, matcher_sets: vec![], range, limit: 0 };
+        let mut charge = |bytes| if bytes > 100 { Err(too_many_series(100)) } else { Ok(()) };
+        let refused = charged_label_values(&loaded_heads(1), "instance", &request, &mut charge);
+        assert_eq!(refused.unwrap_err().failure.id, "err-varve-query-memory");
+    }
+
+    #[test]
+    fn texts_beyond_the_limit_are_dropped_early() {
+        let (found, unread, range) = (HashSet::new(), BTreeSet::new(), TimeRange::ALL);
+        let mut charge = |_| Ok(());
+        let mut texts = Texts { found, bytes: 0, charge: &mut charge, limit: 2, range, unread };
+        (0..2 * GATHERED_MIN).try_for_each(|i| texts.add(&format!("{i:05}"))).unwrap();
+        assert!(texts.found.len() <= GATHERED_MIN);
+        assert_eq!(listed(texts.found.into_iter().collect(), 2), ["00000", "00001"]);
     }
 }

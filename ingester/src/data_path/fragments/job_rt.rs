@@ -81,7 +81,8 @@ impl OperatorRuntime for JobRt<'_> {
         self.job.fragment.account.reserve(bytes)?;
         let used = self.job.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         if used <= self.job.limits.bytes_max {
-            return Ok(());
+            let checked = self.job.guard.check(used, bytes, || used);
+            return Ok(checked.inspect_err(|_| self.release(bytes))?);
         }
         self.release(bytes);
         Err(OpError::new(

@@ -39,6 +39,7 @@ fn limits() -> QueryLimits {
         timeout: Duration::from_secs(60),
         workers: 2,
         pool: WorkerPool::default(),
+        memory: ProcessMemory::default(),
     }
 }
 
@@ -173,6 +174,17 @@ async fn limits_end_the_stream_with_a_failure() {
         let timeout = last_message(fragment, timeout).await.unwrap_err();
         assert_eq!(timeout.kind, FailureKind::Timeout);
     }
+}
+
+#[tokio::test]
+async fn a_fragment_of_another_process_does_not_grow_beyond_the_memory_of_this_one() {
+    let memory = ProcessMemory::measured_by(100 << 20, || Some(99 << 20));
+    let job = Job::new(vec![], fragment(NEWEST, None), None, QueryLimits { memory, ..limits() });
+    let (sender, _messages) = channel(1);
+    let rt = JobRt::new(&job, &sender);
+    rt.reserve(2 << 20).unwrap();
+    assert_eq!(rt.reserve(8 << 20).unwrap_err().failure.id, "err-varve-total-query-memory");
+    assert_eq!(job.bytes.load(Ordering::Relaxed), 2 << 20);
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use std::thread::{self, ThreadId};
 
+use chassis::memory::ProcessMemory;
 use model::TenantId;
 use parking_lot::Mutex;
 
@@ -15,7 +16,7 @@ fn engine(series: usize) -> QueryEngine {
     let one = |i| (labels(&[("__name__", "m"), ("i", &format!("{i:05}"))]), vec![(0, 1.0)]);
     let ingesters = Arc::new(MemoryIngesters::new(2, (0..series).map(one)));
     let client = ArchiveClient::of_partitions(ingesters);
-    QueryEngine::new(&Config::default(), client, Arc::default()).unwrap()
+    QueryEngine::new(&Config::default(), client, ProcessMemory::default(), Arc::default()).unwrap()
 }
 
 fn anonymous() -> Tenants {

@@ -12,7 +12,7 @@ use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
 use tempfile::TempDir;
 
-use super::super::{ArchiveReader, ArchivedSamples};
+use super::super::{ArchiveReader, ArchivedSamples, SelectionLimit};
 use crate::day_files::{DayWriter, delete_files, replace_rollups};
 use crate::delta::{DataFile, DeltaTable, TableChange, TableOperation};
 use crate::hand_over::FinishedMerge;
@@ -120,6 +120,13 @@ impl World {
 
     pub(super) fn reader(&self, cache_bytes: usize) -> ArchiveReader {
         ArchiveReader::new(self.store.clone(), Arc::<ManualClock>::clone(&self.clock), cache_bytes)
+    }
+
+    /// A reader whose queries gather no more than `limit` allows.
+    pub(super) fn reader_within(&self, limit: Arc<dyn SelectionLimit>) -> ArchiveReader {
+        let cache = ReadCache { selection_limit: Some(limit), ..ReadCache::default() };
+        let clock = Arc::<ManualClock>::clone(&self.clock);
+        ArchiveReader::with_cache(self.store.clone(), clock, cache)
     }
 
     /// A reader that also has what others have left in `folder`.
