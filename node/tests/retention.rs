@@ -4,8 +4,12 @@
 
 #[path = "hand_over/bucket.rs"]
 mod bucket;
+#[path = "retention/copies.rs"]
+mod copies;
 #[path = "../../core/archive/src/store/tests/program.rs"]
 mod program;
+#[path = "cluster/trio.rs"]
+mod trio;
 #[path = "cluster/varve.rs"]
 mod varve;
 

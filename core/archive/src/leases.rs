@@ -95,6 +95,14 @@ impl NodeLease {
         Ok(nodes.into_iter().map(|node| (node, Self::new(store.clone(), node))).collect())
     }
 
+    /// Whether any other node has had a lease in this archive.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub async fn has_peers(&self) -> Result<bool, Error> {
+        Ok(Self::all(&self.store).await?.iter().any(|(node, _)| *node != self.node))
+    }
+
     /// The last write in `role`. A damaged object belongs to no process.
     ///
     /// # Errors

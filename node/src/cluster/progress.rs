@@ -254,8 +254,14 @@ mod tests {
             let [url, moves_to] = [Some(url), moves_to].map(|text| text.map(str::to_owned));
             let (copied_bytes, total_bytes) = (1_500_000, 3_000_000);
             let failure = failure.map(str::to_owned);
-            let archive =
-                ArchiveOverview { url, node: None, moves_to, copied_bytes, total_bytes, failure };
+            let archive = ArchiveOverview {
+                url,
+                moves_to,
+                copied_bytes,
+                total_bytes,
+                failure,
+                ..ArchiveOverview::default()
+            };
             archive_move(&Overview { archive: Some(archive), ..now(1, Vec::new()) }, "s3://b")
         };
         assert_eq!(with("/a", Some("s3://b"), None), going("1.50 MB of 3.00 MB are there"));

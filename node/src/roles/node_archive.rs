@@ -63,7 +63,8 @@ impl NodeArchive {
         let has_queries = target.has(Role::Querier) || target.has(Role::Ruler);
         let cache_folder = has_queries.then(|| folder(CACHE_FOLDER));
         let registry = &mut context.metrics.lock();
-        let cache = ArchiveCache::new(cache_folder, querier.archive_cache_bytes_max, registry);
+        let (disk_bytes_max, memory) = (querier.archive_cache_bytes_max, context.memory.clone());
+        let cache = ArchiveCache::new(cache_folder, disk_bytes_max, memory, registry);
         Ok(Self { process, queries: querier::Archive::default(), retention, flags, cache })
     }
 
@@ -148,6 +149,10 @@ impl ArchiveUsers for Users {
 
     fn fail_queries(&self, failure: Failure) {
         self.queries.set_failure(failure);
+    }
+
+    fn has_compactor(&self) -> bool {
+        self.compactor.is_some()
     }
 
     fn compact(&self, store: Option<ArchiveStore>) {

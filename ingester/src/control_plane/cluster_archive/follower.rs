@@ -13,6 +13,7 @@ use archive::store::{self, ArchiveStore, Member, is_same_place};
 use chassis::problems::ProblemKind;
 use chassis::{Tasks, jitter};
 use cluster::{ArchiveLocation, ClusterArchive, Topology};
+use futures::FutureExt as _;
 use futures::future::select;
 use model::{Failure, FailureKind};
 use tracing::{error, info, warn};
@@ -21,6 +22,7 @@ use super::lease::{LeaseKeeper, Standing};
 use super::process_archive::{ArchiveUsers, ProcessArchive};
 use super::status::ArchiveState;
 use super::{audit, cluster_member};
+use crate::control_plane::overview::archive::LeaseState;
 use crate::http::observer::Observer;
 use crate::role::Ingester;
 
@@ -83,6 +85,7 @@ impl Follower {
     async fn settle(&self, now: &Situation) {
         self.warn_of_other_place(now);
         self.archive.problems.set(ProblemKind::ArchiveContested, None);
+        self.report_lease(LeaseState::Undecided);
         // How often each error has come. Nodes that start together find each other a moment later: only what comes twice is
         // worth a line.
         let mut tries = BTreeMap::<&str, u32>::new();
@@ -180,6 +183,7 @@ impl Follower {
                 refused = self.follow_lease(ingester, &store, now, is_recovered) => refused,
                 () = audit::run(ingester, store.clone(), self.records_gaps(now)) => Ok(()),
             },
+            None if is_shared && self.users.has_compactor() => self.follow_nodes(&store, now).await,
             None => self.write_to(&store, now).await,
         }
     }
@@ -198,7 +202,8 @@ impl Follower {
         let mut last: Option<Standing> = None;
         loop {
             let holds = matches!(last, Some(Standing::Holds { .. }));
-            match keeper.poll().await {
+            let cluster = async { ingester.overview().await.leases() }.boxed();
+            match keeper.poll(cluster).await {
                 Ok(standing) if last.as_ref() == Some(&standing) => {}
                 Ok(standing) => {
                     if !matches!(standing, Standing::Holds { .. }) {
@@ -222,6 +227,32 @@ impl Follower {
         }
     }
 
+    /// Has a compactor without an ingester write whenever the nodes of its cluster hold their leases.
+    async fn follow_nodes(&self, store: &ArchiveStore, now: &Situation) -> Result<(), Refusal> {
+        let mut last = None;
+        loop {
+            let overview = self.observer.gather_until(|it| it.leases() != LeaseState::Undecided);
+            let leases = overview.boxed().await.map(|it| it.leases()).unwrap_or_default();
+            let standing = Standing::of_standalone(leases, last.as_ref());
+            if last.as_ref() != Some(&standing) {
+                match standing {
+                    Standing::Holds { .. } => self.write_to(store, now).await?,
+                    _ => self.users.compact(None),
+                }
+                self.note_standing(&store.to_string(), &standing, now);
+                last = Some(standing);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Lets the other processes of the cluster know about this node's lease.
+    fn report_lease(&self, state: LeaseState) {
+        if let Some(ingester) = &self.ingester {
+            *ingester.meta().health.lease.lock() = state;
+        }
+    }
+
     /// Begins to write, after a recovery as the archive's new owner.
     async fn take_over(
         &self,
@@ -236,6 +267,7 @@ impl Follower {
     }
 
     fn note_standing(&self, archive: &str, standing: &Standing, now: &Situation) {
+        self.report_lease(standing.state());
         let problem = standing.problem(archive);
         if let Some(failure) = &problem {
             warn!(error_id = failure.id, "{failure}");
@@ -246,10 +278,10 @@ impl Follower {
             Standing::Holds { .. } if now.has_one_copy => return,
             Standing::Holds { .. } => ArchiveState::Used,
             Standing::Waits => {
-                info!(archive, "checking that no other copy of this data folder uses the archive");
+                info!(archive, "checking that no other copy of this cluster uses the archive");
                 ArchiveState::Joining
             }
-            Standing::Outdated { .. } => ArchiveState::ReadOnly,
+            Standing::Outdated { .. } | Standing::Unconfirmed => ArchiveState::ReadOnly,
         };
         self.archive.status.note(archive, state, problem);
     }

@@ -2,16 +2,17 @@
 //!
 //! | the archive's lease is | the process |
 //! |---|---|
-//! | missing | takes it |
+//! | missing, and no other node has one | takes it |
+//! | missing, although other nodes have one | takes it if those of its own cluster hold theirs: it may have joined a copy |
 //! | the folder's or an older one, and the folder is where it was | takes it: the folder's lock shows that the last run has ended |
-//! | the same, but the folder was copied or moved, or the machine was restarted | contends, and takes it if the holder does not respond |
-//! | any other | contends until an operator transfers it: this folder is an outdated copy |
+//! | the same, but the machine was restarted, or the folder is on another device | contends, and takes it if the holder does not respond |
+//! | any other, or the folder has another creation time | contends until an operator transfers it: this folder is a copy |
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use archive::leases::{Lease, LeaseRole, NodeLease, POLL_INTERVAL, RESPONSE_POLLS};
 use chassis::{blocking, process};
@@ -21,21 +22,28 @@ use tokio::time::Instant;
 use tracing::debug;
 use uuid::Uuid;
 
+use crate::control_plane::overview::archive::LeaseState;
+
 /// In the data folder.
 const FILE: &str = "archive-lease.json";
 
 /// A snapshot of a running node's folder is outdated after this time.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(600);
 
+/// A new node reports a problem if no node of its cluster has held a lease for so long.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(120);
+
 /// What this process may do with the archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Standing {
     /// It may write. `contender` is a running copy, which may not.
     Holds { contender: Option<String> },
-    /// It waits for a response of the previous holder.
+    /// It waits for a response of the previous holder, or for the nodes of its cluster.
     Waits,
-    /// Another copy of the folder has used the archive since this one.
+    /// This folder is a copy, or another copy has used the archive since.
     Outdated { holder: String },
+    /// It has never had a lease, and the nodes of its cluster do not hold theirs.
+    Unconfirmed,
 }
 
 /// The contents of [`FILE`].
@@ -44,6 +52,9 @@ struct SavedLease {
     lease: Lease,
     /// Boot id, device and inode of the folder. A copy has others.
     identity: Option<String>,
+    /// When the folder was created, in nanoseconds since the Unix epoch. Unlike `identity`, that survives a reboot, and the
+    /// move of a volume to another machine. No program can set it, so a copy of the files has another one.
+    created_ns: Option<u64>,
 }
 
 /// Takes and renews the lease of this node.
@@ -52,6 +63,7 @@ pub(super) struct LeaseKeeper {
     node: NodeLease,
     folder: PathBuf,
     identity: Option<String>,
+    created_ns: Option<u64>,
     /// What this run writes as a contender.
     own: Lease,
     saved: Option<SavedLease>,
@@ -70,13 +82,16 @@ impl LeaseKeeper {
     pub(super) async fn open(node: NodeLease, folder: &Path) -> Self {
         let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
         let path = folder.clone();
-        let read = blocking::run(move || (fs::read(path.join(FILE)).ok(), identity(&path)));
-        let (file, identity) = read.await.unwrap_or_default();
+        let read = blocking::run(move || {
+            (fs::read(path.join(FILE)).ok(), identity(&path), created_ns(&path))
+        });
+        let (file, identity, created_ns) = read.await.unwrap_or_default();
         let process = format!("{}:{}", process::hostname(), folder.display());
         Self {
             node,
             folder,
             identity,
+            created_ns,
             own: Lease::new(0, Uuid::new_v4().to_string(), process),
             saved: file.and_then(|file| serde_json::from_slice(&file).ok()),
             contender: None,
@@ -88,17 +103,29 @@ impl LeaseKeeper {
     }
 
     /// Reads the lease, and renews it or contends for it. To be called once in each [`POLL_INTERVAL`].
+    /// `cluster` asks for the leases of the other nodes, and is awaited only by a node that has none.
     ///
     /// # Errors
     /// When the store fails. The standing is unchanged then.
-    pub(super) async fn poll(&mut self) -> Result<Standing, Failure> {
+    pub(super) async fn poll(
+        &mut self,
+        cluster: impl Future<Output = LeaseState> + Send,
+    ) -> Result<Standing, Failure> {
         // Before the lease: whoever has written this is outdated by the renewal below.
         let contender = self.node.read(LeaseRole::Contender).await?;
         let stored = self.node.read(LeaseRole::Holder).await?;
         self.note_contender(contender);
+        if stored.is_none() && self.renewed.is_none() && self.node.has_peers().await? {
+            let leases = cluster.await;
+            if leases != LeaseState::Held {
+                return Ok(self.await_cluster(leases).await);
+            }
+        }
         if let Some(stored) = stored.as_ref().filter(|stored| stored.run != self.own.run) {
-            let is_current =
-                |saved: &&SavedLease| saved.lease == *stored || saved.lease.serial > stored.serial;
+            let is_current = |saved: &&SavedLease| {
+                let is_copy = saved.created_ns.zip(self.created_ns).is_some_and(|(a, b)| a != b);
+                !is_copy && (saved.lease == *stored || saved.lease.serial > stored.serial)
+            };
             let Some(saved) = self.saved.as_ref().filter(is_current) else {
                 (self.waits_since, self.renewed) = (None, None);
                 // A copy may have read-only credentials.
@@ -126,6 +153,17 @@ impl LeaseKeeper {
         Ok(Standing::Holds { contender: contender.map(|contender| contender.process.clone()) })
     }
 
+    /// The standing of a node without a lease, whose cluster does not hold the others.
+    async fn await_cluster(&mut self, leases: LeaseState) -> Standing {
+        let since = *self.waits_since.get_or_insert_with(Instant::now);
+        if leases == LeaseState::Undecided && since.elapsed() < CONFIRMATION_TIMEOUT {
+            return Standing::Waits;
+        }
+        // An operator can transfer the lease only to a contender.
+        _ = self.contend().await;
+        Standing::Unconfirmed
+    }
+
     fn note_contender(&mut self, contender: Option<Lease>) {
         let contender = contender.filter(|contender| contender.run != self.own.run);
         // What is there at the first poll may be years old.
@@ -146,7 +184,11 @@ impl LeaseKeeper {
         let next = stored.map_or(0, |stored| stored.serial).saturating_add(1);
         let mut lease = self.own.clone();
         lease.serial = next.max(self.saved.as_ref().map_or(0, |saved| saved.lease.serial));
-        let saved = SavedLease { lease: lease.clone(), identity: self.identity.clone() };
+        let saved = SavedLease {
+            lease: lease.clone(),
+            identity: self.identity.clone(),
+            created_ns: self.created_ns,
+        };
         let (folder, file) = (self.folder.clone(), saved.clone());
         let written = blocking::run(move || save(&folder, &file)).await;
         written.unwrap_or_else(|error| Err(io::Error::other(error.to_string()))).map_err(
@@ -158,6 +200,25 @@ impl LeaseKeeper {
 }
 
 impl Standing {
+    /// That of a process without an ingester, which has no lease and follows its cluster. While that is undecided, as during
+    /// a restart of the nodes, it stays as it was `before`.
+    pub(super) fn of_standalone(leases: LeaseState, before: Option<&Self>) -> Self {
+        match leases {
+            LeaseState::Held => Self::Holds { contender: None },
+            LeaseState::Refused => Self::Unconfirmed,
+            LeaseState::Undecided => before.cloned().unwrap_or(Self::Waits),
+        }
+    }
+
+    /// What the node reports to others. A new node is no evidence that its cluster is a copy.
+    pub(super) const fn state(&self) -> LeaseState {
+        match self {
+            Self::Holds { .. } => LeaseState::Held,
+            Self::Waits | Self::Unconfirmed => LeaseState::Undecided,
+            Self::Outdated { .. } => LeaseState::Refused,
+        }
+    }
+
     /// What an operator has to know, if anything.
     pub(super) fn problem(&self, archive: &str) -> Option<Failure> {
         let text = match self {
@@ -171,6 +232,11 @@ impl Standing {
                  node neither writes to it nor deletes from it; if that node is permanently gone, run varve archive \
                  take-over"
             ),
+            Self::Unconfirmed => format!(
+                "the nodes of this cluster do not hold their leases in the archive {archive}, so it may be a copy or a \
+                 restored backup, and this process neither writes to the archive nor deletes from it; if the original \
+                 cluster is permanently gone, run varve archive take-over"
+            ),
         };
         Some(Failure::new(FailureKind::Unavailable, "err-varve-archive-contested", text))
     }
@@ -180,6 +246,12 @@ fn identity(folder: &Path) -> Option<String> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     let folder = fs::metadata(folder).ok()?;
     Some(format!("{} {} {}", boot.trim(), folder.dev(), folder.ino()))
+}
+
+/// `None` if the file system does not record it.
+fn created_ns(folder: &Path) -> Option<u64> {
+    let created = fs::metadata(folder).ok()?.created().ok()?.duration_since(UNIX_EPOCH).ok()?;
+    u64::try_from(created.as_nanos()).ok().filter(|ns| *ns > 0)
 }
 
 fn save(folder: &Path, saved: &SavedLease) -> io::Result<()> {

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use archive::store::{self, ArchiveStore, Stores};
+use chassis::open_files::OpenFileLimit;
 use chassis::problems::Problems;
 use chassis::{Context, Routes};
 use futures::future::{BoxFuture, select};
@@ -43,6 +44,9 @@ pub trait ArchiveUsers: Debug + Send + Sync {
 
     /// Queries that need the archive fail with `failure` from now on.
     fn fail_queries(&self, failure: Failure);
+
+    /// Whether this process has a compactor.
+    fn has_compactor(&self) -> bool;
 
     /// The compactor, if this process has one, works on `store` from now on. Without one, the process writes nothing there.
     fn compact(&self, store: Option<ArchiveStore>);
@@ -72,7 +76,9 @@ impl ProcessArchive {
         is_alone: bool,
         context: &Context,
     ) -> Result<Self, store::Error> {
-        let stores = Stores::open(config, folder)?;
+        let first_reserved_descriptor = Some(OpenFileLimit::current().sockets());
+        let stores =
+            Stores::open(&store::Config { first_reserved_descriptor, ..config.clone() }, folder)?;
         let status = ArchiveStatus::register(&mut context.metrics.lock());
         let has_own_folder = is_alone && config.place().is_none() && !config.is_off();
         if let Some(known) = stores.configured() {

@@ -65,8 +65,8 @@ pub(super) enum ArchiveState {
     Joining,
     /// Samples go there, and queries read it.
     Used,
-    /// Queries read it, and no more samples go there: it is in the folder of one of several nodes, or this node runs
-    /// on an outdated copy of its data folder.
+    /// Queries read it, and no more samples go there: it is in the folder of one of several nodes, or this process
+    /// belongs to a copy of the cluster.
     ReadOnly,
     /// It is not this cluster's, or not safe. Nobody asks it again before the next start, or a move.
     Refused,

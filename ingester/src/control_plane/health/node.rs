@@ -15,6 +15,7 @@ use chassis::problems::{ProblemKind, Problems};
 use cluster::TopologyWatch;
 use consensus::Transport;
 use futures::future::select;
+use parking_lot::Mutex;
 use proto::meta::{CallingNode, HealthReport, Problem, ReportAnswer, ReportRequest};
 use tracing::{debug, error};
 
@@ -24,6 +25,7 @@ use crate::control_plane::meta::MetaCommand;
 use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::table::{Duty, Table};
 use crate::control_plane::overview::ProblemOverview;
+use crate::control_plane::overview::archive::LeaseState;
 use crate::data_path::gate::Gate;
 
 /// How long a node may take to say who it is.
@@ -40,13 +42,23 @@ pub(crate) struct NodeHealth {
     pub(super) location: Arc<OnceLock<CallingNode>>,
     /// The problems of processes that are not among the nodes.
     pub(crate) others: ReportedProblems,
+    /// Of its lease in the archive.
+    pub(crate) lease: Arc<Mutex<LeaseState>>,
 }
 
 impl NodeHealth {
     /// That of `node`, which runs in `context`.
     pub(crate) fn new(node: u64, gate: Gate, topology: TopologyWatch, context: &Context) -> Self {
         let (problems, others) = (context.problems.clone(), ReportedProblems::default());
-        Self { node, gate, topology, problems, location: Arc::default(), others }
+        Self {
+            node,
+            gate,
+            topology,
+            problems,
+            location: Arc::default(),
+            others,
+            lease: Arc::default(),
+        }
     }
 
     /// What this node asks others with.
@@ -60,6 +72,7 @@ impl NodeHealth {
     pub(crate) fn report(&self, meta: &MetaAccess) -> HealthReport {
         let mut problems = reported::of(&ProblemOverview::node_name(self.node), &self.problems);
         problems.extend(self.others.current());
+        let lease = *self.lease.lock();
         HealthReport {
             node: self.node,
             shortage: self.gate.refusal().unwrap_or_default(),
@@ -68,6 +81,8 @@ impl NodeHealth {
             has_meta_quorum: meta.group.has_quorum(),
             has_forgotten_caller: false,
             problems,
+            awaits_archive_lease: lease == LeaseState::Undecided,
+            is_copy: lease == LeaseState::Refused,
         }
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster::{ArchiveLocation, ClusterArchive};
-use proto::meta::{ArchiveCopy, ReportAnswer};
+use proto::meta::{ArchiveCopy, HealthReport, ReportAnswer};
 use serde::{Deserialize, Serialize};
 
 use super::{Overview, Task, Unit};
@@ -30,6 +30,23 @@ pub struct ArchiveOverview {
     /// Why the move does not go on at the moment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
+    /// Nodes that answer, and do not hold their lease at the URL yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub waiting_nodes: Vec<u64>,
+    /// Nodes that answer, and run on a copy of a data folder.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub copied_nodes: Vec<u64>,
+}
+
+/// Whether a node, or a cluster as a whole, may write to the archive.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum LeaseState {
+    /// That is not known yet.
+    #[default]
+    Undecided,
+    Held,
+    /// It is a copy.
+    Refused,
 }
 
 /// What a node reports of the move that it does.
@@ -50,6 +67,12 @@ impl ArchiveOverview {
             ArchiveLocation::Url(url) => (Some(url.clone()), None),
             ArchiveLocation::Node(node) => (None, Some(*node)),
         };
+        let nodes = |is_so: fn(&HealthReport) -> bool| -> Vec<u64> {
+            let found = reports.iter().filter(|(_, it)| it.health.as_ref().is_some_and(is_so));
+            found.filter(|_| url.is_some()).map(|(node, _)| *node).collect()
+        };
+        let (waiting_nodes, copied_nodes) =
+            (nodes(|it| it.awaits_archive_lease), nodes(|it| it.is_copy));
         let moves_to = archive.moves_to.clone();
         let reports = reports.iter().filter(|_| moves_to.is_some());
         let told = reports.filter_map(|(node, report)| Some((node, report.archive_copy.as_ref()?)));
@@ -67,7 +90,19 @@ impl ArchiveOverview {
             copied_bytes,
             total_bytes,
             failure: Some(failure).filter(|failure| !failure.is_empty()),
+            waiting_nodes,
+            copied_nodes,
         })
+    }
+
+    /// One restored node does not make a cluster a copy.
+    const fn leases(&self, answering: usize) -> LeaseState {
+        let copies = self.copied_nodes.len();
+        match answering.saturating_sub(copies + self.waiting_nodes.len()) {
+            holders if copies > holders => LeaseState::Refused,
+            0 => LeaseState::Undecided,
+            _ => LeaseState::Held,
+        }
     }
 }
 
@@ -78,10 +113,34 @@ impl Overview {
         self.archive.as_ref()?.node.filter(|_| self.nodes.len() > 1)
     }
 
+    /// What the leases of the nodes that answer say about the cluster. A node that is too old to have one counts as a holder.
+    pub(crate) fn leases(&self) -> LeaseState {
+        let answering = self.nodes.iter().filter(|node| node.answers).count();
+        let archive = self.archive.as_ref().filter(|archive| archive.url.is_some());
+        archive.map_or(LeaseState::Undecided, |archive| archive.leases(answering))
+    }
+
     /// The archive on its way.
     pub(super) fn archive_move(&self) -> Option<Task> {
         let archive = self.archive.as_ref()?;
         let task = format!("the archive moves to {}", archive.moves_to.as_ref()?);
         Some(Task::new(task, Unit::Bytes, archive.copied_bytes, archive.total_bytes))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_is_a_copy_if_more_nodes_are_copies_than_hold_their_lease() {
+        let of_three = |waiting: &[u64], copied: &[u64]| {
+            let (waiting_nodes, copied_nodes) = (waiting.to_vec(), copied.to_vec());
+            ArchiveOverview { waiting_nodes, copied_nodes, ..ArchiveOverview::default() }.leases(3)
+        };
+        assert_eq!(of_three(&[1, 2, 3], &[]), LeaseState::Undecided);
+        assert_eq!(of_three(&[1, 2], &[]), LeaseState::Held);
+        assert_eq!(of_three(&[1], &[2]), LeaseState::Held);
+        assert_eq!(of_three(&[], &[1, 2]), LeaseState::Refused);
     }
 }

@@ -8,9 +8,16 @@ use super::*;
 
 const HOLDS: Standing = Standing::Holds { contender: None };
 
+async fn undecided() -> LeaseState {
+    LeaseState::Undecided
+}
+
+/// A snapshot of the volume, or the same folder after a reboot: only its identity differs.
 fn copy_of(folder: &TempDir) -> TempDir {
     let copy = tempfile::tempdir().unwrap();
-    fs::copy(folder.path().join(FILE), copy.path().join(FILE)).unwrap();
+    let file = fs::read(folder.path().join(FILE)).unwrap();
+    let saved: SavedLease = serde_json::from_slice(&file).unwrap();
+    save(copy.path(), &SavedLease { created_ns: created_ns(copy.path()), ..saved }).unwrap();
     copy
 }
 
@@ -22,7 +29,7 @@ async fn start(node: &NodeLease, folder: &TempDir) -> LeaseKeeper {
 async fn original(node: &NodeLease) -> (TempDir, LeaseKeeper) {
     let folder = tempfile::tempdir().unwrap();
     let mut keeper = start(node, &folder).await;
-    assert_eq!(keeper.poll().await.unwrap(), HOLDS);
+    assert_eq!(keeper.poll(undecided()).await.unwrap(), HOLDS);
     (folder, keeper)
 }
 
@@ -32,7 +39,7 @@ async fn run<const N: usize>(mut keepers: [&mut LeaseKeeper; N]) -> Vec<Standing
     for _ in 0..6 {
         standings.clear();
         for keeper in &mut keepers {
-            standings.push(keeper.poll().await.unwrap());
+            standings.push(keeper.poll(undecided()).await.unwrap());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -40,13 +47,13 @@ async fn run<const N: usize>(mut keepers: [&mut LeaseKeeper; N]) -> Vec<Standing
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restart_takes_the_lease_at_once_and_a_moved_folder_after_a_wait() {
+async fn a_restart_takes_the_lease_at_once_and_a_moved_volume_after_a_wait() {
     let node = NodeLease::new(empty_archive(), 1);
     let (folder, _) = original(&node).await;
-    assert_eq!(start(&node, &folder).await.poll().await.unwrap(), HOLDS);
+    assert_eq!(start(&node, &folder).await.poll(undecided()).await.unwrap(), HOLDS);
     let moved = copy_of(&folder);
     let mut keeper = start(&node, &moved).await;
-    assert_eq!(keeper.poll().await.unwrap(), Standing::Waits);
+    assert_eq!(keeper.poll(undecided()).await.unwrap(), Standing::Waits);
     assert_eq!(run([&mut keeper]).await, [HOLDS]);
 }
 
@@ -56,7 +63,7 @@ async fn a_copy_of_a_running_node_never_gets_the_lease() {
     let (folder, mut first) = original(&node).await;
     let copy = copy_of(&folder);
     let mut second = start(&node, &copy).await;
-    assert_eq!(second.poll().await.unwrap(), Standing::Waits);
+    assert_eq!(second.poll(undecided()).await.unwrap(), Standing::Waits);
     let outdated = Standing::Outdated { holder: first.own.process.clone() };
     let contested = Standing::Holds { contender: Some(second.own.process.clone()) };
     assert_eq!(run([&mut second, &mut first]).await, [outdated.clone(), contested.clone()]);
@@ -80,8 +87,8 @@ async fn a_backup_is_granted_the_lease_only_when_the_original_is_gone() {
     let (transfer, standings) = tokio::join!(node.transfer(), run([&mut second]));
     assert_eq!(transfer.unwrap(), LeaseTransfer::Granted(restored.clone()));
     assert_eq!(standings, [HOLDS]);
-    assert_eq!(first.poll().await.unwrap(), Standing::Outdated { holder: restored });
-    assert_eq!(start(&node, &backup).await.poll().await.unwrap(), HOLDS);
+    assert_eq!(first.poll(undecided()).await.unwrap(), Standing::Outdated { holder: restored });
+    assert_eq!(start(&node, &backup).await.poll(undecided()).await.unwrap(), HOLDS);
 }
 
 #[tokio::test(start_paused = true)]
@@ -91,6 +98,57 @@ async fn an_archive_that_is_restored_from_an_older_copy_is_still_the_folders() {
     let node = NodeLease::new(store.open(), 1);
     let (folder, _) = original(&node).await;
     let older = NodeLease::new(store.copy().open(), 1);
-    assert_eq!(start(&node, &folder).await.poll().await.unwrap(), HOLDS);
-    assert_eq!(start(&older, &folder).await.poll().await.unwrap(), HOLDS);
+    assert_eq!(start(&node, &folder).await.poll(undecided()).await.unwrap(), HOLDS);
+    assert_eq!(start(&older, &folder).await.poll(undecided()).await.unwrap(), HOLDS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_of_the_files_does_not_get_the_lease_while_the_original_is_stopped() {
+    let node = NodeLease::new(empty_archive(), 1);
+    let (folder, first) = original(&node).await;
+    let copy = copy_of(&folder);
+    let mut second = start(&node, &copy).await;
+    // Not every file system records creation times, or tells apart two that are so close.
+    second.created_ns = Some(2);
+    second.saved.as_mut().unwrap().created_ns = Some(1);
+    assert_eq!(run([&mut second]).await, [Standing::Outdated { holder: first.own.process }]);
+    assert_eq!(start(&node, &folder).await.poll(undecided()).await.unwrap(), HOLDS);
+    let (transfer, standings) = tokio::join!(node.transfer(), run([&mut second]));
+    assert!(matches!(transfer.unwrap(), LeaseTransfer::Granted(_)));
+    assert_eq!(standings, [HOLDS]);
+    assert_eq!(second.saved.unwrap().created_ns, Some(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_node_takes_its_lease_only_in_a_cluster_that_holds_the_others() {
+    let store = empty_archive();
+    original(&NodeLease::new(store.clone(), 1)).await;
+    let (node, folder) = (NodeLease::new(store, 2), tempfile::tempdir().unwrap());
+    let mut keeper = start(&node, &folder).await;
+    assert_eq!(keeper.poll(undecided()).await.unwrap(), Standing::Waits);
+    assert_eq!(keeper.poll(async { LeaseState::Refused }).await.unwrap(), Standing::Unconfirmed);
+    assert_eq!(node.read(LeaseRole::Holder).await.unwrap(), None);
+    assert_eq!(keeper.poll(async { LeaseState::Held }).await.unwrap(), HOLDS);
+    assert_eq!(start(&node, &folder).await.poll(undecided()).await.unwrap(), HOLDS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_node_whose_peers_are_gone_can_be_granted_its_lease() {
+    let store = empty_archive();
+    original(&NodeLease::new(store.clone(), 1)).await;
+    let (node, folder) = (NodeLease::new(store, 2), tempfile::tempdir().unwrap());
+    let mut keeper = start(&node, &folder).await;
+    assert_eq!(run([&mut keeper]).await, [Standing::Waits]);
+    tokio::time::sleep(CONFIRMATION_TIMEOUT).await;
+    assert_eq!(run([&mut keeper]).await, [Standing::Unconfirmed]);
+    let (transfer, standings) = tokio::join!(node.transfer(), run([&mut keeper]));
+    assert!(matches!(transfer.unwrap(), LeaseTransfer::Granted(_)));
+    assert_eq!(standings, [HOLDS]);
+}
+
+#[test]
+fn a_standalone_compactor_goes_on_while_the_nodes_restart() {
+    assert_eq!(Standing::of_standalone(LeaseState::Undecided, None), Standing::Waits);
+    assert_eq!(Standing::of_standalone(LeaseState::Undecided, Some(&HOLDS)), HOLDS);
+    assert_eq!(Standing::of_standalone(LeaseState::Refused, Some(&HOLDS)), Standing::Unconfirmed);
 }
