@@ -14,6 +14,7 @@
 
 pub mod api;
 pub mod compliance;
+pub mod dashboards;
 pub mod engine;
 pub mod engines;
 pub mod fuzz;

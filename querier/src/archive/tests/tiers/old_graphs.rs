@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
+use promql_oracle::dashboards::mapped;
+
 use super::*;
 
 const DASHBOARDS: &str = "../deploy/grafana/dashboards";
@@ -85,36 +87,6 @@ fn panels() -> BTreeSet<String> {
         queries.extend(targets.map(|target| mapped(target["expr"].as_str().unwrap())));
     }
     queries
-}
-
-/// `query` over the series of [`two_years`].
-fn mapped(query: &str) -> String {
-    if !query.contains('{') {
-        return "free_bytes".to_owned();
-    }
-    let (mut rest, mut mapped) = (query, String::new());
-    while let Some((before, after)) = rest.split_once('{') {
-        let (matchers, after) = after.split_once('}').unwrap();
-        let call = before.trim_end_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
-        let is_counter = call.ends_with("rate(") || call.ends_with("increase(");
-        mapped += call;
-        mapped += match (before.ends_with("_bucket"), is_counter) {
-            (true, _) if matchers.contains(",le=") => "duration_bucket{le='0.5'}",
-            (true, _) => "duration_bucket",
-            (false, true) if matchers.ends_with("'$instance'") => "requests_total",
-            (false, true) => "requests_total{instance='a'}",
-            (false, false) => "free_bytes",
-        };
-        rest = after;
-    }
-    mapped += rest;
-    let mut parts = mapped.split(" by (");
-    let first = parts.next().unwrap().to_owned();
-    parts.fold(first, |query, part| {
-        let (names, after) = part.split_once(')').unwrap();
-        let name = if names.rsplit(", ").next() == Some("le") { "le" } else { "instance" };
-        format!("{query} by ({name}){after}")
-    })
 }
 
 /// Of a native histogram, a point has the count.
