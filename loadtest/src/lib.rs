@@ -9,6 +9,7 @@
 //!  chaos: the same with a cluster, whose nodes and links suffer whatever a seed draws
 //!  archive: the same while samples leave for the archive, whose store is killed, too
 //!  year: what Grafana asks for, of a cluster with a year in its archive, and of a Prometheus
+//!  old_graphs: the shipped dashboards over two years, from a node that has downsampled them and from a Prometheus
 //!  alerts: what rules, alerts and notifications cost, and how long people wait for them
 //!  access: what passwords, TLS, HA pairs and the limits of tenants cost
 //!  scrape: the same targets for a node and a Prometheus, and then for three nodes that share them
@@ -48,6 +49,7 @@ pub mod listener;
 pub mod native;
 pub mod neighbors;
 mod nodes;
+pub mod old_graphs;
 mod overview;
 pub mod pages;
 pub mod peers;

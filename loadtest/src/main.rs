@@ -22,6 +22,7 @@ use loadtest::identity::Cadence;
 use loadtest::kill::KillArgs;
 use loadtest::ledger::LoadPlan;
 use loadtest::neighbors::NeighborsArgs;
+use loadtest::old_graphs::OldGraphsArgs;
 use loadtest::peers::PeersArgs;
 use loadtest::promqltest::SuiteArgs;
 use loadtest::scrape::ScrapeArgs;
@@ -51,6 +52,8 @@ enum Command {
     Archive(ArchiveArgs),
     /// Have a cluster with a year in its archive answer Grafana, beside a Prometheus, and measure queries.
     Year(YearArgs),
+    /// Compare the shipped dashboards over two downsampled years with a Prometheus that has the raw samples.
+    OldGraphs(OldGraphsArgs),
     /// Try which object stores an archive can have.
     Stores(StoresArgs),
     /// Have a node scrape the same targets as a Prometheus, or three nodes share them, and compare what is stored.
@@ -159,6 +162,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Chaos(args) => args.run(&mut out).map(verdict),
         Command::Archive(args) => args.run(&mut out).map(verdict),
         Command::Year(args) => args.run(&mut out).map(verdict),
+        Command::OldGraphs(args) => args.run(&mut out).map(verdict),
         Command::Stores(args) => args.run(&mut out).map(verdict),
         Command::Scrape(args) => args.run(&mut out).map(verdict),
         Command::Cluster(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),

@@ -188,7 +188,7 @@ const fn sample_bytes(lane: Lane) -> usize {
 }
 
 /// Appends a length-delimited protobuf field.
-fn put_field(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
+pub(crate) fn put_field(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
     out.push((field << 3) | 2);
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);

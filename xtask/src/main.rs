@@ -102,6 +102,13 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
+    /// Compare the shipped dashboards over two downsampled years with a Prometheus that has the raw samples;
+    /// `old-graphs -- --help` lists all arguments.
+    OldGraphs {
+        /// Arguments for `varve-loadtest old-graphs`.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        args: Vec<String>,
+    },
     /// Have a node scrape the same targets as a Prometheus, and compare what both have stored; with `--gateways`, have three
     /// nodes share targets while one of them leaves, is killed, or is cut off. `scrape -- --help` lists all arguments.
     Scrape {
@@ -189,6 +196,7 @@ fn run(Cli { command, cargo }: Cli) -> Result<()> {
         Command::Stores { args } => up::stores(&cargo, &args),
         Command::Simulate(simulate) => simulate.run(&cargo),
         Command::Year { args } => up::year(&cargo, &args),
+        Command::OldGraphs { args } => tiers::old_graphs(&cargo, &args),
         Command::Fuzz { archive: Some(queries), .. } => tiers::fuzz(&cargo, queries),
         Command::Fuzz { args, .. } => up::fuzz(&cargo, &args),
         Command::Dev(dev) => dev.run(&cargo),

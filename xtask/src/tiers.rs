@@ -1,12 +1,13 @@
-//! Campaigns for the archive's tiers: random queries, and years of retention.
+//! Campaigns for the archive's tiers: random queries, years of retention, and dashboards of downsampled data.
 //!
-//! Each is a test that usually stops early. These commands tell it how much is wanted.
+//! The first two are tests that usually stop early. These commands tell it how much is wanted.
 
 use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use crate::build::Cargo;
+use crate::build::{self, Cargo};
+use crate::machine::{self, PEERS};
 use crate::process::{listen, succeed};
 
 /// What compares, in the querier's test program.
@@ -51,4 +52,17 @@ pub(crate) fn retention(cargo: &Cargo) -> Result<()> {
     let mut tests = Command::new(cargo.shipped()?.unit_tests("compactor")?);
     println!("three simulated years take about five minutes");
     succeed(tests.arg("tests::years").env("RETENTION_CAMPAIGN", "1"))
+}
+
+/// Compares the dashboards over two years with Prometheus. Nothing is timed, so the quick build is enough.
+///
+/// # Errors
+/// When something does not compile or cannot be installed, or a panel differs.
+pub(crate) fn old_graphs(cargo: &Cargo, args: &[String]) -> Result<()> {
+    machine::provide(&[PEERS])?;
+    let varve = cargo.quick()?.program("varve")?;
+    let mut compare = Command::new(cargo.quick()?.program("varve-loadtest")?);
+    compare.arg("old-graphs").arg("--varve").arg(varve);
+    compare.arg("--dashboards").arg(build::root().join("deploy/grafana/dashboards"));
+    succeed(compare.args(args))
 }

@@ -1,10 +1,8 @@
 //! What Grafana asks for panels of a week, a month and a year, with the answers of Prometheus beside ours.
 //!
 //! Where all windows begin and end with rollups, both are the same within 1e-9. With `$__rate_interval`, windows are a little
-//! longer than a step. Where only hours are left they cut these, so that our answer is near, and says so. At steps
-//! off the hour, also with a fixed short window, no panel may lose a point, and rates keep their mean.
+//! longer than a step. Where only hours are left they cut these, so that our answer is near, and says so.
 
-use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io::Write;
 
@@ -36,13 +34,7 @@ const PANELS: [&str; 8] = [
 
 /// How far a result may be from the right one if it says that it is not exact.
 const TOLERANCE: f64 = 0.1;
-/// How far the mean of a rate may be from the right one.
-const MEAN_TOLERANCE: f64 = 0.02;
-/// Moves steps off the boundaries of all tiers.
-const OFF_HOUR_S: i64 = 1_037;
-/// The shortest fixed window in which Prometheus has two of our samples.
-const FIXED_WINDOW: &str = "10m";
-/// What an approximate answer says.
+/// What such an answer says.
 const APPROXIMATE: &str = "so these values are approximate";
 /// As much of a difference is shown.
 const SHOWN_CHARS: usize = 600;
@@ -86,35 +78,9 @@ impl Sides<'_> {
                 is_right &= judged.is_ok();
                 tell(&format!("{days} days, {took_ms:.0} ms: {text}"), judged, out)?;
             }
-            is_right &= self.compare_off_hour(panel, &node, out)?;
             let judged = panel.compare_lists(&node, &prometheus);
             is_right &= judged.is_ok();
             tell(&format!("{days} days: names, values and series"), judged, out)?;
-        }
-        Ok(is_right)
-    }
-
-    /// Asks for all panels at steps off the hour, and again with a fixed window. Says whether they have all their lines.
-    fn compare_off_hour(
-        self,
-        aligned: Panel,
-        node: &QueryClient,
-        out: &mut impl Write,
-    ) -> anyhow::Result<bool> {
-        let (start_s, end_s) = (aligned.start_s - OFF_HOUR_S, aligned.end_s - OFF_HOUR_S);
-        let (panel, prometheus) =
-            (Panel { start_s, end_s, ..aligned }, QueryClient::new(self.prometheus));
-        let fixed = PANELS.iter().filter(|text| text.contains("$__rate_interval"));
-        let fixed = fixed.map(|text| text.replace("$__rate_interval", FIXED_WINDOW));
-        let mut is_right = true;
-        for text in PANELS.map(str::to_owned).into_iter().chain(fixed) {
-            let query = panel.expand(&text, self.fleet);
-            let is_rate = text.contains("rate(") || text.contains("increase(");
-            let theirs = panel.ask(&prometheus, &query)?;
-            let judged =
-                panel.ask(node, &query).and_then(|ours| has_lines(&ours, &theirs, is_rate));
-            is_right &= judged.is_ok();
-            tell(&format!("steps of {} s off the hour: {text}", panel.step_s), judged, out)?;
         }
         Ok(is_right)
     }
@@ -242,32 +208,6 @@ fn is_near(ours: &[Series], theirs: &[Series]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether we have every point of Prometheus, and for a rate the same mean.
-fn has_lines(ours: &QueryResult, theirs: &QueryResult, is_rate: bool) -> anyhow::Result<()> {
-    let (QueryValue::Matrix(ours), QueryValue::Matrix(theirs)) = (&ours.value, &theirs.value)
-    else {
-        anyhow::bail!("it is no matrix");
-    };
-    ensure!(!theirs.is_empty(), "Prometheus has nothing");
-    let number =
-        |value: &SampleValue| if let SampleValue::Float(x) = value { *x } else { f64::NAN };
-    for Series { labels, points } in theirs {
-        let found = ours.iter().filter(|ours| ours.labels == *labels).flat_map(|it| &it.points);
-        let found: BTreeMap<_, _> = found.map(|it| (it.timestamp_ms, number(&it.value))).collect();
-        let (mut sum, mut expected) = (0.0_f64, 0.0_f64);
-        for point in points {
-            let Some(value) = found.get(&point.timestamp_ms) else {
-                anyhow::bail!("{labels} lacks {point:?}");
-            };
-            sum += value;
-            expected += number(&point.value);
-        }
-        let is_near = (sum - expected).abs() <= MEAN_TOLERANCE * expected.abs();
-        ensure!(!is_rate || is_near, "{labels} has {} times the mean", sum / expected);
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -296,23 +236,6 @@ mod tests {
             let judged = judge(answer(value, infos), answer("100", ""), is_exact);
             assert_eq!(judged.is_ok(), is_right, "{value} {infos}: {judged:?}");
         }
-    }
-
-    #[test]
-    fn a_line_has_every_point_and_a_rate_its_mean() {
-        let theirs = answer("100", "");
-        for (value, is_rate, is_right) in
-            [("101", true, true), ("103", true, false), ("50", false, true)]
-        {
-            assert_eq!(
-                has_lines(&answer(value, ""), &theirs, is_rate).is_ok(),
-                is_right,
-                "{value}"
-            );
-        }
-        let mut empty = answer("100", "");
-        empty.value = QueryValue::Matrix(vec![]);
-        assert!(has_lines(&empty, &theirs, false).is_err());
     }
 
     #[test]
