@@ -50,6 +50,7 @@ pub mod merges;
 mod random_id;
 pub mod raw;
 pub mod retention;
+mod sealed_json;
 pub mod select;
 pub mod store;
 pub mod tables;

@@ -9,9 +9,9 @@ use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectStoreExt as _, PutMode};
 use serde::{Deserialize, Serialize};
 
-use crate::checksum;
 use crate::error::ArchiveError;
 use crate::store::ArchiveStore;
+use crate::{checksum, sealed_json};
 
 const FOLDER: &str = "retention";
 
@@ -74,11 +74,6 @@ struct Object {
     checksum: String,
 }
 
-#[derive(Debug, Deserialize)]
-struct Version {
-    format: u32,
-}
-
 impl RetentionRecord {
     /// The newest record, if any. `known` is not read again.
     ///
@@ -128,13 +123,7 @@ impl RetentionRecord {
 
     fn encode(&self, path: &Path) -> Result<Vec<u8>, ArchiveError> {
         let checksum = checksum::UNSEALED.to_owned();
-        let object = Object { format: FORMAT, retention: self.clone(), checksum };
-        let mut object = serde_json::to_vec(&object).map_err(|error| ArchiveError::Unfit {
-            object: path.clone(),
-            what: error.to_string(),
-        })?;
-        checksum::seal(path.filename().unwrap_or_default(), &mut object);
-        Ok(object)
+        sealed_json::encode(path, &Object { format: FORMAT, retention: self.clone(), checksum })
     }
 
     fn decode(path: &Path, object: &[u8]) -> Result<Self, ArchiveError> {
@@ -142,13 +131,8 @@ impl RetentionRecord {
             object: path.clone(),
             reason: format!("{reason}; delete it, and the record before it applies"),
         };
-        checksum::verify(path.filename().unwrap_or_default(), object)
-            .map_err(|wrong| damaged(wrong.to_string()))?;
+        sealed_json::verify(path, object, FORMAT, damaged)?;
         let unread = |error: serde_json::Error| damaged(error.to_string());
-        let Version { format } = serde_json::from_slice(object).map_err(unread)?;
-        if format > FORMAT {
-            return Err(ArchiveError::Newer { object: path.clone(), found: format, known: FORMAT });
-        }
         Ok(serde_json::from_slice::<Object>(object).map_err(unread)?.retention)
     }
 }

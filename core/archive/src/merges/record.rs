@@ -9,9 +9,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{MergeInput, MergePlan};
-use crate::checksum;
 use crate::error::ArchiveError;
 use crate::hand_over::{FinishedMerge, PartitionLog, TableMerges};
+use crate::{checksum, sealed_json};
 
 /// The version of records that is written, and the newest that is read.
 const FORMAT: u32 = 1;
@@ -41,13 +41,8 @@ pub(super) trait Record: Sized + Send + Sync {
 
     fn decode(path: &Path, object: &[u8]) -> Result<Self, ArchiveError> {
         let damaged = |reason| ArchiveError::Damaged { object: path.clone(), reason };
-        checksum::verify(path.filename().unwrap_or_default(), object)
-            .map_err(|wrong| damaged(wrong.to_string()))?;
+        sealed_json::verify(path, object, FORMAT, damaged)?;
         let unread = |error: serde_json::Error| damaged(error.to_string());
-        let Version { format } = serde_json::from_slice(object).map_err(unread)?;
-        if format > FORMAT {
-            return Err(ArchiveError::Newer { object: path.clone(), found: format, known: FORMAT });
-        }
         if let Some(hold) = Hold::read(object) {
             return Err(Self::instead(hold));
         }
@@ -67,13 +62,7 @@ pub(super) struct Hold {
 
 fn encode(path: &Path, merge: impl Serialize) -> Result<Vec<u8>, ArchiveError> {
     let object = Object { format: FORMAT, merge, checksum: checksum::UNSEALED.to_owned() };
-    let unfit = |error: serde_json::Error| {
-        let (object, what) = (path.clone(), error.to_string());
-        ArchiveError::Unfit { object, what }
-    };
-    let mut object = serde_json::to_vec(&object).map_err(unfit)?;
-    checksum::seal(path.filename().unwrap_or_default(), &mut object);
-    Ok(object)
+    sealed_json::encode(path, &object)
 }
 
 impl Hold {
@@ -93,11 +82,6 @@ struct Object<T> {
     merge: T,
     /// Behind everything that users have named.
     checksum: String,
-}
-
-#[derive(Debug, Deserialize)]
-struct Version {
-    format: u32,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
