@@ -64,6 +64,11 @@ impl History {
         self.taken.retain(|span, _| there.contains(span));
     }
 
+    /// The newest merge.
+    pub(crate) const fn newest(&self) -> Option<&FinishedMerge> {
+        self.newest.as_ref()
+    }
+
     /// The number of the merge that is under way, or comes next.
     pub(crate) fn next_number(&self) -> u64 {
         self.newest.as_ref().map_or(0, |newest| newest.number) + 1

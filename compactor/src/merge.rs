@@ -4,7 +4,7 @@
 //! to be right at one moment in two places: what a tenant has got is said by its tables, and how the merge has ended by
 //! whoever was first to say so.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -151,9 +151,15 @@ impl Merger {
         merge: &OpenMerge<'_>,
     ) -> Result<BTreeMap<TenantId, TableMerges>, Failure> {
         let mut tables = merge.history.tables();
-        for (tenant, _) in merge.parts.iter().filter(|(_, part)| part.is_committed) {
-            match self.archive.gaps.table_merges(tenant).await {
-                Ok(merges) => _ = tables.insert(tenant.clone(), merges),
+        let committed = merge.parts.iter().filter(|(_, part)| part.is_committed);
+        let mut tenants: BTreeSet<_> = committed.map(|(tenant, _)| tenant.clone()).collect();
+        if tables.is_empty() && merge.plan.number > 1 {
+            // After an upgrade, this includes tenants that no longer send samples.
+            tenants.extend(self.archive.tables.tenants().await?);
+        }
+        for tenant in tenants {
+            match self.archive.gaps.table_merges(&tenant).await {
+                Ok(merges) => _ = tables.insert(tenant, merges),
                 Err(failure) if failure.is_retryable() => return Err(failure),
                 // A damaged log fails the tenant's queries by itself, and must not stop other tenants.
                 Err(_) => {}
@@ -260,11 +266,11 @@ impl Merger {
                 false => "it is set aside, and queries of it fail",
             };
             error!(
-                %tenant, day = day.0, merge = number, error = %failure,
+                %tenant, %day, merge = number, error = %failure,
                 "a tenant's day cannot be merged into the archive: {follows}; `varve archive retry` tries it again"
             );
         } else {
-            debug!(%tenant, day = day.0, merge = number, tries, error = %failure, "a merge has failed");
+            debug!(%tenant, %day, merge = number, tries, error = %failure, "a merge has failed");
         }
         Ok(MergePart { is_committed: false, tries })
     }
@@ -321,7 +327,7 @@ impl Merger {
         self.metrics.merges.inc();
         info!(
             merge = finished.number,
-            day = finished.day.0,
+            day = %finished.day,
             shipments = finished.received.len(),
             "merged a day into the archive"
         );

@@ -50,6 +50,8 @@ pub(crate) struct Looker {
     merger: Merger,
     history: History,
     backlog: Backlog,
+    /// The newest merge of an older version that was checked for gaps.
+    checked: u64,
 }
 
 /// What a node does for whichever archive its cluster has.
@@ -202,7 +204,7 @@ async fn work(config: Config, stored: Option<StoredRetention>, problems: Problem
 
 impl Looker {
     pub(crate) fn new(merger: Merger) -> Self {
-        Self { merger, history: History::default(), backlog: Backlog::default() }
+        Self { merger, history: History::default(), backlog: Backlog::default(), checked: 0 }
     }
 
     async fn run(mut self, mut store_failure: StoreFailure) {
@@ -225,10 +227,32 @@ impl Looker {
         }
     }
 
+    /// Records what the archive has lost before an upgrade. The next merge would hide that.
+    async fn record_older_gaps(&mut self) -> Result<(), Failure> {
+        let Archive { merges, gaps, .. } = &self.merger.archive;
+        let newest = self.history.newest();
+        let Some(newest) = newest.filter(|it| it.lacks_tables() && it.number != self.checked)
+        else {
+            return Ok(());
+        };
+        match Box::pin(gaps.record_older(newest)).await {
+            // The gaps are recorded, and the merge that is under way makes them known.
+            Err(failure) if failure.id == "err-varve-archive-conflict" => {}
+            Err(failure) if failure.is_retryable() => return Err(failure),
+            Err(error) => {
+                warn!(%error, "the merges of an older version cannot be checked for gaps")
+            }
+            Ok(()) => {}
+        }
+        self.checked = newest.number;
+        Ok(self.history.follow(merges).await?)
+    }
+
     /// Makes the next merge, if there is one to be made.
     pub(crate) async fn look(&mut self) -> Result<bool, Failure> {
+        self.history.follow(&self.merger.archive.merges).await?;
+        self.record_older_gaps().await?;
         let Archive { inbox, merges, claims, .. } = &self.merger.archive;
-        self.history.follow(merges).await?;
         let number = self.history.next_number();
         let plan = match merges.open(number).await? {
             Some(plan) => plan,

@@ -70,6 +70,15 @@ impl Days {
         }
     }
 
+    /// Rewrites the records of merges as version 0.2.0 wrote them.
+    async fn downgrade_records(&self) {
+        let merges = archive(&self.store).merges;
+        for merge in merges.finished_after(0).await.unwrap() {
+            self.delete(&format!("merges/{:020}.done", merge.number)).await;
+            merges.finish(FinishedMerge { tables: <_>::default(), ..merge }).await.unwrap();
+        }
+    }
+
     /// The days whose queries fail, counted from the first one.
     async fn failing(&self) -> Vec<i64> {
         let Archive { store, clock, .. } = archive(&self.store);
@@ -150,6 +159,38 @@ async fn the_days_of_lost_commits_fail_after_later_merges_too_until_the_loss_is_
         }
         assert_eq!(days.failing().await, [0_i64; 0], "{deleted}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn commits_that_were_lost_before_an_upgrade_fail_their_days_until_the_loss_is_accepted() {
+    for (deleted, lost) in [
+        ("/raw/_delta_log/00000000000000000002", vec![2]),
+        ("tenants/", vec![0, 1, 2]),
+        ("no object", vec![]),
+    ] {
+        let mut days = Days::new(3).await;
+        days.downgrade_records().await;
+        days.delete(deleted).await;
+        let gaps = archive(&days.store).gaps;
+        assert_eq!(gaps.find().await.unwrap().is_empty(), lost.is_empty(), "{deleted}");
+        let accepted = archive(&days.store.copy()).gaps;
+        accepted.accept().await.unwrap();
+        assert_eq!(accepted.find().await.unwrap(), BTreeSet::new(), "{deleted}");
+
+        merge_all(&days.store).await;
+        assert_eq!(days.failing().await, lost, "{deleted}");
+        days.add_day().await;
+        assert_eq!(days.failing().await, lost, "{deleted}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn commits_of_an_older_version_that_are_lost_after_an_upgrade_fail_their_days() {
+    let mut days = Days::new(2).await;
+    days.downgrade_records().await;
+    days.add_day().await;
+    days.delete("tenants/").await;
+    assert_eq!(days.failing().await, [0, 1, 2]);
 }
 
 #[tokio::test(start_paused = true)]

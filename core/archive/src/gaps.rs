@@ -13,6 +13,7 @@
 //! tables would take a reused number for a merge that they already have.
 
 mod gap;
+mod older_merges;
 #[cfg(test)]
 mod tests;
 
@@ -144,8 +145,11 @@ impl ArchiveGaps {
     /// When the store does not answer, or a log is damaged.
     pub async fn find(&self) -> Result<BTreeSet<ArchiveGap>, Failure> {
         let mut gaps = BTreeSet::new();
-        for (tenant, expected) in self.newest().await?.map(|it| it.tables).unwrap_or_default() {
-            gaps.extend(self.of_tables(&tenant, &expected).await?);
+        if let Some(newest) = self.newest().await? {
+            gaps = Box::pin(self.of_older_merges(&newest)).await?;
+            for (tenant, expected) in &newest.tables {
+                gaps.extend(self.of_tables(tenant, expected).await?);
+            }
         }
         // Last, since a compactor may have recorded a gap and committed on top of it meanwhile.
         gaps.extend(self.recorded().await?);
@@ -191,12 +195,16 @@ impl ArchiveGaps {
             let record = record.ok_or_else(|| replaced(tenant))?;
             // A merge without shipments writes the same samples again.
             let written = record.tables.get(tenant).filter(|_| !record.received.is_empty());
+            // An older version did not record whose samples a merge had.
+            let is_suspect = record.lacks_tables()
+                && !record.received.is_empty()
+                && (found[0] + 1..=expected[0]).contains(&record.number);
             let is_lost = |(table, merge): (usize, &u64)| {
                 *merge == record.number
                     && (found[table] + 1..=expected[table]).contains(merge)
                     && is_needed(&snapshots, table, record.day)
             };
-            if written.is_some_and(|merges| merges.iter().enumerate().any(is_lost)) {
+            if is_suspect || written.is_some_and(|merges| merges.iter().enumerate().any(is_lost)) {
                 lost.insert(record.day);
             }
         }
@@ -218,8 +226,10 @@ impl ArchiveGaps {
     pub async fn accept(&self) -> Result<BTreeSet<ArchiveGap>, Failure> {
         let (newest, gaps) = (self.newest().await?, self.find().await?);
         let (_, archived) = position(newest.as_ref());
+        // The gaps of an older version's merges are found as long as one of these is the newest.
+        let mut is_lowered =
+            !gaps.is_empty() && newest.as_ref().is_some_and(FinishedMerge::lacks_tables);
         let mut merge = empty_merge(newest, archived);
-        let mut is_lowered = false;
         for (tenant, expected) in &mut merge.tables {
             for (expected, found) in expected.iter_mut().zip(self.table_merges(tenant).await?) {
                 is_lowered |= found < *expected;

@@ -159,6 +159,12 @@ impl Shipment {
 }
 
 impl FinishedMerge {
+    /// Whether it has merged a day without recording [`Self::tables`], as older versions do.
+    #[must_use]
+    pub fn lacks_tables(&self) -> bool {
+        self.tables.is_empty() && self.day != Day::NONE
+    }
+
     /// What it tells the partition with this log.
     #[must_use]
     pub fn receipt(&self, log: PartitionLog) -> Receipt {
