@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ::archive::select::{ReadCost, RolledPage, Stretch};
 use model::histogram::ResetHint;
-use model::rollup::{DetailedRollup, HistogramRollup, RolledValues, Rollup};
+use model::rollup::{DetailedRollup, HistogramRollup, RolledValues, Rollup, SampleRollup as _};
 use model::sample::stale_nan;
 use model::{Histogram, Labels, TimeRange, TimestampMs};
 use promql::meter::Meter;
@@ -33,6 +33,8 @@ pub(super) struct ExpiredSource {
     samples: JoinedSamples,
     /// When samples are wanted.
     range: TimeRange,
+    /// When only the tiers have all samples.
+    gone: Vec<Stretch>,
     /// When there are samples, if distributions stand for all others.
     sampled: Vec<TimeRange>,
     /// Where windows are widened to rollups.
@@ -78,7 +80,7 @@ impl ExpiredSource {
     ) -> Result<Self, OpError> {
         let union = SeriesUnion::new(series, [samples.roster()], meter)?;
         let (rolled, sampled) = (RefCell::new(rolled), between(gone));
-        Ok(Self { union, rolled, samples, range, sampled, downsampled })
+        Ok(Self { union, rolled, samples, range, gone: gone.to_vec(), sampled, downsampled })
     }
 }
 
@@ -138,12 +140,14 @@ impl SampleScan for ExpiredScan<'_> {
 impl ExpiredScan<'_> {
     /// Appends what there is of a series. Returns how many buckets its distributions have.
     fn append(&mut self, series: u32, block: &mut SampleBlock) -> Result<usize, OpError> {
-        let ExpiredSource { union, rolled, range, sampled, downsampled, .. } = self.source;
+        let ExpiredSource { union, rolled, range, gone, sampled, downsampled, .. } = self.source;
         let (mut numbers, mut histograms) = (RolledValues::default(), RolledValues::default());
         if union.archived.get(self.next_rolled) == Some(&series) {
             rolled.borrow_mut().page()?.take(&mut numbers, &mut histograms);
             self.next_rolled += 1;
         }
+        let samples = self.samples.of(series)?;
+        add_late(&samples, gone, &mut numbers, &mut histograms);
         if !downsampled.is_empty() {
             for (end_ms, of) in numbers.ends_ms.iter().zip(&numbers.rollups) {
                 block.rollups.push(*end_ms, of.rollup);
@@ -164,7 +168,7 @@ impl ExpiredScan<'_> {
         for (end_ms, of) in histograms.ends_ms.iter().zip(&histograms.rollups) {
             self.thinned.push_histograms(*end_ms, of, *range);
         }
-        let (samples, thinned) = (self.samples.of(series)?, self.thinned.samples());
+        let thinned = self.thinned.samples();
         if block.detailed_rollups.all.rollups.len() == before {
             merge::append(&[samples, thinned], block);
             return Ok(0);
@@ -173,6 +177,26 @@ impl ExpiredScan<'_> {
         let parts = sampled.iter().map(|range| part_of(&samples, *range)).chain([thinned]);
         merge::append(&parts.collect::<Vec<_>>(), block);
         Ok(buckets)
+    }
+}
+
+/// Adds the samples to the rollups that stand for them, as their merge will: some may have come late.
+fn add_late(
+    samples: &SeriesSamples<'_>,
+    gone: &[Stretch],
+    numbers: &mut RolledValues<DetailedRollup>,
+    histograms: &mut RolledValues<HistogramRollup>,
+) {
+    let is_detailed = numbers.rollups.iter().any(|it| it.distribution.is_some());
+    let of = |t: &[TimestampMs], values: &[f64]| match is_detailed {
+        true => DetailedRollup::of_samples(t, values),
+        false => Rollup::of_samples(t, values).into(),
+    };
+    for Stretch { tier, range } in gone {
+        let (late, width_ms) = (part_of(samples, *range), tier.resolution_ms().unwrap_or(1));
+        numbers.add_samples(of, late.timestamps_ms, late.values, width_ms);
+        let HistogramSamples { timestamps_ms, values, .. } = late.histograms;
+        histograms.add_samples(HistogramRollup::of_samples, timestamps_ms, values, width_ms);
     }
 }
 

@@ -30,6 +30,26 @@ async fn late_samples_count_although_the_other_samples_of_their_day_have_expired
 }
 
 #[tokio::test]
+async fn late_samples_are_in_distributions_and_widened_windows_before_they_are_merged() {
+    let (history, late_day) = (history(4), days().nth(1).unwrap());
+    let is_late =
+        |labels: &Labels, t| Day::of(t) == late_day && happens(5, labels, t / 3_600_000 * 1000, 3);
+    let (late, merged) =
+        (archived(&history, is_late).await, archived(&history, |_, _| false).await);
+    for sides in [&late, &merged] {
+        sides.archive.expire(Tier::Raw, late_day).await;
+        reopen(sides);
+    }
+    for query in ["stdvar_over_time(http_total[1h])", "deriv(up[1m])"] {
+        let request = || range(query, -3 * DAY + 7_200, 20, 3_600);
+        let (status, body) = answer(&late.divided, request()).await;
+        assert_eq!(status, 200, "{query}: {}", text(&body));
+        let (found, expected) = (json(&body), json(&answer(&merged.divided, request()).await.1));
+        assert!(is_close(&found["data"], &expected["data"]), "{query}: {found}\n{expected}");
+    }
+}
+
+#[tokio::test]
 async fn days_that_have_left_the_partitions_and_are_not_in_the_archive_fail_every_kind_of_read() {
     let history = history(4);
     let mut sides = Sides::new(&history, &history, 2, features(false));
