@@ -184,21 +184,21 @@ impl Retention {
         (common_ms, tenants)
     }
 
-    /// How long any tier keeps each series. Empty if that is never less than [`Self::longest_raw_ms`].
+    /// How long `tier` keeps each series. Empty if that is never less than [`Self::longest_raw_ms`].
     #[must_use]
-    pub fn by_series(&self) -> Vec<SeriesRetention> {
+    pub fn by_series(&self, tier: Tier) -> Vec<SeriesRetention> {
         let rest = ChosenSeries { tenant: None, matchers: Vec::new() };
         let all = || {
             let overrides = self.overrides.iter().map(|one| (&one.series, one.ages));
             overrides.chain([(&rest, self.ages)])
         };
         let longest_raw_ms = all().map(|(_, [raw_ms, ..])| raw_ms).max();
-        if all().all(|(_, [.., age_ms])| Some(age_ms) >= longest_raw_ms) {
+        if all().all(|(_, ages)| Some(ages[tier as usize]) >= longest_raw_ms) {
             return Vec::new();
         }
-        let of = |(series, [.., age_ms]): (&ChosenSeries, Ages)| {
+        let of = |(series, ages): (&ChosenSeries, Ages)| {
             let ChosenSeries { tenant, matchers } = series.clone();
-            SeriesRetention { tenant, matchers, age_ms }
+            SeriesRetention { tenant, matchers, age_ms: ages[tier as usize] }
         };
         all().map(of).collect()
     }

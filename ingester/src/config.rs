@@ -95,6 +95,11 @@ pub struct Config {
     #[serde(skip)]
     pub awaits_stored_retention: bool,
 
+    /// Whether `--storage.retention.time` was given. Its default does not shorten an earlier retention. Set by the node.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub is_retention_given: Option<bool>,
+
     /// Maximum size of what partitions keep for remote storages that are behind, in total; beyond it, these miss the
     /// oldest samples.
     #[arg(long = "storage.remote.log-bytes-max", value_parser = parse_bytes::<u64>, default_value_t = 4 << 30)]
@@ -204,6 +209,7 @@ impl Default for Config {
             archive_late: Duration::from_secs(12 * 3_600),
             has_archive: false,
             awaits_stored_retention: false,
+            is_retention_given: None,
             forward_log_bytes: 4 << 30,
             exemplars_max: 100_000,
             query_samples_max: 2_000_000_000,

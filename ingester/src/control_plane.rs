@@ -7,7 +7,7 @@
 //! | [`level`], [`feature`] | what nodes of different versions may use |
 //! | [`placement`], [`reconciler`], [`split`] | where replicas and leaders belong; moving them there; splitting partitions |
 //! | [`opening`], [`host`], [`environment`] | the life cycle of this node's replicas, and what Raft needs from the node |
-//! | [`quarantine`], [`recover`] | damaged replicas |
+//! | [`quarantine`], [`recover`], [`lost_writes`] | damaged replicas, and the report of lost writes |
 //! | [`cluster_archive`] | where the cluster's archive is: following that location, and moving the archive |
 //! | [`overview`], [`health`], [`admin`] | the cluster's status, the readiness and problems that follow from it, and admin commands |
 
@@ -19,6 +19,7 @@ pub(crate) mod feature;
 pub(crate) mod health;
 pub(crate) mod host;
 pub(crate) mod level;
+pub(crate) mod lost_writes;
 pub(crate) mod membership;
 pub(crate) mod meta;
 pub(crate) mod opening;

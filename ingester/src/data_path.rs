@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`node_service`], [`partitions`] | the entry point of reads and writes, and the local replicas that they go to |
 //! | [`append`], [`gate`] | writes: admission, batching, and rejection when disk or memory run short |
+//! | [`clock_jump`] | continues series that have a sample from a clock that was ahead |
 //! | [`fragments`] | reads: runs query fragments on the heads |
 //! | [`maintenance`], [`retention`], [`readmission`], [`idle_series`] | checkpoints, retention, raised retention, and eviction of series that have ended |
 //! | [`ref_reuse`] | reuses the refs of series that are gone |
@@ -12,6 +13,7 @@
 //! | [`forwarding`] | sends committed samples to remote storages |
 
 pub(crate) mod append;
+pub(crate) mod clock_jump;
 pub(crate) mod forwarding;
 pub(crate) mod fragments;
 pub(crate) mod gate;

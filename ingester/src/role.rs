@@ -6,6 +6,7 @@ mod shutdown;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
+use archive::select::ArchiveReader;
 use chassis::{Context, Readiness, Routes};
 use cluster::client::{HaPairsClient, RecordsClient, ScrapersClient};
 use cluster::service::{HaPairsService, IngesterService, RecordsService, ScrapersService};
@@ -23,6 +24,7 @@ use crate::config::Config;
 use crate::control_plane::admin::AdminCommand;
 use crate::control_plane::cluster_archive::ArchiveUse;
 use crate::control_plane::host::Host;
+use crate::control_plane::lost_writes;
 use crate::control_plane::membership::ClusterMembership;
 use crate::control_plane::meta::MetaReply;
 use crate::control_plane::meta::access::MetaAccess;
@@ -39,8 +41,8 @@ use crate::data_path::fragments::QueryLimits;
 use crate::data_path::gate::{Ballast, Gate, Measure, System};
 use crate::data_path::hand_over::HandOverTask;
 use crate::data_path::partitions::LocalPartition;
-use crate::data_path::retention::RawRetention;
-use crate::data_path::{idle_series, maintenance, misplaced, readmission, ref_reuse};
+use crate::data_path::retention::{RawRetention, remembered};
+use crate::data_path::{clock_jump, idle_series, maintenance, misplaced, readmission, ref_reuse};
 use crate::grpc::archive::{ArchiveService, SharedFolder};
 use crate::metrics::IngesterMetrics;
 
@@ -87,7 +89,7 @@ impl Ingester {
 
     /// As [`Ingester::start`], with figures of `measure` for memory and disk.
     pub(crate) async fn start_measured(
-        config: Config,
+        mut config: Config,
         context: &Context,
         storage_path: &Path,
         measure: Box<dyn Measure>,
@@ -100,9 +102,11 @@ impl Ingester {
         ballast.release();
         let started = async {
             let storage = Storage::open(storage_path, context, lacks_nothing).await?;
+            remembered::apply(&mut config, storage_path);
             Self::start_on(storage, config, context, measure, progress).await
         };
         let ingester = started.await.map_err(|error| error.at(storage_path, has_others))?;
+        lost_writes::start(storage_path, context);
         ballast.keep(ingester.host.gate().clone(), &context.tasks);
         Ok(ingester)
     }
@@ -177,6 +181,7 @@ impl Ingester {
         ingester.meta.gateways.register(&mut context.metrics.lock());
         misplaced::start(&ingester, &context.tasks);
         idle_series::start(&ingester, config.idle_series_timeout, &context.tasks);
+        clock_jump::start(&ingester, &context.tasks);
         readmission::start(&ingester, &context.tasks);
         ref_reuse::start(&ingester, &context.tasks);
         scrapers::start(&ingester, &context.tasks);
@@ -186,6 +191,11 @@ impl Ingester {
     /// Keeps and accepts samples by `retention` from now on, in place of `--storage.retention.time`.
     pub fn set_retention(&self, retention: RawRetention) {
         self.host.retention.set(retention);
+    }
+
+    /// Compares samples of days that have left the partitions with what `reader` finds.
+    pub fn set_archive_reader(&self, reader: ArchiveReader) {
+        self.host.archived.set_reader(reader);
     }
 
     /// What gateways and queriers of this process ask.

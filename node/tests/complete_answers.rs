@@ -183,3 +183,22 @@ fn a_repeated_write_succeeds_however_many_hours_it_has() {
     let (status, text) = node.write(&["up"], &[start_ms(0) + HOUR_MS]);
     assert!(status == 400 && text.contains("too old sample"), "it is new: {status} {text}");
 }
+
+#[test]
+fn a_write_for_a_day_that_has_left_is_answered_by_what_the_archive_has() {
+    let mut node = ArchivingNode::start("{overrides: [{match: short, raw: 1d}]}");
+    assert_eq!(node.write(&["short", "ended"], &hours_of(0)).0, 204);
+    node.archive_days(&["up"], 0..=2);
+    node.expire();
+    node.await_that("samples to expire", || node.stored(0, "raw") == 48);
+    // A running querier would see the expired files for another hour.
+    node.restart_after(|_| {});
+    node.await_that("a repeated write", || node.write(&["up"], &hours_of(0)).0 == 204);
+    let (inside_ms, after_ms) = (hours_of(0)[22] + 1, hours_of(0)[23] + 1);
+    let (status, text) = node.write(&["short", "ended"], &[inside_ms, after_ms]);
+    let expected =
+        "1 of 4 samples refused: too old sample (the raw samples of its series have expired";
+    assert!(status == 400 && text.starts_with(expected), "{status} {text}");
+    let counts = ["up", "short", "ended"].map(|name| node.count(name, 0, "auto"));
+    assert_eq!(counts, [Ok(24), Ok(25), Ok(26)]);
+}

@@ -200,6 +200,16 @@ fn an_archive_that_cannot_be_used_is_a_problem() {
 
 #[test]
 fn writes_that_a_restored_volume_has_lost_are_reported() {
+    lose_writes(|node| _ = node.stop());
+}
+
+#[test]
+fn lost_writes_are_reported_although_the_node_that_had_them_has_crashed() {
+    lose_writes(Varve::kill);
+}
+
+/// Has a restored node form a quorum with one that was down, after `end` has ended the only node with the newest writes.
+fn lose_writes(end: fn(&mut Varve)) {
     let folder = tempfile::tempdir().expect("there is room");
     let mut nodes = form(folder.path(), &[PARTITIONS]);
     await_status(&nodes[0], "all is well");
@@ -214,7 +224,7 @@ fn writes_that_a_restored_volume_has_lost_are_reported() {
     let load = load::blast(&nodes[2].url(), 1, 5, &ledger);
     load.run(&AtomicBool::new(false)).expect("two nodes accept the load");
     load::assert_all_there(&nodes[2].url(), &ledger);
-    nodes[2].stop();
+    end(&mut nodes[2]);
     nodes[1].kill();
     fs::remove_dir_all(&nodes[1].data).expect("the folder is there");
     fs::rename(&backup, &nodes[1].data).expect("the copy is there");
@@ -223,6 +233,8 @@ fn writes_that_a_restored_volume_has_lost_are_reported() {
     nodes[2].start();
     let status = await_status(&nodes[0], "acknowledged writes were lost");
     assert!(!status.contains("all is well"), "{status}");
+    nodes[2].stop();
+    assert!(nodes[2].data.join("writes-lost").exists(), "the problem outlasts a restart");
 }
 
 #[test]

@@ -304,6 +304,26 @@ fn a_sample_from_a_clock_that_jumped_ahead_expires_nothing() {
     node.stop();
     let node = start("15d", "0");
     assert_eq!(write(&node, "history", &[site.now_ms + 1_000]), (204, String::new()));
+    assert_eq!(write(&node, "ahead", &[site.now_ms + 1_000]), (204, String::new()));
+    assert!(has_sample(&node, "ahead", site.now_ms + 1_000));
+}
+
+#[test]
+fn without_an_archive_a_start_without_the_flag_keeps_the_longer_retention() {
+    let (site, without_archive) = (Site::new(), ("VARVE_ARCHIVE_URL", "none"));
+    let mut node = site.start(&[without_archive, (RETENTION, "90d")]);
+    site.write_history(&node);
+    until(&node, "retention to run", || node.log().contains("old samples are dropped"));
+    node.stop();
+    let mut node = site.start(&[without_archive]);
+    assert_eq!(write(&node, "older", &[site.days_ago(40)]), (204, String::new()));
+    node.stop();
+
+    // As on a node that has joined later, or that was upgraded from 0.2.0.
+    fs::remove_file(node.data.join("retention.json")).expect("it is stored");
+    let node = site.start(&[without_archive]);
+    until(&node, "a warning", || node.log().contains("samples are kept as long as before"));
+    assert!(has_sample(&node, "history", site.days_ago(30)));
 }
 
 #[test]

@@ -9,6 +9,7 @@
 //!                                       └► rollups         rolled        of several tiers, each for some stretches of time
 //!
 //!  complete   whether some days have lost samples          completeness
+//!  look_up    whether it has the samples of a write        lookup
 //!  tier_days  which tiers a query can choose from          tier_days
 //!  version    what some days have                          version       tells whoever has kept an answer what is new
 //! ```
@@ -27,6 +28,7 @@
 mod catalog;
 mod completeness;
 mod labels;
+mod lookup;
 mod rolled;
 mod row_groups;
 mod rows;
@@ -38,6 +40,7 @@ mod tier_days;
 mod timeline;
 mod version;
 
+pub use lookup::{Presence, SoughtSample, SoughtSeries, SoughtValue};
 pub use rolled::{RolledPage, RolledSelection, RollupReader, Stretch};
 pub use samples::{ArchivedSamples, ReadCost, SampleReader};
 pub use selection::{ArchivedSeries, SelectionLimit};

@@ -6,7 +6,28 @@
 
 use openraft::raft::AppendEntriesRequest;
 
-use crate::types::{LogId, TypeConfig};
+use crate::types::{Entry, LogId, Payload, TypeConfig};
+
+/// The newest entry that must have been committed, because its leader has logged more after it than it may have uncommitted
+/// ([`model::machine::Machine::uncommitted_max`]).
+pub(crate) fn implied_commit(
+    newest_first: impl Iterator<Item = Entry>,
+    uncommitted_max: impl Fn(&[u8]) -> Option<usize>,
+) -> Option<LogId> {
+    let (mut leader, mut later) = (None, 0);
+    for Entry { log_id, payload } in newest_first {
+        let Payload::Normal(command) = payload else { continue };
+        let Some(limit) = uncommitted_max(&command.0) else { continue };
+        if leader.replace(log_id.leader_id) != Some(log_id.leader_id) {
+            later = 0;
+        }
+        if later >= limit {
+            return Some(log_id);
+        }
+        later += 1;
+    }
+    None
+}
 
 /// Whether `request` names a committed entry that cannot be in the same log as `applied`.
 pub(crate) fn contradicts(request: &AppendEntriesRequest<TypeConfig>, applied: LogId) -> bool {
@@ -21,10 +42,30 @@ pub(crate) fn contradicts(request: &AppendEntriesRequest<TypeConfig>, applied: L
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{LeaderId, Vote};
+    use crate::types::{Command, LeaderId, Vote};
 
     fn id((term, index): (u64, u64)) -> LogId {
         LogId::new(LeaderId { term, node_id: 1 }, index)
+    }
+
+    #[test]
+    fn an_entry_was_committed_if_its_leader_has_logged_more_than_may_be_in_flight() {
+        // The term of each entry, and whether its command is limited.
+        for (log, expected) in [
+            (&[(1, 1), (1, 1)][..], None),
+            (&[(1, 1), (1, 1), (1, 1), (1, 1)], Some((1, 1))),
+            (&[(1, 1), (1, 0), (1, 0), (1, 1)], None),
+            (&[(1, 1), (1, 1), (2, 1), (2, 1)], None),
+            (&[(1, 1), (1, 1), (1, 1), (2, 1)], Some((1, 0))),
+        ] {
+            let entry = |(index, (term, is_limited)): (usize, &(u64, u8))| Entry {
+                log_id: id((*term, index as u64)),
+                payload: Payload::Normal(Command(vec![*is_limited].into())),
+            };
+            let entries = log.iter().enumerate().map(entry).rev();
+            let found = implied_commit(entries, |command| (command == [1]).then_some(2));
+            assert_eq!(found, expected.map(id), "{log:?}");
+        }
     }
 
     #[test]

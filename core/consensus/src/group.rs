@@ -201,9 +201,8 @@ impl<M: Machine> Group<M> {
 
     /// Takes messages from now on. The only voter leads at once.
     async fn take_part(&self, is_new: bool, tasks: &Tasks) -> Result<(), GroupError> {
-        let replica =
-            LocalReplica { raft: self.raft(), checkpoints: Arc::clone(&self.checkpoints) };
-        self.replicas.add(self.id, replica);
+        let (checkpoints, committed) = (Arc::clone(&self.checkpoints), self.run.load().committed);
+        self.replicas.add(self.id, LocalReplica { raft: self.raft(), checkpoints, committed });
         let members = self.members_at_start().await?;
         if members.is_only_voter(self.id.replica) {
             self.lead_alone(is_new).await?;

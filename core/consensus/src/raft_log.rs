@@ -134,6 +134,12 @@ impl GroupLog {
         self.shared.inner.lock().last
     }
 
+    /// At most `count` of the last entries, newest first, up to the first one that cannot be read.
+    pub(crate) fn newest_entries(&self, count: usize) -> impl Iterator<Item = Entry> {
+        let indexes = (0..self.last().map_or(0, |last| last.index + 1)).rev().take(count);
+        indexes.map_while(|index| self.read(index..index + 1, usize::MAX).ok()?.pop())
+    }
+
     /// Where whoever applies the entries notes how far it is.
     pub(crate) fn applied_end(&self) -> AppliedEnd {
         self.shared.applied.clone()

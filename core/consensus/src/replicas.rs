@@ -30,7 +30,7 @@ use crate::lease::VOTE_DELAY;
 use crate::message::{self, Malformed};
 use crate::snapshot::Checkpoints;
 use crate::state_machine::StateMachine;
-use crate::types::TypeConfig;
+use crate::types::{LogId, TypeConfig};
 
 /// Answers to log entries that wait for the network.
 const ANSWERS_AHEAD: usize = 16;
@@ -62,6 +62,8 @@ pub(crate) struct LocalReplica {
     pub(crate) raft: Raft<TypeConfig, StateMachine>,
     /// Its state.
     pub(crate) checkpoints: Arc<Checkpoints>,
+    /// An entry that was committed before it started, and may not be applied yet.
+    pub(crate) committed: Option<LogId>,
 }
 
 /// Why a message is not taken.
@@ -255,7 +257,8 @@ impl Replicas {
         // openraft takes requests only; why there are no more is said after the last answer.
         let end = Arc::new(OnceLock::new());
         let (noted, replicas) = (Arc::clone(&end), self.clone());
-        let mut applied = replica.raft.metrics().borrow_watched().last_applied;
+        let mut applied =
+            replica.raft.metrics().borrow_watched().last_applied.max(replica.committed);
         let valid = requests.scan((), move |(), request| {
             let read = request.map_err(|status| replicas.broken(status)).and_then(|request| {
                 let refuse = |refusal| replicas.refuse(&refusal);

@@ -32,6 +32,8 @@ pub(crate) trait AnyMachine: Debug + Send + Sync + 'static {
     fn failure(&self) -> Option<&StorageError>;
     /// [`Machine::is_long`].
     fn is_long(&self, command: &[u8]) -> bool;
+    /// [`Machine::uncommitted_max`].
+    fn uncommitted_max(&self, command: &[u8]) -> Option<usize>;
     /// [`Machine::has_all_of`].
     fn has_all_of(&self, group: GroupId) -> bool;
     /// [`Machine::keep_commands`].
@@ -69,6 +71,10 @@ impl<M: Machine> AnyMachine for M {
 
     fn is_long(&self, command: &[u8]) -> bool {
         Machine::is_long(self, command)
+    }
+
+    fn uncommitted_max(&self, command: &[u8]) -> Option<usize> {
+        Machine::uncommitted_max(self, command)
     }
 
     fn has_all_of(&self, group: GroupId) -> bool {

@@ -27,6 +27,11 @@ use crate::state::{State, StoreView};
 /// How much older than its series' newest a sample may be.
 pub(crate) const LATE_MS: i64 = 2 * 3_600_000;
 
+/// The same for the samples of `frame`.
+const fn late_ms_of(frame: &FrameView<'_>) -> i64 {
+    if frame.is_unordered() { i64::MAX } else { LATE_MS }
+}
+
 /// A sample on its way to its series.
 #[derive(Debug, Clone)]
 pub(crate) struct IncomingSample {
@@ -62,7 +67,7 @@ impl State {
     ) -> AppliedFrame {
         let unstored = self.forwarding.is_on().then(Vec::new);
         let mut applied = AppliedFrame { new_refs, unstored, ..AppliedFrame::default() };
-        if frame.starts().len() == 0 {
+        if frame.starts().len() == 0 && !frame.is_unordered() {
             self.append_floats(frame, &mut applied, store);
         } else {
             self.append_started(frame, &mut applied, store);
@@ -99,7 +104,7 @@ impl State {
         }
     }
 
-    /// As [`State::append_floats`], of a frame in which some samples have a start timestamp.
+    /// As [`State::append_floats`], of an unordered frame, or one in which some samples have a start timestamp.
     fn append_started(
         &mut self,
         frame: &FrameView<'_>,
@@ -113,7 +118,8 @@ impl State {
                 None => SampleOutcome::Rejected(why_missing(series.0)),
                 Some(last_ms) if t <= last_ms => {
                     let value = StoredValue::Float(value.to_bits());
-                    self.append_at_or_before(series.0, IncomingSample { t, start_ms, value }, store)
+                    let sample = IncomingSample { t, start_ms, value };
+                    self.append_at_or_before(series.0, sample, late_ms_of(frame), store)
                 }
                 Some(last_ms) => {
                     let float = IncomingFloat { t, start_ms, value };
@@ -148,7 +154,7 @@ impl State {
     ) {
         each_histogram(frame, |series, sample| {
             let series = applied.series(series);
-            let outcome = self.append_histogram(series.0, &sample, store);
+            let outcome = self.append_histogram(series.0, &sample, late_ms_of(frame), store);
             self.count(applied, outcome, series, sample.t);
         });
     }
@@ -169,11 +175,12 @@ impl State {
         applied.count(outcome, series, t);
     }
 
-    /// Appends a histogram, whatever its age.
+    /// Appends a histogram that may be `late_ms` older than the newest sample of its series.
     pub(crate) fn append_histogram(
         &mut self,
         series: u32,
         sample: &HistogramSample,
+        late_ms: i64,
         store: &StoreView<'_>,
     ) -> SampleOutcome {
         let (t, epoch, index) = (sample.t, self.progress.epoch, self.counters.applied);
@@ -184,7 +191,8 @@ impl State {
         if t <= open.last_ms() {
             let start_ms = sample.start_ms.unwrap_or_default();
             let value = StoredValue::Histogram(Arc::clone(&sample.value));
-            return self.append_at_or_before(series, IncomingSample { t, start_ms, value }, store);
+            let sample = IncomingSample { t, start_ms, value };
+            return self.append_at_or_before(series, sample, late_ms, store);
         }
         if t < self.counters.dropped_before_ms {
             return SampleOutcome::Rejected(RejectReason::TooOld);
@@ -222,7 +230,7 @@ impl State {
         if t <= last_ms {
             let value = StoredValue::Float(value.to_bits());
             let sample = IncomingSample { t, start_ms: 0, value };
-            return self.append_at_or_before(series, sample, store);
+            return self.append_at_or_before(series, sample, LATE_MS, store);
         }
         if t < self.counters.dropped_before_ms {
             return SampleOutcome::Rejected(RejectReason::TooOld);
@@ -251,6 +259,7 @@ impl State {
         &mut self,
         series: u32,
         sample: IncomingSample,
+        late_ms: i64,
         store: &StoreView<'_>,
     ) -> SampleOutcome {
         let Some((page, at)) = self.pages.find(series) else {
@@ -262,7 +271,7 @@ impl State {
             return SampleOutcome::Rejected(RejectReason::TooOld);
         }
         // A sender that retries must not get a refusal for stored samples, however long its request is.
-        let is_too_old = t < last_ms.saturating_sub(LATE_MS);
+        let is_too_old = last_ms.saturating_sub(t) > late_ms;
         let is_newest = t == last_ms && open.newest_is_float();
         let newest = is_newest.then(|| StoredValue::Float(open.last_bits()));
         match newest.map_or_else(|| self.stored(t, series, store), |newest| Ok(Some(newest))) {

@@ -35,6 +35,10 @@ use crate::misplaced::Release;
 use crate::ref_reuse::{Generation, ReuseStep};
 use crate::split::{Split, SplitEnd};
 
+/// Commands with frames that a leader may have uncommitted: one that is being synced, and one that is being written
+/// meanwhile. Replicas of all versions infer from it what was committed, so it must not be raised without a feature level.
+pub const FRAME_COMMANDS_IN_FLIGHT_MAX: usize = 2;
+
 /// The version that this code writes.
 const VERSION: u8 = 1;
 const FRAMES: u8 = 1;

@@ -286,6 +286,10 @@ impl Machine for Head {
         command::is_long(command)
     }
 
+    fn uncommitted_max(&self, command: &[u8]) -> Option<usize> {
+        command::has_frames(command).then_some(command::FRAME_COMMANDS_IN_FLIGHT_MAX)
+    }
+
     fn has_all_of(&self, group: GroupId) -> bool {
         // Asked for every entry: only a replica that listens elsewhere has to look any further.
         if group.partition == self.partition.0 {

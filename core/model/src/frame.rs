@@ -4,7 +4,7 @@
 //! All integers are little endian.
 //!
 //! ```text
-//!  0   version u8 │ is_moved u8 │ tenant_bytes u16
+//!  0   version u8 │ mode u8 │ tenant_bytes u16
 //!  4   n_series u32        new series in section A
 //!  8   n_samples u32       samples in sections B and D
 //!  12  n_runs u32          runs in section C
@@ -33,8 +33,9 @@
 //! 0), modulo 2^32, and `more` how many refs follow the first, each the last plus one. Mostly that is
 //! some bytes a frame, and 4 a sample when every ref is far from its neighbour.
 //!
-//! `is_moved` is 1 when another partition hands over samples that it has stored, and 0 when a sender sent them. Nodes
-//! below feature level 3 ignore it.
+//! `mode` is 1 when another partition hands over samples that it has stored, and 0 when a sender sent them. Nodes
+//! below feature level 3 ignore it. It is 2 for a sender's samples to which no out-of-order window applies, which needs
+//! feature level 10.
 //!
 //! Version 2 is written for frames whose sections F, G and H are empty, as nearly all are. A start of 0 is
 //! not known.
@@ -46,6 +47,8 @@ mod exemplars;
 mod histograms;
 mod refs;
 mod view;
+
+use bytes::Bytes;
 
 use crate::SeriesRef;
 
@@ -65,6 +68,19 @@ const FLOATS: u8 = 2;
 const VERSION: u8 = 3;
 /// Bytes of one run in sections C and F.
 const RUN_BYTES: usize = 12;
+
+/// The mode of a frame whose samples may be any time behind the newest one of their series.
+const UNORDERED: u8 = 2;
+
+/// A copy of a sender's frame to whose samples no out-of-order window applies. Needs feature level 10.
+#[must_use]
+pub fn into_unordered(frame: &[u8]) -> Bytes {
+    let mut frame = frame.to_vec();
+    if let Some(mode @ 0) = frame.get_mut(1) {
+        *mode = UNORDERED;
+    }
+    frame.into()
+}
 
 /// Which series a sample of a frame belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -43,6 +43,12 @@ pub trait Machine: Debug + Send + Sync + 'static {
         false
     }
 
+    /// How many commands like `command` a leader has uncommitted at most, if it keeps to a limit. Commit indexes are not
+    /// stored, so after a crash only this shows which entries were committed.
+    fn uncommitted_max(&self, _command: &[u8]) -> Option<usize> {
+        None
+    }
+
     /// Whether the replica `group` only listened there, to become one of another partition, and has all that it
     /// needs: nothing that is committed later is for it. Asked after every entry, so it has to cost next to
     /// nothing for all other replicas.

@@ -1,6 +1,6 @@
 //! The layers of time: resolution and default retention of each. They stand nowhere else.
 
-use crate::{Matcher, TenantId};
+use crate::{Labels, Matcher, TenantId};
 
 /// A resolution at which samples are kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -15,19 +15,28 @@ pub enum Tier {
     OneDay,
 }
 
-/// How long any tier keeps some series. Of several, the first one that has a series applies.
+/// How long a tier keeps some series. Of several, the first one that has a series applies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SeriesRetention {
     /// Whose series; those of all tenants without one.
     pub tenant: Option<TenantId>,
     /// Which series; all without any.
     pub matchers: Vec<Matcher>,
-    /// The retention of the coarsest tier.
+    /// The retention.
     pub age_ms: i64,
 }
 
 const MINUTE_MS: i64 = 60_000;
 const DAY_MS: i64 = 24 * 60 * MINUTE_MS;
+
+impl SeriesRetention {
+    /// Whether it has this series of `tenant`.
+    #[must_use]
+    pub fn has(&self, tenant: &TenantId, labels: &Labels) -> bool {
+        let matches = |it: &Matcher| it.matches(labels.get(it.name()).unwrap_or_default());
+        self.tenant.as_ref().is_none_or(|own| own == tenant) && self.matchers.iter().all(matches)
+    }
+}
 
 impl Tier {
     /// All tiers, finest first.

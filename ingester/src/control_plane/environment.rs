@@ -8,6 +8,7 @@ use consensus::{Environment, GroupId};
 use model::PartitionId;
 use tracing::error;
 
+use crate::control_plane::lost_writes;
 use crate::control_plane::meta::Meta;
 use crate::data_path::gate::Gate;
 use crate::metrics::MessageMetrics;
@@ -67,12 +68,8 @@ impl Environment for NodeEnvironment {
     }
 
     fn commits_conflict(&self, group: GroupId) {
-        let message = "acknowledged writes were lost: a leader has committed other log entries than this node has \
-                       applied, which happens after a volume is restored from an older snapshot. This node may have \
-                       the only copy: stop it and copy its data directory now, before its replicas are rebuilt";
-        error!(%group, "{message}");
-        // Nothing brings the writes back, so only a restart clears it.
-        self.problems.set(ProblemKind::WritesLost, Some(message.to_owned()));
+        error!(%group, "{}", lost_writes::MESSAGE);
+        self.problems.set(ProblemKind::WritesLost, Some(lost_writes::MESSAGE.to_owned()));
     }
 
     fn message_refused(&self, reason: &'static str) {

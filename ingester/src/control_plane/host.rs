@@ -26,7 +26,8 @@ use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::table::Table;
 use crate::control_plane::opening::Opener;
 use crate::control_plane::quarantine::Quarantine;
-use crate::data_path::append::{Appender, AppenderParts};
+use crate::data_path::append::{Appender, AppenderParts, ArchiveLookup};
+use crate::data_path::clock_jump::UnorderedPermit;
 use crate::data_path::gate::Gate;
 use crate::data_path::hand_over::status::HandOverStatus;
 use crate::data_path::partitions::{LocalPartition, LocalPartitions};
@@ -60,6 +61,10 @@ pub(crate) struct Host {
     pub(crate) hand_over: HandOverStatus,
     /// How long samples are kept.
     pub(crate) retention: CurrentRetention,
+    /// Finds samples of days that have left.
+    pub(crate) archived: ArchiveLookup,
+    /// Whether frames may be unordered.
+    pub(crate) unordered: UnorderedPermit,
 }
 
 impl Host {
@@ -81,6 +86,8 @@ impl Host {
             hand_over: HandOverStatus::register(&mut registry, partitions.view(), archive, late_ms),
             metrics: RepairMetrics::register(&mut registry),
             retention: CurrentRetention::of(config),
+            archived: ArchiveLookup::of(config),
+            unordered: UnorderedPermit::default(),
             partitions,
             routes,
             gate,
@@ -140,6 +147,8 @@ impl Host {
             timeout: Duration::from_millis(self.config.write_timeout_ms),
             limits: self.config.limits(),
             retention: self.retention.clone(),
+            archived: self.archived.clone(),
+            unordered: self.unordered.clone(),
             queue_bytes_max: usize::try_from(self.config.queue_bytes_max).unwrap_or(usize::MAX),
         };
         let appender = Appender::start(parts, &self.context.tasks);

@@ -11,7 +11,7 @@
 //! | 7 | forwarding: `forwarded` in the logs of partitions |
 //! | 8 | HA pairs: which replica of each is elected, in the meta group's table |
 //! | 9 | eviction: `seal pages` in the logs of partitions |
-//! | 10 | readmission: `readmit` in the logs of partitions. Reuse of refs: its steps, frames with their generations, and `RaiseGenerationFrom` |
+//! | 10 | readmission: `readmit` and unordered frames in the logs of partitions. Reuse of refs: its steps, frames with their generations, and `RaiseGenerationFrom` |
 //!
 //! Nodes are upgraded one after the other. A replica that does not know a command skips it, and has another state
 //! than the others from then on. So whatever needs a level is refused until every node has it. Each tells its own

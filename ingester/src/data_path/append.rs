@@ -11,6 +11,7 @@
 //! the log; from there on only the log decides.
 
 mod admission;
+mod archived;
 mod bounds;
 mod covered;
 mod expired;
@@ -28,12 +29,14 @@ use cluster::{AppendAck, Destination, RoutingTableWatch};
 use consensus::{COMMAND_BYTES_MAX, Group, GroupError, Proposal};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use head::command::{encode_frames, encode_frames_of_generations};
+use head::command::{FRAME_COMMANDS_IN_FLIGHT_MAX, encode_frames, encode_frames_of_generations};
 use head::{Head, HeadReply};
+use model::frame::into_unordered;
 use model::{Clock, Failure, FailureKind, PartitionId};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+use crate::data_path::clock_jump::{self, UnorderedPermit};
 use crate::data_path::gate::Gate;
 use crate::data_path::partitions::LocalPartitionsView;
 use crate::data_path::retention::CurrentRetention;
@@ -45,11 +48,9 @@ use queue::Queue;
 use room::Room;
 use sift::Refused;
 
+pub(crate) use archived::ArchiveLookup;
 pub(crate) use bounds::FUTURE_MS_MAX;
 
-/// Entries of one partition that may be on their way at once: one that is being synced, and one
-/// that is being written meanwhile.
-const ENTRIES_IN_FLIGHT_MAX: usize = 2;
 /// Frames of an entry before it is full; its command counts them in 16 bits.
 const ENTRY_FRAMES_MAX: usize = 1 << 12;
 /// Bytes of an entry before it is full. One larger frame still makes an entry of its own.
@@ -67,6 +68,8 @@ pub(crate) struct Appender {
     timeout: Duration,
     limits: LimitsWatch,
     retention: CurrentRetention,
+    archived: ArchiveLookup,
+    unordered: UnorderedPermit,
     queue: Arc<Queue>,
     stop: CancellationToken,
 }
@@ -92,6 +95,10 @@ pub(crate) struct AppenderParts {
     pub(crate) limits: LimitsWatch,
     /// How long samples are kept; none is taken that is older.
     pub(crate) retention: CurrentRetention,
+    /// Finds samples of days that have left.
+    pub(crate) archived: ArchiveLookup,
+    /// Whether frames may be unordered.
+    pub(crate) unordered: UnorderedPermit,
     /// Bytes that may wait.
     pub(crate) queue_bytes_max: usize,
 }
@@ -119,6 +126,8 @@ impl Appender {
             timeout: parts.timeout,
             limits: parts.limits,
             retention: parts.retention,
+            archived: parts.archived,
+            unordered: parts.unordered,
             queue: Arc::new(Queue::new(parts.queue_bytes_max)),
             stop: tasks.stop_token(),
         });
@@ -140,8 +149,18 @@ impl Appender {
         }
         self.check_generation(to.generation)?;
         let (frame, covered) = cut_covered(frame, to.covered_ms, self.group.machine())?;
-        let Admitted { frame, mut refused } = admission::admit(frame, &self.terms(to))?;
+        let moment = self.moment(to);
+        let mut admitted = admission::admit(frame, &self.terms(moment))?;
+        if self.archived.may_have(admitted.oldest_ms, moment.now_ms) {
+            admitted = Box::pin(self.cut_archived(admitted, moment)).await?;
+        }
+        let Admitted { mut frame, mut refused, .. } = admitted;
         refused.splice(0..0, covered);
+        if clock_jump::is_ahead(self.group.machine(), moment.now_ms)
+            && Box::pin(self.unordered.request(self.timeout / 2)).await?
+        {
+            frame = into_unordered(&frame);
+        }
         let (answer, answered) = oneshot::channel();
         self.queue.push(Waiting { frame, generation: to.generation, refused, answer })?;
         if planted::has(Bug::AckBeforeCommit) {
@@ -162,13 +181,16 @@ impl Appender {
         self.stop.cancel();
     }
 
-    /// What a frame for `to` is judged by at this moment.
-    fn terms(&self, to: Destination) -> Terms<'_> {
-        let moment = Moment {
+    fn moment(&self, to: Destination) -> Moment {
+        Moment {
             now_ms: self.clock.now_ms(),
             extent: self.partitions.extent(),
             newest_ms: to.newest_ms,
-        };
+        }
+    }
+
+    /// What a frame is judged by at this moment.
+    fn terms(&self, moment: Moment) -> Terms<'_> {
         let shortage = self.gate.series_shortage();
         let room = Room { shortage, limits: &self.limits, routes: &self.routes };
         Terms { head: self.group.machine(), moment, retention: &self.retention, room }
@@ -202,7 +224,7 @@ impl Appender {
             tokio::select! {
                 Some(()) = in_flight.next(), if !in_flight.is_empty() => {}
                 batch = self.queue.next(ENTRY_BYTES, ENTRY_FRAMES_MAX),
-                    if in_flight.len() < ENTRIES_IN_FLIGHT_MAX =>
+                    if in_flight.len() < FRAME_COMMANDS_IN_FLIGHT_MAX =>
                 {
                     // Awaited here, so that entries are proposed in the order of their frames.
                     let proposed = self.propose(&batch).await;

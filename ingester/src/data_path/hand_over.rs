@@ -48,6 +48,7 @@ use tracing::{error, info, warn};
 
 use crate::control_plane::level;
 use crate::control_plane::meta::MetaCommand;
+use crate::data_path::append::FUTURE_MS_MAX;
 use crate::data_path::partitions::LocalPartition;
 use crate::data_path::retention::Held;
 use crate::planted::{self, Bug};
@@ -89,6 +90,8 @@ pub(crate) struct HandOver {
     late_ms: i64,
     /// Up to where partitions were to close, at the last look at the store.
     close_before_ms: TimestampMs,
+    /// Up to where the clock allowed them to close, at the last complete look.
+    closable_ms: TimestampMs,
     obstacle: Obstacle,
     status: HandOverStatus,
 }
@@ -144,6 +147,7 @@ impl HandOver {
             state: ArchiveState::default(),
             late_ms: ingester.host().config().archive_late_ms(),
             close_before_ms: TimestampMs::MIN,
+            closable_ms: TimestampMs::MIN,
             obstacle: Obstacle::default(),
             status: ingester.host().hand_over.clone(),
         }
@@ -250,8 +254,12 @@ impl HandOver {
         self.status.set_archived(self.state.archived());
         self.close_before_ms = self.newest_closed(ingester).max(self.state.closed_before());
         let (mut due, mut next, mut failure) = (Vec::new(), Next::Later, None);
+        let latest_ms = ingester.host().context().clock.now_ms().saturating_add(FUTURE_MS_MAX);
+        let closable_ms = closed_before(latest_ms, self.late_ms);
+        // As often as windows are closed otherwise.
+        let again_ms = if closable_ms == self.closable_ms { TimestampMs::MAX } else { closable_ms };
         for local in led {
-            match self.advance(ingester, &local).await {
+            match self.advance(ingester, &local, again_ms).await {
                 Ok(when) => next = next.min(when),
                 Err(error) if error.concerns_all() => return Err(error),
                 Err(error) => {
@@ -261,6 +269,7 @@ impl HandOver {
             }
             due.extend(self.due(ingester, &local));
         }
+        self.closable_ms = closable_ms;
         if due.is_empty() {
             return Ok((next, failure));
         }
@@ -311,6 +320,7 @@ impl HandOver {
         &mut self,
         ingester: &Arc<Ingester>,
         local: &LocalPartition,
+        mut close_again_after_ms: TimestampMs,
     ) -> Result<Next, HandOverError> {
         let mut last = None;
         loop {
@@ -322,6 +332,7 @@ impl HandOver {
                 closed: &closed,
                 archive: &self.state,
                 close_before_ms: self.close_before_ms,
+                close_again_after_ms,
                 is_splitting: head.ownership().split.is_some(),
             }
             .next();
@@ -336,7 +347,10 @@ impl HandOver {
                     return Ok(Next::Now);
                 }
                 HandOverStep::Receive(receipt) => encode_receipt(receipt),
-                HandOverStep::Close(before_ms) => encode_close(*before_ms),
+                HandOverStep::Close(before_ms) => {
+                    close_again_after_ms = TimestampMs::MAX;
+                    encode_close(*before_ms)
+                }
             };
             level::begin(level::ARCHIVE, ingester).await?;
             let told = tokio::time::timeout(COMMAND_TIMEOUT, local.group.execute(command.into()));

@@ -11,6 +11,7 @@ use head::command::encode_seal_pages;
 use tracing::warn;
 
 use crate::control_plane::level::{self, NotRaised};
+use crate::data_path::clock_jump::is_ahead;
 use crate::role::Ingester;
 
 /// Between two looks.
@@ -52,6 +53,10 @@ async fn run(ingester: Weak<Ingester>, idle_ms: i64) {
 /// Seals the idle pages of the partitions that this node leads.
 async fn seal(ingester: &Ingester, idle_ms: i64) -> Result<(), NotRaised> {
     for local in ingester.partitions().iter().filter(|local| local.group.leads()) {
+        // Measured from a sample in the future, all series would be idle.
+        if is_ahead(local.group.machine(), ingester.host().context().clock.now_ms()) {
+            continue;
+        }
         let pages = local.group.machine().idle_pages(idle_ms);
         if pages.len() < PAGES_MIN {
             continue;

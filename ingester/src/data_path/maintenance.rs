@@ -6,13 +6,16 @@
 //! falls due: a checkpoint of many new series is held in memory twice until it is flushed. One that fails is
 //! taken again until there is one, or the log would grow forever.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::GroupError;
 use head::command::encode_retention;
-use model::Clock;
+use head::window_start_ms;
+use model::time::format_duration;
+use model::{Clock, PartitionId};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -58,7 +61,7 @@ pub(crate) fn start(host: &Host, archive: ArchiveUse) {
         futures::future::select(std::pin::pin!(cleanup), std::pin::pin!(stopping)).await;
     });
     let (current, clock) = (host.retention.clone(), Arc::clone(&host.context().clock));
-    let retention = Retention { partitions, current, clock, archive };
+    let retention = Retention { partitions, current, clock, archive, led: Mutex::default() };
     let stopping = tasks.stopping();
     tasks.spawn("retention", async move {
         futures::future::select(std::pin::pin!(retention.run()), std::pin::pin!(stopping)).await;
@@ -85,6 +88,8 @@ struct Retention {
     current: CurrentRetention,
     clock: Arc<dyn Clock>,
     archive: ArchiveUse,
+    /// Partitions whose last cut this node has made or checked.
+    led: Mutex<BTreeSet<PartitionId>>,
 }
 
 impl Checkpointing {
@@ -199,7 +204,12 @@ impl Retention {
     async fn tell(&self, local: &LocalPartition, cut_ms: i64) -> bool {
         let head = local.group.machine();
         let stats = head.stats();
-        if !local.group.leads() || stats.samples == 0 || stats.dropped_before_ms >= cut_ms {
+        if !local.group.leads() || stats.samples == 0 {
+            self.led.lock().remove(&local.id);
+            return false;
+        }
+        if stats.dropped_before_ms >= cut_ms {
+            self.led.lock().insert(local.id);
             return false;
         }
         let told = self.drop_expired(local).await;
@@ -207,6 +217,25 @@ impl Retention {
             warn!(partition = local.id.0, %error, "retention has to wait");
         }
         told.is_ok()
+    }
+
+    /// Continues with the retention of a partition's last cut, if this node has only its default. Another node, or an older
+    /// version, may have had the flag.
+    fn adopt_retention(&self, local: &LocalPartition) {
+        let dropped_before_ms = local.group.machine().extent().dropped_before_ms;
+        let held = Held::of(&self.partitions.all());
+        let newest_ms = held.confirmed_ms(self.clock.now_ms(), self.limits().gap_ms());
+        // A partition that was never cut has the first instant but one.
+        let Some(newest_ms) = newest_ms.filter(|_| dropped_before_ms > i64::MIN + 1) else {
+            return;
+        };
+        let age_ms = window_start_ms(newest_ms.saturating_sub(dropped_before_ms));
+        if !self.archive.exists() && self.current.adopt(age_ms) {
+            warn!(
+                retention = format_duration(age_ms),
+                "--storage.retention.time is not set, so samples are kept as long as before; set it on every node"
+            );
+        }
     }
 
     async fn drop_expired(&self, local: &LocalPartition) -> Result<(), GroupError> {
@@ -218,6 +247,9 @@ impl Retention {
         }
         // This only seals. A gap before the newest samples does not show while the older ones are in open chunks.
         drop_before(i64::MIN).await?;
+        if self.led.lock().insert(local.id) {
+            self.adopt_retention(local);
+        }
         let before_ms = self.confirmed_cut();
         if before_ms > local.group.machine().stats().dropped_before_ms {
             drop_before(before_ms).await?;

@@ -7,6 +7,7 @@
 //! continued for a while ([`Held::confirmed_ms`]).
 
 mod current;
+pub(crate) mod remembered;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use archive::select::ArchiveReader;
 use archive::store::ArchiveStore;
 use chassis::Context;
 use compactor::{Compactor, StoredRetention};
@@ -10,7 +11,7 @@ use config::ConfigFile;
 use futures::FutureExt;
 use futures::future::{BoxFuture, select};
 use ingester::{ArchiveUsers, Ingester, ProcessArchive, RawRetention};
-use model::{Clock, Failure};
+use model::{Clock, Failure, Tier};
 use querier::ArchiveCache;
 
 use super::ingesters::Ingesters;
@@ -41,6 +42,7 @@ struct Users {
     queries: querier::Archive,
     cache: ArchiveCache,
     clock: Arc<dyn Clock>,
+    ingester: Option<Arc<Ingester>>,
     compactor: Option<Compactor>,
     retention: StoredRetention,
 }
@@ -89,8 +91,8 @@ impl NodeArchive {
     ) {
         self.follow_retention(ingesters.own().cloned(), reloader, context);
         let Self { process, queries, retention, cache, .. } = self;
-        let clock = Arc::clone(&context.clock);
-        let users = Box::new(Users { queries, cache, clock, compactor, retention });
+        let (clock, ingester) = (Arc::clone(&context.clock), ingesters.own().cloned());
+        let users = Box::new(Users { queries, cache, clock, ingester, compactor, retention });
         match ingesters {
             Ingesters::Here(ingester) => process.follow_with_ingester(ingester, users, context),
             Ingesters::Elsewhere { observer, .. } => {
@@ -122,8 +124,9 @@ impl NodeArchive {
                         let now = in_effect.borrow_and_update().clone();
                         let (age_ms, tenants_ms) = now.config.retention.longest_raw_ms();
                         // The settings alone may be shorter than the stored retention.
-                        let by_series = if now.is_stored { now.config.retention.by_series() } else { Vec::new() };
-                        let raw = RawRetention { age_ms, tenants_ms, by_series, is_final: now.is_stored };
+                        let of = |tier| if now.is_stored { now.config.retention.by_series(tier) } else { Vec::new() };
+                        let (by_series, raw_by_series, is_final) = (of(Tier::OneDay), of(Tier::Raw), now.is_stored);
+                        let raw = RawRetention { age_ms, tenants_ms, by_series, raw_by_series, is_final };
                         ingester.iter().for_each(|ingester| ingester.set_retention(raw.clone()));
                     }
                     else => return,
@@ -140,7 +143,11 @@ impl ArchiveUsers for Users {
     fn query_from<'a>(&'a self, store: &'a ArchiveStore) -> BoxFuture<'a, ()> {
         self.retention.read_from(store.clone());
         let reader = self.cache.reader(store, Arc::clone(&self.clock));
-        reader.map(|reader| self.queries.set(reader)).boxed()
+        let set = |reader: ArchiveReader| {
+            self.ingester.iter().for_each(|ingester| ingester.set_archive_reader(reader.clone()));
+            self.queries.set(reader);
+        };
+        reader.map(set).boxed()
     }
 
     fn query_without_archive(&self) {

@@ -48,6 +48,7 @@ impl Settings {
             cluster: config.cluster.clone(),
             has_archive,
             awaits_stored_retention: true,
+            is_retention_given: Some(config.flags.is_given("storage.retention.time")),
             limits: limits.clone(),
             ..config.ingester.clone()
         };

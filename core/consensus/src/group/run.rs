@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::GroupError;
 use crate::codec::Applied;
+use crate::commit_conflict::implied_commit;
 use crate::election::ElectionTimeout;
 use crate::lease;
 use crate::log_writer::LogWriter;
@@ -20,12 +21,14 @@ use crate::raft_log::{CacheBudget, GroupLog};
 use crate::snapshot::Checkpoints;
 use crate::state_machine::{AnyMachine, StateMachine};
 use crate::transport::Transport;
-use crate::types::TypeConfig;
+use crate::types::{LogId, TypeConfig};
 
 /// Between a leader's signs of life.
 const HEARTBEAT_MS: u64 = 100;
 /// Proposals that may wait for a group's core; whoever batches them keeps far fewer in flight.
 const PROPOSALS_MAX: u64 = 256;
+/// How many of the last entries are searched for one that must have been committed.
+const TAIL_ENTRIES: usize = 32;
 
 /// Where all groups of a node have their logs. Clones are the same.
 #[derive(Debug, Clone)]
@@ -52,6 +55,8 @@ pub(super) struct Run {
     pub(super) raft: Raft<TypeConfig, StateMachine>,
     /// Whether the log had nothing.
     pub(super) is_new: bool,
+    /// An entry that the log shows to have been committed before this run.
+    pub(super) committed: Option<LogId>,
     /// Bytes of commands that went to the log.
     pub(super) logged_bytes: Arc<AtomicU64>,
     /// The election timeout that it was started with.
@@ -76,6 +81,8 @@ impl Run {
         let election = ElectionTimeout::of(writer.disk_latency(), &transport);
         let log = GroupLog::open(id, writer, budget, held.clone())?;
         let is_new = log.vote().is_none() && log.last().is_none();
+        let tail = log.newest_entries(TAIL_ENTRIES);
+        let committed = implied_commit(tail, |command| machine.uncommitted_max(command));
         let (logged_bytes, commands) = (log.logged_bytes(), log.command_reader());
         let state = StateMachine::new(machine, checkpoints, applied, log.clone(), held);
         let stopped = |reason: String| GroupError::Stopped { group: id, reason };
@@ -86,7 +93,16 @@ impl Run {
         let raft = Raft::new(id.replica, config, network, log, state)
             .await
             .map_err(|fatal| stopped(fatal.to_string()))?;
-        Ok(Self { raft, is_new, logged_bytes, election, acknowledged, commands, storage_use })
+        Ok(Self {
+            raft,
+            is_new,
+            committed,
+            logged_bytes,
+            election,
+            acknowledged,
+            commands,
+            storage_use,
+        })
     }
 }
 

@@ -1,12 +1,14 @@
 //! What becomes of each kind of sample, one by one.
 
 use expect_test::expect;
-use model::MatchOp;
 use model::append::RejectReason;
 use model::append::RejectReason::{DuplicateTimestamp, SeriesLimit, TooOld, UnknownRef};
+use model::frame::into_unordered;
 use model::sample::{NORMAL_NAN_BITS, STALE_NAN_BITS};
+use model::{Histogram, MatchOp};
 
 use super::*;
+use crate::command::encode_frames;
 
 const MINUTE_MS: i64 = 60_000;
 
@@ -278,4 +280,32 @@ fn a_checkpoint_writes_nothing_twice() {
     rig.store.write(batch).unwrap();
     let stored: u64 = Column::ALL.into_iter().map(|column| rig.store.size_bytes(column)).sum();
     assert_eq!(written, stored, "a key that came twice is stored once");
+}
+
+#[test]
+fn an_unordered_frame_continues_a_series_that_has_a_sample_in_the_future() {
+    let (mut rig, future_ms) = (TestHead::new(), BASE_MS + 365 * 24 * 60 * MINUTE_MS);
+    rig.write(&[(up(), BASE_MS, 1), (up(), future_ms, 1)]);
+    let times: Vec<i64> = (1..=100).map(|step| BASE_MS + step * 5 * MINUTE_MS).collect();
+    let mut builder = FrameBuilder::default();
+    builder.start(&TenantId::anonymous());
+    let series = FrameRef::Known(rig.refs[&up()]);
+    times.iter().for_each(|t| builder.push(series, *t, 2.0));
+    let histogram: Histogram = "{{schema:0 count:1 sum:1 buckets:[1]}}".parse().unwrap();
+    builder.push_histogram(series, BASE_MS - 1, None, &histogram).unwrap();
+    let ordered = builder.finish();
+    let unordered = into_unordered(&ordered);
+    for (frame, expected) in [
+        (&ordered, (0, 0, Some(TooOld))),
+        (&unordered, (101, 0, None)),
+        (&unordered, (0, 101, None)),
+    ] {
+        let mut command = Vec::new();
+        encode_frames([&frame[..]].into_iter(), &mut command);
+        assert_eq!(outcome(&rig.apply(command)[0]), expected);
+    }
+    rig.checkpoint();
+    rig.crash();
+    let found = rig.read(&[], TimeRange::new(BASE_MS + 1, future_ms - 1));
+    assert_eq!(found[&up()].keys().copied().collect::<Vec<_>>(), times);
 }

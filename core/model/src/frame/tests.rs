@@ -5,7 +5,9 @@ use crate::sample::stale_nan;
 use crate::{Histogram, Labels, SeriesRef, TenantId};
 use proptest::prelude::{Just, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest};
 
-use super::{ExemplarRecord, FrameBuilder, FrameError, FrameRef, FrameView, MetadataRecord};
+use super::{
+    ExemplarRecord, FrameBuilder, FrameError, FrameRef, FrameView, MetadataRecord, into_unordered,
+};
 
 fn frame() -> bytes::Bytes {
     let mut builder = FrameBuilder::default();
@@ -59,6 +61,9 @@ fn a_frame_says_whether_its_samples_were_in_another_partition() {
     assert_eq!(frame_of(FrameBuilder::start_moved), [true; 2]);
     let mut unknown = frame().to_vec();
     unknown[1] = 2;
+    assert_eq!(into_unordered(&frame()), unknown);
+    assert!(FrameView::parse(&unknown).is_ok_and(|it| it.is_unordered() && !it.is_moved()));
+    unknown[1] = 3;
     assert!(FrameView::parse(&unknown).is_err());
 }
 

@@ -5,13 +5,15 @@ use crate::TimestampMs;
 use super::exemplars::{self, ExemplarRecord};
 use super::histograms::{self, HistogramRun};
 use super::refs::{self, Refs};
-use super::{FLOATS, FrameError, HEADER_3_BYTES, HEADER_BYTES, MetadataRecord, RUN_BYTES, VERSION};
+use super::{
+    FLOATS, FrameError, HEADER_3_BYTES, HEADER_BYTES, MetadataRecord, RUN_BYTES, UNORDERED, VERSION,
+};
 
 /// A parsed frame: borrowed sections whose shape has been checked.
 #[derive(Debug, Clone, Copy)]
 pub struct FrameView<'a> {
     tenant: &'a str,
-    is_moved: bool,
+    mode: u8,
     n_series: u32,
     n_samples: usize,
     series: &'a [u8],
@@ -40,11 +42,10 @@ impl<'a> FrameView<'a> {
             VERSION => rest.split_first_chunk::<HEADER_3_BYTES>().ok_or_else(cut)?,
             version => return Err(FrameError::Version(version)),
         };
-        let is_moved = match header[1] {
-            0 => false,
-            1 => true,
-            _ => return Err(malformed("is_moved is neither 0 nor 1")),
-        };
+        let mode = header[1];
+        if mode > UNORDERED {
+            return Err(malformed("its mode is unknown"));
+        }
         let tenant_bytes = usize::from(u16::from_le_bytes([header[2], header[3]]));
         let (n_series, n_samples) = (u32_at(header, 4), u32_at(header, 8) as usize);
         let runs_bytes = |n: u32| (n as usize).saturating_mul(RUN_BYTES);
@@ -72,8 +73,7 @@ impl<'a> FrameView<'a> {
         let n_histograms = u32_at(newer, 4);
         let floats =
             Self { tenant, n_series, n_samples, series, refs, runs, values, ..Self::EMPTY };
-        let view =
-            Self { is_moved, metadata, starts, n_histograms, histograms, exemplars, ..floats };
+        let view = Self { mode, metadata, starts, n_histograms, histograms, exemplars, ..floats };
         view.check_sections().map_err(malformed)?;
         Ok(view)
     }
@@ -81,7 +81,7 @@ impl<'a> FrameView<'a> {
     /// A frame without anything.
     const EMPTY: Self = Self {
         tenant: "",
-        is_moved: false,
+        mode: 0,
         n_series: 0,
         n_samples: 0,
         series: &[],
@@ -141,7 +141,13 @@ impl<'a> FrameView<'a> {
     /// Whether another partition hands the samples over. Then they may be of any age.
     #[must_use]
     pub const fn is_moved(&self) -> bool {
-        self.is_moved
+        self.mode == 1
+    }
+
+    /// Whether its samples may be any time behind the newest one of their series.
+    #[must_use]
+    pub const fn is_unordered(&self) -> bool {
+        self.mode == UNORDERED
     }
 
     /// The number of samples.

@@ -11,7 +11,7 @@
 use bytes::Bytes;
 use cluster::{FrameRef, FrameView, RejectReason};
 use head::{Head, refusal_text, why_refused};
-use model::{Failure, FailureKind, Labels, SeriesRef, TenantId};
+use model::{Failure, FailureKind, Labels, SeriesRef, TenantId, TimestampMs};
 
 use super::bounds::{Bounds, Moment};
 use super::room::Room;
@@ -25,6 +25,8 @@ pub(super) struct Admitted {
     pub(super) frame: Bytes,
     /// What was refused, step by step: each is about what the one before has left.
     pub(super) refused: Vec<Refused>,
+    /// No sample that a sender has sent in it is older.
+    pub(super) oldest_ms: TimestampMs,
 }
 
 /// What frames are judged by.
@@ -50,11 +52,14 @@ pub(super) fn admit(frame: Bytes, terms: &Terms<'_>) -> Result<Admitted, Failure
     view.check_histograms().map_err(|error| invalid(&error))?;
     if view.is_moved() {
         // It was admitted to another partition, and is neither more nor older than it was there.
-        return Ok(Admitted { frame, refused: Vec::new() });
+        return Ok(Admitted { frame, refused: Vec::new(), oldest_ms: TimestampMs::MAX });
     }
     let mut refused = Vec::new();
     let mut rest = None;
-    if let Some((timely, untimely)) = terms.cut_untimely(&view, &tenant) {
+    let retention = terms.retention.of_tenant(&tenant);
+    let (broken, oldest_ms) = Bounds::broken_by(&view, &terms.moment, retention);
+    if let Some(bounds) = broken {
+        let (timely, untimely) = terms.cut_untimely(&view, &tenant, bounds);
         refused.push(untimely);
         rest = Some(timely);
     }
@@ -75,17 +80,21 @@ pub(super) fn admit(frame: Bytes, terms: &Terms<'_>) -> Result<Admitted, Failure
         refused.push(excess);
         kept = Some(fitting);
     }
-    Ok(Admitted { frame: kept.or(rest).unwrap_or(frame), refused })
+    Ok(Admitted { frame: kept.or(rest).unwrap_or(frame), refused, oldest_ms })
 }
 
-fn invalid(error: &impl ToString) -> Failure {
+pub(super) fn invalid(error: &impl ToString) -> Failure {
     Failure::new(FailureKind::Invalid, "err-varve-bad-frame", error.to_string())
 }
 
 impl Terms<'_> {
-    /// Takes out of a frame what is too old or lies in the future; `None` when nothing does.
-    fn cut_untimely(&self, view: &FrameView<'_>, tenant: &TenantId) -> Option<(Bytes, Refused)> {
-        let bounds = Bounds::broken_by(view, &self.moment, self.retention.of_tenant(tenant))?;
+    /// Takes out of a frame what is too old or lies in the future.
+    fn cut_untimely(
+        &self,
+        view: &FrameView<'_>,
+        tenant: &TenantId,
+        bounds: Bounds,
+    ) -> (Bytes, Refused) {
         let (rest, mut refused) = sift(view, tenant, |_, timestamp_ms| bounds.refuse(timestamp_ms));
         refused.text = refused.first.map(|FirstRefused { reason, series, timestamp_ms }| {
             let labels = self.labels(view, series);
@@ -99,7 +108,7 @@ impl Terms<'_> {
             };
             refusal_text(&why, series, labels.as_ref(), timestamp_ms)
         });
-        Some((rest, refused))
+        (rest, refused)
     }
 
     /// Takes out of a frame the new series that there is no room for; `None` when there is for all.

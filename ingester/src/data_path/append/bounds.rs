@@ -35,12 +35,13 @@ pub(super) struct Bounds {
 }
 
 impl Bounds {
-    /// Those of a frame whose histograms have been checked; `None` when everything keeps to them.
+    /// Those of a frame whose histograms have been checked; `None` when everything keeps to them. Also returns its
+    /// oldest timestamp.
     pub(super) fn broken_by(
         view: &FrameView<'_>,
         moment: &Moment,
         retention: RetentionLimits,
-    ) -> Option<Self> {
+    ) -> (Option<Self>, TimestampMs) {
         let latest_ms = moment.now_ms.saturating_add(FUTURE_MS_MAX);
         let histograms = histogram_times(view);
         let samples = view.runs().map(|(t, _)| t).chain(histograms.iter().copied());
@@ -52,7 +53,10 @@ impl Bounds {
         let horizon = retention::horizon(extent, retention);
         let bounds = Self { horizon, latest_ms };
         let exemplars = view.exemplars().map(|record| record.timestamp_ms);
-        samples.chain(exemplars).any(|t| bounds.refuse(t).is_some()).then_some(bounds)
+        let none = (TimestampMs::MAX, TimestampMs::MIN);
+        let (min_ms, max_ms) =
+            samples.chain(exemplars).fold(none, |(min, max), t| (min.min(t), max.max(t)));
+        ((min_ms < horizon.oldest_ms || max_ms > latest_ms).then_some(bounds), min_ms)
     }
 
     /// Why a sample is not taken.

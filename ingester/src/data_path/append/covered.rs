@@ -6,11 +6,12 @@
 //! because the sender must not send it again.
 
 use bytes::Bytes;
-use cluster::{FrameRef, FrameView, RejectReason};
+use cluster::{FrameRef, FrameView};
 use head::Head;
-use model::{Failure, FailureKind, TenantId, TimestampMs};
+use model::{Failure, TenantId, TimestampMs};
 
-use super::sift::{Refused, sift};
+use super::admission::invalid;
+use super::sift::{Refused, Verdict, sift};
 
 /// Takes out of `frame` the samples up to `covered_ms` that are not newer than all others of their series.
 ///
@@ -38,15 +39,9 @@ pub(super) fn cut_covered(
         let newest_ms = series.and_then(|series| head.series_newest_ms(series));
         timestamp_ms <= covered_ms && newest_ms.is_some_and(|newest_ms| timestamp_ms <= newest_ms)
     };
-    let judge = |series, timestamp_ms| {
-        is_covered(series, timestamp_ms).then_some(RejectReason::DuplicateTimestamp)
-    };
+    let judge = |series, timestamp_ms| is_covered(series, timestamp_ms).then_some(Verdict::Written);
     let (rest, taken) = sift(&view, &tenant, judge);
-    Ok((rest, Some(taken.into_written())))
-}
-
-fn invalid(error: &impl ToString) -> Failure {
-    Failure::new(FailureKind::Invalid, "err-varve-bad-frame", error.to_string())
+    Ok((rest, Some(taken)))
 }
 
 #[cfg(test)]

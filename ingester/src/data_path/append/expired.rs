@@ -9,7 +9,7 @@ use bytes::Bytes;
 use cluster::{FrameRef, FrameView, RejectReason};
 use head::refusal_text;
 use model::time::format_duration;
-use model::{Labels, Matcher, SeriesRef, TenantId, TimestampMs};
+use model::{Labels, SeriesRef, TenantId, TimestampMs};
 
 use super::admission::Terms;
 use super::bounds::{FUTURE_MS_MAX, histogram_times};
@@ -44,8 +44,7 @@ impl Terms<'_> {
         let age_ms = |series: FrameRef| -> Option<i64> {
             *ages_ms.borrow_mut().entry(series.encode()).or_insert_with(|| {
                 let labels = labels(series)?;
-                let matches = |it: &Matcher| it.matches(labels.get(it.name()).unwrap_or_default());
-                own.clone().find(|it| it.matchers.iter().all(matches)).map(|it| it.age_ms)
+                own.clone().find(|it| it.has(tenant, &labels)).map(|it| it.age_ms)
             })
         };
         let (rest, mut refused) = sift(view, tenant, |series, t| {

@@ -16,10 +16,23 @@ pub(super) struct Refused {
     pub(super) first: Option<FirstRefused>,
     /// What the sender is told of the first one.
     pub(super) text: Option<String>,
-    /// How much it is.
-    count: Written,
-    /// The sender is told that all of it is written.
-    is_written: bool,
+    /// What was taken out because it is stored already.
+    written: Written,
+}
+
+/// Why a sample is taken out of a frame.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// It is stored already, and counts as written.
+    Written,
+    /// It is not stored.
+    Rejected(RejectReason),
+}
+
+impl From<RejectReason> for Verdict {
+    fn from(reason: RejectReason) -> Self {
+        Self::Rejected(reason)
+    }
 }
 
 /// The first sample that was refused.
@@ -41,17 +54,18 @@ struct SiftedFrame<'a> {
 
 /// Takes out of a frame what `judge` has a reason against. A new series goes with its last sample, so that it takes no
 /// room. The frame's histograms have been checked.
-pub(super) fn sift(
+pub(super) fn sift<V: Into<Verdict>>(
     view: &FrameView<'_>,
     tenant: &TenantId,
-    judge: impl Fn(FrameRef, TimestampMs) -> Option<RejectReason>,
+    judge: impl Fn(FrameRef, TimestampMs) -> Option<V>,
 ) -> (Bytes, Refused) {
+    let judge = |series, t| judge(series, t).map(Into::<Verdict>::into);
     let mut rest = SiftedFrame::new(view, tenant);
     for (raw, timestamp_ms, start_ms, value) in view.floats() {
         let series = FrameRef::decode(raw);
         match (judge(series, timestamp_ms), start_ms) {
-            (Some(reason), _) => {
-                rest.refused.count.samples += 1;
+            (Some(Verdict::Written), _) => rest.refused.written.samples += 1,
+            (Some(Verdict::Rejected(reason)), _) => {
                 rest.refuse(FirstRefused { reason, series, timestamp_ms });
             }
             (None, 0) => {
@@ -65,9 +79,13 @@ pub(super) fn sift(
         }
     }
     each_histogram(view, |series, HistogramSample { t, start_ms, value }| {
-        if let Some(reason) = judge(series, t) {
-            rest.refused.count.histograms += 1;
-            return rest.refuse(FirstRefused { reason, series, timestamp_ms: t });
+        if let Some(verdict) = judge(series, t) {
+            return match verdict {
+                Verdict::Written => rest.refused.written.histograms += 1,
+                Verdict::Rejected(reason) => {
+                    rest.refuse(FirstRefused { reason, series, timestamp_ms: t });
+                }
+            };
         }
         let series = rest.place(series);
         if let Err(error) = rest.builder.push_histogram(series, t, start_ms, &value) {
@@ -77,13 +95,16 @@ pub(super) fn sift(
     });
     for record in view.exemplars() {
         let series = FrameRef::decode(record.series);
-        if judge(series, record.timestamp_ms).is_some() {
-            rest.refused.count.exemplars += 1;
-            RejectReason::OutOfOrderExemplar.count_in(&mut rest.refused.by_reason);
-            continue;
+        match judge(series, record.timestamp_ms) {
+            Some(Verdict::Written) => rest.refused.written.exemplars += 1,
+            Some(Verdict::Rejected(_)) => {
+                RejectReason::OutOfOrderExemplar.count_in(&mut rest.refused.by_reason);
+            }
+            None => {
+                let series = rest.place(series).encode();
+                rest.builder.push_exemplar(&ExemplarRecord { series, ..record });
+            }
         }
-        let series = rest.place(series).encode();
-        rest.builder.push_exemplar(&ExemplarRecord { series, ..record });
     }
     for MetadataRecord { kind, family, help, unit } in view.metadata() {
         rest.builder.push_metadata(&MetadataRecord { kind, family, help, unit });
@@ -115,23 +136,15 @@ impl<'a> SiftedFrame<'a> {
 }
 
 impl Refused {
-    /// The same, as something that is stored already.
-    pub(super) fn into_written(self) -> Self {
-        let (places, count) = (self.places, self.count);
-        Self { places, count, is_written: true, ..Self::default() }
-    }
-
     /// Makes the answer for what was left of the frame that for the whole one.
     pub(super) fn add_to(self, ack: &mut AppendAck) {
         let left = std::mem::take(&mut ack.new_refs);
         let known = |place: Option<u32>| left.get(place? as usize).copied();
         let refs = self.places.into_iter().map(known);
         ack.new_refs = refs.map(|known| known.unwrap_or(SeriesRef(SeriesRef::LIMIT))).collect();
-        if self.is_written {
-            let samples = self.count.samples + self.count.histograms;
-            ack.duplicates += u32::try_from(samples).unwrap_or(u32::MAX);
-            ack.written = ack.written.map(|written| written + self.count);
-        }
+        let samples = self.written.samples + self.written.histograms;
+        ack.duplicates += u32::try_from(samples).unwrap_or(u32::MAX);
+        ack.written = ack.written.map(|written| written + self.written);
         ack.rejected.extend(self.by_reason);
         ack.first_rejection = ack.first_rejection.take().or(self.text);
     }

@@ -84,6 +84,8 @@ impl Bench {
                 ..TenantLimits::default()
             }),
             retention: CurrentRetention::of(&Config::default()),
+            archived: ArchiveLookup::of(&Config::default()),
+            unordered: UnorderedPermit::default(),
             queue_bytes_max: 1 << 20,
         };
         let appender = Appender::start(parts, &tasks);

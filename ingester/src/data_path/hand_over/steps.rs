@@ -29,6 +29,9 @@ pub(super) struct PartitionInputs<'a> {
     pub(super) archive: &'a ArchiveState,
     /// Up to where all partitions should close.
     pub(super) close_before_ms: TimestampMs,
+    /// A partition that has closed later windows than this did so while a clock was ahead, and closes them again now for its
+    /// latecomers.
+    pub(super) close_again_after_ms: TimestampMs,
     /// While it is split, it closes nothing.
     pub(super) is_splitting: bool,
 }
@@ -53,6 +56,10 @@ impl PartitionInputs<'_> {
         }
         if can_close {
             return HandOverStep::Close(self.close_before_ms);
+        }
+        let before_ms = closed.last().before_ms;
+        if before_ms > self.close_again_after_ms && closed.has_latecomers() && !self.is_splitting {
+            return HandOverStep::Close(before_ms);
         }
         HandOverStep::Done
     }
@@ -95,7 +102,15 @@ mod tests {
         let next = |closed: &ClosedDays, is_splitting| {
             let close_before_ms = 28 * HOUR_MS;
             let archive = &archive;
-            PartitionInputs { log: LOG, closed, archive, close_before_ms, is_splitting }.next()
+            PartitionInputs {
+                log: LOG,
+                closed,
+                archive,
+                close_before_ms,
+                close_again_after_ms: i64::MAX,
+                is_splitting,
+            }
+            .next()
         };
         let anew =
             Receipt { merge: 2, generation: 2, day: Day::NONE, spans: Vec::new(), leaves: Day(0) };
@@ -117,7 +132,15 @@ mod tests {
         let (archive, closed) = (ArchiveState::default(), ClosedDays::default());
         let next = |close_before_ms| {
             let (closed, archive, is_splitting) = (&closed, &archive, false);
-            PartitionInputs { log: LOG, closed, archive, close_before_ms, is_splitting }.next()
+            PartitionInputs {
+                log: LOG,
+                closed,
+                archive,
+                close_before_ms,
+                close_again_after_ms: i64::MAX,
+                is_splitting,
+            }
+            .next()
         };
         assert_eq!(next(TimestampMs::MIN), HandOverStep::Done);
         let (day, spans, leaves) = (Day::NONE, Vec::new(), Day::NONE);
@@ -137,7 +160,14 @@ mod tests {
         ] {
             let archive = &ArchiveState::of(vec![merge(1, entry)]);
             let (closed, close_before_ms, is_splitting) = (&closed, 28 * HOUR_MS, false);
-            let inputs = PartitionInputs { log, closed, archive, close_before_ms, is_splitting };
+            let inputs = PartitionInputs {
+                log,
+                closed,
+                archive,
+                close_before_ms,
+                close_again_after_ms: i64::MAX,
+                is_splitting,
+            };
             assert_eq!(inputs.next(), expected, "{entry} {log:?}");
         }
     }

@@ -130,3 +130,22 @@ async fn a_sample_from_a_clock_that_jumped_ahead_closes_no_window() {
     assert_eq!(node.ingester.host().hand_over.archived(), day(year_hours + 24));
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn true_samples_are_stored_and_archived_after_the_clock_was_ten_days_ahead() {
+    let (folder, mut archive) = (tempfile::tempdir().unwrap(), TestArchive::new("memory:"));
+    let (mut node, mut written) =
+        (Node::start(folder.path(), &archive).await, SamplesBySeries::new());
+    node.write_hours(-4, 0, &mut written).await;
+    node.clock.advance(10 * DAY_MS);
+    node.write_hours(240, 240, &mut written).await;
+    node.settle(&mut archive, &written).await;
+    assert_eq!(oldest(&node.held()), Some(day(240)), "the days before it count as archived");
+    for hour in [4, 30] {
+        node.clock.set(NOW_MS + hour * HOUR_MS);
+        node.write_hours(hour - 2, hour, &mut written).await;
+        node.settle(&mut archive, &written).await;
+        assert_eq!(oldest(&node.held()), Some(day(240)), "at hour {hour}");
+    }
+    node.stop().await;
+}
