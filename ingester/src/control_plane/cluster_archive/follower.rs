@@ -174,16 +174,30 @@ impl Follower {
             ArchiveLocation::Node(_) => {}
         }
         self.users.query_from(&store).await;
+        self.follow_permission(store, now, is_recovered).await
+    }
+
+    /// Hands the archive to the roles that write to it, for as long as this process may write.
+    async fn follow_permission(
+        &self,
+        store: ArchiveStore,
+        now: &Situation,
+        is_recovered: bool,
+    ) -> Result<(), Refusal> {
         // A copy of the data folder has its own copy of an archive inside it.
-        let is_shared = matches!(location, ArchiveLocation::Url(_))
+        let is_shared = matches!(now.location, Some(ArchiveLocation::Url(_)))
             || (now.location == self.own_location() && self.own_folder().is_symlink());
-        match own.filter(|_| is_shared) {
+        match self.ingester.as_ref().filter(|_| is_shared) {
             // Without the lease, the audit only reads.
             Some(ingester) => tokio::select! {
                 refused = self.follow_lease(ingester, &store, now, is_recovered) => refused,
                 () = audit::run(ingester, store.clone(), self.records_gaps(now)) => Ok(()),
             },
-            None if is_shared && self.users.has_compactor() => self.follow_nodes(&store, now).await,
+            None if is_shared && self.users.has_compactor() => {
+                let follow = self.follow_nodes(&store, now).boxed();
+                let watch = self.archive.status.watch(&store).map(Ok).boxed();
+                select(follow, watch).await.factor_first().0
+            }
             None => self.write_to(&store, now).await,
         }
     }
