@@ -75,10 +75,9 @@ impl ArchiveGaps {
                     Err(failure) if !failure.is_retryable() => continue,
                     file => file?,
                 };
-                for tenant in file.tenants() {
-                    if !merge.set_aside.contains(&(tenant.clone(), merge.day)) {
-                        tenants.entry(tenant.clone()).or_default().insert(number, merge.day);
-                    }
+                let parts = file.tenants().iter().map(|tenant| (tenant.clone(), merge.day));
+                for (tenant, day) in parts.filter(|part| !merge.set_aside.contains(part)) {
+                    tenants.entry(tenant).or_default().insert(number, day);
                 }
             }
         }
