@@ -255,12 +255,11 @@ impl Node {
             quit: Arc::clone(&quit),
             is_enabled: config.web.web_enable_lifecycle,
         };
-        let Config { target, storage, web, tenancy_enabled, .. } = config;
         let cluster = &settings.ingester.cluster;
-        target.check_certificate(cluster, &context)?;
+        config.target.check_certificate(cluster, &context)?;
         register_metrics(&context);
-        let (ui, folder) = (Some(web_ui()), Some(storage.storage_path.as_path()));
-        let server = Server::bind_with_ui(&web, &context, &readiness, ui, folder).await?;
+        let server = bind_server(&config, &context, &readiness).await?;
+        let Config { target, storage, tenancy_enabled, .. } = config;
         let ingesters = if target.has(Role::Ingester) {
             let (folder, progress) = (&storage.storage_path, readiness.clone());
             let started = Ingester::start(settings.ingester, &context, folder, progress);
@@ -373,6 +372,21 @@ impl Node {
         self.context.tasks.drain(TASKS_DEADLINE).await?;
         Ok(())
     }
+}
+
+async fn bind_server(
+    config: &Config,
+    context: &Context,
+    readiness: &Readiness,
+) -> Result<Server, StartError> {
+    let (ui, folder) = (Some(web_ui()), Some(config.storage.storage_path.as_path()));
+    let server = Server::bind_with_ui(&config.web, context, readiness, ui, folder).await?;
+    if server.restricts_tenants() && !config.tenancy_enabled {
+        tracing::warn!(
+            "logins are restricted to tenants, but --tenancy.enabled is not set, so all logins share the same data"
+        );
+    }
+    Ok(server)
 }
 
 /// Registers the metrics that every process has, whatever its roles.

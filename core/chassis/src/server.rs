@@ -172,6 +172,7 @@ pub enum Error {
 pub struct Server {
     listener: Listener,
     shared: Arc<Shared>,
+    restricts_tenants: bool,
 }
 
 /// From where and for whom the routes are reached.
@@ -258,6 +259,7 @@ impl Server {
             config.web_logins_file.as_deref(),
             folder,
         )?;
+        let restricts_tenants = files.as_ref().is_some_and(AccessFiles::restricts_tenants);
         let authenticator =
             files.as_ref().map(|files| Arc::new(Authenticator::new(files.rules(), &reach.prefix)));
         let starting = routes::starting(context, readiness, &permissions, &reach);
@@ -285,7 +287,13 @@ impl Server {
             let watch = files.watch(authenticator, right, context.tasks.stopping());
             context.tasks.spawn("watch-web-files", watch);
         }
-        Ok(Self { listener, shared })
+        Ok(Self { listener, shared, restricts_tenants })
+    }
+
+    /// Whether a login was restricted to tenants at startup.
+    #[must_use]
+    pub const fn restricts_tenants(&self) -> bool {
+        self.restricts_tenants
     }
 
     /// The address that is listened on, with the real port.

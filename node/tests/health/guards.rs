@@ -65,6 +65,21 @@ fn a_restart_does_not_accept_a_login_that_has_lost_its_tenants() {
 }
 
 #[test]
+fn a_forgotten_flag_does_not_lift_restrictions_silently() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let file = folder.path().join("logins.yml");
+    fs::write(&file, format!("{LOGIN}  tenants: [a]\n")).expect("there is room");
+    let mut node = Varve::new(folder.path())
+        .with_variable("VARVE_WEB_LOGINS_FILE", &file.display().to_string());
+    node.start();
+    await_text("--tenancy.enabled is not set", &node, || node.log());
+    node.kill();
+    let mut node = node.with_variable("VARVE_WEB_LOGINS_FILE", "");
+    let exit = node.try_start().expect_err("anonymous requests would reach all data");
+    assert!(exit.log.contains("--web.logins.file is not set or empty"), "{}", exit.log);
+}
+
+#[test]
 fn verifying_clients_without_an_authority_is_warned_of() {
     let folder = tempfile::tempdir().expect("there is room");
     let certificates = folder.path().join("certificates").display().to_string();

@@ -41,11 +41,14 @@ impl AccessFiles {
     ) -> Result<Option<Self>, WebFileError> {
         let is_given = |path: &&Path| !path.as_os_str().is_empty();
         let (web, logins) = (web.filter(is_given), logins.filter(is_given));
+        let history = folder.map(HistoryFile::open).transpose()?;
+        if let (Some(history), None) = (&history, logins) {
+            history.check_unrestricted()?;
+        }
         if web.is_none() && logins.is_none() {
             return Ok(None);
         }
         let web = web.map(|path| WatchedFile::open(path, WebFile::read)).transpose()?;
-        let history = logins.and(folder).map(HistoryFile::open).transpose()?;
         let before = history.as_ref().map(|file| file.saved.clone()).unwrap_or_default();
         let read = |path: &Path| GuardedLogins::read(path, &before, users(web.as_ref()));
         let logins = logins.map(|path| WatchedFile::open(path, read)).transpose()?;
@@ -60,6 +63,12 @@ impl AccessFiles {
         }
     }
 
+    /// Whether some login is restricted to tenants.
+    pub(crate) fn restricts_tenants(&self) -> bool {
+        let mut logins = self.logins.iter().flat_map(|logins| &logins.value().file.logins);
+        logins.any(|login| login.tenants.is_some())
+    }
+
     /// What the files ask for. Logs what is of no use in them.
     pub(crate) fn rules(&self) -> AccessRules {
         let web = self.web.as_ref().map(WatchedFile::value);
@@ -69,6 +78,11 @@ impl AccessFiles {
         let of_web = web.and_then(|web| web.warning);
         for warning in [rules.warning(), of_web, of_logins.as_deref()].into_iter().flatten() {
             warn!("{warning}");
+        }
+        if logins.is_none() && web.is_some_and(WebFile::is_open) {
+            warn!(
+                "--web.config.file enables neither TLS nor authentication; check that the file is complete"
+            );
         }
         rules
     }

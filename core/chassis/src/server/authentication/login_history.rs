@@ -58,6 +58,16 @@ impl HistoryFile {
         Err(WebFileError::new(&path, format!("{reason}; {remedy}")))
     }
 
+    /// For a start without a logins file, which would lift every restriction.
+    pub(super) fn check_unrestricted(&self) -> Result<(), WebFileError> {
+        if self.saved == LoginHistory::default() {
+            return Ok(());
+        }
+        let reason = "this data directory was used with restricted logins, and --web.logins.file is not set or empty; \
+                      set it, or delete this file to run without these logins";
+        Err(WebFileError::new(&self.path, reason.to_owned()))
+    }
+
     /// Stores `history` if it has changed. A process without a writable data folder runs all the same.
     pub(super) fn save(&mut self, history: LoginHistory) {
         if history == self.saved {

@@ -71,6 +71,11 @@ impl AccessRules {
 }
 
 impl WebFile {
+    /// Whether it enables neither TLS nor passwords.
+    pub(super) fn is_open(&self) -> bool {
+        self.tls.is_none() && self.users.is_empty()
+    }
+
     /// Reads a file, and the certificates and keys that it names.
     pub(super) fn read(path: &Path) -> Result<Reading<Self>, WebFileError> {
         let config = WebConfig::read(path)?;
