@@ -8,6 +8,7 @@ use super::TextFile;
 pub(crate) const TOP_LEVEL: &[&str] = &[
     ".cargo",
     ".ci",
+    ".github",
     ".gitignore",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
