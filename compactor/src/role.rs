@@ -240,7 +240,7 @@ impl Looker {
             Err(failure) if failure.id == "err-varve-archive-conflict" => {}
             Err(failure) if failure.is_retryable() => return Err(failure),
             Err(error) => {
-                warn!(%error, "the merges of an older version cannot be checked for gaps")
+                warn!(%error, "the merges of an older version cannot be checked for gaps");
             }
             Ok(()) => {}
         }
