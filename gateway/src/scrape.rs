@@ -35,8 +35,10 @@ mod url;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use chassis::Context;
+use chassis::problems::ProblemKind;
 use cluster::scrapers::ScraperSchedule;
 use config::scrape_job::ScrapeSettings;
 use discovery::Discovery;
@@ -54,6 +56,9 @@ use self::target::Target;
 use crate::config::Config;
 
 pub use self::preview::{PreviewOutcome, TargetPreview, preview_targets};
+
+/// Between two checks for service discovery that fails.
+const DISCOVERY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What a gateway needs to scrape.
 #[derive(Debug, Clone)]
@@ -130,6 +135,7 @@ impl Scraper {
         context.tasks.spawn("scrape-settings", async move {
             tokio::select! {
                 () = followed.follow(settings) => {}
+                () = followed.report_discovery() => {}
                 () = stopping => {}
             }
         });
@@ -146,6 +152,22 @@ impl Shared {
             if settings.changed().await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// Reports a job whose targets are missing because its service discovery has never succeeded. Never completes.
+    async fn report_discovery(&self) {
+        loop {
+            tokio::time::sleep(DISCOVERY_CHECK_INTERVAL).await;
+            let settings = Arc::clone(&self.settings.borrow());
+            let message = settings.jobs.iter().find_map(|job| {
+                let (name, reason) = (&job.name, self.discovery.initial_failure(&job.targets)?);
+                Some(format!(
+                    "the service discovery of job {name} has failed since it started, so targets are not scraped, and \
+                     alerts may not resolve: {reason}"
+                ))
+            });
+            self.context.problems.set(ProblemKind::DiscoveryFailing, message);
         }
     }
 

@@ -203,6 +203,7 @@ mod tests {
             rules: None,
             forwarding: Vec::new(),
             lacks_meta_quorum: false,
+            refused_tenants: Vec::new(),
             problems: Vec::new(),
         }
     }

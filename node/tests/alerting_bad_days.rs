@@ -11,6 +11,7 @@ mod varve;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
@@ -211,11 +212,15 @@ fn await_rules(node: &Varve, expected: &[&str]) {
 }
 
 fn await_problem(node: &Varve, text: &str) {
-    let url = format!("--url={}", node.url());
-    let status = || trio::ask(&["cluster", "status", &url]).unwrap_or_else(|error| error);
     let metrics = || node.client().get("/metrics", &[]).map(|(_, it)| it).unwrap_or_default();
     let problem = "varve_problem{kind=\"notifications_undelivered\"} 1";
     await_that(node, problem, || metrics().contains(problem));
+    await_status(node, text);
+}
+
+fn await_status(node: &Varve, text: &str) {
+    let url = format!("--url={}", node.url());
+    let status = || trio::ask(&["cluster", "status", &url]).unwrap_or_else(|error| error);
     await_that(node, text, || status().contains(text));
 }
 
@@ -375,4 +380,66 @@ fn a_bad_template_costs_only_its_receiver_and_shows_in_the_status() {
     node.start();
     site.await_count(&node, "Always", "firing", 1);
     await_problem(&node, "notifications to chat/slack[0] fail");
+}
+
+#[test]
+fn a_restart_that_loses_targets_series_or_the_ruler_is_reported() {
+    let site = Site::new();
+    let mut node = site.start_with_alerts(site.node());
+    await_that(&node, "a survey of the jobs", || site.count("Down", "firing") >= 5);
+    node.stop();
+    let mut node = node.without_variable("VARVE_CONFIG_FILE");
+    node.start();
+    site.await_count(&node, "VarveScrapeJobsLost", "firing", 5);
+    assert_eq!(site.count("Down", "resolved"), 0);
+    node.stop();
+
+    site.write("targets.json", "[{\"targ");
+    let job = "{job_name: cut, file_sd_configs: [{files: [targets.json]}]}";
+    let own = format!("static_configs: [{{targets: ['{}']}}]", node.address);
+    let jobs = format!("scrape_configs: [{job}, {{job_name: own, scrape_interval: 1s, {own}}}, ");
+    site.write("prometheus.yml", &PROMETHEUS.replace("scrape_configs: [", &jobs));
+    let mut node = node
+        .with_variable("VARVE_CONFIG_FILE", &site.path("prometheus.yml"))
+        .with_variable("VARVE_LIMITS_SERIES_MAX", "1");
+    node.start();
+    site.await_count(&node, "VarveDiscoveryFailing", "firing", 1);
+    site.await_count(&node, "VarveSeriesRefused", "firing", 1);
+    await_status(&node, "for tenant anonymous: the tenant may have 1 series");
+    node.stop();
+
+    let mut node = node.with_variable("VARVE_TARGET", "gateway,ingester,querier");
+    node.start();
+    await_status(&node, "no ruler runs");
+}
+
+#[test]
+fn a_copy_of_a_node_sends_no_notifications_of_rules_and_the_original_does() {
+    let (site, other) = (Site::new(), Site::new());
+    site.write_alert("Always");
+    fs::create_dir(site.path("archive")).expect("there is room");
+    let start = |node: Varve| {
+        let mut node = node.with_variable("VARVE_ARCHIVE_URL", &site.path("archive"));
+        node.start();
+        node
+    };
+    let mut original = start(site.node());
+    site.await_count(&original, "Always", "firing", 1);
+    await_that(&original, "the lease", || original.data.join("archive-lease.json").exists());
+    original.stop();
+    let copied = Command::new("cp").arg("-a").arg(&original.data).arg(other.root()).status();
+    assert!(copied.expect("cp is installed").success());
+    original.start();
+
+    // Its own webhook shows what it sends.
+    let copy = start(other.node());
+    await_status(&copy, "so it sends no notifications");
+    await_rules(&copy, &["Always"]);
+    other.await_count(&copy, "VarveArchiveContested", "firing", 3);
+    drop(other.sink.take());
+    other.await_count(&copy, "VarveArchiveContested", "firing", 3);
+    assert_eq!(other.count("Always", "firing"), 0);
+    site.await_count(&original, "VarveArchiveContested", "firing", 1);
+    drop(site.sink.take());
+    site.await_count(&original, "Always", "firing", 2);
 }

@@ -20,6 +20,7 @@ use std::time::Duration;
 use alerting::annotations::Annotations;
 use alerting::posted_alert::PostedAlert;
 use chassis::jitter;
+use chassis::problems::ProblemKind;
 use model::calendar::rfc3339;
 use model::relabel::{LabelMap, LabelRule, relabel};
 use model::{Labels, TenantId};
@@ -30,6 +31,7 @@ use tokio::sync::watch;
 pub use self::client::AlertmanagerClient;
 use self::outbox::{Outbox, RelayedAlert};
 use self::queue::AlertQueue;
+use crate::builtin::is_sent_by_copy;
 use crate::metrics::RulerMetrics;
 use crate::packed::{pack, unpack};
 use crate::role::RulerParts;
@@ -186,7 +188,10 @@ impl AlertmanagerQueues {
     }
 
     /// Sends alerts to all Alertmanagers. Returns at once.
-    pub(crate) fn send(&self, tenant: &TenantId, alerts: Vec<PostedAlert>) {
+    pub(crate) fn send(&self, tenant: &TenantId, mut alerts: Vec<PostedAlert>) {
+        if self.parts.context.problems.has(ProblemKind::ClusterCopied) {
+            alerts.retain(|alert| is_sent_by_copy(&alert.labels));
+        }
         if alerts.is_empty() {
             return;
         }

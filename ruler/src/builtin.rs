@@ -49,8 +49,11 @@ struct Definition {
     summary: &'static str,
 }
 
-/// [`ProblemKind::NotificationsUndelivered`] has none: it would not be delivered either.
-const DEFINITIONS: [Definition; 8] = [
+/// Reports a copy of the cluster, and the copy's own silence.
+const CONTESTED: &str = "VarveArchiveContested";
+
+/// Problems that stop notifications have none: it would not be delivered either.
+const DEFINITIONS: [Definition; 11] = [
     Definition {
         kind: ProblemKind::WritesRefused,
         name: "VarveWritesRefused",
@@ -83,7 +86,7 @@ const DEFINITIONS: [Definition; 8] = [
     },
     Definition {
         kind: ProblemKind::ArchiveContested,
-        name: "VarveArchiveContested",
+        name: CONTESTED,
         severity: "critical",
         summary: "Another cluster with the same id uses the archive.",
     },
@@ -98,6 +101,24 @@ const DEFINITIONS: [Definition; 8] = [
         name: "VarveWritesLost",
         severity: "critical",
         summary: "Acknowledged writes were lost.",
+    },
+    Definition {
+        kind: ProblemKind::SeriesRefused,
+        name: "VarveSeriesRefused",
+        severity: "warning",
+        summary: "Varve refuses new series.",
+    },
+    Definition {
+        kind: ProblemKind::ScrapeJobsLost,
+        name: "VarveScrapeJobsLost",
+        severity: "critical",
+        summary: "Scrape jobs have stopped because their configuration is missing or invalid.",
+    },
+    Definition {
+        kind: ProblemKind::DiscoveryFailing,
+        name: "VarveDiscoveryFailing",
+        severity: "warning",
+        summary: "Targets are not scraped because service discovery fails.",
     },
 ];
 
@@ -244,6 +265,11 @@ impl BuiltinAlerts {
         let is_recorded = timeout(RECORDS_TIMEOUT, recording).await.is_ok_and(|it| it.is_ok());
         self.recorded = wanted.filter(|_| is_recorded);
     }
+}
+
+/// Whether a copy of a cluster notifies of an alert. It has the receivers of the original, but not its samples.
+pub(crate) fn is_sent_by_copy(labels: &Labels) -> bool {
+    labels.get(ALERT_NAME) == Some(CONTESTED)
 }
 
 impl Definition {

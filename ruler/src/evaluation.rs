@@ -31,7 +31,7 @@ use model::{Failure, Labels, Sample, TimestampMs};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use self::holding::{Evidence, keep_active};
+use self::holding::{Evidence, ending, keep_active};
 use crate::book::HeldGroup;
 use crate::dispatch::TooManyAlerts;
 use crate::hold::{Hold, is_watchdog};
@@ -185,7 +185,11 @@ impl RuleEvaluation<'_> {
             Err(error) => return Err(error.into()),
         };
         if evidence != Evidence::Complete {
-            keep_active(&mut evaluated, &state.alerts);
+            let mut kept = ending(&evaluated, &state.alerts);
+            if evidence == Evidence::OfPresentSeries {
+                self.release_recovered(rule, &mut kept).await;
+            }
+            keep_active(&mut evaluated, &kept);
         }
         if state.evaluated_ms.is_none() && state.alerts.is_empty() {
             self.restore(rule, &mut evaluated).await;

@@ -8,6 +8,9 @@
 //!
 //! An outage is a time in which no ruler saw a quorum that accepts writes. Rulers record a heartbeat while they see one, so a
 //! process that starts, or was cut off, learns whether the cluster had an outage or only it had.
+//!
+//! Samples may also be incomplete without an outage: targets are not scraped, or a tenant's new series are refused. That can
+//! last, so it only keeps alerts from resolving ([`AlertHold::lacks_samples`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +18,7 @@ use std::time::Duration;
 use alerting::alert::ALERT_NAME;
 use chassis::problems::{ProblemKind, Problems};
 use cluster::records::{RecordWrite, Records, RulerLease};
-use model::{Clock, Labels, TimestampMs};
+use model::{Clock, Labels, TenantId, TimestampMs};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::{debug, info, warn};
@@ -84,6 +87,9 @@ struct Heartbeat {
     /// The last one before that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     outage: Option<Outage>,
+    /// When targets were last known not to be scraped, until the catch-up after that has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    unscraped_ms: Option<TimestampMs>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -122,6 +128,12 @@ impl AlertHold {
         self.at(self.clock.now_ms())
     }
 
+    /// Whether some series of a tenant may be missing although writes succeed.
+    pub(crate) fn lacks_samples(&self, tenant: &TenantId) -> bool {
+        let was_unscraped = self.last.lock().is_some_and(|last| last.unscraped_ms.is_some());
+        was_unscraped || self.problems.refused_series().concerns(tenant.as_str())
+    }
+
     /// Brings the hold up to date. Called before it is used, so that the first evaluation after a start is not held in vain.
     pub(crate) async fn check(&self) {
         if !self.is_healthy() {
@@ -133,10 +145,14 @@ impl AlertHold {
             recorded = found.records.first().and_then(|record| unpack(&record.value).ok());
         }
         let now_ms = self.clock.now_ms();
+        let stops_scrapes = [ProblemKind::ScrapeJobsLost, ProblemKind::DiscoveryFailing];
+        let is_unscraped = stops_scrapes.into_iter().any(|kind| self.problems.is_in_cluster(kind));
         let mut last = self.last.lock();
         let known = [*last, recorded].into_iter().flatten().reduce(Heartbeat::merge);
-        let first = Heartbeat { at_ms: now_ms, outage: None };
-        *last = Some(known.map_or(first, |known| known.next(now_ms)));
+        let first = Heartbeat { at_ms: now_ms, outage: None, unscraped_ms: None };
+        let next = known.map_or(first, |known| known.next(now_ms));
+        let unscraped_ms = is_unscraped.then_some(now_ms).or(next.unscraped_ms);
+        *last = Some(Heartbeat { unscraped_ms, ..next });
     }
 
     fn is_healthy(&self) -> bool {
@@ -209,15 +225,21 @@ impl Heartbeat {
     fn merge(self, other: Self) -> Self {
         let outages = self.outage.into_iter().chain(other.outage);
         let outage = outages.max_by_key(|outage| outage.end_ms(CATCH_UP_MS_MAX));
-        Self { at_ms: self.at_ms.max(other.at_ms), outage }
+        Self {
+            at_ms: self.at_ms.max(other.at_ms),
+            outage,
+            unscraped_ms: self.unscraped_ms.max(other.unscraped_ms),
+        }
     }
 
     /// The heartbeat that follows this one at `now_ms`.
     fn next(self, now_ms: TimestampMs) -> Self {
         let plausible = self.outage.filter(|it| it.until_ms <= now_ms + CLOCK_SKEW_MS_MAX);
+        let recent = now_ms - CATCH_UP_MS_MAX..=now_ms + CLOCK_SKEW_MS_MAX;
+        let unscraped_ms = self.unscraped_ms.filter(|at_ms| recent.contains(at_ms));
         let length_ms = now_ms - self.at_ms;
         if length_ms < OUTAGE_MS_MIN {
-            return Self { at_ms: now_ms, outage: plausible };
+            return Self { at_ms: now_ms, outage: plausible, unscraped_ms };
         }
         // A short outage must not end the catch-up after a long one.
         let earlier = plausible.filter(|it| self.at_ms < it.end_ms(CATCH_UP_MS_MAX));
@@ -226,7 +248,7 @@ impl Heartbeat {
             until_ms: now_ms,
             length_ms: earlier.map_or(length_ms, |it| it.length_ms.max(length_ms)),
         };
-        Self { at_ms: now_ms, outage: Some(outage) }
+        Self { at_ms: now_ms, outage: Some(outage), unscraped_ms }
     }
 }
 

@@ -16,6 +16,7 @@
 //! - Rules of a group see what the rules before them have stored at the same instant.
 //! - An alert ends because an evaluation has found that, and never because there was none: not after a restart, nor while
 //!   partitions cannot be read. Nor does it end because samples could not be stored ([`hold`]).
+//! - Scrape jobs that a restart has lost are reported ([`lost_jobs`]). A copy of a cluster notifies nobody of its rules.
 //! - Varve's own failures are reported by alerts that need neither samples nor records ([`builtin`]).
 //! - A missing file removes no rules ([`removal`]).
 //! - Rules whose alerts do not change write no records. A ruler that owns anything writes a heartbeat every three seconds.
@@ -33,6 +34,7 @@ mod dispatch;
 mod evaluation;
 mod hold;
 mod http;
+mod lost_jobs;
 mod measured_records;
 mod metrics;
 mod node_files;

@@ -1,6 +1,6 @@
 //! What the configuration of a node says of rules and alerts, read and checked.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -14,14 +14,19 @@ use promql::parse::ParseOptions;
 
 use crate::config::Config;
 use crate::dispatch::AlertmanagerFile;
+use crate::lost_jobs::ConfiguredJobs;
 use crate::proposal::ProposedFile;
 use crate::rule_files::{GroupDefaults, propose_rules};
 
 /// The parts of a `prometheus.yml`, and of the files that it and the flags name, by which a ruler works.
 #[derive(Debug, Clone)]
 pub struct RulerSettings {
-    /// `rule_files`, without those that have a mistake.
+    /// `rule_files`, without those that have a mistake or are empty.
     pub(crate) rule_files: Vec<ProposedFile>,
+    /// The paths of the empty ones. They may have been truncated, so they count as removed from this node only.
+    pub(crate) empty_rule_files: BTreeSet<String>,
+    /// What the configuration says of scraping.
+    pub(crate) scrape_jobs: ConfiguredJobs,
     /// That of `--alertmanager.config-file`, unless it has a mistake.
     pub(crate) alertmanager_file: Option<Arc<AlertmanagerFile>>,
     /// Why that file cannot be used at all.
@@ -80,12 +85,21 @@ impl RulerSettings {
         let options = RuleFileOptions { promql, ..RuleFileOptions::default() };
         let (mut rule_files, mut mistakes) = (Vec::new(), file.rule_errors().collect::<Vec<_>>());
         let paths = if reads_files { file.rule_files() } else { Some(vec![]) };
+        let mut empty_rule_files = BTreeSet::new();
         for path in paths.iter().flatten() {
             let name = path.display().to_string();
             let proposed = match read_text(path) {
                 // Prometheus passes over it as well.
                 None => continue,
                 Some(Err(error)) => Err(vec![error]),
+                Some(Ok(text)) if is_empty(&text) => {
+                    tracing::warn!(
+                        file = name,
+                        "this rule file is empty; its rules end only if no other node has any in it"
+                    );
+                    empty_rule_files.insert(name);
+                    continue;
+                }
                 Some(Ok(text)) => propose_rules(&name, &text, &tenant, defaults, &options),
             };
             match proposed {
@@ -107,6 +121,8 @@ impl RulerSettings {
             rule_folders: rule_folders(file, &rule_files),
             rule_patterns: file.sections().rule_files.as_ref().map(Vec::len),
             rule_files,
+            empty_rule_files,
+            scrape_jobs: ConfiguredJobs::new(file),
             alertmanager_file,
             alertmanager_errors,
             is_complete,
@@ -146,6 +162,12 @@ fn folder_id(path: &Path) -> Option<String> {
     let created = metadata.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     let origin = created.map_or(u128::from(metadata.dev()), |created| created.as_nanos());
     Some(format!("{}-{origin}", metadata.ino()))
+}
+
+/// Whether a rule file ends before its first group. `groups: []` is explicit, and not empty.
+fn is_empty(text: &str) -> bool {
+    let mut lines = text.lines().map(str::trim);
+    lines.all(|line| matches!(line, "" | "---" | "groups:") || line.starts_with('#'))
 }
 
 /// `None` if there is no such file.

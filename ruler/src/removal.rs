@@ -5,6 +5,8 @@
 //! - This node could have found the file, and did not. A node that finds no rule files where it is told to look, or is not
 //!   told to look at all, has a missing input: it removes nothing, unless it looks into the very folder that had the file.
 //!
+//! An empty file counts as one that the node could have found, and did not.
+//!
 //! A file that nobody has, and for whose removal there is no evidence, stays active until it is deleted over HTTP.
 
 mod holders;
@@ -23,6 +25,7 @@ pub(crate) use self::holders::record_holdings;
 use self::holders::{Holding, former_holding};
 use crate::book::RuleBook;
 use crate::dispatch::CONFIGURATION;
+use crate::lost_jobs::job_key;
 use crate::node_files::{RuleFolder, RulerSettings};
 use crate::packed::{pack, unpack};
 use crate::role::RulerParts;
@@ -32,7 +35,7 @@ use crate::status::RulerQuestion;
 /// Between two surveys. A file must be missing in two of them: a new leader knows all rulers only after three seconds.
 const INTERVAL: Duration = Duration::from_secs(4);
 
-/// The files that rulers have, by the keys of their records. A key that ends with a slash stands for all below it.
+/// The files and scrape jobs that rulers have, by the keys of their records. A key that ends with a slash stands for all below it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LoadedFiles(BTreeSet<String>);
 
@@ -54,6 +57,7 @@ impl LoadedFiles {
         let (settings, tenant) = (parts.settings.borrow(), parts.config.tenant_of_files());
         let mut keys: BTreeSet<String> =
             settings.rule_files.iter().map(|file| file.key.clone()).collect();
+        keys.extend(settings.scrape_jobs.names.iter().map(|name| job_key(name)));
         if !settings.is_complete {
             keys.insert(prefix(RULES, &[tenant.as_str()]));
         }
@@ -78,6 +82,10 @@ impl LoadedFiles {
     pub(crate) fn has_rule_file(&self, tenant: &TenantId, name: &str) -> bool {
         self.0.contains(&key(RULES, &[tenant.as_str(), name]))
             || self.0.contains(&prefix(RULES, &[tenant.as_str()]))
+    }
+
+    pub(crate) fn has_scrape_job(&self, name: &str) -> bool {
+        self.0.contains(&job_key(name))
     }
 
     pub(crate) fn has_alertmanager_file(&self, tenant: &TenantId) -> bool {
@@ -172,6 +180,7 @@ fn names(settings: &RulerSettings) -> BTreeSet<String> {
 fn is_removed(settings: &RulerSettings, name: &str, held: &Holding, was_seen: bool) -> bool {
     match settings.folder_of(name) {
         _ if !settings.is_complete => false,
+        _ if settings.empty_rule_files.contains(name) => true,
         Some(RuleFolder { id: None, .. }) => false,
         // Another empty folder is what a mount point without its volume looks like.
         Some(RuleFolder { id, has_files: false }) => was_seen || *id == held.folder,

@@ -22,6 +22,7 @@ use crate::config::Config;
 use crate::dispatch::{Dispatcher, is_configured};
 use crate::hold::AlertHold;
 use crate::http::RulesApi;
+use crate::lost_jobs::LostJobs;
 use crate::measured_records::MeasuredRecords;
 use crate::metrics::RulerMetrics;
 use crate::node_files::RulerSettings;
@@ -126,6 +127,7 @@ impl Ruler {
         spawn(&parts.context, "rule-files", proposer.run(parts.settings.clone(), files));
         spawn(&parts.context, "rule-files-held", record_holdings(parts.clone(), book.clone()));
         spawn(&parts.context, "rule-files-removed", FileRemoval::new(parts, &book).run());
+        spawn(&parts.context, "scrape-jobs-lost", LostJobs::new(parts, &book).run());
         spawn(&parts.context, "rules-gone", end_orphans(runner, book.clone()));
         let (stopping, mut is_stopping) = watch::channel(false);
         let is_stopping = async move { drop(is_stopping.wait_for(|it| *it).await) };

@@ -10,6 +10,7 @@
 //! | `holder/TENANT/FILE/NODE` | in which folder a node has found a rule file | that node |
 //! | `posted/TENANT/FINGERPRINT` | a [`PostedAlert`](crate::posted_alert::PostedAlert) of another sender | any ruler |
 //! | `renewal/TENANT/ID` | later ends of such alerts | any ruler |
+//! | `scraped/JOB` | that a configuration has had this scrape job | any ruler that has it |
 //! | `silence/TENANT/ID` | a silence | any ruler |
 //! | `notice/TENANT/GROUPKEY/RECEIVER/INTEGRATION` | what a receiver was last told of a group | the tenant's owner |
 //! | `batch/TENANT/GROUPKEY` | when the group began | the tenant's owner |

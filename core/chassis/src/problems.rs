@@ -3,6 +3,8 @@
 //! The role that notices a problem sets it, and clears it when it has evidence that it is over. The cluster status and the
 //! built-in alerts read the list, so they need no stored sample and know no role.
 
+mod refused_series;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -13,6 +15,8 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
+
+pub use self::refused_series::RefusedSeries;
 
 /// A condition that an operator has to know about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +39,16 @@ pub enum ProblemKind {
     NotificationsUndelivered,
     /// Replicas disagree about committed log entries, so acknowledged writes were lost.
     WritesLost,
+    /// New series of some tenants are refused.
+    SeriesRefused,
+    /// Scrape jobs have stopped because the configuration is missing or invalid.
+    ScrapeJobsLost,
+    /// The service discovery of a scrape job has failed since it started.
+    DiscoveryFailing,
+    /// The cluster has rule groups, and no ruler runs.
+    RulesUnevaluated,
+    /// The cluster is a copy of another one, and sends no notifications.
+    ClusterCopied,
 }
 
 /// The current problems of one node, shared by its clones.
@@ -43,6 +57,7 @@ pub struct Problems {
     own: Arc<Mutex<BTreeMap<ProblemKind, String>>>,
     /// What the processes of the cluster have reported, one message for each kind.
     reported: Arc<Mutex<BTreeMap<ProblemKind, String>>>,
+    refused_series: RefusedSeries,
 }
 
 impl ProblemKind {
@@ -57,6 +72,11 @@ impl ProblemKind {
         Self::RetentionStuck,
         Self::NotificationsUndelivered,
         Self::WritesLost,
+        Self::SeriesRefused,
+        Self::ScrapeJobsLost,
+        Self::DiscoveryFailing,
+        Self::RulesUnevaluated,
+        Self::ClusterCopied,
     ];
 
     /// Its name in the metric and in the cluster status.
@@ -72,6 +92,11 @@ impl ProblemKind {
             Self::RetentionStuck => "retention_stuck",
             Self::NotificationsUndelivered => "notifications_undelivered",
             Self::WritesLost => "writes_lost",
+            Self::SeriesRefused => "series_refused",
+            Self::ScrapeJobsLost => "scrape_jobs_lost",
+            Self::DiscoveryFailing => "discovery_failing",
+            Self::RulesUnevaluated => "rules_unevaluated",
+            Self::ClusterCopied => "cluster_copied",
         }
     }
 }
@@ -95,6 +120,18 @@ impl Problems {
     #[must_use]
     pub fn has(&self, kind: ProblemKind) -> bool {
         self.own.lock().contains_key(&kind)
+    }
+
+    /// Whether this process has a problem of this kind, or another one has reported it.
+    #[must_use]
+    pub fn is_in_cluster(&self, kind: ProblemKind) -> bool {
+        self.has(kind) || self.reported.lock().contains_key(&kind)
+    }
+
+    /// The tenants that [`ProblemKind::SeriesRefused`] concerns.
+    #[must_use]
+    pub const fn refused_series(&self) -> &RefusedSeries {
+        &self.refused_series
     }
 
     /// Each problem that is set, with its message.

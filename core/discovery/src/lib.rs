@@ -108,6 +108,15 @@ impl Discovery {
         FoundOnce { groups: groups.gather(), failures }
     }
 
+    /// Why targets of a watched job are missing, if one of its sections has failed since it started. A later failure loses
+    /// none: those found earlier stay.
+    #[must_use]
+    pub fn initial_failure(&self, targets: &Targets) -> Option<String> {
+        let (sections, providers) = (Section::all(&targets.discovery), self.providers.lock());
+        let mut running = sections.iter().filter_map(|section| providers.get(section));
+        running.find_map(|it| it.found.borrow().initial_failure().map(str::to_owned))
+    }
+
     fn groups(&self, job: &str, targets: &Targets) -> JobGroups {
         let sections = Section::all(&targets.discovery).into_iter().map(Arc::new);
         let found = sections.map(|section| self.subscribe(job, section)).collect();

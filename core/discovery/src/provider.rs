@@ -33,6 +33,10 @@ const TARGETS_MAX: usize = 1_000_000;
 /// thousand ways.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
+/// A failure that follows an answer so soon belongs to the same round: a provider reports what it has found, and then what
+/// it has not.
+const ROUND_TIME: Duration = Duration::from_secs(1);
+
 /// Finds targets in one way. Each has a `fn new(settings: &…, environment: &Environment) -> Result<Self, String>`; an
 /// error is counted, and a little later it is called again.
 pub(crate) trait Provider: Send + 'static {
@@ -83,6 +87,10 @@ pub(crate) struct Found {
     is_known: bool,
     /// Why the provider could not find out about its targets, or some of them, the last time.
     failure: Option<String>,
+    /// When it first answered after its start or its last failure.
+    answered_at: Option<Instant>,
+    /// Whether an earlier round had no failure, so that there are targets to keep.
+    was_complete: bool,
     is_logged: bool,
     logged_at: Option<Instant>,
 }
@@ -136,6 +144,8 @@ impl GroupSender {
         let reason = reason.to_string();
         self.failures.count();
         self.found.send_if_modified(|found| {
+            let answered_at = found.answered_at.take();
+            found.was_complete |= answered_at.is_some_and(|at| at.elapsed() >= ROUND_TIME);
             if found.failure.as_ref() != Some(&reason) {
                 found.failure = Some(reason);
                 found.is_logged = false;
@@ -143,7 +153,11 @@ impl GroupSender {
             if !found.is_logged && found.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
                 let (mechanism, job) = (self.failures.mechanism(), self.failures.job());
                 let reason = found.failure();
-                warn!(mechanism, job, reason, "cannot find targets; those found earlier stay");
+                let effect = match found.was_complete {
+                    true => "those found earlier stay",
+                    false => "they are missing until this succeeds",
+                };
+                warn!(mechanism, job, reason, "cannot find targets; {effect}");
                 found.is_logged = true;
                 found.logged_at = Some(Instant::now());
             }
@@ -173,6 +187,7 @@ impl GroupSender {
         self.found.send_if_modified(|found| match change(found) {
             Ok(has_changed) => {
                 found.failure = None;
+                found.answered_at.get_or_insert_with(Instant::now);
                 !std::mem::replace(&mut found.is_known, true) || has_changed
             }
             Err(reason) => {
@@ -199,6 +214,11 @@ impl Found {
     /// Why the provider could not find out about its targets the last time.
     pub(crate) fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
+    }
+
+    /// The same, if it has failed in every round since its start.
+    pub(crate) fn initial_failure(&self) -> Option<&str> {
+        self.failure().filter(|_| !self.was_complete)
     }
 
     /// Returns whether anything has changed, as do the others.

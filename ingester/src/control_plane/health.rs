@@ -31,6 +31,7 @@ use tracing::{info, warn};
 
 use crate::control_plane::cluster_archive::{ArchiveStatus, ProcessArchive};
 use crate::control_plane::overview::Overview;
+use crate::coordination::records::lacks_ruler;
 use crate::http::observer::Observer;
 use crate::role::Ingester;
 use verdict::{Verdict, without_quorum};
@@ -150,6 +151,11 @@ impl HealthMonitor {
             self.verdict.note_forgotten();
             return None;
         }
+        self.verdict.note_rulers(lacks_ruler(ingester));
+        // The overview has no leases of an archive in a linked folder, which only a single node writes to.
+        let own_lease = *meta.health.lease.lock();
+        let leases = if overview.nodes.len() == 1 { own_lease } else { overview.leases() };
+        self.verdict.note_leases(leases, &overview);
         self.verdict.note_cluster(&overview).or_else(|| unknown_address(ingester, &overview))
     }
 
@@ -166,7 +172,10 @@ impl HealthMonitor {
         let own = self.archive.failure().map(archive_message);
         self.verdict.note_archive(own.or_else(|| of_nodes.map(|it| it.message.clone())));
         match &overview {
-            Ok(overview) => self.verdict.note_cluster(overview),
+            Ok(overview) => {
+                self.verdict.note_leases(overview.leases(), overview);
+                self.verdict.note_cluster(overview)
+            }
             Err(failure) => Some(self.verdict.note_silence(&failure.message)),
         }
     }

@@ -146,6 +146,7 @@ impl Host {
             clock: Arc::clone(&self.context.clock),
             timeout: Duration::from_millis(self.config.write_timeout_ms),
             limits: self.config.limits(),
+            refused_series: self.context.problems.refused_series().clone(),
             retention: self.retention.clone(),
             archived: self.archived.clone(),
             unordered: self.unordered.clone(),

@@ -70,6 +70,9 @@ pub struct Overview {
     /// Whether no node leads the meta group with a quorum.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lacks_meta_quorum: bool,
+    /// The tenants whose new series were refused recently.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub refused_tenants: Vec<String>,
     /// What is wrong with the processes, also with those that have no ingester. Ordered by kind.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<ProblemOverview>,
@@ -278,6 +281,7 @@ impl Overview {
             rules: RulesOverview::new(table, reports),
             forwarding: ForwardingOverview::all(reports),
             lacks_meta_quorum: health::lacks_meta_quorum(reports),
+            refused_tenants: health::refused_tenants(reports),
             problems: ProblemOverview::all(reports),
         }
     }

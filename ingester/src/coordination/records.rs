@@ -80,6 +80,15 @@ pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) -> LocalRecords {
     records
 }
 
+/// Whether this node leads the records, these have rule groups, and no ruler is enlisted.
+pub(crate) fn lacks_ruler(ingester: &Ingester) -> bool {
+    let Ok(partition) = ingester.partition(RECORDS_PARTITION) else { return false };
+    let (group, prefix) = (partition.group, format!("{UNIT_PREFIX}rules/"));
+    group.leads()
+        && ingester.meta().rulers.is_empty()
+        && group.machine().records(|records, _| records.below(&prefix).next().is_some())
+}
+
 impl LocalRecords {
     fn ingester(&self) -> Result<Arc<Ingester>, NodeError> {
         self.ingester.upgrade().ok_or_else(not_leading)

@@ -25,6 +25,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chassis::Tasks;
 use chassis::limits::LimitsWatch;
+use chassis::problems::RefusedSeries;
 use cluster::{AppendAck, Destination, RoutingTableWatch};
 use consensus::{COMMAND_BYTES_MAX, Group, GroupError, Proposal};
 use futures::StreamExt;
@@ -67,6 +68,7 @@ pub(crate) struct Appender {
     clock: Arc<dyn Clock>,
     timeout: Duration,
     limits: LimitsWatch,
+    refused_series: RefusedSeries,
     retention: CurrentRetention,
     archived: ArchiveLookup,
     unordered: UnorderedPermit,
@@ -93,6 +95,8 @@ pub(crate) struct AppenderParts {
     pub(crate) timeout: Duration,
     /// How many series each tenant may have, in all partitions.
     pub(crate) limits: LimitsWatch,
+    /// Records whose new series are refused.
+    pub(crate) refused_series: RefusedSeries,
     /// How long samples are kept; none is taken that is older.
     pub(crate) retention: CurrentRetention,
     /// Finds samples of days that have left.
@@ -125,6 +129,7 @@ impl Appender {
             clock: parts.clock,
             timeout: parts.timeout,
             limits: parts.limits,
+            refused_series: parts.refused_series,
             retention: parts.retention,
             archived: parts.archived,
             unordered: parts.unordered,
@@ -192,7 +197,12 @@ impl Appender {
     /// What a frame is judged by at this moment.
     fn terms(&self, moment: Moment) -> Terms<'_> {
         let shortage = self.gate.series_shortage();
-        let room = Room { shortage, limits: &self.limits, routes: &self.routes };
+        let room = Room {
+            shortage,
+            limits: &self.limits,
+            routes: &self.routes,
+            refused: &self.refused_series,
+        };
         Terms { head: self.group.machine(), moment, retention: &self.retention, room }
     }
 

@@ -23,6 +23,7 @@ use super::held_alert::HeldAlert;
 use super::routing::Routing;
 use super::store::RecordKind;
 use super::tenant_alerts::{AlertGroup, GroupId, TenantAlerts};
+use crate::builtin::is_sent_by_copy;
 
 /// When a flush is, and what it may say.
 #[derive(Debug, Clone, Copy)]
@@ -36,6 +37,8 @@ pub(super) struct FlushTerms {
     /// Rules cannot be trusted, so the watchdog alert is left out. It is not resolved: a dead man's switch may take any
     /// message as a sign of life.
     pub(super) stops_watchdog: bool,
+    /// The cluster is a copy, and leaves out all alerts but the one that says so.
+    pub(super) is_copy: bool,
 }
 
 /// The messages of a flush.
@@ -71,7 +74,8 @@ impl TenantAlerts {
         let now_ms = terms.at_ms;
         let is_mute = !self.routing.intervals.muted_by(route, now_ms).is_empty();
         let is_told = |held: &&HeldAlert| {
-            let is_stopped = terms.stops_watchdog && held.is_own_watchdog();
+            let is_stopped = (terms.stops_watchdog && held.is_own_watchdog())
+                || (terms.is_copy && !is_sent_by_copy(&held.alert.labels));
             !is_mute
                 && !is_stopped
                 && self.inhibitions.inhibited_by(&held.alert.labels, now_ms).is_none()
@@ -105,6 +109,7 @@ impl TenantAlerts {
             first_flush_ms: 0,
             firing_only: false,
             stops_watchdog: false,
+            is_copy: false,
         };
         let alerts = self.alerts_to_tell(group, receiver, terms).into_iter();
         let first = alerts

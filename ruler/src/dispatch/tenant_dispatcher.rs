@@ -18,6 +18,7 @@ use std::time::Duration;
 use alerting::batch::Batch;
 use bytes::Bytes;
 use chassis::jitter;
+use chassis::problems::ProblemKind;
 use cluster::records::{RecordWrite, RecordWriteError};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -197,13 +198,14 @@ impl TenantDispatcher {
             Standing::Alone => true,
         };
         let hold = self.hold().await;
+        let is_copy = self.teller.parts.context.problems.has(ProblemKind::ClusterCopied);
         // Other senders could not renew their alerts during the outage.
-        let firing_only = is_alone || matches!(hold, Some(Hold::CatchUp { .. }));
+        let firing_only = is_alone || is_copy || matches!(hold, Some(Hold::CatchUp { .. }));
         let stops_watchdog = is_alone || hold.is_some_and(Hold::stops_watchdog);
         let now_ms = self.teller.now_ms();
         for DueGroup { id, due_ms, first_flush_ms } in self.timers.take_due(now_ms) {
             let at_ms = if now_ms - due_ms < LATE_MS { due_ms } else { now_ms };
-            let terms = FlushTerms { at_ms, first_flush_ms, firing_only, stops_watchdog };
+            let terms = FlushTerms { at_ms, first_flush_ms, firing_only, stops_watchdog, is_copy };
             let flush = self.teller.tenant.alerts.read().flush(&id, terms);
             match flush.filter(|flush| !flush.messages.is_empty()) {
                 Some(flush) => flushes.push(self.teller.tell_all(id, flush, is_alone)),

@@ -70,8 +70,12 @@ impl Dispatcher {
             ));
         }
         let (alerts, now_ms) = (tenant.alerts.read(), self.now_ms());
-        let has_receivers =
-            settings.alertmanager_file.is_some() || !alerts.routing.record.is_unconfigured();
+        let is_configured = !alerts.routing.record.is_unconfigured();
+        let has_receivers = match is_configured {
+            true => alerts.routing.config.receivers.iter().any(|it| !it.integrations.is_empty()),
+            // It is about to be applied.
+            false => settings.alertmanager_file.is_some(),
+        };
         let message = match settings.has_alertmanagers {
             true if alertmanagers.is_any_reachable() => return None,
             true => {
@@ -79,6 +83,10 @@ impl Dispatcher {
                  log of this node"
             }
             false if has_receivers || alertmanagers.has_any() => return None,
+            false if is_configured => {
+                "alerts fire, but no receiver of the Alertmanager configuration has an integration; check that the file is \
+                 complete"
+            }
             false => {
                 "alerts fire, but no notifications are configured; set --alertmanager.config-file, or list Alertmanagers in \
                  the section alerting"

@@ -1,14 +1,16 @@
 //! What a [hold](crate::hold) means for one alerting rule. No alert ends. One may begin only if missing samples cannot be the
 //! cause: `up == 0` may fire, while `absent(up)`, `count(up) < 3` and `rate(x[5m]) == 0` wait. Since an outage of
 //! some partitions can last, rules such as `rate(errors[5m]) > 1` wait only for [`WITHHELD_MS_MAX`].
+//!
+//! While only some targets or series are missing, all alerts may begin, and a threshold's alert ends if its series is still there.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use alerting::alert::{Alert, AlertState};
+use alerting::alert::{ALERT_NAME, Alert, AlertState};
 use alerting::evaluation::EvaluatedAlerts;
 use alerting::group::{AlertingRule, Rule};
 use alerting::posted_alert::Fingerprint;
-use model::TimestampMs;
+use model::{Labels, TimestampMs};
 use promql::ast::{Expr, ExprKind, VectorSelector};
 use promql::grid::Grid;
 
@@ -24,6 +26,8 @@ const WITHHELD_MS_MAX: i64 = 10 * 60_000;
 pub(super) enum Evidence {
     /// Alerts begin and end.
     Complete,
+    /// Alerts begin, and end only if their own series show that.
+    OfPresentSeries,
     /// Alerts begin, and none ends.
     Partial,
     /// Alerts stay as they are.
@@ -40,8 +44,12 @@ impl RuleEvaluation<'_> {
     ) -> Evidence {
         let expr = rule.expression.expr();
         let withheld_since_ms = state.withheld_since_ms.take();
+        let without_outage = match self.runner.hold.lacks_samples(&self.group.id.tenant) {
+            true => Evidence::OfPresentSeries,
+            false => Evidence::Complete,
+        };
         let may_begin = match self.runner.hold.at(self.sample_ms()) {
-            None => return Evidence::Complete,
+            None => return without_outage,
             Some(Hold::Outage | Hold::CatchUp { .. }) => {
                 let is_certain =
                     has_result && is_threshold(expr) && !self.reads_recorded_series(expr);
@@ -60,12 +68,41 @@ impl RuleEvaluation<'_> {
                 let may_change =
                     (has_result && tests_absence) || state.alerts.values().any(is_active);
                 if !may_change || !self.lacks_series(expr, since_ms).await {
-                    return Evidence::Complete;
+                    return without_outage;
                 }
                 !tests_absence
             }
         };
         if may_begin { Evidence::Partial } else { Evidence::Unusable }
+    }
+
+    /// Removes those of the `ending` alerts of a threshold for which each selector still has a series.
+    pub(super) async fn release_recovered(
+        &self,
+        rule: &AlertingRule,
+        ending: &mut BTreeMap<Fingerprint, &Alert>,
+    ) {
+        let expr = rule.expression.expr();
+        if ending.is_empty() || !is_threshold(expr) || self.reads_recorded_series(expr) {
+            return;
+        }
+        let identity = |labels: &Labels| {
+            labels.retain(|name| {
+                !matches!(name, "__name__" | ALERT_NAME) && !rule.labels.contains_key(name)
+            })
+        };
+        let mut present: Vec<HashSet<Labels>> = Vec::new();
+        for selector in selectors(expr) {
+            let (text, grid) = (instant(selector, expr), Grid::instant(self.sample_ms()));
+            let Ok(series) = self.runner.select(&self.group.id.tenant, text, grid).await else {
+                return;
+            };
+            present.push(series.iter().map(|it| identity(&it.labels)).collect());
+        }
+        ending.retain(|_, alert| {
+            let labels = identity(&alert.labels);
+            !present.iter().all(|series| series.contains(&labels))
+        });
     }
 
     /// Whether an expression may read what recording rules have computed from incomplete samples.
@@ -128,24 +165,34 @@ impl RuleEvaluation<'_> {
     }
 }
 
-/// Undoes what an evaluation has done to the active alerts that were not in its result.
-pub(super) fn keep_active(evaluated: &mut EvaluatedAlerts, known: &BTreeMap<Fingerprint, Alert>) {
-    let mut kept = BTreeSet::new();
-    for (fingerprint, old) in known.iter().filter(|(_, old)| is_active(old)) {
-        let was_in_result = |new: &Alert| is_active(new) && new.keep_firing_since_ms.is_none();
-        if !evaluated.alerts.get(fingerprint).is_some_and(was_in_result) {
-            evaluated.alerts.insert(*fingerprint, old.clone());
-            kept.insert(*fingerprint);
-        }
-    }
-    evaluated.changed.retain(|fingerprint| !kept.contains(fingerprint));
+/// The active alerts that were not in the result of an evaluation.
+pub(super) fn ending<'a>(
+    evaluated: &EvaluatedAlerts,
+    known: &'a BTreeMap<Fingerprint, Alert>,
+) -> BTreeMap<Fingerprint, &'a Alert> {
+    let was_in_result = |new: &Alert| is_active(new) && new.keep_firing_since_ms.is_none();
+    let ending = known.iter().filter(|(fingerprint, old)| {
+        is_active(old) && !evaluated.alerts.get(*fingerprint).is_some_and(was_in_result)
+    });
+    ending.map(|(fingerprint, old)| (*fingerprint, old)).collect()
+}
+
+/// Undoes what an evaluation has done to the `kept` alerts.
+pub(super) fn keep_active(evaluated: &mut EvaluatedAlerts, kept: &BTreeMap<Fingerprint, &Alert>) {
+    evaluated.alerts.extend(kept.iter().map(|(fingerprint, old)| (*fingerprint, (*old).clone())));
+    evaluated.changed.retain(|fingerprint| !kept.contains_key(fingerprint));
     evaluated.series = evaluated.alerts.values().flat_map(Alert::series).collect();
 }
 
 /// The query for the number of series that a selector of `expr` matches.
 fn counting(selector: &VectorSelector, expr: &Expr) -> String {
+    format!("count({})", instant(selector, expr))
+}
+
+/// The query for those series.
+fn instant(selector: &VectorSelector, expr: &Expr) -> String {
     let instant = VectorSelector { extension: None, ..selector.clone() };
-    format!("count({})", Expr { kind: ExprKind::Vector(instant), span: expr.span })
+    Expr { kind: ExprKind::Vector(instant), span: expr.span }.to_string()
 }
 
 fn is_active(alert: &Alert) -> bool {

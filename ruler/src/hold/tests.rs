@@ -4,7 +4,7 @@ use super::*;
 
 /// The heartbeat after a ruler has seen a healthy cluster at these seconds, and at no others.
 fn after(seconds: &[i64]) -> Heartbeat {
-    let first = Heartbeat { at_ms: 0, outage: None };
+    let first = Heartbeat { at_ms: 0, outage: None, unscraped_ms: None };
     seconds.iter().fold(first, |last, at_s| last.next(at_s * 1000))
 }
 
@@ -32,7 +32,7 @@ fn a_short_outage_does_not_end_the_catch_up_after_a_long_one() {
 
 #[test]
 fn a_ruler_that_was_cut_off_alone_holds_nothing() {
-    let (own, recorded) = (after(&[]), Heartbeat { at_ms: 598_000, outage: None });
+    let (own, recorded) = (after(&[]), Heartbeat { at_ms: 598_000, ..after(&[]) });
     assert_eq!(hold(own.merge(recorded).next(600_000), 600), None);
     assert_eq!(hold(own.merge(after(&[598])).next(600_000), 600), LONG, "all were");
 }
@@ -46,5 +46,7 @@ fn a_clock_that_jumps_ahead_and_back_does_not_hold_alerts_for_a_year() {
 fn the_record_has_its_documented_form() {
     let text = r#"{"atMs":21000,"outage":{"fromMs":0,"untilMs":20000,"lengthMs":20000}}"#;
     assert_eq!(pack(&after(&[20, 21])), text.as_bytes());
+    let unscraped = Heartbeat { unscraped_ms: Some(0), ..after(&[]) };
+    assert_eq!(pack(&unscraped), r#"{"atMs":0,"unscrapedMs":0}"#.as_bytes());
     assert_eq!(unpack::<Heartbeat>(br#"{"atMs":0,"later":1}"#).unwrap(), after(&[]));
 }

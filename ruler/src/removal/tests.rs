@@ -88,6 +88,20 @@ async fn a_file_stays_while_the_nodes_that_have_it_are_down() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_empty_file_ends_its_rules_only_as_a_removed_one_does() {
+    let (site, root) = (RulerSite::start("groups: []"), folder_with(&["a.yml"]));
+    let holder = start_next(&site, Some(1), root.path());
+    holder.at(10).await;
+    fs::write(root.path().join("rules/a.yml"), "").unwrap();
+    let other = start_next(&holder, Some(2), root.path());
+    other.at(100).await;
+    assert_eq!(other.keys("unit/rules/").await.len(), 1);
+    let holder = start_next(&other, Some(1), root.path());
+    holder.at(120).await;
+    assert_eq!(holder.keys("unit/rules/").await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_last_file_of_a_folder_ends_with_a_restart_but_not_with_a_missing_volume() {
     let (site, root) = (RulerSite::start("groups: []"), folder_with(&["a.yml"]));
     let (rules, volume) = (root.path().join("rules"), root.path().join("volume"));

@@ -99,3 +99,18 @@ async fn more_targets_than_the_limit_are_refused_by_name_and_number() {
     let failure = found.borrow().failure().unwrap().to_owned();
     assert!(failure.starts_with("found 1000001 targets, but 1000000 is the most"), "{failure}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_failure_is_initial_until_a_whole_round_has_succeeded() {
+    let (groups, found) = GroupSender::for_test();
+    for _ in 0..2 {
+        groups.confirm();
+        groups.fail(&"cut off");
+        assert_eq!(found.borrow().initial_failure(), Some("cut off"));
+        tokio::time::advance(ROUND_TIME).await;
+    }
+    groups.confirm();
+    tokio::time::advance(ROUND_TIME).await;
+    groups.fail(&"cut off");
+    assert_eq!(found.borrow().initial_failure(), None);
+}

@@ -83,6 +83,7 @@ impl NodeHealth {
             problems,
             awaits_archive_lease: lease == LeaseState::Undecided,
             is_copy: lease == LeaseState::Refused,
+            refused_tenants: self.problems.refused_series().own_tenants(),
         }
     }
 

@@ -7,12 +7,15 @@ use chassis::problems::{ProblemKind, Problems};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::control_plane::overview::archive::LeaseState;
 use crate::control_plane::overview::{Overview, ProblemOverview};
 
 /// How long a quorum may be missing before that is a problem. An election takes a second or two.
 const QUORUM_GRACE: Duration = Duration::from_secs(5);
 /// How long the archive may fail before that is a problem. It has been retried by then.
 const ARCHIVE_GRACE: Duration = Duration::from_secs(10);
+/// How long no ruler may run before that is a problem. It takes a few seconds to start, or to find a new leader.
+const RULER_GRACE: Duration = Duration::from_secs(8);
 /// The most partitions that a message names.
 const NAMED_MAX: usize = 8;
 
@@ -25,6 +28,9 @@ pub(super) struct Verdict {
     writes: Condition,
     quorum: Condition,
     archive: Condition,
+    series: Condition,
+    rulers: Condition,
+    copy: Condition,
     /// The problems of all processes. Those of a silent node are the last that it reported.
     reported: Vec<ProblemOverview>,
 }
@@ -47,6 +53,9 @@ impl Verdict {
             writes: Condition::new(ProblemKind::WritesRefused, Duration::ZERO),
             quorum: Condition::new(ProblemKind::QuorumLost, QUORUM_GRACE),
             archive: Condition::new(ProblemKind::ArchiveFailing, ARCHIVE_GRACE),
+            series: Condition::new(ProblemKind::SeriesRefused, Duration::ZERO),
+            rulers: Condition::new(ProblemKind::RulesUnevaluated, RULER_GRACE),
+            copy: Condition::new(ProblemKind::ClusterCopied, Duration::ZERO),
             reported: Vec::new(),
         }
     }
@@ -54,6 +63,9 @@ impl Verdict {
     /// Takes a view of the cluster. Returns what the process waits for unless each partition has had a quorum.
     pub(super) fn note_cluster(&mut self, overview: &Overview) -> Option<String> {
         self.writes.note(refused_writes(overview), &self.problems);
+        let refused = self.problems.refused_series();
+        refused.set_reported(overview.refused_tenants.iter().cloned().collect());
+        self.series.note(refused.message(), &self.problems);
         self.note_reported(overview);
         let lacking = without_quorum(overview);
         let all = overview.partitions.iter().map(|partition| partition.partition);
@@ -104,6 +116,26 @@ impl Verdict {
     /// Takes what is wrong with the archive now, if anything.
     pub(super) fn note_archive(&mut self, failure: Option<String>) {
         self.archive.note(failure, &self.problems);
+    }
+
+    /// Takes whether the cluster has rule groups and no ruler.
+    pub(super) fn note_rulers(&mut self, lacks_ruler: bool) {
+        let message = "the cluster has rule groups, but no ruler runs, so no rules are evaluated and no notifications are \
+                       sent; start a process whose --target includes ruler";
+        self.rulers.note(lacks_ruler.then(|| message.to_owned()), &self.problems);
+    }
+
+    /// Takes what the leases in the archive say about the cluster. Without a quorum, they may be those of one restored node.
+    pub(super) fn note_leases(&mut self, leases: LeaseState, overview: &Overview) {
+        let message = "this cluster is a copy or a restored backup, so it sends no notifications except \
+                       VarveArchiveContested; if the original is permanently gone, run varve archive take-over";
+        match leases {
+            LeaseState::Held => self.copy.note(None, &self.problems),
+            LeaseState::Refused if without_quorum(overview).is_empty() => {
+                self.copy.note(Some(message.to_owned()), &self.problems);
+            }
+            LeaseState::Refused | LeaseState::Undecided => {}
+        }
     }
 
     /// Whether a quorum is missing, however briefly.
@@ -196,6 +228,37 @@ mod tests {
         overview.nodes.iter_mut().for_each(|node| node.answers = true);
         verdict.note_cluster(&overview);
         assert!(problems.of_cluster().is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn refused_series_concern_their_tenants_until_none_was_refused_for_a_while() {
+        let problems = Problems::default();
+        let (mut verdict, mut overview) = (Verdict::new(problems.clone()), moving());
+        let concerned = || ["a", "b", "c"].map(|it| problems.refused_series().concerns(it));
+        problems.refused_series().note("a", "the limit".to_owned());
+        overview.refused_tenants = vec!["b".to_owned()];
+        verdict.note_cluster(&overview);
+        assert_eq!(concerned(), [true, true, false]);
+        assert!(problems.current()[&ProblemKind::SeriesRefused].ends_with("tenant a: the limit"));
+        tokio::time::advance(Duration::from_secs(150)).await;
+        verdict.note_cluster(&moving());
+        assert_eq!((concerned(), problems.current().len()), ([false; 3], 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cluster_is_a_copy_from_the_refusal_of_its_leases_until_it_holds_them() {
+        let problems = Problems::default();
+        let mut verdict = Verdict::new(problems.clone());
+        for (leases, lacking, expected) in [
+            (LeaseState::Undecided, &[][..], false),
+            (LeaseState::Refused, &[0], false),
+            (LeaseState::Refused, &[], true),
+            (LeaseState::Undecided, &[], true),
+            (LeaseState::Held, &[], false),
+        ] {
+            verdict.note_leases(leases, &without(lacking));
+            assert_eq!(problems.has(ProblemKind::ClusterCopied), expected);
+        }
     }
 
     #[tokio::test(start_paused = true)]

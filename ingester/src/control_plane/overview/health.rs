@@ -1,6 +1,6 @@
 //! Health at a glance: the problems of all processes, and which nodes keep partitions from accepting writes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chassis::problems::ProblemKind;
 use proto::meta::{HealthReport, Problem, ReportAnswer};
@@ -61,6 +61,13 @@ pub(super) fn shortage(node: u64, reports: &BTreeMap<u64, ReportAnswer>) -> Opti
 /// Whether no node leads the meta group with a quorum. One that is too old to report its health might.
 pub(super) fn lacks_meta_quorum(reports: &BTreeMap<u64, ReportAnswer>) -> bool {
     reports.values().all(|report| report.health.as_ref().is_some_and(|it| !it.has_meta_quorum))
+}
+
+/// The tenants whose new series any node has refused recently, each once.
+pub(super) fn refused_tenants(reports: &BTreeMap<u64, ReportAnswer>) -> Vec<String> {
+    let reported = reports.values().filter_map(|report| report.health.as_ref());
+    let tenants: BTreeSet<&String> = reported.flat_map(|health| &health.refused_tenants).collect();
+    tenants.into_iter().cloned().collect()
 }
 
 /// The node because of which a partition accepts no writes: its leader, or a voter without which it commits nothing. A

@@ -94,6 +94,12 @@ impl EnlistedRulers {
         self.0.news.notify_one();
     }
 
+    /// Whether no ruler has a lease.
+    pub(super) fn is_empty(&self) -> bool {
+        let state = self.0.state.lock();
+        state.leadership.as_ref().is_none_or(|it| it.leases.all().next().is_none())
+    }
+
     /// What this node reports of them; `None` if it has nothing to tell.
     pub(crate) fn report(&self) -> Option<RulesReport> {
         let state = self.0.state.lock();

@@ -122,7 +122,12 @@ impl Terms<'_> {
         let (rest, mut refused) = sift(view, tenant, judge);
         refused.text = refused.first.and_then(|first| {
             let labels = self.labels(view, first.series).unwrap_or_else(Labels::empty);
-            Some(format!("{}, and there is no room for series {labels}", why(first.series)?))
+            let why = why(first.series)?;
+            // The series of an alert that is held would prolong its own hold.
+            if !matches!(labels.metric_name(), "ALERTS" | "ALERTS_FOR_STATE") {
+                self.room.refused.note(tenant.as_str(), why.to_string());
+            }
+            Some(format!("{why}, and there is no room for series {labels}"))
         });
         Some((rest, refused))
     }

@@ -4,6 +4,7 @@
 //! by as many.
 
 use chassis::limits::LimitsWatch;
+use chassis::problems::RefusedSeries;
 use cluster::{FrameView, RoutingTableWatch};
 use head::{Head, ReachedLimit, SeriesLimits};
 use model::shard::SLOT_COUNT;
@@ -20,6 +21,8 @@ pub(super) struct Room<'a> {
     pub(super) limits: &'a LimitsWatch,
     /// Who owns which slots: each partition has as much of the series as it has of them.
     pub(super) routes: &'a RoutingTableWatch,
+    /// Records whose series did not fit.
+    pub(super) refused: &'a RefusedSeries,
 }
 
 /// Why there is no room for a new series.

@@ -77,6 +77,7 @@ impl Bench {
                 partitions: vec![PartitionRoute { id: TO.partition, generation: GENERATION }],
             }),
             gate: gate.clone(),
+            refused_series: RefusedSeries::default(),
             clock: Arc::new(ManualClock::new(NOW_MS)),
             timeout,
             limits: LimitsWatch::new(TenantLimits {

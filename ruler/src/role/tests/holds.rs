@@ -80,7 +80,46 @@ async fn firing_alerts_without_any_receiver_are_a_problem() {
     let config = "alertmanager_config: '{route: {receiver: a}, receivers: [{name: a}]}'";
     assert_eq!(site.ask("POST", "/alerting/api/v1/alerts", config).await.0, 201);
     site.at(110).await;
+    let message = &problems()[&ProblemKind::NotificationsUndelivered];
+    assert!(message.contains("has an integration"), "{message}");
+    let real = r#"{name: b, webhook_configs: [{url: "http://127.0.0.1:1/"}]}"#;
+    let config = config.replace("{name: a}", &format!("{{name: a}}, {real}"));
+    assert_eq!(site.ask("POST", "/alerting/api/v1/alerts", &config).await.0, 201);
+    site.at(120).await;
     assert_eq!(problems().len(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn while_targets_are_not_scraped_alerts_begin_and_end_only_by_their_own_series() {
+    let site = before_the_outage().await;
+    site.set_problem(ProblemKind::ScrapeJobsLost, true);
+    site.samples.add("up b", 100, 600, 0.0);
+    site.samples.add("up b", 600, 2000, 1.0);
+    site.at(590).await;
+    assert_eq!(active(&site).await, ["Absent", "Down a", "Down b", "RecordedAbsent"]);
+    site.samples.add("sent", 600, 2000, 1.0);
+    site.at(700).await;
+    assert_eq!(active(&site).await, ["Absent", "Down a", "RecordedAbsent"]);
+    // Scrapes take a while to resume after the restart that corrects the configuration.
+    let next = site.restart(RULES);
+    next.at(980).await;
+    assert_eq!(active(&next).await, ["Absent", "Down a", "RecordedAbsent"]);
+    next.at(1040).await;
+    assert_eq!(active(&next).await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_series_hold_only_the_alerts_of_their_tenant() {
+    for (tenant, is_held) in [("anonymous", true), ("other", false)] {
+        let site = before_the_outage().await;
+        site.at(380).await;
+        site.parts.context.problems.refused_series().note(tenant, "the limit".to_owned());
+        site.at(500).await;
+        assert_eq!(active(&site).await.contains(&"Down a".to_owned()), is_held);
+        site.at(570).await;
+        assert_eq!(active(&site).await, ["Absent", "RecordedAbsent"]);
+        site.parts.context.tasks.stop();
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use chassis::limits::{LimitsWatch, TenantLimits};
+use chassis::problems::RefusedSeries;
 use cluster::frame::ExemplarRecord;
 use cluster::{AppendAck, FrameBuilder, RoutingTable, RoutingTableWatch};
 use head::command::{encode_forget_foreign, encode_split_end};
@@ -34,8 +35,10 @@ struct SeriesRules {
 fn terms<'a>(rig: &'a TestHead, rules: &'a SeriesRules) -> Terms<'a> {
     static RETENTION: LazyLock<CurrentRetention> =
         LazyLock::new(|| CurrentRetention::of(&Config::default()));
+    static REFUSED: LazyLock<RefusedSeries> = LazyLock::new(RefusedSeries::default);
     let moment = Moment { now_ms: BASE_MS, extent: Extent::NONE, newest_ms: None };
-    let room = Room { shortage: None, limits: &rules.limits, routes: &rules.routes };
+    let room =
+        Room { shortage: None, limits: &rules.limits, routes: &rules.routes, refused: &REFUSED };
     Terms { head: &rig.head, moment, retention: &RETENTION, room }
 }
 
