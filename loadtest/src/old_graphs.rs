@@ -11,10 +11,12 @@ mod samples;
 use std::fs;
 use std::io::Write;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use promql_oracle::QueryResult;
+use model::Day;
+use serde_json::Value;
 
 use crate::clock::{Stopwatch, await_some, now_ms};
 use crate::overview::Overview;
@@ -26,10 +28,12 @@ use panels::{Dashboards, Graph};
 
 /// A change of the retention starts a clean-up, which otherwise runs once an hour. This one changes nothing in two years.
 const LONGER_RETENTION: &str = "storage: { archive: { retention: { 1d: 4y } } }\n";
-const EXPIRY_TIMEOUT: Duration = Duration::from_secs(600);
+const EXPIRY_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Ages in days, and the finest tier that the default retention leaves of each.
-const FINEST_TIERS: [(i64, &str); 3] = [(20, "5m"), (65, "1h"), (417, "1d")];
+/// An age in days, the finest tier that the default retention leaves of it, and where `varve archive ls` shows the first day
+/// of the next finer tier.
+const FINEST_TIERS: [(i64, &str, &str); 3] =
+    [(20, "5m", "/days/0/day"), (65, "1h", "/rollups/0/first"), (417, "1d", "/rollups/1/first")];
 
 /// What to run.
 #[derive(Debug, clap::Args)]
@@ -100,18 +104,36 @@ impl OldGraphsArgs {
         varve.kill()?;
         let mut varve = varve.with_configuration(LONGER_RETENTION.to_owned());
         varve.start()?;
+        // No query may come earlier: a querier keeps reading the files that it has seen, for up to an hour.
+        let expired = await_some(EXPIRY_TIMEOUT, || {
+            self.has_expired(end_ms).map(|has_expired| has_expired.then_some(()))
+        })?;
+        expired.context("the finer tiers have not expired")?;
         let client = QueryClient::new(&varve.url);
-        for (age_days, tier) in FINEST_TIERS {
+        for (age_days, tier, _) in FINEST_TIERS {
             let graph = Graph::inside_rollup(end_ms - age_days * DAY_MS);
+            let infos = graph.ask(&client, "free_bytes")?.annotations;
             let info = format!("is downsampled to {tier},");
-            let has_info =
-                |result: QueryResult| result.annotations.iter().any(|it| it.text.contains(&info));
-            let expired = await_some(EXPIRY_TIMEOUT, || {
-                graph.ask(&client, "free_bytes").map(|result| has_info(result).then_some(()))
-            })?;
-            expired.with_context(|| format!("tiers finer than {tier} have not expired"))?;
+            ensure!(
+                infos.iter().any(|it| it.text.contains(&info)),
+                "{tier} is not read: {infos:?}"
+            );
         }
         Ok(varve)
+    }
+
+    /// Whether the archive has no finer tiers than [`FINEST_TIERS`].
+    fn has_expired(&self, end_ms: i64) -> anyhow::Result<bool> {
+        let archive = self.folder.join("varve/data/archive").canonicalize()?;
+        let mut command = Command::new(&self.varve);
+        let output = command.args(["archive", "ls", "-o", "json", "--archive.url"]).arg(archive);
+        let output = output.output()?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let listing: Value = serde_json::from_slice(&output.stdout)?;
+        Ok(FINEST_TIERS.into_iter().all(|(age_days, _, pointer)| {
+            let first = listing.pointer(pointer).and_then(Value::as_str).and_then(Day::parse);
+            first.is_some_and(|first| first > Day::of(end_ms - age_days * DAY_MS))
+        }))
     }
 }
 
