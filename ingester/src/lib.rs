@@ -54,5 +54,6 @@ pub use control_plane::health::HealthMonitor;
 pub use control_plane::recover::{Recovery, recover, survive};
 pub use data_path::hand_over::ShipmentProgress;
 pub use data_path::retention::RawRetention;
+pub use data_path::retention::remembered::last_given_retention;
 pub use http::observer::Observer;
 pub use role::{Error, Ingester};

@@ -122,6 +122,19 @@ fn nodes_with_new_addresses_rejoin() {
 }
 
 #[test]
+fn a_node_of_a_cluster_does_not_start_without_its_cluster_flags() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut nodes = form(folder.path(), &[PARTITIONS]);
+    await_status(&nodes[0], "all is well");
+    let mut node = nodes.remove(2);
+    node.stop();
+    let flags = ["LISTEN_ADDRESS", "PEERS", "CERTIFICATES"].map(|it| format!("VARVE_CLUSTER_{it}"));
+    let mut node = flags.iter().fold(node, |node, flag| node.without_variable(flag));
+    let exit = node.try_start().expect_err("it could not reach the others");
+    assert!(exit.log.contains("--cluster.listen-address is not set"), "{}", exit.log);
+}
+
+#[test]
 fn a_forgotten_node_is_not_ready_and_says_why() {
     let folder = tempfile::tempdir().expect("there is room");
     let mut nodes = form(folder.path(), &[PARTITIONS]);

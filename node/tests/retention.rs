@@ -327,6 +327,14 @@ fn without_an_archive_a_start_without_the_flag_keeps_the_longer_retention() {
 }
 
 #[test]
+fn an_archive_that_is_created_by_default_stores_the_earlier_retention() {
+    let site = Site::new();
+    site.start(&[("VARVE_ARCHIVE_URL", "none"), (RETENTION, "90d")]).stop();
+    let node = site.start(&[]);
+    until(&node, "a retention of 90 days", || raw_days(&node) == Some(90));
+}
+
+#[test]
 fn refused_deletes_are_reported_until_they_succeed() {
     let (site, bucket) = (Site::new(), Bucket::start("undeletable", Access::NoDeletes));
     let url = bucket.url();

@@ -62,6 +62,8 @@ struct Shared {
 struct Inputs {
     /// `None` in a process that only reads.
     settings: Option<RetentionSettings>,
+    /// See [`StoredRetention::set_earlier_raw`].
+    earlier_raw: Option<Duration>,
     store: Option<ArchiveStore>,
     may_write: bool,
 }
@@ -84,7 +86,12 @@ impl StoredRetention {
         let stored = Self(Arc::new(Shared {
             clock: Arc::clone(&context.clock),
             metrics,
-            inputs: watch::Sender::new(Inputs { settings, store: None, may_write: false }),
+            inputs: watch::Sender::new(Inputs {
+                settings,
+                earlier_raw: None,
+                store: None,
+                may_write: false,
+            }),
             in_effect: watch::Sender::new(RetentionInEffect { config, is_stored: false }),
             last: Mutex::default(),
             requests: tokio::sync::Mutex::default(),
@@ -106,6 +113,11 @@ impl StoredRetention {
             inputs.settings = inputs.settings.is_some().then_some(settings);
         });
         self.publish();
+    }
+
+    /// Sets how long raw samples were kept before there was an archive. It replaces the default in the archive's first record.
+    pub fn set_earlier_raw(&self, age: Option<Duration>) {
+        self.0.inputs.send_modify(|inputs| inputs.earlier_raw = age);
     }
 
     /// Reads the retention from `store` from now on.
@@ -170,7 +182,7 @@ impl StoredRetention {
         may_write: bool,
     ) -> Result<Option<RetentionRecord>, Failure> {
         let mut requests = self.0.requests.lock().await;
-        let settings = self.0.inputs.borrow().settings.clone();
+        let Inputs { settings, earlier_raw, .. } = self.0.inputs.borrow().clone();
         let Some(mut settings) = settings.filter(|_| may_write) else {
             return self.read(store).await;
         };
@@ -185,7 +197,7 @@ impl StoredRetention {
             let record = self.read(store).await?;
             let next = match &record {
                 Some(record) => change::next(record, &settings, self.0.clock.now_ms(), turn)?,
-                None => Some(first_record(&self.archive(store), &settings).await?),
+                None => Some(first_record(&self.archive(store), &settings, earlier_raw).await?),
             };
             let Some(next) = next else {
                 requests.settings = Some(settings);
@@ -259,7 +271,7 @@ impl StoredRetention {
             warn!(
                 current = line(&summary.current),
                 requested = line(&pending.config),
-                "{pending}; restore the setting to cancel it, or apply it now with varve archive retention --apply"
+                "{pending}; to cancel it, set the current value explicitly; to apply it now, run varve archive retention --apply"
             );
         }
         self.0.metrics.set(summary.pending.as_ref());
@@ -276,8 +288,13 @@ impl StoredRetention {
 async fn first_record(
     archive: &Archive,
     settings: &RetentionSettings,
+    earlier_raw: Option<Duration>,
 ) -> Result<RetentionRecord, Failure> {
-    let own = settings.applied_to(&RetentionPolicy::default());
+    let mut before = RetentionPolicy::default();
+    before.ages_ms[Tier::Raw as usize] = earlier_raw
+        .map(|age| i64::try_from(age.as_millis()).unwrap_or(AGE_MS_MAX))
+        .filter(|age_ms| *age_ms > Tier::Raw.retention_default_ms());
+    let own = settings.applied_to(&before);
     let inventory = Inventory::current(archive).await?;
     let mut policies = vec![own.clone()];
     if inventory.tenants().next().is_some() {

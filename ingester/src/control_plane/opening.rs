@@ -107,6 +107,9 @@ pub(crate) async fn open(
     }
     progress.starting("opening the meta group", 0, 0);
     let group = opener.open_meta(config, identity).await?;
+    if membership.is_none() {
+        check_alone(&group, identity.node).await?;
+    }
     environment.set_meta(group.machine());
     if let Some(membership) = &membership {
         membership.exchange_addresses(&group, &opener.topology, context, progress).await?;
@@ -138,6 +141,17 @@ pub(crate) async fn open(
         "the ingester is open"
     );
     Ok(Opened { opener, meta, partitions, membership })
+}
+
+/// For a node that does not listen for others. It could not take part in a cluster, and would give it a single node's archive.
+async fn check_alone(meta: &Group<Meta>, node: u64) -> Result<(), Error> {
+    if meta.members().voters.values().all(|voter| *voter == node) {
+        return Ok(());
+    }
+    meta.stop().await;
+    let text = "this data directory belongs to a cluster of several nodes, and --cluster.listen-address is not set; set the \
+                --cluster flags, or run `varve cluster recover` if the other nodes are lost permanently";
+    Err(Error::Cluster(text.to_owned()))
 }
 
 impl Opener {

@@ -62,6 +62,7 @@ impl NodeArchive {
         let flags = RetentionFlags::of(config);
         let deletes = target.has(Role::Ingester) || target.has(Role::Compactor);
         let retention = StoredRetention::start(deletes.then_some(flags.with(file)?), context);
+        retention.set_earlier_raw(ingester::last_given_retention(&storage.storage_path));
         let has_queries = target.has(Role::Querier) || target.has(Role::Ruler);
         let cache_folder = has_queries.then(|| folder(CACHE_FOLDER));
         let registry = &mut context.metrics.lock();

@@ -27,8 +27,7 @@ struct Remembered {
 /// Stores the retention of `config` if it was given. Otherwise replaces the default by a longer stored one.
 pub(crate) fn apply(config: &mut Config, folder: &Path) {
     let Some(is_given) = config.is_retention_given else { return };
-    let stored = fs::read(folder.join(FILE)).ok();
-    let stored = stored.and_then(|bytes| serde_json::from_slice::<Remembered>(&bytes).ok());
+    let stored = read(folder);
     let retention_ms = u64::try_from(config.retention_time.as_millis()).unwrap_or(u64::MAX);
     let own = Remembered { format: FORMAT, retention_ms };
     if is_given {
@@ -44,6 +43,16 @@ pub(crate) fn apply(config: &mut Config, folder: &Path) {
             "--storage.retention.time is not set, so its last value applies unless an archive stores one"
         );
     }
+}
+
+/// The last `--storage.retention.time` that a node with this data directory was given.
+#[must_use]
+pub fn last_given_retention(folder: &Path) -> Option<Duration> {
+    read(folder).map(|stored| Duration::from_millis(stored.retention_ms))
+}
+
+fn read(folder: &Path) -> Option<Remembered> {
+    serde_json::from_slice(&fs::read(folder.join(FILE)).ok()?).ok()
 }
 
 fn store(remembered: &Remembered, folder: &Path) -> io::Result<()> {
