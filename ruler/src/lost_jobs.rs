@@ -145,6 +145,8 @@ pub(crate) fn job_key(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use cluster::records::Records;
+
     use super::*;
     use crate::node_files::RulerSettings;
     use crate::testing::{RulerSite, settings_of};

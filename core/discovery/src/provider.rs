@@ -89,8 +89,8 @@ pub(crate) struct Found {
     failure: Option<String>,
     /// When it first answered after its start or its last failure.
     answered_at: Option<Instant>,
-    /// Whether an earlier round had no failure, so that there are targets to keep.
-    was_complete: bool,
+    /// When an earlier round had no failure, so that there are targets to keep.
+    completed_at: Option<Instant>,
     is_logged: bool,
     logged_at: Option<Instant>,
 }
@@ -145,7 +145,8 @@ impl GroupSender {
         self.failures.count();
         self.found.send_if_modified(|found| {
             let answered_at = found.answered_at.take();
-            found.was_complete |= answered_at.is_some_and(|at| at.elapsed() >= ROUND_TIME);
+            found.completed_at =
+                answered_at.filter(|at| at.elapsed() >= ROUND_TIME).or(found.completed_at);
             if found.failure.as_ref() != Some(&reason) {
                 found.failure = Some(reason);
                 found.is_logged = false;
@@ -153,9 +154,9 @@ impl GroupSender {
             if !found.is_logged && found.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
                 let (mechanism, job) = (self.failures.mechanism(), self.failures.job());
                 let reason = found.failure();
-                let effect = match found.was_complete {
-                    true => "those found earlier stay",
-                    false => "they are missing until this succeeds",
+                let effect = match found.completed_at {
+                    Some(_) => "those found earlier stay",
+                    None => "they are missing until this succeeds",
                 };
                 warn!(mechanism, job, reason, "cannot find targets; {effect}");
                 found.is_logged = true;
@@ -218,7 +219,7 @@ impl Found {
 
     /// The same, if it has failed in every round since its start.
     pub(crate) fn initial_failure(&self) -> Option<&str> {
-        self.failure().filter(|_| !self.was_complete)
+        self.failure().filter(|_| self.completed_at.is_none())
     }
 
     /// Returns whether anything has changed, as do the others.

@@ -34,11 +34,17 @@ pub(super) struct FlushTerms {
     pub(super) first_flush_ms: TimestampMs,
     /// Nobody knows whether alerts have ended: only those are told that fire.
     pub(super) firing_only: bool,
-    /// Rules cannot be trusted, so the watchdog alert is left out. It is not resolved: a dead man's switch may take any
-    /// message as a sign of life.
-    pub(super) stops_watchdog: bool,
-    /// The cluster is a copy, and leaves out all alerts but the one that says so.
-    pub(super) is_copy: bool,
+    pub(super) withheld: Withheld,
+}
+
+/// The alerts that a flush leaves out.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Withheld {
+    Nothing,
+    /// Rules cannot be trusted. The watchdog alert is not resolved: a dead man's switch may take any message as a sign of life.
+    Watchdog,
+    /// The cluster is a copy, and sends only the alert that says so.
+    AllOfCopy,
 }
 
 /// The messages of a flush.
@@ -74,8 +80,11 @@ impl TenantAlerts {
         let now_ms = terms.at_ms;
         let is_mute = !self.routing.intervals.muted_by(route, now_ms).is_empty();
         let is_told = |held: &&HeldAlert| {
-            let is_stopped = (terms.stops_watchdog && held.is_own_watchdog())
-                || (terms.is_copy && !is_sent_by_copy(&held.alert.labels));
+            let is_stopped = match terms.withheld {
+                Withheld::Nothing => false,
+                Withheld::Watchdog => held.is_own_watchdog(),
+                Withheld::AllOfCopy => !is_sent_by_copy(&held.alert.labels),
+            };
             !is_mute
                 && !is_stopped
                 && self.inhibitions.inhibited_by(&held.alert.labels, now_ms).is_none()
@@ -108,8 +117,7 @@ impl TenantAlerts {
             at_ms: now_ms,
             first_flush_ms: 0,
             firing_only: false,
-            stops_watchdog: false,
-            is_copy: false,
+            withheld: Withheld::Nothing,
         };
         let alerts = self.alerts_to_tell(group, receiver, terms).into_iter();
         let first = alerts

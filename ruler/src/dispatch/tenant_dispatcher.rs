@@ -28,7 +28,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tracing::debug;
 
 use super::cleaning::tidy_records;
-use super::flush::FlushTerms;
+use super::flush::{FlushTerms, Withheld};
 use super::group_timers::{DueGroup, GroupTimers};
 use super::routing::Routing;
 use super::store::RecordKind;
@@ -201,11 +201,15 @@ impl TenantDispatcher {
         let is_copy = self.teller.parts.context.problems.has(ProblemKind::ClusterCopied);
         // Other senders could not renew their alerts during the outage.
         let firing_only = is_alone || is_copy || matches!(hold, Some(Hold::CatchUp { .. }));
-        let stops_watchdog = is_alone || hold.is_some_and(Hold::stops_watchdog);
+        let withheld = match is_alone || hold.is_some_and(Hold::stops_watchdog) {
+            _ if is_copy => Withheld::AllOfCopy,
+            true => Withheld::Watchdog,
+            false => Withheld::Nothing,
+        };
         let now_ms = self.teller.now_ms();
         for DueGroup { id, due_ms, first_flush_ms } in self.timers.take_due(now_ms) {
             let at_ms = if now_ms - due_ms < LATE_MS { due_ms } else { now_ms };
-            let terms = FlushTerms { at_ms, first_flush_ms, firing_only, stops_watchdog, is_copy };
+            let terms = FlushTerms { at_ms, first_flush_ms, firing_only, withheld };
             let flush = self.teller.tenant.alerts.read().flush(&id, terms);
             match flush.filter(|flush| !flush.messages.is_empty()) {
                 Some(flush) => flushes.push(self.teller.tell_all(id, flush, is_alone)),
