@@ -8,7 +8,6 @@ use super::TextFile;
 pub(crate) const TOP_LEVEL: &[&str] = &[
     ".cargo",
     ".ci",
-    ".github",
     ".gitignore",
     "ARCHITECTURE.md",
     "CHANGELOG.md",

@@ -1,4 +1,5 @@
 # Builds the release artifacts for a version tag, and publishes them as a GitHub release.
+# GitHub runs it only from .github/workflows: copy it there to enable it.
 name: Release
 
 on:
