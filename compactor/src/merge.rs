@@ -165,6 +165,10 @@ impl Merger {
                 Err(_) => {}
             }
         }
+        if tables.is_empty() {
+            // The first days may have no samples. A record without any entry would pass for one of an older version.
+            tables.insert(TenantId::anonymous(), TableMerges::default());
+        }
         Ok(tables)
     }
 
