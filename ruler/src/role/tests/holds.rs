@@ -92,7 +92,7 @@ async fn firing_alerts_without_any_receiver_are_a_problem() {
 #[tokio::test(start_paused = true)]
 async fn while_targets_are_not_scraped_alerts_begin_and_end_only_by_their_own_series() {
     let site = before_the_outage().await;
-    site.set_problem(ProblemKind::ScrapeJobsLost, true);
+    site.set_problem(ProblemKind::DiscoveryFailing, true);
     site.samples.add("up b", 100, 600, 0.0);
     site.samples.add("up b", 600, 2000, 1.0);
     site.at(590).await;
