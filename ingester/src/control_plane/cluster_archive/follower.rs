@@ -217,7 +217,10 @@ impl Follower {
         loop {
             let holds = matches!(last, Some(Standing::Holds { .. }));
             let cluster = async { ingester.overview().await.leases() }.boxed();
-            match keeper.poll(cluster).await {
+            let polled = keeper.poll(cluster).await;
+            let is_silent = &ingester.meta().health.is_original_silent;
+            is_silent.store(keeper.is_holder_silent(), Ordering::Relaxed);
+            match polled {
                 Ok(standing) if last.as_ref() == Some(&standing) => {}
                 Ok(standing) => {
                     if !matches!(standing, Standing::Holds { .. }) {

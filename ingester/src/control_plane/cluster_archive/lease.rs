@@ -33,6 +33,9 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(600);
 /// A new node reports a problem if no node of its cluster has held a lease for so long.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// A copy assumes that its original is down if the holder has not renewed the lease for so long. That covers a restart.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(300);
+
 /// What this process may do with the archive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Standing {
@@ -75,6 +78,10 @@ pub(super) struct LeaseKeeper {
     waits_since: Option<Instant>,
     /// `None` when a renewal is due.
     renewed: Option<Instant>,
+    /// In a copy: the holder's lease, and since when it is unchanged.
+    unchanged: Option<(Lease, Instant)>,
+    /// In a copy: whether the holder has missed its chance to renew the lease.
+    is_holder_silent: bool,
 }
 
 impl LeaseKeeper {
@@ -99,6 +106,8 @@ impl LeaseKeeper {
             has_polled: false,
             waits_since: None,
             renewed: None,
+            unchanged: None,
+            is_holder_silent: false,
         }
     }
 
@@ -129,7 +138,8 @@ impl LeaseKeeper {
             let Some(saved) = self.saved.as_ref().filter(is_current) else {
                 (self.waits_since, self.renewed) = (None, None);
                 // A copy may have read-only credentials.
-                _ = self.contend().await;
+                let has_contended = self.contend().await.is_ok();
+                self.note_holder(stored, has_contended);
                 return Ok(Standing::Outdated { holder: stored.process.clone() });
             };
             let is_in_place = self.identity.is_some() && saved.identity == self.identity;
@@ -151,6 +161,19 @@ impl LeaseKeeper {
         let is_alive = |at: Instant| at.elapsed() < POLL_INTERVAL * (RESPONSE_POLLS + 1);
         let contender = self.contender.as_ref().filter(|_| self.contended.is_some_and(is_alive));
         Ok(Standing::Holds { contender: contender.map(|contender| contender.process.clone()) })
+    }
+
+    /// Whether the original of this copy is down. Meaningful while the standing is [`Standing::Outdated`].
+    pub(super) const fn is_holder_silent(&self) -> bool {
+        self.is_holder_silent
+    }
+
+    /// A holder responds to a contender by renewing its lease. Without a contender, it does so only when a renewal is due.
+    fn note_holder(&mut self, stored: &Lease, has_contended: bool) {
+        self.unchanged.take_if(|(known, _)| known != stored);
+        let (_, since) = self.unchanged.get_or_insert_with(|| (stored.clone(), Instant::now()));
+        let due = if has_contended { Duration::ZERO } else { RENEWAL_INTERVAL };
+        self.is_holder_silent = since.elapsed() >= due + SILENCE_TIMEOUT;
     }
 
     /// The standing of a node without a lease, whose cluster does not hold the others.

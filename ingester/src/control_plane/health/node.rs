@@ -6,6 +6,7 @@
 //! gets the table.
 
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -44,6 +45,8 @@ pub(crate) struct NodeHealth {
     pub(crate) others: ReportedProblems,
     /// Of its lease in the archive.
     pub(crate) lease: Arc<Mutex<LeaseState>>,
+    /// If it is a copy: whether its original is down.
+    pub(crate) is_original_silent: Arc<AtomicBool>,
 }
 
 impl NodeHealth {
@@ -58,6 +61,7 @@ impl NodeHealth {
             location: Arc::default(),
             others,
             lease: Arc::default(),
+            is_original_silent: Arc::default(),
         }
     }
 
@@ -83,6 +87,7 @@ impl NodeHealth {
             problems,
             awaits_archive_lease: lease == LeaseState::Undecided,
             is_copy: lease == LeaseState::Refused,
+            is_original_silent: self.is_original_silent.load(Ordering::Relaxed),
             refused_tenants: self.problems.refused_series().own_tenants(),
         }
     }

@@ -128,8 +128,10 @@ impl Verdict {
     /// Takes what the leases in the archive say about the cluster. Without a quorum, they may be those of one restored node.
     pub(super) fn note_leases(&mut self, leases: LeaseState, overview: &Overview) {
         let message = "this cluster is a copy or a restored backup, so it sends no notifications except \
-                       VarveArchiveContested; if the original is permanently gone, run varve archive take-over";
+                       VarveArchiveContested while the original may be running; if that is permanently gone, run varve \
+                       archive take-over";
         match leases {
+            LeaseState::Refused if overview.is_restored() => self.copy.note(None, &self.problems),
             LeaseState::Held => self.copy.note(None, &self.problems),
             LeaseState::Refused if without_quorum(overview).is_empty() => {
                 self.copy.note(Some(message.to_owned()), &self.problems);
@@ -258,6 +260,18 @@ mod tests {
         ] {
             verdict.note_leases(leases, &without(lacking));
             assert_eq!(problems.has(ProblemKind::ClusterCopied), expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_copy_notifies_while_all_originals_are_down() {
+        let problems = Problems::default();
+        let (mut verdict, mut overview) = (Verdict::new(problems.clone()), without(&[]));
+        for (restored_nodes, is_muted) in [(vec![], true), (vec![1, 2], false), (vec![1], true)] {
+            let archive = overview.archive.get_or_insert_default();
+            (archive.copied_nodes, archive.restored_nodes) = (vec![1, 2], restored_nodes);
+            verdict.note_leases(LeaseState::Refused, &overview);
+            assert_eq!(problems.has(ProblemKind::ClusterCopied), is_muted);
         }
     }
 

@@ -36,6 +36,9 @@ pub struct ArchiveOverview {
     /// Nodes that answer, and run on a copy of a data folder.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub copied_nodes: Vec<u64>,
+    /// Those of them whose original is down.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub restored_nodes: Vec<u64>,
 }
 
 /// Whether a node, or a cluster as a whole, may write to the archive.
@@ -92,6 +95,7 @@ impl ArchiveOverview {
             failure: Some(failure).filter(|failure| !failure.is_empty()),
             waiting_nodes,
             copied_nodes,
+            restored_nodes: nodes(|it| it.is_copy && it.is_original_silent),
         })
     }
 
@@ -118,6 +122,14 @@ impl Overview {
         let answering = self.nodes.iter().filter(|node| node.answers).count();
         let archive = self.archive.as_ref().filter(|archive| archive.url.is_some());
         archive.map_or(LeaseState::Undecided, |archive| archive.leases(answering))
+    }
+
+    /// Whether the originals of all copied nodes are down, so that this cluster is the only one that can notify anybody.
+    pub(crate) fn is_restored(&self) -> bool {
+        let is_restored = |it: &ArchiveOverview| {
+            !it.restored_nodes.is_empty() && it.restored_nodes == it.copied_nodes
+        };
+        self.archive.as_ref().is_some_and(is_restored)
     }
 
     /// The archive on its way.

@@ -74,6 +74,25 @@ async fn a_copy_of_a_running_node_never_gets_the_lease() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_copy_notices_whether_its_original_runs() {
+    let node = NodeLease::new(empty_archive(), 1);
+    let (folder, mut first) = original(&node).await;
+    let copy = copy_of(&folder);
+    let mut second = start(&node, &copy).await;
+    for _ in 0..12 {
+        run([&mut second, &mut first]).await;
+        assert!(!second.is_holder_silent());
+    }
+    run([&mut second]).await;
+    assert!(!second.is_holder_silent(), "the original may be restarting");
+    tokio::time::sleep(SILENCE_TIMEOUT).await;
+    run([&mut second]).await;
+    assert!(second.is_holder_silent());
+    run([&mut second, &mut first]).await;
+    assert!(!second.is_holder_silent());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_backup_is_granted_the_lease_only_when_the_original_is_gone() {
     let node = NodeLease::new(empty_archive(), 1);
     let (folder, _) = original(&node).await;
