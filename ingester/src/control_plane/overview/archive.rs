@@ -76,6 +76,7 @@ impl ArchiveOverview {
         };
         let (waiting_nodes, copied_nodes) =
             (nodes(|it| it.awaits_archive_lease), nodes(|it| it.is_copy));
+        let restored_nodes = nodes(|it| it.is_copy && it.is_original_silent);
         let moves_to = archive.moves_to.clone();
         let reports = reports.iter().filter(|_| moves_to.is_some());
         let told = reports.filter_map(|(node, report)| Some((node, report.archive_copy.as_ref()?)));
@@ -95,7 +96,7 @@ impl ArchiveOverview {
             failure: Some(failure).filter(|failure| !failure.is_empty()),
             waiting_nodes,
             copied_nodes,
-            restored_nodes: nodes(|it| it.is_copy && it.is_original_silent),
+            restored_nodes,
         })
     }
 
