@@ -53,6 +53,8 @@ pub(super) struct Archived {
     tables: Arc<BTreeMap<TenantId, TableMerges>>,
     /// Those that were recorded when the merge was first seen.
     pub(super) gaps: Arc<BTreeSet<ArchiveGap>>,
+    /// Tables that were read longer ago are read again.
+    pub(super) table_age_ms_max: i64,
 }
 
 /// Which of a tenant's tables.
@@ -148,6 +150,7 @@ impl Catalog {
             set_aside: Arc::new(merge.set_aside),
             tables: Arc::new(merge.tables),
             gaps: Arc::new(self.gaps.recorded().await?),
+            table_age_ms_max: TABLE_MS,
         })
     }
 
@@ -170,7 +173,7 @@ impl Catalog {
         let is_current = |files: &Arc<TableFiles>| {
             files.merge >= archived.merge
                 && files.logged_merge() >= expected
-                && now_ms.saturating_sub(files.read_ms) < TABLE_MS
+                && now_ms.saturating_sub(files.read_ms) < archived.table_age_ms_max
         };
         if let Some(files) = look.known().filter(is_current) {
             return Ok(files);
@@ -250,7 +253,7 @@ impl Archived {
 impl Default for Archived {
     fn default() -> Self {
         let (set_aside, tables, gaps) = Default::default();
-        Self { merge: 0, day: Day::NONE, set_aside, tables, gaps }
+        Self { merge: 0, day: Day::NONE, set_aside, tables, gaps, table_age_ms_max: TABLE_MS }
     }
 }
 

@@ -15,6 +15,9 @@ use crate::lru::LoadingCache;
 use crate::raw::TableFile;
 use crate::store::{ArchiveStore, ObjectReader, ReadCache};
 
+/// Less than it takes to raise the retention after an expiry, and enough for the frames of a backfill to share requests.
+const WRITES_TABLE_AGE_MS_MAX: i64 = 2_000;
+
 /// Reads samples of the archive. Cheap to clone; clones share their caches.
 #[derive(Debug, Clone)]
 pub struct ArchiveReader(Arc<Shared>);
@@ -87,6 +90,17 @@ impl ArchiveReader {
     pub async fn snapshot(&self) -> Result<ArchiveSnapshot, Failure> {
         let archived = self.0.catalog.archived().await?;
         Ok(ArchiveSnapshot { shared: Arc::clone(&self.0), archived })
+    }
+
+    /// As [`ArchiveReader::snapshot`], but without files that have expired since the last merge. A query may still read
+    /// these, whereas a write must not count on them.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub async fn snapshot_for_writes(&self) -> Result<ArchiveSnapshot, Failure> {
+        let mut snapshot = self.snapshot().await?;
+        snapshot.archived.table_age_ms_max = WRITES_TABLE_AGE_MS_MAX;
+        Ok(snapshot)
     }
 }
 

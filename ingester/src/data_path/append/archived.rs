@@ -73,7 +73,8 @@ impl ArchiveLookup {
     async fn look_up(&self, left: &mut LeftSamples) -> Result<(), Failure> {
         let mut reader = self.reader.subscribe();
         let reader = reader.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
-        let snapshot = reader.ok_or_else(|| unchecked("it is not open"))?.snapshot().await?;
+        let reader = reader.ok_or_else(|| unchecked("it is not open"))?;
+        let snapshot = reader.snapshot_for_writes().await?;
         let days = snapshot.tier_days(&left.tenant, &[]).await?;
         left.needs_lookup |= left.by_day.keys().any(|day| !days.has(Tier::Raw, *day));
         let _slot = self.slots.acquire().await;

@@ -184,6 +184,20 @@ async fn tiers(world: &World, matchers: &[Matcher], day: Day) -> Vec<&'static st
 }
 
 #[tokio::test]
+async fn writes_notice_an_expiry_without_a_new_merge() {
+    let (world, days) = world_of_two_days().await;
+    let reader = world.reader(CACHE_BYTES);
+    let has_raw = async || {
+        let snapshot = reader.snapshot_for_writes().await.unwrap();
+        snapshot.tier_days(&world.tenant, &[]).await.unwrap().has(Tier::Raw, days[0])
+    };
+    assert!(has_raw().await);
+    world.delete(days[0]).await;
+    world.clock.advance(2_000);
+    assert!(!has_raw().await);
+}
+
+#[tokio::test]
 async fn a_tier_has_a_day_if_its_rollups_come_from_all_samples() {
     let (mut world, days) = world_of_two_days().await;
     assert_eq!(tiers(&world, &[], days[0]).await, ["raw", "1h"]);

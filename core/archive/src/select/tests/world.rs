@@ -59,7 +59,7 @@ pub(super) type Samples = BTreeMap<Labels, BTreeMap<TimestampMs, Value>>;
 #[derive(Debug)]
 pub(super) struct World {
     store: ArchiveStore,
-    clock: Arc<ManualClock>,
+    pub(super) clock: Arc<ManualClock>,
     tables: SampleTables,
     merges: Merges,
     pub(super) tenant: TenantId,
