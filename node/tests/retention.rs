@@ -174,8 +174,9 @@ fn a_process_without_the_setting_deletes_nothing_by_its_default() {
     until(&node, "the stored retention", || raw_days(&node) == Some(365));
     node.stop();
 
-    // As version 0.2.0 leaves an archive.
+    // As version 0.2.0 leaves an archive and a data directory.
     fs::remove_dir_all(site.archive().join("retention")).expect("it is stored");
+    fs::remove_file(node.data.join("retention.json")).expect("it is stored");
     let node = site.start_and_clean_up(&[]);
     assert_eq!(site.has_raw([30, 20]), [true; 2]);
     until(&node, "a warning", || node.log().contains("never expire"));
