@@ -13,6 +13,7 @@
 //! last, so it only keeps alerts from resolving ([`AlertHold::lacks_samples`]).
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use alerting::alert::ALERT_NAME;
@@ -76,6 +77,8 @@ pub(crate) struct AlertHold {
     problems: Problems,
     /// `None` until this process has seen a healthy cluster.
     last: Mutex<Option<Heartbeat>>,
+    /// Whether the cluster is known to have a heartbeat's record.
+    is_recorded: AtomicBool,
 }
 
 /// The value of the heartbeat's record.
@@ -109,6 +112,7 @@ impl AlertHold {
             clock: Arc::clone(&parts.context.clock),
             problems: parts.context.problems.clone(),
             last: Mutex::new(None),
+            is_recorded: AtomicBool::new(false),
         })
     }
 
@@ -136,6 +140,14 @@ impl AlertHold {
 
     /// Brings the hold up to date. Called before it is used, so that the first evaluation after a start is not held in vain.
     pub(crate) async fn check(&self) {
+        self.update().await;
+        // Before the first alert fires: without a heartbeat, the next start would not notice an outage.
+        if !self.is_recorded.load(Ordering::Relaxed) {
+            self.record().await;
+        }
+    }
+
+    async fn update(&self) {
         if !self.is_healthy() {
             return;
         }
@@ -143,6 +155,7 @@ impl AlertHold {
         if self.current().is_none() {
             let Ok(found) = self.records.read(HEARTBEAT_KEY).await else { return };
             recorded = found.records.first().and_then(|record| unpack(&record.value).ok());
+            self.is_recorded.fetch_or(recorded.is_some(), Ordering::Relaxed);
         }
         let now_ms = self.clock.now_ms();
         let stops_scrapes = [ProblemKind::ScrapeJobsLost, ProblemKind::DiscoveryFailing];
@@ -189,18 +202,21 @@ impl AlertHold {
 
     async fn write_heartbeats(&self) {
         loop {
-            // A cluster without rules or receivers needs none, and may not have records enabled.
-            let Some(heartbeat) = self.current().filter(|_| self.owns_units()) else {
-                tokio::time::sleep(CHECK_INTERVAL).await;
-                continue;
-            };
-            let puts = vec![(HEARTBEAT_KEY.to_owned(), pack(&heartbeat))];
-            let written = self.records.write(RecordWrite { puts, ..RecordWrite::default() }).await;
-            if let Err(error) = written {
-                debug!(%error, "the heartbeat of rules is not recorded");
-            }
-            tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+            let pause = if self.record().await { HEARTBEAT_INTERVAL } else { CHECK_INTERVAL };
+            tokio::time::sleep(pause).await;
         }
+    }
+
+    /// Writes the heartbeat. Returns whether there was one to write.
+    async fn record(&self) -> bool {
+        // A cluster without rules or receivers needs none, and may not have records enabled.
+        let Some(heartbeat) = self.current().filter(|_| self.owns_units()) else { return false };
+        let puts = vec![(HEARTBEAT_KEY.to_owned(), pack(&heartbeat))];
+        match self.records.write(RecordWrite { puts, ..RecordWrite::default() }).await {
+            Ok(_) => self.is_recorded.store(true, Ordering::Relaxed),
+            Err(error) => debug!(%error, "the heartbeat of rules is not recorded"),
+        }
+        true
     }
 }
 
