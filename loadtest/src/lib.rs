@@ -13,7 +13,7 @@
 //!  alerts: what rules, alerts and notifications cost, and how long people wait for them
 //!  access: what passwords, TLS, HA pairs and the limits of tenants cost
 //!  scrape: the same targets for a node and a Prometheus, and then for three nodes that share them
-//!  cluster: what a sample costs three nodes that all keep it, and what is felt when they restart or one is added
+//!  cluster: how costs grow with the number of nodes; the maximum rate of three, their restart, and the move of a partition
 //!  neighbors: what a noisy tenant costs the others, and a query over everything the writes
 //!  growth: how costs grow with series, churn, partitions and the days of the archive
 //!  peers: the same load, targets and queries for Varve, Prometheus and VictoriaMetrics in one run

@@ -58,7 +58,7 @@ enum Command {
     Stores(StoresArgs),
     /// Have a node scrape the same targets as a Prometheus, or three nodes share them, and compare what is stored.
     Scrape(ScrapeArgs),
-    /// Measure what a sample costs three nodes, and what is felt when they are killed or a partition moves.
+    /// Measure clusters of 1 to 12 nodes, idle and under a steady load; or three nodes at their maximum rate.
     Cluster(ClusterArgs),
     /// Measure rules, alerts and notifications.
     Alerts(AlertsArgs),

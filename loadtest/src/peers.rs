@@ -13,7 +13,7 @@ pub mod queries;
 mod rows;
 pub mod rules;
 pub mod scraping;
-mod table;
+pub(crate) mod table;
 pub mod writes;
 
 use std::fs;

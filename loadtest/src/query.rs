@@ -173,9 +173,20 @@ impl QueryClient {
     /// # Errors
     /// No answer, or an error as answer.
     pub fn vector(&self, query: &str, time_ms: i64) -> anyhow::Result<Vec<VectorSample>> {
+        self.vector_with(query, time_ms, &[])
+    }
+
+    /// The same with further parameters.
+    pub(crate) fn vector_with(
+        &self,
+        query: &str,
+        time_ms: i64,
+        params: &[(&str, &str)],
+    ) -> anyhow::Result<Vec<VectorSample>> {
         let time = seconds(time_ms);
-        let answer: QueryAnswer<VectorSample> =
-            self.data("/api/v1/query", &[("query", query), ("time", &time)])?;
+        let mut all = vec![("query", query), ("time", time.as_str())];
+        all.extend_from_slice(params);
+        let answer: QueryAnswer<VectorSample> = self.data("/api/v1/query", &all)?;
         Ok(answer.result)
     }
 }

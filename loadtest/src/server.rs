@@ -29,7 +29,7 @@ const SAMPLES_MAX: u64 = 2_000_000_000;
 pub enum Product {
     /// Debian's Prometheus, as a remote-write receiver.
     Prometheus,
-    /// Debian's single-node `VictoriaMetrics`.
+    /// Debian's single-node `VictoriaMetrics`, or its cluster version in the cluster benchmark.
     VictoriaMetrics,
     /// An earlier version of this project.
     Before,
@@ -44,9 +44,10 @@ pub struct ServerProcess {
     pub product: Product,
     /// Its base URL: the same after every start, so that senders find it again.
     pub url: String,
-    address: String,
     binary: PathBuf,
     folder: PathBuf,
+    /// Those that each of its kind gets.
+    base_arguments: Vec<String>,
     /// Besides those that each of its kind gets.
     arguments: Vec<String>,
     /// The file that Prometheus always gets.
@@ -120,7 +121,30 @@ impl ServerProcess {
         let address = free_address()?.to_string();
         let (url, arguments) = (format!("http://{address}"), Vec::new());
         let configuration = "global: {}\n".to_owned();
-        Ok(Self { product, url, address, binary, folder, arguments, configuration, child: None })
+        let base_arguments = product.arguments(&folder, &address);
+        Ok(Self {
+            product,
+            url,
+            base_arguments,
+            binary,
+            folder,
+            arguments,
+            configuration,
+            child: None,
+        })
+    }
+
+    /// A process of `VictoriaMetrics`' cluster version, which gets only its HTTP address and these arguments.
+    pub(crate) fn of_victoria_metrics_cluster(
+        binary: PathBuf,
+        folder: PathBuf,
+        arguments: &[String],
+    ) -> anyhow::Result<Self> {
+        let mut process = Self::new(Product::VictoriaMetrics, binary, folder)?;
+        let address = process.url.trim_start_matches("http://");
+        process.base_arguments = vec![format!("-httpListenAddr={address}")];
+        process.arguments = arguments.to_vec();
+        Ok(process)
     }
 
     /// The same with these arguments from its next start on.
@@ -165,7 +189,7 @@ impl ServerProcess {
         let log = File::options().append(true).create(true).open(self.log_path())?;
         let watch = Stopwatch::start();
         let child = Command::new(&self.binary)
-            .args(self.product.arguments(&self.folder, &self.address))
+            .args(&self.base_arguments)
             .args(&self.arguments)
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)

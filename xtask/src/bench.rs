@@ -14,7 +14,7 @@ use crate::{before, instructions, servers};
 pub(crate) struct Bench {
     #[command(flatten)]
     subject: Subject,
-    /// Give the program as it was at this commit a column beside the peers. Must come before the other arguments.
+    /// Give the program as it was at this commit a column of its own. Must come before the other arguments.
     #[arg(long, value_name = "COMMIT")]
     before: Option<String>,
     /// Arguments for the command of `varve-loadtest` that measures; `-- --help` lists them.
@@ -29,7 +29,7 @@ struct Subject {
     /// The whole product beside its peers: writes, scraping, queries of an hour, a week and a year, and rules.
     #[arg(long)]
     all: bool,
-    /// A cluster of three nodes.
+    /// Clusters of 1, 3, 6 and 12 nodes, idle and under a steady load; with `--saturation`, three at their maximum rate.
     #[arg(long)]
     cluster: bool,
     /// What samples cost that have left for the archive, and queries of them.

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use super::SERIES_PER_HOST;
 use crate::blast::{Blast, BlastReport, Pace, join, run_all};
 use crate::clock::{Stopwatch, now_ms, pause};
 use crate::fleet::{Fleet, Shape};
@@ -20,7 +21,6 @@ const TICKS: u32 = 1200;
 const CHANGES_MAX: i64 = 3;
 /// Samples a second for each series, at most, so that the ticks last for ten minutes.
 const RATE_PER_SERIES_MAX: f64 = 2.0;
-const SERIES_PER_HOST: u32 = 1000;
 /// Between two queries.
 const PAUSE: Duration = Duration::from_millis(20);
 

@@ -10,14 +10,16 @@ const PRODUCTS: [Product; 4] =
 
 /// Which of two figures is the better one.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Better {
+pub(crate) enum Better {
     Less,
     More,
+    /// The figure is a whole number that describes the run, and has no ratio.
+    Neither,
 }
 
 /// Rows, in the order in which they were first named.
 #[derive(Debug, Default)]
-pub(super) struct Table(Vec<Row>);
+pub(crate) struct Table(Vec<Row>);
 
 #[derive(Debug)]
 struct Row {
@@ -37,7 +39,7 @@ struct Cell {
 
 impl Table {
     /// Adds what one server came to in one round.
-    pub(super) fn add(&mut self, name: &str, better: Better, product: Product, value: Option<f64>) {
+    pub(crate) fn add(&mut self, name: &str, better: Better, product: Product, value: Option<f64>) {
         match self.0.iter_mut().find(|row| row.name == name) {
             Some(row) => row.values.push((product, value)),
             None => {
@@ -47,15 +49,17 @@ impl Table {
     }
 
     /// Prints it, with a column for each server that took part.
-    pub(super) fn print(&self, out: &mut impl Write) -> anyhow::Result<()> {
+    pub(crate) fn print(&self, out: &mut impl Write) -> anyhow::Result<()> {
         let took_part = |product: &Product| self.0.iter().any(|row| row.cell(*product).is_some());
         let products: Vec<Product> = PRODUCTS.into_iter().filter(took_part).collect();
         let names: Vec<String> = products.iter().map(ToString::to_string).collect();
-        writeln!(out, "| | {} | ratio | noise |", names.join(" | "))?;
-        writeln!(out, "|{}", "---|".repeat(products.len() + 3))?;
+        let has_before = products.contains(&Product::Before);
+        let change = if has_before { " Varve / before |" } else { "" };
+        writeln!(out, "| | {} |{change} ratio | noise |", names.join(" | "))?;
+        writeln!(out, "|{}", "---|".repeat(products.len() + usize::from(has_before) + 3))?;
         for row in &self.0 {
-            let medians =
-                products.iter().map(|product| digits(row.cell(*product).map(|it| it.median)));
+            let medians = products.iter().map(|product| row.text(*product));
+            let medians = medians.chain(has_before.then(|| digits(row.change())));
             let ratio = row.ratio();
             let noise = ratio.and_then(|ratio| ratio.noise);
             let noise =
@@ -79,6 +83,19 @@ impl Row {
         Some(Cell { median, noise: (values.len() > 1).then(|| (most - least) / 2.0 / median) })
     }
 
+    fn text(&self, product: Product) -> String {
+        match (self.better, self.cell(product)) {
+            (Better::Neither, Some(cell)) => format!("{:.0}", cell.median),
+            (_, cell) => digits(cell.map(|it| it.median)),
+        }
+    }
+
+    /// Varve over its earlier version.
+    fn change(&self) -> Option<f64> {
+        let (varve, before) = (self.cell(Product::Varve)?, self.cell(Product::Before)?);
+        (!matches!(self.better, Better::Neither)).then(|| varve.median / before.median)
+    }
+
     /// Varve over the better peer. The noise is that of both together.
     fn ratio(&self) -> Option<Cell> {
         let peers = PRODUCTS.into_iter().filter(|product| product.is_peer());
@@ -87,6 +104,7 @@ impl Row {
         let peer = match self.better {
             Better::Less => peers.min_by(by_median)?,
             Better::More => peers.max_by(by_median)?,
+            Better::Neither => return None,
         };
         let varve = self.cell(Product::Varve)?;
         let noise = varve.noise.map(|noise| noise + peer.noise.unwrap_or_default());

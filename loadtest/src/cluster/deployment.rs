@@ -1,0 +1,112 @@
+//! A running cluster of any product, as the benchmark sees it: URLs and processes.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Context;
+
+use super::free_addresses;
+use super::victoria_metrics::VictoriaMetricsCluster;
+use crate::clock::await_some;
+use crate::nodes::{Nodes, trust};
+use crate::overview::Overview;
+use crate::process;
+use crate::query::QueryClient;
+use crate::server::{Product, ServerProcess};
+
+/// Longest wait for every node of a new cluster to lead a partition.
+const BALANCE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The size of a cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Topology {
+    pub(super) nodes: usize,
+    /// None for the default.
+    pub(super) partitions: Option<u32>,
+}
+
+/// Its processes are killed when it is dropped.
+#[derive(Debug)]
+pub(super) enum Deployment {
+    /// Varve without any cluster flag, as users run a single node.
+    Single(ServerProcess),
+    Varve(Nodes),
+    VictoriaMetrics(VictoriaMetricsCluster),
+}
+
+impl Deployment {
+    /// Starts it below `folder`, and waits until it is ready. For the peer, `program` is the folder with its programs.
+    pub(super) fn start(
+        product: Product,
+        program: &Path,
+        topology: Topology,
+        is_tls: bool,
+        folder: &Path,
+    ) -> anyhow::Result<Self> {
+        if product.is_peer() {
+            let cluster = VictoriaMetricsCluster::start(program, folder, topology.nodes)?;
+            return Ok(Self::VictoriaMetrics(cluster));
+        }
+        let partitions = topology.partitions.map(|count| format!("--ingester.partitions={count}"));
+        let mut flags: Vec<&str> = partitions.as_deref().into_iter().collect();
+        if topology.nodes == 1 {
+            let node = ServerProcess::new(product, program.to_owned(), folder.to_owned())?;
+            let mut node = node.with_arguments(&flags);
+            node.start()?;
+            return Ok(Self::Single(node));
+        }
+        let (trust, addresses) = (trust(program, folder, is_tls)?, free_addresses(topology.nodes)?);
+        flags.push(&trust);
+        let mut nodes = Nodes::start(program, folder, &addresses, &addresses, &flags, None)?;
+        nodes.await_whole().context("form a cluster")?;
+        let balanced = await_some(BALANCE_TIMEOUT, || anyhow::Ok(nodes.check_balance().ok()))?;
+        balanced.with_context(|| format!("a node leads no partition after {BALANCE_TIMEOUT:?}"))?;
+        Ok(Self::Varve(nodes))
+    }
+
+    /// The base URL for remote write of each node.
+    pub(super) fn write_urls(&self) -> Vec<String> {
+        match self {
+            Self::Single(node) => vec![node.url.clone()],
+            Self::Varve(nodes) => nodes.urls(),
+            Self::VictoriaMetrics(cluster) => cluster.write_urls(),
+        }
+    }
+
+    /// A client of each process that answers queries.
+    pub(super) fn query_clients(&self) -> Vec<QueryClient> {
+        let urls = match self {
+            Self::Single(_) | Self::Varve(_) => self.write_urls(),
+            Self::VictoriaMetrics(cluster) => vec![cluster.query_url()],
+        };
+        urls.iter().map(|url| QueryClient::new(url)).collect()
+    }
+
+    /// Its process ids, in the form that `perf record -p` takes.
+    pub(super) fn pid_list(&self) -> anyhow::Result<String> {
+        Ok(self.process_ids()?.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
+    }
+
+    fn process_ids(&self) -> anyhow::Result<Vec<u32>> {
+        match self {
+            Self::Single(node) => Ok(vec![node.pid()?]),
+            Self::Varve(nodes) => Ok(nodes.process_ids()),
+            Self::VictoriaMetrics(cluster) => cluster.process_ids(),
+        }
+    }
+
+    /// The CPU time of all processes since their start.
+    pub(super) fn cpu_seconds(&self) -> anyhow::Result<f64> {
+        self.process_ids()?.into_iter().map(process::cpu_seconds).sum()
+    }
+
+    /// The number of partitions that it reports; the peer has none.
+    pub(super) fn partitions(&self) -> anyhow::Result<Option<usize>> {
+        match self {
+            Self::Single(_) | Self::Varve(_) => {
+                Ok(Some(Overview::ask(&self.query_clients()[0])?.partitions.len()))
+            }
+            Self::VictoriaMetrics(_) => Ok(None),
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! How the costs of a cluster with default settings grow with its nodes, idle and under a steady load.
+//!
+//! One cluster runs at a time. All products take their turn at one size before the next size begins, so that the figures of
+//! a row are measured close together. A failure leaves a gap in the table, and fails the command at the end.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::ensure;
+use clap::{Args, ValueEnum, value_parser};
+
+use super::deployment::{Deployment, Topology};
+use super::figures::{self, ClusterFigures, HIGH_RATE, LOW_RATE, load_name};
+use super::steady_load::SteadyLoad;
+use super::victoria_metrics;
+use crate::clock::{Stopwatch, pause};
+use crate::overview::REPLICAS;
+use crate::report::Report;
+use crate::server::Product;
+
+/// Which clusters to run, and for how long.
+#[derive(Debug, Args)]
+pub(super) struct ScalingArgs {
+    /// An earlier varve binary, which gets a column of its own.
+    #[arg(long, value_name = "PROGRAM", value_parser = crate::shipped::program)]
+    before: Option<PathBuf>,
+    /// A folder with vminsert, vmselect and vmstorage, whose cluster gets a column of its own.
+    #[arg(long, value_name = "DIR", value_parser = victoria_metrics::programs)]
+    victoria_metrics_cluster: Option<PathBuf>,
+    /// Only these columns.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    only: Vec<Product>,
+    /// Numbers of nodes: 1, or at least 3.
+    #[arg(long, value_delimiter = ',', default_value = "1,3,6,12")]
+    nodes: Vec<usize>,
+    /// What to measure of these.
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "idle,low-rate,high-rate,partitions,idle-partitions"
+    )]
+    rows: Vec<Rows>,
+    /// Seconds between the start of a cluster and the measurement of its idle CPU.
+    #[arg(long, default_value_t = 10)]
+    settle_s: u64,
+    /// Seconds for which idle CPU is measured. The kernel counts each process' CPU time in steps of 10 ms.
+    #[arg(long, default_value_t = 20, value_parser = value_parser!(u64).range(1..))]
+    idle_s: u64,
+    /// Seconds of load between the creation of the series and the measurement.
+    #[arg(long, default_value_t = 10)]
+    warm_up_s: u64,
+    /// Seconds for which a load is measured. The default includes a checkpoint of each partition.
+    #[arg(long, default_value_t = 60, value_parser = value_parser!(u64).range(1..))]
+    load_s: u64,
+    /// Series that are sent to each node, rounded up to whole requests of 2,000.
+    #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=200_000))]
+    series_per_node: u32,
+    /// How often everything is measured. The table has the median.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..=9))]
+    rounds: u32,
+}
+
+/// A group of rows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Rows {
+    /// Default settings, without load.
+    Idle,
+    /// Default settings, 10,000 samples per second to each of three or more nodes.
+    LowRate,
+    /// Default settings, 50,000 samples per second to each of up to three nodes.
+    HighRate,
+    /// That rate for one node with 4 and 256 partitions, and for three nodes with 16.
+    Partitions,
+    /// Three idle nodes that lead 1 and 50 partitions each.
+    IdlePartitions,
+}
+
+/// A cluster that is started once for all of its rows.
+#[derive(Debug, PartialEq, Eq)]
+struct Scenario {
+    topology: Topology,
+    has_idle_row: bool,
+    rates: Vec<u32>,
+}
+
+/// A run in progress.
+struct Run<'a> {
+    args: &'a ScalingArgs,
+    is_tls: bool,
+    report: Report,
+    failures: Vec<String>,
+}
+
+impl ScalingArgs {
+    /// Measures, and prints the table.
+    pub(super) fn run(
+        &self,
+        varve: &Path,
+        is_tls: bool,
+        out: &mut impl Write,
+    ) -> anyhow::Result<()> {
+        let is_valid = |nodes: &usize| *nodes == 1 || *nodes >= REPLICAS;
+        ensure!(self.nodes.iter().all(is_valid), "--nodes must be 1, or at least {REPLICAS}");
+        let scenarios = scenarios(&self.nodes, &self.rows);
+        let mut run = Run { args: self, is_tls, report: Report::default(), failures: Vec::new() };
+        let mut all = Vec::new();
+        for round in 1..=self.rounds {
+            for scenario in &scenarios {
+                for (product, program) in self.products(varve, scenario.topology) {
+                    let figures = run.measure(product, program, scenario, round);
+                    all.extend(run.record(&format!("{product}, {}", scenario.topology), figures)?);
+                }
+            }
+        }
+        ensure!(all.len() + run.failures.len() > 0, "--nodes, --rows and --only select nothing");
+        run.report.tell("done")?;
+        figures::table(&all).print(out)?;
+        ensure!(run.failures.is_empty(), "some figures are missing:\n{}", run.failures.join("\n"));
+        Ok(())
+    }
+
+    fn products<'a>(&'a self, varve: &'a Path, topology: Topology) -> Vec<(Product, &'a Path)> {
+        let peer = self.victoria_metrics_cluster.as_deref();
+        let all = [
+            (Product::VictoriaMetrics, peer.filter(|_| topology.partitions.is_none())),
+            (Product::Before, self.before.as_deref()),
+            (Product::Varve, Some(varve)),
+        ];
+        all.into_iter()
+            .filter(|(product, _)| self.only.is_empty() || self.only.contains(product))
+            .filter_map(|(product, program)| Some((product, program?)))
+            .collect()
+    }
+}
+
+fn scenarios(sizes: &[usize], rows: &[Rows]) -> Vec<Scenario> {
+    let mut scenarios = Vec::new();
+    for &nodes in sizes {
+        // The low rate comes first, so that it finds an empty cluster at every size.
+        let low = (nodes >= REPLICAS && rows.contains(&Rows::LowRate)).then_some(LOW_RATE);
+        let high = (nodes <= REPLICAS && rows.contains(&Rows::HighRate)).then_some(HIGH_RATE);
+        scenarios.push(Scenario {
+            topology: Topology { nodes, partitions: None },
+            has_idle_row: rows.contains(&Rows::Idle),
+            rates: low.into_iter().chain(high).collect(),
+        });
+    }
+    for (group, nodes, partitions) in [
+        (Rows::Partitions, 1, 4),
+        (Rows::Partitions, 1, 256),
+        (Rows::Partitions, 3, 16),
+        (Rows::IdlePartitions, 3, 3),
+        (Rows::IdlePartitions, 3, 150),
+    ] {
+        if rows.contains(&group) && sizes.contains(&nodes) {
+            let has_idle_row = group == Rows::IdlePartitions;
+            let rates = if has_idle_row { Vec::new() } else { vec![HIGH_RATE] };
+            let topology = Topology { nodes, partitions: Some(partitions) };
+            scenarios.push(Scenario { topology, has_idle_row, rates });
+        }
+    }
+    scenarios.retain(|scenario| scenario.has_idle_row || !scenario.rates.is_empty());
+    scenarios
+}
+
+impl Run<'_> {
+    fn measure(
+        &mut self,
+        product: Product,
+        program: &Path,
+        scenario: &Scenario,
+        round: u32,
+    ) -> anyhow::Result<ClusterFigures> {
+        let topology = scenario.topology;
+        let name = format!("{product}, {topology}");
+        self.report.tell(&format!("{name}: starting"))?;
+        let folder = tempfile::tempdir()?;
+        let cluster = Deployment::start(product, program, topology, self.is_tls, folder.path())?;
+        self.report.tell(&format!("{name}: ready, pids {}", cluster.pid_list()?))?;
+        let partitions = cluster.partitions()?;
+        let idle_cores =
+            scenario.has_idle_row.then(|| self.idle_cores(&name, &cluster)).transpose()?;
+        let mut loads = Vec::new();
+        for &rate in &scenario.rates {
+            let name = format!("{product}, {}", load_name((topology, rate)));
+            let load = SteadyLoad {
+                rate,
+                series: self.args.series_per_node,
+                warm_up: Duration::from_secs(self.args.warm_up_s),
+                window: Duration::from_secs(self.args.load_s),
+            };
+            let figures = load.run(&cluster, |phase| self.report.tell(&format!("{name}: {phase}")));
+            let figures = self.record(&name, figures)?;
+            if let Some(it) = figures {
+                let verdict = if it.kept_percent == 100 { "kept" } else { "NOT kept" };
+                self.report.tell(&format!(
+                    "{name}: {:.2} µs per sample, write p99 {:.1} ms, query {:.2} ms, rate {verdict}",
+                    it.cpu_us_per_sample, it.write_p99_ms, it.query_ms
+                ))?;
+            }
+            loads.push((rate, figures));
+        }
+        Ok(ClusterFigures { product, topology, round, partitions, idle_cores, loads })
+    }
+
+    fn idle_cores(&self, name: &str, cluster: &Deployment) -> anyhow::Result<f64> {
+        pause(Duration::from_secs(self.args.settle_s));
+        self.report.tell(&format!("{name}: measuring idle CPU for {}s", self.args.idle_s))?;
+        let (watch, before) = (Stopwatch::start(), cluster.cpu_seconds()?);
+        pause(Duration::from_secs(self.args.idle_s));
+        let (seconds, after) = (watch.seconds(), cluster.cpu_seconds()?);
+        let cores = (after - before) / seconds;
+        self.report.tell(&format!("{name}: {cores:.3} cores when idle"))?;
+        Ok(cores)
+    }
+
+    /// Reports a failure at once, and keeps it for the end of the run.
+    fn record<T>(&mut self, name: &str, result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
+        if let Err(error) = &result {
+            let failure = format!("{name}: FAILED: {error:#}");
+            self.report.tell(&failure)?;
+            self.failures.push(failure);
+        }
+        Ok(result.ok())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn summary(sizes: &[usize], rows: &[Rows]) -> Vec<String> {
+        let describe =
+            |it: &Scenario| format!("{} {} {:?}", it.topology, it.has_idle_row, it.rates);
+        scenarios(sizes, rows).iter().map(describe).collect()
+    }
+
+    #[test]
+    fn a_cluster_starts_once_for_all_of_its_rows_and_not_without_any() {
+        assert_eq!(
+            summary(&[1, 3, 12], &[Rows::Idle, Rows::LowRate, Rows::HighRate]),
+            ["1 node true [50000]", "3 nodes true [10000, 50000]", "12 nodes true [10000]"]
+        );
+        assert_eq!(
+            summary(&[3, 12], &[Rows::Partitions, Rows::IdlePartitions]),
+            [
+                "3 nodes with 16 partitions false [50000]",
+                "3 nodes with 3 partitions true []",
+                "3 nodes with 150 partitions true []",
+            ]
+        );
+    }
+}
