@@ -26,13 +26,22 @@ const ARCHIVE_LATE_MS_MAX: i64 = 31 * 24 * 3_600_000;
 
 const MIB: u64 = 1 << 20;
 
+/// Each partition adds a frame to every write. Two per node are enough for every node to lead one, although leadership is
+/// balanced only to within one.
+const DEFAULT_PARTITIONS_PER_NODE: u32 = 2;
+
+/// A single node needs several partitions to use several cores, and to share them with nodes that join later.
+const DEFAULT_PARTITIONS_MIN: u32 = 4;
+
+const DEFAULT_PARTITIONS_MAX: u32 = 2_048;
+
 /// Settings of the ingester. Sizes are in bytes, times in milliseconds; flags also take `8MiB` and `10s`.
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args, Deserialize)]
 #[group(id = "ingester")]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Number of partitions in a new cluster; 0 for twice the number of cores, rounded up to a power of
-    /// two, and at least 4. Has no effect on an existing cluster.
+    /// Number of partitions in a new cluster, at most 10000; 0 for two per node in `--cluster.peers`, at least 4
+    /// and at most 2048. Has no effect on an existing cluster: use `varve cluster split`.
     #[arg(long = "ingester.partitions", default_value_t = 0)]
     pub partitions: u32,
 
@@ -134,6 +143,25 @@ pub struct Config {
 }
 
 impl Config {
+    /// The most partitions that a cluster can be created with, or split to with `--to`.
+    pub const PARTITIONS_MAX: u32 = 10_000;
+
+    /// The number of partitions that suits a cluster of this many nodes.
+    #[must_use]
+    pub fn default_partitions(nodes: usize) -> u32 {
+        let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
+        let partitions = nodes.saturating_mul(DEFAULT_PARTITIONS_PER_NODE);
+        partitions.clamp(DEFAULT_PARTITIONS_MIN, DEFAULT_PARTITIONS_MAX)
+    }
+
+    /// The number of partitions of a cluster that this node bootstraps.
+    pub(crate) fn initial_partitions(&self) -> u32 {
+        match self.partitions {
+            0 => Self::default_partitions(self.cluster.peers.len()),
+            partitions => partitions,
+        }
+    }
+
     /// Resident memory beyond which writes are refused: as set, or what suits the machine.
     #[must_use]
     pub fn memory_limit_bytes(&self) -> u64 {
@@ -167,7 +195,7 @@ impl Config {
     pub fn validate(&self) -> Result<(), RangeError> {
         let ms = |time: Duration| i64::try_from(time.as_millis()).unwrap_or(i64::MAX);
         check_numbers([
-            ("ingester.partitions", u64::from(self.partitions), 0, 10_000),
+            ("ingester.partitions", u64::from(self.partitions), 0, Self::PARTITIONS_MAX.into()),
             ("ingester.checkpoint-interval-ms", self.checkpoint_interval_ms, 1_000, 3_600_000),
             ("ingester.checkpoint-log-bytes", self.checkpoint_log_bytes, MIB, 1 << 40),
             ("ingester.queue-bytes-max", self.queue_bytes_max, MIB, 1 << 31),
@@ -243,6 +271,18 @@ mod tests {
         let config = Flags::parse_from(["varve"]).config;
         assert_eq!(config, Config::default());
         assert_eq!(config.validate(), Ok(()));
+    }
+
+    #[test]
+    fn a_new_cluster_has_two_partitions_per_node_unless_the_flag_is_set() {
+        let initial = |partitions, nodes| {
+            let peers = vec!["a:9095".to_owned(); nodes];
+            let cluster = ClusterConfig { peers, ..ClusterConfig::default() };
+            Config { partitions, cluster, ..Config::default() }.initial_partitions()
+        };
+        let defaults = [0, 1, 2, 3, 12, 1_000, 2_000].map(|nodes| initial(0, nodes));
+        assert_eq!(defaults, [4, 4, 4, 6, 24, 2_000, 2_048]);
+        assert_eq!(initial(1, 3), 1);
     }
 
     #[test]

@@ -91,7 +91,8 @@ fn movable(partitions: &[PartitionOverview]) -> Option<(u32, u64, u64)> {
 #[test]
 fn partitions_are_placed_by_hand_and_programs_are_told_when_it_is_done() {
     let folder = tempfile::tempdir().expect("there is room");
-    let mut nodes = form(folder.path(), &[]);
+    // Three nodes cannot share 32 replicas evenly, so one can move without being moved back.
+    let mut nodes = form(folder.path(), &[("VARVE_INGESTER_PARTITIONS", "16")]);
     let url = nodes[0].url();
     let cluster = |arguments: &[&str]| {
         varve(&[&["cluster"][..], arguments, &["-o", "json", "--url", &url]].concat())

@@ -41,9 +41,6 @@ use crate::metrics::MessageMetrics;
 use crate::planted::{self, Bug};
 use crate::role::Error;
 
-/// The fewest partitions of a new cluster, so that its writes can use more cores than it has today.
-const PARTITIONS_MIN: u32 = 4;
-
 /// A node's storage and groups, running.
 #[derive(Debug)]
 pub(crate) struct Opened {
@@ -170,7 +167,7 @@ impl Opener {
         if group.may_read() && group.machine().table().partitions.is_empty() {
             let command = MetaCommand::Bootstrap {
                 cluster: *identity.cluster.as_bytes(),
-                placement: vec![vec![identity.node]; partition_count(config) as usize],
+                placement: vec![vec![identity.node]; config.initial_partitions() as usize],
                 level: level::NEWEST,
             };
             group.execute(command.encode()).await?;
@@ -322,16 +319,6 @@ impl Opener {
         }
         Ok(())
     }
-}
-
-fn partition_count(config: &Config) -> u32 {
-    if config.partitions > 0 {
-        return config.partitions;
-    }
-    let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let nodes = config.cluster.peers.len().max(1);
-    let cores = u32::try_from(cores * nodes).unwrap_or(u32::MAX).min(1 << 10);
-    (2 * cores).next_power_of_two().max(PARTITIONS_MIN)
 }
 
 pub(crate) async fn run_blocking<T: Send + 'static>(

@@ -440,6 +440,16 @@ mod tests {
     }
 
     #[test]
+    fn with_the_default_partitions_every_node_leads_about_two() {
+        for nodes in [2, 3, 4, 5, 6, 7, 12, 30] {
+            let mut table = table(crate::Config::default_partitions(nodes), 3, &vec![""; nodes]);
+            settle(&mut table, &BTreeSet::new());
+            let led: Vec<usize> = leaders(&table).into_values().collect();
+            assert!(led.len() == nodes && led.iter().all(|led| *led <= 3), "{nodes}: {led:?}");
+        }
+    }
+
+    #[test]
     fn whom_a_person_has_chosen_last_goes_on_leading_even_if_nothing_else_helps() {
         let mut table = table(3, 2, &["", "", ""]);
         for (partition, nodes) in table.partitions.iter_mut().zip([[2, 1], [2, 3], [3, 1]]) {

@@ -75,7 +75,7 @@ impl Terminal {
             .current_dir(self.folder.path())
             .env("PATH", format!("{programs}:/usr/local/bin:/usr/bin:/bin"))
             .env("VARVE_URL", self.url())
-            // As many on each machine, and few enough to see them move.
+            // The same on every page, whatever its number of nodes.
             .env("VARVE_INGESTER_PARTITIONS", "4")
             .envs(self.variables.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null());
