@@ -6,11 +6,13 @@ pub(crate) mod command;
 mod problems;
 pub(crate) mod progress;
 mod show;
+mod split_to;
 mod status;
 
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
+use anyhow::Context;
 use clap::Subcommand;
 use ingester::control_plane::overview::Overview;
 
@@ -98,7 +100,12 @@ pub(crate) enum Cluster {
     /// until that is done. Meanwhile, its replicas need their memory and disk space a second time.
     Split {
         /// The partition's id.
-        partition: u32,
+        #[arg(required_unless_present = "to")]
+        partition: Option<u32>,
+        /// Split the largest partitions, one at a time, until the cluster has this many. Run it again to resume
+        /// after an interruption.
+        #[arg(long, value_name = "COUNT", conflicts_with_all = ["partition", "undo", "no_wait"])]
+        to: Option<u32>,
         /// Cancel the split; has no effect once everything is copied.
         #[arg(long)]
         undo: bool,
@@ -146,10 +153,13 @@ impl Cluster {
                 let command = format!("set-replication?replicas={replicas}");
                 args.give(&command, |now| progress::replication(now, replicas))
             }
-            Self::Split { partition, undo: true, args } => {
+            Self::Split { partition: None, to, args, .. } => {
+                split_to::run(&args, to.context("name a partition, or set --to")?)
+            }
+            Self::Split { partition: Some(partition), undo: true, args, .. } => {
                 args.give_at_once(&format!("unsplit?partition={partition}"))
             }
-            Self::Split { partition, undo: false, args } => {
+            Self::Split { partition: Some(partition), undo: false, args, .. } => {
                 let before = overview(args.server())?;
                 let command = format!("split?partition={partition}");
                 args.give(&command, |now| progress::split(&before, now, partition))
@@ -223,6 +233,7 @@ mod tests {
         PartitionOverview {
             partition: id,
             series: 1000,
+            slots: 0,
             made_from,
             closed_before_ms,
             left_ms,

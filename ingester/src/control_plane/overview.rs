@@ -114,6 +114,9 @@ pub struct PartitionOverview {
     pub partition: u32,
     /// How many series live in it, by its leader's word.
     pub series: u64,
+    /// How many hash slots it owns. 0 until the split that creates it is complete, and if an older node was asked.
+    #[serde(default)]
+    pub slots: usize,
     /// The partition that it is being made from, if it does not have its series to itself yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub made_from: Option<u32>,
@@ -234,7 +237,14 @@ impl Overview {
 
     /// What the table and the nodes' reports say together. A node without a report is silent.
     fn new(node: u64, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> Self {
-        let overview = |known| PartitionOverview::new(known, table, reports);
+        let mut slots = BTreeMap::<_, usize>::new();
+        for run in table.slots.chunk_by(|left, right| left == right) {
+            *slots.entry(run[0]).or_default() += run.len();
+        }
+        let overview = |known: &Partition| {
+            let slots = slots.get(&known.id).copied().unwrap_or_default();
+            PartitionOverview::new(known, slots, table, reports)
+        };
         let partitions: Vec<PartitionOverview> = table.partitions.iter().map(overview).collect();
         let count = |node: u64, counts: &dyn Fn(ReplicaState) -> bool| {
             let replicas = partitions.iter().flat_map(|partition| &partition.replicas);
@@ -288,7 +298,12 @@ impl Overview {
 }
 
 impl PartitionOverview {
-    fn new(partition: &Partition, table: &Table, reports: &BTreeMap<u64, ReportAnswer>) -> Self {
+    fn new(
+        partition: &Partition,
+        slots: usize,
+        table: &Table,
+        reports: &BTreeMap<u64, ReportAnswer>,
+    ) -> Self {
         let told = partition.all_replicas().filter_map(|replica| reported(replica, reports)?);
         let leaders: Vec<&ReplicaReport> = told.filter(|report| report.leads).collect();
         let straggles = |replica| leaders.iter().any(|leader| leader.stragglers.contains(&replica));
@@ -341,6 +356,7 @@ impl PartitionOverview {
         Self {
             partition: partition.id.0,
             series: series.unwrap_or_default(),
+            slots,
             made_from: origin.map(|origin| origin.partition.0),
             // Nodes that are older than the archive tell nothing.
             closed_before_ms: leaders.iter().filter_map(|leader| leader.closed_before_ms).max(),

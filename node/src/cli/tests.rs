@@ -50,6 +50,23 @@ fn a_check_without_a_file_is_about_the_one_that_a_node_reads() {
 }
 
 #[test]
+fn a_split_takes_either_a_partition_or_a_count() {
+    for (args, is_valid) in [
+        (&["0"][..], true),
+        (&["0", "--undo"], true),
+        (&["0", "--no-wait"], true),
+        (&["--to=8", "--watch"], true),
+        (&[], false),
+        (&["0", "--to=8"], false),
+        (&["--to=8", "--undo"], false),
+        (&["--to=8", "--no-wait"], false),
+    ] {
+        let parsed = parsed(&[&["cluster", "split"][..], args].concat());
+        assert_eq!(parsed.is_ok(), is_valid, "{args:?}");
+    }
+}
+
+#[test]
 fn a_role_that_there_is_not_is_named() {
     let error = parsed(&["run", "--target=gateway,scraper"]).unwrap_err();
     let text = "there is no role \"scraper\", only all or some of gateway, ingester, querier, compactor, ruler";

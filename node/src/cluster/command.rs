@@ -48,7 +48,7 @@ pub(crate) struct WaitArgs {
 
 /// The answer to a command.
 #[derive(Debug, Serialize, Deserialize)]
-struct Executed {
+pub(super) struct Executed {
     has_changed: bool,
 }
 
@@ -109,10 +109,19 @@ impl WaitArgs {
         if self.no_wait {
             return print(&executed.said(self.output)?);
         }
+        self.follow(executed.has_changed, |now| Ok(look(now)))
+    }
+
+    /// Polls the cluster and shows the progress, until `look` finds that nothing is left to do.
+    pub(super) fn follow(
+        &self,
+        has_changed: bool,
+        mut look: impl FnMut(&Overview) -> anyhow::Result<CommandState>,
+    ) -> anyhow::Result<()> {
         let (mut told, mut polls_in_vain) = (String::new(), 0);
         loop {
             let now = overview(&self.server)?;
-            let (text, is_done) = match look(&now) {
+            let (text, is_done) = match look(&now)? {
                 CommandState::Running(text) => (text, false),
                 CommandState::Done(text) => (text, true),
                 CommandState::Gone(why) if polls_in_vain >= POLLS_MAX => bail!(why),
@@ -123,7 +132,6 @@ impl WaitArgs {
                 }
             };
             polls_in_vain = 0;
-            let has_changed = executed.has_changed;
             let progress = Progress { has_changed, is_done, text, tasks: now.tasks() };
             match self.said(&progress, &told)? {
                 Some(said) if self.watch => redraw(&said)?,
@@ -160,7 +168,7 @@ impl Executed {
     }
 }
 
-fn execute(server: &Server, command: &str) -> anyhow::Result<Executed> {
+pub(super) fn execute(server: &Server, command: &str) -> anyhow::Result<Executed> {
     server.post(&format!("/api/v1/cluster/{command}"))
 }
 

@@ -34,6 +34,7 @@ pub(super) fn status(overview: &Overview) -> String {
     );
     // It is no reason to wait with anything, so it is not amiss.
     let others = problems::others(overview).into_iter().chain(advice());
+    let others = others.chain(few_partitions(overview));
     for line in amiss.into_iter().chain(others).chain(forwarded(overview)) {
         // Writing to a string cannot fail.
         _ = write!(text, "\n{line}");
@@ -137,6 +138,19 @@ pub(super) fn unevaluated(overview: &Overview) -> Option<String> {
         "the cluster does not evaluate the rules of {rulers}: an older version created it, and others may evaluate them. \
          To begin: varve cluster enable rules"
     ))
+}
+
+/// A hint for a cluster that has outgrown its partitions. It is healthy all the same.
+fn few_partitions(overview: &Overview) -> Option<String> {
+    let nodes = overview.nodes.iter().filter(|node| node.answers && !node.drains).count();
+    let (partitions, wanted) =
+        (overview.partitions.len(), ingester::Config::default_partitions(nodes));
+    (1..nodes).contains(&partitions).then(|| {
+        format!(
+            "hint: the cluster has more nodes ({nodes}) than partitions ({partitions}), so some nodes lead none. To \
+             spread the load: varve cluster split --to={wanted}"
+        )
+    })
 }
 
 /// Who evaluates rules, now that the cluster does.
@@ -369,6 +383,19 @@ mod tests {
             12    n12:9095  -     -      silent  1         0
             node 12 does not answer"#]]
         .assert_eq(&status(&overview()));
+    }
+
+    #[test]
+    fn a_cluster_with_more_nodes_than_partitions_is_well_and_gets_a_hint() {
+        let mut overview = Overview { replication_factor: 1, ..overview() };
+        overview.partitions[0].replicas.pop();
+        assert_eq!(few_partitions(&overview), None, "a silent node does not count");
+        overview.nodes[1].answers = true;
+        let text = status(&overview);
+        assert!(text.contains("all is well") && text.ends_with("cluster split --to=4"), "{text}");
+        assert!(amiss(&overview).is_empty(), "--wait does not wait for it");
+        overview.nodes[1].drains = true;
+        assert_eq!(few_partitions(&overview), None, "nor does a draining one");
     }
 
     #[test]

@@ -66,6 +66,17 @@ fn a_picture_shows_who_leads_and_what_moves() {
 }
 
 #[test]
+fn any_number_of_partitions_share_the_slots_evenly() {
+    let partition =
+        |id| Partition { id: PartitionId(id), generation: 1, replicas: vec![], leaving: vec![] };
+    let slots = model::SlotMap::even(1, 6).owners().to_vec();
+    let table = Table { partitions: (0..6).map(partition).collect(), slots, ..Table::default() };
+    let partitions = Overview::new(1, &table, &BTreeMap::new()).partitions;
+    let slots: Vec<usize> = partitions.iter().map(|partition| partition.slots).collect();
+    assert_eq!(slots, [10_923, 10_923, 10_922, 10_923, 10_923, 10_922]);
+}
+
+#[test]
 fn a_replica_follows_once_it_lacks_nothing_and_tells_how_much_has_come() {
     let replicas = (1..=5).map(|node| ReplicaLocation { id: node, node }).collect();
     let (id, leaving) = (PartitionId(0), Vec::new());
