@@ -6,7 +6,7 @@
 //! ```
 //!
 //! In this order nothing is told that is not recorded, and the next rule sees what this one has stored. An evaluation that is
-//! refused leaves nothing behind.
+//! refused leaves nothing behind but the alerts that it had recorded by then.
 
 mod expressions;
 mod holding;
@@ -24,6 +24,7 @@ use alerting::evaluation::{
 use alerting::group::{AlertingRule, RecordingRule, Rule, RuleGroupId};
 use alerting::posted_alert::{Fingerprint, PostedAlert};
 use alerting::template::QueryAnswers;
+use bytes::Bytes;
 use cluster::TimeSeries;
 use cluster::records::{Fence, RecordWrite, RecordWriteError};
 use model::sample::stale_nan;
@@ -38,7 +39,7 @@ use crate::hold::{Hold, is_watchdog};
 use crate::packed::pack;
 use crate::runner::RuleRunner;
 
-/// The most values that are written at once, in bytes.
+/// The most keys and values that are written at once, in bytes.
 const WRITE_BYTES_MAX: usize = 1 << 20;
 
 /// What this process knows of a rule of its own. Clones share what is large: each evaluation begins with one, and users are
@@ -103,6 +104,17 @@ impl RuleState {
     pub(crate) fn of_alerts(alerts: BTreeMap<Fingerprint, Alert>) -> Self {
         let series = alerts.values().flat_map(Alert::series).map(|(labels, _)| labels).collect();
         Self { alerts: Arc::new(alerts), series: Arc::new(series), ..Self::default() }
+    }
+
+    /// Applies some of the changes of an evaluation.
+    fn adopt(&mut self, evaluated: &EvaluatedAlerts, changed: &[Fingerprint]) {
+        for fingerprint in changed {
+            let alerts = Arc::make_mut(&mut self.alerts);
+            match evaluated.alerts.get(fingerprint) {
+                Some(alert) => alerts.insert(*fingerprint, alert.clone()),
+                None => alerts.remove(fingerprint),
+            };
+        }
     }
 
     /// The highest state of its alerts; `None` before the first evaluation.
@@ -177,7 +189,7 @@ impl RuleEvaluation<'_> {
                 if evidence == Evidence::Complete =>
             {
                 let ended = end_alerts(&state.alerts, self.at_ms);
-                self.write_alerts(rule_key, &ended).await?;
+                self.write_alerts(rule_key, &ended, state).await?;
                 state.alerts = Arc::new(ended.alerts);
                 self.tell_alertmanagers(state);
                 return Err(error.into());
@@ -194,11 +206,13 @@ impl RuleEvaluation<'_> {
         if state.evaluated_ms.is_none() && state.alerts.is_empty() {
             self.restore(rule, &mut evaluated).await;
         }
+        // New alerts are written last. If they are refused, the end of a storm can still make room for them.
+        evaluated.changed.sort_by_key(|it| !state.alerts.contains_key(it));
         let is_new =
             |it: &&Fingerprint| evaluated.alerts.contains_key(it) && !state.alerts.contains_key(it);
         let new = evaluated.changed.iter().filter(is_new).count();
         self.runner.dispatcher.check_room(&self.group.id.tenant, new)?;
-        self.write_alerts(rule_key, &evaluated).await?;
+        self.write_alerts(rule_key, &evaluated, state).await?;
         state.alerts = Arc::new(evaluated.alerts);
         self.tell_alertmanagers(state);
         let sample_ms = self.sample_ms();
@@ -240,17 +254,24 @@ impl RuleEvaluation<'_> {
         }
     }
 
-    /// Records the alerts that have changed.
+    /// Records the alerts that have changed. If a write fails, `state` keeps what the writes before it have recorded:
+    /// no later evaluation would end these alerts otherwise.
     async fn write_alerts(
         &self,
         rule_key: &str,
         evaluated: &EvaluatedAlerts,
+        state: &mut RuleState,
     ) -> Result<(), EvaluationFailure> {
+        let mut written = 0;
         for mut write in alert_writes(&self.group.id, rule_key, evaluated) {
             write.fence = Some(self.fence.clone());
+            let changes = write.puts.len() + write.deletes.len();
             match self.runner.parts.records.write(write).await {
-                Ok(_) => {}
-                Err(RecordWriteError::Failed(failure)) => return Err(failure.into()),
+                Ok(_) => written += changes,
+                Err(RecordWriteError::Failed(failure)) => {
+                    state.adopt(evaluated, &evaluated.changed[..written]);
+                    return Err(failure.into());
+                }
                 Err(RecordWriteError::Fenced { .. } | RecordWriteError::Conflict { .. }) => {
                     return Err(EvaluationFailure::NotOwned);
                 }
@@ -319,7 +340,7 @@ impl RuleEvaluation<'_> {
     }
 }
 
-/// What records the changed alerts of a rule, in pieces of a reasonable size.
+/// What records the changed alerts of a rule, in their order and in pieces of a reasonable size.
 pub(crate) fn alert_writes(
     group: &RuleGroupId,
     rule_key: &str,
@@ -328,17 +349,17 @@ pub(crate) fn alert_writes(
     let (mut writes, mut write, mut bytes) = (Vec::new(), RecordWrite::default(), 0);
     for fingerprint in &evaluated.changed {
         let key = group.alert(rule_key, *fingerprint);
-        let Some(alert) = evaluated.alerts.get(fingerprint) else {
-            write.deletes.push(key);
-            continue;
-        };
-        let value = pack(alert);
-        if bytes + value.len() > WRITE_BYTES_MAX {
+        let value = evaluated.alerts.get(fingerprint).map(pack);
+        let change_bytes = key.len() + value.as_ref().map_or(0, Bytes::len);
+        if bytes + change_bytes > WRITE_BYTES_MAX {
             writes.push(std::mem::take(&mut write));
             bytes = 0;
         }
-        bytes += key.len() + value.len();
-        write.puts.push((key, value));
+        bytes += change_bytes;
+        match value {
+            Some(value) => write.puts.push((key, value)),
+            None => write.deletes.push(key),
+        }
     }
     writes.push(write);
     writes.retain(|write| !write.is_empty());
@@ -352,4 +373,23 @@ fn time_series(labels: Labels, timestamp_ms: TimestampMs, value: f64) -> TimeSer
 /// A stale marker for each series.
 pub(crate) fn markers(series: &[Labels], at_ms: TimestampMs) -> Vec<TimeSeries> {
     series.iter().map(|labels| time_series(labels.clone(), at_ms, stale_nan())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use model::TenantId;
+
+    use super::*;
+
+    #[test]
+    fn the_alerts_of_a_storm_are_deleted_in_writes_that_are_not_too_large() {
+        let (tenant, name) = (TenantId::anonymous(), "g".repeat(500));
+        let group = RuleGroupId { tenant, namespace: "rules.yml".to_owned(), name };
+        let labels = |at: usize| Labels::from_pairs([("pod", &*at.to_string())]);
+        let changed = (0..5_000).map(|at| Fingerprint::of(&labels(at))).collect();
+        let ended = EvaluatedAlerts { alerts: BTreeMap::new(), changed, series: Vec::new() };
+        let writes = alert_writes(&group, "rule", &ended);
+        assert!(writes.iter().all(|write| write.check_size().is_ok()));
+        assert_eq!(writes.iter().map(|write| write.deletes.len()).sum::<usize>(), 5_000);
+    }
 }

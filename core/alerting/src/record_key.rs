@@ -16,7 +16,7 @@
 //! | `batch/TENANT/GROUPKEY` | when the group began | the tenant's owner |
 //!
 //! Each record below `unit/` is something to do, and has one owner among the rulers. The parts of a key are escaped, so a
-//! name may have any character.
+//! name may have any character. [`model::records::limits`] lists the kinds that count towards a tenant's share.
 
 use std::fmt::Write;
 

@@ -99,7 +99,7 @@ impl From<RecordRefusal> for RecordWriteError {
 #[must_use]
 pub fn beyond_limit(limit: &RecordLimit) -> Failure {
     let kind = match limit {
-        RecordLimit::Room { .. } => FailureKind::Execution,
+        RecordLimit::Room { .. } | RecordLimit::TenantShare { .. } => FailureKind::Execution,
         _ => FailureKind::TooLarge,
     };
     Failure::new(kind, "err-varve-record-limit", limit.to_string())

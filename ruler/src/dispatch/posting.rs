@@ -69,12 +69,18 @@ impl Dispatcher {
             let known = self.known(tenant).await?;
             let now_ms = self.now_ms();
             let posting = Posting::new(&known.alerts.read(), alerts, now_ms);
-            let new = posting.records.values().filter(|(_, revision)| *revision == 0).count();
-            self.check_room(tenant, new)?;
             for (alert, (ends_at_ms, known_ms)) in &posting.renewals {
                 self.renewals.add((tenant.clone(), *alert), *ends_at_ms, *known_ms, now_ms);
             }
-            match self.write_posting(tenant, posting.records).await {
+            // Known alerts come first: they would expire if they were refused together with the new ones.
+            let (new, changed): (BTreeMap<_, _>, BTreeMap<_, _>) =
+                posting.records.into_iter().partition(|(_, (_, revision))| *revision == 0);
+            let mut written = self.write_posting(tenant, changed).await;
+            if written.is_ok() && !new.is_empty() {
+                self.check_room(tenant, new.len())?;
+                written = self.write_posting(tenant, new).await;
+            }
+            match written {
                 Ok(revision) => {
                     // Whoever asks here next finds them.
                     self.store.arrived(revision).await;

@@ -12,6 +12,7 @@ use model::TenantId;
 
 use super::posted::PostedRecord;
 use super::testing::{Site, at_ms};
+use crate::testing::flaws::Flaw;
 
 /// A route and a receiver with so many webhooks.
 fn config(route: &str, webhooks: &[&str], more: &str) -> String {
@@ -291,5 +292,29 @@ async fn a_message_that_takes_long_to_write_keeps_no_other_waiting() {
     }
     let told: Vec<_> = site.receivers.told.lock().iter().map(|told| told.integration).collect();
     assert_eq!(told, [1, 0]);
+    site.stop();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_posted_alert_keeps_firing_when_a_new_one_beside_it_is_refused() {
+    let config = config("group_wait: 1s, group_interval: 1s", &[""], "");
+    let site = Site::start_with(&config, &[Flaw::HasRoomFor(1, "posted/")]).await;
+    site.post("known", 0.0, Some(10.0)).await;
+    site.at(5.0).await;
+    let alert = |name: &str| PostedRecord {
+        labels: [("alertname".to_owned(), name.to_owned())].into(),
+        annotations: [("value".to_owned(), "changed".to_owned())].into(),
+        starts_at_ms: at_ms(0.0),
+        ends_at_ms: at_ms(100.0),
+        times_out: false,
+        updated_at_ms: at_ms(5.0),
+        generator_url: String::new(),
+    };
+    let (tenant, alerts) = (TenantId::anonymous(), [alert("known"), alert("new")]);
+    let refusal = site.dispatcher.post(&tenant, &alerts).await.unwrap_err().to_string();
+    assert!(refusal.contains("too many rules, alerts or silences"), "{refusal}");
+    site.at(20.0).await;
+    let notifications = site.told();
+    assert!(matches!(&notifications[..], [it] if it.ends_with(": known")), "{notifications:?}");
     site.stop();
 }

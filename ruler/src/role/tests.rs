@@ -4,8 +4,10 @@ mod archive;
 mod faults;
 mod holds;
 
+use cluster::records::Records;
 use serde_json::json;
 
+use crate::testing::flaws::Flaw;
 use crate::testing::{RulerSite, first_slot_s};
 
 const RULES: &str = "
@@ -167,4 +169,31 @@ async fn the_alerts_of_a_prometheus_go_on_from_their_series() {
     let alerts = site.get("/api/v1/alerts").await;
     assert_eq!(alerts["alerts"][0]["state"], "firing", "{alerts}");
     assert_eq!(alerts["alerts"][0]["activeAt"], "2025-12-31T23:25:00.000Z");
+}
+
+#[tokio::test(start_paused = true)]
+async fn alerts_that_were_recorded_before_a_refusal_stay_active_and_end_with_their_cause() {
+    // 500 alerts of 3 to 4 kB take two writes, and only the first one fits.
+    let rule = format!(
+        "{{alert: Down, expr: up == 0, for: 1h, annotations: {{text: {}}}}}",
+        "x".repeat(3_000)
+    );
+    let rules = format!("groups: [{{name: g, rules: [{rule}]}}]");
+    let site = RulerSite::start_with(&rules, &[Flaw::HasRoomFor(400, "alert/")]);
+    for job in 0..500 {
+        site.samples.add(&format!("up {job}"), 0, 90, 0.0);
+        site.samples.add(&format!("up {job}"), 90, 135, 1.0);
+    }
+    site.at(40).await;
+    let recorded = site.records.read("alert/").await.unwrap().records;
+    assert!((1..=400).contains(&recorded.len()), "{}", recorded.len());
+    site.at(85).await;
+    let later = site.records.read("alert/").await.unwrap().records;
+    assert!(later == recorded, "a refusal neither ends nor restarts them");
+    let rules = site.get("/api/v1/rules").await;
+    let error = rules["groups"][0]["rules"][0]["lastError"].as_str().unwrap();
+    assert!(error.contains("too many rules, alerts or silences"), "{error}");
+    site.at(130).await;
+    assert_eq!(site.keys("alert/").await.len(), 0);
+    site.parts.context.tasks.stop();
 }

@@ -1,6 +1,6 @@
 //! What can go wrong between a ruler and its records: bugs that tests have to find, and moments in which these show.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,10 +8,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cluster::records::{
     MemoryRecords, RecordEvent, RecordSet, RecordWrite, RecordWriteError, Records, RulerLease,
+    beyond_limit,
 };
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use model::Failure;
+use model::records::limits::RecordLimit;
 use serde_json::Value;
 use tokio::sync::watch;
 
@@ -25,6 +27,8 @@ pub(crate) enum Flaw {
     Forgets(&'static str),
     /// Whoever reads finds no records whose keys begin so.
     Overlooks(&'static str),
+    /// There is room for only this many records whose keys begin so.
+    HasRoomFor(usize, &'static str),
     /// This ruler hears half a second late of what is written.
     LateNews,
     /// What was told of alerts does not say when these began: Alertmanager's notification log.
@@ -63,6 +67,22 @@ impl FlawedRecords {
         self.flaws.contains(&flaw)
     }
 
+    async fn check_room(
+        &self,
+        write: &RecordWrite,
+        records_max: usize,
+        kind: &str,
+    ) -> Result<(), Failure> {
+        let known = self.records.read(kind).await?.records;
+        let known = known.iter().map(|record| &*record.key);
+        let put = write.puts.iter().map(|(key, _)| &**key).filter(|key| key.starts_with(kind));
+        let records = known.chain(put).collect::<BTreeSet<&str>>().len();
+        match records > records_max {
+            true => Err(beyond_limit(&RecordLimit::Room { records, bytes: 0 })),
+            false => Ok(()),
+        }
+    }
+
     fn note_units(&self) {
         let owned = self.records.units();
         self.units.send_if_modified(|known| {
@@ -90,6 +110,7 @@ impl Records for FlawedRecords {
         for flaw in &self.flaws {
             match flaw {
                 Flaw::Forgets(kind) => write.puts.retain(|(key, _)| !key.starts_with(kind)),
+                Flaw::HasRoomFor(max, kind) => self.check_room(&write, *max, kind).await?,
                 Flaw::NoFences => write.fence = None,
                 Flaw::NoStarts => {
                     let notices =

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::limits::TenantUsage;
 use super::{
     Condition, Fence, Record, RecordEvent, RecordRefusal, RecordSet, RecordWrite, UNIT_PREFIX,
     owner_key,
@@ -23,6 +24,7 @@ pub struct RecordMap {
     records: BTreeMap<Arc<str>, Stored>,
     /// Of all keys and values.
     bytes: usize,
+    tenants: TenantUsage,
     /// The revision and the key of each change, oldest first.
     changes: VecDeque<(u64, Arc<str>)>,
     /// Nothing is known of changes up to this revision.
@@ -106,15 +108,24 @@ impl RecordMap {
 
     fn put(&mut self, Record { key, value, revision }: Record) -> Arc<str> {
         self.bytes += key.len() + value.len();
-        let before = self.records.insert(Arc::clone(&key), Stored { value, revision });
-        self.bytes -= before.map_or(0, |before| key.len() + before.value.len());
+        self.tenants.add(&key, key.len() + value.len());
+        if let Some(before) = self.records.insert(Arc::clone(&key), Stored { value, revision }) {
+            self.release(&key, &before);
+        }
         key
     }
 
     fn remove(&mut self, key: &str) -> Option<Arc<str>> {
         let (key, before) = self.records.remove_entry(key)?;
-        self.bytes -= key.len() + before.value.len();
+        self.release(&key, &before);
         Some(key)
+    }
+
+    /// Stops counting a record that was replaced or removed.
+    fn release(&mut self, key: &str, stored: &Stored) {
+        let bytes = key.len() + stored.value.len();
+        self.bytes -= bytes;
+        self.tenants.remove(key, bytes);
     }
 
     /// Takes a record from a checkpoint.
@@ -151,6 +162,10 @@ impl RecordMap {
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub(super) const fn tenants(&self) -> &TenantUsage {
+        &self.tenants
     }
 
     /// Bytes of a record's value.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::collection::vec;
 use proptest::prelude::{Just, Strategy, any, prop_assert, prop_assert_eq, prop_oneof, proptest};
 
-use super::limits::{KEY_BYTES_MAX, RECORDS_MAX, RecordLimit, VALUE_BYTES_MAX};
+use super::limits::{KEY_BYTES_MAX, RECORDS_BYTES_MAX, RECORDS_MAX, RecordLimit, VALUE_BYTES_MAX};
 use super::*;
 use crate::codec::{CodecError, FieldReader};
 
@@ -136,6 +136,63 @@ fn a_full_map_takes_what_adds_nothing() {
     assert!(matches!(map.check_room(&puts(&[("new", "")])), Err(RecordLimit::Room { .. })));
     assert_eq!(map.check_room(&puts(&[("7", "longer")])), Ok(()));
     assert_eq!(map.check_room(&deletes(&["7"])), Ok(()));
+}
+
+/// Adds `count` records below `prefix`. They share one value, so they take little memory.
+fn fill(map: &mut RecordMap, prefix: &str, count: usize, value_bytes: usize) {
+    let value = Bytes::from(vec![0; value_bytes]);
+    for at in 0..count {
+        let key = format!("{prefix}{at}").into();
+        map.restore(Record { key, value: value.clone(), revision: 1 });
+    }
+}
+
+fn is_beyond_share(map: &RecordMap, key: &str, value: &str) -> bool {
+    let refusal = map.check_room(&puts(&[(key, value)])).err();
+    assert!(!matches!(refusal, Some(RecordLimit::Room { .. })), "the cluster has room");
+    refusal.is_some()
+}
+
+#[test]
+fn a_tenant_leaves_as_many_records_free_as_it_uses() {
+    let mut map = RecordMap::default();
+    fill(&mut map, "alert/a/", RECORDS_MAX / 2 - 1, 1);
+    assert!(!is_beyond_share(&map, "posted/a/last", "v"));
+    map.apply(2, puts(&[("posted/a/last", "v"), ("alert/a/7", "w")])).unwrap();
+    for key in ["alert/a/new", "posted/a/new", "unit/rules/a/new", "notice/a/new", "batch/a/new"] {
+        assert!(is_beyond_share(&map, key, "v"), "{key}");
+    }
+    for key in ["alert/a/7", "silence/a/new", "renewal/a/new", "alert/ab/new"] {
+        assert!(!is_beyond_share(&map, key, "longer"), "{key}");
+    }
+    let text = map.check_room(&puts(&[("alert/a/new", "v")])).unwrap_err().to_string();
+    assert!(text.starts_with("tenant a has 125000 records of "), "{text}");
+    map.apply(3, deletes(&["alert/a/7"])).unwrap();
+    assert!(!is_beyond_share(&map, "alert/a/new", "v"));
+}
+
+#[test]
+fn a_tenant_at_its_share_of_bytes_may_grow_its_records_but_not_fill_the_cluster() {
+    let (mut map, all) = (RecordMap::default(), RECORDS_BYTES_MAX / VALUE_BYTES_MAX);
+    map.apply(1, puts(&[("alert/a/small", "v")])).unwrap();
+    fill(&mut map, "alert/a/", all / 2, VALUE_BYTES_MAX);
+    assert!(is_beyond_share(&map, "alert/a/new", "v"));
+    assert!(!is_beyond_share(&map, "alert/a/small", "longer"));
+    fill(&mut map, "alert/a/", all / 4 * 3, VALUE_BYTES_MAX);
+    assert!(is_beyond_share(&map, "alert/a/small", "longer"));
+    assert!(!is_beyond_share(&map, "alert/a/small", "w"));
+    assert!(!is_beyond_share(&map, "alert/b/new", "v"));
+}
+
+#[test]
+fn the_only_tenant_of_a_cluster_without_multi_tenancy_may_use_all_room() {
+    let (mut map, all) = (RecordMap::default(), RECORDS_BYTES_MAX / VALUE_BYTES_MAX);
+    fill(&mut map, "alert/anonymous/", all - 10, VALUE_BYTES_MAX);
+    assert!(!is_beyond_share(&map, "alert/anonymous/new", "v"));
+    map.apply(2, puts(&[("unit/rules/b/group", "v")])).unwrap();
+    assert!(is_beyond_share(&map, "alert/anonymous/new", "v"));
+    map.apply(3, deletes(&["unit/rules/b/group"])).unwrap();
+    assert!(!is_beyond_share(&map, "alert/anonymous/new", "v"));
 }
 
 fn key() -> impl Strategy<Value = String> {
