@@ -14,8 +14,8 @@ use crate::process;
 use crate::query::QueryClient;
 use crate::server::{Product, ServerProcess};
 
-/// Longest wait for every node of a new cluster to lead a partition.
-const BALANCE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Longest wait for every node of a new cluster to be ready.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The size of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,11 +57,31 @@ impl Deployment {
         }
         let (trust, addresses) = (trust(program, folder, is_tls)?, free_addresses(topology.nodes)?);
         flags.push(&trust);
-        let mut nodes = Nodes::start(program, folder, &addresses, &addresses, &flags, None)?;
-        nodes.await_whole().context("form a cluster")?;
-        let balanced = await_some(BALANCE_TIMEOUT, || anyhow::Ok(nodes.check_balance().ok()))?;
-        balanced.with_context(|| format!("a node leads no partition after {BALANCE_TIMEOUT:?}"))?;
+        let nodes = Nodes::start(program, folder, &addresses, &addresses, &flags, None)?;
+        let is_ready = |url: &String| {
+            QueryClient::new(url).get("/-/ready", &[]).is_ok_and(|(status, _)| status == 200)
+        };
+        let ready = await_some(START_TIMEOUT, || {
+            anyhow::Ok(nodes.urls().iter().all(is_ready).then_some(()))
+        })?;
+        ready.with_context(|| format!("a node is not ready after {START_TIMEOUT:?}"))?;
         Ok(Self::Varve(nodes))
+    }
+
+    /// Waits until replicas are spread evenly and every node leads a partition: a new cluster may create its partitions on
+    /// the first nodes that join, and move them afterwards. Returns whether that happened in time; none if nothing can move.
+    pub(super) fn await_balance(&self, timeout: Duration) -> anyhow::Result<Option<bool>> {
+        let Self::Varve(nodes) = self else { return Ok(None) };
+        let client = QueryClient::new(&nodes.urls()[0]);
+        let is_balanced = |now: Overview| {
+            let replicas = || now.nodes.iter().map(|node| node.replicas);
+            let spread = replicas().max().unwrap_or(0) - replicas().min().unwrap_or(0);
+            now.nodes.len() == nodes.len() && now.is_balanced() && spread <= 1
+        };
+        let balanced = await_some(timeout, || {
+            anyhow::Ok(Overview::ask(&client).is_ok_and(is_balanced).then_some(()))
+        })?;
+        Ok(Some(balanced.is_some()))
     }
 
     /// The base URL for remote write of each node.

@@ -30,6 +30,7 @@ pub(super) struct ClusterFigures {
     pub(super) topology: Topology,
     pub(super) round: u32,
     pub(super) partitions: Option<usize>,
+    pub(super) is_balanced: Option<bool>,
     pub(super) idle_cores: Option<f64>,
     /// By rate; none for a load that failed.
     pub(super) loads: Vec<(u32, Option<LoadFigures>)>,
@@ -75,6 +76,9 @@ pub(super) fn table(all: &[ClusterFigures]) -> Table {
     add_loads(&mut table, all, "Write p99, ms", Better::Less, |it| it.write_p99_ms);
     add_loads(&mut table, all, "Rate kept, %", Better::Neither, |it| it.kept_percent as f64);
     add_clusters(&mut table, all, "Partitions", Better::Neither, |it| Some(it.partitions? as f64));
+    add_clusters(&mut table, all, "Balanced before measuring, 1 for yes", Better::Neither, |it| {
+        it.is_balanced.map(f64::from)
+    });
     table
 }
 
@@ -128,6 +132,7 @@ mod tests {
             topology: Topology { nodes, partitions: None },
             round: 1,
             partitions: (!product.is_peer()).then_some(4 * nodes),
+            is_balanced: None,
             idle_cores: Some(0.3),
             loads: vec![(HIGH_RATE, figures)],
         }

@@ -42,7 +42,10 @@ pub(super) struct ScalingArgs {
         default_value = "idle,low-rate,high-rate,partitions,idle-partitions"
     )]
     rows: Vec<Rows>,
-    /// Seconds between the start of a cluster and the measurement of its idle CPU.
+    /// Longest wait, in seconds, for a new cluster to spread its replicas evenly. After that, it is measured while they move.
+    #[arg(long, default_value_t = 600)]
+    balance_s: u64,
+    /// Seconds between that and the measurement of its idle CPU.
     #[arg(long, default_value_t = 10)]
     settle_s: u64,
     /// Seconds for which idle CPU is measured. The kernel counts each process' CPU time in steps of 10 ms.
@@ -179,6 +182,11 @@ impl Run<'_> {
         let folder = tempfile::tempdir()?;
         let cluster = Deployment::start(product, program, topology, self.is_tls, folder.path())?;
         self.report.tell(&format!("{name}: ready, pids {}", cluster.pid_list()?))?;
+        let is_balanced = cluster.await_balance(Duration::from_secs(self.args.balance_s))?;
+        if let Some(is_balanced) = is_balanced {
+            let state = if is_balanced { "balanced" } else { "NOT balanced, replicas still move" };
+            self.report.tell(&format!("{name}: {state}"))?;
+        }
         let partitions = cluster.partitions()?;
         let idle_cores =
             scenario.has_idle_row.then(|| self.idle_cores(&name, &cluster)).transpose()?;
@@ -202,7 +210,7 @@ impl Run<'_> {
             }
             loads.push((rate, figures));
         }
-        Ok(ClusterFigures { product, topology, round, partitions, idle_cores, loads })
+        Ok(ClusterFigures { product, topology, round, partitions, is_balanced, idle_cores, loads })
     }
 
     fn idle_cores(&self, name: &str, cluster: &Deployment) -> anyhow::Result<f64> {

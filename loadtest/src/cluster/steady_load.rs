@@ -20,7 +20,7 @@ use anyhow::{Context, ensure};
 use super::SERIES_PER_HOST;
 use super::deployment::Deployment;
 use crate::blast::{Blast, BlastReport, Latency, Pace, join, run_all};
-use crate::clock::{Stopwatch, await_some, now_ms};
+use crate::clock::{Stopwatch, await_some, now_ms, pause};
 use crate::fleet::{Fleet, Shape};
 use crate::identity::Cadence;
 use crate::ledger::LoadPlan;
@@ -32,7 +32,9 @@ const SAMPLES_PER_REQUEST: u32 = 2000;
 const GRACE: Duration = Duration::from_secs(1);
 /// Longest wait for the peer, which acknowledges samples before it stores them, to return them.
 const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(30);
-const QUERIES: u32 = 101;
+/// Time for the background work that the load and the counting have caused.
+const QUERY_DELAY: Duration = Duration::from_secs(1);
+const QUERIES: usize = 101;
 
 /// What each node receives.
 #[derive(Debug, Clone, Copy)]
@@ -97,7 +99,7 @@ impl SteadyLoad {
             cpu_us_per_sample: cpu_seconds * 1e6 / (acked as f64 * f64::from(SAMPLES_PER_REQUEST)),
             write_p99_ms,
             kept_percent,
-            query_ms: query_ms(cluster, &senders)?,
+            query_ms: query_ms(cluster, &senders[0])?,
         })
     }
 
@@ -216,28 +218,25 @@ fn is_complete(stored: u64, report: &BlastReport) -> bool {
     (report.samples_acked..=report.samples_acked + uncertain).contains(&stored)
 }
 
-/// The median latency of instant queries. Each selects a different series, so that no cache has seen it before.
-fn query_ms(cluster: &Deployment, senders: &[Blast]) -> anyhow::Result<f64> {
-    let clients = cluster.query_clients();
-    let query = |number: u32, sender: &Blast, client: &QueryClient| {
-        let LoadPlan { fleet, cadence, .. } = &sender.load;
-        let mut matchers = Vec::new();
-        for (name, value) in fleet.labels(number) {
-            if matches!(name, "__name__" | "run" | "instance" | "cpu" | "mode") {
-                matchers.push(format!("{name}={value:?}"));
-            }
-        }
-        let (query, watch) = (format!("{{{}}}", matchers.join(",")), Stopwatch::start());
+/// The median latency of an instant query of one series, which is sent to each node in turn.
+fn query_ms(cluster: &Deployment, sender: &Blast) -> anyhow::Result<f64> {
+    let (clients, LoadPlan { fleet, cadence, .. }) = (cluster.query_clients(), &sender.load);
+    let (run, instance) = (&fleet.run, Fleet::instance(0));
+    let query = format!(
+        r#"node_cpu_seconds_total{{run="{run}",instance="{instance}",cpu="0",mode="idle"}}"#
+    );
+    let time = |client: &QueryClient| {
+        let watch = Stopwatch::start();
         let found = client.vector_with(&query, cadence.at(sender.ticks - 1), &[NO_CACHE])?;
         ensure!(found.len() == 1, "{query} returns {} series", found.len());
         anyhow::Ok(watch.seconds() * 1e3)
     };
     // Opens the connections.
     for client in &clients {
-        query(QUERIES, &senders[0], client)?;
+        time(client)?;
     }
-    let turns = (0..QUERIES).zip(senders.iter().cycle()).zip(clients.iter().cycle());
-    let times = turns.map(|((number, sender), client)| query(number, sender, client));
+    pause(QUERY_DELAY);
+    let times = clients.iter().cycle().take(QUERIES).map(time);
     Ok(median(&times.collect::<anyhow::Result<Vec<f64>>>()?))
 }
 
