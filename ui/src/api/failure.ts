@@ -29,7 +29,7 @@ export function refusalText(body: string, status: number): string {
   } catch {
     // It is plain text.
   }
-  return String(message).trim().slice(0, MESSAGE_CHARS_MAX) || `The answer has the status ${status}.`;
+  return String(message).trim().slice(0, MESSAGE_CHARS_MAX) || `The response has status ${status}.`;
 }
 
 export function asFailure(error: unknown): Failure {

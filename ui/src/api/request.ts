@@ -51,7 +51,7 @@ export async function request<T>(path: string, init: RequestInit = {}): Promise<
     response = await send(path, init);
     body = await response.text();
   } catch (error) {
-    throw error instanceof Failure ? error : new Failure("The request got no answer.");
+    throw error instanceof Failure ? error : new Failure("The request received no response.");
   }
   const { ok, status, headers } = response;
   if (!ok) throw new Failure(refusalText(body, status), status, headers.get("x-varve-error") ?? "");
@@ -65,6 +65,6 @@ function parse(body: string, status: number) {
   try {
     return body === "" ? undefined : JSON.parse(body);
   } catch {
-    throw new Failure("The answer is not JSON. A proxy may have answered in place of the node.", status);
+    throw new Failure("The response is not JSON. It may come from a proxy.", status);
   }
 }

@@ -36,11 +36,11 @@ interface Tier {
 const STATES: Record<ArchiveStatus["state"], [Tone, string]> = {
   none: [
     "plain",
-    "This cluster has no archive. The ingesters keep all samples; --archive.url names a place for older ones.",
+    "This cluster has no archive. The ingesters keep all samples; set --archive.url to archive older ones.",
   ],
-  joining: ["warn", "The store has not answered yet."],
-  used: ["good", "Samples go there, and queries read them."],
-  "read-only": ["warn", "Queries read it, but no more samples go there: it is in the folder of one of several nodes."],
+  joining: ["warn", "Object storage has not responded yet."],
+  used: ["good", "Samples are uploaded and queried."],
+  "read-only": ["warn", "Queries read it, but uploads are paused: it is a local directory on one of several nodes."],
   refused: ["bad", "The node does not use it."],
 };
 
@@ -55,7 +55,7 @@ const lastDay = ({ end }: Span) => day(end - 1);
 const TIER_COLUMNS: Column<Tier>[] = [
   { title: "Tier", cell: ({ resolution }) => <strong>{resolution}</strong> },
   {
-    title: "Kept for",
+    title: "Retention",
     kind: "tight",
     cell: ({ retentionSeconds: kept }) => (kept ? formatDuration(kept * 1000) : "ever"),
   },
@@ -99,7 +99,7 @@ function StoreState({ archive, state, error, damaged = [] }: ArchiveStatus) {
     <>
       <Facts
         facts={[
-          ["Place", <code>{archive || "–"}</code>],
+          ["Location", <code>{archive || "–"}</code>],
           [
             "State",
             <>
@@ -115,7 +115,7 @@ function StoreState({ archive, state, error, damaged = [] }: ArchiveStatus) {
       )}
       {damaged.map(({ partition, start_ms, end_ms, error: remedy }) => (
         <Notice tone="bad" title={`Partition ${partition} has samples that cannot be read.`}>
-          They lie between <Time at={start_ms} /> and <Time at={end_ms} />: {remedy}
+          They are between <Time at={start_ms} /> and <Time at={end_ms} />: {remedy}
         </Notice>
       ))}
     </>
@@ -124,7 +124,7 @@ function StoreState({ archive, state, error, damaged = [] }: ArchiveStatus) {
 
 function Timeline({ tiers }: { tiers: Tier[] }) {
   const spans = tiers.flatMap((tier) => tier.spans);
-  if (spans.length === 0) return <Empty>No day has left for an archive yet. All samples are in the ingesters.</Empty>;
+  if (spans.length === 0) return <Empty>No day has been archived yet. All samples are in the ingesters.</Empty>;
   const now = Date.now() / 1000;
   const first = spans.reduce((min, { start }) => Math.min(min, start), now - DAY_S);
   const last = spans.reduce((max, { end }) => Math.max(max, end), now);

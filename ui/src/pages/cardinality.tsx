@@ -60,7 +60,7 @@ export function CardinalityPage() {
         />
         <ParameterSwitch
           name="count_method"
-          label="Which series count"
+          label="Series to count"
           options={[
             ["", "In the ingesters"],
             ["active", "Active"],

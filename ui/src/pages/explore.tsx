@@ -30,7 +30,7 @@ export function ExplorePage() {
       </section>
       {metric === "" ? (
         <div class="card">
-          <Empty>Choose a metric to see its graph, its labels, and queries that suit it.</Empty>
+          <Empty>Choose a metric to see its graph, its labels, and suggested queries.</Empty>
         </div>
       ) : (
         (described.answer || described.failure) && (
@@ -81,7 +81,7 @@ function Metric({ name, metadata }: { name: string; metadata?: Metadata }) {
   return (
     <div class="stack" ref={top}>
       <Card title={<code>{name}</code>} aside={badges}>
-        <p class="text">{metadata?.help || "Nobody has sent a help text for this metric."}</p>
+        <p class="text">{metadata?.help || "This metric has no help text."}</p>
         <div class="row apart">
           <Switch
             label="Query"

@@ -71,7 +71,7 @@ export function QueriesPage() {
     <>
       <div class="row">
         <Search label="Search queries and dashboards" />
-        <span class="muted">Each process shows the queries that it was asked.</span>
+        <span class="muted">Each process shows only the queries that it received.</span>
       </div>
       <Active isWanted={isWanted} />
       <Loaded asked={asked}>
@@ -112,7 +112,7 @@ function Active({ isWanted }: { isWanted: (query: Origin) => boolean }) {
       {isCanceled && <Notice tone="good" title="The query is canceled." />}
       {failure &&
         (failure.status === 404 ? (
-          <Notice tone="info" title="The query had ended already." />
+          <Notice tone="info" title="The query had already finished." />
         ) : (
           <FailureNotice failure={failure} />
         ))}

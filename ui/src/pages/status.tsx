@@ -49,8 +49,8 @@ export function StatusPage() {
                 <Facts
                   facts={[
                     ["Varve", applicationVersion],
-                    ["API of Prometheus", version],
-                    ["Libraries of these pages", <a href="assets/licenses.txt">Licences</a>],
+                    ["Prometheus API version", version],
+                    ["UI libraries", <a href="assets/licenses.txt">Licences</a>],
                   ]}
                 />
               )}
@@ -60,7 +60,7 @@ export function StatusPage() {
             <Loaded asked={runtime}>{(value) => <RuntimeFacts {...value} />}</Loaded>
           </Card>
         </div>
-        <Card title="Limits of the tenant">
+        <Card title="Tenant limits">
           <Loaded asked={limits}>
             {(value) => (
               <Table
@@ -88,7 +88,7 @@ export function StatusPage() {
 
 function RuntimeFacts(runtime: Runtime) {
   const { reloadConfigSuccess: isLoaded, GOMEMLIMIT: memory } = runtime;
-  const reload = <Badge tone={isLoaded ? "good" : "bad"}>{isLoaded ? "in use" : "the last reload has failed"}</Badge>;
+  const reload = <Badge tone={isLoaded ? "good" : "bad"}>{isLoaded ? "in use" : "the last reload failed"}</Badge>;
   return (
     <Facts
       facts={[
@@ -128,7 +128,9 @@ function Flags() {
   return (
     <Card title="Flags" aside={<Search label="Search flags" />}>
       <Loaded asked={asked}>
-        {(flags) => <Table noun="flags" columns={settingColumns("Flag")} rows={found(flags)} empty="No flag fits." />}
+        {(flags) => (
+          <Table noun="flags" columns={settingColumns("Flag")} rows={found(flags)} empty="No flag matches." />
+        )}
       </Loaded>
     </Card>
   );

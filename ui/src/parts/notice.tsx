@@ -16,15 +16,15 @@ export function Notice({ tone, title, children }: { tone: Tone; title: string; c
 
 /** What a failure means for the user. The node's own words follow it. */
 function meaning({ status, id }: Failure): [Tone, string] {
-  if (id === "err-varve-invalid-tenant") return ["info", "Name a tenant in the field at the top."];
+  if (id === "err-varve-invalid-tenant") return ["info", "Enter a tenant in the field at the top."];
   if (id === "err-varve-no-such-path")
-    return ["info", "This process lacks the role for this. Open the page on one that has it."];
-  if (id === "err-varve-no-leader") return ["bad", "A partition has no leader. Most of its nodes have to be up."];
+    return ["info", "This process does not run the required role. Open the page on one that does."];
+  if (id === "err-varve-no-leader") return ["bad", "A partition has no leader. A majority of its replicas must be up."];
   if (status === 0) return ["bad", "The node cannot be reached."];
   if (status === 401) return ["warn", "You are not logged in."];
-  if (status === 403) return ["warn", "Your login may not do this."];
-  if (status === 503) return ["bad", "The node cannot answer this now."];
-  return ["bad", status < 500 && status !== 499 ? "The node has refused this." : "The request has failed."];
+  if (status === 403) return ["warn", "You do not have permission to do this."];
+  if (status === 503) return ["bad", "The node is unavailable."];
+  return ["bad", status < 500 && status !== 499 ? "The request was rejected." : "The request failed."];
 }
 
 export function FailureNotice({ failure, children }: { failure: Failure; children?: ComponentChildren }) {
@@ -70,7 +70,7 @@ export function Loaded<T>({ asked, children }: { asked: Asked<T>; children: (val
   return (
     <>
       {failure && (
-        <FailureNotice failure={failure}>{answer && <p>What follows is the last answer that came.</p>}</FailureNotice>
+        <FailureNotice failure={failure}>{answer && <p>The last successful response is shown below.</p>}</FailureNotice>
       )}
       {answer && <Annotations answer={answer} />}
       {answer ? children(answer.value) : !failure && <Loading />}

@@ -33,7 +33,7 @@ function focusSearch(): void {
 const KEYS: [string, string][] = [
   ["/", "Go to the expression or the search field"],
   ["Enter", "Run the query"],
-  ["Shift Enter", "Break the line"],
+  ["Shift Enter", "Insert a line break"],
   ["Ctrl Space", "Show completions"],
 ];
 

@@ -12,18 +12,18 @@ export function NodeNotices() {
     <>
       {useStore(isLoggedOut) && (
         <Notice tone="bad" title="Your session has ended.">
-          <p>The node does not accept your login any more. This page shows what it had before.</p>
+          <p>The node no longer accepts your credentials. This page shows stale data.</p>
           <button onClick={() => location.reload()}>Log in again</button>
         </Notice>
       )}
       {phase === "silent" && (
-        <Notice tone="bad" title="The node does not answer.">
-          This page goes on when the node is back.
+        <Notice tone="bad" title="The node is unreachable.">
+          This page resumes when the node is back.
         </Notice>
       )}
       {phase === "stopping" && (
         <Notice tone="warn" title="The node is stopping.">
-          It finishes what it has begun.
+          It is finishing requests in progress.
         </Notice>
       )}
       {phase === "ready" && text.includes(", but ") && <Notice tone="warn" title={text} />}
@@ -44,7 +44,7 @@ export function Starting() {
       ) : (
         <progress aria-label="Start" />
       )}
-      <p class="muted">This page goes on when the node is ready.</p>
+      <p class="muted">This page resumes when the node is ready.</p>
     </Card>
   );
 }

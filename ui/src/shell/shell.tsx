@@ -24,7 +24,7 @@ export function Shell() {
     document.title = `${page.title} · Varve`;
     if (shown.current === page) return;
     shown.current = page;
-    // A screen reader and the Tab key begin anew, as they do after a page load.
+    // A screen reader and the Tab key start from the top, as they do after a page load.
     heading.current?.focus();
     scrollTo(0, 0);
   }, [page]);
@@ -87,6 +87,9 @@ function Navigation({ current, skip }: { current: Page; skip: () => void }) {
             ))}
           </div>
         ))}
+        <a href="docs/" target="_blank">
+          Documentation
+        </a>
         <button class="quiet keys" onClick={() => areKeysShown.set(true)}>
           Keys <kbd>?</kbd>
         </button>

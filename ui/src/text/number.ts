@@ -21,7 +21,8 @@ export function formatBytes(bytes: number): string {
 export function formatValue(value: number, digits = 4): string {
   const size = Math.abs(value);
   const round = (number: number) => Number(number.toPrecision(digits));
-  if (!Number.isFinite(value) || value === 0) return String(value);
+  if (size === Infinity) return value > 0 ? "+Inf" : "-Inf";
+  if (Number.isNaN(value) || value === 0) return String(value);
   if (size < 1e-4 || size >= 1e18) return round(value).toExponential();
   const power = Math.max(0, Math.floor(Math.log10(size) / 3));
   return `${round(value / 1000 ** power)}${["", "k", "M", "G", "T", "P", "E"][power]}`;

@@ -126,7 +126,7 @@ visit("an alert is silenced, and the silence is edited and expired", {}, async (
   await page.getByLabel("Comment").fill(ODD);
   await page.getByLabel("Duration").fill("long");
   await button(page, "Create").click();
-  await shows(page.getByRole("alert"), "Write a duration");
+  await shows(page.getByRole("alert"), "Enter a duration");
   await assertAccessible(page);
   await page.getByLabel("Duration").fill("3h");
   await button(page, "Create").click();
@@ -147,7 +147,7 @@ visit("an alert is silenced, and the silence is edited and expired", {}, async (
   assert.deepEqual(await silences(), [["active", "known"]]);
   await button(page, "Expire").click();
   await button(page.getByRole("dialog"), "Expire").click();
-  await shows(page, "No silence fits.");
+  await shows(page, "No silence matches.");
   assert.deepEqual(await silences(), [["expired", "known"]]);
 });
 
@@ -157,7 +157,7 @@ visit("the links of notifications open the alerts of a receiver, and a new silen
   await assertOnlyText(page);
   await assertAccessible(page);
   await page.goto(`${node.pages}/#/alerts?receiver=other`);
-  await shows(page, "No receiver has such an alert now.");
+  await shows(page, "No alert matches.");
   await page.goto(`${node.pages}/#/silences/new?filter=%7Balertname%3D%22Later%22%7D`);
   assert.equal(await page.getByLabel("Matchers").inputValue(), '{alertname="Later"}');
 

@@ -36,7 +36,7 @@ async function order(page: Page, opener: string, verb: string): Promise<string> 
     assert.notEqual((await answered).status(), 503);
     return answered;
   });
-  if (!response.ok()) await shows(dialog, "The node has refused this.");
+  if (!response.ok()) await shows(dialog, "The request was rejected.");
   const refusal = response.ok() ? "" : await dialog.getByRole("alert").innerText();
   if (refusal) await button(dialog, "Leave it").click();
   await dialog.waitFor({ state: "detached" });
@@ -54,7 +54,7 @@ visit(
     await assertAccessible(page);
     second.start();
     third.start();
-    await shows(page, "All is well.");
+    await shows(page, "The cluster is healthy.");
     await shows(page, "3 of 3");
     await remoteWrite(first, [{ labels: { __name__: "kept" }, value: 1 }]);
   },
@@ -63,7 +63,7 @@ visit(
 visit("a process without a role says so", { failures: /status of 404/ }, async (page) => {
   const gateway = await Varve.run(["--target=gateway", ...joining]);
   await page.goto(`${gateway.pages}/${queryPath("kept")}`);
-  await shows(page, "This process lacks the role for this.");
+  await shows(page, "This process does not run the required role.");
   await page.getByRole("link", { name: "Status" }).click();
   await shows(card(page, "Flags"), "gateway");
   await gateway.kill();
@@ -94,7 +94,7 @@ visit(
     const idOf = async (varve: Varve): Promise<number> => (await varve.ask("api/v1/status/cluster")).node;
     const [drained, away] = [await idOf(second), await idOf(third)];
     await third.kill();
-    await shows(page, `Node ${away} does not answer.`);
+    await shows(page, `Node ${away} is unreachable.`);
     assert.equal(await order(page, `Drain node ${drained}`, "Drain"), "");
     await card(page, "Tasks").getByRole("progressbar").first().waitFor();
     await page.getByRole("button", { name: /tasks? running/ }).click();
@@ -123,14 +123,14 @@ visit(
     await shows(page.getByRole("alert"), "There is no quorum");
     await assertAccessible(page);
     await page.goto(`${first.pages}/${queryPath("kept")}`);
-    await shows(page.getByRole("alert"), /has no leader|cannot answer this now/);
+    await shows(page.getByRole("alert"), /has no leader|is unavailable/);
 
     await first.kill();
-    await shows(page, "The node does not answer.");
+    await shows(page, "The node is unreachable.");
     first.start();
     second.start();
     third.start();
-    await page.getByText("The node does not answer.").waitFor({ state: "detached" });
+    await page.getByText("The node is unreachable.").waitFor({ state: "detached" });
     await eventually(() => first.ask("api/v1/query?query=kept"));
     await page.locator(".editor").click();
     await page.keyboard.press("Control+a");

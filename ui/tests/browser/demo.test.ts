@@ -89,7 +89,7 @@ visit("a link of Prometheus opens its panels, also below a prefix", {}, async (p
   await page.goBack();
   await haveTexts(page.locator(".cm-content"), [expr, "1+2"]);
   await page.getByRole("link", { name: "Status" }).click();
-  await shows(page, "API of Prometheus");
+  await shows(page, "Prometheus API version");
   assert.equal(page.url(), `${demo.pages}/prometheus/status`);
 });
 
@@ -203,6 +203,9 @@ const PAGES: [string, string | RegExp][] = [
   ["status?search=web", "--web.listen-address"],
 ];
 
+/** The pages that the manual has a picture of. */
+const IN_MANUAL = ["query", "explore", "cardinality", "alerts", "rules", "targets", "cluster", "archive"];
+
 for (const [path, text] of PAGES) {
   const [name] = path.split("?");
   visit(`${name} is accessible in both themes at three widths`, {}, async (page) => {
@@ -210,13 +213,16 @@ for (const [path, text] of PAGES) {
     await shows(page, text);
     await hasLoaded(page);
     await haveTexts(page.locator(".error-id"), []);
+    const folder = process.env.VARVE_SCREENSHOTS;
+    if (folder && IN_MANUAL.includes(name!)) {
+      const mask = [page.getByText(demo.folder)];
+      await page.screenshot({ path: `${folder}/${name}.png`, mask, maskColor: "#eee" });
+    }
     for (const colorScheme of ["light", "dark"] as const) {
       await page.emulateMedia({ colorScheme });
       for (const width of [1440, 768, 360]) {
         await page.setViewportSize({ width, height: 800 });
         await assertAccessible(page);
-        const folder = process.env.VARVE_SCREENSHOTS;
-        if (folder) await page.screenshot({ path: `${folder}/${name}-${colorScheme}-${width}.png`, fullPage: true });
       }
     }
   });

@@ -42,7 +42,7 @@ visit(
       await page.keyboard.press("Enter");
     };
     await page.goto(`${pages}/${queryPath("owned")}`);
-    await shows(page, "Name a tenant in the field at the top.");
+    await shows(page, "Enter a tenant in the field at the top.");
     await choose("a");
     await haveTexts(page.locator("td"), ["owned", "1"]);
     await assertAccessible(page);
@@ -64,14 +64,14 @@ visit(
     await page.goto(`${pages}/status`);
     await page.getByLabel("Tenant", { exact: true }).fill("a");
     await page.keyboard.press("Enter");
-    await shows(card(page, "Flags"), "Your login may not do this.");
-    await shows(card(page, "Build"), "API of Prometheus");
+    await shows(card(page, "Flags"), "You do not have permission to do this.");
+    await shows(card(page, "Build"), "Prometheus API version");
     await assertAccessible(page);
 
     await page.goto(`${pages}/silences?new=1&filter=a%3Db&comment=why`);
     await page.getByLabel("Created by").fill("reader");
     await button(page, "Create").click();
-    await shows(page.locator("form"), "Your login may not do this.");
+    await shows(page.locator("form"), "You do not have permission to do this.");
     await page.goto(`${pages}/${queryPath("owned")}`);
     await haveTexts(page.locator("td"), ["owned", "1"]);
   },
@@ -82,7 +82,7 @@ visit(
   { ...as("leaver"), failures: /status of 401/ },
   async (page) => {
     await page.goto(`${pages}/cluster?tenant=a`);
-    await shows(page, "All is well.");
+    await shows(page, "The cluster is healthy.");
     node.write("logins.yml", { logins: logins.filter(({ name }) => name !== "leaver") });
     await shows(page, "Your session has ended.");
     await shows(page, "1 of 1");
@@ -91,7 +91,7 @@ visit(
     node.write("logins.yml", { logins });
     await eventually(() => node.ask("api/v1/status/buildinfo", { headers: basic("leaver") }));
     await button(page, "Log in again").click();
-    await shows(page, "All is well.");
+    await shows(page, "The cluster is healthy.");
     assert.equal(await page.getByText("Your session has ended.").count(), 0);
   },
 );

@@ -2,7 +2,17 @@
 
 import assert from "node:assert/strict";
 import { before } from "node:test";
-import { assertAccessible, button, card, downloadCsv, haveTexts, queryPath, shows, visit } from "../rig/browser";
+import {
+  assertAccessible,
+  button,
+  card,
+  downloadCsv,
+  hasDrawn,
+  haveTexts,
+  queryPath,
+  shows,
+  visit,
+} from "../rig/browser";
 import { eventually } from "../rig/eventually";
 import { remoteWrite } from "../rig/remote_write";
 import { Varve } from "../rig/varve";
@@ -21,7 +31,7 @@ visit("an empty node shows how to send samples, until the first one comes", {}, 
   await shows(page, `url: ${node.pages}/api/v1/write`);
   await assertAccessible(page);
   await remoteWrite(node, [{ labels: { __name__: "temperature" }, value: 21 }]);
-  await page.getByText("No samples have come yet").waitFor({ state: "detached" });
+  await page.getByText("No samples received yet").waitFor({ state: "detached" });
 });
 
 visit("keys alone complete, run, change the tab, bring back a query and change the page", {}, async (page) => {
@@ -51,7 +61,7 @@ visit("keys alone complete, run, change the tab, bring back a query and change t
   await haveTexts(page.locator(":focus"), ["History"]);
 
   await press("?");
-  await shows(page.getByRole("dialog"), "Break the line");
+  await shows(page.getByRole("dialog"), "Insert a line break");
   await assertAccessible(page);
   await press("Escape");
   await page.locator("dialog").waitFor({ state: "detached" });
@@ -96,7 +106,7 @@ visit(
     await haveTexts(page.locator(".cm-content"), ["quantile(2, vector(1))"]);
     await page.getByLabel("Time", { exact: true }).fill("soon");
     await page.keyboard.press("Enter");
-    await shows(page, "Write a time");
+    await shows(page, "Enter a time");
 
     await remoteWrite(node, [
       { labels: { __name__: "mixed", kind: "number" }, value: 1 },
@@ -115,6 +125,35 @@ visit("a native histogram shows its buckets", {}, async (page) => {
   await assertAccessible(page);
   await page.getByRole("tab", { name: "Graph" }).click();
   await shows(page, "Native histograms are drawn as their count.");
+  await button(page, "Heatmap").click();
+  await page.getByRole("img", { name: "Heatmap of 3 buckets" }).waitFor();
+  await hasDrawn(page);
+});
+
+visit("an example opens a heatmap, which shows buckets and exemplars", {}, async (page) => {
+  const bucket = (le: string) => ({ __name__: "wait_bucket", le });
+  await remoteWrite(node, [
+    { labels: bucket("1"), value: 2 },
+    { labels: bucket("+Inf"), value: 9, exemplar: { traceId: "4bf92f35", value: 1.5 } },
+  ]);
+  await page.goto(`${node.pages}/query`);
+  await shows(page, "A histogram as a heatmap");
+  await assertAccessible(page);
+  await page.getByText("A histogram as a heatmap").click();
+  await haveTexts(page.locator(".cm-content"), ["sum by (le) (rate(wait_bucket[5m]))"]);
+  await haveTexts(page.locator(".switch [aria-pressed=true]"), ["Heatmap"]);
+
+  await page.goto(`${node.pages}/${queryPath("wait_bucket", { tab: "graph", display_mode: "heatmap" })}`);
+  await hasDrawn(page);
+  const { width, height } = (await page.locator(".u-over").boundingBox())!;
+  await page.locator(".u-over").hover({ position: { x: width - 2, y: height / 8 } });
+  await haveTexts(page.locator(".tooltip > :is(strong, code)"), ["7", "(1, +Inf]"]);
+  await button(page, "Exemplars").click();
+  await haveTexts(page.locator("td:is(:first-child, :last-child)"), ['trace_id="4bf92f35"', "1.5"]);
+  await assertAccessible(page);
+
+  await page.goto(`${node.pages}/${queryPath("vector(1)", { tab: "graph", display_mode: "heatmap" })}`);
+  await shows(page, "A heatmap needs histograms.");
 });
 
 visit("a large result is drawn in portions, sorted as a whole, and saved whole", {}, async (page) => {
@@ -159,6 +198,6 @@ visit("Stop ends a query in the node, too", {}, async (page) => {
   await page.goto(`${node.pages}/${queryPath(ENDLESS)}`);
   await runs(1);
   await button(page, "Stop").click();
-  await shows(page, "You have stopped the query.");
+  await shows(page, "The query was stopped.");
   await runs(0);
 });

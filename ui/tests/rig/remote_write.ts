@@ -8,6 +8,8 @@ export interface SentSeries {
   labels: Record<string, string>;
   /** A number, or the counts in the buckets (0.5, 1], (1, 2], (2, 4]… of a native histogram. */
   value: number | { buckets: number[]; sum: number };
+  /** An exemplar of a number. */
+  exemplar?: { traceId: string; value: number };
 }
 
 function varint(number: number): Buffer {
@@ -26,11 +28,17 @@ function nested(field: number, ...parts: Buffer[]): Buffer {
   return Buffer.concat([varint((field << 3) | 2), varint(content.length), content]);
 }
 
-function encode({ labels, value }: SentSeries, atMs: number): Buffer {
+const label = (name: string, value: string) => nested(1, nested(1, Buffer.from(name)), nested(2, Buffer.from(value)));
+
+function encode({ labels, value, exemplar }: SentSeries, atMs: number): Buffer {
   const pairs = Object.keys(labels)
     .sort()
-    .map((name) => nested(1, nested(1, Buffer.from(name)), nested(2, Buffer.from(labels[name]!))));
-  if (typeof value === "number") return nested(1, ...pairs, nested(2, double(1, value), integer(2, atMs)));
+    .map((name) => label(name, labels[name]!));
+  const exemplars = (exemplar ? [exemplar] : []).map(({ traceId, value }) =>
+    nested(3, label("trace_id", traceId), double(2, value), integer(3, atMs)),
+  );
+  if (typeof value === "number")
+    return nested(1, ...pairs, nested(2, double(1, value), integer(2, atMs)), ...exemplars);
   const { buckets, sum } = value;
   const deltas = buckets.map((count, i) => count - (buckets[i - 1] ?? 0));
   const histogram = [

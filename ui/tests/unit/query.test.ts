@@ -2,6 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { examplesFor } from "../../src/pages/query/example_queries";
+import { heatmapOf, rowPosition, ROWS_MAX } from "../../src/pages/query/heatmap";
 import {
   gridOf,
   NEW_PANEL,
@@ -11,13 +13,13 @@ import {
   writePanels,
 } from "../../src/pages/query/panel_state";
 import { errorPlace } from "../../src/pages/query/parse_error";
-import { csvRows, seriesOf, stack, valuesOnGrid } from "../../src/pages/query/result";
+import { type Bucket, csvRows, type Series, seriesOf, stack, valuesOnGrid } from "../../src/pages/query/result";
 
 const NOON = Date.UTC(2026, 0, 31, 12);
 const GRAPH: PanelState = { ...NEW_PANEL, expr: "up", tab: "graph", isRange: true };
 
 test("the links of Prometheus 2 and 3 give the same panel", () => {
-  const expected = [{ ...GRAPH, rangeMs: 7_200_000, endMs: NOON, resolution: 30_000, isStacked: true }];
+  const expected = [{ ...GRAPH, rangeMs: 7_200_000, endMs: NOON, resolution: 30_000, displayMode: "stacked" }];
   const both =
     "?g0.expr=up&g0.range_input=2h&g0.end_input=2026-01-31%2012%3A00%3A00&g0.moment_input=2026-01-31+12:00:00";
   assert.deepEqual(readPanels(`${both}&g0.tab=0&g0.stacked=1&g0.step_input=30`), expected);
@@ -33,7 +35,8 @@ test("the link of an alert opens the table", () => {
 
 test("panels come back from the address as they were", () => {
   const panels: PanelState[] = [
-    { ...GRAPH, expr: 'a{b="&=#+%"}\n/ 2', endMs: NOON, resolution: 500, isStacked: true, isFromZero: true },
+    { ...GRAPH, expr: 'a{b="&=#+%"}\n/ 2', endMs: NOON, resolution: 500, displayMode: "stacked", isFromZero: true },
+    { ...GRAPH, displayMode: "heatmap", hasExemplars: true },
     { ...GRAPH, tab: "trace", resolution: "high" },
     ...Array(10).fill(NEW_PANEL),
     GRAPH,
@@ -83,6 +86,49 @@ test("what cannot be drawn is a gap, and stacked lines add up", () => {
       [1, 0, null],
       [3, 3, null],
     ],
+  );
+});
+
+const TWO_STEPS = { startMs: 0, endMs: 1000, stepMs: 1000 };
+
+const native = (...buckets: Bucket[]): Series => ({ labels: {}, samples: [[1, { count: "0", sum: "0", buckets }]] });
+
+test("a heatmap undoes the accumulation of classic buckets, for each histogram separately", () => {
+  const bucket = (job: string, le: string, count: string): Series => ({ labels: { job, le }, samples: [[0, count]] });
+  const first = [bucket("a", "+Inf", "10"), bucket("a", "1", "2"), bucket("a", "2", "7")];
+  const rows = heatmapOf([...first, bucket("b", "1.0", "1"), bucket("b", "+Inf", "5")], TWO_STEPS);
+  assert.deepEqual(rows, [
+    { lower: -Infinity, upper: 1, values: [2 + 1, null] },
+    { lower: 1, upper: 2, values: [5 + 2, null] },
+    { lower: 2, upper: Infinity, values: [3 + 2, null] },
+  ]);
+  assert.deepEqual(
+    [0.3, 2, 99].map((value) => rowPosition(rows, value)),
+    [0.5, 1.5, 2.5],
+  );
+  assert.deepEqual(heatmapOf([{ labels: { le: "big" }, samples: [[0, "1"]] }], TWO_STEPS), []);
+});
+
+test("a heatmap keeps all observations of native histograms with different or very many buckets", () => {
+  assert.deepEqual(heatmapOf([native([0, "1", "4", "6"]), native([3, "0", "0", "1"], [0, "1", "2", "1"])], TWO_STEPS), [
+    { lower: 0, upper: 1, values: [null, 1] },
+    { lower: 1, upper: 2, values: [null, 4] },
+    { lower: 2, upper: 4, values: [null, 3] },
+  ]);
+  const many = Array.from({ length: 1001 }, (_, i): Bucket => [0, String(i), String(i + 1), "1"]);
+  const rows = heatmapOf([native(...many)], TWO_STEPS);
+  assert(rows.length <= ROWS_MAX);
+  assert.equal(
+    rows.reduce((sum, { values }) => sum + values[1]!, 0),
+    1001,
+  );
+});
+
+test("examples use only metrics that exist, quoted where needed", () => {
+  assert.deepEqual(examplesFor([]), []);
+  assert.deepEqual(
+    examplesFor(["ALERTS", "http.requests_total", "up"]).map(({ expr }) => expr),
+    ["sum by (job) (up)", 'sum by (job) (rate({"http.requests_total"}[5m]))'],
   );
 });
 

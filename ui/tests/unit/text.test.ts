@@ -106,5 +106,5 @@ test("Alertmanager's links lead to the page that shows the same", () => {
 test("the message of a refusal is found in each of its forms", () => {
   for (const body of ['{"status":"error","error":"no"}', '{"code":602,"message":"no"}', '"no"\n', "no\n"])
     assert.equal(refusalText(body, 400), "no");
-  assert.equal(refusalText("", 404), "The answer has the status 404.");
+  assert.equal(refusalText("", 404), "The response has status 404.");
 });

@@ -91,8 +91,8 @@ function ByRule() {
           {found.length === 0 && (
             <Empty>
               {all.length > 0
-                ? "No rule fits."
-                : "There are no alerting rules. rule_files in the configuration names their files."}
+                ? "No rule matches."
+                : "There are no alerting rules. Add them with rule_files in the configuration."}
             </Empty>
           )}
           <Bounded items={found} portion={100} noun="rules">
@@ -171,7 +171,7 @@ function ByReceiver({ receiver, filter }: { receiver: string; filter: string }) 
     if (found.length === 0)
       return (
         <div class="card">
-          <Empty>No receiver has such an alert now.</Empty>
+          <Empty>No alert matches.</Empty>
         </div>
       );
     return (

@@ -50,7 +50,7 @@ export function RulesPage() {
       .map((group) => ({ ...group, rules: group.rules.filter((rule) => isWanted(group, rule)) }))
       .filter(({ rules }) => rules.length > 0);
     const empty =
-      groups.length > 0 ? "No rule fits." : "There are no rules. rule_files in the configuration names their files.";
+      groups.length > 0 ? "No rule matches." : "There are no rules. Add them with rule_files in the configuration.";
     if (found.length === 0)
       return (
         <div class="card">

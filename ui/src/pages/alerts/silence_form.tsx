@@ -129,8 +129,12 @@ function Preview({ text }: { text: string }) {
     </>
   );
   return (
-    <Card title="What it silences">
-      {filter.length > 0 ? <Loaded asked={asked}>{list}</Loaded> : <Empty>Write matchers to see their alerts.</Empty>}
+    <Card title="Affected alerts">
+      {filter.length > 0 ? (
+        <Loaded asked={asked}>{list}</Loaded>
+      ) : (
+        <Empty>Enter matchers to preview the affected alerts.</Empty>
+      )}
     </Card>
   );
 }

@@ -53,7 +53,7 @@ function SilenceList() {
     isFound(search, formatMatchers(silence.matchers), silence.comment, silence.createdBy, silence.id);
   const list = (all: Silence[]) => (
     <div class="card">
-      {!all.some(isWanted) && <Empty>{all.length > 0 ? "No silence fits." : "There are no silences."}</Empty>}
+      {!all.some(isWanted) && <Empty>{all.length > 0 ? "No silence matches." : "There are no silences."}</Empty>}
       <Bounded items={all.filter(isWanted)} portion={50} noun="silences">
         {(silence) => <Entry key={silence.id} silence={silence} onExpire={() => setQuestion(expiry(silence))} />}
       </Bounded>
@@ -90,7 +90,7 @@ function expiry({ id, matchers }: Silence): Question {
     title: "Expire this silence?",
     consequence: (
       <>
-        Receivers are told again of the alerts that match <Chips texts={matchers.map(formatMatcher)} />
+        Notifications resume for the alerts that match <Chips texts={matchers.map(formatMatcher)} />
       </>
     ),
     verb: "Expire",

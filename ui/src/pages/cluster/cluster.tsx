@@ -55,13 +55,13 @@ export function ClusterPage() {
 function Verdict({ overview }: { overview: Overview }) {
   const found = troubles(overview);
   const lost = overview.partitions.filter(lacksQuorum).length;
-  if (found.length === 0 && lost === 0) return <Notice tone="good" title="All is well." />;
+  if (found.length === 0 && lost === 0) return <Notice tone="good" title="The cluster is healthy." />;
   return (
     <Notice
       tone={lost > 0 ? "bad" : "warn"}
-      title={lost > 0 ? `There is no quorum for ${counted(lost, "partition")}.` : "The cluster needs a look."}
+      title={lost > 0 ? `There is no quorum for ${counted(lost, "partition")}.` : "The cluster needs attention."}
     >
-      {lost > 0 && "Writes and queries fail until most of the replicas are back."}
+      {lost > 0 && "Writes and queries fail until a majority of the replicas is available."}
       <ul>
         {found.map((text) => (
           <li>{text}</li>
@@ -76,7 +76,7 @@ function nodeOrder({ node, drains, replicas }: ClusterNode): Question {
     title: `${drains ? "Resume" : "Drain"} node ${node}?`,
     consequence: drains
       ? "The node takes replicas again, and the cluster copies its share to it."
-      : `The cluster copies its ${counted(replicas, "replica")} to other nodes. Writes and queries go on.`,
+      : `The cluster copies its ${counted(replicas, "replica")} to other nodes. Writes and queries continue.`,
     verb: drains ? "Resume" : "Drain",
     method: "POST",
     path: `api/v1/cluster/${drains ? "resume" : "drain"}?node=${node}`,
@@ -127,7 +127,7 @@ function Nodes({ overview, ask }: PartProps) {
 
 function transfer(partition: number, node: number): Question {
   return {
-    title: `Have node ${node} lead partition ${partition}?`,
+    title: `Make node ${node} the leader of partition ${partition}?`,
     consequence: "Writes to the partition wait for a moment while its leader changes. No sample is lost.",
     verb: "Transfer",
     method: "POST",
@@ -176,11 +176,11 @@ function Services({ overview: { cluster, level, scraping, rules, forwarding } }:
       <Facts
         facts={[
           ["ID", <code>{cluster}</code>],
-          ["Feature level", level],
-          ["Gateways that scrape", list(scraping?.gateways.map(({ name }) => name))],
+          ["Feature level confirmed by all nodes", level],
+          ["Scraping gateways", list(scraping?.gateways.map(({ name }) => name))],
           ["Rulers", list(rules?.rulers.map(({ name, units }) => `${name}: ${counted(units, "unit")}`))],
           [
-            "Remote storages",
+            "Remote write endpoints",
             list(forwarding?.map((it) => `${it.storage}: ${formatElapsed(it.behind_ms / 1000)} behind`)),
           ],
         ]}

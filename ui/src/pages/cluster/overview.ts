@@ -72,12 +72,10 @@ function processTroubles({ problems = [], lacks_meta_quorum }: Overview): string
 
 function nodeTroubles({ nodes }: Overview): string[] {
   return nodes.flatMap(({ node, answers, drains, replicas, clock_ahead_s: ahead, shortage }) => [
-    ...(answers ? [] : [`Node ${node} does not answer.`]),
-    ...(drains
-      ? [replicas > 0 ? `Node ${node} gives its replicas away.` : `Node ${node} is drained, and takes no replicas.`]
-      : []),
+    ...(answers ? [] : [`Node ${node} is unreachable.`]),
+    ...(drains ? [replicas > 0 ? `Node ${node} is draining.` : `Node ${node} is drained, and takes no replicas.`] : []),
     ...(ahead ? [`The clock of node ${node} is ${Math.abs(ahead)} s ${ahead > 0 ? "ahead" : "behind"}.`] : []),
-    ...(shortage ? [`Node ${node} refuses writes: ${shortage}`] : []),
+    ...(shortage ? [`Node ${node} rejects writes: ${shortage}`] : []),
   ]);
 }
 
@@ -88,13 +86,13 @@ function partitionTroubles({ partitions, replication_factor: wanted, nodes }: Ov
   const isCutOff = ({ node, state }: Replica) =>
     state === "silent" && nodes.some((it) => it.node === node && it.answers);
   const findings: [Partition[], string][] = [
-    [whole.filter((it) => it.is_leader_isolated), "With a leader that no quorum answers"],
+    [whole.filter((it) => it.is_leader_isolated), "With a leader that has no quorum"],
     [whole.filter((it) => it.replicas.some(isCutOff)), "With a running replica that the leader cannot reach"],
     [whole.filter((it) => !has(it, "leads")), "Without a leader"],
-    [whole.filter((it) => has(it, "lags")), "With a replica that lags"],
+    [whole.filter((it) => has(it, "lags")), "With a lagging replica"],
     [whole.filter((it) => has(it, "joins", "leaves")), "Being copied"],
     [whole.filter((it) => it.replicas.filter(stays).length < wanted), `With fewer than ${wanted} replicas`],
-    [partitions.filter(({ made_from }) => made_from !== undefined), "Being made by a split"],
+    [partitions.filter(({ made_from }) => made_from !== undefined), "Being created by a split"],
   ];
   return findings.flatMap(([found, what]) =>
     found.length > 0 ? `${what}: ${counted(found.length, "partition")}.` : [],
@@ -106,7 +104,7 @@ function serviceTroubles({ archive, scraping, rules, forwarding = [], nodes }: O
     archive?.node !== undefined &&
       nodes.length > 1 &&
       `The archive has one copy, on node ${archive.node}. See varve archive move.`,
-    archive?.failure && `The move of the archive waits: ${archive.failure}`,
+    archive?.failure && `The move of the archive is blocked: ${archive.failure}`,
     scraping?.is_enabled === false && "The cluster does not scrape yet. Run varve cluster enable scraping.",
     new Set(scraping?.gateways.map(({ jobs }) => jobs)).size > 1 &&
       "Gateways have different scrape jobs. Give them the same files.",
@@ -114,7 +112,7 @@ function serviceTroubles({ archive, scraping, rules, forwarding = [], nodes }: O
     ...forwarding.map(
       ({ storage, behind_ms, trouble }) =>
         (trouble || behind_ms > BEHIND_MS_MAX) &&
-        `The remote storage ${storage} is ${formatElapsed(behind_ms / 1000)} behind. ${trouble ?? ""}`,
+        `Remote write endpoint ${storage} is ${formatElapsed(behind_ms / 1000)} behind. ${trouble ?? ""}`,
     ),
   ];
   return findings.flatMap((finding) => finding || []);

@@ -4,7 +4,7 @@ import { Switch, TextField } from "../../parts/fields";
 import { useZone } from "../../shell/preferences";
 import { formatDuration, parseDuration } from "../../text/duration";
 import { formatTime, parseTime } from "../../text/time";
-import { gridOf, type PanelState } from "./panel_state";
+import { type DisplayMode, gridOf, type PanelState } from "./panel_state";
 
 const RANGES_MS = "1m 5m 15m 30m 1h 2h 6h 12h 1d 2d 1w 2w 30d 90d 180d 1y 2y 5y"
   .split(" ")
@@ -19,7 +19,7 @@ interface ControlsProps {
 }
 
 export function Controls({ state, onChange }: ControlsProps) {
-  const { tab, isRange, isStacked, isFromZero } = state;
+  const { tab, isRange } = state;
   return (
     <div class="row controls">
       {(tab === "explain" || tab === "trace") && (
@@ -36,16 +36,27 @@ export function Controls({ state, onChange }: ControlsProps) {
       {isRange && <Range state={state} onChange={onChange} />}
       <End state={state} onChange={onChange} />
       {isRange && <Step state={state} onChange={onChange} />}
-      {tab === "graph" && (
-        <div class="switch" role="group" aria-label="Drawing">
-          <button aria-pressed={isStacked} onClick={() => onChange({ isStacked: !isStacked })}>
-            Stacked
-          </button>
-          <button aria-pressed={isFromZero} onClick={() => onChange({ isFromZero: !isFromZero })}>
-            From zero
-          </button>
-        </div>
-      )}
+      {tab === "graph" && <Display state={state} onChange={onChange} />}
+    </div>
+  );
+}
+
+function Display({ state: { displayMode, isFromZero, hasExemplars }, onChange }: ControlsProps) {
+  const toggle = (mode: DisplayMode) => onChange({ displayMode: displayMode === mode ? "lines" : mode });
+  return (
+    <div class="switch" role="group" aria-label="Display">
+      <button aria-pressed={displayMode === "stacked"} onClick={() => toggle("stacked")}>
+        Stacked
+      </button>
+      <button aria-pressed={displayMode === "heatmap"} onClick={() => toggle("heatmap")}>
+        Heatmap
+      </button>
+      <button aria-pressed={isFromZero} onClick={() => onChange({ isFromZero: !isFromZero })}>
+        From zero
+      </button>
+      <button aria-pressed={hasExemplars} onClick={() => onChange({ hasExemplars: !hasExemplars })}>
+        Exemplars
+      </button>
     </div>
   );
 }
@@ -53,7 +64,7 @@ export function Controls({ state, onChange }: ControlsProps) {
 function Range({ state: { rangeMs }, onChange }: ControlsProps) {
   const commit = (text: string) => {
     const parsed = parseDuration(text);
-    return parsed ? onChange({ rangeMs: parsed }) : "Write a duration, such as 1h30m.";
+    return parsed ? onChange({ rangeMs: parsed }) : "Enter a duration, such as 1h30m.";
   };
   const choose = (chosen = rangeMs) => onChange({ rangeMs: chosen });
   return (
@@ -73,7 +84,7 @@ function End({ state: { endMs, isRange, rangeMs }, onChange }: ControlsProps) {
   const zone = useZone();
   const commit = (text: string) => {
     const parsed = parseTime(text, zone);
-    if (parsed === undefined && !["", "now"].includes(text.trim())) return "Write a time, such as 2026-01-31 12:00.";
+    if (parsed === undefined && !["", "now"].includes(text.trim())) return "Enter a time, such as 2026-01-31 12:00.";
     return onChange({ endMs: parsed });
   };
   const move = (sign: number) => {
@@ -103,7 +114,7 @@ function Step({ state, onChange }: ControlsProps) {
   const { resolution } = state;
   const commit = (text: string) => {
     const parsed = text.trim() === "" ? "medium" : parseDuration(text);
-    return parsed ? onChange({ resolution: parsed }) : "Write a duration, such as 30s.";
+    return parsed ? onChange({ resolution: parsed }) : "Enter a duration, such as 30s.";
   };
   return (
     <TextField

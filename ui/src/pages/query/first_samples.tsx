@@ -32,7 +32,7 @@ export function FirstSamples() {
     `    static_configs: [{targets: [${quote(location.host)}]}]`,
   ];
   return (
-    <Card title="No samples have come yet" aside={<span class="muted loading">Waiting for the first one…</span>}>
+    <Card title="No samples received yet" aside={<span class="muted loading">Waiting for the first one…</span>}>
       <div class="columns">
         <Recipe
           title="Send them from Prometheus"
@@ -40,13 +40,13 @@ export function FirstSamples() {
           yaml={`remote_write:\n  - url: ${urlOf("api/v1/write")}${header}`}
         />
         <Recipe
-          title="Or have Varve scrape"
-          text="Put this into the file that --config.file names, and start the node again."
+          title="Or scrape with Varve"
+          text="Add this to the --config.file, and restart the node."
           yaml={scrape.join("\n")}
         />
       </div>
       <p class="muted">
-        To look around first, run <code>varve demo</code>. It starts a cluster with months of metrics.
+        To try Varve first, run <code>varve demo</code>. It starts a cluster with months of metrics.
       </p>
     </Card>
   );

@@ -9,8 +9,10 @@ import { Empty } from "../../parts/layout";
 import { Annotations, FailureNotice } from "../../parts/notice";
 import { formatElapsed } from "../../text/duration";
 import { counted } from "../../text/number";
+import { ExemplarTable, useExemplars } from "./exemplars";
 import { Explain, type Explanation } from "./explain";
 import { Graph } from "./graph";
+import { HeatmapGraph } from "./heatmap_graph";
 import { type Grid, gridOf, gridParameters, type PanelState } from "./panel_state";
 import { errorPlace } from "./parse_error";
 import { csvRows, type QueryResult, seriesOf } from "./result";
@@ -38,7 +40,7 @@ export function Outcome({ state, round, onChange }: OutcomeProps) {
   const [stopped, setStopped] = useState("");
   const isStopped = stopped === `${round} ${path}`;
   const { answer, failure, isLoading } = useAnswer<unknown>(isStopped ? undefined : path, { asForm: true, round });
-  if (isStopped) return <Empty>You have stopped the query.</Empty>;
+  if (isStopped) return <Empty>The query was stopped.</Empty>;
   if (isLoading) {
     return (
       <p class={`empty loading waits-for-${tab}`} role="status">
@@ -62,6 +64,8 @@ export function Outcome({ state, round, onChange }: OutcomeProps) {
 function Result(props: Omit<OutcomeProps, "round"> & { answer: Answer<QueryResult>; grid: Grid }) {
   const { answer, state, grid, onChange } = props;
   const series = useMemo(() => seriesOf(answer.value), [answer]);
+  const showsExemplars = state.tab === "graph" && state.hasExemplars && series.length > 0;
+  const { exemplars, failure } = useExemplars(showsExemplars ? state.expr : undefined, grid);
   const zoom = (startMs: number, endMs: number) =>
     onChange?.({ endMs, rangeMs: Math.max(1, Math.round((endMs - startMs) / 1000)) * 1000 });
   const view = () => {
@@ -74,19 +78,15 @@ function Result(props: Omit<OutcomeProps, "round"> & { answer: Answer<QueryResul
       );
     }
     if (state.tab === "table") return <ResultTable series={series} type={answer.value.resultType} />;
-    return (
-      <Graph
-        series={series}
-        grid={grid}
-        isStacked={state.isStacked}
-        isFromZero={state.isFromZero}
-        onZoom={onChange && zoom}
-      />
-    );
+    const drawing = { series, grid, exemplars, onZoom: onChange && zoom };
+    if (state.displayMode === "heatmap") return <HeatmapGraph {...drawing} />;
+    return <Graph {...drawing} isStacked={state.displayMode === "stacked"} isFromZero={state.isFromZero} />;
   };
   return (
     <>
       {view()}
+      {failure && <FailureNotice failure={failure} />}
+      {exemplars && <ExemplarTable exemplars={exemplars} />}
       <div class="row apart">
         <span class="muted" role="status">
           {counted(series.length, "series", "series")} in {formatElapsed(answer.seconds)}

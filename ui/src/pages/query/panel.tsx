@@ -4,8 +4,8 @@ import { useId, useLayoutEffect, useState } from "preact/hooks";
 import { asFailure, type Failure } from "../../api/failure";
 import { request } from "../../api/request";
 import { Tabs } from "../../parts/fields";
-import { Empty } from "../../parts/layout";
 import { Controls } from "./controls";
+import { EmptyPanel } from "./empty_panel";
 import { ExpressionField } from "./expression_field";
 import { HistoryDialog, remember } from "./history";
 import { Outcome, QueryFailure } from "./outcome";
@@ -77,9 +77,7 @@ export function Panel({ number, state, onChange, onRemove }: PanelProps) {
       <div id={id} class="stack" role="tabpanel" aria-label={state.tab}>
         <Controls state={state} onChange={onChange} />
         {state.expr.trim() === "" ? (
-          <Empty>
-            Enter runs the expression, and Shift+Enter breaks the line. <a href="explore">Explore</a> lists all metrics.
-          </Empty>
+          <EmptyPanel onRun={run} />
         ) : (
           <Outcome state={state} round={round} onChange={onChange} />
         )}

@@ -10,6 +10,8 @@ const STEPS = { low: 100, medium: 250, high: 750 };
 
 export type Density = keyof typeof STEPS;
 
+export type DisplayMode = "lines" | "stacked" | "heatmap";
+
 export interface PanelState {
   expr: string;
   tab: Tab;
@@ -20,8 +22,9 @@ export interface PanelState {
   endMs: number | undefined;
   /** A step in milliseconds, or how dense the steps are. */
   resolution: number | Density;
-  isStacked: boolean;
+  displayMode: DisplayMode;
   isFromZero: boolean;
+  hasExemplars: boolean;
 }
 
 export const NEW_PANEL: PanelState = {
@@ -31,8 +34,9 @@ export const NEW_PANEL: PanelState = {
   rangeMs: 3_600_000,
   endMs: undefined,
   resolution: "medium",
-  isStacked: false,
+  displayMode: "lines",
   isFromZero: false,
+  hasExemplars: false,
 };
 
 /** A link must not start any number of queries. */
@@ -64,6 +68,7 @@ function readPanel(get: (key: string) => string): PanelState {
   const tab = TABS.get(get("tab")) ?? "table";
   const step = get("res_type") === "auto" ? undefined : parseDuration(get("res_step") || get("step_input"));
   const density = get("res_density");
+  const mode = get("display_mode") || (get("stacked") === "1" ? "stacked" : "lines");
   return {
     expr: get("expr"),
     tab,
@@ -74,14 +79,16 @@ function readPanel(get: (key: string) => string): PanelState {
       "utc",
     ),
     resolution: step ?? (isDensity(density) ? density : "medium"),
-    isStacked: get("display_mode") ? get("display_mode") === "stacked" : get("stacked") === "1",
+    displayMode: mode === "stacked" || mode === "heatmap" ? mode : "lines",
     isFromZero: get("y_axis_min") === "0",
+    hasExemplars: get("show_exemplars") === "1",
   };
 }
 
 export function writePanels(panels: PanelState[]): string {
   const parameters = new URLSearchParams();
-  for (const [i, { expr, tab, isRange, rangeMs, endMs, resolution, isStacked, isFromZero }] of panels.entries()) {
+  for (const [i, panel] of panels.entries()) {
+    const { expr, tab, isRange, rangeMs, endMs, resolution, displayMode, isFromZero, hasExemplars } = panel;
     const set = (key: string, value: string) => parameters.set(`g${i}.${key}`, value);
     set("expr", expr);
     set("tab", tab);
@@ -91,7 +98,8 @@ export function writePanels(panels: PanelState[]): string {
     if (resolution !== "medium") set("res_type", typeof resolution === "number" ? "custom" : "auto");
     if (typeof resolution === "number") set("res_step", String(resolution / 1000));
     else if (resolution !== "medium") set("res_density", resolution);
-    if (isStacked) set("display_mode", "stacked");
+    if (displayMode !== "lines") set("display_mode", displayMode);
+    if (hasExemplars) set("show_exemplars", "1");
     if (isFromZero) set("y_axis_min", "0");
   }
   return `?${parameters}`;

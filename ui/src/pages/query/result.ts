@@ -81,11 +81,15 @@ export function instantsOf({ startMs, endMs, stepMs }: Grid): number[] {
   return Array.from({ length: Math.floor((endMs - startMs) / stepMs) + 1 }, (_, i) => (startMs + i * stepMs) / 1000);
 }
 
+export function stepOf(seconds: number, { startMs, stepMs }: Grid): number {
+  return Math.round((seconds * 1000 - startMs) / stepMs);
+}
+
 /** A value for each instant. What cannot be drawn is a gap, and a histogram counts as its count. */
 export function valuesOnGrid({ samples }: Series, grid: Grid): (number | null)[] {
   const values: (number | null)[] = instantsOf(grid).map(() => null);
   for (const [seconds, value] of samples) {
-    const step = Math.round((seconds * 1000 - grid.startMs) / grid.stepMs);
+    const step = stepOf(seconds, grid);
     const number = parseValue(typeof value === "string" ? value : value.count);
     if (step in values && Number.isFinite(number)) values[step] = number;
   }

@@ -41,7 +41,7 @@ export function RelabelDialog({ target, onClose }: { target: DiscoveredTarget; o
       <Loaded asked={asked}>{list}</Loaded>
       {labels && (
         <>
-          <h3>Labels of the target</h3>
+          <h3>Target labels</h3>
           <LabelChips labels={labels} />
         </>
       )}

@@ -135,7 +135,7 @@ function Active({
   const [all, found] = [byPool(targets), byPool(targets.filter(isWanted))];
   if (found.size === 0) {
     const text =
-      all.size > 0 ? "No target fits." : "There are no targets. scrape_configs in the configuration names them.";
+      all.size > 0 ? "No target matches." : "There are no targets. Add them with scrape_configs in the configuration.";
     return (
       <div class="card">
         <Empty>{text}</Empty>
@@ -170,7 +170,7 @@ function Dropped({ targets, steps }: { targets: Targets; steps: Column<Discovere
   if (found.size === 0)
     return (
       <div class="card">
-        <Empty>There is no such dropped target that you may see.</Empty>
+        <Empty>No dropped target matches, or you lack the permission to see it.</Empty>
       </div>
     );
   return (
