@@ -3,7 +3,8 @@
 //! ```text
 //!  inbox ──► history   what comes next, by all finished merges
 //!              └─► merge   each tenant gets its part, by whichever node claims it
-//!                    └─► part   shipments + the day's files ─► one sorted run ─► new files ─► compared ─► commit
+//!                    └─► part   for each touched range of metrics, on any thread or node:
+//!                               shipments + the day's files ─► one sorted run ─► new files ─► compared; then one commit
 //!  archive ◄── backlog  days that have no rollups yet are merged once more
 //!          ◄── upkeep   once an hour: retention, joined days, and what nobody needs any more
 //! ```
@@ -24,8 +25,8 @@
 //!   cannot be merged three times is set aside, and the others go on.
 //!
 //! # Limits
-//! Merging takes one thread and less than 1 GB, whatever the size of the day: series are merged one after the other,
-//! from at most 160 shipments at a time. Whatever else rewrites files waits for its turn.
+//! Each thread takes less than 1 GB, whatever the size of the day: series are merged one after the other, from at most
+//! 160 shipments at a time. Further threads start only in half of the cores and of the free memory. Whatever else rewrites files waits for its turn.
 
 mod archive;
 mod backlog;
@@ -43,6 +44,7 @@ mod retention;
 mod role;
 mod store_failure;
 mod upkeep;
+mod workers;
 
 pub use progress::MergeProgress;
 pub use retention::{

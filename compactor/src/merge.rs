@@ -1,6 +1,6 @@
 //! One merge: each tenant gets its part, then the merge ends for everybody.
 //!
-//! Any number of compactors work on the same merge, a tenant each, and every one of them may end it. So nothing here has
+//! Any number of compactors work on the same merge, a tenant or a range of its metrics each, and every one of them may end it. So nothing here has
 //! to be right at one moment in two places: what a tenant has got is said by its tables, and how the merge has ended by
 //! whoever was first to say so.
 
@@ -25,9 +25,10 @@ use crate::backlog::days_in;
 use crate::error::MergeError;
 use crate::history::History;
 use crate::metrics::CompactorMetrics;
-use crate::part::Part;
+use crate::part::{Part, RANGE_BYTES};
 use crate::progress::Progress;
 use crate::retention::Distributions;
+use crate::workers::Workers;
 
 /// Shipments that are opened at a time: each waits for the store.
 const OPENED_AT_ONCE: usize = 16;
@@ -45,6 +46,9 @@ pub(crate) struct Merger {
     pub(crate) metrics: CompactorMetrics,
     pub(crate) progress: Progress,
     pub(crate) distributions: Distributions,
+    pub(crate) workers: Workers,
+    /// The input of one range of metrics.
+    pub(crate) range_bytes: u64,
 }
 
 /// A merge that is under way.
@@ -58,6 +62,8 @@ struct OpenMerge<'a> {
     parts: BTreeMap<TenantId, MergePart>,
     /// Nothing is left to try, and yet the merge cannot end.
     is_stuck: bool,
+    /// The keys of the offers whose ranges this compactor has visited.
+    assisted: BTreeSet<String>,
 }
 
 impl Merger {
@@ -65,7 +71,8 @@ impl Merger {
     pub(crate) fn new(archive: Archive) -> Self {
         let progress = Progress::new(Arc::clone(&archive.clock));
         let (metrics, distributions) = (CompactorMetrics::default(), Distributions::default());
-        Self { archive, metrics, progress, distributions }
+        let workers = Workers::default();
+        Self { archive, metrics, progress, distributions, workers, range_bytes: RANGE_BYTES }
     }
 
     /// Brings a merge to its end, together with others. Fails only with what may pass.
@@ -75,7 +82,7 @@ impl Merger {
         history: &History,
     ) -> Result<FinishedMerge, Failure> {
         let mut objects: BTreeMap<Path, ShipmentObject> = BTreeMap::new();
-        for object in self.archive.inbox.list().await? {
+        for object in self.archive.inbox.list_day(plan.day).await? {
             objects.insert(object.path.clone(), object);
         }
         let found: Vec<_> =
@@ -87,6 +94,7 @@ impl Merger {
             inputs: BTreeMap::new(),
             parts: BTreeMap::new(),
             is_stuck: false,
+            assisted: BTreeSet::new(),
         };
         if merge.objects.len() < plan.inputs.len() {
             // Somebody has put one aside, and got no further; or all is over, and the inbox was cleaned.
@@ -133,6 +141,7 @@ impl Merger {
             if let Some(finished) = self.ended(merge.plan).await? {
                 return Ok(finished);
             }
+            self.assist(merge).await;
             let is_open = |part: &MergePart| !part.is_committed && part.tries < MERGE_TRIES_MAX;
             merge.is_stuck = !merge.parts.values().any(is_open);
             if merge.is_stuck {
@@ -227,6 +236,24 @@ impl Merger {
         Ok(())
     }
 
+    /// Merges ranges of the parts that other compactors have claimed.
+    async fn assist(&self, merge: &mut OpenMerge<'_>) {
+        let open = merge.parts.iter().filter(|(_, part)| !part.is_committed);
+        for tenant in open.map(|(tenant, _)| tenant.clone()).collect::<Vec<_>>() {
+            let Ok(Some(offer)) = self.part(merge, &tenant).offer().await else { continue };
+            if !merge.assisted.insert(offer.key.clone()) {
+                continue;
+            }
+            let _turn = self.archive.turn.lock().await;
+            self.progress.begin(merge.plan.number, merge.plan.day, &tenant);
+            // The tenant's claimant merges what is left, and handles its errors.
+            if let Err(error) = Box::pin(self.part(merge, &tenant).assist(offer)).await {
+                debug!(%tenant, merge = merge.plan.number, %error, "merging a range has failed");
+            }
+            self.progress.end();
+        }
+    }
+
     async fn make_part(
         &self,
         merge: &OpenMerge<'_>,
@@ -248,7 +275,7 @@ impl Merger {
         self.progress.begin(number, day, tenant);
         let made = async {
             let _turn = self.archive.turn.lock().await;
-            self.part(merge, tenant).merge().await
+            self.part(merge, tenant).merge(tries).await
         };
         let failure = match claim.hold(Box::pin(made)).await {
             Ok(samples) => {
@@ -281,14 +308,12 @@ impl Merger {
 
     fn part<'a>(&'a self, merge: &'a OpenMerge<'_>, tenant: &'a TenantId) -> Part<'a> {
         Part {
-            archive: &self.archive,
+            merger: self,
             plan: merge.plan,
             tenant,
             history: merge.history,
             objects: &merge.objects,
             inputs: merge.inputs.get(tenant).map(Vec::as_slice).unwrap_or_default(),
-            progress: &self.progress,
-            distributions: &self.distributions,
         }
     }
 

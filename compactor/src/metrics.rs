@@ -11,6 +11,8 @@ use crate::retention::PendingRetention;
 pub(crate) struct CompactorMetrics {
     /// Merges that this node has ended.
     pub(crate) merges: Counter,
+    /// Ranges of metrics whose files this node has written.
+    pub(crate) ranges: Counter,
     /// Samples that were written into files, and committed.
     pub(crate) samples: Counter,
     /// A tenant's part of a merge that could not be made, each time.
@@ -61,6 +63,11 @@ impl CompactorMetrics {
     pub(crate) fn register(&self, registry: &mut Registry) {
         let compactor = registry.sub_registry_with_prefix("varve_compactor");
         compactor.register("merges", "Days merged into the archive", self.merges.clone());
+        compactor.register(
+            "ranges",
+            "Ranges of metrics that this compactor has merged",
+            self.ranges.clone(),
+        );
         compactor.register("samples", "Samples written to the archive", self.samples.clone());
         compactor.register(
             "merge_failures",

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use archive::day_files::{DayReader, DayWriter};
+use archive::day_files::{DayReader, DayWriter, MetricRanges};
 use archive::delta::{DataFile, DeltaTable};
 use archive::raw::{DayBuffer, DaySamples, LabelColumns, Table};
 use archive::tables::Partition;
@@ -40,6 +40,20 @@ impl<T: Table<Value: Bits>> NewFiles<T> {
         let (of_writer, columns) = (table.clone(), columns.clone());
         let writer = DayWriter::new(store, of_writer, partition, columns, clock.now_ms());
         Self { table, writer, written: Digest::default() }
+    }
+
+    /// Writes separate files for each of these ranges.
+    pub(crate) fn with_ranges(self, ranges: MetricRanges) -> Self {
+        Self { writer: self.writer.with_ranges(ranges), ..self }
+    }
+
+    /// Writes the version file of a day instead of series.
+    pub(crate) async fn into_version_file(
+        mut self,
+        archive: &Archive,
+    ) -> Result<Vec<Arc<DataFile>>, Failure> {
+        self.writer.write_version_file().await?;
+        Ok(self.finish(archive).await?.0)
     }
 
     /// Adds a series, in the order of files.

@@ -48,8 +48,8 @@ impl Progress {
         self.part.lock().iter_mut().for_each(|part| part.total = total);
     }
 
-    pub(crate) fn set_done(&self, done: u64) {
-        self.done.store(done, Ordering::Relaxed);
+    pub(crate) fn add_done(&self, done: u64) {
+        self.done.fetch_add(done, Ordering::Relaxed);
     }
 
     pub(crate) fn end(&self) {

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
+use archive::shared_ranges::RANGE_WORK;
 use archive::store::ArchiveStore;
 use chassis::problems::{ProblemKind, Problems};
 use chassis::{Context, jitter};
@@ -16,9 +17,10 @@ use crate::history::History;
 use crate::merge::Merger;
 use crate::metrics::CompactorMetrics;
 use crate::progress::{MergeProgress, Progress};
-use crate::retention::{Distributions, Retention, StoredRetention};
+use crate::retention::{Retention, StoredRetention};
 use crate::store_failure::StoreFailure;
 use crate::upkeep::schedule::Schedule;
+use crate::workers::Workers;
 
 /// The pause between two looks at the archive when there is nothing to do, or its store is away.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -63,6 +65,7 @@ struct ArchiveWork {
     clock: Arc<dyn Clock>,
     metrics: CompactorMetrics,
     progress: Progress,
+    workers: Workers,
 }
 
 impl Compactor {
@@ -96,7 +99,8 @@ impl Compactor {
         metrics.register(&mut context.metrics.lock());
         let (clock, progress) = (Arc::clone(&context.clock), self.progress.clone());
         let (stored, problems) = (self.stored.clone(), context.problems.clone());
-        let work = ArchiveWork { config, stored, problems, clock, metrics, progress };
+        let workers = Workers::new(context);
+        let work = ArchiveWork { config, stored, problems, clock, metrics, progress, workers };
         let stores = self.store.subscribe();
         let stopping = context.tasks.stopping();
         // Merging computes for hours, so it has a thread of its own: queries and writes keep all of theirs.
@@ -183,7 +187,8 @@ impl ArchiveWork {
         let Some(store) = store else { return std::future::pending().await };
         let archive = Archive::new(store, Arc::clone(&self.clock));
         let (metrics, progress) = (self.metrics.clone(), self.progress.clone());
-        let merger = Merger { archive, metrics, progress, distributions: Distributions::default() };
+        let merger =
+            Merger { metrics, progress, workers: self.workers.clone(), ..Merger::new(archive) };
         work(self.config.clone(), self.stored.clone(), self.problems.clone(), merger).await;
     }
 }
@@ -278,6 +283,7 @@ impl Looker {
         self.merger.metrics.set_aside.set(i64::try_from(set_aside).unwrap_or(i64::MAX));
         // Whatever stays is forgotten after the next merge.
         let _ = claims.forget_before("merges", number + 1).await;
+        let _ = claims.forget_before(RANGE_WORK, number + 1).await;
         Ok(true)
     }
 }

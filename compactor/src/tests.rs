@@ -2,6 +2,7 @@
 
 mod fleet;
 mod late;
+mod ranges;
 mod tiers;
 mod years;
 

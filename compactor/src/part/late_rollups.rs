@@ -5,21 +5,22 @@
 //!  5m, 1h, 1d ────────────┴► per series: its finest rollups + samples ─► the coarser ones from these ─► new files
 //! ```
 //!
-//! The files that have the day are rewritten, with their other days. The day keeps its version. Adding the same samples again
+//! The files that have the day and one of these metrics are rewritten, with their other days. The day keeps its version. Adding the same samples again
 //! changes nothing ([`RolledValues::add_samples`]), so these commits do not count merges: a merge that was interrupted repeats
 //! them, and of two compactors the second one fails because the files that it replaces are gone.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use archive::day_files::{DayReader, mark_distributions, mark_rest, replace_rollups};
+use archive::day_files::{DayReader, MetricRanges, mark_distributions, mark_rest, replace_rollups};
 use archive::delta::{DataFile, DeltaTable};
 use archive::raw::{DayBuffer, DaySamples, LabelColumns, Table, compare_series};
 use archive::tables::Partition;
 use archive::tables::days::{TableDay, days_of};
 use model::rollup::{RolledValues, SampleRollup};
 use model::{Day, Failure, Labels, Tier};
+use parking_lot::Mutex;
 
 use crate::archive::Archive;
 use crate::day_rollups::RollUp;
@@ -47,9 +48,10 @@ struct SeriesReader<T: Table> {
 }
 
 /// A tier that still has the day.
-struct RewrittenTier<'a, R: Table> {
+struct RewrittenTier<R: Table> {
     tier: Tier,
-    old_files: &'a [Arc<DataFile>],
+    /// Those that are replaced.
+    old_files: Vec<Arc<DataFile>>,
     /// All days of these files.
     days: BTreeMap<Day, TableDay>,
     old: SeriesReader<R>,
@@ -70,11 +72,13 @@ impl LateRollups<'_> {
         S: Table,
         R: Table<Value: Bits + SampleRollup<Sample = S::Value>>,
     {
-        let mut samples = SeriesReader::<S>::open(self.archive, samples).await?;
-        let mut rewritten: Vec<RewrittenTier<'_, R>> = Vec::new();
+        let mut rewritten: Vec<RewrittenTier<R>> = Vec::new();
         for (tier, files) in tiers.into_iter().filter(|(_, (_, files))| !files.is_empty()) {
-            rewritten.push(RewrittenTier::open(self, tier, files).await?);
+            let ranges = MetricRanges::of_files(files.1.iter().map(Arc::as_ref));
+            let touched = self.touched::<S>(samples, &ranges).await?;
+            rewritten.push(RewrittenTier::open(self, tier, files, ranges, &touched).await?);
         }
+        let mut samples = SeriesReader::<S>::open(self.archive, samples).await?;
         loop {
             let next = rewritten.iter().map(|tier| &tier.old.labels).chain([&samples.labels]);
             let next = next.flatten().min_by(|one, other| compare_series(one, other));
@@ -97,12 +101,31 @@ impl LateRollups<'_> {
         Ok(())
     }
 
+    /// The numbers of the ranges that get samples. Only labels are read.
+    async fn touched<S: Table>(
+        self,
+        (table, files): DayInTable<'_>,
+        ranges: &MetricRanges,
+    ) -> Result<BTreeSet<usize>, Failure> {
+        if ranges.count() == 1 {
+            return Ok(BTreeSet::from([0]));
+        }
+        let touched = Mutex::new(BTreeSet::new());
+        let note = |labels: &Labels| {
+            touched.lock().insert(ranges.number_of(labels.metric_name()));
+            false
+        };
+        let mut reader = DayReader::<S>::new(&self.archive.store, table.clone(), files);
+        reader.next_of(&mut DayBuffer::default(), note).await?;
+        Ok(touched.into_inner())
+    }
+
     /// Adds the samples of one series. Tiers from which it has expired stay without it.
     fn add_series<V, R: Table<Value: SampleRollup<Sample = V>>>(
         self,
         labels: &Labels,
         samples: DaySamples<'_, V>,
-        tiers: &mut [RewrittenTier<'_, R>],
+        tiers: &mut [RewrittenTier<R>],
         plain: RollUp<R::Value, V>,
     ) {
         let finest = tiers.iter().position(|tier| !tier.places(self.day).is_empty());
@@ -146,7 +169,7 @@ impl<T: Table> SeriesReader<T> {
     }
 }
 
-impl<R: Table> RewrittenTier<'_, R> {
+impl<R: Table> RewrittenTier<R> {
     fn width_ms(&self) -> i64 {
         self.tier.resolution_ms().unwrap_or(1)
     }
@@ -164,16 +187,24 @@ impl<R: Table> RewrittenTier<'_, R> {
     }
 }
 
-impl<'a, R: Table<Value: Bits>> RewrittenTier<'a, R> {
+impl<R: Table<Value: Bits>> RewrittenTier<R> {
     async fn open(
         late: LateRollups<'_>,
         tier: Tier,
-        (table, old_files): DayInTable<'a>,
+        (table, files): DayInTable<'_>,
+        ranges: MetricRanges,
+        touched: &BTreeSet<usize>,
     ) -> Result<Self, Failure> {
         let partition = Partition::of(tier, late.day);
-        let days = days_of(old_files.iter().map(Arc::as_ref));
-        let old = SeriesReader::open(late.archive, (table, old_files)).await?;
-        let new = NewFiles::new(late.archive, table.clone(), partition, late.columns);
+        let days = days_of(files.iter().map(Arc::as_ref));
+        // A version file stays, since the day keeps its version.
+        let is_touched = |file: &&Arc<DataFile>| {
+            ranges.number_of_file(file).is_some_and(|number| touched.contains(&number))
+        };
+        let old_files: Vec<_> = files.iter().filter(is_touched).cloned().collect();
+        let old = SeriesReader::open(late.archive, (table, &old_files)).await?;
+        let new =
+            NewFiles::new(late.archive, table.clone(), partition, late.columns).with_ranges(ranges);
         Ok(Self { tier, old_files, days, old, new, series: DayBuffer::default() })
     }
 
@@ -189,7 +220,7 @@ impl<'a, R: Table<Value: Bits>> RewrittenTier<'a, R> {
             files = mark_rest(&files, &versions, kept);
         }
         table
-            .commit(&replace_rollups::<R>(tier, late.columns, &versions, old_files, &files))
+            .commit(&replace_rollups::<R>(tier, late.columns, &versions, &old_files, &files))
             .await?;
         Ok(())
     }

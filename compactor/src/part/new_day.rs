@@ -1,15 +1,15 @@
-//! Writes a day into new files of all tables, and compares the number of samples from which their rows come.
+//! Writes a range of a day into new files of all tables, and compares the number of samples from which their rows come.
 
-use archive::day_files::mark_distributions;
+use archive::day_files::{MetricRange, MetricRanges, mark_distributions};
 use archive::delta::DeltaTable;
 use archive::raw::{
     DaySamples, DetailedRollups, Floats, HistogramRollups, Histograms, LabelColumns, Table,
 };
 use archive::tables::Partition;
 use model::rollup::{DetailedRollup, HistogramRollup, SampleRollup};
-use model::{Day, Labels, Matcher, Rollup, Tier};
+use model::{Day, Labels, Rollup, Tier};
 
-use super::Part;
+use super::range_merge::RangeMerge;
 use super::series_day::SeriesDay;
 use super::tables::{DayFiles, KindFiles};
 use crate::archive::Archive;
@@ -22,11 +22,9 @@ use crate::retention::satisfies;
 /// The new files of a day.
 #[derive(Debug)]
 pub(super) struct NewDay<'a> {
-    part: Part<'a>,
+    part: &'a RangeMerge,
     numbers: NewKind<Floats, DetailedRollups>,
     histograms: NewKind<Histograms, HistogramRollups>,
-    /// Series that satisfy all matchers of one of these sets have distributions.
-    distributions: Vec<Vec<Matcher>>,
 }
 
 /// Which samples are to be rolled up, too.
@@ -46,14 +44,18 @@ struct NewKind<S: Table, R: Table> {
 }
 
 impl<'a> NewDay<'a> {
-    pub(super) fn new(part: Part<'a>, columns: &LabelColumns, wanted: WantedRollups) -> Self {
-        let (tables, tenant) = (&part.archive.tables, part.tenant);
+    pub(super) fn new(
+        part: &'a RangeMerge,
+        metrics: &MetricRange,
+        columns: &LabelColumns,
+        wanted: WantedRollups,
+    ) -> Self {
+        let (tables, tenant) = (&part.archive.tables, &part.tenant);
         let numbers = |tier| tables.tier(tenant, tier);
         let histograms = |tier| tables.histogram_tier(tenant, tier);
         Self {
-            numbers: NewKind::new(&part, columns, numbers, wanted.numbers),
-            histograms: NewKind::new(&part, columns, histograms, wanted.histograms),
-            distributions: part.distributions.of_tenant(tenant),
+            numbers: NewKind::new(part, metrics, columns, numbers, wanted.numbers),
+            histograms: NewKind::new(part, metrics, columns, histograms, wanted.histograms),
             part,
         }
     }
@@ -64,8 +66,8 @@ impl<'a> NewDay<'a> {
         labels: &Labels,
         samples: &SeriesDay,
     ) -> Result<(), MergeError> {
-        let day = self.part.plan.day;
-        let is_detailed = self.distributions.iter().any(|set| satisfies(labels, set));
+        let day = self.part.day;
+        let is_detailed = self.part.distributions.iter().any(|set| satisfies(labels, set));
         let of: RollUp<DetailedRollup, f64> = match is_detailed {
             true => DetailedRollup::of_samples,
             false => |t, values| Rollup::of_samples(t, values).into(),
@@ -77,10 +79,10 @@ impl<'a> NewDay<'a> {
 
     /// Ends all files. Returns them, and how many samples they have.
     pub(super) async fn finish(self) -> Result<(DayFiles, u64), MergeError> {
-        let Self { part: Part { archive, .. }, numbers, histograms, distributions } = self;
+        let Self { part: RangeMerge { archive, distributions, .. }, numbers, histograms } = self;
         let (mut numbers, of_numbers) = Box::pin(numbers.finish(archive)).await?;
         for files in &mut numbers.tiers {
-            *files = mark_distributions(files, &distributions);
+            *files = mark_distributions(files, distributions);
         }
         let (histograms, of_histograms) = Box::pin(histograms.finish(archive)).await?;
         Ok((DayFiles { numbers, histograms }, of_numbers + of_histograms))
@@ -93,15 +95,21 @@ where
     R: Table<Value: Bits + SampleRollup<Sample = S::Value>>,
 {
     fn new(
-        part: &Part<'_>,
+        part: &RangeMerge,
+        metrics: &MetricRange,
         columns: &LabelColumns,
         table: impl Fn(Tier) -> DeltaTable,
         has_rollups: bool,
     ) -> Self {
-        let (archive, day) = (part.archive, part.plan.day);
-        let tier = |tier| NewFiles::new(archive, table(tier), Partition::of(tier, day), columns);
+        let (archive, day) = (&part.archive, part.day);
+        let ranges = MetricRanges::of_range(metrics);
+        let tier = |tier| {
+            NewFiles::new(archive, table(tier), Partition::of(tier, day), columns)
+                .with_ranges(ranges.clone())
+        };
         Self {
-            samples: NewFiles::new(archive, table(Tier::Raw), day.into(), columns),
+            samples: NewFiles::new(archive, table(Tier::Raw), day.into(), columns)
+                .with_ranges(ranges.clone()),
             tiers: has_rollups.then(|| ROLLED_TIERS.map(tier)),
             rollups: DayRollups::default(),
         }

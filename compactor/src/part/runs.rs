@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
-use archive::day_files::DayReader;
+use archive::day_files::{DayReader, MetricRange};
 use archive::inbox::{ShipmentReader, ShippedRow};
 use archive::raw::{DayBuffer, Floats, Histograms};
 use bytes::Bytes;
@@ -29,9 +29,9 @@ pub(crate) enum Run {
     /// An object of the inbox, and its place in the merge.
     Shipment { at: usize, reader: Box<ShipmentReader>, row: Option<ShippedRow> },
     /// Numbers that are in files already.
-    Numbers(Box<DayReader<Floats>>, DayBuffer<f64>),
+    Numbers(Box<DayReader<Floats>>, DayBuffer<f64>, MetricRange),
     /// Histograms that are in files already.
-    Histograms(Box<DayReader<Histograms>>, DayBuffer<Arc<Histogram>>),
+    Histograms(Box<DayReader<Histograms>>, DayBuffer<Arc<Histogram>>, MetricRange),
 }
 
 /// All series of some runs, each once.
@@ -48,17 +48,21 @@ pub(crate) struct SeriesMerge {
     pub(crate) read: u64,
 }
 
+fn is_in(metrics: &MetricRange) -> impl Fn(&Labels) -> bool + Send + Sync {
+    move |labels| metrics.contains(labels.metric_name())
+}
+
 impl Run {
     pub(crate) fn shipment(at: usize, reader: ShipmentReader) -> Self {
         Self::Shipment { at, reader: Box::new(reader), row: None }
     }
 
-    pub(crate) fn numbers(reader: DayReader<Floats>) -> Self {
-        Self::Numbers(Box::new(reader), DayBuffer::default())
+    pub(crate) fn numbers(reader: DayReader<Floats>, metrics: &MetricRange) -> Self {
+        Self::Numbers(Box::new(reader), DayBuffer::default(), metrics.clone())
     }
 
-    pub(crate) fn histograms(reader: DayReader<Histograms>) -> Self {
-        Self::Histograms(Box::new(reader), DayBuffer::default())
+    pub(crate) fn histograms(reader: DayReader<Histograms>, metrics: &MetricRange) -> Self {
+        Self::Histograms(Box::new(reader), DayBuffer::default(), metrics.clone())
     }
 
     /// Reads the next series, and returns its labels.
@@ -68,8 +72,12 @@ impl Run {
                 *row = reader.next().await.map_err(MergeError::of_input(*at))?;
                 Ok(row.as_ref().map(|row| row.labels.clone()))
             }
-            Self::Numbers(reader, samples) => Ok(reader.next(samples).await?),
-            Self::Histograms(reader, samples) => Ok(reader.next(samples).await?),
+            Self::Numbers(reader, samples, metrics) => {
+                Ok(reader.next_of(samples, is_in(metrics)).await?)
+            }
+            Self::Histograms(reader, samples, metrics) => {
+                Ok(reader.next_of(samples, is_in(metrics)).await?)
+            }
         }
     }
 
@@ -90,8 +98,8 @@ impl Run {
                 })?;
             }
             Self::Shipment { row: None, .. } => {}
-            Self::Numbers(_, samples) => day.put_numbers(samples.samples()),
-            Self::Histograms(_, samples) => day.put_histograms(samples.samples()),
+            Self::Numbers(_, samples, _) => day.put_numbers(samples.samples()),
+            Self::Histograms(_, samples, _) => day.put_histograms(samples.samples()),
         }
         day.end_run();
         Ok(())

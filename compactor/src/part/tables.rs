@@ -4,6 +4,8 @@
 //! of a day have the version that the merge gives them. So between two commits, and if there is only one, nobody takes them
 //! for each other's.
 
+mod untouched;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -60,8 +62,10 @@ pub(super) struct KindTables {
     samples: TableState,
     /// As [`ROLLED_TIERS`].
     tiers: [TableState; 3],
-    /// What they have of the day.
+    /// What they have of the day, without the files that the merge leaves in place.
     pub(super) old: KindFiles,
+    /// Whether it leaves any in place.
+    has_untouched: bool,
     /// `None` if it has all samples that it ever had.
     pub(super) left: Option<LeftSamples>,
 }
@@ -74,7 +78,7 @@ struct TableState {
 
 /// Whether the tenant's tables have the merge of this part, or a later one.
 pub(super) async fn is_committed(part: &Part<'_>) -> Result<bool, MergeError> {
-    let numbers = part.archive.tables.table::<Floats>(part.tenant);
+    let numbers = part.merger.archive.tables.table::<Floats>(part.tenant);
     let number = part.plan.number.cast_signed();
     Ok(TableState::read(numbers).await?.merge() >= Some(number))
 }
@@ -84,9 +88,25 @@ fn samples_in(files: &[Arc<DataFile>]) -> u64 {
     files.iter().filter_map(|file| samples_of(file)).sum()
 }
 
+impl DayFiles {
+    /// The files of each table, in the order of [`archive::tables::SampleTables::of_tenant`].
+    pub(super) fn into_tables(self) -> [Vec<Arc<DataFile>>; 8] {
+        let KindFiles { samples: numbers, tiers: [a, b, c] } = self.numbers;
+        let KindFiles { samples: histograms, tiers: [d, e, f] } = self.histograms;
+        [numbers, a, b, c, histograms, d, e, f]
+    }
+
+    /// Adds files in the same order.
+    pub(super) fn extend(&mut self, tables: [Vec<Arc<DataFile>>; 8]) {
+        let kinds = [&mut self.numbers, &mut self.histograms].into_iter();
+        let own = kinds.flat_map(|kind| std::iter::once(&mut kind.samples).chain(&mut kind.tiers));
+        own.zip(tables).for_each(|(own, files)| own.extend(files));
+    }
+}
+
 impl PartTables {
     pub(super) async fn read(part: &Part<'_>) -> Result<Self, MergeError> {
-        let (tables, tenant) = (&part.archive.tables, part.tenant);
+        let (tables, tenant) = (&part.merger.archive.tables, part.tenant);
         Ok(Self {
             day: part.plan.day,
             number: part.plan.number.cast_signed(),
@@ -118,7 +138,7 @@ impl PartTables {
         columns: &LabelColumns,
         new: &DayFiles,
     ) -> Result<(), MergeError> {
-        let late = LateRollups { archive: part.archive, columns, day: self.day };
+        let late = LateRollups { archive: &part.merger.archive, columns, day: self.day };
         let Self { numbers, histograms, .. } = self;
         if numbers.has_late_samples(part, &new.numbers) {
             let samples = (&numbers.samples.table, &new.numbers.samples[..]);
@@ -219,7 +239,7 @@ impl KindTables {
             samples: samples.files(plan.day),
             tiers: tiers.each_ref().map(|tier| tier.files(plan.day)),
         };
-        let mut found = Self { samples, tiers, old, left: None };
+        let mut found = Self { samples, tiers, old, has_untouched: false, left: None };
         found.left = found.left_samples(plan.day, plan.archived, plan.number.cast_signed());
         Ok(found)
     }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
 
-use archive::day_files::{DayReader, mark_distributions, mark_rest, replace_rollups};
+use archive::day_files::{DayReader, MetricRanges, mark_distributions, mark_rest, replace_rollups};
 use archive::delta::{DataFile, DeltaTable, TableChange, TableOperation, TableSnapshot};
 use archive::raw::{DayBuffer, LabelColumns, Table};
 use archive::tables::Partition;
@@ -33,7 +33,8 @@ pub(super) async fn rest_of<T: Table<Value: Bits>>(
         return Ok(None);
     }
     let partition = Partition::of(*tier, set.last());
-    let mut new = NewFiles::<T>::new(archive, table.clone(), partition, &columns(snapshot));
+    let mut new = NewFiles::<T>::new(archive, table.clone(), partition, &columns(snapshot))
+        .with_ranges(ranges_of(set));
     let mut rest = reader();
     while let Some(labels) = rest.next_of(&mut samples, |labels| kept.has(labels)).await? {
         new.push(&labels, samples.samples()).await?;
@@ -55,7 +56,9 @@ pub(super) async fn join<T: Table<Value: Bits>>(
         let _turn = archive.turn.lock().await;
         joined.sort_by_key(|set| set.days.first_key_value().map(|(day, _)| *day));
         let (columns, partition) = (columns(&snapshot), Partition::of(*tier, joined[0].last()));
-        let mut new = NewFiles::<T>::new(archive, table.clone(), partition, &columns);
+        let ranges = joined.iter().map(|set| ranges_of(set)).max_by_key(MetricRanges::count);
+        let mut new = NewFiles::<T>::new(archive, table.clone(), partition, &columns)
+            .with_ranges(ranges.unwrap_or_default());
         join_into(&mut new, archive, table, &joined).await?;
         let (files, _) = Box::pin(new.finish(archive)).await?;
         let mut files = mark_distributions(&files, joined[0].distributions());
@@ -104,6 +107,11 @@ async fn join_into<T: Table<Value: Bits>>(
         new.push(&labels, all.samples()).await?;
     }
     Ok(())
+}
+
+/// Rewritten files keep these ranges, so that a late sample touches few of them.
+fn ranges_of(set: &DaySet) -> MetricRanges {
+    MetricRanges::of_files(set.files.iter().map(Arc::as_ref))
 }
 
 /// The labels that have columns in a table.

@@ -188,7 +188,7 @@ impl Claims {
     }
 }
 
-fn folder(work: &Path) -> Path {
+pub(crate) fn folder(work: &Path) -> Path {
     Path::from(FOLDER).parts().chain(work.parts()).collect()
 }
 

@@ -1,10 +1,11 @@
 //! A tenant's day in one table: written as one file after the other, and read as one run of series. So are several days of
 //! rollups.
 //!
-//! The names of such files ascend as their series do. A merge writes all of a day anew, and one commit puts them in the
-//! place of those that were there.
+//! The names of such files ascend as their series do. A merge rewrites some [`MetricRanges`] of a day, and one commit
+//! puts their files in the place of those that were there.
 
 mod changes;
+mod ranges;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ pub use changes::{
     delete_files, mark_days, mark_distributions, mark_rest, replace_day, replace_rest,
     replace_rollups,
 };
+pub use ranges::{MetricRange, MetricRanges, is_version_file};
 
 /// Bytes that are sent at a time. Stores want parts of at least 5 MiB, and take 10,000 of them.
 const PART_BYTES: usize = 8 << 20;
@@ -49,6 +51,10 @@ pub struct DayWriter<T: Table> {
     written_ms: i64,
     /// Tells the files from those of other writers.
     id: Uuid,
+    /// No file spans two of these.
+    ranges: MetricRanges,
+    /// The number of the range of the last series.
+    range: usize,
     file: Option<OpenFile<T>>,
     files: Vec<Arc<DataFile>>,
 }
@@ -97,9 +103,28 @@ impl<T: Table> DayWriter<T> {
             labels,
             written_ms,
             id: random_id(),
+            ranges: MetricRanges::default(),
+            range: 0,
             file: None,
             files: Vec::new(),
         }
+    }
+
+    /// Writes separate files for each of these ranges.
+    #[must_use]
+    pub fn with_ranges(self, ranges: MetricRanges) -> Self {
+        Self { ranges, ..self }
+    }
+
+    /// Writes the version file of a day. It has no rows, and its name sorts before all others.
+    ///
+    /// # Errors
+    /// When the store does not take it.
+    pub async fn write_version_file(&mut self) -> Result<(), ArchiveError> {
+        self.end_file().await?;
+        let name = format!("{}{}.parquet", ranges::VERSION_PREFIX, self.id);
+        self.file = Some(OpenFile::new(self, &name)?);
+        self.end_file().await
     }
 
     /// Adds a series, in the order of [`crate::raw::compare_series`]. Without samples nothing is added.
@@ -114,13 +139,15 @@ impl<T: Table> DayWriter<T> {
         if samples.values.is_empty() {
             return Ok(());
         }
-        if self.file.as_ref().is_some_and(|file| file.writer.is_full()) {
+        let range = self.ranges.number_of(labels.metric_name());
+        if range > self.range || self.file.as_ref().is_some_and(|file| file.writer.is_full()) {
             self.end_file().await?;
+            self.range = range;
         }
         let file = match &mut self.file {
             Some(file) => file,
             None => {
-                let file = OpenFile::new(self)?;
+                let file = OpenFile::new(self, &self.name_of_next())?;
                 self.file.insert(file)
             }
         };
@@ -139,9 +166,9 @@ impl<T: Table> DayWriter<T> {
     }
 
     /// Their names ascend.
-    fn path_of_next(&self) -> Path {
-        let folder = Path::from(self.partition.to_string());
-        folder.join(format!("{}-{:05}.parquet", self.id, self.files.len()))
+    fn name_of_next(&self) -> String {
+        let prefix = ranges::prefix_of(&self.ranges.get(self.range).start);
+        format!("{prefix}{}-{:05}.parquet", self.id, self.files.len())
     }
 
     async fn end_file(&mut self) -> Result<(), ArchiveError> {
@@ -166,8 +193,8 @@ fn not_written(object: &Path) -> impl Fn(object_store::Error) -> ArchiveError {
 }
 
 impl<T: Table> OpenFile<T> {
-    fn new(day: &DayWriter<T>) -> Result<Self, ArchiveError> {
-        let path = day.path_of_next();
+    fn new(day: &DayWriter<T>, name: &str) -> Result<Self, ArchiveError> {
+        let path = Path::from(day.partition.to_string()).join(name);
         let object = day.table.locate(&path);
         let upload = BufWriter::with_capacity(Arc::clone(&day.objects), object.clone(), PART_BYTES)
             .with_max_concurrency(PARTS_AHEAD);

@@ -23,7 +23,7 @@ mod reader;
 mod writer;
 
 use futures::TryStreamExt as _;
-use model::{Labels, SeriesRef, TenantId};
+use model::{Day, Labels, SeriesRef, TenantId};
 use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectStoreExt as _};
 
@@ -81,7 +81,18 @@ impl Inbox {
     /// # Errors
     /// When the store does not answer.
     pub async fn list(&self) -> Result<Vec<ShipmentObject>, ArchiveError> {
-        let folder = Path::from(name::FOLDER);
+        self.list_folder(Path::from(name::FOLDER)).await
+    }
+
+    /// As [`Inbox::list`], but only the objects of one day.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub async fn list_day(&self, day: Day) -> Result<Vec<ShipmentObject>, ArchiveError> {
+        self.list_folder(Path::from(name::FOLDER).join(day.to_string())).await
+    }
+
+    async fn list_folder(&self, folder: Path) -> Result<Vec<ShipmentObject>, ArchiveError> {
         let mut objects = self.store.objects().list(Some(&folder));
         let mut shipments = Vec::new();
         while let Some(meta) =

@@ -6,7 +6,7 @@
 //!  inbox       what partitions have shipped                                 ┐
 //!  merges      which shipments are in the tables                            │
 //!  gaps        which days have lost samples                                 │
-//!  claims      who merges what at the moment                                │
+//!  claims      who merges what at the moment, with shared_ranges            │
 //!  leases      which copy of a node's data folder may write                 │
 //!  retention   how long samples are kept                                    │
 //!  day_files   a tenant's day in one table, written and read as a whole     │
@@ -52,6 +52,7 @@ pub mod raw;
 pub mod retention;
 mod sealed_json;
 pub mod select;
+pub mod shared_ranges;
 pub mod store;
 pub mod tables;
 pub mod testing;

@@ -9,6 +9,7 @@
 //!                                       └► rollups         rolled        of several tiers, each for some stretches of time
 //!
 //!  complete   whether some days have lost samples          completeness
+//!  within     only a shard of the series                   series_range
 //!  look_up    whether it has the samples of a write        lookup
 //!  tier_days  which tiers a query can choose from          tier_days
 //!  version    what some days have                          version       tells whoever has kept an answer what is new
@@ -35,6 +36,7 @@ mod rows;
 mod samples;
 mod selection;
 mod series_index;
+mod series_range;
 mod snapshot;
 mod tier_days;
 mod timeline;
@@ -44,6 +46,7 @@ pub use lookup::{Presence, SoughtSample, SoughtSeries, SoughtValue};
 pub use rolled::{RolledPage, RolledSelection, RollupReader, Stretch};
 pub use samples::{ArchivedSamples, ReadCost, SampleReader};
 pub use selection::{ArchivedSeries, SelectionLimit};
+pub use series_range::SeriesRange;
 pub use snapshot::{ArchiveReader, ArchiveSnapshot};
 pub use tier_days::TierDays;
 pub use timeline::{DaySpan, TierTimeline};

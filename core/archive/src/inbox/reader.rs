@@ -17,6 +17,7 @@ use parquet::errors::ParquetError;
 
 use super::ShipmentObject;
 use super::columns::{self, CHUNKS, LABELS, Rows, SERIES, TENANTS_KEY};
+use crate::day_files::MetricRange;
 use crate::error::ArchiveError;
 use crate::raw::{CheckedFile, FileBytes, FileError};
 use crate::store::ArchiveStore;
@@ -45,6 +46,8 @@ pub struct ShipmentReader {
     rows: Option<Rows>,
     /// The next of these rows.
     row: usize,
+    /// Series of other metrics are skipped.
+    metrics: MetricRange,
 }
 
 /// A series as it was shipped.
@@ -89,23 +92,25 @@ impl ShipmentFile {
         &self.tenants
     }
 
-    /// How many series have each label name, of one tenant: for the columns of its tables.
+    /// How many series have each label name, of one tenant: for the columns of its tables. `visit` gets the metric name of
+    /// each series, and its approximate size in bytes.
     ///
     /// # Errors
     /// When it cannot be read.
     pub async fn label_names(
         &self,
         tenant: &TenantId,
+        mut visit: impl FnMut(&str, u64) + Send,
     ) -> Result<BTreeMap<String, u64>, ArchiveError> {
         let mut names: BTreeMap<String, u64> = BTreeMap::new();
-        let mut groups = self.read(tenant, &[LABELS])?;
-        while let Some(rows) = groups.try_next().await? {
-            let labels = columns::labels(&rows);
-            let labels = labels.ok_or_else(|| damaged(&self.path, "it has no labels"))?;
-            for labels in labels.iter().flatten() {
-                let labels = Labels::from_encoded(labels);
-                let labels = labels.map_err(|error| damaged(&self.path, error.to_string()))?;
+        let mut groups = self.read(self.groups_of(tenant), &[LABELS])?;
+        for group in self.groups_of(tenant) {
+            let Some(rows) = groups.try_next().await? else { break };
+            let group = self.file.metadata().row_group(group);
+            let bytes = (group.compressed_size() / group.num_rows().max(1)).unsigned_abs();
+            for labels in self.labels_of(&rows)? {
                 labels.iter().for_each(|(name, _)| count(&mut names, name));
+                visit(labels.metric_name(), bytes);
             }
         }
         Ok(names)
@@ -116,17 +121,59 @@ impl ShipmentFile {
     /// # Errors
     /// When a column is missing.
     pub fn series(&self, tenant: &TenantId) -> Result<ShipmentReader, ArchiveError> {
-        let groups = self.read(tenant, &[LABELS, SERIES, CHUNKS])?;
-        Ok(ShipmentReader { path: self.path.clone(), groups, rows: None, row: 0 })
+        self.reader(self.groups_of(tenant), MetricRange::default())
     }
 
-    /// The row groups of a tenant, each as one batch.
-    fn read(
+    /// As [`ShipmentFile::series`], but only those of some metrics. A binary search finds their first row group.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    pub async fn series_in(
         &self,
         tenant: &TenantId,
+        metrics: &MetricRange,
+    ) -> Result<ShipmentReader, ArchiveError> {
+        let groups = self.groups_of(tenant);
+        // The last row group that starts before the range is in `first..end`, if there is one.
+        let (mut first, mut end) = (groups.start, groups.end);
+        while end - first > 1 && !metrics.start.is_empty() {
+            let middle = first.midpoint(end);
+            let rows = self.read(middle..middle + 1, &[LABELS])?.try_next().await?;
+            let series = rows.map(|rows| self.labels_of(&rows)).transpose()?.unwrap_or_default();
+            match series.first().is_some_and(|it| it.metric_name() < metrics.start.as_str()) {
+                true => first = middle,
+                false => end = middle,
+            }
+        }
+        self.reader(first..groups.end, metrics.clone())
+    }
+
+    fn reader(
+        &self,
+        groups: Range<usize>,
+        metrics: MetricRange,
+    ) -> Result<ShipmentReader, ArchiveError> {
+        let groups = self.read(groups, &[LABELS, SERIES, CHUNKS])?;
+        Ok(ShipmentReader { path: self.path.clone(), groups, rows: None, row: 0, metrics })
+    }
+
+    fn groups_of(&self, tenant: &TenantId) -> Range<usize> {
+        self.tenants.binary_search(tenant).map_or(0..0, |at| self.groups[at].clone())
+    }
+
+    fn labels_of(&self, rows: &RecordBatch) -> Result<Vec<Labels>, ArchiveError> {
+        let labels =
+            columns::labels(rows).ok_or_else(|| damaged(&self.path, "it has no labels"))?;
+        let labels = labels.iter().flatten().map(Labels::from_encoded);
+        labels.collect::<Result<_, _>>().map_err(|error| damaged(&self.path, error.to_string()))
+    }
+
+    /// Row groups, each as one batch.
+    fn read(
+        &self,
+        groups: Range<usize>,
         columns: &[&str],
     ) -> Result<BoxStream<'static, Result<RecordBatch, ArchiveError>>, ArchiveError> {
-        let groups = self.tenants.binary_search(tenant).map_or(0..0, |at| self.groups[at].clone());
         let schema = self.metadata.parquet_schema();
         let fields = schema.root_schema().get_fields();
         let place = |column: &&str| fields.iter().position(|field| field.name() == *column);
@@ -177,7 +224,12 @@ impl ShipmentReader {
         loop {
             if let Some(row) = self.rows.as_ref().and_then(|rows| rows.get(self.row)) {
                 self.row += 1;
-                return row.map(Some).map_err(|wrong| damaged(&self.path, wrong));
+                let row = row.map_err(|wrong| damaged(&self.path, wrong))?;
+                let metric = row.labels.metric_name();
+                if metric < self.metrics.start.as_str() {
+                    continue;
+                }
+                return Ok((!self.metrics.ends_before(metric)).then_some(row));
             }
             // Before the next row group is there, this one can go.
             (self.rows, self.row) = (None, 0);

@@ -84,12 +84,41 @@ async fn series_arrive_as_they_were_shipped() {
     assert_eq!(tenants, ["a", "b", "c'*"]);
     let names = |tenant| {
         let (file, tenant) = (file.clone(), TenantId::new(tenant).unwrap());
-        async move { file.label_names(&tenant).await.unwrap().into_iter().collect::<Vec<_>>() }
+        async move {
+            file.label_names(&tenant, |_, _| {}).await.unwrap().into_iter().collect::<Vec<_>>()
+        }
     };
     assert_eq!(names("b").await, [("__name__".to_owned(), 400), ("instance".to_owned(), 400)]);
     assert_eq!(names("nobody").await, []);
     let mut nobody = file.series(&TenantId::new("nobody").unwrap()).unwrap();
     assert_eq!(nobody.next().await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn a_range_of_metrics_is_found_across_row_groups() {
+    let (inbox, _) = inbox();
+    // Four series fill a row group, and each metric has three.
+    let series = |i: u32| {
+        let (tenant, _, series, chunks) = row("a", i, vec![vec![0; 1 << 18]]);
+        let (metric, instance) = (format!("m{}", i / 3), (i % 3).to_string());
+        let labels = Labels::from_pairs([("__name__", &*metric), ("instance", &*instance)]);
+        (tenant, labels, series, chunks)
+    };
+    let rows: Vec<Row> = (0..30).map(series).collect();
+    let object = write(&inbox, shipment(5, 90), &rows).await.unwrap();
+    let day = object.shipment.day;
+    assert_eq!(inbox.list_day(day).await.unwrap(), std::slice::from_ref(&object));
+    assert_eq!(inbox.list_day(day.previous()).await.unwrap(), []);
+    let file = inbox.open(&object).await.unwrap();
+    for first in 0..10 {
+        let (start, end) = (format!("m{first}"), Some(format!("m{first}z")));
+        let metrics = crate::day_files::MetricRange { start, end };
+        let mut reader = file.series_in(&rows[0].0, &metrics).await.unwrap();
+        for expected in &rows[3 * first..][..3] {
+            assert_eq!(reader.next().await.unwrap().unwrap().labels, expected.1);
+        }
+        assert_eq!(reader.next().await.unwrap(), None);
+    }
 }
 
 /// What the golden object has.

@@ -117,7 +117,7 @@ impl ArchiveSnapshot {
         };
         let wanted = Wanted { tenant, matcher_sets: &[matchers], tables: &tables };
         let groups = self.shared.row_groups(&self.archived, wanted).await?;
-        let selected = self.shared.select(matchers, groups, range).await?;
+        let selected = self.shared.select(matchers, &self.series, groups, range).await?;
         Ok(RolledSelection {
             shared: Arc::clone(&self.shared),
             selected: Arc::new(selected),
@@ -132,6 +132,18 @@ impl RolledSelection {
     #[must_use]
     pub fn series(&self) -> &[Labels] {
         self.selected.series()
+    }
+
+    /// As [`super::ArchivedSeries::size`].
+    #[must_use]
+    pub fn size(&self) -> usize {
+        self.selected.size
+    }
+
+    /// As [`super::ArchivedSeries::bounds`].
+    #[must_use]
+    pub fn bounds(&self, shards: usize) -> Vec<Labels> {
+        self.selected.bounds(shards)
     }
 
     /// Reads these numbers beside `count`, `first`, `last`, their times and `is_stale`. The others may be 0. Rollups of

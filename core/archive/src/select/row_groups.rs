@@ -13,6 +13,7 @@ use model::{Day, Failure, Matcher, TenantId, TimeRange};
 use super::catalog::{Archived, ArchivedFile, TableKind};
 use super::selection::{Gathered, SelectedSeries, Selection};
 use super::series_index::SeriesIndex;
+use super::series_range::SeriesRange;
 use super::snapshot::Shared;
 use crate::beside::beside;
 use crate::raw::{FileBytes, FileError, TableFile};
@@ -101,16 +102,17 @@ impl Shared {
         self.files.get_or_load(&Arc::from(file.path.as_ref()), load).await
     }
 
-    /// The series of these row groups that satisfy all matchers, to be read in `range`.
+    /// Those `series` of these row groups that satisfy all matchers, to be read in `range`.
     pub(super) async fn select(
         &self,
         matchers: &[Matcher],
+        series: &SeriesRange,
         groups: Vec<RowGroup>,
         range: TimeRange,
     ) -> Result<SelectedSeries, Failure> {
-        let (found, matchers) = (Selection::default(), matchers.to_vec());
+        let (found, matchers, series) = (Selection::default(), matchers.to_vec(), series.clone());
         let add = move |found: &mut Selection, group: usize, index: &SeriesIndex| {
-            found.add(group, index, &index.find(&matchers))
+            found.add(group, index, series.narrow(index, &index.find(&matchers))?)
         };
         let requests = || self.objects.requests().count.load(Ordering::Relaxed);
         let before = requests();

@@ -5,8 +5,9 @@ use std::fmt::Debug;
 use std::ops::Range;
 use std::sync::Arc;
 
-use model::{Failure, Labels, SeriesKey, TimeRange};
+use model::{Failure, Labels, SeriesKey, Tier, TimeRange};
 
+use super::catalog::TableKind;
 use super::row_groups::RowGroup;
 use super::series_index::SeriesIndex;
 use super::snapshot::Shared;
@@ -15,6 +16,9 @@ use crate::raw::compare_series;
 
 /// What a selected series takes in memory, beside its labels.
 const SERIES_BYTES: usize = 96;
+
+/// How many rollups take about as long to read as a row of raw samples, which has a day of a series.
+const RAW_ROW_SIZE: usize = 256;
 
 /// Decides whether the process has memory for the series or labels that a query gathers.
 pub trait SelectionLimit: Debug + Send + Sync {
@@ -50,6 +54,8 @@ pub(super) struct SelectedSeries {
     pub(super) range: TimeRange,
     /// Whether their files are not in the cache yet.
     pub(super) is_cold: bool,
+    /// As [`ArchivedSeries::size`].
+    pub(super) size: usize,
 }
 
 /// The rows of a series in a row group.
@@ -137,7 +143,8 @@ impl Selection {
             ends[rows.series as usize] = at + 1;
         }
         let series = order.iter().map(|series| found[*series as usize].clone()).collect();
-        SelectedSeries { series, rows, ends, groups, range, is_cold }
+        let size = size_of_rows(&rows, &groups);
+        SelectedSeries { series, rows, ends, groups, range, is_cold, size }
     }
 }
 
@@ -158,6 +165,28 @@ impl SelectedSeries {
         let end = |series: usize| series.checked_sub(1).map_or(0, |before| self.ends[before]);
         &self.rows[end(series.start)..end(series.end)]
     }
+
+    /// As [`ArchivedSeries::bounds`].
+    pub(super) fn bounds(&self, shards: usize) -> Vec<Labels> {
+        let (mut bounds, mut before) = (vec![], 0);
+        for (position, labels) in self.series.iter().enumerate() {
+            let next = bounds.len() + 1;
+            if next < shards && before > 0 && before * shards >= self.size * next {
+                bounds.push(labels.clone());
+            }
+            before += size_of_rows(self.rows(position..position + 1), &self.groups);
+        }
+        bounds
+    }
+}
+
+fn size_of_rows(rows: &[SeriesRows], groups: &[RowGroup]) -> usize {
+    let size = |rows: &SeriesRows| {
+        let (TableKind::Numbers(tier) | TableKind::Histograms(tier)) =
+            groups[rows.group as usize].kind;
+        rows.rows.len() * if tier == Tier::Raw { RAW_ROW_SIZE } else { 1 }
+    };
+    rows.iter().map(size).sum()
 }
 
 impl ArchivedSeries {
@@ -169,5 +198,17 @@ impl ArchivedSeries {
     #[must_use]
     pub fn series(&self) -> &[Labels] {
         self.selected.series()
+    }
+
+    /// The work of reading all series: one for each rollup, and 256 for a day of a series' raw samples.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        self.selected.size
+    }
+
+    /// The ascending bounds between at most so many `shards` of about equal size.
+    #[must_use]
+    pub fn bounds(&self, shards: usize) -> Vec<Labels> {
+        self.selected.bounds(shards)
     }
 }

@@ -11,6 +11,7 @@ use super::catalog::{Archived, Catalog, TableKind};
 use super::row_groups::Wanted;
 use super::selection::{ArchivedSeries, SelectionLimit};
 use super::series_index::SeriesIndex;
+use super::series_range::SeriesRange;
 use crate::lru::LoadingCache;
 use crate::raw::TableFile;
 use crate::store::{ArchiveStore, ObjectReader, ReadCache};
@@ -42,6 +43,8 @@ pub(super) struct Shared {
 pub struct ArchiveSnapshot {
     pub(super) shared: Arc<Shared>,
     pub(super) archived: Archived,
+    /// What [`Self::select`] and [`Self::select_rolled`] are limited to.
+    pub(super) series: SeriesRange,
 }
 
 impl ArchiveReader {
@@ -89,7 +92,11 @@ impl ArchiveReader {
     /// When the store cannot be read.
     pub async fn snapshot(&self) -> Result<ArchiveSnapshot, Failure> {
         let archived = self.0.catalog.archived().await?;
-        Ok(ArchiveSnapshot { shared: Arc::clone(&self.0), archived })
+        Ok(ArchiveSnapshot {
+            shared: Arc::clone(&self.0),
+            archived,
+            series: SeriesRange::default(),
+        })
     }
 
     /// As [`ArchiveReader::snapshot`], but without files that have expired since the last merge. A query may still read
@@ -111,6 +118,12 @@ impl ArchiveSnapshot {
         self.archived.day
     }
 
+    /// The same, of which samples and rollups are selected only for `series`.
+    #[must_use]
+    pub fn within(self, series: SeriesRange) -> Self {
+        Self { series, ..self }
+    }
+
     /// The series that satisfy all matchers and may have samples in `range`.
     ///
     /// # Errors
@@ -125,7 +138,7 @@ impl ArchiveSnapshot {
         let tables = &tables.map(|kind| (kind, Arc::from([range])));
         let wanted = Wanted { tenant, matcher_sets: &[matchers], tables };
         let groups = self.shared.row_groups(&self.archived, wanted).await?;
-        let series = self.shared.select(matchers, groups, range).await?;
+        let series = self.shared.select(matchers, &self.series, groups, range).await?;
         Ok(ArchivedSeries::new(Arc::clone(&self.shared), series))
     }
 }

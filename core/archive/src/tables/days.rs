@@ -40,7 +40,8 @@ pub struct TableDay {
     pub distributions: Vec<Vec<Matcher>>,
 }
 
-/// The days that some files of a table have. Of each day all files have to be among them.
+/// The days that some files of a table have. Of each day all files have to be among them, ordered by path: the first one has
+/// its current version.
 pub fn days_of<'a>(files: impl IntoIterator<Item = &'a DataFile>) -> BTreeMap<Day, TableDay> {
     let mut by_day: BTreeMap<Day, Vec<&DataFile>> = BTreeMap::new();
     for file in files {

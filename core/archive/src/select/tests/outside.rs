@@ -14,10 +14,14 @@ use model::sample::{is_stale, stale_nan};
 use model::{Day, Histogram, Labels, Rollup, Tier, TimestampMs};
 use serde_json::{Value as Json, json};
 
-use super::world::{Random, Samples, Value, World, histogram};
+use super::world::{NOW_MS, Random, Samples, Value, World, histogram};
 use super::{DAY_MS, START_MS, labels};
+use crate::day_files::{DayWriter, replace_rollups};
 use crate::raw::tests::mix;
+use crate::raw::{Floats, Rollups, Table};
 use crate::store::{ArchiveStore, Config};
+use crate::tables::Partition;
+use crate::tables::days::DayVersion;
 
 const SCRIPT: &str = include_str!("outside_readers.py");
 const MANUAL: &str = include_str!("../../../../../docs/formats/archive.md");
@@ -181,6 +185,17 @@ fn expected(samples: &Samples) -> Found {
     found
 }
 
+/// Adds the file without rows that a day with several ranges of metrics has.
+async fn add_version_file<T: Table>(world: &World, tier: Tier, day: Day) {
+    let (table, partition) = (world.tier(tier), Partition::of(tier, day));
+    let columns = world.columns.clone();
+    let mut writer = DayWriter::<T>::new(world.store(), table.clone(), partition, columns, NOW_MS);
+    writer.write_version_file().await.unwrap();
+    let files = writer.finish().await.unwrap();
+    let days = BTreeMap::from([(day, DayVersion::default())]);
+    table.commit(&replace_rollups::<T>(tier, &world.columns, &days, &[], &files)).await.unwrap();
+}
+
 /// Runs the script, and returns what each of its readers has found.
 fn read_outside(folder: &std::path::Path) -> Vec<(String, Found)> {
     let python = std::env::var_os("VARVE_PYTHON3").unwrap_or_else(|| OsString::from("python3"));
@@ -231,7 +246,10 @@ async fn duckdb_and_delta_rs_read_each_sample_and_rollup_to_the_bit() {
             .columns
             .grow(names.into_iter().take(usize::try_from(merge).unwrap()).map(|name| (name, 1)));
         world.merge(new).await;
-        world.roll_up(Tier::OneHour, &[Day::of(day_end_ms)]).await;
+        let day = Day::of(day_end_ms);
+        world.roll_up(Tier::OneHour, &[day]).await;
+        Box::pin(add_version_file::<Floats>(&world, Tier::Raw, day)).await;
+        Box::pin(add_version_file::<Rollups>(&world, Tier::OneHour, day)).await;
     }
     let expected = expected(&world.samples);
     let tables = folder.path().join("tenants/anonymous");
