@@ -31,6 +31,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "ha_pairs",
         "ingester",
         "meta",
+        "querier",
         "raft",
         "records",
         "remote_write",

@@ -87,6 +87,7 @@ spec:
               app.kubernetes.io/instance: varve
       ports:
         - {port: api}
+        - {port: nodes}
     - from:
         - podSelector: {}
       ports:
@@ -374,7 +375,7 @@ data:
             annotations:
               summary: The error budget of {{ $labels.service }} is burning at {{ $value | humanize }} times the sustainable rate.
               description: At this rate, the 30-day error budget is exhausted in about two days.
-              runbook_url: docs/operations/runbooks.md#errorbudgetburns
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#errorbudgetburns"
           # 10 % of the budget in a day.
           - alert: ErrorBudgetBurns
             expr: last_over_time(service:budget_burn:rate1d[2h]) > 3 and last_over_time(service:budget_burn:rate1h[10m]) > 3
@@ -384,7 +385,7 @@ data:
             annotations:
               summary: The error budget of {{ $labels.service }} is burning at {{ $value | humanize }} times the sustainable rate.
               description: At this rate, the 30-day error budget is exhausted in ten days or less.
-              runbook_url: docs/operations/runbooks.md#errorbudgetburns
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#errorbudgetburns"
   targets.yml: |
     # Alerts about scrape targets and their resource usage. The `hosts` group requires node_exporter on each host.
   
@@ -400,7 +401,7 @@ data:
             annotations:
               summary: "Target {{ $labels.instance }} of job {{ $labels.job }} is down."
               description: Scrapes of the target have failed for 10 minutes.
-              runbook_url: docs/operations/runbooks.md#targetdown
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#targetdown"
           - alert: OpenFilesNearLimit
             expr: process_open_fds / process_max_fds > 0.8
             for: 15m
@@ -409,7 +410,7 @@ data:
             annotations:
               summary: "Target {{ $labels.instance }} of job {{ $labels.job }} is using {{ $value | humanizePercentage }} of its file descriptor limit."
               description: At the limit, the process cannot accept new connections.
-              runbook_url: docs/operations/runbooks.md#openfilesnearlimit
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#openfilesnearlimit"
           # 1 if a process uses as much memory as a day ago.
           - record: instance:memory_growth:ratio1d
             expr: avg_over_time(process_resident_memory_bytes[1h]) / avg_over_time(process_resident_memory_bytes[1h] offset 1d)
@@ -421,7 +422,7 @@ data:
             annotations:
               summary: "Target {{ $labels.instance }} of job {{ $labels.job }} is using {{ $value | humanize }} times as much memory as a day ago."
               description: The process uses more than 1 GB and may have a memory leak.
-              runbook_url: docs/operations/runbooks.md#memorygrows
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#memorygrows"
   
       - name: hosts
         interval: 5m
@@ -445,7 +446,7 @@ data:
             annotations:
               summary: "File system {{ $labels.mountpoint }} on {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}."
               description: The prediction is based on the last six hours.
-              runbook_url: docs/operations/runbooks.md#diskfullsoon
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#diskfullsoon"
           - alert: DiskFullSoon
             expr: mountpoint:disk_full_seconds:deriv6h < 4 * 86400 and mountpoint:disk_free:ratio < 0.4
             for: 1h
@@ -454,7 +455,7 @@ data:
             annotations:
               summary: "File system {{ $labels.mountpoint }} on {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}."
               description: The prediction is based on the last six hours.
-              runbook_url: docs/operations/runbooks.md#diskfullsoon
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#diskfullsoon"
           - alert: DiskFull
             expr: mountpoint:disk_free:ratio < 0.05
             for: 5m
@@ -463,7 +464,7 @@ data:
             annotations:
               summary: "File system {{ $labels.mountpoint }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free space left."
               description: Varve rejects writes when its disk is nearly full.
-              runbook_url: docs/operations/runbooks.md#diskfull
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#diskfull"
           - alert: HostMemoryFull
             expr: instance:memory_used:ratio > 0.95
             for: 15m
@@ -472,7 +473,7 @@ data:
             annotations:
               summary: "Host {{ $labels.instance }} is using {{ $value | humanizePercentage }} of its memory."
               description: The OOM killer may terminate any process on the host.
-              runbook_url: docs/operations/runbooks.md#hostmemoryfull
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#hostmemoryfull"
   varve.yml: |
     # Alerts about Varve itself. They expect its scrape job to be named `varve`, as in deploy/prometheus.yml.
     #
@@ -489,7 +490,7 @@ data:
             annotations:
               summary: The alerting pipeline is working.
               description: This alert always fires. Route it to a service that pages you when its notifications stop.
-              runbook_url: docs/operations/runbooks.md#watchdog
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#watchdog"
           - alert: VarveNodeDown
             expr: up{job="varve"} == 0
             for: 5m
@@ -498,7 +499,7 @@ data:
             annotations:
               summary: "Varve node {{ $labels.instance }} is down."
               description: In a cluster, the other nodes take over its work.
-              runbook_url: docs/operations/runbooks.md#varvenodedown
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvenodedown"
           - alert: VarveNodesDown
             expr: count(up{job="varve"} == 0) > 1
             for: 1m
@@ -507,7 +508,7 @@ data:
             annotations:
               summary: "{{ $value }} Varve nodes are down."
               description: Partitions that have lost their quorum cannot serve writes or queries.
-              runbook_url: docs/operations/runbooks.md#varvenodesdown
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvenodesdown"
           - alert: VarveRestarts
             expr: changes(process_start_time_seconds{job="varve"}[30m]) > 2
             labels:
@@ -515,7 +516,7 @@ data:
             annotations:
               summary: "{{ $labels.instance }} has restarted {{ $value }} times in 30 minutes."
               description: The process is crashing or being killed repeatedly.
-              runbook_url: docs/operations/runbooks.md#varverestarts
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varverestarts"
           - alert: VarveConfigNotLoaded
             expr: prometheus_config_last_reload_successful{job="varve"} == 0
             for: 10m
@@ -524,7 +525,7 @@ data:
             annotations:
               summary: "{{ $labels.instance }} failed to load its configuration."
               description: The node keeps its previous configuration, or runs without the invalid part.
-              runbook_url: docs/operations/runbooks.md#varveconfignotloaded
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveconfignotloaded"
           - alert: VarveScrapeJobsDiffer
             expr: varve_ingester_scrape_job_sets > 1
             for: 30m
@@ -533,7 +534,7 @@ data:
             annotations:
               summary: The gateways have {{ $value }} different sets of scrape jobs.
               description: Some targets may be scraped by too few gateways, or not at all.
-              runbook_url: docs/operations/runbooks.md#varvescrapejobsdiffer
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvescrapejobsdiffer"
           - alert: VarveClockWrong
             expr: abs(varve_ingester_clock_ahead_seconds) > 10
             for: 10m
@@ -542,7 +543,7 @@ data:
             annotations:
               summary: "The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}."
               description: At a clock skew of 30 seconds, the node gives up leadership of all partitions.
-              runbook_url: docs/operations/runbooks.md#varveclockwrong
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveclockwrong"
   
       - name: varve-storage
         rules:
@@ -554,7 +555,7 @@ data:
             annotations:
               summary: "The 99th percentile of disk sync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
               description: Every write waits for a disk sync.
-              runbook_url: docs/operations/runbooks.md#varvediskslow
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvediskslow"
           - alert: VarveReplicaBehind
             expr: varve_ingester_stragglers > 0
             for: 15m
@@ -563,7 +564,7 @@ data:
             annotations:
               summary: "{{ $value }} replicas of partitions led by {{ $labels.instance }} are lagging."
               description: A partition with a lagging replica tolerates one fewer node failure.
-              runbook_url: docs/operations/runbooks.md#varvereplicabehind
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvereplicabehind"
           - alert: VarveEntryNotApplied
             expr: varve_ingester_poisoned_entries_total > 0
             labels:
@@ -571,7 +572,7 @@ data:
             annotations:
               summary: "{{ $labels.instance }} failed to apply {{ $value }} log entries."
               description: This is a bug in Varve. The samples in these entries are missing.
-              runbook_url: docs/operations/runbooks.md#varveentrynotapplied
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveentrynotapplied"
           - alert: VarveSeriesRefsLow
             expr: varve_ingester_series_refs_left < 5e8
             for: 1h
@@ -580,7 +581,7 @@ data:
             annotations:
               summary: "A partition on {{ $labels.instance }} has {{ $value | humanize }} series refs left."
               description: Refs are not being reused. Without any, the partition rejects new series.
-              runbook_url: docs/operations/runbooks.md#varveseriesrefslow
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveseriesrefslow"
           - alert: VarveClusterStateStopped
             expr: varve_ingester_meta_group_stopped == 1
             for: 10m
@@ -589,7 +590,7 @@ data:
             annotations:
               summary: "{{ $labels.instance }} is not receiving cluster state updates."
               description: The node uses the last known cluster state.
-              runbook_url: docs/operations/runbooks.md#varveclusterstatestopped
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveclusterstatestopped"
           - alert: VarveArchiveBehind
             expr: max(varve_archive_behind_seconds) > 6 * 3600
             for: 30m
@@ -598,7 +599,7 @@ data:
             annotations:
               summary: Archiving is {{ $value | humanizeDuration }} behind.
               description: Samples accumulate on the nodes and may fill their disks.
-              runbook_url: docs/operations/runbooks.md#varvearchivebehind
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvearchivebehind"
           - alert: VarveArchiveDown
             expr: varve_archive_up == 0
             for: 10m
@@ -607,7 +608,7 @@ data:
             annotations:
               summary: "{{ $labels.instance }} cannot use the archive: {{ $labels.reason }}"
               description: Queries of archived data may fail, and samples accumulate on the nodes.
-              runbook_url: docs/operations/runbooks.md#varvearchivedown
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvearchivedown"
           - alert: VarveArchiveDaySetAside
             expr: varve_compactor_set_aside > 0
             labels:
@@ -615,7 +616,7 @@ data:
             annotations:
               summary: "Compaction failed for {{ $value }} days of tenant data."
               description: Queries of these days fail. No samples are lost.
-              runbook_url: docs/operations/runbooks.md#varvearchivedaysetaside
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvearchivedaysetaside"
           - alert: VarveRetentionShortened
             expr: max(varve_archive_retention_pending_timestamp_seconds) > 0
             for: 5m
@@ -624,7 +625,7 @@ data:
             annotations:
               summary: A shorter retention takes effect at {{ $value | humanizeTimestamp }}.
               description: Data older than the new retention will be deleted from the archive.
-              runbook_url: docs/operations/runbooks.md#varveretentionshortened
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveretentionshortened"
   
       - name: varve-samples
         rules:
@@ -636,7 +637,7 @@ data:
             annotations:
               summary: "{{ $value | humanize }} samples per second are being discarded: {{ $labels.reason }}"
               description: Senders do not retry these samples.
-              runbook_url: docs/operations/runbooks.md#varvesamplesdiscarded
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvesamplesdiscarded"
           - alert: VarveScrapedPagesDropped
             expr: sum by (instance) (rate(varve_scrape_dropped_pages_total[5m])) > 0
             for: 5m
@@ -645,7 +646,7 @@ data:
             annotations:
               summary: "{{ $labels.instance }} is dropping scraped samples."
               description: The ingesters did not accept the samples in time.
-              runbook_url: docs/operations/runbooks.md#varvescrapedpagesdropped
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvescrapedpagesdropped"
           - alert: VarveForwardingLosesSamples
             expr: |
               sum by (remote_name) (rate(prometheus_remote_storage_samples_failed_total{job="varve"}[15m])) > 0
@@ -656,7 +657,7 @@ data:
             annotations:
               summary: Remote write endpoint {{ $labels.remote_name }} is missing samples.
               description: The endpoint rejects them, or was unavailable for too long. The samples are still stored in Varve.
-              runbook_url: docs/operations/runbooks.md#varveforwardinglosessamples
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveforwardinglosessamples"
   
       - name: varve-rules
         rules:
@@ -670,7 +671,7 @@ data:
             annotations:
               summary: "{{ $value | humanizePercentage }} of the evaluations in rule group {{ $labels.rule_group }} are failing."
               description: The alerts of a failing rule keep their current state, and its recorded series have gaps.
-              runbook_url: docs/operations/runbooks.md#varverulesfail
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varverulesfail"
           - alert: VarveRulesSkipped
             expr: |
               sum by (rule_group) (increase(varve_rule_group_iterations_missed_total[1h]))
@@ -681,7 +682,7 @@ data:
             annotations:
               summary: "{{ $value | humanizePercentage }} of the evaluations in rule group {{ $labels.rule_group }} are skipped."
               description: The group takes longer to evaluate than its interval.
-              runbook_url: docs/operations/runbooks.md#varverulesskipped
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varverulesskipped"
           - alert: VarveRuleFileDiffers
             expr: varve_rules_file_differs == 1
             for: 30m
@@ -690,7 +691,7 @@ data:
             annotations:
               summary: "Rule file {{ $labels.file }} on {{ $labels.instance }} differs from the active version."
               description: This node's copy of the file has no effect.
-              runbook_url: docs/operations/runbooks.md#varverulefilediffers
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varverulefilediffers"
           - alert: VarveNotificationsFail
             expr: sum by (integration, reason) (increase(varve_notifications_failed_total[30m])) > 0
             for: 5m
@@ -699,7 +700,7 @@ data:
             annotations:
               summary: "Notifications via {{ $labels.integration }} are failing: {{ $labels.reason }}"
               description: Varve retries at every group_interval.
-              runbook_url: docs/operations/runbooks.md#varvenotificationsfail
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvenotificationsfail"
           - alert: VarveAlertsNotSent
             expr: |
               sum by (alertmanager) (rate(varve_notifications_errors_total[5m])) > 0
@@ -710,7 +711,7 @@ data:
             annotations:
               summary: "Some alerts are not delivered to {{ $labels.alertmanager }}."
               description: This is an external Alertmanager from the `alerting` section of the configuration.
-              runbook_url: docs/operations/runbooks.md#varvealertsnotsent
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvealertsnotsent"
   windows.yml: |
     # Recording rules for common dashboard queries, over windows of 5 minutes, an hour and a day. Longer windows are evaluated
     # less often, so that a day of samples is not read every minute.
@@ -1074,12 +1075,17 @@ spec:
           args: [run]
           ports:
             - {name: api, containerPort: 9009}
+            - {name: nodes, containerPort: 9095}
           env:
             - {name: VARVE_TARGET, value: querier}
             - {name: VARVE_STORAGE_PATH, value: /data}
             - {name: VARVE_WEB_LISTEN_ADDRESS, value: ":9009"}
             - {name: VARVE_CLUSTER_PEERS, value: "varve-ingester-0.varve-ingester:9095,varve-ingester-1.varve-ingester:9095,varve-ingester-2.varve-ingester:9095"}
             - {name: VARVE_CLUSTER_CERTIFICATES, value: /etc/varve/certificates}
+            - {name: VARVE_CLUSTER_LISTEN_ADDRESS, value: ":9095"}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            - {name: VARVE_CLUSTER_ADVERTISE_ADDRESS, value: "$(POD_IP):9095"}
             - {name: VARVE_CONFIG_FILE, value: /etc/varve/config/prometheus.yml}
             - {name: VARVE_ALERTMANAGER_CONFIG_FILE, value: /etc/varve/config/alertmanager.yml}
             - {name: VARVE_CONFIG_AUTO_RELOAD, value: "true"}

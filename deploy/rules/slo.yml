@@ -76,7 +76,7 @@ groups:
         annotations:
           summary: The error budget of {{ $labels.service }} is burning at {{ $value | humanize }} times the sustainable rate.
           description: At this rate, the 30-day error budget is exhausted in about two days.
-          runbook_url: docs/operations/runbooks.md#errorbudgetburns
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#errorbudgetburns"
       # 10 % of the budget in a day.
       - alert: ErrorBudgetBurns
         expr: last_over_time(service:budget_burn:rate1d[2h]) > 3 and last_over_time(service:budget_burn:rate1h[10m]) > 3
@@ -86,4 +86,4 @@ groups:
         annotations:
           summary: The error budget of {{ $labels.service }} is burning at {{ $value | humanize }} times the sustainable rate.
           description: At this rate, the 30-day error budget is exhausted in ten days or less.
-          runbook_url: docs/operations/runbooks.md#errorbudgetburns
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#errorbudgetburns"

@@ -12,7 +12,7 @@ groups:
         annotations:
           summary: "Target {{ $labels.instance }} of job {{ $labels.job }} is down."
           description: Scrapes of the target have failed for 10 minutes.
-          runbook_url: docs/operations/runbooks.md#targetdown
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#targetdown"
       - alert: OpenFilesNearLimit
         expr: process_open_fds / process_max_fds > 0.8
         for: 15m
@@ -21,7 +21,7 @@ groups:
         annotations:
           summary: "Target {{ $labels.instance }} of job {{ $labels.job }} is using {{ $value | humanizePercentage }} of its file descriptor limit."
           description: At the limit, the process cannot accept new connections.
-          runbook_url: docs/operations/runbooks.md#openfilesnearlimit
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#openfilesnearlimit"
       # 1 if a process uses as much memory as a day ago.
       - record: instance:memory_growth:ratio1d
         expr: avg_over_time(process_resident_memory_bytes[1h]) / avg_over_time(process_resident_memory_bytes[1h] offset 1d)
@@ -33,7 +33,7 @@ groups:
         annotations:
           summary: "Target {{ $labels.instance }} of job {{ $labels.job }} is using {{ $value | humanize }} times as much memory as a day ago."
           description: The process uses more than 1 GB and may have a memory leak.
-          runbook_url: docs/operations/runbooks.md#memorygrows
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#memorygrows"
 
   - name: hosts
     interval: 5m
@@ -57,7 +57,7 @@ groups:
         annotations:
           summary: "File system {{ $labels.mountpoint }} on {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}."
           description: The prediction is based on the last six hours.
-          runbook_url: docs/operations/runbooks.md#diskfullsoon
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#diskfullsoon"
       - alert: DiskFullSoon
         expr: mountpoint:disk_full_seconds:deriv6h < 4 * 86400 and mountpoint:disk_free:ratio < 0.4
         for: 1h
@@ -66,7 +66,7 @@ groups:
         annotations:
           summary: "File system {{ $labels.mountpoint }} on {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}."
           description: The prediction is based on the last six hours.
-          runbook_url: docs/operations/runbooks.md#diskfullsoon
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#diskfullsoon"
       - alert: DiskFull
         expr: mountpoint:disk_free:ratio < 0.05
         for: 5m
@@ -75,7 +75,7 @@ groups:
         annotations:
           summary: "File system {{ $labels.mountpoint }} on {{ $labels.instance }} has {{ $value | humanizePercentage }} free space left."
           description: Varve rejects writes when its disk is nearly full.
-          runbook_url: docs/operations/runbooks.md#diskfull
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#diskfull"
       - alert: HostMemoryFull
         expr: instance:memory_used:ratio > 0.95
         for: 15m
@@ -84,4 +84,4 @@ groups:
         annotations:
           summary: "Host {{ $labels.instance }} is using {{ $value | humanizePercentage }} of its memory."
           description: The OOM killer may terminate any process on the host.
-          runbook_url: docs/operations/runbooks.md#hostmemoryfull
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#hostmemoryfull"

@@ -13,7 +13,7 @@ groups:
         annotations:
           summary: The alerting pipeline is working.
           description: This alert always fires. Route it to a service that pages you when its notifications stop.
-          runbook_url: docs/operations/runbooks.md#watchdog
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#watchdog"
       - alert: VarveNodeDown
         expr: up{job="varve"} == 0
         for: 5m
@@ -22,7 +22,7 @@ groups:
         annotations:
           summary: "Varve node {{ $labels.instance }} is down."
           description: In a cluster, the other nodes take over its work.
-          runbook_url: docs/operations/runbooks.md#varvenodedown
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvenodedown"
       - alert: VarveNodesDown
         expr: count(up{job="varve"} == 0) > 1
         for: 1m
@@ -31,7 +31,7 @@ groups:
         annotations:
           summary: "{{ $value }} Varve nodes are down."
           description: Partitions that have lost their quorum cannot serve writes or queries.
-          runbook_url: docs/operations/runbooks.md#varvenodesdown
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvenodesdown"
       - alert: VarveRestarts
         expr: changes(process_start_time_seconds{job="varve"}[30m]) > 2
         labels:
@@ -39,7 +39,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has restarted {{ $value }} times in 30 minutes."
           description: The process is crashing or being killed repeatedly.
-          runbook_url: docs/operations/runbooks.md#varverestarts
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varverestarts"
       - alert: VarveConfigNotLoaded
         expr: prometheus_config_last_reload_successful{job="varve"} == 0
         for: 10m
@@ -48,7 +48,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} failed to load its configuration."
           description: The node keeps its previous configuration, or runs without the invalid part.
-          runbook_url: docs/operations/runbooks.md#varveconfignotloaded
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveconfignotloaded"
       - alert: VarveScrapeJobsDiffer
         expr: varve_ingester_scrape_job_sets > 1
         for: 30m
@@ -57,7 +57,7 @@ groups:
         annotations:
           summary: The gateways have {{ $value }} different sets of scrape jobs.
           description: Some targets may be scraped by too few gateways, or not at all.
-          runbook_url: docs/operations/runbooks.md#varvescrapejobsdiffer
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvescrapejobsdiffer"
       - alert: VarveClockWrong
         expr: abs(varve_ingester_clock_ahead_seconds) > 10
         for: 10m
@@ -66,7 +66,7 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}."
           description: At a clock skew of 30 seconds, the node gives up leadership of all partitions.
-          runbook_url: docs/operations/runbooks.md#varveclockwrong
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveclockwrong"
 
   - name: varve-storage
     rules:
@@ -78,7 +78,7 @@ groups:
         annotations:
           summary: "The 99th percentile of disk sync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
           description: Every write waits for a disk sync.
-          runbook_url: docs/operations/runbooks.md#varvediskslow
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvediskslow"
       - alert: VarveReplicaBehind
         expr: varve_ingester_stragglers > 0
         for: 15m
@@ -87,7 +87,7 @@ groups:
         annotations:
           summary: "{{ $value }} replicas of partitions led by {{ $labels.instance }} are lagging."
           description: A partition with a lagging replica tolerates one fewer node failure.
-          runbook_url: docs/operations/runbooks.md#varvereplicabehind
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvereplicabehind"
       - alert: VarveEntryNotApplied
         expr: varve_ingester_poisoned_entries_total > 0
         labels:
@@ -95,7 +95,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} failed to apply {{ $value }} log entries."
           description: This is a bug in Varve. The samples in these entries are missing.
-          runbook_url: docs/operations/runbooks.md#varveentrynotapplied
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveentrynotapplied"
       - alert: VarveSeriesRefsLow
         expr: varve_ingester_series_refs_left < 5e8
         for: 1h
@@ -104,7 +104,7 @@ groups:
         annotations:
           summary: "A partition on {{ $labels.instance }} has {{ $value | humanize }} series refs left."
           description: Refs are not being reused. Without any, the partition rejects new series.
-          runbook_url: docs/operations/runbooks.md#varveseriesrefslow
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveseriesrefslow"
       - alert: VarveClusterStateStopped
         expr: varve_ingester_meta_group_stopped == 1
         for: 10m
@@ -113,7 +113,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not receiving cluster state updates."
           description: The node uses the last known cluster state.
-          runbook_url: docs/operations/runbooks.md#varveclusterstatestopped
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveclusterstatestopped"
       - alert: VarveArchiveBehind
         expr: max(varve_archive_behind_seconds) > 6 * 3600
         for: 30m
@@ -122,7 +122,7 @@ groups:
         annotations:
           summary: Archiving is {{ $value | humanizeDuration }} behind.
           description: Samples accumulate on the nodes and may fill their disks.
-          runbook_url: docs/operations/runbooks.md#varvearchivebehind
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvearchivebehind"
       - alert: VarveArchiveDown
         expr: varve_archive_up == 0
         for: 10m
@@ -131,7 +131,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use the archive: {{ $labels.reason }}"
           description: Queries of archived data may fail, and samples accumulate on the nodes.
-          runbook_url: docs/operations/runbooks.md#varvearchivedown
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvearchivedown"
       - alert: VarveArchiveDaySetAside
         expr: varve_compactor_set_aside > 0
         labels:
@@ -139,7 +139,7 @@ groups:
         annotations:
           summary: "Compaction failed for {{ $value }} days of tenant data."
           description: Queries of these days fail. No samples are lost.
-          runbook_url: docs/operations/runbooks.md#varvearchivedaysetaside
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvearchivedaysetaside"
       - alert: VarveRetentionShortened
         expr: max(varve_archive_retention_pending_timestamp_seconds) > 0
         for: 5m
@@ -148,7 +148,7 @@ groups:
         annotations:
           summary: A shorter retention takes effect at {{ $value | humanizeTimestamp }}.
           description: Data older than the new retention will be deleted from the archive.
-          runbook_url: docs/operations/runbooks.md#varveretentionshortened
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveretentionshortened"
 
   - name: varve-samples
     rules:
@@ -160,7 +160,7 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} samples per second are being discarded: {{ $labels.reason }}"
           description: Senders do not retry these samples.
-          runbook_url: docs/operations/runbooks.md#varvesamplesdiscarded
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvesamplesdiscarded"
       - alert: VarveScrapedPagesDropped
         expr: sum by (instance) (rate(varve_scrape_dropped_pages_total[5m])) > 0
         for: 5m
@@ -169,7 +169,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is dropping scraped samples."
           description: The ingesters did not accept the samples in time.
-          runbook_url: docs/operations/runbooks.md#varvescrapedpagesdropped
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvescrapedpagesdropped"
       - alert: VarveForwardingLosesSamples
         expr: |
           sum by (remote_name) (rate(prometheus_remote_storage_samples_failed_total{job="varve"}[15m])) > 0
@@ -180,7 +180,7 @@ groups:
         annotations:
           summary: Remote write endpoint {{ $labels.remote_name }} is missing samples.
           description: The endpoint rejects them, or was unavailable for too long. The samples are still stored in Varve.
-          runbook_url: docs/operations/runbooks.md#varveforwardinglosessamples
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveforwardinglosessamples"
 
   - name: varve-rules
     rules:
@@ -194,7 +194,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the evaluations in rule group {{ $labels.rule_group }} are failing."
           description: The alerts of a failing rule keep their current state, and its recorded series have gaps.
-          runbook_url: docs/operations/runbooks.md#varverulesfail
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varverulesfail"
       - alert: VarveRulesSkipped
         expr: |
           sum by (rule_group) (increase(varve_rule_group_iterations_missed_total[1h]))
@@ -205,7 +205,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the evaluations in rule group {{ $labels.rule_group }} are skipped."
           description: The group takes longer to evaluate than its interval.
-          runbook_url: docs/operations/runbooks.md#varverulesskipped
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varverulesskipped"
       - alert: VarveRuleFileDiffers
         expr: varve_rules_file_differs == 1
         for: 30m
@@ -214,7 +214,7 @@ groups:
         annotations:
           summary: "Rule file {{ $labels.file }} on {{ $labels.instance }} differs from the active version."
           description: This node's copy of the file has no effect.
-          runbook_url: docs/operations/runbooks.md#varverulefilediffers
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varverulefilediffers"
       - alert: VarveNotificationsFail
         expr: sum by (integration, reason) (increase(varve_notifications_failed_total[30m])) > 0
         for: 5m
@@ -223,7 +223,7 @@ groups:
         annotations:
           summary: "Notifications via {{ $labels.integration }} are failing: {{ $labels.reason }}"
           description: Varve retries at every group_interval.
-          runbook_url: docs/operations/runbooks.md#varvenotificationsfail
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvenotificationsfail"
       - alert: VarveAlertsNotSent
         expr: |
           sum by (alertmanager) (rate(varve_notifications_errors_total[5m])) > 0
@@ -234,4 +234,4 @@ groups:
         annotations:
           summary: "Some alerts are not delivered to {{ $labels.alertmanager }}."
           description: This is an external Alertmanager from the `alerting` section of the configuration.
-          runbook_url: docs/operations/runbooks.md#varvealertsnotsent
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvealertsnotsent"

@@ -1,7 +1,7 @@
 //! Distributes one request over the partitions: frames out, acks back, one outcome.
 //!
 //! ```text
-//!  source ─► batches ─► sharder ─► one frame a partition ─► append to all at once
+//!  source ─► batches ─► sharder ─► one frame a partition ─► one batch for each node
 //!                                                                 │
 //!               learn the new refs ◄── merge the acks ◄───────────┘
 //! ```
@@ -25,7 +25,6 @@ use chassis::limits::LimitsWatch;
 use cluster::{
     AppendAck, Appended, Destination, IngesterClient, RejectReason, RoutingTable, Written,
 };
-use futures::future::join_all;
 use model::{Failure, FailureKind, SeriesRef, TenantId, TimestampMs};
 use tokio::time::Instant;
 
@@ -88,6 +87,15 @@ struct PartitionAck {
     rejected: Vec<(RejectReason, u32)>,
     first_rejection: Option<String>,
     written: Option<Written>,
+}
+
+/// One partition's share of a request while it is appended.
+#[derive(Debug)]
+struct PartitionWrite {
+    position: u16,
+    to: Destination,
+    unsent: std::vec::IntoIter<Frame>,
+    ack: PartitionAck,
 }
 
 impl Distributor {
@@ -205,33 +213,29 @@ impl Distributor {
     }
 
     /// Appends to all partitions at once and waits for each: when one fails, the others' new refs
-    /// are still worth learning.
+    /// are still worth learning. A partition gets one frame per round, so that samples of a series stay in the
+    /// request's order. Only very large requests need a second round.
     async fn append_all(
         &self,
         routes: &Arc<RoutingTable>,
-        times: RequestTimes,
+        RequestTimes { newest_ms, covered_ms }: RequestTimes,
         by_position: Vec<(u16, Vec<Frame>)>,
     ) -> Result<Vec<(u16, PartitionAck)>, WriteError> {
-        let appends = by_position.into_iter().map(|(position, frames)| async move {
-            (position, self.append_in_order(routes, times, position, frames).await)
-        });
-        let (mut acks, mut failure) = (Vec::new(), None::<Failure>);
-        for (position, ack) in join_all(appends).await {
-            match ack {
-                Ok(ack) => acks.push((position, ack)),
-                Err(new)
-                    if failure
-                        .as_ref()
-                        .is_none_or(|old| new.is_retryable() && !old.is_retryable()) =>
-                {
-                    failure = Some(new);
-                }
-                Err(_) => {}
-            }
+        let mut writes = Vec::with_capacity(by_position.len());
+        for (position, frames) in by_position {
+            // Frames are made for the partitions of these routes only.
+            let partition = &routes.partitions[usize::from(position)];
+            let to = Destination { newest_ms, covered_ms, ..routes.destination(partition) };
+            let (unsent, ack) = (frames.into_iter(), PartitionAck::default());
+            writes.push(PartitionWrite { position, to, unsent, ack });
+        }
+        let mut failure = None;
+        while writes.iter().any(|write| !write.unsent.as_slice().is_empty()) {
+            self.append_round(routes, &mut writes, &mut failure).await;
         }
         match failure {
             Some(failure) => Err(WriteError::Append(failure)),
-            None => Ok(acks),
+            None => Ok(writes.into_iter().map(|write| (write.position, write.ack)).collect()),
         }
     }
 
@@ -255,37 +259,60 @@ impl Distributor {
         Ok(ack)
     }
 
-    /// Appends the frames of one partition one after the other, so that samples of a series stay
-    /// in the request's order.
-    async fn append_in_order(
+    /// Appends the next frame of each partition. A partition that fails gets no further ones, and a retryable `failure`
+    /// takes precedence over others.
+    async fn append_round(
         &self,
         routes: &Arc<RoutingTable>,
-        times: RequestTimes,
-        position: u16,
-        frames: Vec<Frame>,
-    ) -> Result<PartitionAck, Failure> {
-        let mut merged = PartitionAck::default();
-        let Some(partition) = routes.partitions.get(usize::from(position)) else {
-            return Ok(merged); // Frames are made for the partitions of these routes only.
-        };
-        let RequestTimes { newest_ms, covered_ms } = times;
-        let to = Destination { newest_ms, covered_ms, ..routes.destination(partition) };
-        for Frame { bytes, new } in frames {
-            let start = Instant::now();
-            let appended = self.client.append(to, bytes).await;
-            self.metrics.observe_append(start.elapsed());
-            let ack = appended?;
-            // A series that the partition refused has no ref.
-            let known = ack.new_refs.iter().filter(|known| known.0 < SeriesRef::LIMIT);
-            if ack.new_refs.len() == new.len() && known.count() > 0 {
-                let learned = new.into_iter().zip(ack.new_refs.iter().copied());
-                let learned = learned.filter(|(_, known)| known.0 < SeriesRef::LIMIT);
-                let evicted = self.cache.learn(routes, position, newest_ms, learned);
-                self.metrics.count_evictions(evicted);
+        writes: &mut [PartitionWrite],
+        failure: &mut Option<Failure>,
+    ) {
+        let (mut frames, mut sent) =
+            (Vec::with_capacity(writes.len()), Vec::with_capacity(writes.len()));
+        for write in writes {
+            if let Some(Frame { bytes, new }) = write.unsent.next() {
+                frames.push((write.to, bytes));
+                sent.push((write, new));
             }
-            merged.merge(ack);
         }
-        Ok(merged)
+        let start = Instant::now();
+        let outcomes = self.client.append_all(frames).await;
+        self.metrics.observe_append(start.elapsed());
+        assert_eq!(outcomes.len(), sent.len(), "there is one outcome per frame");
+        for ((write, new), outcome) in sent.into_iter().zip(outcomes) {
+            match outcome {
+                Ok(ack) => {
+                    self.learn_refs(routes, write, new, &ack.new_refs);
+                    write.ack.merge(ack);
+                }
+                Err(error) => {
+                    write.unsent = Vec::new().into_iter();
+                    if failure
+                        .as_ref()
+                        .is_none_or(|old| error.is_retryable() && !old.is_retryable())
+                    {
+                        *failure = Some(error);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Caches the refs that a partition has assigned to the `new` series of a frame.
+    fn learn_refs(
+        &self,
+        routes: &Arc<RoutingTable>,
+        write: &PartitionWrite,
+        new: Vec<Fingerprint>,
+        refs: &[SeriesRef],
+    ) {
+        // A series that the partition refused has no ref.
+        if refs.len() == new.len() && refs.iter().any(|known| known.0 < SeriesRef::LIMIT) {
+            let learned = new.into_iter().zip(refs.iter().copied());
+            let learned = learned.filter(|(_, known)| known.0 < SeriesRef::LIMIT);
+            let evicted = self.cache.learn(routes, write.position, write.to.newest_ms, learned);
+            self.metrics.count_evictions(evicted);
+        }
     }
 }
 

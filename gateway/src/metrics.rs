@@ -111,7 +111,7 @@ impl GatewayMetrics {
         );
         gateway.register_with_unit(
             "append_duration",
-            "Time until a partition acknowledged a frame",
+            "Time until the partitions acknowledged the frames of a request",
             Unit::Seconds,
             self.append_duration.clone(),
         );

@@ -158,7 +158,7 @@ impl Shared {
     /// Reports a job whose targets are missing because its service discovery has never succeeded. Never completes.
     async fn report_discovery(&self) {
         loop {
-            tokio::time::sleep(DISCOVERY_CHECK_INTERVAL).await;
+            self.context.tasks.ticker().next(DISCOVERY_CHECK_INTERVAL).await;
             let settings = Arc::clone(&self.settings.borrow());
             let message = settings.jobs.iter().find_map(|job| {
                 let (name, reason) = (&job.name, self.discovery.initial_failure(&job.targets)?);

@@ -5,7 +5,7 @@
 //! | [`node_service`], [`partitions`] | the entry point of reads and writes, and the local replicas that they go to |
 //! | [`append`], [`gate`] | writes: admission, batching, and rejection when disk or memory run short |
 //! | [`clock_jump`] | continues series that have a sample from a clock that was ahead |
-//! | [`fragments`] | reads: runs query fragments on the heads |
+//! | [`fragments`], [`read_proof`] | reads: runs query fragments on the heads; makes them linearizable |
 //! | [`maintenance`], [`retention`], [`readmission`], [`idle_series`] | checkpoints, retention, raised retention, and eviction of series that have ended |
 //! | [`ref_reuse`] | reuses the refs of series that are gone |
 //! | [`misplaced`] | moves series to the partition that owns their slot |
@@ -23,6 +23,7 @@ pub(crate) mod maintenance;
 pub(crate) mod misplaced;
 pub(crate) mod node_service;
 pub(crate) mod partitions;
+mod read_proof;
 pub(crate) mod readmission;
 pub(crate) mod ref_reuse;
 pub(crate) mod remote_archive;

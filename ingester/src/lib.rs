@@ -55,5 +55,6 @@ pub use control_plane::recover::{Recovery, recover, survive};
 pub use data_path::hand_over::ShipmentProgress;
 pub use data_path::retention::RawRetention;
 pub use data_path::retention::remembered::last_given_retention;
+pub use grpc::standalone_querier::ShardListener;
 pub use http::observer::Observer;
 pub use role::{Error, Ingester};

@@ -98,6 +98,7 @@ pub(crate) struct RepairMetrics {
     replaced: Family<Repair, Counter>,
     slow_disk: Gauge,
     election_timeout: Gauge<f64, AtomicU64>,
+    quiescent_replicas: Gauge,
     clock_ahead: Gauge,
     meta_stopped: Gauge,
 }
@@ -145,6 +146,11 @@ impl RepairMetrics {
             Unit::Seconds,
             metrics.election_timeout.clone(),
         );
+        registry.register(
+            "quiescent_replicas",
+            "Replicas on this node that need no Raft timer or heartbeats of their own",
+            metrics.quiescent_replicas.clone(),
+        );
         registry.register_with_unit(
             "clock_ahead",
             "How far this node's clock is ahead of most others, or behind if negative",
@@ -173,6 +179,11 @@ impl RepairMetrics {
     /// Notes how long replicas wait for elections.
     pub(crate) fn set_election_timeout(&self, timeout: ElectionTimeout) {
         self.election_timeout.set(timeout.range_ms().start as f64 / 1_000.0);
+    }
+
+    /// Notes how many replicas run no timer.
+    pub(crate) fn set_quiescent_replicas(&self, count: usize) {
+        self.quiescent_replicas.set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
     /// Notes how far the clock is ahead.

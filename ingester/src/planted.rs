@@ -13,10 +13,15 @@ pub(crate) enum Bug {
     /// The log says that entries are durable before they are synced. A killed node lacks what its leader knows it to
     /// have.
     AckBeforeSync,
+    /// The entries of several groups that share a sync are all acknowledged once those of the first group are synced. A
+    /// killed node lacks what the leaders of the others know it to have.
+    AckWithFirstGroup,
     /// A vote is given before it is on disk. An ambush behind votes kills a node that forgets its own.
     VoteBeforeSync,
     /// Any replica answers reads that want the newest state. Reads miss what was acknowledged.
     ReadWithoutMajority,
+    /// Any vote confirms a leader to a reader. Reads miss what was acknowledged by the next leader.
+    VotesNotCompared,
     /// The log is purged behind a checkpoint that is not on disk, and another replica's is used before it is. A node that
     /// was killed does not start from that.
     PurgeBeforeFlush,
@@ -35,6 +40,8 @@ pub(crate) enum Bug {
     /// A leader answers by its lease however long ago the others have heard it. Reads miss what was acknowledged
     /// by the next one.
     EndlessLease,
+    /// A quiescent follower does not wake when heartbeats no longer list its leader. The group never gets another one.
+    LostWakeUp,
     /// A writer is told the refs of another one's series. Samples are found in series that nobody wrote them to.
     RefsOfAnother,
     /// A partition goes on taking samples for slots that it has given away. They are lost in the end.
@@ -94,11 +101,13 @@ mod switch {
 
     impl Bug {
         /// All of them.
-        pub(crate) const ALL: [Self; 20] = [
+        pub(crate) const ALL: [Self; 23] = [
             Self::AckBeforeCommit,
             Self::AckBeforeSync,
+            Self::AckWithFirstGroup,
             Self::VoteBeforeSync,
             Self::ReadWithoutMajority,
+            Self::VotesNotCompared,
             Self::PurgeBeforeFlush,
             Self::PartialCheckpoint,
             Self::UnknownIsRefused,
@@ -107,6 +116,7 @@ mod switch {
             Self::LastForgotten,
             Self::EveryoneFounds,
             Self::EndlessLease,
+            Self::LostWakeUp,
             Self::RefsOfAnother,
             Self::TakesWhatHasLeft,
             Self::MembersByOldTable,

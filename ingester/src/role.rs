@@ -1,6 +1,7 @@
 //! The ingester of a node: its partitions opened, written to, read from, and closed.
 
 mod error;
+mod queriers;
 mod shutdown;
 
 use std::path::Path;
@@ -176,6 +177,7 @@ impl Ingester {
                 RecordsService::server(Arc::new(records.clone()), ingester.topology.clone());
             let ha_pairs = Arc::new(MetaHaPairs::new(&ingester));
             let ha_pairs = HaPairsService::server(ha_pairs, ingester.topology.clone());
+            membership.querier.set_topology(ingester.topology.clone());
             membership.serve_reads_and_writes(service, archive, scrapers, records, ha_pairs);
         }
         ingester.meta.gateways.register(&mut context.metrics.lock());

@@ -6,10 +6,11 @@
 //!                 ├─ clients      write and read through the client of gateways and queriers, over gRPC
 //!                 ├─ store        an archive in memory, and compactors that crash; every other seed has them, and days
 //!                 │               pass in the time of its samples
+//!                 ├─ scenario     one fault in a healthy, idle cluster, with a deadline for its recovery
 //!                 ├─ schedule     kills at any time or at the worst one (ambush), stops, lost disks and nodes,
-//!                 │               cut, torn, deaf and late links, slow and full disks, clocks, silence, nodes that
-//!                 │               join, a store that is away, slow or fails, and people who want replicas, leaders
-//!                 │               and partitions changed meanwhile
+//!                 │               cut, torn, one-way and late links, slow, hanging and full disks, stalled groups,
+//!                 │               clocks, idle periods, nodes that join, a store that is away, slow or fails, and
+//!                 │               people who want replicas, leaders and partitions changed meanwhile
 //!                 ├─ invariants   what must never be: logs, replicas that run, what a killed node has promised
 //!                 └─ history      what must be there
 //! ```
@@ -42,16 +43,17 @@ mod world;
 
 use std::io::Write as _;
 use std::process::Command;
+use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use chassis::telemetry;
 use parking_lot::Mutex;
 
 use crate::planted::{Bug, plant};
+use world::Scenario;
 
-/// How long faults come and go in a campaign.
-const LENGTH_S: u64 = 90;
-/// How long they do so in a test run, but for seeds that a campaign has kept.
+/// How long faults come and go in a test run, except for seeds that a campaign has kept.
 const SHORT_S: u64 = 60;
 /// How long one may take on a real clock. It takes seconds, unless simulated time does not go on.
 const TIME_MAX: Duration = Duration::from_secs(300);
@@ -74,6 +76,27 @@ struct SimulationResult {
 #[expect(clippy::disallowed_methods, reason = "a test program has no flags of its own")]
 fn variable(name: &str) -> Option<String> {
     std::env::var(format!("VARVE_SIMULATE_{name}")).ok()
+}
+
+fn number(name: &str) -> Option<u64> {
+    variable(name).map(|text| text.parse().unwrap())
+}
+
+/// Each with the seconds of faults for which it failed.
+fn kept_seeds() -> impl Iterator<Item = (u64, u64)> {
+    SEEDS.lines().map(|line| {
+        let mut numbers = line.split_whitespace().map(|word| word.parse().unwrap());
+        (numbers.next().unwrap(), numbers.next().unwrap())
+    })
+}
+
+/// Has the nodes log to standard error if `VARVE_SIMULATE_LOG` is set, which is read as `--log.level` is.
+fn start_logging() {
+    static STARTED: Once = Once::new();
+    if let Some(log_level) = variable("LOG") {
+        let config = telemetry::Config { log_level, log_format: telemetry::Format::Json };
+        STARTED.call_once(|| drop(telemetry::init(&config, &[]).unwrap()));
+    }
 }
 
 fn say(line: &str) {
@@ -134,7 +157,7 @@ fn one_seed_in_a_process_of_its_own() {
         writeln!(std::io::stderr(), "panicked: time stands still, whatever the nodes do").unwrap();
         std::process::abort();
     });
-    let length = Duration::from_secs(variable("LENGTH").unwrap().parse().unwrap());
+    let length = Duration::from_secs(number("LENGTH").unwrap());
     plant(bug_named(&variable("BUG").unwrap_or_default()));
     let report = world::run(seed.parse().unwrap(), length);
     let world::Report { seconds, faults, acked, unanswered, reads, .. } = report;
@@ -158,16 +181,11 @@ fn a_seed_goes_the_same_way_twice() {
 
 #[test]
 fn clusters_that_suffer_lose_nothing() {
-    let kept = SEEDS.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok());
-    let seeds: Vec<(u64, u64)> = match (variable("FIRST"), variable("SEEDS")) {
-        (Some(first), Some(seeds)) => {
-            let (first, seeds): (u64, u64) = (first.parse().unwrap(), seeds.parse().unwrap());
-            (first..first + seeds).map(|seed| (seed, LENGTH_S)).collect()
+    let seeds: Vec<(u64, u64)> = match ["FIRST", "SEEDS", "STEP", "LENGTH"].map(number) {
+        [Some(first), Some(seeds), Some(step), Some(length_s)] => {
+            (0..seeds).map(|nth| (first + nth * step, length_s)).collect()
         }
-        _ => {
-            let kept = kept.map(|seed| (seed, LENGTH_S));
-            kept.chain([1, 2, 3, 4].map(|seed| (seed, SHORT_S))).collect()
-        }
+        _ => kept_seeds().chain([1, 2, 3, 4].map(|seed| (seed, SHORT_S))).collect(),
     };
     let failed = AtomicUsize::new(0);
     on_all_cores(&seeds, |(seed, length_s)| {
@@ -223,16 +241,48 @@ fn a_cluster_on_slow_disks_takes_writes_and_replaces_its_leader() {
 }
 
 #[test]
+fn an_idle_cluster_recovers_from_each_fault_in_time() {
+    let mut failures = Vec::new();
+    for scenario in Scenario::ALL {
+        for seed in 1..=number("SEEDS").unwrap_or(2) {
+            let outcome = scenario.run(seed);
+            say(&format!("played\t{scenario:?}\t{seed}\t{outcome:?}"));
+            failures.extend(outcome.err().map(|failure| format!("seed {seed}: {failure}")));
+        }
+    }
+    assert_eq!(failures, [""; 0]);
+}
+
+#[test]
+fn scenarios_find_the_planted_bugs_that_need_the_right_moment() {
+    for (bug, scenario, symptom) in [
+        (Bug::AckBeforeSync, Scenario::KilledAfterWrite, "its disk"),
+        (Bug::AckWithFirstGroup, Scenario::KilledAfterWrite, "its disk ends"),
+        (Bug::LostWakeUp, Scenario::GroupStops, "did not acknowledge a write"),
+        (Bug::VotesNotCompared, Scenario::LeaderDeposed, "a read lacks"),
+    ] {
+        plant(Some(bug));
+        let mut failures = (1..=10).filter_map(|seed| Some((seed, scenario.run(seed).err()?)));
+        let found = failures.find(|(_, failure)| failure.contains(symptom));
+        let (seed, failure) = found.unwrap_or_else(|| panic!("{scenario:?} misses {bug:?}"));
+        say(&format!("found\t{bug:?}\t{seed}\t{failure}"));
+    }
+}
+
+#[test]
 fn planted_bugs_are_found() {
     let bugs = match variable("BUG").as_deref() {
-        None => vec![Bug::AckBeforeCommit, Bug::AckBeforeSync, Bug::PurgeBeforeFlush],
+        None => vec![Bug::AckBeforeCommit, Bug::PurgeBeforeFlush],
         Some("all") => Bug::ALL.to_vec(),
         Some(name) => vec![bug_named(name).unwrap_or_else(|| panic!("there are {:?}", Bug::ALL))],
     };
-    let seeds = variable("SEEDS").map_or(20, |seeds| seeds.parse().unwrap());
+    let seeds = number("SEEDS").unwrap_or(20);
+    // The bugs of a test run need no archive, and odd seeds have none.
+    let (step, length_s) = (number("STEP").unwrap_or(2), number("LENGTH").unwrap_or(SHORT_S));
     let missed = Mutex::new(Vec::new());
     on_all_cores(&bugs, |bug| {
-        let mut tried = (1..=seeds).map(|seed| (seed, simulate(seed, SHORT_S, Some(*bug))));
+        let tried = (0..seeds).map(|nth| 1 + nth * step);
+        let mut tried = tried.map(|seed| (seed, simulate(seed, length_s, Some(*bug))));
         match tried.find(|(_, outcome)| !outcome.violations.is_empty()) {
             Some((seed, found)) => say(&format!("found\t{bug:?}\t{seed}\t{}", found.violations[0])),
             None => missed.lock().push(*bug),

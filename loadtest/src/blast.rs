@@ -9,7 +9,7 @@ mod together;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::Duration;
 
@@ -27,6 +27,8 @@ pub use together::{run_all, run_for};
 
 /// Pause before a request is sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// How often a paused sender checks whether it may continue.
+const RESUME_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// If samples come late, one of so many does …
 const LATE_EVERY: u32 = 32;
 /// … behind so many others.
@@ -73,6 +75,8 @@ pub struct Pace {
     pub patience: Duration,
     /// Whether some samples come later than others that are newer.
     pub has_late: bool,
+    /// While this is set, no new request is sent. Clones share it.
+    pub is_paused: Arc<AtomicBool>,
 }
 
 /// What happened.
@@ -164,6 +168,7 @@ impl Default for Pace {
             resend_percent: 0,
             patience: Duration::from_secs(120),
             has_late: false,
+            is_paused: Arc::default(),
         }
     }
 }
@@ -250,6 +255,11 @@ impl Blast {
         Some(first + Duration::from_secs_f64(samples as f64 / self.pace.rate?))
     }
 
+    /// Whether [`Pace::is_paused`] is set.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.pace.is_paused.load(Ordering::Relaxed)
+    }
+
     fn groups(&self) -> Vec<Group> {
         let LoadPlan { fleet, samples_per_request, .. } = &self.load;
         let n = fleet.n_series();
@@ -298,6 +308,9 @@ impl Run<'_> {
             }
             if let Some(due) = self.blast.due(i) {
                 shared_watch.unwrap_or(self.watch).wait_until(due);
+            }
+            while self.blast.is_paused() && !self.is_stopped() {
+                pause(RESUME_POLL_INTERVAL);
             }
             let group = usize::try_from(i % n_groups).map(|i| &self.groups[i])?;
             let Some(mut state) = self.await_turn(group, q)? else { break };

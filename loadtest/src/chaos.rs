@@ -30,10 +30,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use clap::builder::PossibleValuesParser;
 
 use crate::clock::{Stopwatch, now_ms};
 use crate::identity::mix;
-use fault::{SLOW, UPGRADE};
+use fault::{IDLE_KILL, SLOW, UPGRADE};
 use schedule::{Schedule, ScheduleResult};
 use versions::Versions;
 
@@ -58,11 +59,11 @@ pub struct ChaosArgs {
     /// Nodes of the cluster.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=9))]
     pub nodes: u8,
-    /// Faults in a schedule.
+    /// Faults in a schedule. Without --only, an idle-kill follows them.
     #[arg(long, default_value_t = 6)]
     pub faults: u64,
     /// Only this fault, to look at one kind.
-    #[arg(long, value_parser = fault::NAMES)]
+    #[arg(long, value_parser = PossibleValuesParser::new(all_names()))]
     pub only: Option<String>,
     /// Let the cluster recover before each fault, to measure how long each alone is felt. Otherwise half
     /// of them meet a cluster that still suffers from the last.
@@ -138,9 +139,13 @@ impl ChaosArgs {
         ensure!(has_versions || !is_upgrade, "--only={UPGRADE} needs an earlier --varve-before");
         let is_meant = |name: &&str| match &self.only {
             Some(only) => name == only,
-            None => (has_versions || *name != UPGRADE) && !(self.calm && *name == SLOW),
+            None => match *name {
+                UPGRADE => has_versions,
+                SLOW => !self.calm,
+                other => other != IDLE_KILL,
+            },
         };
-        Ok(fault::NAMES.into_iter().filter(is_meant).collect())
+        Ok(all_names().filter(is_meant).collect())
     }
 
     /// Most of a line of the ledger.
@@ -177,6 +182,11 @@ impl ChaosArgs {
         let tls = if self.tls { ", TLS" } else { "" };
         format!("{fields}\t{only}, {pace}{versions}{tls}\t{}", self.rate)
     }
+}
+
+/// What `--only` accepts.
+fn all_names() -> impl Iterator<Item = &'static str> {
+    fault::NAMES.into_iter().chain([IDLE_KILL])
 }
 
 /// One of the numbers below `end`, as chance has it.

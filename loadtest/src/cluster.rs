@@ -1,6 +1,7 @@
-//! Benchmarks of clusters on one machine: how costs grow with the number of nodes ([`scaling`]), and what three nodes
-//! achieve at their maximum rate ([`saturation`]).
+//! Benchmarks of clusters on one machine: how costs grow with the number of nodes ([`scaling`]), what three nodes
+//! achieve at their maximum rate ([`saturation`]), and how a large query uses cores and queriers ([`archive_query`]).
 
+mod archive_query;
 mod deployment;
 mod figures;
 mod relocation;
@@ -19,15 +20,17 @@ use clap::Args;
 
 use crate::blast::BlastReport;
 use crate::server::free_address;
+use archive_query::ArchiveQueryArgs;
 use saturation::SaturationArgs;
 use scaling::ScalingArgs;
 
-/// Nodes of the clusters that `--saturation` starts.
+/// Nodes of the clusters that `--saturation` and `--archive-query` start.
 const NODES: usize = 3;
 const SERIES_PER_HOST: u32 = 1000;
 
 /// What to measure.
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct ClusterArgs {
     /// The varve binary.
     #[arg(long, value_parser = crate::shipped::program)]
@@ -38,10 +41,15 @@ pub struct ClusterArgs {
     /// Measure three nodes at their maximum rate instead, then their restart, and the move of a partition.
     #[arg(long, conflicts_with = "ScalingArgs")]
     saturation: bool,
+    /// Measure a 30-day query of the archive instead: on one core, on two, and with three queriers.
+    #[arg(long, conflicts_with_all = ["ScalingArgs", "saturation"])]
+    archive_query: bool,
     #[command(flatten)]
     scaling: ScalingArgs,
     #[command(flatten)]
     at_saturation: SaturationArgs,
+    #[command(flatten)]
+    of_archive: ArchiveQueryArgs,
 }
 
 impl ClusterArgs {
@@ -53,6 +61,8 @@ impl ClusterArgs {
     pub fn run(&self, out: &mut impl Write) -> anyhow::Result<()> {
         if self.saturation {
             self.at_saturation.run(&self.varve, self.tls, out)
+        } else if self.archive_query {
+            self.of_archive.run(&self.varve, self.tls, out)
         } else {
             self.scaling.run(&self.varve, self.tls, out)
         }

@@ -57,6 +57,7 @@ pub mod process;
 pub mod promqltest;
 pub mod query;
 mod report;
+pub mod rollup_archive;
 pub mod scrape;
 pub mod served;
 pub mod server;

@@ -154,6 +154,14 @@ impl ServerProcess {
         self
     }
 
+    /// The same on only these CPUs, listed as for `taskset`.
+    pub(crate) fn with_affinity(mut self, cpus: &str) -> Self {
+        let program = std::mem::replace(&mut self.binary, PathBuf::from("taskset"));
+        let before = ["--cpu-list".to_owned(), cpus.to_owned(), program.display().to_string()];
+        self.base_arguments.splice(..0, before);
+        self
+    }
+
     /// The same with a `prometheus.yml` that says what it scrapes, from its next start on.
     #[must_use]
     pub fn with_configuration(mut self, configuration: String) -> Self {

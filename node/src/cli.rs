@@ -243,6 +243,8 @@ fn with_value_name(arg: clap::Arg, long: &str) -> clap::Arg {
         Some("bytes" | "limit" | "size") => "BYTES",
         Some("ms") => "MILLISECONDS",
         Some("time" | "timeout" | "delta" | "late") => "DURATION",
+        Some("url") => "URL",
+        Some("tenant") => "TENANT",
         _ => "COUNT",
     };
     arg.value_name(unit)

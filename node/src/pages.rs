@@ -1,7 +1,10 @@
-//! The web pages of `ui/`, which are built into the program.
+//! The web pages of `ui/` and the manual, which are built into the program.
 //!
-//! Every page is the same file, and its script looks at the path. A browser asks for each file every time, by its hash,
+//! Every page of `ui/` is the same file, and its script looks at the path. A browser asks for each file every time, by its hash,
 //! so that it never mixes the files of two versions.
+
+mod manual;
+mod markdown;
 
 use std::io::Write as _;
 use std::sync::{Arc, OnceLock};
@@ -14,7 +17,6 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
-use chassis::Routes;
 use chassis::routes::RouteAccess;
 use chassis::server::WebUi;
 use flate2::Compression;
@@ -39,6 +41,8 @@ const PAGES: &[&str] = &[
 
 const PAGE: &[u8] = include_bytes!("../../ui/dist/index.html");
 const HTML: &str = "text/html; charset=utf-8";
+const CSS: &str = "text/css; charset=utf-8";
+const SVG: &str = "image/svg+xml";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// What the pages load: path, media type and contents.
@@ -46,8 +50,8 @@ const ASSETS: [(&str, &str, &[u8]); 6] = [
     ("/assets/app.js", SCRIPT, include_bytes!("../../ui/dist/assets/app.js")),
     ("/assets/editor.js", SCRIPT, include_bytes!("../../ui/dist/assets/editor.js")),
     ("/assets/plot.js", SCRIPT, include_bytes!("../../ui/dist/assets/plot.js")),
-    ("/assets/app.css", "text/css; charset=utf-8", include_bytes!("../../ui/dist/assets/app.css")),
-    ("/assets/icon.svg", "image/svg+xml", include_bytes!("../../ui/dist/assets/icon.svg")),
+    ("/assets/app.css", CSS, include_bytes!("../../ui/dist/assets/app.css")),
+    ("/assets/icon.svg", SVG, include_bytes!("../../ui/dist/assets/icon.svg")),
     (
         "/assets/licenses.txt",
         "text/plain; charset=utf-8",
@@ -62,7 +66,7 @@ const POLICY: &str = "default-src 'self'; base-uri 'none'; form-action 'self'; f
 #[derive(Debug)]
 struct Asset {
     media_type: &'static str,
-    contents: &'static [u8],
+    contents: Bytes,
     /// Weak, since it is the same with and without compression.
     etag: String,
     /// Made when it is first asked for: most nodes never show a page.
@@ -74,7 +78,7 @@ pub(crate) fn web_ui() -> WebUi {
     let page = Asset::new(HTML, PAGE);
     let pages = PAGES.iter().map(|path| (*path, Arc::clone(&page)));
     let assets = ASSETS.map(|(path, media_type, bytes)| (path, Asset::new(media_type, bytes)));
-    let routes = pages.chain(assets).fold(Routes::new(), |routes, (path, asset)| {
+    let routes = pages.chain(assets).fold(manual::routes(), |routes, (path, asset)| {
         let answer = async move |headers: HeaderMap| asset.answer(&headers);
         routes.route(path, RouteAccess::ANY_LOGIN, get(answer))
     });
@@ -82,8 +86,9 @@ pub(crate) fn web_ui() -> WebUi {
 }
 
 impl Asset {
-    fn new(media_type: &'static str, contents: &'static [u8]) -> Arc<Self> {
-        let etag = format!("W/\"{:016x}\"", xxh3_64(contents));
+    fn new(media_type: &'static str, contents: impl Into<Bytes>) -> Arc<Self> {
+        let contents: Bytes = contents.into();
+        let etag = format!("W/\"{:016x}\"", xxh3_64(&contents));
         Arc::new(Self { media_type, contents, etag, gzipped: OnceLock::new() })
     }
 
@@ -105,10 +110,10 @@ impl Asset {
         if lists(IF_NONE_MATCH, &self.etag) {
             (StatusCode::NOT_MODIFIED, headers).into_response()
         } else if lists(ACCEPT_ENCODING, "gzip") {
-            let gzipped = self.gzipped.get_or_init(|| gzip(self.contents)).clone();
+            let gzipped = self.gzipped.get_or_init(|| gzip(&self.contents)).clone();
             (headers, [(CONTENT_ENCODING, "gzip")], gzipped).into_response()
         } else {
-            (headers, self.contents).into_response()
+            (headers, self.contents.clone()).into_response()
         }
     }
 }
@@ -140,7 +145,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_file_comes_plain_or_gzipped_and_not_again() {
-        let asset = Asset::new(HTML, b"<p>");
+        let asset = Asset::new(HTML, "<p>");
         for header in [None, Some((ACCEPT_ENCODING, "gzip;q=0")), Some((IF_NONE_MATCH, "\"0\""))] {
             assert_eq!(ask(&asset, header).await, (200, "<p>".into()));
         }

@@ -158,7 +158,7 @@ impl Target {
         self.has(Role::Ruler)
     }
 
-    /// Whether other nodes call a process with these roles.
+    /// Whether a process with these roles is called under the name of the cluster.
     pub(crate) fn serves_nodes(&self) -> bool {
         self.has(Role::Ingester)
     }
@@ -265,7 +265,8 @@ impl Node {
             let started = Ingester::start(settings.ingester, &context, folder, progress);
             Ingesters::Here(started.await?)
         } else {
-            Ingesters::follow(cluster, target.process_name(&server), &context, &readiness).await?
+            let name = target.process_name(&server);
+            Ingesters::follow(cluster, name, &target, &context, &readiness).await?
         };
         ingesters.health_monitor(&archive.process, &context, &readiness).start().await;
         let ingester = ingesters.own().cloned();
@@ -466,6 +467,7 @@ async fn routes_over(
     }
     if has_rules {
         let querier = Querier::new(parts.querier, context, client, Some(archive.clone()))?;
+        parts.ruler.ingesters.share_queries(&querier, reads);
         // Rules read and write in their own process, whether others can do that here or not.
         let started = parts.ruler.start(querier.evaluator(), gateway.appender(), context)?;
         clients.ruler = started.0;

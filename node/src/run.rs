@@ -20,7 +20,16 @@ use crate::version::{Build, VERSION};
 
 /// What holds beside a mere level. Some libraries' `info` is of use to their authors only; openraft also warns of what is
 /// usual when a leader is elected. Whoever wants fewer lines still wants to know who has changed what.
-const QUIET: [&str; 4] = ["openraft=error", "datafusion=warn", "hyper=warn", "varve::audit=info"];
+///
+/// `raft_inner` logs an error for each call to a replica that has stopped, also on a shutdown or after a split. A replica
+/// that fails is logged by `openraft::core`, and by the ingester when it opens the replica again.
+const QUIET: [&str; 5] = [
+    "openraft=error",
+    "openraft::raft::raft_inner=off",
+    "datafusion=warn",
+    "hyper=warn",
+    "varve::audit=info",
+];
 
 const WORKER_THREADS_MAX: usize = 4_096;
 

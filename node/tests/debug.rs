@@ -25,6 +25,8 @@ fn a_component_logs_more_as_soon_as_its_level_is_changed() {
     let answer = send(&node.address, change.as_bytes());
     assert_eq!(answer.status, 200, "{}", answer.text());
     assert!(answer.text().contains("openraft=trace,"), "{}", answer.text());
+    let is_quiet = answer.text().contains("openraft::raft::raft_inner=off");
+    assert!(is_quiet, "calls to a stopped replica are no errors: {}", answer.text());
     // Its timer logs at this level, and by default nothing but errors.
     let logged = || node.log().contains("level=debug target=openraft").then_some(());
     assert!(await_for("a line of openraft", TIMEOUT, logged).is_some(), "{}", node.log());

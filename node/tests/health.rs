@@ -150,6 +150,7 @@ fn a_forgotten_node_is_not_ready_and_says_why() {
     await_text("the node was forgotten", &nodes[2], || get(&nodes[2], "/-/ready").1);
     assert_eq!(get(&nodes[2], "/-/ready").0, 503);
     await_problem(&nodes[2], "node_forgotten", true);
+    await_text("this node evaluates no rules", &nodes[2], || nodes[2].log());
     for node in [&nodes[0], &nodes[2]] {
         let status = await_status(node, &format!("node {id}: the node was forgotten"));
         assert!(!status.contains("all is well"), "{status}");
@@ -260,4 +261,15 @@ fn probes_answer_at_the_root_under_a_route_prefix() {
         assert_eq!(get(&node, path).0, 200, "{path}");
     }
     assert_eq!(get(&node, "/api/v1/labels").0, 404);
+}
+
+#[test]
+fn a_route_prefix_opens_with_a_trailing_slash_and_may_be_the_path_of_a_route() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut node = Varve::new(folder.path()).with_variable("VARVE_WEB_ROUTE_PREFIX", "/status");
+    node.start();
+    for path in ["/", "/status/", "/status"] {
+        let (status, text) = get(&node, path);
+        assert!(status == 200 && text.starts_with("Varve, "), "{path}: {status} {text}");
+    }
 }

@@ -3,8 +3,16 @@
 
 #[path = "inside/cache.rs"]
 mod cache;
+#[path = "inside/configuration.rs"]
+mod configuration;
 #[path = "inside/dashboards.rs"]
 mod dashboards;
+#[path = "inside/manual.rs"]
+mod manual;
+#[path = "inside/openapi.rs"]
+mod openapi;
+#[path = "inside/prefixed.rs"]
+mod prefixed;
 #[path = "inside/pushdown.rs"]
 mod pushdown;
 #[path = "inside/recorded.rs"]

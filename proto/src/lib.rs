@@ -48,7 +48,7 @@ mod services {
         include!(concat!(env!("OUT_DIR"), "/varve.ha_pairs.v1.rs"));
     }
 
-    /// What gateways and queriers ask of the ingesters of other nodes.
+    /// What gateways and queriers ask of the ingesters of other nodes, and queriers of each other.
     pub mod ingester {
         include!(concat!(env!("OUT_DIR"), "/varve.ingester.v1.rs"));
     }

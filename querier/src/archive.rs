@@ -18,6 +18,8 @@
 //! A fragment is divided: its last steps, for which partitions have everything, run there, and their results are joined
 //! with those of the others. So a long range takes of the partitions' samples only the few that older steps look at.
 //!
+//! A large read is divided into ranges of series, which run in parallel and on other queriers (`tiers/shards.rs`).
+//!
 //! The result cache keeps such answers, too: `client/resume.rs` tells how many of their steps stand.
 //!
 //! # Limits
@@ -43,7 +45,7 @@ use std::time::Duration;
 
 use ::archive::MOVED;
 use ::archive::select::{ArchiveReader, ArchiveSnapshot, TierTimeline};
-use model::{Failure, FailureKind, TenantId};
+use model::{Day, Failure, FailureKind, TenantId};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -52,6 +54,7 @@ pub(crate) use completeness::SAMPLES_ARCHIVED;
 pub(crate) use divided::without_names;
 pub use read_cache::ArchiveCache;
 pub(crate) use series_union::SeriesUnion;
+pub(crate) use tiers::shards::{Sharding, serve_shard};
 
 /// How long a query waits for this process to open the archive: after a start, and when the archive has moved. Both take a
 /// second or two.
@@ -102,6 +105,12 @@ impl Archive {
     /// Whether the partitions have all samples that there are, as far as this process has heard.
     pub(crate) fn is_absent(&self) -> bool {
         matches!(*self.0.borrow(), ArchiveAccess::Absent)
+    }
+
+    /// As [`Archive::snapshot`], for another process that has seen all days up to `archived` in it.
+    async fn snapshot_with(&self, archived: Day) -> Result<ArchiveSnapshot, Failure> {
+        let snapshot = self.snapshot().await?;
+        if snapshot.archived() >= archived { Ok(snapshot) } else { Err(unopened()) }
     }
 
     /// The archive as it is now, or as it is when this process has opened it.

@@ -105,6 +105,11 @@ impl Cache {
         &self.client
     }
 
+    /// The engine's own client.
+    pub(crate) const fn origin(&self) -> &ArchiveClient {
+        &self.origin
+    }
+
     /// The same for another `client`, without caching: its answers may be stale, or lack a partition. It knows by itself
     /// where samples are.
     pub(crate) fn bypass(&self, client: Arc<dyn IngesterClient>) -> Self {

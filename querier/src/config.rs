@@ -76,6 +76,11 @@ pub struct Config {
     #[arg(long = "archive.cache-bytes-max", value_parser = parse_bytes::<u64>)]
     pub archive_cache_bytes_max: Option<u64>,
 
+    /// Minimum size of a shard of an archive query, in rollups; a day of a series' raw samples counts as 256.
+    /// Shards run in parallel, and on other queriers. 0 turns sharding off.
+    #[arg(long = "query.shard-rollups", value_parser = parse_count, default_value_t = 1_000_000)]
+    pub shard_rollups: usize,
+
     /// Experimental PromQL features to enable, separated by commas: promql-experimental-functions,
     /// promql-extended-range-selectors, promql-binop-fill-modifiers, promql-delayed-name-removal,
     /// use-start-timestamps, type-and-unit-labels.
@@ -184,6 +189,7 @@ impl Default for Config {
             total_memory_bytes_max: 0,
             cache_bytes_max: 128 * MIB,
             archive_cache_bytes_max: None,
+            shard_rollups: 1_000_000,
             features: vec![],
             tenancy_enabled: false,
             takes_writes: false,

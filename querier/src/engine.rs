@@ -11,6 +11,7 @@ mod explain;
 mod offload;
 pub(crate) mod read;
 pub(crate) mod report;
+mod served_shards;
 mod shared_runs;
 pub(crate) mod tenant_limits;
 
@@ -20,6 +21,7 @@ use std::time::Duration;
 
 use chassis::memory::ProcessMemory;
 use cluster::IngesterClient;
+use cluster::shards::QuerierPeers;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::MemoryPool;
@@ -36,7 +38,7 @@ use promql::plan::{PlanContext, Program, Pushdown};
 use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
 
-use crate::archive::ArchiveClient;
+use crate::archive::{ArchiveClient, Sharding};
 use crate::cache::{Cache, CacheUse};
 use crate::config::Config;
 use crate::encode::AnswerDetails;
@@ -52,6 +54,7 @@ use execution::{Executed, Execution, SharedResources};
 pub(crate) use explain::{ExplainedStage, Explanation};
 use offload::{Offload, run_offloadable};
 use report::{Statistics, StatisticsWanted, Timings, Trace};
+use served_shards::SHARDS_QUEUED_MAX;
 use shared_runs::{RunOwner, SharedRuns};
 use tenant_limits::{QueryAllowance, QueryPlace};
 
@@ -75,6 +78,8 @@ pub(crate) struct QueryEngine {
     features: Features,
     pushdown: Pushdown,
     admission: Admission,
+    /// For the shards of other queriers.
+    shard_admission: Admission,
     runs: Arc<SharedRuns<RangeQuery, QueryAnswer>>,
 }
 
@@ -163,7 +168,7 @@ impl QueryEngine {
         let pool = QueryPool::new(config.total_memory_bytes(), config.tenancy_enabled, memory);
         let runtime =
             RuntimeEnvBuilder::new().with_memory_pool(Arc::clone(pool.total())).build_arc()?;
-        let context = TaskContext::new(
+        let context = Arc::new(TaskContext::new(
             None,
             "promql".to_owned(),
             SessionConfig::new(),
@@ -172,11 +177,16 @@ impl QueryEngine {
             HashMap::new(),
             HashMap::new(),
             runtime,
-        );
+        ));
+        let sharding =
+            Sharding::new(config.shard_rollups, Arc::clone(&context), Arc::clone(&metrics));
+        let shard_admission =
+            Admission::new(sharding.threads, SHARDS_QUEUED_MAX, &QuerierMetrics::default());
+        client.sharding.get_or_init(|| sharding);
         let cache = Cache::new(client, config.cache_bytes_max, Arc::clone(&metrics));
         let admission = Admission::for_users(config, &metrics);
         Ok(Self {
-            shared: SharedResources { cache: Arc::new(cache), context: Arc::new(context), metrics },
+            shared: SharedResources { cache: Arc::new(cache), context, metrics },
             allowance: QueryAllowance::new(config.limits()),
             pool,
             timeout: Duration::from_millis(config.timeout_ms.unsigned_abs()),
@@ -184,6 +194,7 @@ impl QueryEngine {
             features: Features::named(&config.features),
             pushdown: config.pushdown,
             admission,
+            shard_admission,
             runs: Arc::default(),
         })
     }
@@ -198,6 +209,13 @@ impl QueryEngine {
     /// The pool from which all queries take their memory.
     pub(crate) fn memory_pool(&self) -> &Arc<dyn MemoryPool> {
         self.shared.context.memory_pool()
+    }
+
+    /// Sends shards of large archive queries to `peers` from now on.
+    pub(crate) fn spread_over(&self, peers: QuerierPeers) {
+        if let Some(sharding) = self.shared.cache.origin().sharding.get() {
+            sharding.peers.get_or_init(|| peers);
+        }
     }
 
     /// What tenants may ask.

@@ -21,6 +21,7 @@
 //! label (`tenant_federation`).
 //!
 //! In a process with an archive, `archive` stands in front of the partitions, and answers for the days that have left them.
+//! It divides a large read into shards: the partitions of a `ShardExec`, which run in parallel, here and on other queriers.
 //!
 //! Remote read and `/federate` return samples as they are stored: `engine::read` asks the partitions for them, page by
 //! page, and `encode` writes them in Prometheus' formats.
@@ -28,7 +29,7 @@
 //! DataFusion provides the plan trait, the memory pool and metrics. Plans are built by hand: there is no SQL, no logical
 //! plan and no optimizer on this path (`docs/decisions/0003-promql-exec.md`).
 //!
-//! Guarantees: results equal those of Prometheus 3.14 to the bit, except for sums across series of several partitions.
+//! Guarantees: results equal those of Prometheus 3.14 to the bit, except for sums across series of several partitions or shards.
 //! What is not supported is refused, with its position in the query. Dropping a response at any point stops its query
 //! and frees its memory. For an aggregation, partitions send groups, never series.
 //!

@@ -35,6 +35,7 @@ pub(crate) struct QuerierMetrics {
     /// Samples that partitions read for fragments.
     pub(crate) samples_read: Counter,
     cached: Family<OutcomeLabel, Counter>,
+    shards: Family<OutcomeLabel, Counter>,
     /// Answers that were evicted from the cache.
     pub(crate) cache_evictions: Counter,
     /// Memory of the cache.
@@ -60,6 +61,19 @@ pub(crate) enum CacheOutcome {
     Partial,
     /// Nothing that is still right.
     Miss,
+}
+
+/// Where a shard of an archive query ran.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ShardOutcome {
+    /// In this process, for its own query.
+    Local,
+    /// On another querier.
+    Remote,
+    /// In this process, after another querier had failed.
+    Retried,
+    /// In this process, for another querier.
+    Served,
 }
 
 /// Asks the memory pool for its size when `/metrics` is read.
@@ -111,6 +125,14 @@ impl QuerierMetrics {
             Unit::Bytes,
             self.cache_bytes.clone(),
         );
+        for outcome in ["local", "remote", "retried", "served"] {
+            self.shards.get_or_create(&OutcomeLabel { outcome }).inc_by(0);
+        }
+        querier.register(
+            "shards",
+            "Shards of archive queries, by local, remote, retried locally, or served for another querier",
+            self.shards.clone(),
+        );
         querier.register_collector(Box::new(PoolCollector(Arc::downgrade(pool))));
     }
 
@@ -125,6 +147,16 @@ impl QuerierMetrics {
             CacheOutcome::Miss => "miss",
         };
         self.cached.get_or_create(&OutcomeLabel { outcome }).inc();
+    }
+
+    pub(crate) fn count_shard(&self, outcome: ShardOutcome) {
+        let outcome = match outcome {
+            ShardOutcome::Local => "local",
+            ShardOutcome::Remote => "remote",
+            ShardOutcome::Retried => "retried",
+            ShardOutcome::Served => "served",
+        };
+        self.shards.get_or_create(&OutcomeLabel { outcome }).inc();
     }
 
     pub(crate) fn count_failure(&self, reason: &'static str) {
@@ -144,6 +176,7 @@ impl Default for QuerierMetrics {
             fragment_rows: Counter::default(),
             samples_read: Counter::default(),
             cached: Family::default(),
+            shards: Family::default(),
             cache_evictions: Counter::default(),
             cache_bytes: Gauge::default(),
         }

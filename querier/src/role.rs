@@ -1,9 +1,10 @@
 //! The role: builds the parts of the querier and connects them.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chassis::{Context, Routes};
+use cluster::shards::{QuerierPeers, ShardRunner};
 use cluster::{Evaluate, IngesterClient};
 use config::RangeError;
 use model::{TenantId, Tier};
@@ -72,6 +73,16 @@ impl Querier {
         retention: impl Fn(&TenantId, Tier) -> Duration + Send + Sync + 'static,
     ) -> Routes {
         http::timeline::router(archive, Arc::new(retention), self.api.config.tenancy_enabled)
+    }
+
+    /// Sends shards of large archive queries to `peers` from now on.
+    pub fn spread_over(&self, peers: QuerierPeers) {
+        self.api.engine.spread_over(peers);
+    }
+
+    /// Computes the shards of other queriers, for as long as this querier or its routes exist.
+    pub fn shard_runner(&self) -> Weak<dyn ShardRunner> {
+        Arc::<QueryEngine>::downgrade(&self.api.engine)
     }
 
     /// The querier's engine, for parts of this process that evaluate expressions. These do not wait for queries of users.

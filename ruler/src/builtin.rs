@@ -7,7 +7,8 @@
 //!                                    └► the Alertmanagers of `alerting`
 //! ```
 //!
-//! The tenant's owner also records them when it can, so that one that ends with a restart is still resolved.
+//! They are also recorded when that is possible, so that they are resolved even if rulers restart or the tenant gets another
+//! owner. The owner records alerts and their ends; other rulers record the alerts of their fallback dispatchers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use chassis::problems::ProblemKind;
 use model::{Labels, TenantId, TimestampMs};
 use tokio::time::{Instant, timeout};
 
-use crate::dispatch::FallbackDispatcher;
+use crate::dispatch::{BuiltinUpdate, FallbackDispatcher};
 use crate::runner::RuleRunner;
 use crate::schedule::Schedule;
 
@@ -32,12 +33,16 @@ const KEEP_FIRING: Duration = Duration::from_secs(10);
 /// How long a ruler has no lease before it assumes that no other ruler notifies.
 const ISOLATED_AFTER: Duration = Duration::from_secs(15);
 
-/// How long a process leaves the records alone after its start: roles take a while to notice their problems again.
+/// How long after its start a process resolves only its own alerts: roles take a while to notice their problems again.
 const SETTLE_TIME: Duration = Duration::from_secs(60);
+
+/// How often the tenant's owner checks the records while its alerts do not change. Other rulers may have added some.
+const RECORDS_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Longest wait for the records.
 const RECORDS_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The path of the runbooks, both in the repository and below the external URL.
 const RUNBOOKS: &str = "docs/operations/runbooks.md";
 
 /// The alert that reports a kind of problem.
@@ -130,8 +135,11 @@ pub(crate) struct BuiltinAlerts {
     tenant: TenantId,
     fallback: FallbackDispatcher,
     firing: BTreeMap<Fingerprint, FiringAlert>,
-    /// The term in which this process last recorded the alerts, and which ones.
-    recorded: Option<(u64, BTreeSet<Fingerprint>)>,
+    /// The alerts that have ended in this process since it last updated the records.
+    ended: BTreeSet<Fingerprint>,
+    /// The term in which this process last recorded the alerts if it owned the tenant, and which ones.
+    recorded: Option<(Option<u64>, BTreeSet<Fingerprint>)>,
+    recorded_at: Instant,
 }
 
 #[derive(Debug)]
@@ -156,7 +164,9 @@ impl BuiltinAlerts {
             fallback: FallbackDispatcher::new(&runner.dispatcher, &tenant),
             tenant,
             firing: BTreeMap::new(),
+            ended: BTreeSet::new(),
             recorded: None,
+            recorded_at: Instant::now(),
         }
     }
 
@@ -165,8 +175,10 @@ impl BuiltinAlerts {
         let started = Instant::now();
         let (mut leased, mut was_isolated) = (started, false);
         loop {
-            tokio::time::sleep(INTERVAL).await;
-            if self.runner.parts.lease.is_fresh() {
+            self.runner.parts.context.tasks.ticker().next(INTERVAL).await;
+            // A forgotten node gives up its lease, and the cluster reports it.
+            let is_forgotten = self.runner.parts.context.problems.has(ProblemKind::NodeForgotten);
+            if is_forgotten || self.runner.parts.lease.is_fresh() {
                 leased = Instant::now();
             }
             let is_isolated = leased.elapsed() >= ISOLATED_AFTER;
@@ -181,9 +193,7 @@ impl BuiltinAlerts {
             }
             self.resolve_ended();
             self.send_to_alertmanagers();
-            if started.elapsed() >= SETTLE_TIME {
-                self.record().await;
-            }
+            self.record(started.elapsed() >= SETTLE_TIME).await;
         }
     }
 
@@ -191,8 +201,10 @@ impl BuiltinAlerts {
     fn current(&self) -> Vec<Alert> {
         let (problems, now_ms) =
             (self.runner.parts.context.problems.of_cluster(), self.runner.now_ms());
-        let alerts =
-            DEFINITIONS.iter().filter_map(|it| Some(it.alert(problems.get(&it.kind)?, now_ms)));
+        let settings = Arc::clone(&self.runner.parts.settings.borrow());
+        let alerts = DEFINITIONS.iter().filter_map(|it| {
+            Some(it.alert(problems.get(&it.kind)?, &settings.external_url, now_ms))
+        });
         alerts.collect()
     }
 
@@ -219,6 +231,7 @@ impl BuiltinAlerts {
         for (fingerprint, FiringAlert { alert, .. }) in ended {
             self.runner.dispatcher.set_builtin(&self.tenant, fingerprint, None);
             self.fallback.set(fingerprint, None);
+            self.ended.insert(fingerprint);
             let resolved = alert.posted().map(|posted| PostedAlert { ends_at_ms, ..posted });
             self.runner.alertmanagers.send(&self.tenant, resolved.into_iter().collect());
         }
@@ -251,19 +264,32 @@ impl BuiltinAlerts {
         }
     }
 
-    /// Makes the records match the alerts, if this process owns the tenant and something has changed.
-    async fn record(&mut self) {
-        let Some(fence) = self.runner.dispatcher.fence(&self.tenant) else { return };
-        let shared = self.firing.iter().filter(|(_, it)| it.is_shared);
-        let alerts: BTreeMap<Fingerprint, &Alert> =
-            shared.map(|(fingerprint, it)| (*fingerprint, &it.alert)).collect();
-        let wanted = Some((fence.term, alerts.keys().copied().collect()));
-        if self.recorded == wanted {
+    /// Updates the records, if this process has a lease and they may be out of date.
+    async fn record(&mut self, is_settled: bool) {
+        if !self.runner.parts.lease.is_fresh() {
             return;
         }
-        let recording = self.runner.dispatcher.record_builtin(&self.tenant, fence, &alerts);
+        let fence = self.runner.dispatcher.fence(&self.tenant);
+        let term = fence.as_ref().map(|fence| fence.term);
+        let own = self.firing.iter().filter(|(_, it)| term.is_some() || it.is_in_fallback);
+        let firing: BTreeMap<Fingerprint, &Alert> =
+            own.map(|(fingerprint, it)| (*fingerprint, &it.alert)).collect();
+        let wanted = Some((term, firing.keys().copied().collect::<BTreeSet<_>>()));
+        let is_due = match term {
+            Some(_) => self.recorded != wanted || self.recorded_at.elapsed() >= RECORDS_INTERVAL,
+            None => self.recorded != wanted && !firing.is_empty(),
+        };
+        if !is_due {
+            self.recorded = wanted;
+            return;
+        }
+        let update = BuiltinUpdate { fence, firing, ended: &self.ended, is_settled };
+        let recording = self.runner.dispatcher.record_builtin(&self.tenant, update);
         let is_recorded = timeout(RECORDS_TIMEOUT, recording).await.is_ok_and(|it| it.is_ok());
-        self.recorded = wanted.filter(|_| is_recorded);
+        (self.recorded, self.recorded_at) = (wanted.filter(|_| is_recorded), Instant::now());
+        if is_recorded {
+            self.ended.clear();
+        }
     }
 }
 
@@ -273,12 +299,12 @@ pub(crate) fn is_sent_by_copy(labels: &Labels) -> bool {
 }
 
 impl Definition {
-    fn alert(&self, description: &str, now_ms: TimestampMs) -> Alert {
+    fn alert(&self, description: &str, external_url: &str, now_ms: TimestampMs) -> Alert {
         let labels = [(ALERT_NAME, self.name), ("severity", self.severity)];
         let annotations = [
             ("summary", self.summary.to_owned()),
             ("description", description.to_owned()),
-            ("runbook_url", format!("{RUNBOOKS}#{}", self.name.to_lowercase())),
+            ("runbook_url", format!("{external_url}/{RUNBOOKS}#{}", self.name.to_lowercase())),
         ];
         Alert {
             annotations: annotations.map(|(name, text)| (name.to_owned(), text)).into(),

@@ -47,7 +47,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-pub(crate) use self::builtin_alerts::FallbackDispatcher;
+pub(crate) use self::builtin_alerts::{BuiltinUpdate, FallbackDispatcher};
 pub(crate) use self::posted_configuration::{HeldConfiguration, PostedConfiguration};
 pub(crate) use self::posting::TooManyAlerts;
 pub use self::routing::AlertmanagerFile;

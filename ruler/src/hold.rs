@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use alerting::alert::ALERT_NAME;
+use chassis::Ticker;
 use chassis::problems::{ProblemKind, Problems};
 use cluster::records::{RecordWrite, Records, RulerLease};
 use model::{Clock, Labels, TenantId, TimestampMs};
@@ -71,6 +72,7 @@ pub(crate) enum Hold {
 /// Tracks outages, and says whether alerts are held.
 #[derive(Debug)]
 pub(crate) struct AlertHold {
+    ticker: Ticker,
     records: Arc<dyn Records>,
     lease: Arc<dyn RulerLease>,
     clock: Arc<dyn Clock>,
@@ -107,6 +109,7 @@ struct Outage {
 impl AlertHold {
     pub(crate) fn new(parts: &RulerParts) -> Arc<Self> {
         Arc::new(Self {
+            ticker: parts.context.tasks.ticker(),
             records: Arc::clone(&parts.records),
             lease: Arc::clone(&parts.lease),
             clock: Arc::clone(&parts.context.clock),
@@ -196,14 +199,17 @@ impl AlertHold {
                 (true, false) => info!("alerts are no longer held"),
                 _ => {}
             }
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            self.ticker.next(CHECK_INTERVAL).await;
         }
     }
 
     async fn write_heartbeats(&self) {
         loop {
-            let pause = if self.record().await { HEARTBEAT_INTERVAL } else { CHECK_INTERVAL };
-            tokio::time::sleep(pause).await;
+            if self.record().await {
+                tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+            } else {
+                self.ticker.next(CHECK_INTERVAL).await;
+            }
         }
     }
 

@@ -64,7 +64,7 @@ pub struct RulerParts {
 #[derive(Debug, Clone)]
 pub struct Ruler {
     api: Arc<RulesApi>,
-    dispatcher: Arc<Dispatcher>,
+    pub(crate) dispatcher: Arc<Dispatcher>,
     stopping: watch::Sender<bool>,
 }
 

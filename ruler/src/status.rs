@@ -78,11 +78,15 @@ pub(crate) struct TenantStatus {
 }
 
 impl Schedule {
-    /// How the groups are that this process owns.
+    /// How the groups are that this process owns. Those whose alerts it has not restored yet are left out, so that they are
+    /// shown as recorded.
     pub(crate) fn statuses(&self, tenant: &TenantId) -> GroupStatuses {
         let own = self.owned().into_iter().filter(|(group, _)| group.id.tenant == *tenant);
-        let status = own.map(|(group, owned)| {
+        let status = own.filter_map(|(group, owned)| {
             let state = owned.state();
+            if state.rules.len() < state.group.rule_keys.len() {
+                return None;
+            }
             let rules = state.group.rule_keys.iter().zip(&state.rules).map(|(key, rule)| {
                 let active = rule.alerts.values().filter(|it| it.state != AlertState::Inactive);
                 let status = RuleStatus {
@@ -95,7 +99,8 @@ impl Schedule {
                 (key.clone(), status)
             });
             let (evaluated_ms, took_s) = (state.evaluated_ms, state.took.as_secs_f64());
-            (group.unit.to_string(), GroupStatus { evaluated_ms, took_s, rules: rules.collect() })
+            let status = GroupStatus { evaluated_ms, took_s, rules: rules.collect() };
+            Some((group.unit.to_string(), status))
         });
         status.collect()
     }
@@ -138,7 +143,7 @@ impl TenantStatus {
         for (name, answer) in answers {
             match answer.and_then(|answer| unpack::<GroupStatuses>(&answer)) {
                 Ok(groups) => status.groups.extend(groups),
-                Err(failure) => status.warnings.push(format!("{name} has not answered: {failure}")),
+                Err(failure) => status.warnings.push(format!("{name} did not answer: {failure}")),
             }
         }
         status

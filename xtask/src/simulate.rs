@@ -27,6 +27,12 @@ pub(crate) struct Simulate {
     /// The first of them; by default the present decides.
     #[arg(long)]
     first: Option<u64>,
+    /// Simulated seconds of faults for each seed.
+    #[arg(long, default_value_t = 90)]
+    seconds: u64,
+    /// Only odd seeds. They have no archive, and take a fraction of the time.
+    #[arg(long)]
+    no_archive: bool,
     /// Plant this bug, and say which seed finds it; `all` for one after the other.
     #[arg(long, value_name = "NAME")]
     bug: Option<String>,
@@ -64,7 +70,8 @@ impl Simulate {
             return self.find(&program, bug);
         }
         let first = self.first.unwrap_or_else(|| now_ms() / 1_000 % 1_000_000_000);
-        println!("seeds {first} to {}", first + self.seeds.saturating_sub(1));
+        let first = first | u64::from(self.no_archive);
+        println!("seeds {first} to {}", first + self.seeds.saturating_sub(1) * self.step());
         let totals = self.simulate(&program, first, entry)?;
         let (Totals { runs, failed, seconds, faults, acked }, failures) =
             (&totals, totals.failed.len());
@@ -74,16 +81,29 @@ impl Simulate {
         match failed.as_slice() {
             [] if *runs == self.seeds => Ok(()),
             [] => bail!("{} simulations did not come to an end", self.seeds - runs),
-            failed => bail!("{}", remedy(failed)),
+            failed => bail!("{}", remedy(failed, self.seconds)),
         }
+    }
+
+    /// From one seed to the next.
+    fn step(&self) -> u64 {
+        1 + u64::from(self.no_archive)
+    }
+
+    /// A command that runs one test of the simulation with these settings.
+    fn command(&self, program: &Path, test: &str) -> Command {
+        let mut command = Command::new(program);
+        command.args([test, "--exact", "--nocapture"]);
+        command.env("VARVE_SIMULATE_SEEDS", self.seeds.to_string());
+        command.env("VARVE_SIMULATE_STEP", self.step().to_string());
+        command.env("VARVE_SIMULATE_LENGTH", self.seconds.to_string());
+        command
     }
 
     /// Runs all seeds, and writes down how far it is after each.
     fn simulate(&self, program: &Path, first: u64, mut entry: Entry) -> Result<Totals> {
-        let mut command = Command::new(program);
-        command.args([SEEDS_TEST, "--exact", "--nocapture"]);
+        let mut command = self.command(program, SEEDS_TEST);
         command.env("VARVE_SIMULATE_FIRST", first.to_string());
-        command.env("VARVE_SIMULATE_SEEDS", self.seeds.to_string());
         let mut totals = Totals::default();
         listen(&mut command, |line| {
             if !line.is_empty() {
@@ -98,17 +118,15 @@ impl Simulate {
 
     /// Has the simulation look for planted bugs.
     fn find(&self, program: &Path, bug: &str) -> Result<()> {
-        let mut command = Command::new(program);
-        command.args([BUGS_TEST, "--exact", "--nocapture"]);
-        command.env("VARVE_SIMULATE_BUG", bug).env("VARVE_SIMULATE_SEEDS", self.seeds.to_string());
-        succeed(command.stderr(Stdio::null()))
+        let mut command = self.command(program, BUGS_TEST);
+        succeed(command.env("VARVE_SIMULATE_BUG", bug).stderr(Stdio::null()))
     }
 }
 
 /// What to do about seeds that failed. Not all are kept by themselves: each costs every test run some seconds, and
 /// most have a cause in common.
-fn remedy(failed: &[Simulated]) -> String {
-    let line = |Simulated { seed, verdict, .. }: &Simulated| format!("{seed} {verdict}");
+fn remedy(failed: &[Simulated], seconds: u64) -> String {
+    let line = |Simulated { seed, verdict, .. }: &Simulated| format!("{seed} {seconds} {verdict}");
     let lines: Vec<String> = failed.iter().map(line).collect();
     format!(
         "seeds have failed; put one line for each cause into loadtest/reliability/seeds.txt, and every test run \
@@ -177,9 +195,9 @@ mod tests {
             Simulated::read(line).into_iter().for_each(|one| totals.add(one));
         }
         assert_eq!((totals.runs, totals.seconds, totals.faults, totals.acked), (2, 182, 17, 5131));
-        let remedy = remedy(&totals.failed);
+        let remedy = remedy(&totals.failed, 90);
         let (what, lines) = remedy.split_once(":\n").unwrap();
         assert!(what.contains("loadtest/reliability/seeds.txt"), "{what}");
-        assert_eq!(lines, "8 node-1, partition 0: 1 wrong");
+        assert_eq!(lines, "8 90 node-1, partition 0: 1 wrong");
     }
 }

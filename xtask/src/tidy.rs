@@ -77,8 +77,8 @@ fn read_tree(root: &Path) -> Result<Vec<TextFile>> {
                 dirs.push(path);
                 continue;
             }
-            // What is not text (a golden file) has no lines to check.
-            let Ok(text) = fs::read_to_string(&path) else { continue };
+            // A binary file has no lines to check, but a page may link to it.
+            let text = fs::read_to_string(&path).unwrap_or_default();
             let relative = path.strip_prefix(root).expect("the walk stays below the root");
             files.push(TextFile { path: relative.to_string_lossy().into_owned(), text });
         }

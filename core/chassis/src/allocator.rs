@@ -25,6 +25,10 @@ const KEPT_DIVISOR: usize = 8;
 /// of what an idle node does.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The same while the pages in use have changed by less than [`QUIET_BYTES`] since the last look, and memory is not short.
+const QUIET_INTERVAL: Duration = Duration::from_secs(2);
+const QUIET_BYTES: usize = 256 << 10;
+
 /// The same as long as there are many. A checkpoint frees a hundred megabytes in it.
 const TRIM_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -54,14 +58,21 @@ pub fn configure() {
 /// it does not wait while `memory` is short.
 pub async fn trim(memory: ProcessMemory, stopping: impl Future<Output = ()>) {
     tokio::pin!(stopping);
-    let mut in_a_row = 0;
+    let (mut in_a_row, mut active, mut is_quiet) = (0, 0, false);
     loop {
-        let pause = if in_a_row == 0 { LOOK_INTERVAL } else { TRIM_INTERVAL };
+        let pause = match in_a_row {
+            0 if is_quiet => QUIET_INTERVAL,
+            0 => LOOK_INTERVAL,
+            _ => TRIM_INTERVAL,
+        };
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             () = &mut stopping => return,
         }
-        in_a_row = if Pages::count().is_some_and(Pages::are_many) { in_a_row + 1 } else { 0 };
+        let pages = Pages::count();
+        let before: usize = std::mem::replace(&mut active, pages.map_or(0, |pages| pages.active));
+        is_quiet = before.abs_diff(active) < QUIET_BYTES && !memory.is_short();
+        in_a_row = if pages.is_some_and(Pages::are_many) { in_a_row + 1 } else { 0 };
         if in_a_row == LOOKS || (in_a_row > 0 && memory.is_short()) {
             in_a_row = 0;
             // It may take a tenth of a second for each gigabyte, so it must not run on a runtime's worker.

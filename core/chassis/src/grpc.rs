@@ -46,11 +46,13 @@ use crate::task::Tasks;
 pub mod authority;
 pub mod certificates;
 mod dialer;
+mod draining;
 mod failure;
 mod identity;
 
 pub use certificates::Certificates;
 pub use dialer::Dialer;
+pub use draining::Draining;
 pub use failure::{ERROR_ID, denied, failure, status};
 pub use identity::{Caller, Identity};
 
@@ -65,9 +67,11 @@ const WINDOW_BYTES: (u32, u32) = (4 << 20, 32 << 20);
 const FRAME_BYTES_MAX: u32 = 256 << 10;
 /// The most bytes of a call's headers.
 const HEADER_BYTES_MAX: u32 = 16 << 10;
-/// How long a connection may be silent before the peer is asked for a sign of life, and how long that
-/// may take.
+/// How long a connection may be silent before the caller pings the server, and how long the answer may take. Idle ones are
+/// pinged too: a broken connection that is only noticed by the next call would delay a failover.
 const PING: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(4));
+/// The same interval for the server, whose ping only releases what a lost caller has held.
+const SERVER_PING_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a caller may take to prove itself.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long connecting may take.
@@ -97,6 +101,7 @@ pub enum Error {
 pub struct GrpcServer {
     listener: Listener,
     routes: Arc<ArcSwap<Router>>,
+    draining: Draining,
 }
 
 /// A connection, encrypted if the caller has proven itself.
@@ -153,10 +158,14 @@ impl GrpcServer {
         let tls_to_greet = tls.clone();
         let greet = move |stream| greet(tls_to_greet.clone(), stream);
         let (current, calls) = (Arc::clone(&routes), Calls(tasks.clone()));
+        let draining = Draining::default();
+        let draining_of_calls = draining.clone();
         let serve = move |stream: TokioIo<Greeted<L::Stream>>| {
             let (current, caller) = (Arc::clone(&current), caller(tls.as_deref(), &stream));
+            let draining = draining_of_calls.clone();
             let service = service_fn(move |mut request: Request<Incoming>| {
                 request.extensions_mut().insert(caller.clone());
+                request.extensions_mut().insert(draining.clone());
                 Router::clone(&current.load()).oneshot(request.map(Body::new))
             });
             http2::Builder::new(calls.clone())
@@ -166,12 +175,12 @@ impl GrpcServer {
                 .max_frame_size(FRAME_BYTES_MAX)
                 .max_header_list_size(HEADER_BYTES_MAX)
                 .max_concurrent_streams(STREAMS_MAX)
-                .keep_alive_interval(PING.0)
+                .keep_alive_interval(SERVER_PING_INTERVAL)
                 .keep_alive_timeout(PING.1)
                 .serve_connection(stream, service)
         };
         let listener = Listener::start(socket, accepting, tasks, greet, serve)?;
-        Ok(Self { listener, routes })
+        Ok(Self { listener, routes, draining })
     }
 
     /// The address that is listened on, with the real port.
@@ -189,6 +198,7 @@ impl GrpcServer {
     /// Stops listening and waits until every call has ended, at most `deadline`. Tells whether all
     /// had; the others are cut off.
     pub async fn drain(&self, deadline: Duration) -> bool {
+        self.draining.0.cancel();
         self.listener.drain(deadline).await
     }
 }

@@ -47,9 +47,11 @@ pub mod status;
 pub mod task;
 pub mod telemetry;
 pub mod tenant;
+pub mod ticker;
 
 pub use clock::SystemClock;
 pub use context::Context;
 pub use readiness::Readiness;
 pub use routes::Routes;
 pub use task::Tasks;
+pub use ticker::Ticker;

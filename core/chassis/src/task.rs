@@ -22,6 +22,8 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tokio_util::task::TaskTracker;
 use tracing::error;
 
+use crate::Ticker;
+
 /// Spawns tasks and threads, tells them to stop, and waits for them.
 #[derive(Clone)]
 pub struct Tasks {
@@ -33,6 +35,7 @@ struct Inner {
     stop: CancellationToken,
     running: Mutex<BTreeMap<&'static str, usize>>,
     on_panic: fn(&'static str),
+    ticker: Ticker,
 }
 
 /// Tasks that were still running when the drain's deadline passed.
@@ -67,6 +70,7 @@ impl Tasks {
             stop: CancellationToken::new(),
             running: Mutex::new(BTreeMap::new()),
             on_panic,
+            ticker: Ticker::start(),
         };
         Self { inner: Arc::new(inner) }
     }
@@ -144,6 +148,12 @@ impl Tasks {
     /// Completes when tasks should wind up; at once if that time has come already.
     pub fn stopping(&self) -> WaitForCancellationFutureOwned {
         self.inner.stop.clone().cancelled_owned()
+    }
+
+    /// When the periodic checks of these tasks run.
+    #[must_use]
+    pub fn ticker(&self) -> Ticker {
+        self.inner.ticker
     }
 
     /// A token that is cancelled when tasks should wind up, for code that polls or passes it on.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use arrow_array::RecordBatch;
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::join_all;
 use futures::stream::BoxStream;
 use model::{Failure, Labels, Matcher, PartitionId, TenantId, Tenants, TimeRange, TimestampMs};
 use promql::annotation::Annotation;
@@ -17,6 +18,7 @@ use promql::roster::SharedRoster;
 use crate::routing_table::RoutingTableWatch;
 use reads::ReadOptions;
 
+mod append_stream;
 mod cluster_client;
 mod enlist;
 mod follow;
@@ -26,9 +28,12 @@ mod meta_leader;
 pub mod node;
 mod nodes;
 pub(crate) mod questions;
+mod read_barrier;
+pub mod read_proof;
 pub mod reads;
 pub mod records;
 mod remote;
+mod remote_append;
 mod remote_records;
 mod retry;
 mod router;
@@ -75,6 +80,14 @@ pub trait IngesterClient: Debug + Send + Sync + 'static {
     /// # Errors
     /// Retryable failures (no leader, overload, gates, stale routes) leave the outcome unknown.
     async fn append(&self, to: Destination, frame: Bytes) -> Result<AppendAck, Failure>;
+
+    /// As [`IngesterClient::append`], for at most one frame per partition. Returns one outcome per frame, in their order.
+    async fn append_all(
+        &self,
+        frames: Vec<(Destination, Bytes)>,
+    ) -> Vec<Result<AppendAck, Failure>> {
+        join_all(frames.into_iter().map(|(to, frame)| self.append(to, frame))).await
+    }
 
     /// Runs one fragment on every partition of the tenant. Each partition sends its roster first,
     /// then tiles, then its end.
@@ -236,7 +249,7 @@ pub enum FragmentMessage {
 }
 
 /// Reads of object storage.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct StoreReads {
     /// Files that were opened or read.
     pub files: u64,

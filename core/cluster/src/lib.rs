@@ -27,6 +27,7 @@ pub mod ring;
 pub mod routing_table;
 pub mod scrapers;
 pub mod service;
+pub mod shards;
 #[cfg(test)]
 mod testing;
 mod time_series;

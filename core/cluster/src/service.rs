@@ -6,6 +6,7 @@
 //! A caller that goes away resets its call, which drops the answer's stream here and with it the work.
 //! Nothing is read ahead of a slow caller: the next message is asked for when the last one has left.
 
+mod append_stream;
 mod ha_pairs;
 mod records;
 mod scrapers;
@@ -20,17 +21,19 @@ use model::{Failure, FailureKind, PartitionId, TimestampMs};
 use proto::ingester as pb;
 use proto::ingester::ingester_server::{Ingester, IngesterServer};
 use tokio::sync::Semaphore;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
+use crate::client::FragmentMessage;
 use crate::client::node::{IngesterNode, NodeError, ReadScope};
-use crate::client::{Destination, FragmentMessage};
 use crate::routing_table::RoutingTableWatch;
 use crate::topology::{Leader, TopologyWatch};
 use crate::wire::{
-    MESSAGE_BYTES_MAX, MessageError, decode_fragment, decode_known, decode_question, decode_scope,
-    encode_ack, encode_answer, encode_leaders, encode_message, encode_view,
+    MESSAGE_BYTES_MAX, MessageError, decode_fragment, decode_frame, decode_known, decode_question,
+    decode_scope, encode_ack, encode_answer, encode_leaders, encode_message, encode_proof,
+    encode_view,
 };
 
+pub use append_stream::RefusalObserver;
 pub use ha_pairs::HaPairsService;
 pub use records::RecordsService;
 pub use scrapers::ScrapersService;
@@ -98,12 +101,19 @@ impl Ingester for IngesterService {
     ) -> Result<Response<pb::AppendReply>, Status> {
         let request = request.into_inner();
         self.check_cluster(&request.cluster)?;
-        let pb::AppendRequest { generation, frame, newest_ms, covered_ms, .. } = request;
-        let (partition, epoch) = (PartitionId(request.partition), request.route_epoch);
-        let to = Destination { partition, generation, epoch, newest_ms, covered_ms };
+        let (to, frame) = decode_frame(request);
         let ack = self.node.append(to, frame).await;
-        let ack = ack.map_err(|refusal| self.refuse(refusal, &[partition]))?;
+        let ack = ack.map_err(|refusal| self.refuse(refusal, &[to.partition]))?;
         Ok(Response::new(encode_ack(ack)))
+    }
+
+    type AppendStreamStream = BoxStream<'static, Result<pb::AppendBatchReply, Status>>;
+
+    async fn append_stream(
+        &self,
+        request: Request<Streaming<pb::AppendBatch>>,
+    ) -> Result<Response<Self::AppendStreamStream>, Status> {
+        Ok(Response::new(append_stream::replies(self.clone(), request)))
     }
 
     type RunStream = BoxStream<'static, Result<pb::RunReply, Status>>;
@@ -117,7 +127,7 @@ impl Ingester for IngesterService {
         let fragment = decode_fragment(fragment.unwrap_or_default());
         let fragment = fragment.map_err(|error| malformed(&error))?;
         let known = keeping.map(decode_known).transpose().map_err(|error| malformed(&error))?;
-        let partitions = scope.partitions.clone();
+        let (partitions, slot) = (scope.partitions.clone(), scope.proof.clone());
         let needed_ms = if reads_archive { TimestampMs::MAX } else { fragment.needs().start_ms };
         let messages = self.node.run(fragment, known, scope).await;
         let messages = messages.map_err(|refusal| self.refuse(refusal, &partitions))?;
@@ -128,7 +138,9 @@ impl Ingester for IngesterService {
             Ok::<_, Failure>(futures::stream::iter(pieces.map(Ok)))
         });
         let replies = replies.try_flatten().map_err(|failure| grpc::status(&failure));
-        Ok(Response::new(replies.boxed()))
+        let proof = encode_proof(slot.as_ref()).map(pb::run_reply::Part::Proof);
+        let proof = proof.map(|part| pb::RunReply { partition: 0, part: Some(part) });
+        Ok(Response::new(futures::stream::iter(proof.map(Ok)).chain(replies).boxed()))
     }
 
     type AskStream = BoxStream<'static, Result<pb::AskReply, Status>>;
@@ -140,10 +152,13 @@ impl Ingester for IngesterService {
         let request = request.into_inner();
         self.check_cluster(request.scope.as_ref().map_or(&[], |scope| &scope.cluster))?;
         let (question, scope) = decode_question(request).map_err(|error| malformed(&error))?;
-        let partitions = scope.partitions.clone();
+        let (partitions, slot) = (scope.partitions.clone(), scope.proof.clone());
         let answer = self.node.ask(question, scope).await;
         let answer = answer.map_err(|refusal| self.refuse(refusal, &partitions))?;
-        Ok(Response::new(futures::stream::iter(encode_answer(answer).map(Ok)).boxed()))
+        let proof = encode_proof(slot.as_ref());
+        let proof = proof.map(|proof| pb::AskReply { proof: Some(proof), ..Default::default() });
+        let replies = proof.into_iter().chain(encode_answer(answer));
+        Ok(Response::new(futures::stream::iter(replies.map(Ok)).boxed()))
     }
 
     async fn locate(
@@ -178,7 +193,7 @@ impl Ingester for IngesterService {
 }
 
 /// Refuses callers of another cluster before anything else is looked at.
-fn check_cluster(cluster: &[u8], topology: &TopologyWatch) -> Result<(), Status> {
+pub(crate) fn check_cluster(cluster: &[u8], topology: &TopologyWatch) -> Result<(), Status> {
     if *cluster == topology.current().cluster {
         return Ok(());
     }

@@ -8,7 +8,9 @@ use std::time::Duration;
 use arrow_array::RecordBatch;
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::join_all;
 use futures::stream::StreamExt;
+use model::machine::GroupId;
 use model::{
     Failure, FailureKind, Histogram, Labels, Matcher, PartitionId, SeriesRef, TenantId, TimeRange,
 };
@@ -25,8 +27,9 @@ use promql::roster::{NameRemoval, SharedRoster};
 use promql::run::{FragmentEnd, FragmentSink, run_fragment};
 
 use crate::client::node::{
-    IndexAnswer, IndexQuery, IndexQueryKind, IngesterNode, NodeError, ReadScope,
+    AppendOutcome, IndexAnswer, IndexQuery, IndexQueryKind, IngesterNode, NodeError, ReadScope,
 };
+use crate::client::read_proof::{ReadProof, SavedVote, UnconfirmedLeader};
 use crate::client::{
     AppendAck, CachedSteps, Destination, FragmentMessage, FragmentStream, PartitionVersion,
     ResumePoint,
@@ -98,10 +101,18 @@ pub(crate) enum Mood {
 pub(crate) struct MemoryNode {
     pub(crate) partitions: Mutex<BTreeMap<PartitionId, MemorySource>>,
     pub(crate) mood: Mutex<Mood>,
+    /// Overrides `mood` for calls that begin with one of these partitions.
+    pub(crate) partition_moods: Mutex<BTreeMap<PartitionId, Mood>>,
+    /// The sizes of the batches of frames that it has received.
+    pub(crate) batches: Mutex<Vec<usize>>,
     /// What it was called for, in order.
     pub(crate) calls: Mutex<Vec<Vec<u32>>>,
     /// Calls and streams that somebody still waits for.
     pub(crate) waiting: Arc<AtomicUsize>,
+    /// The id of the node and of its replicas, and their votes. Without them it is of an older version.
+    pub(crate) votes: Mutex<Option<(u64, BTreeMap<PartitionId, SavedVote>)>>,
+    /// Partitions that were read without a claim.
+    pub(crate) read_indexes: AtomicUsize,
 }
 
 /// Counts a call for as long as somebody waits for it.
@@ -199,10 +210,27 @@ fn is_selected(series: &MemorySeries, matchers: &[Matcher]) -> bool {
 }
 
 impl MemoryNode {
+    /// Claims to lead the partitions of `scope`, whose voters are nodes 1 to 3, if the caller accepts that.
+    fn prove(&self, scope: &ReadScope) {
+        let Some((slot, (replica, saved))) = scope.proof.as_ref().zip(self.votes.lock().clone())
+        else {
+            self.read_indexes.fetch_add(scope.partitions.len(), Ordering::SeqCst);
+            return;
+        };
+        let votes = saved.iter().map(|(id, vote)| (GroupId { partition: id.0, replica }, *vote));
+        let claims = scope.partitions.iter().map(|id| UnconfirmedLeader {
+            partition: id.0,
+            vote: saved[id],
+            voters: (1..=3).map(|node| (node, node)).collect(),
+        });
+        slot.set(ReadProof { votes: votes.collect(), claims: claims.collect() }).unwrap();
+    }
+
     /// Notes a call, and misbehaves if it is to.
     async fn called(&self, partitions: &[PartitionId]) -> Result<Mood, NodeError> {
         self.calls.lock().push(partitions.iter().map(|id| id.0).collect());
-        let mood = self.mood.lock().clone();
+        let own = partitions.first().and_then(|id| self.partition_moods.lock().get(id).cloned());
+        let mood = own.unwrap_or_else(|| self.mood.lock().clone());
         match mood {
             Mood::Refusing(refusal) => Err(refusal),
             Mood::Hanging => {
@@ -222,6 +250,11 @@ impl IngesterNode for MemoryNode {
         Ok(AppendAck { accepted, ..AppendAck::default() })
     }
 
+    async fn append_all(&self, frames: Vec<(Destination, Bytes)>) -> Vec<AppendOutcome> {
+        self.batches.lock().push(frames.len());
+        join_all(frames.into_iter().map(|(to, frame)| self.append(to, frame))).await
+    }
+
     async fn run(
         &self,
         fragment: Fragment,
@@ -229,6 +262,7 @@ impl IngesterNode for MemoryNode {
         scope: ReadScope,
     ) -> Result<FragmentStream, NodeError> {
         let mood = self.called(&scope.partitions).await?;
+        self.prove(&scope);
         let mut messages = vec![];
         for id in &scope.partitions {
             let partition = self.partitions.lock().get(id).cloned().unwrap_or_default();
@@ -255,6 +289,7 @@ impl IngesterNode for MemoryNode {
 
     async fn ask(&self, question: IndexQuery, scope: ReadScope) -> Result<IndexAnswer, NodeError> {
         self.called(&scope.partitions).await?;
+        self.prove(&scope);
         let partitions = self.partitions.lock();
         let all = scope.partitions.iter().filter_map(|id| partitions.get(id));
         let all = all.flat_map(|partition| partition.0.iter().map(|series| series.labels.clone()));

@@ -13,9 +13,11 @@ mod ask;
 mod fragment;
 mod ha_pairs;
 mod locate;
+mod read_proof;
 mod records;
 mod resume_point;
 mod run;
+pub(crate) mod shard;
 mod step;
 mod tile;
 
@@ -26,15 +28,19 @@ use model::{Failure, FailureKind, Labels, MatchOp, Matcher, PartitionId};
 use proto::ingester as pb;
 
 use crate::client::node::ReadScope;
+use crate::client::read_proof::ProofSlot;
 use crate::client::reads::Consistency;
 
-pub(crate) use append::{decode_ack, encode_ack};
+pub(crate) use append::{
+    decode_ack, decode_frame, decode_refusal, encode_ack, encode_frame, encode_refusal,
+};
 pub(crate) use ask::{decode_question, encode_answer, encode_question, finish_answer, take_answer};
 pub(crate) use fragment::{decode_fragment, encode_fragment};
 pub(crate) use ha_pairs::{
     decode_elections, decode_pairs, decode_report, encode_elections, encode_pairs, encode_report,
 };
 pub(crate) use locate::{decode_leaders, decode_view, encode_leaders, encode_view};
+pub(crate) use read_proof::{encode_proof, take_proof};
 pub(crate) use records::{
     RecordPageReader, decode_units, decode_write, decode_written, encode_event, encode_write,
     encode_written,
@@ -104,7 +110,7 @@ fn present<T>(part: Option<T>, name: &'static str) -> Result<T, MessageError> {
 
 /// Where a read goes, in `cluster`.
 pub(crate) fn encode_scope(cluster: ClusterId, scope: &ReadScope) -> pb::Scope {
-    let ReadScope { partitions, epoch, consistency } = scope;
+    let ReadScope { partitions, epoch, consistency, proof } = scope;
     let consistency = match consistency {
         Consistency::Strong => pb::Consistency::Strong,
         Consistency::Lease => pb::Consistency::Lease,
@@ -115,12 +121,14 @@ pub(crate) fn encode_scope(cluster: ClusterId, scope: &ReadScope) -> pb::Scope {
         route_epoch: *epoch,
         partitions: partitions.iter().map(|id| id.0).collect(),
         consistency: consistency.into(),
+        accepts_proof: proof.is_some(),
     }
 }
 
 /// Undoes [`encode_scope`]; whose cluster it is has been looked at before.
 pub(crate) fn decode_scope(scope: pb::Scope) -> Result<ReadScope, MessageError> {
-    let pb::Scope { cluster: _, route_epoch: epoch, mut partitions, consistency } = scope;
+    let pb::Scope { cluster: _, route_epoch: epoch, mut partitions, consistency, accepts_proof } =
+        scope;
     let consistency = match pb::Consistency::try_from(consistency) {
         Ok(pb::Consistency::Strong) => Consistency::Strong,
         Ok(pb::Consistency::Lease) => Consistency::Lease,
@@ -130,7 +138,7 @@ pub(crate) fn decode_scope(scope: pb::Scope) -> Result<ReadScope, MessageError> 
     partitions.sort_unstable();
     partitions.dedup();
     let partitions = partitions.into_iter().map(PartitionId).collect();
-    Ok(ReadScope { partitions, epoch, consistency })
+    Ok(ReadScope { partitions, epoch, consistency, proof: accepts_proof.then(ProofSlot::default) })
 }
 
 fn encode_matcher(matcher: &Matcher) -> pb::Matcher {

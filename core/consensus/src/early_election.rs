@@ -10,7 +10,7 @@
 //! was nearly half of the time without writes. But the kernel closes the connections of a process that has died, and then there
 //! is nothing to wait for but the promise to vote for nobody else ([`crate::lease`]).
 //!
-//! Nothing rests on the guess. A replica only asks for pre-votes, and openraft neither asks for them nor grants them
+//! Nothing rests on the guess. A replica only asks for pre-votes, and they are neither requested nor granted
 //! while it hears a leader. So it does no harm that all followers of a node try when any connection breaks.
 
 use std::pin::pin;
@@ -18,14 +18,11 @@ use std::time::Duration;
 
 use chassis::Tasks;
 use futures::future::{join_all, select};
-use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep_until};
 
-use crate::replicas::Replicas;
-use crate::state_machine::StateMachine;
-use crate::types::TypeConfig;
+use crate::replicas::{LocalReplica, Replicas};
 
 /// Followers stand one after the other, this part of the lease apart: time enough for an election, so votes are not split.
 const TURN_PARTS: u32 = 10;
@@ -60,7 +57,8 @@ impl Drop for HeartbeatStream {
             return;
         }
         let (broken, stopping) = (Instant::now(), self.tasks.stopping());
-        let elections = self.replicas.cores().into_iter().map(move |raft| stand(raft, broken));
+        let mut elections = Vec::new();
+        self.replicas.for_each(|_, replica| elections.push(stand(replica.clone(), broken)));
         self.tasks.spawn("raft-early-election", async move {
             select(pin!(join_all(elections)), pin!(stopping)).await;
         });
@@ -68,7 +66,8 @@ impl Drop for HeartbeatStream {
 }
 
 /// Has a follower ask for pre-votes at its turns, as long as it follows whom it did when the connection was `broken`.
-async fn stand(raft: Raft<TypeConfig, StateMachine>, broken: Instant) {
+async fn stand(replica: LocalReplica, broken: Instant) {
+    let raft = &replica.raft;
     let watch = raft.server_metrics();
     let then = watch.borrow_watched().clone();
     let Some(leader) = then.current_leader else { return };
@@ -78,6 +77,9 @@ async fn stand(raft: Raft<TypeConfig, StateMachine>, broken: Instant) {
     for turn in turns(&followers, then.id, lease) {
         sleep_until(broken + turn).await;
         let is_same = watch.borrow_watched().vote == then.vote;
+        if is_same && replica.vote_rejection().is_some() {
+            continue;
+        }
         if !is_same || raft.trigger().elect(true).await.is_err() {
             return;
         }

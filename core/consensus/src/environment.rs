@@ -29,6 +29,11 @@ pub trait Environment: Debug + Send + Sync + 'static {
         true
     }
 
+    /// Whether a quiescent follower wakes when its leader's heartbeats stop. Only a bug planted for a simulation says no.
+    fn ends_quiescence(&self) -> bool {
+        true
+    }
+
     /// The replica `group` of this node has heard that `node` leads its group, elected in `term`.
     fn leader_elected(&self, _group: GroupId, _node: u64, _term: u64) {}
 

@@ -5,10 +5,12 @@
 //! ([`Group::may_read`]). With more voters a read asks a majority whether this replica still leads
 //! ([`Group::ensure_linearizable`]); no clock is trusted, unless the reader does ([`Group::ensure_lease`]).
 
+pub(crate) mod claim;
 mod follower_lag;
 mod health;
 pub(crate) mod members;
 mod progress;
+mod renewal;
 pub(crate) mod run;
 pub(crate) mod status;
 mod stop;
@@ -30,6 +32,7 @@ use openraft::errors::{ClientWriteError, Fatal, InitializeError, RaftError};
 use openraft::impls::OneshotResponder;
 use openraft::metrics::RaftServerMetrics;
 use openraft::raft::ClientWriteResult;
+use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{LinearizerOption, Raft, RaftMetrics, ReadPolicy};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -202,13 +205,11 @@ impl<M: Machine> Group<M> {
     /// Takes messages from now on. The only voter leads at once.
     async fn take_part(&self, is_new: bool, tasks: &Tasks) -> Result<(), GroupError> {
         let (checkpoints, committed) = (Arc::clone(&self.checkpoints), self.run.load().committed);
-        self.replicas.add(self.id, LocalReplica { raft: self.raft(), checkpoints, committed });
+        let (raft, liveness) = (self.raft(), self.run.load().liveness.clone());
+        self.replicas.add(self.id, LocalReplica { raft, checkpoints, committed, liveness });
         let members = self.members_at_start().await?;
         if members.is_only_voter(self.id.replica) {
             self.lead_alone(is_new).await?;
-            // Nobody needs to hear of this leader, and nobody can take its place. Without that, the clocks of its groups
-            // are most of what an idle node does.
-            self.raft().runtime_config().tick(!members.learners.is_empty());
         }
         self.follow_leadership(tasks);
         Ok(())
@@ -217,6 +218,16 @@ impl<M: Machine> Group<M> {
     /// The core that runs.
     fn raft(&self) -> Raft<TypeConfig, StateMachine> {
         self.run.load().raft.clone()
+    }
+
+    /// The metrics of that core, without a clone of its handle.
+    fn metrics(&self) -> WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>> {
+        self.run.load().raft.metrics()
+    }
+
+    /// Those that change only with its vote, its leader or its members.
+    fn server_metrics(&self) -> WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>> {
+        self.run.load().raft.server_metrics()
     }
 
     async fn initialize(&self, node: u64) -> Result<(), GroupError> {
@@ -239,7 +250,7 @@ impl<M: Machine> Group<M> {
         })
         .await?;
         // Whoever follows the leadership looks at these figures, which come a moment later.
-        let mut server = self.raft().server_metrics();
+        let mut server = self.server_metrics();
         while !server.borrow_watched().state.is_leader() && server.changed().await.is_ok() {}
         self.leadership.set_leads(true);
         self.leadership.is_alone.store(true, Ordering::Release);
@@ -250,7 +261,7 @@ impl<M: Machine> Group<M> {
         &self,
         is_so: impl Fn(&RaftMetrics<TypeConfig>) -> bool,
     ) -> Result<(), GroupError> {
-        let mut metrics = self.raft().metrics();
+        let mut metrics = self.metrics();
         loop {
             {
                 let now = metrics.borrow_watched();
@@ -269,22 +280,26 @@ impl<M: Machine> Group<M> {
 
     /// Keeps `leadership` up to date, and lets the node know who leads.
     fn follow_leadership(&self, tasks: &Tasks) {
-        let mut server = self.raft().server_metrics();
+        let mut server = self.server_metrics();
         let (id, leadership) = (self.id, Arc::clone(&self.leadership));
         let environment = Arc::clone(self.transport.environment());
+        let changes = self.replicas.changes().clone();
         let look = move |server: &RaftServerMetrics<TypeConfig>| {
             leadership.set_leads(server.state.is_leader());
+            changes.send_replace(());
             if let Some(node) = members::leader_node(server) {
                 environment.leader_elected(id, node, server.vote.leader_id.term);
             }
         };
         let leadership = Arc::clone(&self.leadership);
+        let liveness = self.run.load().liveness.clone();
         let follow = async move {
             look(&server.borrow_watched());
             while server.changed().await.is_ok() {
                 look(&server.borrow_watched());
             }
             leadership.set_leads(false);
+            liveness.stop();
         };
         let stopping = tasks.stopping();
         let following = tasks.spawn("raft-leadership", async move {
@@ -342,8 +357,8 @@ impl<M: Machine> Group<M> {
             return Ok(());
         }
         let raft = self.raft();
-        let read = raft.ensure_linearizable(proof);
-        match tokio::time::timeout(READ_TIMEOUT, read).await {
+        let read = std::pin::pin!(raft.ensure_linearizable(proof));
+        match tokio::time::timeout(READ_TIMEOUT, self.with_heartbeats(read)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(RaftError::Fatal(fatal))) => Err(self.stopped(&fatal)),
             Ok(Err(RaftError::APIError(_))) | Err(_) => {
@@ -358,8 +373,9 @@ impl<M: Machine> Group<M> {
     /// When the group has stopped.
     pub async fn propose(&self, command: Bytes) -> Result<Proposal<M::Reply>, GroupError> {
         if self.leads() {
-            self.await_first_answers().await;
+            self.renew_lease().await;
             self.proposed.add();
+            self.run.load().sessions.expect_entry();
         }
         let (responder, answer) = OneshotResponder::new_pair();
         self.raft()

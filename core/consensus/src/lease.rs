@@ -17,9 +17,11 @@
 //! And a leader that hands over has done with reads: a vote that it has asked for itself is granted.
 //!
 //! Followers keep it to whoever speaks, also to a leader that hears nobody and so can commit nothing. Such a leader
-//! has to give way: once no majority has answered it for as long as others wait at most before an election, it
-//! takes no writes and is silent for so many times as long ([`QUIET_TIMEOUTS`]), and they elect another one. If they
+//! has to give way: once no majority has answered it for as long as others wait before an election, it takes no writes
+//! and is silent for a multiple of that time ([`QUIET_TIMEOUTS`]), and they elect another one. If they
 //! cannot, because most of them are gone, it speaks again for as long, and so on, until it is answered.
+//!
+//! Only responses to openraft's own requests count for a lease, never heartbeats between nodes ([`crate::liveness`]).
 //!
 //! On slow disks everybody waits longer before an election ([`crate::election`]), and promises more; no leader counts
 //! on that.
@@ -38,7 +40,7 @@ const LEASE_MS: u64 = 300;
 pub(crate) const VOTE_DELAY: Duration = Duration::from_millis(ELECTION_MS.start);
 /// For how many of the longest waits before an election a leader that no majority answers is silent. The others take
 /// half of it to elect another one; the rest is for a second try.
-pub(crate) const QUIET_TIMEOUTS: u64 = 4;
+pub(crate) const QUIET_TIMEOUTS: u32 = 4;
 
 const _: () = assert!(LEASE_MS < ELECTION_MS.start, "reads would outlive the promise");
 

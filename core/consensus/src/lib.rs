@@ -27,6 +27,7 @@
 // A future holds those that it awaits; the compiler counts how deep that goes.
 #![recursion_limit = "256"]
 
+mod batching;
 mod codec;
 mod commit_conflict;
 mod early_election;
@@ -38,6 +39,7 @@ mod heartbeat;
 mod identity;
 mod integrity;
 mod lease;
+mod liveness;
 mod log_writer;
 mod message;
 mod metrics;
@@ -64,6 +66,7 @@ mod testing;
 pub use election::ElectionTimeout;
 pub use environment::Environment;
 pub use fork::Fork;
+pub use group::claim::LeaderClaim;
 pub use group::members::Members;
 pub use group::status::{Candidate, EntryId, ReplicaStatus};
 pub use group::{Group, GroupError, Proposal};

@@ -4,10 +4,10 @@
 //!  group ─┐              ┌──────────┐  batch, sync  ┌──────────┐
 //!  group ─┼─► queue ────►│   log    ├──────────────►│ LogStore │
 //!  group ─┘  (bytes      └────┬─────┘               └──────────┘
-//!             bounded)        └─► callbacks, in order
+//!             bounded)        └─► callbacks, in order within a batch
 //! ```
 //!
-//! A batch is whatever queued while the last one was written and synced, and what was proposed by then
+//! A batch is whatever queued while the last one was written and synced, and what was proposed or received by then
 //! and is still on its way through Raft ([`ProposalCount`]): a request has an entry for each partition, and
 //! syncing the first of them at once would make the others wait for a second sync. Nobody waits for
 //! proposals that may come. Few syncs save CPU as well: on a virtual disk each takes some 80 µs, for the
@@ -22,6 +22,7 @@
 //! unknowable, so the process has to end and recover from what the disk holds.
 
 mod disk_latency;
+mod runtime;
 pub(crate) mod simulated;
 mod writer_thread;
 
@@ -35,7 +36,10 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::{Notify, Semaphore};
 use tracing::error;
 
+use crate::batching::GATHER_MAX;
 use crate::metrics::LogMetrics;
+use crate::network::shared_stream::inbox::Arrivals;
+use crate::simulation::Stalls;
 use crate::storage::log::order::LogEnds;
 use crate::storage::log::{LogOp, LogRead, LogStore};
 
@@ -46,9 +50,6 @@ use writer_thread::WriterThread;
 const QUEUE_BYTES: u32 = 32 << 20;
 /// What one batch takes from the queue.
 const BATCH_BYTES: usize = 4 << 20;
-/// How long a batch waits for entries that were proposed before it; they need tens of microseconds,
-/// unless their group has stopped or its task finds no core.
-const GATHER_MAX: Duration = Duration::from_millis(1);
 
 /// Told once the changes are durable, or that they never will be.
 pub(crate) type OnDurable = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
@@ -56,7 +57,7 @@ pub(crate) type OnDurable = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 /// Called when the node's disk cannot be written any more. The default aborts the process.
 pub(crate) type OnFatal = Box<dyn Fn(&StorageError) + Send + Sync>;
 
-/// Counts the entries that were proposed on this node, so that the writer knows what is on its way.
+/// Counts the entries that were proposed on this node or sent to it, so that the writer knows what is on its way.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ProposalCount(Arc<AtomicU64>);
 
@@ -88,6 +89,10 @@ struct Shared {
     write_wakes: Condvar,
     /// Wakes a writer that is a task, and not a thread.
     task_wakes: Option<Arc<Notify>>,
+    /// `None` except in simulations.
+    stalls: Option<Stalls>,
+    /// Runs the hand-overs to and from a writer that is a thread.
+    tasks: Option<Tasks>,
 }
 
 struct Submission {
@@ -111,6 +116,10 @@ struct Queue {
     arrived: u64,
     /// A batch waits until so many have arrived.
     gathers: Option<u64>,
+    /// A task is about to wake the writer.
+    is_wake_scheduled: bool,
+    /// Where the groups run that append entries.
+    runtime: Option<tokio::runtime::Handle>,
     end: Option<End>,
 }
 
@@ -141,7 +150,9 @@ impl LogWriter {
         on_fatal: OnFatal,
         gather_max: Duration,
     ) -> std::io::Result<Self> {
-        let shared = Arc::new(Shared::new(store, metrics, on_fatal, gather_max));
+        let mut shared = Shared::new(store, metrics, on_fatal, gather_max);
+        shared.tasks = Some(tasks.clone());
+        let shared = Arc::new(shared);
         let writer = Arc::clone(&shared);
         let thread = Some(WriterThread::spawn(tasks, move || writer.run())?);
         Ok(Self { handle: Arc::new(Handle { shared, thread }) })
@@ -168,6 +179,10 @@ impl LogWriter {
         done: Option<OnDurable>,
     ) -> Result<(), StorageError> {
         let shared = &self.handle.shared;
+        if let Some(stalls) = &shared.stalls {
+            // Boxed, to keep it out of the futures of real nodes.
+            Box::pin(stalls.before_submit(&ops)).await;
+        }
         let bytes = ops.iter().map(LogOp::bytes).sum::<usize>();
         let bytes = u32::try_from(bytes).unwrap_or(QUEUE_BYTES).min(QUEUE_BYTES);
         let room = shared.room.acquire_many(bytes).await;
@@ -182,8 +197,16 @@ impl LogWriter {
         let entries = ops.iter().map(LogOp::entries).sum::<u64>();
         writes.arrived = (writes.arrived + entries).min(shared.proposed.count());
         writes.items.push(Submission { ops, bytes, done });
-        if writes.gathers.is_none_or(|expected| writes.arrived >= expected) {
-            shared.wake();
+        match (writes.gathers, &shared.tasks) {
+            (Some(expected), _) if writes.arrived < expected => {}
+            (None, Some(_)) if entries > 0 && writes.is_wake_scheduled => {}
+            (None, Some(tasks)) if entries > 0 => {
+                writes.is_wake_scheduled = true;
+                writes.runtime = Some(tokio::runtime::Handle::current());
+                drop(writes);
+                shared.wake_soon(tasks);
+            }
+            _ => shared.wake(),
         }
         Ok(())
     }
@@ -210,6 +233,12 @@ impl LogWriter {
     /// Where whoever proposes an entry on this node says so.
     pub(crate) fn proposed(&self) -> ProposalCount {
         self.handle.shared.proposed.clone()
+    }
+
+    /// Where entries from other nodes are announced.
+    pub(crate) fn arrivals(&self) -> Arrivals {
+        let message_entries = self.handle.shared.metrics.message_entries.clone();
+        Arrivals { proposed: self.proposed(), message_entries }
     }
 
     /// How long its syncs take.
@@ -251,7 +280,12 @@ impl LogWriter {
 impl ProposalCount {
     /// One more entry is on its way to the log.
     pub(crate) fn add(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
+        self.add_many(1);
+    }
+
+    /// So many more entries are on their way to the log.
+    pub(crate) fn add_many(&self, entries: u64) {
+        self.0.fetch_add(entries, Ordering::Relaxed);
     }
 
     fn count(&self) -> u64 {
@@ -287,6 +321,8 @@ impl Shared {
             writes: Mutex::default(),
             write_wakes: Condvar::new(),
             task_wakes: None,
+            stalls: None,
+            tasks: None,
         }
     }
 
@@ -331,7 +367,7 @@ impl Shared {
     /// Makes a batch durable, and says so to whoever waits for it.
     fn make_durable(&self, WrittenBatch { outcome, is_empty, done }: WrittenBatch) {
         match outcome.and_then(|()| self.sync(is_empty)) {
-            Ok(()) => complete(done, &Ok(())),
+            Ok(()) => self.complete_durable(done),
             Err(failure) => self.fail(&failure, done),
         }
     }

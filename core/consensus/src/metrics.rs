@@ -10,6 +10,8 @@ pub(crate) struct LogMetrics {
     pub(crate) sync_seconds: Histogram,
     /// How much one batch holds.
     pub(crate) batch_bytes: Histogram,
+    /// How many entries one message from another node brings.
+    pub(crate) message_entries: Histogram,
 }
 
 impl LogMetrics {
@@ -29,6 +31,11 @@ impl LogMetrics {
             Unit::Bytes,
             metrics.batch_bytes.clone(),
         );
+        registry.register(
+            "log_message_entries",
+            "Log entries of all partitions in one message from another node",
+            metrics.message_entries.clone(),
+        );
         metrics
     }
 
@@ -37,6 +44,7 @@ impl LogMetrics {
         Self {
             sync_seconds: Histogram::new(exponential_buckets(0.000_1, 2.0, 14)),
             batch_bytes: Histogram::new(exponential_buckets(256.0, 4.0, 8)),
+            message_entries: Histogram::new(exponential_buckets(1.0, 2.0, 8)),
         }
     }
 }

@@ -10,6 +10,7 @@ mod ballot;
 mod commit_notices;
 pub(crate) mod control;
 pub(crate) mod install;
+pub(crate) mod shared_stream;
 
 use std::pin::pin;
 use std::time::Duration;
@@ -34,12 +35,14 @@ use proto::raft::call::Question;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::liveness::replica::ReplicaLiveness;
 use crate::message::{self, Malformed};
 use crate::snapshot::SnapshotView;
 use crate::transport::{PeerLink, Transport};
 use crate::types::{LeaderId, Member, TypeConfig, Vote};
 use acknowledged::Acknowledged;
 use ballot::Ballots;
+use shared_stream::GroupSessions;
 
 /// Between two attempts to reach a follower that was unreachable. Short beside an election: a node that
 /// has come back is wanted.
@@ -54,6 +57,8 @@ pub(crate) struct Network {
     transport: Transport,
     acknowledged: Acknowledged,
     ballots: Ballots,
+    liveness: ReplicaLiveness,
+    sessions: GroupSessions,
 }
 
 /// One other replica.
@@ -65,6 +70,8 @@ pub(crate) struct Peer {
     transport: Transport,
     acknowledged: Acknowledged,
     ballots: Ballots,
+    liveness: ReplicaLiveness,
+    sessions: GroupSessions,
     /// Whether what is appended are signs of life, which go by the lane for small things.
     is_for_heartbeats: bool,
 }
@@ -74,9 +81,21 @@ type Appended = Result<StreamAppendResult<TypeConfig>, Failed>;
 
 impl Network {
     /// What `group` reaches through `transport`.
-    pub(crate) fn new(group: GroupId, transport: Transport) -> Self {
+    pub(crate) fn new(group: GroupId, transport: Transport, liveness: ReplicaLiveness) -> Self {
         let (acknowledged, ballots) = (Acknowledged::default(), Ballots::default());
-        Self { group, transport, acknowledged, ballots }
+        Self {
+            group,
+            transport,
+            acknowledged,
+            ballots,
+            liveness,
+            sessions: GroupSessions::default(),
+        }
+    }
+
+    /// Where the group announces its proposals.
+    pub(crate) const fn sessions(&self) -> &GroupSessions {
+        &self.sessions
     }
 
     /// What the others have acknowledged.
@@ -85,9 +104,19 @@ impl Network {
     }
 
     fn peer(&self, target: u64, member: &Member, is_for_heartbeats: bool) -> Peer {
-        let Self { group, transport, acknowledged, ballots } = self.clone();
+        let Self { group, transport, acknowledged, ballots, liveness, sessions } = self.clone();
         let node = member.node;
-        Peer { group, target, node, transport, acknowledged, ballots, is_for_heartbeats }
+        Peer {
+            group,
+            target,
+            node,
+            transport,
+            acknowledged,
+            ballots,
+            liveness,
+            sessions,
+            is_for_heartbeats,
+        }
     }
 }
 
@@ -176,6 +205,11 @@ impl Peer {
         request: AppendEntriesRequest<TypeConfig>,
         option: &RPCOption,
     ) -> Appended {
+        if self.liveness.is_muted(request.vote.leader_id) {
+            return Err(unreachable(
+                "the leader has lost its quorum, and lets another one be elected",
+            ));
+        }
         self.acknowledged.lead_by(&request.vote);
         let question = Question::Heartbeat(message::put_append(self.way(), &request));
         match self.ask(question, RPCTypes::AppendEntries, option).await? {
@@ -209,12 +243,17 @@ impl NetStreamAppend<TypeConfig> for Peer {
             }
             let opened = async {
                 let link = peer.link()?;
-                let (channel, window) = (link.data.clone(), link.window.clone());
+                let (mut shared, window) = (link.shared_stream(), link.window.clone());
                 let acknowledged = peer.acknowledged.clone();
                 let input = input.inspect(move |request| acknowledged.lead_by(&request.vote));
-                let input = commit_notices::without_needless(input);
-                let answers = append::append(channel, peer.way(), input, window).await;
-                let heard = answers.map_err(unreachable)?.map(|answer| {
+                let answers = if shared.is_supported().await.map_err(unreachable)? {
+                    shared.append(peer.way(), input, window, &peer.sessions).boxed()
+                } else {
+                    let input = commit_notices::without_needless(input);
+                    let answers = append::append(link.data.clone(), peer.way(), input, window);
+                    answers.await.map_err(unreachable)?.boxed()
+                };
+                let heard = answers.map(|answer| {
                     let answer = answer.map_err(unreachable)?;
                     peer.acknowledged.note(peer.group, peer.target, &answer);
                     Ok(answer)
@@ -225,6 +264,7 @@ impl NetStreamAppend<TypeConfig> for Peer {
             if opened.is_err() {
                 // openraft backs off as it takes entries from `input`, which nobody has begun to read.
                 jitter::sleep(RETRY_DELAY).await;
+                peer.liveness.await_connection(peer.target).await;
             }
             opened
         })
@@ -262,6 +302,7 @@ impl NetTransferLeader<TypeConfig> for Peer {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, Failed> {
+        self.liveness.begin_transfer(request.from_leader().leader_id);
         let question = Question::Transfer(message::put_transfer(&request));
         match self.ask(question, RPCTypes::TransferLeader, &option).await? {
             Answer::Transfer(answer) => {

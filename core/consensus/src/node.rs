@@ -16,6 +16,7 @@ use crate::group::run::LogParts;
 use crate::group::{Group, GroupError, GroupParts};
 use crate::identity::NodeIdentity;
 use crate::integrity::{ReplicaHealth, inspect};
+use crate::liveness;
 use crate::raft_log::CacheBudget;
 use crate::replicas::Replicas;
 use crate::service::RaftService;
@@ -47,13 +48,10 @@ impl RaftNode {
         let cluster = *identity.cluster.as_bytes();
         let log =
             LogParts { writer: storage.writer().clone(), budget: Arc::new(CacheBudget::default()) };
-        Self {
-            id: identity.node,
-            storage,
-            log,
-            transport: Transport::new(cluster, Arc::clone(&environment), dialer),
-            replicas: Replicas::new(cluster, environment),
-        }
+        let transport = Transport::new(cluster, Arc::clone(&environment), dialer);
+        let replicas = Replicas::new(cluster, environment);
+        liveness::start(&replicas, &transport, storage.disk_latency().clone());
+        Self { id: identity.node, storage, log, transport, replicas }
     }
 
     /// The node's id.
@@ -77,13 +75,22 @@ impl RaftNode {
     /// What takes the messages of other nodes, to be mounted where these reach the node.
     #[must_use]
     pub fn service(&self) -> RaftServer<RaftService> {
-        RaftService::server(self.replicas.clone(), self.transport.tasks().clone())
+        let arrivals = self.log.writer.arrivals();
+        RaftService::server(self.replicas.clone(), self.transport.tasks().clone(), arrivals)
     }
 
     /// How long its replicas have to wait for elections.
     #[must_use]
     pub fn election_timeout(&self) -> ElectionTimeout {
         ElectionTimeout::of(self.storage.disk_latency(), &self.transport)
+    }
+
+    /// How many of its replicas run no timer and send no heartbeats of their own.
+    #[must_use]
+    pub fn quiescent_replicas(&self) -> usize {
+        let mut count = 0;
+        self.replicas.for_each(|_, replica| count += usize::from(replica.liveness.is_quiescent()));
+        count
     }
 
     /// Checks, restores and starts the node's replica `id`. If it has nothing on disk, it founds its group as the only

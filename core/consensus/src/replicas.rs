@@ -5,21 +5,22 @@
 //! nothing. So is a vote that may have been promised to somebody else ([`crate::lease`]).
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, future, stream};
 use model::machine::GroupId;
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{Fatal, RaftError};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult, VoteRequest};
+use openraft::raft::{StreamAppendResult, VoteRequest};
 use parking_lot::RwLock;
 use proto::raft as wire;
 use proto::raft::answer::Answer;
 use proto::raft::call::Question;
-use tokio::sync::mpsc;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -27,13 +28,11 @@ use crate::commit_conflict::contradicts;
 use crate::environment::Environment;
 use crate::heartbeat;
 use crate::lease::VOTE_DELAY;
+use crate::liveness::replica::ReplicaLiveness;
 use crate::message::{self, Malformed};
 use crate::snapshot::Checkpoints;
 use crate::state_machine::StateMachine;
 use crate::types::{LogId, TypeConfig};
-
-/// Answers to log entries that wait for the network.
-const ANSWERS_AHEAD: usize = 16;
 
 type Appended = Result<StreamAppendResult<TypeConfig>, Fatal<TypeConfig>>;
 
@@ -43,6 +42,10 @@ pub(crate) struct Replicas {
     shared: Arc<Shared>,
 }
 
+/// [`Replicas`] that are not kept alive.
+#[derive(Debug)]
+pub(crate) struct WeakReplicas(Weak<Shared>);
+
 #[derive(Debug)]
 struct Shared {
     cluster: Bytes,
@@ -51,6 +54,7 @@ struct Shared {
     live: RwLock<BTreeMap<GroupId, LocalReplica>>,
     /// When replicas have stopped that may be opened again at once. What they have promised is forgotten as well.
     stopped: RwLock<BTreeMap<GroupId, Instant>>,
+    changes: watch::Sender<()>,
     /// Knows who has left, and what there is room for.
     environment: Arc<dyn Environment>,
 }
@@ -64,6 +68,8 @@ pub(crate) struct LocalReplica {
     pub(crate) checkpoints: Arc<Checkpoints>,
     /// An entry that was committed before it started, and may not be applied yet.
     pub(crate) committed: Option<LogId>,
+    /// What heartbeats between nodes have confirmed.
+    pub(crate) liveness: ReplicaLiveness,
 }
 
 /// Why a message is not taken.
@@ -107,6 +113,7 @@ impl Replicas {
             started: Instant::now(),
             live: RwLock::default(),
             stopped: RwLock::default(),
+            changes: watch::Sender::default(),
             environment,
         };
         Self { shared: Arc::new(shared) }
@@ -124,17 +131,51 @@ impl Replicas {
     /// The replica takes messages from now on.
     pub(crate) fn add(&self, id: GroupId, replica: LocalReplica) {
         self.shared.live.write().insert(id, replica);
+        self.shared.changes.send_replace(());
     }
 
     /// The replica takes none any more.
     pub(crate) fn remove(&self, id: GroupId) {
-        self.shared.live.write().remove(&id);
+        if let Some(replica) = self.shared.live.write().remove(&id) {
+            replica.liveness.stop();
+        }
         let mut stopped = self.shared.stopped.write();
         stopped.retain(|_, at| at.elapsed() < VOTE_DELAY);
         stopped.insert(id, Instant::now());
     }
 
+    /// Calls `visit` for each of them. It must not add or remove any.
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(GroupId, &LocalReplica)) {
+        self.shared.live.read().iter().for_each(|(id, replica)| visit(*id, replica));
+    }
+
+    /// Calls `read` for the replica `id`, if it runs here. It must not add or remove any.
+    pub(crate) fn with<T>(&self, id: GroupId, read: impl FnOnce(&LocalReplica) -> T) -> Option<T> {
+        self.shared.live.read().get(&id).map(read)
+    }
+
+    /// Notifies of a new replica, and of changes of a replica's leader or members.
+    pub(crate) fn changes(&self) -> &watch::Sender<()> {
+        &self.shared.changes
+    }
+
+    /// Whether `cluster` is this node's.
+    pub(crate) fn is_of_cluster(&self, cluster: &Bytes) -> bool {
+        *cluster == self.shared.cluster
+    }
+
+    /// As [`Environment::has_left`].
+    pub(crate) fn has_left(&self, replica: GroupId) -> bool {
+        self.shared.environment.has_left(replica)
+    }
+
+    /// A handle that does not keep them alive.
+    pub(crate) fn downgrade(&self) -> WeakReplicas {
+        WeakReplicas(Arc::downgrade(&self.shared))
+    }
+
     /// The Raft cores of all of them.
+    #[cfg(test)]
     pub(crate) fn cores(&self) -> Vec<Raft<TypeConfig, StateMachine>> {
         self.shared.live.read().values().map(|replica| replica.raft.clone()).collect()
     }
@@ -152,7 +193,7 @@ impl Replicas {
             return Err(MessageRefusal::Stranger(sender));
         }
         let id = message::receiver(way);
-        self.shared.live.read().get(&id).cloned().ok_or(MessageRefusal::NotHere(id))
+        self.with(id, LocalReplica::clone).ok_or(MessageRefusal::NotHere(id))
     }
 
     /// Counts a refusal, and says it to the sender.
@@ -196,20 +237,27 @@ impl Replicas {
 
     async fn ask(&self, call: wire::Call) -> Result<Answer, MessageRefusal> {
         let way = call.way.ok_or(Malformed::Lacks("way"))?;
-        let (id, raft) = (message::receiver(&way), self.find(&way)?.raft);
+        let (id, replica) = (message::receiver(&way), self.find(&way)?);
+        let raft = &replica.raft;
         Ok(match call.question.ok_or(Malformed::Lacks("question"))? {
             Question::Heartbeat(request) => {
                 let request = message::take_append(message::sender(&way), request)?;
-                Answer::Heartbeat(message::put_appended(&heartbeat::answer(&raft, request).await?))
+                Answer::Heartbeat(message::put_appended(&heartbeat::answer(raft, request).await?))
             }
             Question::Vote(request) => {
                 let request = self.votable(id, message::take_vote_request(request)?)?;
-                let answer = raft.vote(request).await?;
+                let answer = match replica.vote_rejection() {
+                    Some(rejection) if !request.leadership_transfer => rejection,
+                    _ => raft.vote(request).await?,
+                };
                 Answer::Vote(message::put_vote_answer(&answer))
             }
             Question::PreVote(request) => {
                 let request = self.votable(id, message::take_vote_request(request)?)?;
-                let answer = raft.pre_vote(request).await?;
+                let answer = match replica.vote_rejection() {
+                    Some(rejection) => rejection,
+                    None => raft.pre_vote(request).await?,
+                };
                 Answer::Vote(message::put_vote_answer(&answer))
             }
             Question::Transfer(request) => {
@@ -278,7 +326,8 @@ impl Replicas {
             }
             future::ready(read.map_err(|status| noted.set(status).ok()).ok())
         });
-        let answers = replica.append(valid).map(|outcome| match outcome {
+        let answers: BoxStream<'static, Appended> = Box::pin(replica.raft.stream_append(valid));
+        let answers = answers.map(|outcome| match outcome {
             Ok(outcome) => Ok(message::put_appended(&outcome)),
             Err(fatal) => Err(Status::unavailable(fatal.to_string())),
         });
@@ -287,26 +336,10 @@ impl Replicas {
     }
 }
 
-impl LocalReplica {
-    /// openraft's stream of answers borrows the core; here they are kept together.
-    fn append<S>(self, requests: S) -> impl Stream<Item = Appended> + Send + use<S>
-    where
-        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + 'static,
-    {
-        let (sender, answers) = mpsc::channel(ANSWERS_AHEAD);
-        let appending = async move {
-            let mut answers = std::pin::pin!(self.raft.stream_append(requests));
-            while let Some(answer) = answers.next().await {
-                if sender.send(answer).await.is_err() {
-                    return;
-                }
-            }
-        };
-        let answers = stream::unfold(answers, async |mut answers| {
-            let answer = answers.recv().await?;
-            Some((answer, answers))
-        });
-        stream::select(answers, stream::once(appending).filter_map(|()| future::ready(None)))
+impl WeakReplicas {
+    /// The replicas, unless their node was dropped.
+    pub(crate) fn upgrade(&self) -> Option<Replicas> {
+        self.0.upgrade().map(|shared| Replicas { shared })
     }
 }
 

@@ -11,16 +11,18 @@ use parking_lot::Mutex;
 use proto::raft::raft_server::{Raft, RaftServer};
 use proto::raft::snapshot_piece::Piece;
 use proto::raft::{
-    Answers, AppendAnswer, AppendRequest, Calls, KeptAnswer, KeptRequest, SnapshotAnswer,
-    SnapshotHead, SnapshotPiece,
+    Answers, AppendAnswer, AppendBatch, AppendBatchAnswer, AppendRequest, Calls, KeptAnswer,
+    KeptRequest, SnapshotAnswer, SnapshotHead, SnapshotPiece,
 };
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::{info, warn};
 
 use crate::early_election::HeartbeatStream;
+use crate::liveness;
 use crate::message::{self, MESSAGE_BYTES_MAX, Malformed};
 use crate::network::install::INSTALLS_MAX;
+use crate::network::shared_stream::inbox::{self, Appender, Arrivals};
 use crate::replicas::{LocalReplica, MessageRefusal, Replicas};
 use crate::snapshot::delete_state;
 use crate::snapshot::transfer::{SnapshotReceiver, TransferError};
@@ -38,6 +40,7 @@ const ANSWERS_PER_MESSAGE_MAX: usize = 256;
 pub struct RaftService {
     replicas: Replicas,
     tasks: Tasks,
+    arrivals: Arrivals,
     installs: Arc<Semaphore>,
     piece_timeout: Duration,
     /// Why the last checkpoint was not taken, if it was not. Its leader tries again at once, and mostly hears the same.
@@ -46,14 +49,25 @@ pub struct RaftService {
 
 impl RaftService {
     /// The service, ready to be mounted.
-    pub(crate) fn server(replicas: Replicas, tasks: Tasks) -> RaftServer<Self> {
-        Self::with_timeout(PIECE_TIMEOUT, replicas, tasks)
+    pub(crate) fn server(replicas: Replicas, tasks: Tasks, arrivals: Arrivals) -> RaftServer<Self> {
+        Self::with_timeout(PIECE_TIMEOUT, replicas, tasks, arrivals)
     }
 
-    fn with_timeout(piece_timeout: Duration, replicas: Replicas, tasks: Tasks) -> RaftServer<Self> {
+    fn with_timeout(
+        piece_timeout: Duration,
+        replicas: Replicas,
+        tasks: Tasks,
+        arrivals: Arrivals,
+    ) -> RaftServer<Self> {
         let installs = Arc::new(Semaphore::new(INSTALLS_MAX));
-        let service =
-            Self { replicas, tasks, installs, piece_timeout, last_failure: Arc::default() };
+        let service = Self {
+            replicas,
+            tasks,
+            arrivals,
+            installs,
+            piece_timeout,
+            last_failure: Arc::default(),
+        };
         RaftServer::new(service).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
@@ -128,6 +142,7 @@ impl RaftService {
 impl Raft for RaftService {
     type ControlStream = BoxStream<'static, Result<Answers, Status>>;
     type AppendStream = BoxStream<'static, Result<AppendAnswer, Status>>;
+    type ReplicateStream = BoxStream<'static, Result<AppendBatchAnswer, Status>>;
 
     async fn control(
         &self,
@@ -140,6 +155,9 @@ impl Raft for RaftService {
             let broken = broken.clone();
             async move {
                 let batch = requests.message().await.map_err(|status| broken.broken(status))?;
+                if let Some(heartbeat) = batch.as_ref().and_then(|batch| batch.heartbeat.as_ref()) {
+                    liveness::receive(&broken, heartbeat);
+                }
                 Ok::<_, Status>(batch.map(|batch| (batch, requests)))
             }
         });
@@ -172,6 +190,20 @@ impl Raft for RaftService {
             replicas.append(way, stream::iter([Ok(first)]).chain(requests))
         };
         Ok(Response::new(answers.try_flatten_stream().boxed()))
+    }
+
+    async fn replicate(
+        &self,
+        request: Request<Streaming<AppendBatch>>,
+    ) -> Result<Response<Self::ReplicateStream>, Status> {
+        let (broken, replicas) = (self.replicas.clone(), self.replicas.clone());
+        let batches = request.into_inner().map_err(move |status| broken.broken(status));
+        let append: Appender =
+            Box::new(move |way, requests| match replicas.append(way, requests) {
+                Ok(answers) => answers.boxed(),
+                Err(refusal) => stream::iter([Err(refusal)]).boxed(),
+            });
+        Ok(Response::new(inbox::answers(batches.boxed(), append, self.arrivals.clone())))
     }
 
     async fn kept(&self, request: Request<KeptRequest>) -> Result<Response<KeptAnswer>, Status> {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | a raft log on disk | [`MemoryLog`] forgets in a crash what was not synced |
 //! | a state store on disk | [`MemoryState`](model::storage::memory::MemoryState), the same for what was not flushed |
-//! | slow and failing disks | [`SlowSync`], [`HeldState`]; others of a test's own, as [`LogLayer`] |
+//! | slow and failing disks | [`SlowSync`], [`HeldState`], [`Stalls`]; others of a test's own, as [`LogLayer`] |
 //! | random election timeouts | [`seed`] has them follow from a number |
 //! | the log writer's thread | [`Storage::simulated`] writes on the runtime, where time can be simulated, too |
 
@@ -13,6 +13,7 @@ mod log_layer;
 mod logs;
 mod memory_log;
 mod slow_sync;
+mod stalls;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +36,7 @@ pub use logs::{
 };
 pub use memory_log::MemoryLog;
 pub use slow_sync::SlowSync;
+pub use stalls::{Stall, Stalls};
 
 impl Storage {
     /// Storage on stores of a test's own. When the log fails, the test does.
@@ -60,7 +62,23 @@ impl Storage {
         tasks: &Tasks,
         sync_time: SyncTime,
     ) -> Self {
-        let writer = LogWriter::start_simulated(Arc::clone(&log), tasks, fail_test(), sync_time);
+        Self::simulated_with_stalls(log, state, tasks, sync_time, Stalls::default())
+    }
+
+    /// The same, with a log that waits for `stalls`.
+    ///
+    /// # Panics
+    /// When a store cannot be read.
+    #[must_use]
+    pub fn simulated_with_stalls(
+        log: Arc<dyn LogStore>,
+        state: Arc<dyn StateStore>,
+        tasks: &Tasks,
+        sync_time: SyncTime,
+        stalls: Stalls,
+    ) -> Self {
+        let writer =
+            LogWriter::start_simulated(Arc::clone(&log), tasks, fail_test(), sync_time, stalls);
         Self::written_by(writer, log, state).expect("a test's stores can be read")
     }
 

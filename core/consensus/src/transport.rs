@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  Transport ─► PeerLink to node 2 ─┬─ control   votes and heartbeats of all groups, one stream
-//!                                   ├─ data      log entries, a stream for each group
+//!                                   ├─ data      log entries of all groups, one stream
 //!                                   └─ snapshot  checkpoints
 //! ```
 //!
@@ -25,6 +25,7 @@ use crate::environment::Environment;
 use crate::network::append::SendWindow;
 use crate::network::control::ControlStream;
 use crate::network::install::{INSTALLS_MAX, SendRate};
+use crate::network::shared_stream::SharedStream;
 
 /// A node's connections to all others; clones are the same.
 #[derive(Debug, Clone)]
@@ -52,6 +53,8 @@ pub(crate) struct PeerLink {
     calls: Channel,
     /// For log entries.
     pub(crate) data: Channel,
+    /// The stream that carries them, once a group has needed it.
+    shared_stream: Mutex<Option<SharedStream>>,
     /// How many bytes of them may be in flight.
     pub(crate) window: SendWindow,
     /// For checkpoints.
@@ -160,11 +163,20 @@ impl PeerLink {
             dialer: dialer.clone(),
             calls,
             data: dialer.channel(&address)?,
+            shared_stream: Mutex::default(),
             window: SendWindow::new(),
             snapshot: dialer.channel(&address)?,
             installs: Semaphore::new(INSTALLS_MAX),
             address,
         })
+    }
+
+    /// The stream of log entries; a new one when the last has broken.
+    pub(crate) fn shared_stream(&self) -> SharedStream {
+        let mut stream = self.shared_stream.lock();
+        stream.take_if(|stream| stream.is_closed());
+        let open = || SharedStream::open(self.data.clone(), self.dialer.tasks());
+        stream.get_or_insert_with(open).clone()
     }
 
     /// The stream of votes and heartbeats; a new one when the last has broken.

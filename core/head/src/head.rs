@@ -222,6 +222,12 @@ impl Head {
         self.is_damaged.store(true, Ordering::Relaxed);
     }
 
+    /// As [`Head::take_damage`], but leaves the note.
+    #[must_use]
+    pub fn has_damage(&self) -> bool {
+        self.is_damaged.load(Ordering::Relaxed)
+    }
+
     /// Whether damage was noted since this was last asked.
     #[must_use]
     pub fn take_damage(&self) -> bool {

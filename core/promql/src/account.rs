@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::observe::QueryObserver;
-use crate::op::{OpError, OperatorRuntime};
+use crate::op::{OpError, OperatorRuntime, RemainingLimits};
 
 /// A query's account; cheap to clone. Partitions in other processes have limits of their own only.
 #[derive(Clone, Default)]
@@ -51,6 +51,12 @@ impl Account {
     #[must_use]
     pub fn observer(&self) -> Option<&dyn QueryObserver> {
         self.0.as_ref().and_then(|query| query.observer())
+    }
+
+    /// The limits for work that another process does for the query.
+    #[must_use]
+    pub fn remaining(&self) -> Option<RemainingLimits> {
+        self.0.as_ref().and_then(|query| query.remaining())
     }
 }
 

@@ -23,6 +23,30 @@ pub trait QueryObserver: Send + Sync {
 
     /// The archive is read for a selector.
     fn archive(&self, part: ArchivePart);
+
+    /// A shard of an archive read has ended, or would run if the query were not only explained.
+    fn shard(&self, report: ShardReport);
+}
+
+/// A range of archived series that is computed in parallel with others.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ShardReport {
+    /// The selector.
+    pub selector: String,
+    /// Its position among the shards of the selector.
+    pub number: usize,
+    /// About how many archived series it has.
+    pub series: usize,
+    /// The other node that it was sent to.
+    pub node: Option<u64>,
+    /// The standalone querier that it was sent to.
+    pub address: Option<String>,
+    /// Whether that peer failed, so that it ran in this process.
+    pub is_retried: bool,
+    /// Samples and rollups that were read.
+    pub samples_read: u64,
+    /// How long it ran.
+    pub took: Duration,
 }
 
 /// A part of the archive that answers for a selector.

@@ -1,6 +1,7 @@
 //! What operators need from the place that runs them (`OperatorRuntime`), and how they fail.
 
 use std::fmt;
+use std::time::Duration;
 
 use model::{Failure, FailureKind};
 
@@ -39,6 +40,20 @@ pub trait OperatorRuntime: fmt::Debug + Send + Sync {
     fn observer(&self) -> Option<&dyn QueryObserver> {
         None
     }
+
+    /// The limits for work that another process does for the query, if it has any.
+    fn remaining(&self) -> Option<RemainingLimits> {
+        None
+    }
+}
+
+/// What a query may still use in another process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RemainingLimits {
+    /// The time until its deadline.
+    pub time: Duration,
+    /// Its memory limit, which holds in each process.
+    pub memory_bytes_max: usize,
 }
 
 /// An operator that cannot go on.

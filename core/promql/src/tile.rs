@@ -347,7 +347,11 @@ fn check_nulls(cells: &Float64Array) -> Result<(), OpError> {
     }
 }
 
-fn series_column(tile: &RecordBatch) -> Result<&[u32], OpError> {
+/// The roster index of each row, in a tile of any kind.
+///
+/// # Errors
+/// When it has no such column.
+pub fn series_column(tile: &RecordBatch) -> Result<&[u32], OpError> {
     tile.columns()
         .first()
         .and_then(|column| column.as_primitive_opt::<UInt32Type>())

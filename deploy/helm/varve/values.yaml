@@ -58,7 +58,7 @@ web:
   secret: ""
   scheme: HTTP        # HTTPS, once web.yml has a tls_server_config
 
-# The URL that people type, for links in alerts.
+# The URL at which users reach Varve. Without it, links in alerts, such as runbook_url, open only inside the cluster.
 externalUrl: ""
 
 # A Secret with prometheus.yml and alertmanager.yml, in place of the two texts below.

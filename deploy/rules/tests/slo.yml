@@ -24,6 +24,7 @@ tests:
       - { eval_time: 25h, expr: ALERTS, exp_samples: [] }
 
   - name: writes begin to fail, one in fifty
+    external_url: http://varve.example
     interval: 1m
     input_series:
       - { series: 'varve_http_requests_total{handler="/api/v1/write", code="200"}', values: 0+98x240 }
@@ -38,14 +39,15 @@ tests:
             exp_annotations:
               summary: The error budget of writes is burning at 20 times the sustainable rate.
               description: At this rate, the 30-day error budget is exhausted in about two days.
-              runbook_url: docs/operations/runbooks.md#errorbudgetburns
+              runbook_url: http://varve.example/docs/operations/runbooks.md#errorbudgetburns
           - exp_labels: { service: writes, severity: warning }
             exp_annotations:
               summary: The error budget of writes is burning at 7.357 times the sustainable rate.
               description: At this rate, the 30-day error budget is exhausted in ten days or less.
-              runbook_url: docs/operations/runbooks.md#errorbudgetburns
+              runbook_url: http://varve.example/docs/operations/runbooks.md#errorbudgetburns
 
   - name: one query in twenty is slow, all day long
+    external_url: http://varve.example
     interval: 1m
     input_series:
       - { series: 'varve_http_request_duration_seconds_bucket{handler="/api/v1/query_range", le="0.5"}', values: 0+95x1500 }
@@ -58,4 +60,4 @@ tests:
             exp_annotations:
               summary: The error budget of fast-queries is burning at 5 times the sustainable rate.
               description: At this rate, the 30-day error budget is exhausted in ten days or less.
-              runbook_url: docs/operations/runbooks.md#errorbudgetburns
+              runbook_url: http://varve.example/docs/operations/runbooks.md#errorbudgetburns

@@ -25,6 +25,7 @@ tests:
           - { labels: 'instance:memory_used:ratio{instance="a"}', value: 0.9 }
 
   - name: a target is down, and another one has most of its files open
+    external_url: http://varve.example
     interval: 1m
     input_series:
       - { series: 'up{job="shop", instance="a"}', values: 0x30 }
@@ -38,7 +39,7 @@ tests:
             exp_annotations:
               summary: Target a of job shop is down.
               description: Scrapes of the target have failed for 10 minutes.
-              runbook_url: docs/operations/runbooks.md#targetdown
+              runbook_url: http://varve.example/docs/operations/runbooks.md#targetdown
       - eval_time: 20m
         alertname: OpenFilesNearLimit
         exp_alerts:
@@ -46,9 +47,10 @@ tests:
             exp_annotations:
               summary: Target b of job shop is using 90% of its file descriptor limit.
               description: At the limit, the process cannot accept new connections.
-              runbook_url: docs/operations/runbooks.md#openfilesnearlimit
+              runbook_url: http://varve.example/docs/operations/runbooks.md#openfilesnearlimit
 
   - name: disks and memory fill up
+    external_url: http://varve.example
     interval: 1m
     input_series:
       # 100 MB a minute: full in 100 minutes at 8h.
@@ -69,17 +71,17 @@ tests:
             exp_annotations:
               summary: File system /data on a will be full in 1h 40m 0s.
               description: The prediction is based on the last six hours.
-              runbook_url: docs/operations/runbooks.md#diskfullsoon
+              runbook_url: http://varve.example/docs/operations/runbooks.md#diskfullsoon
           - exp_labels: { instance: a, mountpoint: /data, fstype: ext4, severity: warning }
             exp_annotations:
               summary: File system /data on a will be full in 1h 40m 0s.
               description: The prediction is based on the last six hours.
-              runbook_url: docs/operations/runbooks.md#diskfullsoon
+              runbook_url: http://varve.example/docs/operations/runbooks.md#diskfullsoon
           - exp_labels: { instance: b, mountpoint: /data, fstype: ext4, severity: warning }
             exp_annotations:
               summary: File system /data on b will be full in 2d 0h 0m 0s.
               description: The prediction is based on the last six hours.
-              runbook_url: docs/operations/runbooks.md#diskfullsoon
+              runbook_url: http://varve.example/docs/operations/runbooks.md#diskfullsoon
       - eval_time: 8h
         alertname: DiskFull
         exp_alerts:
@@ -87,7 +89,7 @@ tests:
             exp_annotations:
               summary: File system /data on c has 4% free space left.
               description: Varve rejects writes when its disk is nearly full.
-              runbook_url: docs/operations/runbooks.md#diskfull
+              runbook_url: http://varve.example/docs/operations/runbooks.md#diskfull
       - eval_time: 8h
         alertname: HostMemoryFull
         exp_alerts:
@@ -95,9 +97,10 @@ tests:
             exp_annotations:
               summary: Host a is using 98% of its memory.
               description: The OOM killer may terminate any process on the host.
-              runbook_url: docs/operations/runbooks.md#hostmemoryfull
+              runbook_url: http://varve.example/docs/operations/runbooks.md#hostmemoryfull
 
   - name: a process uses twice the memory of yesterday
+    external_url: http://varve.example
     interval: 1m
     input_series:
       - { series: 'process_resident_memory_bytes{job="shop", instance="a"}', values: 1e9x1440 2e9x600 }
@@ -109,4 +112,4 @@ tests:
             exp_annotations:
               summary: Target a of job shop is using 2 times as much memory as a day ago.
               description: The process uses more than 1 GB and may have a memory leak.
-              runbook_url: docs/operations/runbooks.md#memorygrows
+              runbook_url: http://varve.example/docs/operations/runbooks.md#memorygrows

@@ -39,6 +39,7 @@ tests:
           - { labels: '{alertname="Watchdog"}', value: 1 }
 
   - name: nothing is well
+    external_url: http://varve.example
     interval: 1m
     input_series:
       - { series: 'up{job="varve", instance="a"}', values: 0x120 }
@@ -106,4 +107,4 @@ tests:
             exp_annotations:
               summary: The 99th percentile of disk sync latency on a is 595ms.
               description: Every write waits for a disk sync.
-              runbook_url: docs/operations/runbooks.md#varvediskslow
+              runbook_url: http://varve.example/docs/operations/runbooks.md#varvediskslow

@@ -20,7 +20,7 @@ const LOSS_MEMORY: Duration = Duration::from_secs(60 * 60);
 #[group(id = "cluster")]
 #[serde(default, deny_unknown_fields)]
 pub struct ClusterConfig {
-    /// Address for connections from other nodes. Without it, the node runs on its own.
+    /// Address for connections from other nodes. Without it, a node runs on its own, and a standalone querier takes no shards.
     #[arg(
         long = "cluster.listen-address",
         value_name = "ADDRESS",

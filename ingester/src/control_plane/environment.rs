@@ -12,6 +12,7 @@ use crate::control_plane::lost_writes;
 use crate::control_plane::meta::Meta;
 use crate::data_path::gate::Gate;
 use crate::metrics::MessageMetrics;
+use crate::planted::{self, Bug};
 
 /// Answers by what the node knows.
 #[derive(Debug)]
@@ -57,6 +58,10 @@ impl Environment for NodeEnvironment {
 
     fn has_snapshot_room(&self) -> bool {
         !self.gate.is_disk_full()
+    }
+
+    fn ends_quiescence(&self) -> bool {
+        !planted::has(Bug::LostWakeUp)
     }
 
     fn leader_elected(&self, group: GroupId, node: u64, term: u64) {

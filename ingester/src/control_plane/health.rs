@@ -30,7 +30,7 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::control_plane::cluster_archive::{ArchiveStatus, ProcessArchive};
-use crate::control_plane::overview::Overview;
+use crate::control_plane::overview::{Overview, OverviewWatch};
 use crate::coordination::records::lacks_ruler;
 use crate::http::observer::Observer;
 use crate::role::Ingester;
@@ -51,6 +51,7 @@ pub struct HealthMonitor {
     context: Context,
     readiness: Readiness,
     verdict: Verdict,
+    overview: OverviewWatch,
     /// Whether the process has been ready.
     was_ready: watch::Sender<bool>,
     /// Whether the log says that it is not.
@@ -99,6 +100,7 @@ impl HealthMonitor {
             context: context.clone(),
             readiness: readiness.clone(),
             verdict: Verdict::new(context.problems.clone()),
+            overview: OverviewWatch::default(),
             was_ready: watch::Sender::new(false),
             has_warned: false,
         }
@@ -135,8 +137,8 @@ impl HealthMonitor {
     /// Returns what the node waits for, if it is not ready yet.
     async fn check_node(&mut self, ingester: &Ingester) -> Option<String> {
         locate(ingester).await;
-        let overview = ingester.overview().await;
         let (meta, host) = (ingester.meta(), ingester.host());
+        let overview = self.overview.current(meta, host.node(), &ingester.partitions()).await;
         if let Some(membership) = &ingester.membership
             && overview.nodes.iter().any(|node| !node.answers)
         {

@@ -26,7 +26,7 @@ use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::table::Table;
 use crate::control_plane::opening::Opener;
 use crate::control_plane::quarantine::Quarantine;
-use crate::data_path::append::{Appender, AppenderParts, ArchiveLookup};
+use crate::data_path::append::{Appender, AppenderParts, ArchiveLookup, Proposer};
 use crate::data_path::clock_jump::UnorderedPermit;
 use crate::data_path::gate::Gate;
 use crate::data_path::hand_over::status::HandOverStatus;
@@ -65,6 +65,8 @@ pub(crate) struct Host {
     pub(crate) archived: ArchiveLookup,
     /// Whether frames may be unordered.
     pub(crate) unordered: UnorderedPermit,
+    /// Appends frames to the replicas.
+    pub(crate) proposer: Arc<Proposer>,
 }
 
 impl Host {
@@ -88,6 +90,7 @@ impl Host {
             retention: CurrentRetention::of(config),
             archived: ArchiveLookup::of(config),
             unordered: UnorderedPermit::default(),
+            proposer: Proposer::start(&context.tasks),
             partitions,
             routes,
             gate,
@@ -125,6 +128,11 @@ impl Host {
         self.opener.raft.election_timeout()
     }
 
+    /// How many of its replicas run no timer of their own.
+    pub(crate) fn quiescent_replicas(&self) -> usize {
+        self.opener.raft.quiescent_replicas()
+    }
+
     /// What refuses writes when disk or memory run short.
     pub(crate) const fn gate(&self) -> &Gate {
         &self.gate
@@ -152,7 +160,7 @@ impl Host {
             unordered: self.unordered.clone(),
             queue_bytes_max: usize::try_from(self.config.queue_bytes_max).unwrap_or(usize::MAX),
         };
-        let appender = Appender::start(parts, &self.context.tasks);
+        let appender = Appender::new(parts, &self.context.tasks);
         self.partitions.insert(&LocalPartition { id, group, appender });
     }
 
@@ -204,6 +212,12 @@ impl Host {
         if is_opening {
             self.await_openings(table).await;
         }
+    }
+
+    /// Whether each partition that `table` puts here is open.
+    pub(crate) fn has_opened_all(&self, table: &Table) -> bool {
+        let mut here = table.partitions.iter().filter(|it| it.replica_on(self.node()).is_some());
+        self.openings.is_empty() && here.all(|it| self.partitions.get(it.id).is_some())
     }
 
     /// Waits a moment for replicas that are being opened, and has requests find them.

@@ -17,7 +17,7 @@ pub(crate) const MESSAGE: &str = "acknowledged writes were lost: a leader has co
     there";
 
 /// Between two checks. They use the disk only while there is a problem.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The file, and the problem that it stands for.
 #[derive(Debug, Clone)]
@@ -30,9 +30,10 @@ struct Marker {
 /// Sets the problem if `folder` has the file, and keeps both in step until the node stops.
 pub(crate) fn start(folder: &Path, context: &Context) {
     let (mut marker, stop) = (Marker::open(folder, &context.problems), context.tasks.stop_token());
+    let ticker = context.tasks.ticker();
     context.tasks.spawn("lost-writes", async move {
         while !stop.is_cancelled() {
-            _ = tokio::time::timeout(POLL_INTERVAL, stop.cancelled()).await;
+            stop.run_until_cancelled(ticker.next(POLL_INTERVAL)).await;
             if marker.problems.has(ProblemKind::WritesLost) {
                 let Ok(followed) = blocking::run(move || marker.follow()).await else { return };
                 marker = followed;

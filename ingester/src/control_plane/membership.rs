@@ -17,8 +17,9 @@ use std::time::Duration;
 
 use axum::Router;
 use chassis::grpc::{Dialer, GrpcServer, MutualTls, mount};
-use chassis::{Context, Readiness, jitter};
+use chassis::{Context, Readiness, Ticker, jitter};
 use cluster::service::{HaPairsService, IngesterService, RecordsService, ScrapersService};
+use cluster::shards::QuerierService;
 use cluster::{NodeLocation, TopologyWatch};
 use consensus::{Group, GroupId, NodeIdentity, RaftService, Storage};
 use model::storage::StorageError;
@@ -57,6 +58,8 @@ pub(crate) struct ClusterMembership {
     pub(crate) peers: Peers,
     /// Who this node is, for whoever asks.
     pub(crate) service: MembershipService,
+    /// Serves the querier of this process, if it has one, and the list of queriers.
+    pub(crate) querier: QuerierService,
     /// Whether it was said that the others cannot be told where this node is.
     is_warned: AtomicBool,
 }
@@ -104,8 +107,18 @@ impl ClusterMembership {
         server.install(guard(mount(Router::new(), service.server()), metrics));
         let peers = Peers::new(config, boot, &dialer)?;
         let (config, metrics, services) = (config.clone(), metrics.clone(), Mutex::default());
-        let is_warned = AtomicBool::new(false);
-        Ok(Some(Self { config, dialer, server, metrics, services, peers, service, is_warned }))
+        let (querier, is_warned) = (QuerierService::default(), AtomicBool::new(false));
+        Ok(Some(Self {
+            config,
+            dialer,
+            server,
+            metrics,
+            services,
+            peers,
+            service,
+            querier,
+            is_warned,
+        }))
     }
 
     /// Gets a node with an empty disk into a cluster.
@@ -151,6 +164,7 @@ impl ClusterMembership {
     ) {
         let services = mount(mount(self.services.lock().clone(), ingester), archive);
         let services = mount(mount(mount(services, scrapers), records), ha_pairs);
+        let services = mount(services, self.querier.server());
         self.server.install(guard(services, &self.metrics));
     }
 
@@ -184,7 +198,11 @@ impl ClusterMembership {
         context: &Context,
         progress: &Readiness,
     ) -> Result<(), Error> {
-        let looking = Arc::clone(self).look_around(Arc::clone(meta), topology.clone());
+        let looking = Arc::clone(self).look_around(
+            Arc::clone(meta),
+            topology.clone(),
+            context.tasks.ticker(),
+        );
         let stopping = context.tasks.stopping();
         context.tasks.spawn("look-around", async move {
             futures::future::select(std::pin::pin!(looking), std::pin::pin!(stopping)).await;
@@ -200,12 +218,19 @@ impl ClusterMembership {
     /// Looks for the members of this node's cluster among the peers as long as the meta group has no
     /// leader: after a move of all nodes, or a crash before the first checkpoint, nothing on disk tells
     /// where they are.
-    async fn look_around(self: Arc<Self>, meta: Arc<Group<Meta>>, topology: TopologyWatch) {
+    async fn look_around(
+        self: Arc<Self>,
+        meta: Arc<Group<Meta>>,
+        topology: TopologyWatch,
+        ticker: Ticker,
+    ) {
         loop {
             if meta.leader_node().is_none() {
                 self.find_members(&topology).await;
+                jitter::sleep(POLL_INTERVAL).await;
+            } else {
+                ticker.next(POLL_INTERVAL).await;
             }
-            jitter::sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -119,6 +119,11 @@ impl Meta {
         self.table.read().clone()
     }
 
+    /// Reads the table without the copy of its slots, which is a quarter of a megabyte.
+    pub(crate) fn with_table<T>(&self, read: impl FnOnce(&Table) -> T) -> T {
+        read(&self.table.read())
+    }
+
     /// Completes each time the table changes; shows its epoch.
     pub(crate) fn epoch(&self) -> watch::Receiver<u64> {
         self.epoch.subscribe()

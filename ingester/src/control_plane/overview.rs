@@ -6,38 +6,35 @@
 pub(crate) mod archive;
 mod forwarding;
 mod health;
+mod reports;
 mod rules;
 mod scraping;
 mod tasks;
+mod watch;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use consensus::Transport;
-use futures::future::join_all;
 use model::TimestampMs;
 use model::machine::ReplicaLocation;
-use proto::meta::meta_client::MetaClient;
-use proto::meta::{Digest, ReplicaReport, ReportAnswer, ReportRequest};
+use proto::meta::{ReplicaReport, ReportAnswer};
 use serde::{Deserialize, Serialize};
-use tonic::transport::Channel;
 
 use crate::control_plane::clock;
 use crate::control_plane::level;
 use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::table::{Duty, Partition, Table};
 use crate::control_plane::placement;
-use crate::data_path::partitions::{ArchiveProgress, LocalPartition};
+use crate::data_path::partitions::LocalPartition;
 
 pub use archive::ArchiveOverview;
 pub use forwarding::ForwardingOverview;
 pub use health::ProblemOverview;
+use reports::ask_all;
+pub(crate) use reports::{ask, ask_at, ask_briefly, report, report_all};
 pub use rules::{RulerOverview, RulesOverview};
 pub use scraping::{GatewayOverview, ScrapingOverview};
 pub use tasks::{Task, Unit};
-
-/// How long a node may take to say what it has; one that takes longer counts as silent.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) use watch::OverviewWatch;
 
 /// A cluster as one of its nodes sees it; `GET /api/v1/status/cluster`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -179,60 +176,11 @@ const fn first_level() -> u32 {
     level::FIRST
 }
 
-/// What this node says of one of its replicas.
-pub(crate) fn report(local: &LocalPartition) -> ReplicaReport {
-    let replica = local.group.id().replica;
-    let (digest, stats) = (local.group.machine().last_digest(), local.group.machine().stats());
-    let ArchiveProgress { closed_before_ms, left_ms } = ArchiveProgress::of(local);
-    ReplicaReport {
-        partition: local.id.0,
-        replica,
-        leads: local.group.leads(),
-        votes: local.group.is_voter(),
-        applied: local.group.applied_index(),
-        series: stats.series,
-        digest: digest.map(|head::StateDigest { index, hash }| Digest { index, hash }),
-        sealed_bytes: stats.sealed_bytes,
-        arrived_bytes: local.group.received_bytes(),
-        lagging: local.group.lagging(),
-        stragglers: local.group.stragglers(),
-        reverted: local.group.reverted(),
-        closed_before_ms,
-        left_ms,
-        lacks_quorum: local.group.leads() && !local.group.has_quorum(),
-        unreachable: local.group.unreachable_voters(),
-    }
-}
-
 impl Overview {
     /// Asks every node what it has; `node` is this one, and has `here`.
     pub(crate) async fn gather(meta: &MetaAccess, node: u64, here: &[LocalPartition]) -> Self {
         let table = meta.group.machine().table();
-        let others: Vec<u64> = table.nodes.iter().map(|other| other.id).collect();
-        let others = others.into_iter().filter(|other| *other != node);
-        let request = &meta.health.request(&meta.transport);
-        let answers = others.map(|other| async move {
-            let answer = ask_at(meta.transport.channel(other).ok()?, request.clone()).await?;
-            let is_it = answer.health.as_ref().is_none_or(|health| health.node == other);
-            is_it.then_some((other, answer))
-        });
-        let mut reports: BTreeMap<u64, ReportAnswer> =
-            join_all(answers).await.into_iter().flatten().collect();
-        meta.health.note_if_forgotten(&table, reports.values());
-        let replicas = here.iter().map(report).collect();
-        let own = ReportAnswer {
-            replicas,
-            level: level::NEWEST,
-            clock_ahead_ms: meta.clock.ahead_ms(),
-            archive_copy: archive::report(&meta.archive_move),
-            scrapers: meta.gateways.report(),
-            rules: meta.rulers.report(),
-            forwarding: meta.forwarding.report(),
-            health: Some(meta.health.report(meta)),
-            ..ReportAnswer::default()
-        };
-        reports.insert(node, own);
-        Self::new(node, &table, &reports)
+        Self::new(node, &table, &ask_all(meta, node, here, false).await)
     }
 
     /// What the table and the nodes' reports say together. A node without a report is silent.
@@ -389,19 +337,6 @@ fn reported<'a>(
 ) -> Option<Option<&'a ReplicaReport>> {
     let all = &reports.get(&replica.node)?.replicas;
     Some(all.iter().find(|report| report.replica == replica.id))
-}
-
-/// What a node says of itself; `None` if it does not answer in time.
-pub(crate) async fn ask(transport: &Transport, node: u64) -> Option<ReportAnswer> {
-    let request = ReportRequest { cluster: transport.cluster().clone(), caller: None };
-    ask_at(transport.channel(node).ok()?, request).await
-}
-
-/// As [`ask`], for the node at the other end of `channel`.
-pub(crate) async fn ask_at(channel: Channel, request: ReportRequest) -> Option<ReportAnswer> {
-    let mut client = MetaClient::new(channel);
-    let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.report(request)).await;
-    Some(answer.ok()?.ok()?.into_inner())
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@
 //! Invariant: a replica is deleted only when the partition's leader has told the table that its group
 //! consists of others.
 
+mod arrivals;
 pub(crate) mod audit;
 mod clock;
 mod disk;
@@ -21,7 +22,9 @@ mod leader_preferences;
 mod leadership;
 mod losses;
 mod meta_group;
+mod pace;
 mod partition;
+mod sizes;
 mod stragglers;
 
 use std::collections::BTreeSet;
@@ -30,8 +33,10 @@ use std::time::Duration;
 
 use chassis::Tasks;
 use consensus::FIRST_NODE;
+use model::PartitionId;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -41,9 +46,8 @@ use crate::control_plane::meta::MetaCommand;
 use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::table::Table;
 use crate::control_plane::split::steps::{self, SplitWaits};
+use pace::{Outcome, POLL_INTERVAL, Pace, STEP_INTERVAL};
 
-/// Between two looks while the table does not change.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long writes to a part of a partition may wait for the next look while it is split.
 const SPLIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a partition may take to hear something that can wait. One without a majority does not hear it.
@@ -132,30 +136,68 @@ impl Reconciler {
 
     async fn run(mut self) {
         let mut epoch = self.meta.group.machine().epoch();
+        let mut pace = Pace::new(self.membership.config().replace_after, Instant::now());
         loop {
             epoch.mark_unchanged();
-            if tokio::time::timeout(STEP_TIMEOUT, self.reconcile()).await.is_err() {
+            let led = self.led();
+            let outcome = tokio::time::timeout(STEP_TIMEOUT, self.reconcile()).await;
+            let outcome = outcome.unwrap_or_else(|_| {
                 warn!("a change of the cluster takes long; it is taken up again");
+                Outcome::Waiting
+            });
+            pace.note_pass(outcome, Instant::now());
+            let is_event = tokio::select! {
+                biased;
+                // The other end lives as long as the meta group.
+                _ = epoch.changed() => true,
+                () = self.split_is_reached() => true,
+                is_event = self.next_pass(outcome, &pace, &led) => is_event,
+            };
+            if is_event {
+                pace.note_event(Instant::now());
             }
-            // The other end lives as long as the meta group.
-            tokio::time::timeout(POLL_INTERVAL, self.news(epoch.changed())).await.ok();
         }
     }
 
-    /// Waits until the table changes, or a replica here comes to the entry at which its partition is split.
-    async fn news<T: Send>(&self, change: impl Future<Output = T> + Send) {
-        let mut change = std::pin::pin!(change);
-        loop {
-            let is_splitting = self.meta.group.machine().is_splitting();
-            let pause = if is_splitting { SPLIT_POLL_INTERVAL } else { POLL_INTERVAL };
-            let has_changed = tokio::time::timeout(pause, &mut change).await.is_ok();
-            if has_changed || is_splitting && self.host.is_at_split() {
+    /// Completes when a replica here comes to the entry at which its partition is split.
+    async fn split_is_reached(&self) {
+        while self.meta.group.machine().is_splitting() {
+            tokio::time::sleep(SPLIT_POLL_INTERVAL).await;
+            if self.host.is_at_split() {
                 return;
             }
         }
+        std::future::pending::<()>().await;
     }
 
-    async fn reconcile(&mut self) {
+    /// Waits until a pass is due after one with this `outcome`, before which this node `led` these groups. Returns whether
+    /// an event is the reason.
+    async fn next_pass(
+        &self,
+        outcome: Outcome,
+        pace: &Pace,
+        led: &(bool, Vec<PartitionId>),
+    ) -> bool {
+        if outcome == Outcome::Advanced {
+            tokio::time::sleep(STEP_INTERVAL).await;
+            return true;
+        }
+        loop {
+            self.host.context().tasks.ticker().next(POLL_INTERVAL).await;
+            let is_event = self.led() != *led || self.host.needs_repair(&self.meta);
+            if is_event || pace.is_due(Instant::now()) {
+                return is_event;
+            }
+        }
+    }
+
+    /// Whether this node leads the meta group, and the partitions that it leads.
+    fn led(&self) -> (bool, Vec<PartitionId>) {
+        let led = self.host.partitions().all().into_iter().filter(|local| local.group.leads());
+        (self.meta.group.leads(), led.map(|local| local.id).collect())
+    }
+
+    async fn reconcile(&mut self) -> Outcome {
         let table = self.meta.group.machine().table();
         self.introduce(&table).await;
         self.store(&table).await;
@@ -166,20 +208,27 @@ impl Reconciler {
             warn!("a partition has not heard how many exemplars it keeps; it is told again");
         }
         let replace_after = self.membership.config().replace_after;
+        let is_complete = self.address.is_some() && self.host.has_opened_all(&table);
+        let mut outcome =
+            Outcome::waiting_if(!is_complete || self.meta.group.machine().is_splitting());
         let (meta, leadership) = (&self.meta, &mut self.leadership);
         leadership.update(self.host.partitions());
         for local in self.host.partitions().all() {
             local.group.watch_followers(replace_after);
             if local.group.leads() {
-                partition::lead(&local, &table, meta, replace_after, leadership).await;
-                steps::lead(&local, &table, meta, &mut self.waits).await;
+                let of_members =
+                    partition::lead(&local, &table, meta, replace_after, leadership).await;
+                let is_splitting = steps::lead(&local, &table, meta, &mut self.waits).await;
+                outcome = outcome.max(of_members).max(Outcome::waiting_if(is_splitting));
             }
         }
         if self.meta.group.leads() {
-            self.meta_leader.lead(&self.meta, &self.host, replace_after).await;
+            let of_cluster = self.meta_leader.lead(&self.meta, &self.host, replace_after).await;
+            outcome = outcome.max(of_cluster);
         } else {
             self.meta_leader.forget_preferences();
         }
+        outcome
     }
 
     /// Tells the cluster where this node is. Its founder also says how many replicas it keeps.

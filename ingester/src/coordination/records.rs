@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!  ruler ── write ─► feature, limits ─► the partition's log ─► head ─► followers
-//!        ── a sign of life twice a second ─► leases ─ a ruler or a unit comes or goes ─► owners of units, in the same log
+//!        ── a sign of life ─► leases ─ a ruler or a unit comes or goes ─► owners of units, in the same log
 //! ```
 //!
 //! A cluster that is older than records has some only once a person has enabled them: see [`crate::control_plane::feature`].
@@ -42,7 +42,7 @@ use session::Session;
 use units::CLAIM_KEY;
 
 /// How long a follower hears nothing without news.
-const SIGN_INTERVAL: Duration = Duration::from_millis(500);
+const SIGN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This node's side of the records. Clones are the same.
 #[derive(Debug, Clone)]
@@ -106,6 +106,18 @@ impl LocalRecords {
         let group = self.led_group()?;
         group.ensure_linearizable().await.map_err(|_| not_leading())?;
         Ok(group)
+    }
+
+    /// As [`LocalRecords::current_group`], for the periodic signs between leader and rulers. While there is no unit, and
+    /// this node has been confirmed in its term, a recent quorum is enough, so that the partition can stay idle.
+    ///
+    /// A lease that is renewed like this is safe: a unit that the ruler gets from this node is committed later, which
+    /// confirms the leader.
+    async fn leading_group(&self) -> Result<Arc<Group<Head>>, NodeError> {
+        let group = self.led_group()?;
+        let is_idle = self.rulers.has_claimed(group.status().vote.term)
+            && group.machine().records(|records, _| records.below(UNIT_PREFIX).next().is_none());
+        if is_idle && group.has_quorum() { Ok(group) } else { self.current_group().await }
     }
 
     /// Has the log take a write, and tells everybody who follows it.
@@ -209,7 +221,7 @@ impl Follower {
             is_late = tokio::time::timeout(SIGN_INTERVAL, self.news.changed()).await.is_err();
             if is_late {
                 // Whoever is cut off does not know what has become of the records.
-                let current = self.records.current_group().await;
+                let current = self.records.leading_group().await;
                 current.map_err(NodeError::into_failure)?;
             }
         }

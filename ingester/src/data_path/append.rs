@@ -6,15 +6,18 @@
 //!  ack ◄── reply of apply, per frame ◄── Group::propose ◄────────┘ earlier entries were on their way
 //! ```
 //!
-//! There is no timer: a lone frame is proposed as soon as nothing else is ready to run, and under load
-//! the entries grow with the time that a sync takes. Everything that depends on the clock or on limits is decided here, before
-//! the log; from there on only the log decides.
+//! One [`Proposer`] per node proposes the entries of all partitions. A lone frame is proposed as soon as nothing else is
+//! ready to run, and under load the entries grow with the time that a sync takes. Only small frames of concurrent requests
+//! [`linger`]. Everything that depends on the clock or on limits is decided here, before the log; from there on only the
+//! log decides.
 
 mod admission;
 mod archived;
 mod bounds;
 mod covered;
 mod expired;
+mod linger;
+mod proposer;
 mod queue;
 mod room;
 mod sift;
@@ -28,13 +31,12 @@ use chassis::limits::LimitsWatch;
 use chassis::problems::RefusedSeries;
 use cluster::{AppendAck, Destination, RoutingTableWatch};
 use consensus::{COMMAND_BYTES_MAX, Group, GroupError, Proposal};
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
-use head::command::{FRAME_COMMANDS_IN_FLIGHT_MAX, encode_frames, encode_frames_of_generations};
-use head::{Head, HeadReply};
+use head::command::{encode_frames, encode_frames_of_generations};
+use head::{Extent, Head, HeadReply};
 use model::frame::into_unordered;
 use model::{Clock, Failure, FailureKind, PartitionId};
 use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::data_path::clock_jump::{self, UnorderedPermit};
@@ -51,6 +53,7 @@ use sift::Refused;
 
 pub(crate) use archived::ArchiveLookup;
 pub(crate) use bounds::FUTURE_MS_MAX;
+pub(crate) use proposer::Proposer;
 
 /// Frames of an entry before it is full; its command counts them in 16 bits.
 const ENTRY_FRAMES_MAX: usize = 1 << 12;
@@ -72,7 +75,7 @@ pub(crate) struct Appender {
     retention: CurrentRetention,
     archived: ArchiveLookup,
     unordered: UnorderedPermit,
-    queue: Arc<Queue>,
+    queue: Queue,
     stop: CancellationToken,
 }
 
@@ -117,10 +120,28 @@ struct Waiting {
     answer: oneshot::Sender<Result<AppendAck, Failure>>,
 }
 
+/// A frame that has passed admission, except for [`AdmittedFrame::look_up`].
+#[derive(Debug)]
+struct AdmittedFrame {
+    appender: Arc<Appender>,
+    /// The generation that its refs are of.
+    generation: u64,
+    moment: Moment,
+    admitted: Admitted,
+}
+
+/// The caller's end of a frame in the queue.
+#[derive(Debug)]
+struct QueuedFrame {
+    partition: PartitionId,
+    timeout: Duration,
+    answered: oneshot::Receiver<Result<AppendAck, Failure>>,
+}
+
 impl Appender {
-    /// Starts taking frames.
-    pub(crate) fn start(parts: AppenderParts, tasks: &Tasks) -> Arc<Self> {
-        let appender = Arc::new(Self {
+    /// Takes frames until it is stopped, or `tasks` are.
+    pub(crate) fn new(parts: AppenderParts, tasks: &Tasks) -> Arc<Self> {
+        Arc::new(Self {
             partition: parts.partition,
             group: parts.group,
             partitions: parts.partitions,
@@ -133,20 +154,24 @@ impl Appender {
             retention: parts.retention,
             archived: parts.archived,
             unordered: parts.unordered,
-            queue: Arc::new(Queue::new(parts.queue_bytes_max)),
+            queue: Queue::new(parts.queue_bytes_max),
             stop: tasks.stop_token(),
-        });
-        let batcher = Arc::clone(&appender);
-        let stopping = appender.stop.clone().cancelled_owned();
-        tasks.spawn("append", async move {
-            futures::future::select(std::pin::pin!(batcher.run()), std::pin::pin!(stopping)).await;
-            batcher.queue.close();
-        });
-        appender
+        })
     }
 
-    /// Appends one frame; as [`cluster::IngesterClient::append`].
-    pub(crate) async fn append(&self, to: Destination, frame: Bytes) -> Result<AppendAck, Failure> {
+    /// Refuses what comes; what is on its way is still answered, or unknown.
+    pub(crate) fn stop(&self) {
+        self.stop.cancel();
+        self.queue.close();
+    }
+
+    /// Checks a frame without waiting. `extent` is that of all partitions of the node.
+    fn admit(
+        self: Arc<Self>,
+        to: Destination,
+        frame: Bytes,
+        extent: Extent,
+    ) -> Result<AdmittedFrame, Failure> {
         self.gate.check()?;
         check_size(&frame)?;
         if !self.group.leads() {
@@ -154,44 +179,17 @@ impl Appender {
         }
         self.check_generation(to.generation)?;
         let (frame, covered) = cut_covered(frame, to.covered_ms, self.group.machine())?;
-        let moment = self.moment(to);
+        let moment = Moment { now_ms: self.clock.now_ms(), extent, newest_ms: to.newest_ms };
         let mut admitted = admission::admit(frame, &self.terms(moment))?;
-        if self.archived.may_have(admitted.oldest_ms, moment.now_ms) {
-            admitted = Box::pin(self.cut_archived(admitted, moment)).await?;
-        }
-        let Admitted { mut frame, mut refused, .. } = admitted;
-        refused.splice(0..0, covered);
-        if clock_jump::is_ahead(self.group.machine(), moment.now_ms)
-            && Box::pin(self.unordered.request(self.timeout / 2)).await?
-        {
-            frame = into_unordered(&frame);
-        }
+        admitted.refused.splice(0..0, covered);
+        Ok(AdmittedFrame { appender: self, generation: to.generation, moment, admitted })
+    }
+
+    fn enqueue(&self, generation: u64, admitted: Admitted) -> Result<QueuedFrame, Failure> {
+        let Admitted { frame, refused, .. } = admitted;
         let (answer, answered) = oneshot::channel();
-        self.queue.push(Waiting { frame, generation: to.generation, refused, answer })?;
-        if planted::has(Bug::AckBeforeCommit) {
-            return Ok(AppendAck::default());
-        }
-        match tokio::time::timeout(self.timeout, answered).await {
-            Ok(Ok(outcome)) => outcome,
-            Ok(Err(_)) => Err(unknown(format!("partition {} is stopping", self.partition.0))),
-            Err(_) => Err(unknown(format!(
-                "partition {} did not commit within {:?} (--ingester.write-timeout-ms)",
-                self.partition.0, self.timeout
-            ))),
-        }
-    }
-
-    /// Refuses what comes; what is on its way is still answered, or unknown.
-    pub(crate) fn stop(&self) {
-        self.stop.cancel();
-    }
-
-    fn moment(&self, to: Destination) -> Moment {
-        Moment {
-            now_ms: self.clock.now_ms(),
-            extent: self.partitions.extent(),
-            newest_ms: to.newest_ms,
-        }
+        self.queue.push(Waiting { frame, generation, refused, answer })?;
+        Ok(QueuedFrame { partition: self.partition, timeout: self.timeout, answered })
     }
 
     /// What a frame is judged by at this moment.
@@ -208,8 +206,8 @@ impl Appender {
 
     fn check_generation(&self, generation: u64) -> Result<(), Failure> {
         let routes = self.routes.current();
-        let known = routes.partitions.iter().find(|route| route.id == self.partition);
-        match known {
+        let position = routes.partitions.binary_search_by_key(&self.partition, |route| route.id);
+        match position.ok().map(|position| routes.partitions[position]) {
             Some(route) if route.generation == generation => Ok(()),
             Some(route) => Err(Failure::new(
                 FailureKind::Unavailable,
@@ -225,22 +223,6 @@ impl Appender {
                 "err-varve-stale-routes",
                 format!("partition {} has no route; retry with fresh routes", self.partition.0),
             )),
-        }
-    }
-
-    async fn run(&self) {
-        let mut in_flight = FuturesUnordered::new();
-        loop {
-            tokio::select! {
-                Some(()) = in_flight.next(), if !in_flight.is_empty() => {}
-                batch = self.queue.next(ENTRY_BYTES, ENTRY_FRAMES_MAX),
-                    if in_flight.len() < FRAME_COMMANDS_IN_FLIGHT_MAX =>
-                {
-                    // Awaited here, so that entries are proposed in the order of their frames.
-                    let proposed = self.propose(&batch).await;
-                    in_flight.push(self.finish(batch, proposed));
-                }
-            }
         }
     }
 
@@ -290,6 +272,52 @@ impl Appender {
             }
             // Whoever waited may have given up.
             waiting.answer.send(Ok(ack)).ok();
+        }
+    }
+}
+
+impl AdmittedFrame {
+    /// Whether admission depends on the archive or the meta group.
+    fn needs_lookup(&self) -> bool {
+        self.may_be_archived() || self.is_clock_behind()
+    }
+
+    fn may_be_archived(&self) -> bool {
+        self.appender.archived.may_have(self.admitted.oldest_ms, self.moment.now_ms)
+    }
+
+    fn is_clock_behind(&self) -> bool {
+        clock_jump::is_ahead(self.appender.group.machine(), self.moment.now_ms)
+    }
+
+    /// The steps of admission that wait.
+    async fn look_up(&mut self) -> Result<(), Failure> {
+        if self.may_be_archived() {
+            let admitted = std::mem::take(&mut self.admitted);
+            self.admitted = Box::pin(self.appender.cut_archived(admitted, self.moment)).await?;
+        }
+        if self.is_clock_behind()
+            && Box::pin(self.appender.unordered.request(self.appender.timeout / 2)).await?
+        {
+            self.admitted.frame = into_unordered(&self.admitted.frame);
+        }
+        Ok(())
+    }
+}
+
+impl QueuedFrame {
+    /// Waits until the frame is applied, or its timeout has passed since `queued_at`.
+    async fn outcome(self, queued_at: Instant) -> Result<AppendAck, Failure> {
+        if planted::has(Bug::AckBeforeCommit) {
+            return Ok(AppendAck::default());
+        }
+        match timeout_at(queued_at + self.timeout, self.answered).await {
+            Ok(Ok(outcome)) => outcome,
+            Ok(Err(_)) => Err(unknown(format!("partition {} is stopping", self.partition.0))),
+            Err(_) => Err(unknown(format!(
+                "partition {} did not commit within {:?} (--ingester.write-timeout-ms)",
+                self.partition.0, self.timeout
+            ))),
         }
     }
 }

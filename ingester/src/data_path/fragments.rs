@@ -49,6 +49,10 @@ use worker_pool::WorkerPool;
 /// takes longer than computing that many.
 const CELLS_ALONE_MAX: usize = 4096;
 
+/// The same for the time that the windows of these cells span together: some 100,000 samples. An instant query has few cells,
+/// however long its range is.
+const WINDOWS_ALONE_MAX_MS: u64 = 1_500_000_000;
+
 /// Cells, or series, of all heads beyond which a fragment gives way to writes and to smaller ones. Either takes some 5 ms.
 const LARGE_CELLS: usize = 1 << 19;
 const LARGE_SERIES: usize = 1 << 15;
@@ -246,7 +250,9 @@ impl Job {
         rt.check()?;
         let mut remaining = RemainingFragment::new(head, &self.fragment, self.known.as_deref());
         rt.reserve(remaining.series_bytes())?;
-        if remaining.cells() > CELLS_ALONE_MAX && !priority::is_low() {
+        let (cells, width_ms) = (remaining.cells(), self.fragment.window.width_ms().unsigned_abs());
+        let is_long = (cells as u64).saturating_mul(width_ms) > WINDOWS_ALONE_MAX_MS;
+        if (cells > CELLS_ALONE_MAX || is_long) && !priority::is_low() {
             self.share(sender);
         }
         Ok(Some(Selected { partition: head.partition(), remaining, took: started.elapsed() }))

@@ -220,14 +220,14 @@ impl Gate {
     /// Measures at once, and again and again until the node stops.
     pub(crate) fn watch(&self, tasks: &Tasks) {
         self.measure();
-        let gate = self.clone();
+        let (gate, ticker) = (self.clone(), tasks.ticker());
         let stopping = tasks.stopping();
         tasks.spawn("gate", async move {
             let mut stopping = std::pin::pin!(stopping);
             loop {
                 tokio::select! {
                     () = &mut stopping => return,
-                    () = tokio::time::sleep(gate.interval()) => gate.measure(),
+                    () = ticker.next(gate.interval()) => gate.measure(),
                 }
             }
         });

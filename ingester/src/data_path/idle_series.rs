@@ -6,7 +6,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chassis::Tasks;
+use chassis::{Tasks, Ticker};
 use head::command::encode_seal_pages;
 use tracing::warn;
 
@@ -29,16 +29,17 @@ pub(crate) fn start(ingester: &Arc<Ingester>, timeout: Duration, tasks: &Tasks) 
         return;
     }
     let idle_ms = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
-    let (sealing, stopping) = (run(Arc::downgrade(ingester), idle_ms), tasks.stopping());
+    let (sealing, stopping) =
+        (run(Arc::downgrade(ingester), idle_ms, tasks.ticker()), tasks.stopping());
     tasks.spawn("idle series", async move {
         futures::future::select(std::pin::pin!(sealing), std::pin::pin!(stopping)).await;
     });
 }
 
-async fn run(ingester: Weak<Ingester>, idle_ms: i64) {
+async fn run(ingester: Weak<Ingester>, idle_ms: i64, ticker: Ticker) {
     let mut pause = POLL_INTERVAL;
     loop {
-        tokio::time::sleep(pause).await;
+        ticker.next(pause).await;
         let Some(ingester) = ingester.upgrade() else { return };
         pause = match seal(&ingester, idle_ms).await {
             Ok(()) => POLL_INTERVAL,

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use chassis::Ticker;
 use consensus::GroupError;
 use head::command::encode_retention;
 use head::window_start_ms;
@@ -29,6 +30,8 @@ use crate::data_path::retention::{self, CurrentRetention, Held, RetentionLimits}
 
 /// Between two looks at how much was logged.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The same while no partition has logged anything since its last checkpoint.
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 /// After a checkpoint that failed: it costs as much as one that does not.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// So many times as often checkpoints come while disk or memory run short: each makes some room.
@@ -45,6 +48,7 @@ const RETENTION_INTERVAL_MAX: Duration = Duration::from_secs(60);
 pub(crate) fn start(host: &Host, archive: ArchiveUse) {
     let (partitions, gate) = (host.partitions().clone(), host.gate().clone());
     let (config, tasks) = (host.config(), &host.context().tasks);
+    let ticker = tasks.ticker();
     let interval = Duration::from_millis(config.checkpoint_interval_ms);
     let checkpoints = Checkpointing {
         partitions: partitions.clone(),
@@ -54,9 +58,10 @@ pub(crate) fn start(host: &Host, archive: ArchiveUse) {
     };
     let stopping = tasks.stopping();
     tasks.spawn("checkpoint", async move {
-        futures::future::select(std::pin::pin!(checkpoints.run()), std::pin::pin!(stopping)).await;
+        futures::future::select(std::pin::pin!(checkpoints.run(ticker)), std::pin::pin!(stopping))
+            .await;
     });
-    let (cleanup, stopping) = (cleanup::run(partitions.clone()), tasks.stopping());
+    let (cleanup, stopping) = (cleanup::run(partitions.clone(), ticker), tasks.stopping());
     tasks.spawn("sweep", async move {
         futures::future::select(std::pin::pin!(cleanup), std::pin::pin!(stopping)).await;
     });
@@ -64,7 +69,8 @@ pub(crate) fn start(host: &Host, archive: ArchiveUse) {
     let retention = Retention { partitions, current, clock, archive, led: Mutex::default() };
     let stopping = tasks.stopping();
     tasks.spawn("retention", async move {
-        futures::future::select(std::pin::pin!(retention.run()), std::pin::pin!(stopping)).await;
+        futures::future::select(std::pin::pin!(retention.run(ticker)), std::pin::pin!(stopping))
+            .await;
     });
 }
 
@@ -93,7 +99,7 @@ struct Retention {
 }
 
 impl Checkpointing {
-    async fn run(self) {
+    async fn run(self, ticker: Ticker) {
         let mut dues = BTreeMap::new();
         loop {
             let partitions = self.partitions.all();
@@ -109,7 +115,8 @@ impl Checkpointing {
                     *due = checkpoint(local, *due).await.unwrap_or(next);
                 }
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            let is_idle = partitions.into_iter().all(|local| local.group.logged_bytes() == 0);
+            ticker.next(if is_idle { IDLE_INTERVAL } else { POLL_INTERVAL }).await;
         }
     }
 
@@ -153,11 +160,11 @@ impl Due {
 }
 
 impl Retention {
-    async fn run(self) {
+    async fn run(self, ticker: Ticker) {
         let (mut last, mut told) = (None, BTreeMap::new());
         let mut due = Instant::now() + RETENTION_INTERVAL_MAX;
         loop {
-            tokio::time::sleep(RETENTION_INTERVAL).await;
+            ticker.next(RETENTION_INTERVAL).await;
             let cut = self.cut();
             let has_moved = cut != last;
             last = cut;

@@ -27,7 +27,7 @@ use consensus::GroupError;
 use futures::stream::{self, StreamExt};
 use head::command::encode_release;
 use head::misplaced::{MisplacedSeries, Release, SeriesCopy, SeriesVersion};
-use model::{Failure, FailureKind, PartitionId, SeriesRef, SlotSet};
+use model::{Failure, FailureKind, PartitionId, SeriesRef, SlotMap, SlotSet};
 use promql::op::OpError;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -59,6 +59,15 @@ struct Mover {
     looked_at: BTreeMap<PartitionId, u32>,
     /// Why some could not be moved the last time.
     obstacle: Option<String>,
+    slots: OwnedSlots,
+}
+
+/// Caches the slots of partitions, because finding them reads the whole slot map.
+#[derive(Default)]
+struct OwnedSlots {
+    /// Kept so that no later map can have the same address.
+    map: Option<SlotMap>,
+    by_partition: BTreeMap<PartitionId, Arc<SlotSet>>,
 }
 
 /// Why misplaced series stay where they are for now.
@@ -90,7 +99,8 @@ pub(crate) enum MoveError {
 /// Starts looking for misplaced series.
 pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
     let ingester = Arc::downgrade(ingester);
-    let mover = Mover { ingester, looked_at: BTreeMap::new(), obstacle: None };
+    let slots = OwnedSlots::default();
+    let mover = Mover { ingester, looked_at: BTreeMap::new(), obstacle: None, slots };
     let stopping = tasks.stopping();
     tasks.spawn("misplaced", async move {
         futures::future::select(std::pin::pin!(mover.run()), std::pin::pin!(stopping)).await;
@@ -136,11 +146,11 @@ impl Mover {
         let mut obstacle = None;
         for local in ingester.partitions() {
             let routes = ingester.routes().current();
-            let own = Arc::new(SlotSet::owned(routes.slots.owners(), local.id));
-            if !may_have_misplaced(&local) || own.count() == 0 {
+            let own = may_have_misplaced(&local).then(|| self.slots.of(&routes.slots, local.id));
+            let Some(own) = own.filter(|own| own.count() > 0) else {
                 self.looked_at.remove(&local.id);
                 continue;
-            }
+            };
             if let Err(error) = self.move_from(ingester, &local, &own).await {
                 obstacle = Some(error.to_string());
             }
@@ -194,6 +204,16 @@ impl Mover {
             );
         }
         obstacle.map_or(Ok(()), Err)
+    }
+}
+
+impl OwnedSlots {
+    fn of(&mut self, map: &SlotMap, id: PartitionId) -> Arc<SlotSet> {
+        if self.map.as_ref().is_none_or(|known| !std::ptr::eq(known.owners(), map.owners())) {
+            *self = Self { map: Some(map.clone()), by_partition: BTreeMap::new() };
+        }
+        let find = || Arc::new(SlotSet::owned(map.owners(), id));
+        Arc::clone(self.by_partition.entry(id).or_insert_with(find))
     }
 }
 
@@ -295,4 +315,19 @@ async fn copy(
 fn no_owner(partition: PartitionId) -> Failure {
     let text = format!("partition {} has no route at this moment", partition.0);
     Failure::new(FailureKind::Unavailable, "err-varve-no-owner", text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_slots_of_a_partition_are_found_once_for_each_slot_map() {
+        let (mut slots, map, id) = (OwnedSlots::default(), SlotMap::even(1, 2), PartitionId(0));
+        let first = slots.of(&map, id);
+        assert_eq!(first.count(), 1 << 15);
+        assert!(Arc::ptr_eq(&first, &slots.of(&map, id)));
+        assert_ne!(first, slots.of(&map, PartitionId(1)));
+        assert_eq!(slots.of(&SlotMap::even(1, 4), id).count(), 1 << 14);
+    }
 }

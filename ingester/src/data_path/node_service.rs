@@ -17,9 +17,8 @@ use chassis::blocking;
 use chassis::memory::{MemoryExhausted, MemoryLease};
 use cluster::AppendAck;
 use cluster::client::node::{
-    IndexAnswer, IndexQuery, IndexQueryKind, IngesterNode, NodeError, ReadScope,
+    AppendOutcome, IndexAnswer, IndexQuery, IndexQueryKind, IngesterNode, NodeError, ReadScope,
 };
-use cluster::client::reads::Consistency;
 use cluster::client::records::RecordsNode;
 use cluster::client::{CachedSteps, Destination, FragmentStream, LABEL_PAIRS_MAX};
 use head::{Head, select};
@@ -28,10 +27,8 @@ use promql::fragment::Fragment;
 use promql::op::OpError;
 
 use crate::control_plane::split::reads;
-use crate::data_path::append::no_leader;
 use crate::data_path::fragments;
 use crate::data_path::partitions::LocalPartition;
-use crate::planted::{self, Bug};
 use crate::role::Ingester;
 
 impl Ingester {
@@ -57,27 +54,42 @@ impl Ingester {
         self.check_epoch(scope.epoch)?;
         let local = scope.partitions.iter().map(|id| self.local_partition(*id));
         let local = local.collect::<Result<Vec<LocalPartition>, NodeError>>()?;
-        // Mostly on a single node: nobody has to be asked, so nothing is awaited.
-        if local.iter().all(|local| local.group.may_read()) {
-            return Ok(local.iter().map(|local| Arc::clone(local.group.machine())).collect());
-        }
-        let heads = local.iter().map(|local| current(local, scope.consistency));
-        Ok(futures::future::try_join_all(heads).await?)
+        self.prepare_read(&local, scope).await?;
+        Ok(local.iter().map(|local| Arc::clone(local.group.machine())).collect())
     }
 }
 
 #[async_trait]
 impl IngesterNode for Ingester {
     async fn append(&self, to: Destination, frame: Bytes) -> Result<AppendAck, NodeError> {
-        self.check_epoch(to.epoch)?;
-        let appended = self.local_partition(to.partition)?.appender.append(to, frame).await;
-        appended.map_err(|failure| match NodeError::from(failure) {
-            // Whoever waits for newer ones will send it to whom it belongs.
-            NodeError::StaleRoutes { failure, .. } => {
-                NodeError::StaleRoutes { failure, epoch: to.epoch + 1 }
-            }
-            refusal => refusal,
-        })
+        let outcome = self.append_all(vec![(to, frame)]).await.pop();
+        outcome.expect("there is one outcome per frame")
+    }
+
+    async fn append_all(&self, frames: Vec<(Destination, Bytes)>) -> Vec<AppendOutcome> {
+        let (mut local, mut epochs) =
+            (Vec::with_capacity(frames.len()), Vec::with_capacity(frames.len()));
+        for (to, frame) in frames {
+            let found =
+                self.check_epoch(to.epoch).and_then(|()| self.local_partition(to.partition));
+            epochs.push(found.map(|partition| {
+                local.push((partition.appender, to, frame));
+                to.epoch
+            }));
+        }
+        let mut appended = self.host().proposer.append_all(local).await.into_iter();
+        let outcome = |epoch: Result<u64, NodeError>| {
+            let epoch = epoch?;
+            let appended = appended.next().expect("there is one outcome per frame");
+            appended.map_err(|failure| match NodeError::from(failure) {
+                // The caller waits for newer routes, and sends the frame to its new owner.
+                NodeError::StaleRoutes { failure, .. } => {
+                    NodeError::StaleRoutes { failure, epoch: epoch + 1 }
+                }
+                refusal => refusal,
+            })
+        };
+        epochs.into_iter().map(outcome).collect()
     }
 
     async fn run(
@@ -115,28 +127,12 @@ impl IngesterNode for Ingester {
     }
 }
 
-/// The head of a partition, once a read of it is as fresh as `consistency` wants.
-///
-/// # Errors
-/// When the node would have to lead it, and does not.
-async fn current(local: &LocalPartition, consistency: Consistency) -> Result<Arc<Head>, Failure> {
-    let group = &local.group;
-    let is_current = match consistency {
-        _ if planted::has(Bug::ReadWithoutMajority) => true,
-        Consistency::Strong => group.ensure_linearizable().await.is_ok(),
-        Consistency::Lease if planted::has(Bug::EndlessLease) && group.leads() => true,
-        Consistency::Lease => group.ensure_lease().await.is_ok(),
-        // A replica that was never filled would answer with nothing.
-        Consistency::Stale => group.is_voter(),
-    };
-    if !is_current {
-        return Err(no_leader(local.id));
-    }
-    Ok(Arc::clone(group.machine()))
-}
-
 /// The answer, if it takes about as long as waking another thread.
 fn answer_at_once(heads: &[Arc<Head>], question: &IndexQuery) -> Option<IndexAnswer> {
+    // The caller wants only the node's votes.
+    if heads.is_empty() {
+        return Some(IndexAnswer::default());
+    }
     let IndexQueryKind::LabelValues(name) = &question.subject else { return None };
     let texts = select::label_values_at_once(heads, name, &question.request)?;
     Some(IndexAnswer { texts, ..IndexAnswer::default() })

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chassis::Tasks;
+use chassis::{Tasks, Ticker};
 use head::command::encode_readmit;
 use head::{Extent, WINDOW_HOURS};
 use tracing::{info, warn};
@@ -26,16 +26,16 @@ const TOLERANCE_MS: i64 = WINDOW_HOURS as i64 * 3_600_000;
 
 /// Starts following the retention.
 pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
-    let (following, stopping) = (run(Arc::downgrade(ingester)), tasks.stopping());
+    let (following, stopping) = (run(Arc::downgrade(ingester), tasks.ticker()), tasks.stopping());
     tasks.spawn("readmission", async move {
         futures::future::select(std::pin::pin!(following), std::pin::pin!(stopping)).await;
     });
 }
 
-async fn run(ingester: Weak<Ingester>) {
+async fn run(ingester: Weak<Ingester>, ticker: Ticker) {
     let mut pause = POLL_INTERVAL;
     loop {
-        tokio::time::sleep(pause).await;
+        ticker.next(pause).await;
         let Some(ingester) = ingester.upgrade() else { return };
         pause = match readmit(&ingester).await {
             Ok(()) => POLL_INTERVAL,

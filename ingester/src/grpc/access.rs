@@ -5,29 +5,40 @@
 //!
 //! Every call comes by here, and so do the answers. So this is also where refused calls are counted.
 
+use std::sync::Arc;
+
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::middleware::{self, Next};
 use axum::response::Response;
 use chassis::grpc::{self, Caller};
+use cluster::service::RefusalObserver;
 use tonic::{Code, Status};
 use tracing::debug;
 
 use crate::metrics::MessageMetrics;
 
 /// Streams that count their refusals by themselves: most of them come in the middle.
-const STREAMS: [&str; 3] =
-    ["/varve.raft.v1.Raft/Control", "/varve.raft.v1.Raft/Append", "/varve.raft.v1.Raft/Install"];
+const STREAMS: [&str; 4] = [
+    "/varve.raft.v1.Raft/Control",
+    "/varve.raft.v1.Raft/Append",
+    "/varve.raft.v1.Raft/Replicate",
+    "/varve.raft.v1.Raft/Install",
+];
+
+/// Reports its refusals to a [`RefusalObserver`].
+const APPEND_STREAM: &str = "/varve.ingester.v1.Ingester/AppendStream";
 
 /// What tonic says of a message that is too large, compressed, or none.
 const UNREADABLE: [Code; 4] =
     [Code::OutOfRange, Code::ResourceExhausted, Code::Internal, Code::Unimplemented];
 
 /// Every method, and the roles that have a use for it.
-const TABLE: [(&str, &[&str]); 25] = [
+const TABLE: [(&str, &[&str]); 30] = [
     ("/varve.raft.v1.Raft/Control", &["ingester"]),
     ("/varve.raft.v1.Raft/Append", &["ingester"]),
+    ("/varve.raft.v1.Raft/Replicate", &["ingester"]),
     ("/varve.raft.v1.Raft/Kept", &["ingester"]),
     ("/varve.raft.v1.Raft/Install", &["ingester"]),
     ("/varve.meta.v1.Meta/Hello", &["ingester"]),
@@ -36,6 +47,7 @@ const TABLE: [(&str, &[&str]); 25] = [
     ("/varve.meta.v1.Meta/Report", &["ingester"]),
     ("/varve.meta.v1.Meta/Overview", &["gateway", "querier", "ruler", "compactor", "ingester"]),
     ("/varve.ingester.v1.Ingester/Append", &["gateway", "ruler", "ingester"]),
+    (APPEND_STREAM, &["gateway", "ruler", "ingester"]),
     ("/varve.ingester.v1.Ingester/Run", &["querier", "ruler", "ingester"]),
     ("/varve.ingester.v1.Ingester/Ask", &["querier", "ruler", "ingester"]),
     (
@@ -58,6 +70,9 @@ const TABLE: [(&str, &[&str]); 25] = [
     ("/varve.records.v1.Records/Ask", &["ruler", "querier"]),
     ("/varve.ha_pairs.v1.HaPairs/Report", &["gateway"]),
     ("/varve.ha_pairs.v1.HaPairs/List", &["gateway"]),
+    ("/varve.ingester.v1.Querier/RunShard", &["querier", "ruler"]),
+    ("/varve.ingester.v1.Querier/RegisterQuerier", &["querier"]),
+    ("/varve.ingester.v1.Querier/ListQueriers", &["querier", "ruler"]),
 ];
 
 /// Has `services` hear only those whose roles have a use for the method. Everybody else is refused before
@@ -78,7 +93,7 @@ async fn check(State(metrics): State<MessageMetrics>, request: Request, next: Ne
     let caller = request.extensions().get::<Caller>();
     if caller.is_some_and(|caller| wanted.iter().any(|role| caller.may_be(role))) {
         let is_stream = STREAMS.contains(&method);
-        let answer = next.run(request).await;
+        let answer = next.run(observe_refusals(request, &metrics)).await;
         // A stream that is compressed never begins.
         let is_counted = |said: &&Status| !is_stream || said.code() == Code::Unimplemented;
         let refusal = answer.extensions().get::<Status>().filter(is_counted);
@@ -91,6 +106,19 @@ async fn check(State(metrics): State<MessageMetrics>, request: Request, next: Ne
     debug!(%denied, "a call was refused");
     metrics.refused("role");
     grpc::denied("err-varve-role-not-allowed", denied).into_http::<Body>()
+}
+
+/// Counts the refused frames of a stream like refused calls.
+fn observe_refusals(mut request: Request, metrics: &MessageMetrics) -> Request {
+    if request.uri().path() == APPEND_STREAM {
+        let metrics = metrics.clone();
+        request.extensions_mut().insert(RefusalObserver(Arc::new(move |refusal: &Status| {
+            if let Some(reason) = reason_of(refusal) {
+                metrics.refused(reason);
+            }
+        })));
+    }
+    request
 }
 
 /// Why a call was not taken as it came. `None` when it was, whatever has become of it then.

@@ -193,10 +193,10 @@ impl Meta for MembershipService {
         &self,
         request: Request<ReportRequest>,
     ) -> Result<Response<ReportAnswer>, Status> {
-        let ReportRequest { cluster, caller } = request.into_inner();
+        let ReportRequest { cluster, caller, is_brief } = request.into_inner();
         let membership = self.membership_in(&cluster)?;
         let health = membership.meta.health.answer(&membership.meta, caller, &self.dialer);
-        let replicas = membership.partitions.all().iter().map(overview::report).collect();
+        let replicas = overview::report_all(&membership.partitions.all(), is_brief);
         let (latency, now) = (&membership.disk_latency, Instant::now());
         let slow_sync_ms = latency.is_only_slow(now).then(|| latency.sync_time().as_millis());
         let level = membership.level.load(Ordering::Relaxed);

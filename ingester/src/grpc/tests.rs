@@ -250,7 +250,7 @@ impl Node {
             let calls = vec![Call { way: Some(way.clone()), number: 1, question }];
             // One stream carries the calls of all groups, and goes on.
             let in_answer = Refusal { code: Code::Ok, ..refusal };
-            all.push(Wrong::new(CONTROL, &Calls { calls }, in_answer));
+            all.push(Wrong::new(CONTROL, &Calls { calls, heartbeat: None }, in_answer));
             let request = AppendRequest { way: Some(way), ..AppendRequest::default() };
             all.push(Wrong::new(APPEND, &request, refusal));
         }

@@ -14,11 +14,11 @@ use chassis::Context;
 use chassis::grpc::Dialer;
 use cluster::client::follow;
 use cluster::{
-    ClusterClient, FrameBuilder, FrameRef, IngesterClient, PartitionRoute, RejectReason,
-    RoutingTable, RoutingTableWatch,
+    AppendAck, ClusterClient, FrameBuilder, FrameRef, IngesterClient, PartitionRoute, RejectReason,
+    RoutingTableWatch,
 };
 use model::shard::slot_of;
-use model::{Labels, PartitionId, SeriesRef, Slot, TenantId};
+use model::{Failure, Labels, PartitionId, SeriesRef, Slot, TenantId};
 
 use super::air::Air;
 use super::history::History;
@@ -32,6 +32,15 @@ const RETRY: Duration = Duration::from_millis(100);
 /// How many ways there are to read: by a majority's word, and by the leader's lease.
 pub(super) const READS: usize = 2;
 
+/// Which clients make new requests.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Traffic {
+    #[default]
+    All,
+    ReadsOnly,
+    Idle,
+}
+
 /// What the clients of one simulation share.
 #[derive(Debug, Clone)]
 pub(super) struct Shared {
@@ -43,13 +52,13 @@ pub(super) struct Shared {
     pub(super) archive: Option<ArchiveStore>,
     /// How old samples are.
     pub(super) sample_time: SampleTime,
-    /// Nothing new is written for now.
-    pub(super) is_quiet: Rc<Cell<bool>>,
+    /// Which requests are made for now.
+    pub(super) traffic: Rc<Cell<Traffic>>,
     /// Nothing new is written any more.
     pub(super) is_over: Rc<Cell<bool>>,
 }
 
-/// Writes a little to one partition after the other.
+/// Writes a little to one partition, or to all at once.
 struct Writer {
     source: Source,
     client: ClusterClient,
@@ -67,12 +76,13 @@ pub(super) async fn write(id: usize, seed: u64, shared: Shared) -> turmoil::Resu
     let mut writer = Writer { source, client, routes, history, refs: BTreeMap::new() };
     while !shared.is_over.get() {
         tokio::time::sleep(writer.source.pause()).await;
-        if shared.is_quiet.get() {
+        if shared.traffic.get() != Traffic::All {
             continue;
         }
         let routes = writer.routes.current();
         let owner = |labels: &Labels| routes.slots.owner(slot(labels));
-        let samples = writer.source.draw(|kept, once| owner(kept) == owner(once));
+        let is_for_all = writer.source.count.is_multiple_of(2);
+        let samples = writer.source.draw(|kept, once| is_for_all || owner(kept) == owner(once));
         writer.send(samples).await;
     }
     Ok(())
@@ -101,11 +111,21 @@ impl Writer {
     async fn send(&mut self, mut left: Vec<Sample>) {
         for _ in 0..TRIES {
             let routes = self.routes.current();
+            let mut parts = Vec::new();
             for route in &routes.partitions {
                 let is_own =
                     |sample: &mut Sample| routes.slots.owner(slot(&sample.labels)) == route.id;
                 let own: Vec<Sample> = left.extract_if(.., is_own).collect();
-                if !own.is_empty() && !self.append(&routes, route, &own).await {
+                if !own.is_empty() {
+                    parts.push((route, self.frame(route, &own), own));
+                }
+            }
+            let frames = parts
+                .iter()
+                .map(|(route, (frame, _), _)| (routes.destination(route), frame.clone()));
+            let outcomes = self.client.append_all(frames.collect()).await;
+            for ((route, (_, new), own), outcome) in parts.into_iter().zip(outcomes) {
+                if !self.record(route, &own, new, outcome) {
                     left.extend(own);
                 }
             }
@@ -116,15 +136,14 @@ impl Writer {
         }
     }
 
-    /// Sends a partition what is its own. Tells whether all of that is known to be stored.
-    async fn append(
+    /// Records a partition's response to a frame with `new` series. Returns whether all `samples` are known to be stored.
+    fn record(
         &mut self,
-        routes: &RoutingTable,
         route: &PartitionRoute,
         samples: &[Sample],
+        new: Vec<Labels>,
+        appended: Result<AppendAck, Failure>,
     ) -> bool {
-        let (frame, new) = self.frame(route, samples);
-        let appended = self.client.append(routes.destination(route), frame).await;
         let Source { id, count, .. } = self.source;
         let what = format!("{id}-{count} to partition {}", route.id.0);
         let mut history = self.history.borrow_mut();

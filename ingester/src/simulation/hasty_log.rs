@@ -16,13 +16,20 @@ pub(super) struct HastyLog {
     log: Arc<MemoryLog>,
     /// Whether the last write had a vote.
     has_vote: AtomicBool,
+    /// Whether the last write had entries of several groups, and only those of the first are synced.
+    has_other_groups: AtomicBool,
     /// Whether a sync was said to be done, and was not.
     owes_sync: AtomicBool,
 }
 
 impl HastyLog {
     pub(super) fn new(log: Arc<MemoryLog>) -> Self {
-        Self { log, has_vote: AtomicBool::default(), owes_sync: AtomicBool::default() }
+        Self {
+            log,
+            has_vote: AtomicBool::default(),
+            has_other_groups: AtomicBool::default(),
+            owes_sync: AtomicBool::default(),
+        }
     }
 }
 
@@ -35,6 +42,16 @@ pub(super) fn forget_last_entries(log: &MemoryLog) -> Result<(), StorageError> {
     }
     log.write(&ops)?;
     log.sync()
+}
+
+/// Where the entries of another group than the first begin.
+fn second_group(ops: &[LogOp]) -> Option<usize> {
+    let appender = |op: &LogOp| match op {
+        LogOp::Append { group, .. } => Some(*group),
+        LogOp::Put { .. } | LogOp::Clear { .. } | LogOp::Remove { .. } => None,
+    };
+    let first = ops.iter().find_map(appender)?;
+    ops.iter().position(|op| appender(op).is_some_and(|group| group != first))
 }
 
 impl LogLayer for HastyLog {
@@ -50,11 +67,17 @@ impl LogStore for HastyLog {
         }
         let is_vote = |op: &LogOp| matches!(op, LogOp::Put { mark: Mark::Vote, .. });
         self.has_vote.store(ops.iter().any(is_vote), Ordering::Relaxed);
-        self.log.write(ops)
+        let second = second_group(ops).filter(|_| planted::has(Bug::AckWithFirstGroup));
+        self.has_other_groups.store(second.is_some(), Ordering::Relaxed);
+        let Some(second) = second else { return self.log.write(ops) };
+        self.log.write(&ops[..second])?;
+        self.log.sync()?;
+        self.log.write(&ops[second..])
     }
 
     fn sync(&self) -> Result<(), StorageError> {
         let is_hasty = planted::has(Bug::AckBeforeSync)
+            || self.has_other_groups.load(Ordering::Relaxed)
             || planted::has(Bug::VoteBeforeSync) && self.has_vote.load(Ordering::Relaxed);
         self.owes_sync.store(is_hasty, Ordering::Relaxed);
         if is_hasty { Ok(()) } else { self.log.sync() }

@@ -18,7 +18,7 @@ use proto::remote_write::{self, Label, TimeSeries, WriteRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use turmoil::net::TcpStream;
 
-use super::clients::Shared;
+use super::clients::{Shared, Traffic};
 use super::history::History;
 use super::source::{Sample, Source};
 
@@ -39,12 +39,12 @@ struct Prometheus {
 
 /// Writes until it is over.
 pub(super) async fn write(id: usize, seed: u64, shared: Shared) -> turmoil::Result {
-    let Shared { gateways, history, sample_time, is_quiet, is_over, .. } = shared;
+    let Shared { gateways, history, sample_time, traffic, is_over, .. } = shared;
     let source = Source::new(id, seed, sample_time, Rc::clone(&history));
     let mut prometheus = Prometheus { source, gateways, history };
     while !is_over.get() {
         tokio::time::sleep(prometheus.source.pause()).await;
-        if is_quiet.get() {
+        if traffic.get() != Traffic::All {
             continue;
         }
         // Of all partitions: a gateway sends each its own.

@@ -26,10 +26,12 @@ use promql::grid::Grid;
 use promql::tile::SamplesView;
 use rand::RngExt;
 
-use super::clients::{READS, Shared, connect};
+use super::clients::{READS, Shared, Traffic, connect};
 use super::history::{Expected, History};
 use super::site::SimulatedClock;
 
+/// The ways to read.
+pub(super) const CONSISTENCIES: [Consistency; READS] = [Consistency::Strong, Consistency::Lease];
 /// Between two questions.
 const PAUSE: Duration = Duration::from_millis(150);
 /// What the archive's reader keeps in memory.
@@ -49,8 +51,7 @@ struct Reader {
 /// Reads until it is over.
 pub(super) async fn read(shared: Shared) -> turmoil::Result {
     let (client, _) = connect(&shared.peers).await;
-    let ways: [Consistency; READS] = [Consistency::Strong, Consistency::Lease];
-    let partitions = ways.map(|consistency| {
+    let partitions = CONSISTENCIES.map(|consistency| {
         client.reading(ReadOptions { consistency, ..ReadOptions::default() }).unwrap()
     });
     let archive = shared.archive.map(open);
@@ -59,6 +60,10 @@ pub(super) async fn read(shared: Shared) -> turmoil::Result {
     for way in (0..READS).cycle() {
         if shared.is_over.get() {
             break;
+        }
+        if shared.traffic.get() == Traffic::Idle {
+            tokio::time::sleep(PAUSE).await;
+            continue;
         }
         // Whatever fails is asked again.
         reader.look_for_series(way).await.ok();

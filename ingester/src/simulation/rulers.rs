@@ -15,7 +15,7 @@ use cluster::client::{RecordsClient, RulerMembership};
 use cluster::records::{Fence, RecordWrite, RecordWriteError, Records, RulerLease};
 use model::Failure;
 
-use super::clients::{Shared, connect};
+use super::clients::{Shared, Traffic, connect};
 use super::history::History;
 use super::site::SimulatedClock;
 
@@ -58,6 +58,9 @@ pub(super) async fn count(name: &'static str, shared: Shared, counts: Counts) ->
     }
     while !shared.is_over.get() {
         tokio::time::sleep(PAUSE).await;
+        if shared.traffic.get() == Traffic::Idle {
+            continue;
+        }
         let units = Arc::clone(&membership.units().borrow());
         for (unit, term) in &*units {
             if membership.is_fresh() {

@@ -46,16 +46,24 @@ pub(super) enum Fault {
     Tear(usize, usize, u32),
     /// What the first sends to the second is lost.
     Deafen(usize, usize),
+    /// All that a node receives from the others is lost, or all that it sends them.
+    OneWay(usize, Direction),
     /// What two nodes send each other comes late, all at once.
     Hold(usize, usize),
     /// Syncs of a node take up to half a second.
     Slow(usize),
+    /// No sync of a node completes.
+    Hang(usize),
+    /// A node's replica of a partition appends no entries, while its other replicas do.
+    Stall(usize, u32),
     /// A node's disk has no room.
     Fill(usize),
     /// A node's clock is off by so many seconds.
     Skew(usize, i64),
     /// Nobody writes anything.
     Hush,
+    /// No client writes or reads.
+    Idle,
     /// A person wants a partition split, and perhaps does not any more when the fault ends.
     Split(u32, bool),
     /// A person has a node give its replicas away, and perhaps take some again when the fault ends.
@@ -66,6 +74,13 @@ pub(super) enum Fault {
     Lead(u32),
     /// The archive's store is not as it should be.
     Store(StoreTrouble),
+}
+
+/// Of a node's messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Direction {
+    Inbound,
+    Outbound,
 }
 
 /// A fault, from when it begins until it ends.
@@ -94,11 +109,16 @@ enum Kind {
     Cut,
     Tear,
     Deafen,
+    OneWay,
     Hold,
     Slow,
+    Hang,
+    Stall,
     Fill,
     Skew,
     Hush,
+    /// An idle period with another fault in it, or at its end.
+    Idle,
     Split,
     Drain,
     Move,
@@ -107,7 +127,7 @@ enum Kind {
 }
 
 /// What only an archive has comes last: without one, a seed goes the same way as if there were no such thing.
-const KINDS: [Kind; 23] = [
+const KINDS: [Kind; 27] = [
     Kind::Kill,
     Kind::KillAll,
     Kind::Ambush,
@@ -121,11 +141,15 @@ const KINDS: [Kind; 23] = [
     Kind::Cut,
     Kind::Tear,
     Kind::Deafen,
+    Kind::OneWay,
     Kind::Hold,
     Kind::Slow,
+    Kind::Hang,
+    Kind::Stall,
     Kind::Fill,
     Kind::Skew,
     Kind::Hush,
+    Kind::Idle,
     Kind::Split,
     Kind::Drain,
     Kind::Move,
@@ -137,6 +161,10 @@ const KINDS: [Kind; 23] = [
 const SPLITS_MAX: usize = 3;
 /// Moves, and changes of who leads. While a partition moves, other wishes have to wait.
 const MOVES_MAX: usize = 3;
+/// Idle periods of one seed.
+const IDLE_PERIODS_MAX: usize = 4;
+/// After this time without requests, groups are idle.
+const QUIESCENCE: Duration = Duration::from_secs(2);
 
 /// The faults within `length`, in order of their beginning. Two of them never concern one node at a time, but for
 /// ambushes.
@@ -186,14 +214,18 @@ pub(super) fn draw(dice: &mut SmallRng, shape: Shape, length: Duration) -> Vec<E
 
 fn draw_kinds(dice: &mut SmallRng, shape: Shape) -> Vec<Kind> {
     let is_drawn = |kind: &Kind| {
-        let chance = if *kind == Kind::Lose { 0.2 } else { 0.5 };
+        let chance = match kind {
+            Kind::Lose => 0.2,
+            Kind::Idle => 0.9,
+            _ => 0.5,
+        };
         dice.random_bool(chance) && suits(*kind, shape)
     };
     let has_place = |kind: &Kind| *kind != Kind::Store || shape.has_archive;
     let mut kinds: Vec<Kind> = KINDS.into_iter().filter(has_place).filter(is_drawn).collect();
     // turmoil does not take both.
     if kinds.contains(&Kind::Hold) {
-        kinds.retain(|kind| *kind != Kind::Deafen);
+        kinds.retain(|kind| !matches!(kind, Kind::Deafen | Kind::OneWay));
     }
     if kinds.contains(&Kind::Lose) {
         // A second one could take the last copy of something away before the first is whole again.
@@ -230,7 +262,12 @@ fn draw_joins(dice: &mut SmallRng, shape: Shape, length: Duration) -> Vec<Event>
 
 /// Mostly a moment. Now and then it takes so long that who was away needs a checkpoint, or is not waited for.
 fn draw_length(kind: Kind, dice: &mut SmallRng) -> Duration {
+    if kind == Kind::Idle {
+        return QUIESCENCE + Duration::from_millis(dice.random_range(1_000..5_000));
+    }
     let longest_ms = match dice.random_range(0..20) {
+        // A process aborts when its disk has hung for 30 seconds.
+        0 if kind == Kind::Hang => 20_000,
         0 => 30_000,
         1..=4 => 12_000,
         // Its moment has to come, or many nodes have their turn.
@@ -246,6 +283,7 @@ const fn most(kind: Kind) -> usize {
         // What it takes away has to be made anew first.
         Kind::Empty | Kind::Lose | Kind::Drain => 1,
         Kind::Split => SPLITS_MAX,
+        Kind::Idle => IDLE_PERIODS_MAX,
         Kind::Move | Kind::Lead => MOVES_MAX,
         _ => usize::MAX,
     }
@@ -264,6 +302,7 @@ fn draw_events(
         Kind::Restart if awake.len() < nodes => Vec::new(),
         Kind::Restart => restart(awake, time),
         Kind::Swizzle => swizzle(awake, time, dice),
+        Kind::Idle => idle(awake, nodes, time, dice),
         _ => {
             let fault = draw_fault(kind, awake, nodes, dice);
             let event = |fault| Event { fault, begins: time.start, ends: time.end };
@@ -296,15 +335,26 @@ fn swizzle(nodes: &[usize], time: Range<Duration>, dice: &mut SmallRng) -> Vec<E
     events
 }
 
+/// Clients pause for most of `time`. A fault begins once groups are idle, or a link is cut just as they wake.
+fn idle(awake: &[usize], nodes: usize, time: Range<Duration>, dice: &mut SmallRng) -> Vec<Event> {
+    // Writers notice within 60 ms that the pause is over.
+    let wakes = time.end - Duration::from_millis(dice.random_range(60..500));
+    let kind = [Kind::Kill, Kind::Isolate, Kind::Hang, Kind::Cut][dice.random_range(0..4)];
+    let begins = if kind == Kind::Cut { wakes } else { time.start + QUIESCENCE };
+    let fault = draw_fault(kind, awake, nodes, dice);
+    let pause = Event { fault: Fault::Idle, begins: time.start, ends: wakes };
+    [pause].into_iter().chain(fault.map(|fault| Event { fault, begins, ends: time.end })).collect()
+}
+
 /// A fault of this kind among the nodes that nothing else has befallen, of so many that there are.
 fn draw_fault(kind: Kind, awake: &[usize], nodes: usize, dice: &mut SmallRng) -> Option<Fault> {
     let one = *awake.choose(dice)?;
     let others: Vec<usize> = awake.iter().copied().filter(|node| *node != one).collect();
     let other = others.choose(dice).copied();
     Some(match kind {
-        Kind::KillAll | Kind::Halve if awake.len() < nodes => return None,
+        Kind::KillAll | Kind::Halve | Kind::OneWay if awake.len() < nodes => return None,
         // They consist of several.
-        Kind::Restart | Kind::Swizzle => return None,
+        Kind::Restart | Kind::Swizzle | Kind::Idle => return None,
         Kind::Kill => Fault::Kill(one),
         Kind::KillAll => Fault::KillAll,
         Kind::Ambush => Fault::Ambush(*Moment::ALL.choose(dice)?, dice.random_range(0..4)),
@@ -316,6 +366,11 @@ fn draw_fault(kind: Kind, awake: &[usize], nodes: usize, dice: &mut SmallRng) ->
         Kind::Cut => Fault::Cut(one, other?),
         Kind::Tear => Fault::Tear(one, other?, [1, 2, 5, 20][dice.random_range(0..4)]),
         Kind::Deafen => Fault::Deafen(one, other?),
+        Kind::OneWay => {
+            Fault::OneWay(one, *[Direction::Inbound, Direction::Outbound].choose(dice)?)
+        }
+        Kind::Hang => Fault::Hang(one),
+        Kind::Stall => Fault::Stall(one, dice.random_range(0..4)),
         Kind::Hold => Fault::Hold(one, other?),
         Kind::Slow => Fault::Slow(one),
         Kind::Fill => Fault::Fill(one),
@@ -340,7 +395,7 @@ impl Fault {
     /// The nodes that nothing else may happen to meanwhile, of those that are there.
     fn concerned(self, here: &[usize]) -> Vec<usize> {
         match self {
-            Self::KillAll | Self::Halve(_) => here.to_vec(),
+            Self::KillAll | Self::Halve(_) | Self::OneWay(..) => here.to_vec(),
             Self::Cut(one, other)
             | Self::Tear(one, other, _)
             | Self::Deafen(one, other)
@@ -352,10 +407,13 @@ impl Fault {
             | Self::Join(node)
             | Self::Isolate(node)
             | Self::Slow(node)
+            | Self::Hang(node)
+            | Self::Stall(node, _)
             | Self::Fill(node)
             | Self::Skew(node, _) => vec![node],
             // Nodes have to fail in the middle of it.
             Self::Hush
+            | Self::Idle
             | Self::Ambush(..)
             | Self::Split(..)
             | Self::Drain(..)
@@ -367,91 +425,4 @@ impl Fault {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::HashSet;
-
-    use rand::SeedableRng;
-
-    use super::*;
-    use crate::control_plane::clock::is_wrong;
-
-    const LENGTH: Duration = Duration::from_secs(60);
-
-    fn drawn(seed: u64) -> (Shape, Vec<Event>) {
-        let mut dice = SmallRng::seed_from_u64(seed);
-        let shape = Shape::draw(seed, &mut dice);
-        (shape, draw(&mut dice, shape, LENGTH))
-    }
-
-    #[test]
-    fn no_two_faults_concern_one_node_at_a_time() {
-        for (_, events) in (0..300).map(drawn) {
-            for (at, event) in events.iter().enumerate() {
-                assert!(event.begins < event.ends && event.ends < LENGTH);
-                let Fault::Kill(node) = event.fault else { continue };
-                let concerned = |later: &&Event| later.fault.concerned(&[node]).contains(&node);
-                let next = events[at + 1..].iter().find(concerned);
-                assert!(next.is_none_or(|next| next.begins >= event.ends), "{events:?}");
-            }
-        }
-    }
-
-    #[test]
-    fn a_cluster_is_left_with_a_copy_of_everything_and_nodes_for_it() {
-        let mut kinds = HashSet::new();
-        for (shape, events) in (0..300).map(drawn) {
-            let count = |is_it: fn(&Fault) -> bool| {
-                events.iter().filter(|event| is_it(&event.fault)).count()
-            };
-            let lost = count(|fault| matches!(fault, Fault::Lose(..)));
-            let emptied = count(|fault| matches!(fault, Fault::Empty(_)));
-            let drained = count(|fault| matches!(fault, Fault::Drain(..)));
-            assert!(lost + emptied <= usize::from(shape.replication > 1), "{events:?}");
-            assert!(lost + drained <= shape.spare(), "{shape:?} {events:?}");
-            assert!(count(|fault| matches!(fault, Fault::Split(..))) <= SPLITS_MAX);
-            let joins = count(|fault| matches!(fault, Fault::Join(_)));
-            assert_eq!(joins, shape.nodes - shape.founders);
-            kinds.extend(events.iter().map(|event| discriminant(&event.fault)));
-        }
-        assert_eq!(kinds.len(), KINDS.len() - 1, "two consist of others, and nodes join");
-    }
-
-    #[test]
-    fn a_few_clocks_are_too_wrong_to_lead_by_and_more_are_slightly_wrong() {
-        let mut dice = SmallRng::seed_from_u64(1);
-        let skews_s = (0..1_000).map(|_| draw_skew_s(&mut dice));
-        let (far, near): (Vec<i64>, Vec<i64>) =
-            skews_s.partition(|off_by_s| is_wrong(off_by_s * 1_000));
-        assert!(far.len() > 100 && near.len() > 2 * far.len(), "{far:?}");
-    }
-
-    /// Seconds at which each node of `events` goes and comes back.
-    fn absences(events: &[Event]) -> Vec<(u64, u64)> {
-        events.iter().map(|event| (event.begins.as_secs(), event.ends.as_secs())).collect()
-    }
-
-    #[test]
-    fn a_node_is_back_for_a_while_before_the_next_one_is_restarted() {
-        let time = Duration::from_secs(10)..Duration::from_secs(22);
-        let events = restart(&[0, 2, 3], time);
-        assert_eq!(absences(&events), [(10, 12), (14, 16), (18, 20)]);
-        assert_eq!(events[1].fault, Fault::Stop(2));
-    }
-
-    #[test]
-    fn nodes_that_go_one_by_one_are_all_away_for_a_moment() {
-        let time = Duration::from_secs(100)..Duration::from_secs(300);
-        let mut orders = HashSet::new();
-        for seed in 0..20 {
-            let mut dice = SmallRng::seed_from_u64(seed);
-            let mut events = swizzle(&[0, 1, 2], time.clone(), &mut dice);
-            assert!(events.len() <= 3);
-            for (goes, comes) in absences(&events) {
-                assert!((100..200).contains(&goes) && (200..300).contains(&comes));
-            }
-            events.sort_by_key(|event| event.ends);
-            orders.insert(absences(&events).is_sorted());
-        }
-        assert_eq!(orders.len(), 2, "they come back in the same order, or in another one");
-    }
-}
+mod tests;

@@ -22,12 +22,15 @@ impl Shape {
     /// Mostly three nodes and three replicas: there every failure counts. Every other seed has an archive.
     pub(super) fn draw(seed: u64, dice: &mut SmallRng) -> Self {
         let nodes = [3, 3, 3, 3, 3, 3, 3, 4, 4, 5][dice.random_range(0..10)];
+        let has_archive = seed.is_multiple_of(2);
+        // With four, groups share their messages. With an archive, they would take too long.
+        let partitions = if has_archive { [1, 1, 2, 2] } else { [1, 2, 4, 4] };
         Self {
             founders: dice.random_range(3..=nodes),
             nodes,
-            partitions: dice.random_range(1..=2),
+            partitions: partitions[dice.random_range(0..4)],
             replication: [3, 3, 3, 3, 3, 3, 3, 3, 1, 5][dice.random_range(0..10)],
-            has_archive: seed.is_multiple_of(2),
+            has_archive,
         }
     }
 

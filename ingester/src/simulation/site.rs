@@ -10,13 +10,14 @@ use chassis::server::{self, Server};
 use chassis::{Context, Readiness};
 use consensus::Storage;
 use consensus::repair::delete_orphans;
-use consensus::simulation::MemoryLog;
+use consensus::simulation::{MemoryLog, Stalls};
 use gateway::Gateway;
 use model::storage::memory::MemoryState;
 use model::{Clock, TimestampMs};
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
 use super::air::Air;
@@ -65,7 +66,10 @@ pub(super) struct Site {
     clock: Arc<SimulatedClock>,
     /// How long a sync takes, in microseconds: something between the two.
     sync_us: Arc<Mutex<(u64, u64)>>,
+    pub(super) stalls: Stalls,
     is_full: Arc<AtomicBool>,
+    /// The runtime of the last process.
+    runtime: Mutex<Option<Handle>>,
     running: Mutex<Weak<Ingester>>,
     starts: AtomicU64,
     /// Who hears what a person wants, if the process runs.
@@ -135,7 +139,9 @@ impl Site {
             disk: Mutex::default(),
             clock: Arc::default(),
             sync_us: Arc::new(Mutex::new((SYNC_US_MIN, 2_000))),
+            stalls: Stalls::default(),
             is_full: Arc::default(),
+            runtime: Mutex::default(),
             running: Mutex::default(),
             starts: AtomicU64::new(0),
             orders: Mutex::default(),
@@ -149,6 +155,7 @@ impl Site {
     pub(super) async fn run(self: Arc<Self>) -> turmoil::Result {
         let (stop, stopped) = oneshot::channel();
         *self.stop.lock() = Some(stop);
+        *self.runtime.lock() = Some(Handle::current());
         let mut context = Context::new(Arc::<SimulatedClock>::clone(&self.clock));
         context.network = Some(Arc::new(Air));
         let Platter { log, state } = self.disk.lock().clone();
@@ -164,7 +171,8 @@ impl Site {
             Duration::from_micros(dice.random_range(shortest..=longest))
         };
         let (log, state) = (Arc::new(HastyLog::new(log)), Arc::new(ForgetfulState(state)));
-        let storage = Storage::simulated(log, state, &context.tasks, Box::new(sync_time));
+        let (sync_time, stalls) = (Box::new(sync_time), self.stalls.clone());
+        let storage = Storage::simulated_with_stalls(log, state, &context.tasks, sync_time, stalls);
         let measure = Box::new(Volume(Arc::clone(&self.is_full)));
         let readiness = Readiness::new();
         let server = Server::bind(&web(), &context, &readiness).await?;
@@ -229,6 +237,11 @@ impl Site {
     /// The ingester, while it runs.
     pub(super) fn ingester(&self) -> Option<Arc<Ingester>> {
         self.running.lock().upgrade()
+    }
+
+    /// The runtime of the last process.
+    pub(super) fn runtime(&self) -> Option<Handle> {
+        self.runtime.lock().clone()
     }
 
     /// The epoch of the table that the process knows.

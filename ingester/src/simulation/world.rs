@@ -1,13 +1,15 @@
 //! One simulation: a cluster forms, suffers, is left alone, and has to be whole.
 //!
 //! ```text
-//!  form ──► suffer: writes and reads go on while faults begin and end ──► heal ──► settle ──► hand over ──► audit
+//!  form ──► scenario ──► suffer: writes and reads go on while faults begin and end ──► heal ──► settle ──► hand over ──► audit
 //! ```
 
 mod archived;
 mod deaf;
 mod faults;
+mod probe;
 mod ruled;
+mod scenarios;
 mod silent;
 mod slow;
 mod whole;
@@ -25,10 +27,11 @@ use head::testing::{digest, read};
 use model::{Labels, TimeRange};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
+use tracing::debug;
 use turmoil::Sim;
 
 use super::ambush::Ambush;
-use super::clients::{self, READS, Shared, slot};
+use super::clients::{self, Shared, Traffic, slot};
 use super::history::{Expected, History};
 use super::invariants::Invariants;
 use super::prometheus;
@@ -41,6 +44,7 @@ use super::store::SharedStore;
 
 pub(super) use deaf::deafen_a_leader;
 pub(super) use ruled::rule_while_leaders_fail;
+pub(super) use scenarios::Scenario;
 pub(super) use silent::silence_a_leader;
 pub(super) use slow::serve_on_slow_disks;
 
@@ -92,8 +96,9 @@ struct World<'a> {
     invariants: Invariants,
     /// Nodes that nobody hears.
     alone: BTreeSet<usize>,
-    /// Whether nothing is written for now.
-    is_quiet: Rc<Cell<bool>>,
+    traffic: Rc<Cell<Traffic>>,
+    /// How many series names the probes have used.
+    probe_series: u64,
     ambush: Option<Ambush>,
     /// Who was killed in one, and is still down.
     ambushed: Option<usize>,
@@ -115,6 +120,7 @@ pub(super) fn run(seed: u64, length: Duration) -> Report {
 impl World<'_> {
     /// A cluster of this shape that has not begun to form.
     fn new(seed: u64, shape: Shape, mut dice: SmallRng) -> Self {
+        super::start_logging();
         consensus::simulation::seed(seed);
         seed_ids(seed);
         chassis::blocking::simulate();
@@ -144,7 +150,8 @@ impl World<'_> {
             history: Rc::default(),
             invariants: Invariants::default(),
             alone: BTreeSet::new(),
-            is_quiet: Rc::default(),
+            traffic: Rc::default(),
+            probe_series: 0,
             ambush: None,
             ambushed: None,
             dice,
@@ -154,11 +161,16 @@ impl World<'_> {
     /// The whole life of the cluster; returns how many faults it had.
     fn live(&mut self, length: Duration) -> Result<usize, String> {
         self.form()?;
+        if !self.shape.has_archive && self.shape.replication > 1 {
+            let scenario = Scenario::ALL[self.dice.random_range(0..Scenario::ALL.len())];
+            self.play(scenario)?;
+        }
+        let reads_before = self.history.borrow().reads;
         let is_over = Rc::new(Cell::new(false));
         self.let_clients_in(&is_over);
         let events = schedule::draw(&mut self.dice, self.shape, length);
         self.suffer(&events, length)?;
-        if self.history.borrow().reads == [0; READS] {
+        if self.history.borrow().reads == reads_before {
             return Err("no read had an answer while nodes failed, which proves nothing".to_owned());
         }
         self.note("left alone");
@@ -212,7 +224,7 @@ impl World<'_> {
             history: Rc::clone(&self.history),
             archive: self.archive.clone(),
             sample_time: SampleTime::new(self.shape.has_archive),
-            is_quiet: Rc::clone(&self.is_quiet),
+            traffic: Rc::clone(&self.traffic),
             is_over: Rc::clone(is_over),
         };
         let seeds: [u64; WRITERS] = std::array::from_fn(|_| self.dice.random());
@@ -224,6 +236,9 @@ impl World<'_> {
     /// Takes one step of simulated time.
     fn step(&mut self) -> Result<(), String> {
         self.sim.step().map_err(|error| format!("a node gave up: {error}"))?;
+        if self.sim.elapsed().subsec_millis().is_multiple_of(100) {
+            debug!(elapsed = ?self.sim.elapsed(), "simulated time");
+        }
         self.spring();
         self.invariants.follow(&self.sites, self.sim.elapsed())?;
         match self.history.borrow().violations.first() {
@@ -246,6 +261,36 @@ impl World<'_> {
         Ok(())
     }
 
+    /// As [`World::until`], but checks after every step, until the simulated time is `deadline`.
+    fn until_deadline(
+        &mut self,
+        what: &str,
+        deadline: Duration,
+        is_so: impl Fn(&Self) -> bool,
+    ) -> Result<(), String> {
+        while !is_so(self) {
+            if self.sim.elapsed() >= deadline {
+                return Err(format!("the cluster did not {what} by {deadline:?}"));
+            }
+            self.step()?;
+        }
+        self.note(what);
+        Ok(())
+    }
+
+    /// The simulated time after `length`.
+    fn after(&self, length: Duration) -> Duration {
+        self.sim.elapsed() + length
+    }
+
+    fn pass(&mut self, length: Duration) -> Result<(), String> {
+        let end = self.after(length);
+        while self.sim.elapsed() < end {
+            self.step()?;
+        }
+        Ok(())
+    }
+
     /// Lets the faults begin and end in time.
     fn suffer(&mut self, events: &[Event], length: Duration) -> Result<(), String> {
         let start = self.sim.elapsed();
@@ -255,16 +300,11 @@ impl World<'_> {
             .collect();
         moments.sort_by_key(|(at, _, begins)| (*at, *begins));
         for (at, fault, begins) in moments {
-            while self.sim.elapsed() < start + at {
-                self.step()?;
-            }
+            self.pass((start + at).saturating_sub(self.sim.elapsed()))?;
             self.note(&format!("{fault:?} {}", if begins { "begins" } else { "ends" }));
             if begins { self.begin(fault) } else { self.end(fault) }
         }
-        while self.sim.elapsed() < start + length {
-            self.step()?;
-        }
-        Ok(())
+        self.pass((start + length).saturating_sub(self.sim.elapsed()))
     }
 
     fn name(&self, node: usize) -> String {
@@ -294,6 +334,7 @@ impl World<'_> {
 
     fn note(&self, what: &str) {
         let at_ms = self.sim.elapsed().as_millis();
+        debug!(at_ms, "{what}");
         writeln!(self.history.borrow_mut().course, "{at_ms}\t{what}").unwrap();
     }
 

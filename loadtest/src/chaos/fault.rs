@@ -11,6 +11,8 @@ use crate::identity::mix;
 pub(super) const UPGRADE: &str = "upgrade";
 /// A node's disk takes long to sync. It leads nothing for minutes afterwards.
 pub(super) const SLOW: &str = "slow";
+/// A leader is killed after an idle period, and the load resumes at once. It is not drawn: every schedule ends with it.
+pub(super) const IDLE_KILL: &str = "idle-kill";
 /// The faults by name, in the order in which they are drawn.
 pub(super) const NAMES: [&str; 15] = [
     "kill", "restart", "pause", "isolate", "deafen", "mute", "cut", "kill-two", "kill-all", "wipe",
@@ -28,7 +30,7 @@ pub(super) struct Fault {
     /// One of [`NAMES`].
     pub(super) name: &'static str,
     /// The node that it happens to.
-    node: usize,
+    pub(super) node: usize,
     /// Another one.
     other: usize,
     /// How long it lasts, at least.
@@ -78,9 +80,9 @@ impl Fault {
     }
 
     /// Whether it may only happen to a cluster that is well: it takes a replica away for good, or is what an
-    /// operator does with care.
+    /// operator does with care, or needs an idle cluster.
     pub(super) fn needs_all_replicas(self) -> bool {
-        matches!(self.name, "wipe" | "flip" | "restart" | UPGRADE)
+        matches!(self.name, "wipe" | "flip" | "restart" | UPGRADE | IDLE_KILL)
     }
 
     /// Whether somebody has to look after the node before anything else happens: it may refuse to start.
@@ -111,6 +113,7 @@ impl Fault {
     /// Also when nobody feels it.
     pub(super) fn happen(self, stage: &mut Stage<'_>, was_well: bool) -> anyhow::Result<()> {
         self.strike(stage)?;
+        stage.resume();
         pause(self.lasts);
         if was_well && self.leaves_majority() {
             stage.witness.await_acks(|node| self.spares(node))?;

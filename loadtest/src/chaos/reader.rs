@@ -62,6 +62,9 @@ pub(super) fn read(loads: &[Blast], seed: u64, stop: &AtomicBool) -> anyhow::Res
     let mut random = seed;
     while !stop.load(Ordering::Relaxed) {
         pause(PAUSE);
+        if loads.iter().any(Blast::is_paused) {
+            continue;
+        }
         random = mix(random);
         let (load, node) = (below(random, loads.len()), below(random >> 16, loads.len()));
         if (random >> 60).is_multiple_of(2) && !reader.sights.is_empty() {

@@ -5,6 +5,7 @@ use std::fmt;
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use anyhow::{Context, ensure};
 
 use super::breaches::Breaches;
 use super::echo::echo;
-use super::fault::Fault;
+use super::fault::{Fault, IDLE_KILL};
 use super::outage;
 use super::reader::{self, Readings};
 use super::stage::{CALM, Stage};
@@ -73,6 +74,8 @@ pub(super) struct ScheduleResult {
 #[derive(Debug)]
 struct Event {
     fault: Fault,
+    /// When the load was paused before it. Without a pause, the same as `from_ms`.
+    paused_ms: i64,
     from_ms: i64,
     to_ms: i64,
 }
@@ -85,11 +88,12 @@ impl Schedule<'_> {
         let ledgers: Vec<PathBuf> =
             (0..nodes.len()).map(|node| self.folder.join(format!("ledger-{node}"))).collect();
         let loads = nodes.urls().into_iter().zip(&ledgers).enumerate();
-        let loads = loads.map(|(at, (url, ledger))| self.blast(url, at, ledger));
+        let is_paused = &Arc::<AtomicBool>::default();
+        let loads = loads.map(|(at, (url, ledger))| self.blast(url, at, ledger, is_paused));
         let loads: Vec<Blast> = loads.collect();
         let stop = AtomicBool::new(false);
         let witness = Witness::new(&ledgers, &stop);
-        let mut stage = Stage { nodes, wires, versions: self.versions, witness };
+        let mut stage = Stage { nodes, wires, versions: self.versions, witness, is_paused };
         let (happened, readings, echoes, reports) = thread::scope(|scope| {
             let senders = scope.spawn(|| run_all(&loads, &stop));
             let echoing = scope.spawn(|| echo(&loads, mix(self.seed), &stop));
@@ -140,7 +144,7 @@ impl Schedule<'_> {
     }
 
     /// Two thousand series for one node, told apart from those of the others by their `run`.
-    fn blast(&self, url: String, node: usize, ledger: &Path) -> Blast {
+    fn blast(&self, url: String, node: usize, ledger: &Path, is_paused: &Arc<AtomicBool>) -> Blast {
         let start_ms = now_ms() / STEP_MS * STEP_MS - i64::from(TICKS) * STEP_MS;
         let run = format!("chaos-{node}");
         let load = LoadPlan {
@@ -155,6 +159,7 @@ impl Schedule<'_> {
                 resend_percent: 5,
                 patience: Duration::from_secs(180),
                 has_late: node == 0 && !self.is_calm,
+                is_paused: Arc::clone(is_paused),
                 ..Pace::default()
             },
             ledger: Some(ledger.to_owned()),
@@ -180,6 +185,10 @@ impl Schedule<'_> {
                 happened.push(self.inflict(fault, waits, stage)?);
             }
         }
+        if self.names.len() > 1 {
+            let fault = Fault::draw(self.seed, self.faults, nodes, &[IDLE_KILL]).for_trial();
+            happened.push(self.inflict(fault, true, stage)?);
+        }
         for node in 0..nodes {
             if stage.nodes.at(node).program() != self.versions.newer {
                 happened.push(self.inflict(Fault::upgrade(node), true, stage)?);
@@ -189,7 +198,12 @@ impl Schedule<'_> {
         Ok(happened)
     }
 
-    fn inflict(&self, fault: Fault, waits: bool, stage: &mut Stage<'_>) -> anyhow::Result<Event> {
+    fn inflict(
+        &self,
+        mut fault: Fault,
+        waits: bool,
+        stage: &mut Stage<'_>,
+    ) -> anyhow::Result<Event> {
         let is_well = waits || fault.needs_all_replicas();
         let settled = if self.is_calm {
             stage.await_calm()
@@ -198,11 +212,19 @@ impl Schedule<'_> {
             if is_well { stage.await_well() } else { Ok(()) }
         };
         settled.with_context(|| format!("be well before {fault}"))?;
-        let from_ms = now_ms();
+        let is_idle = fault.name == IDLE_KILL;
+        if is_idle {
+            fault.node = stage.leader_from(fault.node)?;
+        }
+        let paused_ms = now_ms();
+        if is_idle {
+            stage.idle();
+        }
+        let from_ms = if is_idle { now_ms() } else { paused_ms };
         let faults = File::options().create(true).append(true).open(self.folder.join("faults"));
         writeln!(faults?, "{from_ms} {fault}")?;
         fault.happen(stage, is_well).with_context(|| fault.to_string())?;
-        Ok(Event { fault, from_ms, to_ms: now_ms() })
+        Ok(Event { fault, paused_ms, from_ms, to_ms: now_ms() })
     }
 }
 
@@ -228,10 +250,13 @@ impl ScheduleResult {
     fn measure(&mut self, happened: &[Event], ledgers: &[PathBuf]) -> anyhow::Result<()> {
         let acks = ledgers.iter().map(|ledger| outage::acks_ms(ledger));
         let acks: Vec<Vec<i64>> = acks.collect::<anyhow::Result<_>>()?;
-        let later = happened.iter().skip(1).map(|event| Some(event.from_ms)).chain([None]);
-        for (Event { fault, from_ms, to_ms }, next_ms) in happened.iter().zip(later) {
+        let later = happened.iter().skip(1).map(|event| Some(event.paused_ms)).chain([None]);
+        for (Event { fault, from_ms, to_ms, .. }, next_ms) in happened.iter().zip(later) {
             let spared = (0..acks.len()).filter(|node| fault.spares(*node));
-            let longest = spared.map(|node| outage::longest_ms(&acks[node], *from_ms, next_ms));
+            // The pause before the fault is no outage.
+            let silence_ms =
+                if fault.name == IDLE_KILL { outage::longest_since_ms } else { outage::longest_ms };
+            let longest = spared.map(|node| silence_ms(&acks[node], *from_ms, next_ms));
             let longest = longest.max().unwrap_or_default();
             self.outages_ms.push(longest);
             let after = acks.iter().map(|acks| outage::longest_since_ms(acks, *to_ms, next_ms));

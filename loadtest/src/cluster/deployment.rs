@@ -68,8 +68,8 @@ impl Deployment {
         Ok(Self::Varve(nodes))
     }
 
-    /// Waits until replicas are spread evenly and every node leads a partition: a new cluster may create its partitions on
-    /// the first nodes that join, and move them afterwards. Returns whether that happened in time; none if nothing can move.
+    /// Waits until replicas are spread evenly and every node leads a partition: a new cluster creates its partitions on
+    /// its first node, and moves them afterwards. Returns whether that happened in time; none if nothing can move.
     pub(super) fn await_balance(&self, timeout: Duration) -> anyhow::Result<Option<bool>> {
         let Self::Varve(nodes) = self else { return Ok(None) };
         let client = QueryClient::new(&nodes.urls()[0]);

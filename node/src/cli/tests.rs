@@ -32,6 +32,22 @@ fn every_flag_has_help_and_a_variable_of_the_same_name() {
 }
 
 #[test]
+fn a_value_that_is_called_a_count_has_a_number_as_its_default() {
+    let root = Cli::command_with_variables();
+    let mut commands = vec![&root];
+    while let Some(command) = commands.pop() {
+        commands.extend(command.get_subcommands());
+        for arg in command.get_arguments() {
+            let is_count =
+                arg.get_value_names().unwrap_or_default().iter().any(|it| it.as_str() == "COUNT");
+            let mut defaults = arg.get_default_values().iter();
+            let is_number = defaults.all(|it| it.to_string_lossy().parse::<u64>().is_ok());
+            assert!(is_number || !is_count, "{:?} takes no count", arg.get_long());
+        }
+    }
+}
+
+#[test]
 fn a_node_needs_no_configuration() {
     let Command::Run(config) = parsed(&["run"]).unwrap().command else { unreachable!() };
     assert_eq!(config.storage.storage_path, PathBuf::from("./data"));

@@ -16,8 +16,8 @@ const BEHIND_MAX_MS: u64 = 60_000;
 
 /// One line about all, then the nodes, then what is amiss.
 pub(super) fn status(overview: &Overview) -> String {
-    let Overview { cluster, level, replication_factor, nodes, partitions, .. } = overview;
-    let amiss = amiss(overview);
+    let Overview { cluster, replication_factor, nodes, partitions, .. } = overview;
+    let (level, amiss) = (level(overview), amiss(overview));
     let advice = || [one_copy, unscraped, unevaluated].into_iter().filter_map(|it| it(overview));
     let lags = |storage: &ForwardingOverview| storage.behind_ms > BEHIND_MAX_MS;
     let is_well = amiss.is_empty()
@@ -42,6 +42,15 @@ pub(super) fn status(overview: &Overview) -> String {
     text
 }
 
+/// The feature level for the headline. That of the overview counts a silent node with the lowest level that it can have,
+/// which would read as a downgrade.
+fn level(overview: &Overview) -> String {
+    match overview.nodes.iter().filter(|node| node.answers).map(|node| node.level).min() {
+        Some(level) if level > overview.level => format!("{level} on the nodes that answer"),
+        Some(_) | None => overview.level.to_string(),
+    }
+}
+
 /// What keeps a cluster from being as it should, a line each.
 pub(super) fn amiss(overview: &Overview) -> Vec<String> {
     let mut lines = problems::of_availability(overview);
@@ -50,7 +59,7 @@ pub(super) fn amiss(overview: &Overview) -> Vec<String> {
             lines.push(format!("node {} does not answer", node.node));
         }
         if node.drains {
-            lines.push(format!("node {} gives its replicas away", node.node));
+            lines.push(drain(overview, node));
         }
         if let Some(ahead_s) = node.clock_ahead_s {
             let (id, seconds) = (node.node, ahead_s.unsigned_abs());
@@ -93,6 +102,18 @@ pub(super) fn amiss(overview: &Overview) -> Vec<String> {
     }
     lines.extend(too_few(overview));
     lines
+}
+
+/// The state of a node's drain, and the next step once it is complete.
+fn drain(overview: &Overview, node: &NodeOverview) -> String {
+    let id = node.node;
+    // The node's own count omits the replicas that are still leaving it.
+    let mut replicas = overview.partitions.iter().flat_map(|partition| &partition.replicas);
+    if replicas.any(|replica| replica.node == id) {
+        return format!("node {id} gives its replicas away");
+    }
+    let stop = if node.answers { "stop it, then " } else { "" };
+    format!("node {id} is drained; to remove it, {stop}run varve cluster forget {id}")
 }
 
 /// What there is to say when the archive is in the folder of one of several nodes.
@@ -145,10 +166,12 @@ fn few_partitions(overview: &Overview) -> Option<String> {
     let nodes = overview.nodes.iter().filter(|node| node.answers && !node.drains).count();
     let (partitions, wanted) =
         (overview.partitions.len(), ingester::Config::default_partitions(nodes));
-    (1..nodes).contains(&partitions).then(|| {
+    // Below 1.5 partitions per node, most nodes lead one or none.
+    let is_few = nodes > 1 && 2 * partitions < 3 * nodes;
+    (is_few && (1..wanted as usize).contains(&partitions)).then(|| {
         format!(
-            "hint: the cluster has more nodes ({nodes}) than partitions ({partitions}), so some nodes lead none. To \
-             spread the load: varve cluster split --to={wanted}"
+            "hint: {partitions} partitions are too few to balance the load of {nodes} nodes. To get two per node: \
+             varve cluster split --to={wanted}"
         )
     })
 }
@@ -278,173 +301,4 @@ pub(super) fn tasks(tasks: &[Task]) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use expect_test::expect;
-
-    use ingester::control_plane::overview::{ArchiveOverview, RulesOverview, ScrapingOverview};
-
-    use super::*;
-    use crate::cluster::tests::{cluster, partition};
-
-    fn overview() -> Overview {
-        let node = |node, answers| NodeOverview {
-            node,
-            address: format!("n{node}:9095"),
-            zone: String::new(),
-            level: 2,
-            answers,
-            drains: false,
-            replicas: 1,
-            leads: usize::from(answers),
-            clock_ahead_s: None,
-            shortage: None,
-        };
-        let replicas = [(1, ReplicaState::Leads), (12, ReplicaState::Silent)];
-        Overview {
-            replication_factor: 2,
-            nodes: vec![node(1, true), node(12, false)],
-            ..cluster(vec![partition(0, &replicas)])
-        }
-    }
-
-    #[test]
-    fn an_archive_with_one_copy_is_shown() {
-        let archive = Some(ArchiveOverview { node: Some(12), ..ArchiveOverview::default() });
-        let mut overview = Overview { archive, ..overview() };
-        let line = "\nthe archive has one copy, in the folder of node 12, and no more samples leave for it;";
-        assert!(status(&overview).contains(line), "{}", status(&overview));
-        overview.nodes.truncate(1);
-        assert!(!status(&overview).contains(line), "a node alone has no other place");
-    }
-
-    #[test]
-    fn scrape_jobs_that_are_not_executed_are_shown_with_the_remedy() {
-        let gateway = |(name, jobs): (&str, &str)| GatewayOverview {
-            name: name.to_owned(),
-            jobs: jobs.to_owned(),
-        };
-        let shown = |is_enabled, jobs: [&str; 3]| {
-            let gateways = ["a:9009", "b:9009", "c:9009"].into_iter().zip(jobs).map(gateway);
-            let scraping = ScrapingOverview { is_enabled, gateways: gateways.collect() };
-            unscraped(&Overview { scraping: Some(scraping), ..overview() })
-        };
-        assert_eq!(shown(true, ["1", "1", "1"]), None);
-        let text = shown(false, ["1", "1", "1"]).unwrap();
-        assert!(text.contains("the scrape jobs of a:9009, b:9009, c:9009: an older"), "{text}");
-        assert!(text.ends_with("varve cluster enable scraping"), "{text}");
-        let text = shown(true, ["1", "2", "1"]).unwrap();
-        assert!(text.contains("scraped: a:9009, c:9009; b:9009. Give"), "{text}");
-        assert_eq!(unscraped(&overview()), None, "nobody has any");
-    }
-
-    #[test]
-    fn rules_that_nobody_evaluates_are_shown_with_the_remedy() {
-        let with = |is_enabled, names: &[&str]| {
-            let ruler = |name: &&str| RulerOverview { name: (*name).to_owned(), units: 3 };
-            let rulers = names.iter().map(ruler).collect();
-            Overview { rules: Some(RulesOverview { is_enabled, rulers }), ..overview() }
-        };
-        let shown = with(true, &["a:9009", "b:9009"]);
-        assert_eq!(unevaluated(&shown), None);
-        assert_eq!(rules(&shown), "rule groups are shared by a:9009 (3), b:9009 (3)");
-        let text = status(&with(false, &["a:9009"]));
-        assert!(text.contains("does not evaluate the rules of a:9009: an older version"), "{text}");
-        assert!(text.ends_with("varve cluster enable rules"), "{text}");
-        assert_eq!(unevaluated(&overview()), None, "nobody has any");
-    }
-
-    #[test]
-    fn remote_storages_are_shown_with_what_keeps_them() {
-        let storage = |storage: &str, behind_ms, trouble: Option<&str>| ForwardingOverview {
-            storage: storage.to_owned(),
-            behind_ms,
-            trouble: trouble.map(str::to_owned),
-        };
-        let mut overview = overview();
-        (overview.nodes, overview.partitions) = (Vec::new(), Vec::new());
-        overview.forwarding = vec![storage("a", 900, None), storage("b", 5_900, None)];
-        let text = status(&overview);
-        let lines = "\nthe remote storage a has got everything\nthe remote storage b is 5 s behind";
-        assert!(text.contains("all is well") && text.ends_with(lines), "{text}");
-        overview.forwarding = vec![storage("a", 0, Some("no route to host"))];
-        let text = status(&overview);
-        let line = "\nthe remote storage a is 0 s behind: no route to host";
-        assert!(text.contains("see below") && text.ends_with(line), "{text}");
-        assert_eq!(forwarding(&overview), "samples are forwarded to a");
-    }
-
-    #[test]
-    fn a_cluster_is_shown_with_what_is_amiss() {
-        expect![[r#"
-            cluster 7e0c, feature level 2: 2 nodes, 1 partitions, 2 replicas each; see below
-
-            NODE  ADDRESS   ZONE  LEVEL  STATE   REPLICAS  LEADS
-            1     n1:9095   -     2      serves  1         1
-            12    n12:9095  -     -      silent  1         0
-            node 12 does not answer"#]]
-        .assert_eq(&status(&overview()));
-    }
-
-    #[test]
-    fn a_cluster_with_more_nodes_than_partitions_is_well_and_gets_a_hint() {
-        let mut overview = Overview { replication_factor: 1, ..overview() };
-        overview.partitions[0].replicas.pop();
-        assert_eq!(few_partitions(&overview), None, "a silent node does not count");
-        overview.nodes[1].answers = true;
-        let text = status(&overview);
-        assert!(text.contains("all is well") && text.ends_with("cluster split --to=4"), "{text}");
-        assert!(amiss(&overview).is_empty(), "--wait does not wait for it");
-        overview.nodes[1].drains = true;
-        assert_eq!(few_partitions(&overview), None, "nor does a draining one");
-    }
-
-    #[test]
-    fn a_clock_that_is_wrong_is_named() {
-        let mut overview = overview();
-        overview.nodes.truncate(1);
-        overview.nodes[0].clock_ahead_s = Some(-540);
-        let text = "the clock of node 1 is 540 s behind most others; the node leads nothing until \
-             the clock is corrected";
-        assert_eq!(amiss(&overview)[0], text);
-    }
-
-    #[test]
-    fn a_partition_is_shown_with_its_nodes() {
-        expect![[r#"
-            PARTITION  SERIES  NODES
-            0          1000    1*, 12 (silent)"#]]
-        .assert_eq(&partitions(&overview().partitions));
-        let mut partition = overview().partitions.remove(0);
-        let copy = &mut partition.replicas[1];
-        (copy.state, copy.copied_percent) = (ReplicaState::Joins, Some(38));
-        assert!(partitions(&[partition]).ends_with("1*, 12 (joins, 38 % copied)"));
-    }
-
-    #[test]
-    fn nothing_is_well_before_all_replicas_are_there_and_have_everything() {
-        let mut overview = overview();
-        overview.nodes[1].answers = true;
-        overview.partitions[0].replicas[1].state = ReplicaState::Lags;
-        assert_eq!(amiss(&overview), ["node 12 is getting what it lacks of partition 0"]);
-        overview.partitions[0].replicas[1].is_straggler = true;
-        let text = "node 12 has long been behind with partition 0; if this lasts, add a node that \
-             can take it";
-        assert_eq!(amiss(&overview), [text]);
-        overview.partitions[0].replicas[1].state = ReplicaState::Follows;
-        assert!(amiss(&overview).is_empty());
-        overview.partitions[0].replicas[1].has_reverted = true;
-        let text = "node 12 has lost entries of partition 0 that it had acknowledged; its replica \
-             is replaced by a new copy";
-        assert_eq!(amiss(&overview), [text]);
-        overview.partitions[0].replicas[1].has_reverted = false;
-        // As after `varve cluster forget 12`: first it is off the list, then the partition gives it up.
-        overview.nodes.pop();
-        let text = "1 partitions have fewer than 2 replicas; if this lasts, add a node, or keep \
-             fewer replicas: varve cluster set-replication";
-        assert_eq!(amiss(&overview), [text]);
-        overview.partitions[0].replicas.pop();
-        assert_eq!(amiss(&overview), [text]);
-        overview.replication_factor = 1;
-        assert!(amiss(&overview).is_empty());
-    }
-}
+mod tests;

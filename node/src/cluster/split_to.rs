@@ -25,6 +25,7 @@ struct SplitSequence {
 /// Splits partitions until there are `target`.
 pub(super) fn run(args: &WaitArgs, target: u32) -> anyhow::Result<()> {
     let max = Config::PARTITIONS_MAX;
+    ensure!(target > 0, "--to is 0, and a cluster has at least one partition");
     ensure!(target <= max, "--to is {target}, and a cluster can have at most {max} partitions");
     let (server, target) = (args.server(), target as usize);
     let partitions = complete(&overview(server)?);
@@ -175,5 +176,7 @@ mod tests {
         let args = Flags::parse_from(["varve", "--url=http://127.0.0.1:1"]).args;
         let error = run(&args, 10_001).unwrap_err().to_string();
         assert_eq!(error, "--to is 10001, and a cluster can have at most 10000 partitions");
+        let error = run(&args, 0).unwrap_err().to_string();
+        assert_eq!(error, "--to is 0, and a cluster has at least one partition");
     }
 }

@@ -30,7 +30,7 @@ impl RuleSource {
             },
             is_ruler: config.target.evaluates_rules(),
             promql: config.querier.parse_options(),
-            external_url: url.unwrap_or_else(|| config.own_url()),
+            external_url: url.unwrap_or_else(|| default_url(config)),
         }
     }
 
@@ -75,4 +75,32 @@ pub(super) fn check_templates(settings: &RulerSettings) -> Result<(), String> {
     );
     error!("{text}");
     Err(text)
+}
+
+/// The base of links in alerts without `--web.external-url`. The host name does not reach a node that listens on loopback.
+fn default_url(config: &Config) -> String {
+    let address = config.web.web_listen_address;
+    if address.ip().is_loopback() {
+        format!("{}://{address}", config.web.scheme())
+    } else {
+        config.own_url()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn links_in_alerts_use_an_address_that_reaches_the_node() {
+        let host = format!("http://{}:9009", chassis::process::hostname());
+        for (flag, expected) in [
+            ("--web.listen-address=127.0.0.1:9009", "http://127.0.0.1:9009"),
+            ("--web.listen-address=0.0.0.0:9009", host.as_str()),
+            ("--web.external-url=https://varve.example/a", "https://varve.example/a"),
+        ] {
+            let config = Config::from_args([flag]).unwrap();
+            assert_eq!(RuleSource::new(&config).external_url, expected);
+        }
+    }
 }

@@ -3,15 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use chassis::grpc::Dialer;
 use chassis::{Context, Readiness, Routes, jitter};
 use cluster::client::{HaPairsClient, RecordsClient, ScrapersClient};
+use cluster::shards::QuerierPeers;
 use cluster::{ClusterClient, IngesterClient, TopologyWatch};
 use ingester::control_plane::overview::Task;
-use ingester::{ClusterConfig, HealthMonitor, Ingester, Observer, ProcessArchive};
+use ingester::{ClusterConfig, HealthMonitor, Ingester, Observer, ProcessArchive, ShardListener};
 use model::Failure;
+use querier::Querier;
+use tracing::warn;
 use uuid::Uuid;
 
-use super::StartError;
+use super::{Role, StartError, Target};
 
 /// How long a process without an ingester waits before it asks the cluster's members again.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -34,6 +38,10 @@ pub(crate) enum Ingesters {
         records: RecordsClient,
         /// Finds whoever knows which replicas of HA pairs are stored.
         ha_pairs: Box<HaPairsClient>,
+        /// The other queriers.
+        queriers: Box<QuerierPeers>,
+        /// Takes their shards, if this is a querier with a cluster port.
+        listener: Option<Box<ShardListener>>,
     },
 }
 
@@ -42,6 +50,7 @@ impl Ingesters {
     pub(super) async fn follow(
         config: &ClusterConfig,
         name: String,
+        target: &Target,
         context: &Context,
         readiness: &Readiness,
     ) -> Result<Self, StartError> {
@@ -53,6 +62,13 @@ impl Ingesters {
                     let observer = Arc::new(observer.reporting(name, context.problems.clone()));
                     let scrapers = ScrapersClient::new(topology.clone(), None, dialer.clone());
                     let ha_pairs = HaPairsClient::new(topology.clone(), None, dialer.clone());
+                    let listener = match target.has(Role::Querier) {
+                        true => listen_for_shards(config, &topology, &dialer, context).await,
+                        false => None,
+                    };
+                    let own = listener.as_ref().map(ShardListener::id);
+                    let queriers =
+                        QuerierPeers::new(topology.clone(), own.as_ref(), dialer.clone());
                     let client = ClusterClient::new(routes, topology.clone(), None, dialer);
                     let records = client.records();
                     return Ok(Self::Elsewhere {
@@ -62,6 +78,8 @@ impl Ingesters {
                         scrapers: Box::new(scrapers),
                         records,
                         ha_pairs: Box::new(ha_pairs),
+                        queriers: Box::new(queriers),
+                        listener: listener.map(Box::new),
                     });
                 }
                 Err(failure) => readiness.starting(failure.message.into_owned(), 0, 0),
@@ -119,6 +137,19 @@ impl Ingesters {
         }
     }
 
+    /// Lets `querier` send shards to other queriers, and take theirs if it `is_served`.
+    pub(super) fn share_queries(&self, querier: &Querier, is_served: bool) {
+        querier.spread_over(match self {
+            Self::Here(ingester) => ingester.querier_peers(),
+            Self::Elsewhere { queriers, .. } => QuerierPeers::clone(queriers),
+        });
+        match self {
+            Self::Here(ingester) if is_served => ingester.serve_shards(querier.shard_runner()),
+            Self::Elsewhere { listener: Some(it), .. } => it.serve_shards(querier.shard_runner()),
+            Self::Here(_) | Self::Elsewhere { .. } => {}
+        }
+    }
+
     /// What a ruler keeps its records with, and takes part by.
     pub(super) fn records(&self) -> RecordsClient {
         match self {
@@ -158,4 +189,15 @@ impl Ingesters {
             Self::Elsewhere { observer, .. } => observer.tasks().await,
         }
     }
+}
+
+/// A failure is not fatal: the querier answers its own queries without the port, and may share its flags with a node.
+async fn listen_for_shards(
+    config: &ClusterConfig,
+    topology: &TopologyWatch,
+    dialer: &Dialer,
+    context: &Context,
+) -> Option<ShardListener> {
+    let listener = ShardListener::bind(config, topology, dialer, context).await;
+    listener.inspect_err(|error| warn!(%error, "this querier takes no shards from others")).ok()?
 }

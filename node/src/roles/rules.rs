@@ -1,17 +1,24 @@
 //! The ruler of this process among those of the cluster.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
+use chassis::problems::ProblemKind;
 use chassis::{Context, Routes, process};
 use cluster::client::RulerMembership;
 use cluster::{Append, Evaluate};
 use discovery::Discovery;
 use futures::FutureExt;
+use futures::future::select;
 use ruler::{Ruler, RulerParts};
 
 use super::alertmanagers;
 use super::ingesters::Ingesters;
 use crate::reload::Reloader;
+
+/// Between two checks whether the cluster has forgotten this node.
+const FORGOTTEN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a ruler is made of, as far as the node knows it before the other roles are there.
 pub(super) struct RulerPlan {
@@ -74,7 +81,13 @@ impl RulerPlan {
             async move { ruler.answer(question).await }.boxed()
         });
         let routes = ruler.router();
-        Ok((Some(RunningRuler { ruler, membership }), routes))
+        let running = RunningRuler { ruler, membership };
+        let leaving = running.clone().leave_if_forgotten(context.clone());
+        let stopping = context.tasks.stopping();
+        context.tasks.spawn("ruler-forgotten", async move {
+            select(pin!(leaving), pin!(stopping)).await;
+        });
+        Ok((Some(running), routes))
     }
 }
 
@@ -83,5 +96,15 @@ impl RunningRuler {
     pub(super) async fn leave(&self) {
         self.ruler.stop().await;
         self.membership.leave().await;
+    }
+
+    /// Leaves once the cluster has forgotten this node, which is permanent.
+    async fn leave_if_forgotten(self, context: Context) {
+        while !context.problems.has(ProblemKind::NodeForgotten) {
+            context.tasks.ticker().next(FORGOTTEN_INTERVAL).await;
+        }
+        // The ruler keeps running, so that it drops the groups that it had.
+        self.membership.leave().await;
+        tracing::warn!("this node evaluates no rules, because it was removed from the cluster");
     }
 }

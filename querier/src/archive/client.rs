@@ -2,7 +2,7 @@
 
 mod resume;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use ::archive::select::ArchiveSnapshot;
 use async_trait::async_trait;
@@ -20,12 +20,11 @@ use promql::fragment::{Fragment, Selector, StoredPart, Window};
 use promql::grid::Grid;
 use promql::op::OperatorRuntime;
 
-use super::Archive;
 use super::completeness::Completeness;
 use super::divided::{DividedFragment, without_names};
 use super::local_run::{LocalRuns, LocalRuntime};
 use super::partition_answers::PartitionAnswers;
-use super::tiers;
+use super::{Archive, Sharding, tiers};
 use crate::engine::read::StoredSelection;
 use crate::exec::remote::cut_off;
 
@@ -39,6 +38,8 @@ pub(crate) struct ArchiveClient {
     pub(super) completeness: Completeness,
     pub(super) resolution: SourceResolution,
     pub(super) runs: LocalRuns,
+    /// Set by the engine, for all clones.
+    pub(crate) sharding: Arc<OnceLock<Sharding>>,
 }
 
 impl ArchiveClient {
@@ -49,6 +50,7 @@ impl ArchiveClient {
             completeness: Completeness::default(),
             resolution: SourceResolution::default(),
             runs: LocalRuns::default(),
+            sharding: Arc::default(),
         }
     }
 

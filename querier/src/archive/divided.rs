@@ -32,7 +32,7 @@ use promql::tile::{ABSENT, TileBuilder, TileView};
 use super::local_run::{LocalRuntime, pass_on};
 use super::partition_answers::PartitionAnswers;
 use joined_rows::RowSteps;
-use row_writer::RowWriter;
+pub(super) use row_writer::RowWriter;
 
 /// A fragment of which the partitions may compute the last steps alone.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::vec::IntoIter;
 
-use ::archive::select::{ArchivedSamples, ArchivedSeries, ReadCost, SampleReader};
+use ::archive::select::{ArchivedSamples, ArchivedSeries, ReadCost, SampleReader, SeriesRange};
 use arrow_array::RecordBatch;
 use chassis::blocking;
 use cluster::FragmentMessage;
@@ -26,6 +26,8 @@ use promql::source::SampleSource;
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::partition_answers::PartitionAnswers;
 use super::read_ahead::{ArchivePages, PageReader, pages, usual_bytes};
@@ -45,6 +47,8 @@ pub(super) struct LocalRuntime {
     account: Account,
     bytes: AtomicUsize,
     annotations: AnnotationSet,
+    /// Is dropped after the memory was given back.
+    _tracked: Option<TaskTrackerToken>,
 }
 
 /// Places for the fragments that are computed at a time. Clones are the same.
@@ -75,16 +79,17 @@ struct MessageSender {
     sender: Sender<Result<FragmentMessage, Failure>>,
 }
 
-/// Runs `fragment` in its `place`, over what partitions have sent for it, and what the archive has.
+/// Runs `fragment` in its `place`, over what partitions have sent for it, and what the archive has of `shard`.
 pub(super) fn run(
     fragment: Fragment,
     held: PartitionAnswers,
     archived: ArchivedSeries,
+    shard: &SeriesRange,
     rt: Arc<LocalRuntime>,
     place: Arc<OwnedSemaphorePermit>,
 ) -> FragmentStream {
     let range = fragment.needs();
-    let (series, pages, archived) = read_ahead(&fragment, archived, range, &rt);
+    let (series, pages, archived) = read_ahead(&fragment, archived, shard, range, &rt);
     let open: OpenSource = Box::new(move |meter| {
         Ok(Box::new(JoinedSamples::new(held, series, archived, meter)?) as Box<dyn ArchivedSource>)
     });
@@ -95,23 +100,26 @@ pub(super) fn run(
 pub(super) fn read_ahead(
     fragment: &Fragment,
     archived: ArchivedSeries,
+    shard: &SeriesRange,
     range: TimeRange,
     rt: &Arc<LocalRuntime>,
 ) -> (Vec<Labels>, ArchivePages<SampleReader>, PageReader<IntoIter<ArchivedSamples>>) {
-    let (runs, series) = wanted_series(fragment, archived.series());
+    let (runs, series) = wanted_series(fragment, archived.series(), shard);
     let (pages, archived) = pages(archived.reader(runs), usual_bytes(range), rt);
     (series, pages, archived)
 }
 
-/// Those of `series` that `fragment` wants, and where the ones stand whose samples it reads.
+/// Those of `series` in `shard` that `fragment` wants, and where the ones stand whose samples it reads.
 pub(super) fn wanted_series(
     fragment: &Fragment,
     series: &[Labels],
+    shard: &SeriesRange,
 ) -> (Vec<Range<usize>>, Vec<Labels>) {
     let (mut runs, mut labels): (Vec<Range<usize>>, _) = (vec![], vec![]);
     let is_wanted =
         |labels: &Labels| fragment.page().is_none_or(|page| page.contains(labels.iter()));
-    for (place, of) in series.iter().enumerate().filter(|(_, labels)| is_wanted(labels)) {
+    let of_shard = shard.positions(series).map(|place| (place, &series[place]));
+    for (place, of) in of_shard.filter(|(_, labels)| is_wanted(labels)) {
         labels.push(of.clone());
         match runs.last_mut() {
             Some(run) if run.end == place => run.end += 1,
@@ -173,7 +181,7 @@ impl LocalRun {
             samples_read,
             counts: end.counts,
             took: started.elapsed(),
-            annotations: rt.annotations.take(),
+            annotations: rt.take_annotations(),
             store_reads: Some(StoreReads { files, requests, bytes }),
         })
     }
@@ -204,7 +212,19 @@ impl LocalRuns {
 impl LocalRuntime {
     /// What a fragment needs whose query has `account`.
     pub(super) fn new(account: Account) -> Self {
-        Self { account, bytes: AtomicUsize::new(0), annotations: AnnotationSet::default() }
+        let (bytes, annotations) = (AtomicUsize::new(0), AnnotationSet::default());
+        Self { account, bytes, annotations, _tracked: None }
+    }
+
+    /// The same, which `tracker` counts until its memory is given back.
+    pub(super) fn tracked(account: Account, tracker: &TaskTracker) -> Self {
+        let (bytes, annotations) = (AtomicUsize::new(0), AnnotationSet::default());
+        Self { account, bytes, annotations, _tracked: Some(tracker.token()) }
+    }
+
+    /// The warnings and infos so far.
+    pub(super) fn take_annotations(&self) -> Vec<Annotation> {
+        self.annotations.take()
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use arrow_array::RecordBatch;
 use cluster::FragmentMessage;
 use cluster::client::{FragmentStream, SourceId};
+use cluster::shards::ShardRows;
 use futures::stream::{self, StreamExt};
 use model::{Failure, PartitionId, TimeRange};
 use promql::annotation::Annotation;
@@ -14,7 +15,7 @@ use promql::roster::SharedRoster;
 use crate::exec::remote::cut_off;
 
 /// What all partitions have answered.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct PartitionAnswers {
     partitions: Vec<AnsweredPartition>,
     /// Their tiles, each with the place of its partition.
@@ -22,7 +23,7 @@ pub(super) struct PartitionAnswers {
 }
 
 /// One partition that has answered.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct AnsweredPartition {
     source: SourceId,
     roster: SharedRoster,
@@ -37,6 +38,13 @@ impl PartitionAnswers {
     pub(super) fn empty(sources: impl IntoIterator<Item = SourceId>) -> Self {
         let answered = |source| AnsweredPartition::new(source, SharedRoster::default());
         Self { partitions: sources.into_iter().map(answered).collect(), tiles: vec![] }
+    }
+
+    /// What all partitions have of one shard, as the answer of one source.
+    pub(super) fn of_shard(rows: &ShardRows) -> Self {
+        let source = AnsweredPartition::new(SourceId::Archive, SharedRoster::clone(&rows.roster));
+        let tiles = rows.tiles.iter().map(|tile| (0, tile.clone())).collect();
+        Self { partitions: vec![source], tiles }
     }
 
     /// Receives everything that `partitions` send, and charges `rt` for it.

@@ -14,12 +14,15 @@
 
 mod expired;
 mod scan;
+pub(super) mod shards;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ::archive::raw::RollupNumber;
-use ::archive::select::{ArchiveSnapshot, ArchivedSeries, RolledSelection, Stretch, TierDays};
+use ::archive::select::{
+    ArchiveSnapshot, ArchivedSeries, RolledSelection, SeriesRange, Stretch, TierDays,
+};
 use cluster::client::FragmentStream;
 use cluster::client::reads::{ResolutionMode, SourceResolution};
 use futures::future::{BoxFuture, FutureExt, join, try_join};
@@ -51,6 +54,7 @@ const SKETCH_BYTES: usize = 4 << 10;
 type Computed = (FragmentStream, FragmentStream);
 
 /// What the partitions have of a fragment.
+#[derive(Clone)]
 struct Sent {
     /// As it is stored.
     samples: PartitionAnswers,
@@ -58,9 +62,12 @@ struct Sent {
     rollups: Option<PartitionAnswers>,
     /// From then on the partitions have every sample.
     since_ms: TimestampMs,
+    /// The days before that of which they have samples.
+    late_days: BTreeSet<Day>,
 }
 
 /// What is made of both sides.
+#[derive(Clone)]
 enum Form {
     Rollups(RollupForm),
     /// Samples in this range, and what is left of others.
@@ -68,6 +75,7 @@ enum Form {
 }
 
 /// What the archive has to add.
+#[derive(Clone)]
 struct ArchivePlan {
     cover: Cover,
     /// When its samples are read as they came.
@@ -79,11 +87,23 @@ struct ArchivePlan {
 }
 
 /// What it has selected for that.
+#[derive(Clone)]
 struct Selected {
     plan: ArchivePlan,
     widening: Widening,
     samples: ArchivedSeries,
     rollups: RolledSelection,
+    spread: Option<Spread>,
+    /// The newest day of the snapshot.
+    archived: Day,
+}
+
+/// A fragment with everything that it is computed from.
+#[derive(Clone)]
+struct PreparedRun {
+    fragment: Fragment,
+    sent: Sent,
+    selected: Selected,
 }
 
 /// Runs `fragment` in this process, over both sides.
@@ -94,7 +114,7 @@ pub(super) async fn compute(
 ) -> Result<Computed, Failure> {
     let (since_ms, place) = (client.completeness.since_ms(), Arc::new(client.runs.place()?));
     if let Some(needs @ RollupNeeds { cuts, distributions: false }) = fragment.rolls_up()
-        && demand(client, &fragment, since_ms, Some(needs)).may_use_tiers()
+        && demand(client.resolution, &fragment, since_ms, Some(needs)).may_use_tiers()
     {
         let computed = async {
             let sent = ask_for_rollups(client, &fragment, cuts, since_ms, &rt).await?;
@@ -111,7 +131,7 @@ pub(super) async fn compute(
     // Nothing fails this check. It notes which days have left by now, and so have to be in the archive.
     let stream = client.completeness.check(stream, TimestampMs::MAX);
     let samples = PartitionAnswers::receive(stream, &client.partition_ids(), &*rt).await?;
-    let sent = Sent { samples, rollups: None, since_ms };
+    let sent = Sent::new(samples, None, since_ms)?;
     join_with_archive(client, fragment, sent, rt, place).await
 }
 
@@ -141,7 +161,7 @@ async fn ask_for_rollups(
     };
     let (mut samples, rollups) = try_join(latecomers, rollups).await?;
     samples.add_costs(&rollups);
-    Ok(Sent { samples, rollups: Some(rollups), since_ms })
+    Ok(Sent::new(samples, Some(rollups), since_ms)?)
 }
 
 /// What the samples of `fragment` from `since_ms` on come to between `cuts`.
@@ -168,47 +188,64 @@ async fn join_with_archive(
 ) -> Result<Computed, Failure> {
     // Only now: what a partition gave up before it answered was in the archive already.
     let archive = client.snapshot(&fragment.tenant, fragment.needs()).await?;
-    let demand = demand(client, &fragment, sent.since_ms, fragment.rolls_up());
+    let demand = demand(client.resolution, &fragment, sent.since_ms, fragment.rolls_up());
     let selected =
         Selected::new(&archive, &fragment, &demand, &sent, client.resolution.mode).await?;
-    let Selected { plan, widening, samples: archived, rollups: rolled } = selected;
-    let ArchivePlan { cover, samples, rollups, form } = plan;
-    tell(&fragment, &cover);
+    tell(&fragment, &selected.plan.cover);
     let answers = sent.samples.without_series();
-    let Some(form) = form else {
-        return Ok((local_run::run(fragment, sent.samples, archived, rt, place), answers));
-    };
-    widening.annotations(&fragment, &cover).into_iter().for_each(|it| rt.annotate(it));
-    let (sampled, sample_pages, archived) = read_ahead(&fragment, archived, samples, &rt);
-    let (runs, series) = wanted_series(&fragment, rolled.series());
-    let bytes = rollup_bytes(&rollups, demand.spread);
-    let Sent { samples: sent, rollups: sent_rollups, .. } = sent;
-    let joined = move |meter: &mut Meter<'_>| JoinedSamples::new(sent, sampled, archived, meter);
-    let (open, rollup_pages): (OpenSource, BoxFuture<'static, ()>) = match form {
-        Form::Rollups(form) => {
-            let (pages, rolled) = pages(rolled.reader(runs), bytes, &rt);
-            let open = move |meter: &mut Meter<'_>| {
-                let (samples, sent) = (joined(meter)?, sent_rollups.unwrap_or_default());
-                let parts = TierParts { series, rolled, samples, sent, form };
-                Ok(Box::new(TierSource::new(parts, meter)?) as Box<dyn ArchivedSource>)
-            };
-            (Box::new(open), pages.read().boxed())
-        }
-        Form::Samples(range) => {
-            let (pages, rolled) = pages(rolled.detailed_reader(runs), bytes, &rt);
-            let mut gone = cover.parts();
-            gone.retain(|part| part.tier != Tier::Raw);
-            let open = move |meter: &mut Meter<'_>| {
-                let (samples, rolled) = (joined(meter)?, (series, rolled));
-                let downsampled = widening.ranges();
-                let source = ExpiredSource::new(rolled, &gone, samples, range, downsampled, meter)?;
-                Ok(Box::new(source) as Box<dyn ArchivedSource>)
-            };
-            (Box::new(open), pages.read().boxed())
-        }
-    };
-    let reading = join(sample_pages.read(), rollup_pages).map(|((), ())| ());
-    Ok((local_run::run_over(fragment, open, reading, rt, place), answers))
+    let whole = PreparedRun { fragment, sent, selected };
+    Ok((shards::run(client, whole, rt, place).await?, answers))
+}
+
+impl PreparedRun {
+    /// Runs it over the archived series in `shard`, and over all that the partitions have sent.
+    fn start(
+        self,
+        shard: &SeriesRange,
+        rt: Arc<LocalRuntime>,
+        place: Arc<OwnedSemaphorePermit>,
+    ) -> FragmentStream {
+        let Self { fragment, sent, selected } = self;
+        let Selected { plan, widening, samples: archived, rollups: rolled, spread, .. } = selected;
+        let ArchivePlan { cover, samples, rollups, form } = plan;
+        let Some(form) = form else {
+            return local_run::run(fragment, sent.samples, archived, shard, rt, place);
+        };
+        widening.annotations(&fragment, &cover).into_iter().for_each(|it| rt.annotate(it));
+        let (sampled, sample_pages, archived) =
+            read_ahead(&fragment, archived, shard, samples, &rt);
+        let (runs, series) = wanted_series(&fragment, rolled.series(), shard);
+        let bytes = rollup_bytes(&rollups, spread);
+        let Sent { samples: sent, rollups: sent_rollups, .. } = sent;
+        let joined =
+            move |meter: &mut Meter<'_>| JoinedSamples::new(sent, sampled, archived, meter);
+        let (open, rollup_pages): (OpenSource, BoxFuture<'static, ()>) = match form {
+            Form::Rollups(form) => {
+                let (pages, rolled) = pages(rolled.reader(runs), bytes, &rt);
+                let open = move |meter: &mut Meter<'_>| {
+                    let (samples, sent) = (joined(meter)?, sent_rollups.unwrap_or_default());
+                    let parts = TierParts { series, rolled, samples, sent, form };
+                    Ok(Box::new(TierSource::new(parts, meter)?) as Box<dyn ArchivedSource>)
+                };
+                (Box::new(open), pages.read().boxed())
+            }
+            Form::Samples(range) => {
+                let (pages, rolled) = pages(rolled.detailed_reader(runs), bytes, &rt);
+                let mut gone = cover.parts();
+                gone.retain(|part| part.tier != Tier::Raw);
+                let open = move |meter: &mut Meter<'_>| {
+                    let (samples, rolled) = (joined(meter)?, (series, rolled));
+                    let downsampled = widening.ranges();
+                    let source =
+                        ExpiredSource::new(rolled, &gone, samples, range, downsampled, meter)?;
+                    Ok(Box::new(source) as Box<dyn ArchivedSource>)
+                };
+                (Box::new(open), pages.read().boxed())
+            }
+        };
+        let reading = join(sample_pages.read(), rollup_pages).map(|((), ())| ());
+        local_run::run_over(fragment, open, reading, rt, place)
+    }
 }
 
 /// What an answer to `fragment` says of the tiers that are read for it, if all of it is computed here.
@@ -217,7 +254,8 @@ pub(super) async fn annotations(
     archive: &ArchiveSnapshot,
     fragment: &Fragment,
 ) -> Result<Vec<Annotation>, Failure> {
-    let demand = demand(client, fragment, client.completeness.since_ms(), fragment.rolls_up());
+    let demand =
+        demand(client.resolution, fragment, client.completeness.since_ms(), fragment.rolls_up());
     let days = archive.tier_days(&fragment.tenant, &fragment.selector.matchers).await?;
     let cover = Cover::new(&demand, &days, &BTreeSet::new());
     Ok(Widening::new(client.resolution.mode, fragment, &cover).annotations(fragment, &cover))
@@ -226,24 +264,27 @@ pub(super) async fn annotations(
 /// Tells whoever wants to know what is read for `fragment`.
 fn tell(fragment: &Fragment, cover: &Cover) {
     let Some(observer) = fragment.account.observer() else { return };
-    let matchers: Vec<String> =
-        fragment.selector.matchers.iter().map(ToString::to_string).collect();
-    let selector = format!("{{{}}}", matchers.join(", "));
+    let selector = selector_text(fragment);
     for Stretch { tier, range } in cover.parts() {
         observer.archive(ArchivePart { selector: selector.clone(), tier, range });
     }
 }
 
+fn selector_text(fragment: &Fragment) -> String {
+    let matchers: Vec<String> =
+        fragment.selector.matchers.iter().map(ToString::to_string).collect();
+    format!("{{{}}}", matchers.join(", "))
+}
+
 /// What a fragment wants of the archive, which answers until `since_ms`.
 fn demand(
-    client: &ArchiveClient,
+    SourceResolution { coarsest, mode }: SourceResolution,
     fragment: &Fragment,
     since_ms: TimestampMs,
     needs: Option<RollupNeeds>,
 ) -> Demand {
     let TimeRange { start_ms, end_ms } = fragment.needs();
     let range = TimeRange::new(start_ms, end_ms.min(since_ms - 1));
-    let SourceResolution { coarsest, mode } = client.resolution;
     let tolerance_ms = match fragment.grid {
         _ if mode != ResolutionMode::Fast => 0,
         grid if grid.is_instant() => fragment.window.width_ms() / 100,
@@ -257,47 +298,45 @@ fn demand(
 }
 
 impl Sent {
-    /// The days of which partitions have latecomers.
-    fn late_days(&self) -> Result<BTreeSet<Day>, OpError> {
-        let mut days = BTreeSet::new();
-        for (_, tile) in &self.samples.tiles {
+    fn new(
+        samples: PartitionAnswers,
+        rollups: Option<PartitionAnswers>,
+        since_ms: TimestampMs,
+    ) -> Result<Self, OpError> {
+        let mut late_days = BTreeSet::new();
+        for (_, tile) in &samples.tiles {
             let tile = SamplesView::new(tile)?;
             let times = |row| [tile.samples(row).0, tile.histogram_times(row)];
             for mut t in (0..tile.len()).flat_map(times) {
-                while let Some(first_ms) = t.first().filter(|first_ms| **first_ms < self.since_ms) {
+                while let Some(first_ms) = t.first().filter(|first_ms| **first_ms < since_ms) {
                     let day = Day::of(*first_ms);
-                    days.insert(day);
+                    late_days.insert(day);
                     t = &t[t.partition_point(|t| *t <= day.end_ms())..];
                 }
             }
         }
-        Ok(days)
+        Ok(Self { samples, rollups, since_ms, late_days })
     }
 }
 
 impl ArchivePlan {
-    fn new(
-        demand: &Demand,
-        days: &TierDays,
-        needs: TimeRange,
-        sent: &Sent,
-    ) -> Result<Self, OpError> {
+    fn new(demand: &Demand, days: &TierDays, needs: TimeRange, sent: &Sent) -> Self {
         let is_raw = |stretch: &Stretch| stretch.tier == Tier::Raw;
         let Some(cuts) = demand.cuts.filter(|_| demand.spread.is_none()) else {
             let cover = Cover::new(demand, days, &BTreeSet::new());
             let mut rollups = cover.stretches.clone();
             rollups.retain(|stretch| !is_raw(stretch));
             let form = (!rollups.is_empty()).then_some(Form::Samples(needs));
-            return Ok(Self { cover, samples: needs, rollups, form });
+            return Self { cover, samples: needs, rollups, form };
         };
         // What came late is in no rollup. It is joined with the samples of its day, or added to the rollups if these are all
         // that is left.
-        let late = sent.late_days()?;
-        let cover = Cover::new(demand, days, &late);
+        let late = &sent.late_days;
+        let cover = Cover::new(demand, days, late);
         if sent.rollups.is_none() && cover.stretches.iter().all(is_raw) {
-            return Ok(Self { cover, samples: needs, rollups: vec![], form: None });
+            return Self { cover, samples: needs, rollups: vec![], form: None };
         }
-        let added = late_rollups(&cover, &late);
+        let added = late_rollups(&cover, late);
         let is_late = |it: &Stretch| is_raw(it) && late.contains(&Day::of(it.range.end_ms));
         let (late, rollups): (Vec<Stretch>, Vec<Stretch>) =
             cover.stretches.iter().partition(|stretch| is_late(stretch));
@@ -312,7 +351,7 @@ impl ArchivePlan {
         let cut_until_ms = cover.cut_until_ms();
         let form =
             Form::Rollups(RollupForm { cuts, cut_until_ms, downsampled: vec![], sampled, added });
-        Ok(Self { cover, samples, rollups, form: Some(form) })
+        Self { cover, samples, rollups, form: Some(form) }
     }
 
     /// Keeps the rollups whole that `widening` needs, and reads the `adjacent` ones, too.
@@ -353,7 +392,7 @@ impl Selected {
     ) -> Result<Self, Failure> {
         let (tenant, matchers) = (&fragment.tenant, &fragment.selector.matchers);
         let days = archive.tier_days(tenant, matchers).await?;
-        let mut plan = ArchivePlan::new(demand, &days, fragment.needs(), sent)?;
+        let mut plan = ArchivePlan::new(demand, &days, fragment.needs(), sent);
         let widening = Widening::new(mode, fragment, &plan.cover);
         let width_ms = fragment.window.width_ms();
         let adjacent = widening.adjacent(&plan.cover, &days, width_ms, sent.since_ms);
@@ -362,7 +401,8 @@ impl Selected {
         let rollups = archive.select_rolled(tenant, matchers, &plan.rollups);
         let (samples, rollups) = try_join(samples, rollups).await?;
         let rollups = rollups.with_numbers(numbers_for(&fragment.window));
-        Ok(Self { plan, widening, samples, rollups })
+        let (spread, archived) = (demand.spread, archive.archived());
+        Ok(Self { plan, widening, samples, rollups, spread, archived })
     }
 }
 

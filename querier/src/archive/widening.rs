@@ -16,7 +16,7 @@ use promql::source::DownsampledRange;
 use super::cover::Cover;
 
 /// The days on which the windows of a fragment are widened.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Widening {
     /// Whole days, ascending, each with the tier that is read.
     days: Vec<Stretch>,

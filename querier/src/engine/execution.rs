@@ -26,7 +26,7 @@ use crate::cache::Cache;
 use crate::exec::answers::FragmentAnswers;
 use crate::exec::limiter::QueryLimiter;
 use crate::exec::remote::RemoteFragmentExec;
-use crate::exec::trace::trace_plan;
+use crate::exec::trace::{trace_plan, trace_shard};
 use crate::exec::{PromqlExec, from_datafusion};
 use crate::metrics::QuerierMetrics;
 use crate::value::{ResultRows, Value};
@@ -273,6 +273,7 @@ impl Execution {
         let series = plan.stage().roster().len();
         let mut bind = Trace::phase("bind: ask partitions for series, match labels", preparation);
         bind.rows = Some(series as u64);
+        bind.children = recorder.take_shards().iter().map(trace_shard).collect();
         let mut run = Trace::phase("run", evaluation);
         run.children.push(trace_plan(plan, &recorder.take_operators()));
         let mut stage = Trace::phase(name, preparation + evaluation);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use datafusion::physical_plan::displayable;
 use model::Failure;
 use promql::meter::Meter;
-use promql::observe::ArchivePart;
+use promql::observe::{ArchivePart, ShardReport};
 use promql::plan::{Body, Program, ResultPlan, StageResults};
 use promql::roster::SharedRoster;
 use promql::series_set::SeriesSet;
@@ -40,6 +40,8 @@ pub(crate) struct ExplainedStage {
     pub(crate) fragments: Vec<ExplainedFragment>,
     /// What would be read of the archive.
     pub(crate) archive: Vec<ArchivePart>,
+    /// The shards in which that would be read.
+    pub(crate) shards: Vec<ShardReport>,
 }
 
 /// A part that partitions would compute.
@@ -114,6 +116,7 @@ impl Execution {
             bytes: stage.needs().bytes,
             fragments: fragments.collect(),
             archive: self.limiter.recorder().map(QueryRecorder::take_archive).unwrap_or_default(),
+            shards: self.limiter.recorder().map(QueryRecorder::take_shards).unwrap_or_default(),
         };
         let roster = SharedRoster::clone(stage.roster());
         Ok((explained, SeriesSet { grid, roster, tiles: vec![] }))

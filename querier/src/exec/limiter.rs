@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use promql::account::Account;
 use promql::annotation::{Annotation, AnnotationSet};
 use promql::observe::QueryObserver;
-use promql::op::{OpError, OperatorRuntime};
+use promql::op::{OpError, OperatorRuntime, RemainingLimits};
 use promql::stage::MemoryEstimate;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
@@ -223,6 +223,11 @@ impl OperatorRuntime for QueryLimiter {
 
     fn observer(&self) -> Option<&dyn QueryObserver> {
         self.recorder.as_ref().map(|recorder| recorder as &dyn QueryObserver)
+    }
+
+    fn remaining(&self) -> Option<RemainingLimits> {
+        let time = self.deadline.saturating_duration_since(Instant::now());
+        Some(RemainingLimits { time, memory_bytes_max: self.limits.memory_bytes_max })
     }
 }
 

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use promql::grid::Grid;
-use promql::observe::{ArchivePart, OperatorReport, QueryObserver, StepCounts, StepMapping};
+use promql::observe::{
+    ArchivePart, OperatorReport, QueryObserver, ShardReport, StepCounts, StepMapping,
+};
 use tokio::time::Instant;
 
 /// The record of one query.
@@ -15,6 +17,7 @@ pub(crate) struct QueryRecorder {
     /// Of the stage that runs.
     operators: Mutex<Vec<OperatorReport>>,
     archive: Mutex<Vec<ArchivePart>>,
+    shards: Mutex<Vec<ShardReport>>,
 }
 
 impl QueryRecorder {
@@ -25,6 +28,7 @@ impl QueryRecorder {
             counts: Mutex::new(StepCounts::new(StepMapping::of_query(grid))),
             operators: Mutex::default(),
             archive: Mutex::default(),
+            shards: Mutex::default(),
         }
     }
 
@@ -42,6 +46,11 @@ impl QueryRecorder {
     pub(crate) fn take_archive(&self) -> Vec<ArchivePart> {
         std::mem::take(&mut *self.archive.lock())
     }
+
+    /// The shards that were reported since the last call.
+    pub(crate) fn take_shards(&self) -> Vec<ShardReport> {
+        std::mem::take(&mut *self.shards.lock())
+    }
 }
 
 impl QueryObserver for QueryRecorder {
@@ -55,6 +64,10 @@ impl QueryObserver for QueryRecorder {
 
     fn samples(&self, counts: &StepCounts) {
         self.counts.lock().merge(counts);
+    }
+
+    fn shard(&self, report: ShardReport) {
+        self.shards.lock().push(report);
     }
 
     fn archive(&self, part: ArchivePart) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use datafusion::physical_plan::metrics::{Metric, MetricValue};
 use datafusion::physical_plan::{ExecutionPlan, displayable};
-use promql::observe::OperatorReport;
+use promql::observe::{OperatorReport, ShardReport};
 use promql::stage::Operator;
 
 use super::PromqlExec;
@@ -16,6 +16,19 @@ use crate::engine::report::Trace;
 /// time that it took itself, a fragment the sum over its sources, which work at the same time.
 pub(crate) fn trace_plan(plan: &PromqlExec, reports: &[OperatorReport]) -> Trace {
     trace_operator(plan, &plan.stage.operators(), reports)
+}
+
+/// A partition of the plan that reads the archive in shards.
+pub(crate) fn trace_shard(shard: &ShardReport) -> Trace {
+    let ShardReport { selector, number, series, .. } = shard;
+    let node = shard.node.map(|node| format!("node {node}"));
+    let place = match node.or_else(|| shard.address.clone()) {
+        None => "local".to_owned(),
+        Some(peer) if shard.is_retried => format!("local after {peer} failed"),
+        Some(peer) => format!("on {peer}"),
+    };
+    let message = format!("ShardExec: {selector}, shard {number}, {series} series, {place}");
+    Trace { samples: Some(shard.samples_read), ..Trace::phase(message, shard.took) }
 }
 
 fn trace_operator(plan: &PromqlExec, operator: &Operator, reports: &[OperatorReport]) -> Trace {

@@ -7,7 +7,7 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use model::{Failure, TimestampMs};
-use promql::observe::ArchivePart;
+use promql::observe::{ArchivePart, ShardReport};
 use serde_json::{Value, json};
 
 use super::consistency::{ConsistencyHeader, ReadSettings};
@@ -53,7 +53,15 @@ fn describe_stage(stage: &ExplainedStage) -> Value {
     if !stage.archive.is_empty() {
         described["archive"] = stage.archive.iter().map(describe_archive).collect();
     }
+    if !stage.shards.is_empty() {
+        described["shards"] = stage.shards.iter().map(describe_shard).collect();
+    }
     described
+}
+
+fn describe_shard(shard: &ShardReport) -> Value {
+    let ShardReport { selector, number, series, node, address, .. } = shard;
+    json!({ "selector": selector, "shard": number, "series": series, "node": node, "address": address })
 }
 
 fn describe_archive(ArchivePart { selector, tier, range }: &ArchivePart) -> Value {

@@ -42,7 +42,7 @@ const API: &[(&str, bool)] = &[
     ("exclude_alerts", true),
     ("label_values_match", true),
     ("lifecycle", false),
-    ("openapi_3.1", false),
+    ("openapi_3.1", true),
     ("openapi_3.2", false),
     ("otlp_write_receiver", false),
     ("query_stats", true),

@@ -16,12 +16,24 @@ async fn firing(site: &RulerSite) -> Vec<String> {
     alerts.iter().map(|it| it["labels"]["alertname"].as_str().unwrap().to_owned()).collect()
 }
 
+/// The states of the recorded alerts.
+async fn recorded_states(site: &RulerSite) -> Vec<AlertState> {
+    let records = site.records.read("builtin/anonymous/").await.unwrap().records;
+    records.iter().map(|record| unpack::<Alert>(&record.value).unwrap().state).collect()
+}
+
 #[test]
 fn each_alert_has_a_runbook() {
     let runbooks = std::fs::read_to_string(format!("../{RUNBOOKS}")).unwrap();
     let (_, section) = runbooks.split_once("\n## Built-in alerts\n").unwrap();
     let headings: Vec<_> = section.lines().filter_map(|line| line.strip_prefix("### ")).collect();
     assert_eq!(headings, DEFINITIONS.map(|definition| definition.name));
+    for definition in &DEFINITIONS {
+        let alert = definition.alert("", "http://varve.example/a", 0);
+        let expected =
+            format!("http://varve.example/a/{RUNBOOKS}#{}", definition.name.to_lowercase());
+        assert_eq!(alert.annotations["runbook_url"], expected);
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -51,6 +63,47 @@ async fn an_alert_whose_problem_ends_with_a_restart_is_resolved() {
     let next = site.restart("groups: []");
     next.at(100).await;
     assert_eq!(firing(&next).await, ["VarveWritesRefused"]);
-    next.at(140).await;
+    next.at(150).await;
+    assert_eq!(firing(&next).await, [""; 0]);
+    next.at(1100).await;
     assert_eq!((firing(&next).await, next.keys("builtin/").await), (vec![], vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_end_of_an_alert_is_recorded_for_the_next_owner() {
+    let site = RulerSite::start("groups: []");
+    assert_eq!(site.ask("POST", "/alerting/api/v1/alerts", CONFIG).await.0, 201);
+    site.set_problem(ProblemKind::QuorumLost, true);
+    site.at(5).await;
+    assert_eq!(recorded_states(&site).await, [AlertState::Firing]);
+    site.set_problem(ProblemKind::QuorumLost, false);
+    site.at(20).await;
+    assert_eq!(recorded_states(&site).await, [AlertState::Inactive]);
+    let next = site.restart("groups: []");
+    next.at(100).await;
+    let tenant = next.ruler.dispatcher.store.tenant(&TenantId::anonymous());
+    let ended: Vec<bool> =
+        tenant.alerts.read().alerts().map(|held| held.alert.ends_at_ms.is_some()).collect();
+    assert_eq!(ended, [true]);
+    next.set_problem(ProblemKind::QuorumLost, true);
+    next.at(105).await;
+    assert_eq!(recorded_states(&next).await, [AlertState::Firing]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_alert_sent_without_a_lease_is_resolved_after_its_ruler_restarts() {
+    let site = RulerSite::start("groups: []");
+    assert_eq!(site.ask("POST", "/alerting/api/v1/alerts", CONFIG).await.0, 201);
+    site.records.give_away("unit/notify/anonymous");
+    site.records.set_fresh(false);
+    site.set_problem(ProblemKind::QuorumLost, true);
+    site.at(30).await;
+    site.records.set_fresh(true);
+    site.at(33).await;
+    let next = site.restart("groups: []");
+    next.records.take_back("unit/notify/anonymous");
+    next.at(40).await;
+    assert_eq!(firing(&next).await, ["VarveQuorumLost"]);
+    next.at(120).await;
+    assert_eq!(recorded_states(&next).await, [AlertState::Inactive]);
 }

@@ -1,19 +1,35 @@
 //! How [built-in alerts](crate::builtin) reach receivers, whether or not records can be written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use alerting::alert::Alert;
+use alerting::alert::{Alert, AlertState};
 use alerting::posted_alert::{Fingerprint, PostedAlert};
 use bytes::Bytes;
 use cluster::records::{Fence, MemoryRecords, RecordWrite, RecordWriteError, Records};
-use model::TenantId;
+use model::{TenantId, TimestampMs};
 use tracing::warn;
 
 use super::store::RecordKind;
+use super::tenant_alerts::ENDED_KEPT_MS;
 use super::{AlertmanagerFile, Dispatcher, DispatcherParts};
 use crate::node_files::RulerSettings;
-use crate::packed::pack;
+use crate::packed::{pack, unpack};
+
+/// How long an alert that another ruler has recorded fires at least. The owner resolves only what it has notified of.
+const RECORDED_FIRING_MS_MIN: i64 = 10_000;
+
+/// What a ruler knows of the built-in alerts when it records them.
+#[derive(Debug)]
+pub(crate) struct BuiltinUpdate<'a> {
+    /// `None` unless it owns the tenant. Only the owner resolves and deletes alerts.
+    pub(crate) fence: Option<Fence>,
+    pub(crate) firing: BTreeMap<Fingerprint, &'a Alert>,
+    /// The alerts that it has seen end.
+    pub(crate) ended: &'a BTreeSet<Fingerprint>,
+    /// Whether it has run long enough to know all problems.
+    pub(crate) is_settled: bool,
+}
 
 /// Notifies of built-in alerts while this process has no lease, and the tenant may have no owner. It is a dispatcher of its
 /// own over records in memory, with the last known configuration and silences.
@@ -50,28 +66,64 @@ impl Dispatcher {
         self.parts.lease.is_fresh().then_some(Fence { unit, term })
     }
 
-    /// Records these built-in alerts, and deletes the records of all others.
+    /// Records the built-in alerts that fire, and the ends of the others. A resolved alert keeps its record for a while: its
+    /// notification may be up to a later owner of the tenant.
     ///
     /// # Errors
     /// When records cannot be read or written.
     pub(crate) async fn record_builtin(
         &self,
         tenant: &TenantId,
-        fence: Fence,
-        alerts: &BTreeMap<Fingerprint, &Alert>,
+        update: BuiltinUpdate<'_>,
     ) -> Result<(), RecordWriteError> {
+        // The tenant has no owner that would resolve them.
+        if update.fence.is_none() && !self.store.is_configured(tenant) {
+            return Ok(());
+        }
         let key = |name: &str| RecordKind::Builtin.key(tenant, &[name]);
         let recorded = self.parts.records.read(&key("")).await?.records;
-        let mut puts: BTreeMap<String, Bytes> =
-            alerts.iter().map(|(id, alert)| (key(&id.to_string()), pack(alert))).collect();
-        let ended = recorded.iter().filter(|record| puts.remove(&*record.key).is_none());
-        let deletes = ended.map(|record| record.key.to_string()).collect();
+        let now_ms = self.now_ms();
+        let (mut puts, mut deletes) = (BTreeMap::<String, Bytes>::new(), Vec::new());
+        for (fingerprint, alert) in &update.firing {
+            let alert = Alert { recorded_at_ms: now_ms, ..Alert::clone(alert) };
+            puts.insert(key(&fingerprint.to_string()), pack(&alert));
+        }
+        for record in recorded {
+            let Ok(alert) = unpack::<Alert>(&record.value) else { continue };
+            if puts.contains_key(&*record.key) {
+                if alert.resolved_at_ms.is_none() {
+                    puts.remove(&*record.key);
+                }
+            } else if update.resolves(&alert, now_ms) {
+                let (state, resolved_at_ms) = (AlertState::Inactive, Some(now_ms));
+                let alert = Alert { state, resolved_at_ms, recorded_at_ms: now_ms, ..alert };
+                puts.insert(record.key.to_string(), pack(&alert));
+            } else if update.deletes(&alert, now_ms) {
+                deletes.push(record.key.to_string());
+            }
+        }
         let puts = puts.into_iter().collect();
-        let write = RecordWrite { fence: Some(fence), puts, deletes, ..RecordWrite::default() };
+        let write = RecordWrite { fence: update.fence, puts, deletes, ..RecordWrite::default() };
         if !write.is_empty() {
             self.parts.records.write(write).await?;
         }
         Ok(())
+    }
+}
+
+impl BuiltinUpdate<'_> {
+    /// Whether a recorded alert that does not fire in this process is resolved now.
+    fn resolves(&self, alert: &Alert, now_ms: TimestampMs) -> bool {
+        // The clock may have been set back.
+        let is_old = (now_ms - alert.recorded_at_ms).abs() >= RECORDED_FIRING_MS_MIN;
+        let has_ended = self.ended.contains(&alert.fingerprint()) || (self.is_settled && is_old);
+        self.fence.is_some() && alert.resolved_at_ms.is_none() && has_ended
+    }
+
+    /// Whether its record is no longer needed.
+    fn deletes(&self, alert: &Alert, now_ms: TimestampMs) -> bool {
+        let has_expired = alert.resolved_at_ms.is_some_and(|at_ms| now_ms - at_ms >= ENDED_KEPT_MS);
+        self.fence.is_some() && has_expired
     }
 }
 

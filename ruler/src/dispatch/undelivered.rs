@@ -50,7 +50,7 @@ impl Dispatcher {
         alertmanagers: Arc<AlertmanagerQueues>,
     ) {
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            parts.context.tasks.ticker().next(INTERVAL).await;
             let settings = Arc::clone(&parts.settings.borrow());
             let message = self.undelivered(&settings, &alertmanagers);
             parts.context.problems.set(ProblemKind::NotificationsUndelivered, message);

@@ -66,6 +66,9 @@ async fn whoever_takes_a_group_over_goes_on_where_the_last_owner_stopped() {
     let before = site.get("/api/v1/alerts").await;
     assert_eq!(before["alerts"][0]["state"], "pending");
     let next = site.restart(RULES);
+    next.at(71).await;
+    let unevaluated = next.get("/api/v1/alerts").await;
+    assert_eq!(unevaluated["alerts"][0]["activeAt"], before["alerts"][0]["activeAt"]);
     next.at(170).await;
     let after = next.get("/api/v1/alerts").await;
     assert_eq!(after["alerts"][0]["state"], "firing");

@@ -78,7 +78,7 @@ const ARROWS: &[Row] = &[
         &["tikv-jemallocator"],
     ),
     ("promql-oracle", &["model", "promql"], &[]),
-    ("loadtest", &["model", "promql-oracle"], &[]),
+    ("loadtest", &["archive", "model", "promql-oracle"], &[]),
     ("xtask", &[], &[]),
     ("workspace-features", &[], &[]),
 ];

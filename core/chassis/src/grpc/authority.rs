@@ -83,7 +83,8 @@ impl Authority {
         self.issuer.key().serialize_pem()
     }
 
-    /// A certificate for a node that plays `roles`. Others call it only if it `serves`.
+    /// A certificate for a node that plays `roles`. Only one that `serves` has the DNS name of the cluster; others have
+    /// `ROLE.CLUSTER` for each role.
     ///
     /// # Errors
     /// When a role has no name that fits in.
@@ -94,10 +95,14 @@ impl Authority {
         node.distinguished_name.push(DnType::CommonName, "a node of a Varve cluster");
         node.subject_alt_names = vec![SanType::URI(identity.to_string().try_into()?)];
         node.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        node.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        if serves {
-            node.subject_alt_names.push(SanType::DnsName(self.cluster.as_str().try_into()?));
-            node.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+        node.extended_key_usages =
+            vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
+        let names = match serves {
+            true => vec![self.cluster.clone()],
+            false => identity.roles.iter().map(|role| format!("{role}.{}", self.cluster)).collect(),
+        };
+        for name in names {
+            node.subject_alt_names.push(SanType::DnsName(name.as_str().try_into()?));
         }
         let key = KeyPair::generate()?;
         let certificate = node.signed_by(&key, &self.issuer)?.pem();

@@ -2,8 +2,8 @@
 //! speaks only with those who show one, too.
 //!
 //! Nodes move, and are reached by addresses that change. So a certificate is not for an address but for the
-//! cluster, whose members are called by its name: only a certificate that has it is good for serving.
-//! It also says which roles its owner may play ([`Identity`]).
+//! cluster, whose members are called by its name: only a certificate that has it can serve as a member. Other
+//! processes are called as `ROLE.CLUSTER`. A certificate also says which roles its owner may play ([`Identity`]).
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -12,11 +12,12 @@ use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 use tonic::transport::{Certificate, ClientTlsConfig, Identity as KeyPair};
 use tracing::debug;
+use webpki::EndEntityCert;
 
 use super::identity::{Caller, Identity};
 
@@ -33,6 +34,8 @@ pub const KEY_FILE: &str = "node.key";
 #[derive(Clone)]
 pub struct Certificates {
     identity: Option<Arc<Identity>>,
+    /// In PEM.
+    certificate: Arc<[u8]>,
     client: ClientTlsConfig,
     server: TlsAcceptor,
 }
@@ -75,16 +78,33 @@ impl Certificates {
         let server = server(&authority, &certificate, &key).map_err(unusable)?;
         let identity = identity(&certificate).map_err(unusable)?.map(Arc::new);
         let client = ClientTlsConfig::new()
-            .domain_name(identity.as_ref().map_or(NAME, |identity| identity.cluster.as_str()))
+            .domain_name(server_name(identity.as_deref(), None))
             .ca_certificate(Certificate::from_pem(authority))
-            .identity(KeyPair::from_pem(certificate, key));
-        Ok(Self { identity, client, server: TlsAcceptor::from(Arc::new(server)) })
+            .identity(KeyPair::from_pem(&certificate, key));
+        let (certificate, server) = (certificate.into(), TlsAcceptor::from(Arc::new(server)));
+        Ok(Self { identity, certificate, client, server })
     }
 
     /// What the node's certificate says of it; `None` when it says nothing, and is good for everything.
     #[must_use]
     pub fn identity(&self) -> Option<&Identity> {
         self.identity.as_deref()
+    }
+
+    /// Whether the certificate has the DNS name of `role`, or that of the cluster for `None`.
+    #[must_use]
+    pub fn has_server_name(&self, role: Option<&str>) -> bool {
+        let name = ServerName::try_from(server_name(self.identity(), role));
+        let certificate = CertificateDer::from_pem_slice(&self.certificate);
+        let (Ok(name), Ok(certificate)) = (name, certificate) else { return false };
+        let parsed = EndEntityCert::try_from(&certificate);
+        parsed.is_ok_and(|parsed| parsed.verify_is_valid_for_subject_name(&name).is_ok())
+    }
+
+    /// The same, for calls to servers that have the DNS name of `role`.
+    pub(super) fn calling(&self, role: &str) -> Self {
+        let client = self.client().domain_name(server_name(self.identity(), Some(role)));
+        Self { client, ..self.clone() }
     }
 
     /// Who has shown `chain`, whose first certificate the authority has signed.
@@ -113,6 +133,12 @@ impl fmt::Debug for Certificates {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Certificates").finish_non_exhaustive()
     }
+}
+
+/// The DNS name of a member of the cluster, or of another process with `role`.
+fn server_name(identity: Option<&Identity>, role: Option<&str>) -> String {
+    let cluster = identity.map_or(NAME, |identity| identity.cluster.as_str());
+    role.map_or_else(|| cluster.to_owned(), |role| format!("{role}.{cluster}"))
 }
 
 /// What the first certificate of a PEM file says, which is the node's own.

@@ -53,6 +53,13 @@ impl Dialer {
         self
     }
 
+    /// The same, for processes that are not members of the cluster and serve under the DNS name of `role`.
+    #[must_use]
+    pub fn calling(&self, role: &str) -> Self {
+        let certificates = self.certificates.as_ref().map(|it| it.calling(role));
+        Self { certificates, ..self.clone() }
+    }
+
     /// What runs the connections.
     #[must_use]
     pub const fn tasks(&self) -> &Tasks {
@@ -80,7 +87,9 @@ impl Dialer {
         let endpoint = Endpoint::from_shared(format!("{scheme}://{address}"));
         let mut endpoint = endpoint.map_err(|_| wrong())?;
         if let Some(certificates) = &self.certificates {
-            endpoint = endpoint.tls_config(certificates.client()).map_err(|_| wrong())?;
+            // The kernel of a frozen node accepts connections, and pings start only after the handshake.
+            let tls = certificates.client().timeout(PING.1);
+            endpoint = endpoint.tls_config(tls).map_err(|_| wrong())?;
         }
         let endpoint = endpoint
             .executor(Calls(self.tasks.clone()))

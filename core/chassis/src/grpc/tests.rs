@@ -276,6 +276,8 @@ async fn an_authority_that_was_put_away_signs_for_the_same_cluster() {
     let known = authority.certificate().to_owned();
     let again = Authority::restore(known.clone(), &authority.key()).unwrap();
     let (_b, front) = load(&known, &again.sign(&["gateway", "querier"], false).unwrap());
+    assert!(front.has_server_name(Some("querier")) && !front.has_server_name(None));
+    assert!(node.has_server_name(None));
     assert_eq!(answer(&node, Some(&front)).await.unwrap(), "gateway querier");
     assert_eq!(front.identity().unwrap().to_string(), "spiffe://5c-1/role/gateway/querier");
     let other = Authority::create("5c-1".to_owned()).unwrap();

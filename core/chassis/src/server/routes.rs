@@ -55,6 +55,7 @@ Varve, a Prometheus-compatible metrics store
   GET  /-/ready  /-/healthy          probes
   GET  /-/log-level                  current log level; PUT changes it
   GET  /metrics                      metrics about this node
+  GET  /docs/                        the manual
 
 The API is also served below /prometheus. A browser gets pages here.
 ";
@@ -84,7 +85,8 @@ pub(super) fn starting(
         "" | COMPATIBLE => below,
         prefix => below.nest(prefix, routes.clone()),
     };
-    below.merge(routes)
+    // Not merged, because the prefix may also be the path of a route.
+    below.fallback_service(routes)
 }
 
 /// A serving node's `routes`, each of them measured and for those who have its right, behind the prefix and below
@@ -111,6 +113,9 @@ pub(super) fn ready(routes: Routes, metrics: &HttpMetrics, reach: &Reach) -> Rou
     }
     let below = if prefix == COMPATIBLE { below } else { below.nest(prefix, routes.clone()) };
     let home = format!("{prefix}/");
+    // A nested router serves its root only without the slash.
+    let root = Redirect::temporary(prefix);
+    let below = below.route(&home, get(async move || root));
     let redirect = async move || Redirect::temporary(&home);
     let below = PROBES
         .into_iter()

@@ -20,11 +20,14 @@ use model::{Failure, Labels, Matcher, PartitionId, TenantId, Tenants, TimeRange}
 use promql::fragment::Fragment;
 use promql::roster::SharedRoster;
 
-use super::node::{IndexAnswer, IndexQuery, IndexQueryKind, IngesterNode, NodeError, ReadScope};
+use super::node::{
+    AppendOutcome, IndexAnswer, IndexQuery, IndexQueryKind, IngesterNode, NodeError, ReadScope,
+};
 use super::nodes::Nodes;
-use super::reads::{Consistency, ReadOptions};
+use super::read_barrier::ReadBarrier;
+use super::reads::ReadOptions;
 use super::records::RecordsClient;
-use super::router::{PartitionRouter, Routed};
+use super::router::PartitionRouter;
 use super::{
     AppendAck, CachedSteps, Cardinality, CardinalityMerger, Count, Destination, FamilyMetadata,
     FragmentMessage, FragmentStream, IngesterClient, LabelCardinality, LabelCardinalityMerger,
@@ -45,6 +48,7 @@ pub struct ClusterClient {
     routes: RoutingTableWatch,
     cluster: Cluster,
     options: ReadOptions,
+    barrier: Arc<ReadBarrier>,
 }
 
 /// The nodes of a cluster, as their client sees them.
@@ -72,7 +76,12 @@ impl ClusterClient {
     /// The client of a single node, which has all partitions of `routes` and no way to other nodes.
     #[must_use]
     pub fn of_one(routes: RoutingTableWatch, node: Arc<dyn IngesterNode>) -> Self {
-        Self { routes, cluster: Cluster::One(node), options: ReadOptions::default() }
+        Self {
+            routes,
+            cluster: Cluster::One(node),
+            options: ReadOptions::default(),
+            barrier: Arc::default(),
+        }
     }
 
     /// What reaches the records of the same cluster.
@@ -88,14 +97,19 @@ impl ClusterClient {
         timeout: Duration,
     ) -> Self {
         let router = Arc::new(PartitionRouter::new(topology, nodes, timeout));
-        Self { routes, cluster: Cluster::Many(router), options: ReadOptions::default() }
+        Self {
+            routes,
+            cluster: Cluster::Many(router),
+            options: ReadOptions::default(),
+            barrier: Arc::default(),
+        }
     }
 
     /// All partitions, by `routes`.
     fn scope(&self, routes: &RoutingTable) -> ReadScope {
         let partitions = routes.partitions.iter().map(|partition| partition.id).collect();
         let (epoch, consistency) = (routes.slots.epoch(), self.options.consistency);
-        ReadScope { partitions, epoch, consistency }
+        ReadScope { partitions, epoch, consistency, proof: None }
     }
 
     /// Makes `call` for all partitions. The second list has those that the answer lacks, which is also
@@ -111,18 +125,15 @@ impl ClusterClient {
     {
         let mut routes = self.routes.current();
         loop {
-            let ReadScope { partitions, epoch, consistency } = self.scope(&routes);
-            let scoped =
-                |node, partitions| call(node, ReadScope { partitions, epoch, consistency });
-            match router.call(partitions, consistency, &scoped).await {
-                Ok(Routed { answers, lacking, .. }) if lacking.is_empty() => {
-                    return Ok((answers, lacking));
-                }
+            let omissions = self.options.omissions.as_deref();
+            match self.barrier.read(router, self.scope(&routes), omissions.is_some(), &call).await {
                 Ok(routed) => {
-                    let failure = routed.failure();
-                    let Some(omissions) = &self.options.omissions else { return Err(failure) };
-                    omissions.add(&routed.lacking, &failure);
-                    return Ok((routed.answers, routed.lacking));
+                    if !routed.lacking.is_empty() {
+                        let failure = routed.failure();
+                        omissions.ok_or_else(|| failure.clone())?.add(&routed.lacking, &failure);
+                    }
+                    let answers = routed.answers.into_iter().map(|called| called.answer);
+                    return Ok((answers.collect(), routed.lacking));
                 }
                 Err(NodeError::StaleRoutes { failure, epoch }) => {
                     let wanted = epoch.max(routes.slots.epoch() + 1);
@@ -202,27 +213,21 @@ impl ClusterClient {
     }
 
     /// With stale routes it fails only when newer ones have come, so that they can be used at once.
-    async fn append_to_leader(
+    async fn append_to_leaders(
         &self,
         router: &PartitionRouter,
-        to: Destination,
-        frame: Bytes,
-    ) -> Result<AppendAck, Failure> {
-        let call = |node: Arc<dyn IngesterNode>, _| {
-            let frame = frame.clone();
-            async move { node.append(to, frame).await }
+        frames: Vec<(Destination, Bytes)>,
+    ) -> Vec<AppendOutcome> {
+        let outcomes = router.append_all(frames).await;
+        let wanted = |outcome: &AppendOutcome| match outcome {
+            Err(NodeError::StaleRoutes { epoch, .. }) => Some(*epoch),
+            _ => None,
         };
-        match router.call(vec![to.partition], Consistency::Strong, &call).await {
-            Ok(mut routed) => match routed.answers.pop() {
-                Some(ack) => Ok(ack),
-                None => Err(routed.failure()),
-            },
-            Err(NodeError::StaleRoutes { failure, epoch }) => {
-                self.newer_routes(epoch).await;
-                Err(failure)
-            }
-            Err(refusal) => Err(refusal.into_failure()),
+        let epoch = outcomes.iter().filter_map(wanted).max();
+        if let Some(epoch) = epoch {
+            self.newer_routes(epoch).await;
         }
+        outcomes
     }
 
     /// The routes as soon as they are at least of `epoch`; `None` when they do not come.
@@ -254,11 +259,20 @@ impl IngesterClient for ClusterClient {
     }
 
     async fn append(&self, to: Destination, frame: Bytes) -> Result<AppendAck, Failure> {
-        match &self.cluster {
-            Cluster::One(node) => node.append(to, frame).await.map_err(NodeError::into_failure),
+        let outcome = self.append_all(vec![(to, frame)]).await.pop();
+        outcome.expect("there is one outcome per frame")
+    }
+
+    async fn append_all(
+        &self,
+        frames: Vec<(Destination, Bytes)>,
+    ) -> Vec<Result<AppendAck, Failure>> {
+        let outcomes = match &self.cluster {
+            Cluster::One(node) => node.append_all(frames).await,
             // Boxed for the same reason as a fragment's call.
-            Cluster::Many(router) => Box::pin(self.append_to_leader(router, to, frame)).await,
-        }
+            Cluster::Many(router) => Box::pin(self.append_to_leaders(router, frames)).await,
+        };
+        outcomes.into_iter().map(|outcome| outcome.map_err(NodeError::into_failure)).collect()
     }
 
     async fn run(&self, fragment: Fragment) -> Result<FragmentStream, Failure> {
@@ -362,7 +376,7 @@ fn tenant_label(series_by_tenant: &[Count], counted: Option<&str>) -> Option<Par
 }
 
 /// All that a tenant has.
-fn everything(tenant: &TenantId) -> SeriesRequest {
+pub(super) fn everything(tenant: &TenantId) -> SeriesRequest {
     let (tenant, matcher_sets) = (tenant.clone(), Vec::new());
     SeriesRequest { tenant, matcher_sets, range: TimeRange::ALL, limit: 0 }
 }

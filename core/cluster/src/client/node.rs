@@ -9,10 +9,12 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::join_all;
 use model::cardinality::LabelCardinalityQuery;
 use model::{Failure, Labels, PartitionId};
 use promql::fragment::Fragment;
 
+use super::read_proof::ProofSlot;
 use super::reads::Consistency;
 use super::records::RecordsNode;
 use super::{
@@ -20,6 +22,9 @@ use super::{
     PartialCardinality, SeriesExemplars, SeriesRequest,
 };
 use crate::topology::Leader;
+
+/// The outcome of one frame at one node.
+pub type AppendOutcome = Result<AppendAck, NodeError>;
 
 /// One node's ingester.
 #[async_trait]
@@ -29,6 +34,11 @@ pub trait IngesterNode: fmt::Debug + Send + Sync + 'static {
     /// # Errors
     /// Says whether another node may do better.
     async fn append(&self, to: Destination, frame: Bytes) -> Result<AppendAck, NodeError>;
+
+    /// As [`IngesterNode::append`], for a batch. Returns one outcome per frame, in their order.
+    async fn append_all(&self, frames: Vec<(Destination, Bytes)>) -> Vec<AppendOutcome> {
+        join_all(frames.into_iter().map(|(to, frame)| self.append(to, frame))).await
+    }
 
     /// As [`super::IngesterClient::run_since`], for some partitions. All of them answer, or none. `known` is
     /// `None` for a caller that keeps nothing.
@@ -63,6 +73,8 @@ pub struct ReadScope {
     pub epoch: u64,
     /// How fresh the answer has to be.
     pub consistency: Consistency,
+    /// Present if the caller confirms the leaders of a strong read by itself.
+    pub proof: Option<ProofSlot>,
 }
 
 /// A question that is answered in one piece.

@@ -61,6 +61,7 @@ impl Nodes {
         let channel =
             channel.inspect_err(|error| tracing::warn!(node = id, %error, "no way")).ok()?;
         let remote = RemoteNode::new(id, topology.cluster, channel);
+        let remote = remote.with_append_stream(self.dialer.tasks().clone());
         let peer = Arc::new(Peer {
             node: Arc::new(remote.clone()),
             remote: Some(remote),

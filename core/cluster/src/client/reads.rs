@@ -12,8 +12,8 @@ pub enum Consistency {
     /// It has every write that was acknowledged before it was asked for. No clock is trusted.
     #[default]
     Strong,
-    /// As strong, as long as the nodes' clocks run at about the same speed; saves a round between
-    /// replicas.
+    /// As strong, as long as the nodes' clocks run at about the same speed; needs no votes of
+    /// other replicas.
     Lease,
     /// Whatever a replica has, be it the leader or not.
     Stale,

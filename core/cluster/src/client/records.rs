@@ -36,10 +36,10 @@ pub const NAME_TAKEN: &str = "err-varve-ruler-name-taken";
 
 /// Before a follower looks for the leader again.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// How long a leader may say nothing. It says something twice a second.
+/// How long a leader may say nothing. It says something every second.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-/// News of records, as a node tells them. Without any, it says so twice a second by an event that changes nothing.
+/// News of records, as a node tells them. Without any, it says so every second by an event that changes nothing.
 pub type RecordNews = BoxStream<'static, Result<RecordEvent, Failure>>;
 
 /// The records of one node, which answers for them while it leads their partition. The ingester role implements it.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use chassis::grpc;
+use chassis::{Tasks, grpc};
 use futures::stream::StreamExt;
 use model::{Failure, FailureKind, PartitionId};
 use promql::fragment::Fragment;
@@ -14,15 +14,17 @@ use proto::ingester::ingester_client::IngesterClient as Calls;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-use super::node::{IndexAnswer, IndexQuery, IngesterNode, NodeError, ReadScope};
+use super::node::{AppendOutcome, IndexAnswer, IndexQuery, IngesterNode, NodeError, ReadScope};
+use super::read_proof::ProofSlot;
 use super::records::RecordsNode;
+use super::remote_append::RemoteAppender;
 use super::remote_records::RemoteRecords;
 use super::{AppendAck, CachedSteps, Destination, FragmentMessage, FragmentStream};
 use crate::service::{EPOCH, LEADER, TERM};
 use crate::topology::Leader;
 use crate::wire::{
-    ClusterId, MESSAGE_BYTES_MAX, MessageError, RunReplyDecoder, decode_ack, decode_leaders,
-    encode_fragment, encode_known, encode_question, encode_scope, finish_answer, take_answer,
+    ClusterId, MESSAGE_BYTES_MAX, MessageError, RunReplyDecoder, decode_leaders, encode_fragment,
+    encode_known, encode_question, encode_scope, finish_answer, take_answer, take_proof,
 };
 
 /// Messages of an answer to a question, each of about a mebibyte.
@@ -34,6 +36,7 @@ pub struct RemoteNode {
     id: u64,
     cluster: ClusterId,
     calls: Calls<Channel>,
+    appender: RemoteAppender,
     records: RemoteRecords,
 }
 
@@ -42,6 +45,8 @@ struct RunReplies {
     node: u64,
     decoder: RunReplyDecoder,
     replies: Streaming<pb::RunReply>,
+    /// Until the first reply has arrived.
+    proof: Option<ProofSlot>,
 }
 
 impl RemoteNode {
@@ -50,7 +55,14 @@ impl RemoteNode {
     pub fn new(id: u64, cluster: ClusterId, channel: Channel) -> Self {
         let records = RemoteRecords::new(id, cluster, channel.clone());
         let calls = Calls::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        Self { id, cluster, calls, records }
+        let appender = RemoteAppender::new(id, cluster, calls.clone());
+        Self { id, cluster, calls, appender, records }
+    }
+
+    /// The same, with appends on a stream that one of `tasks` reads.
+    pub(super) fn with_append_stream(mut self, tasks: Tasks) -> Self {
+        self.appender.use_stream(tasks);
+        self
     }
 
     /// Who leads `partitions`, as far as the node knows.
@@ -64,36 +76,16 @@ impl RemoteNode {
         let reply = self.calls.clone().locate(request).await;
         Ok(decode_leaders(reply.map_err(|status| refusal(self.id, &status))?.into_inner()))
     }
-
-    /// The other end would break the call off; here it can still be said why.
-    fn check_size(&self, request: &impl Message) -> Result<(), NodeError> {
-        let bytes = request.encoded_len();
-        if bytes <= MESSAGE_BYTES_MAX {
-            return Ok(());
-        }
-        let text = format!("{bytes} bytes, and the limit is {MESSAGE_BYTES_MAX}");
-        Err(NodeError::Final(too_large(self.id, &text)))
-    }
 }
 
 #[async_trait]
 impl IngesterNode for RemoteNode {
     async fn append(&self, to: Destination, frame: Bytes) -> Result<AppendAck, NodeError> {
-        let Destination { partition, generation, epoch, newest_ms, covered_ms } = to;
-        let request = pb::AppendRequest {
-            cluster: Bytes::copy_from_slice(&self.cluster),
-            route_epoch: epoch,
-            partition: partition.0,
-            generation,
-            frame,
-            newest_ms,
-            covered_ms,
-        };
-        self.check_size(&request)?;
-        let reply = self.calls.clone().append(request).await;
-        let reply = reply.map_err(|status| refusal(self.id, &status))?;
-        let ack = decode_ack(reply.into_inner());
-        ack.map_err(|error| NodeError::Lost(error.of_answer(self.id)))
+        self.appender.append(to, frame).await
+    }
+
+    async fn append_all(&self, frames: Vec<(Destination, Bytes)>) -> Vec<AppendOutcome> {
+        self.appender.append_all(frames).await
     }
 
     async fn run(
@@ -110,10 +102,10 @@ impl IngesterNode for RemoteNode {
             keeping: known.as_deref().map(encode_known),
             reads_archive: true,
         };
-        self.check_size(&request)?;
+        check_size(self.id, &request)?;
         let replies = self.calls.clone().run(request).await;
         let replies = replies.map_err(|status| refusal(self.id, &status))?.into_inner();
-        let replies = RunReplies { node: self.id, decoder, replies };
+        let replies = RunReplies { node: self.id, decoder, replies, proof: scope.proof };
         let messages = futures::stream::try_unfold(replies, |mut replies| async {
             Ok(replies.next().await?.map(|message| (message, replies)))
         });
@@ -128,7 +120,12 @@ impl IngesterNode for RemoteNode {
         let odd = |error: MessageError| NodeError::Lost(error.of_answer(self.id));
         for _ in 0..ANSWER_MESSAGES_MAX {
             let reply = replies.message().await.map_err(|status| refusal(self.id, &status))?;
-            let Some(reply) = reply else { return finish_answer(&question, answer).map_err(odd) };
+            let Some(mut reply) = reply else {
+                return finish_answer(&question, answer).map_err(odd);
+            };
+            if let Some(proof) = reply.proof.take() {
+                take_proof(scope.proof.as_ref(), proof).map_err(odd)?;
+            }
             take_answer(&mut answer, reply).map_err(odd)?;
         }
         Err(NodeError::Final(Failure::new(
@@ -153,12 +150,27 @@ impl RunReplies {
                 let is_complete = self.decoder.is_complete();
                 return if is_complete { Ok(None) } else { Err(lost(self.node, "it broke off")) };
             };
+            let slot = self.proof.take();
+            if let Some(pb::run_reply::Part::Proof(proof)) = reply.part {
+                take_proof(slot.as_ref(), proof).map_err(|error| error.of_answer(self.node))?;
+                continue;
+            }
             let message = self.decoder.take(reply).map_err(|error| error.of_answer(self.node))?;
             if message.is_some() {
                 return Ok(message);
             }
         }
     }
+}
+
+/// The other end would break the call off; here it can still be said why.
+pub(super) fn check_size(node: u64, request: &impl Message) -> Result<(), NodeError> {
+    let bytes = request.encoded_len();
+    if bytes <= MESSAGE_BYTES_MAX {
+        return Ok(());
+    }
+    let text = format!("{bytes} bytes, and the limit is {MESSAGE_BYTES_MAX}");
+    Err(NodeError::Final(too_large(node, &text)))
 }
 
 /// What a node, or the way to it, has said instead of an answer.

@@ -8,6 +8,8 @@
 //!                                     silent: wait, and ask the others who leads
 //! ```
 
+mod append;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,6 +70,16 @@ impl PartitionRouter {
             discovery: LeaderDiscovery::new(),
             timeout,
         }
+    }
+
+    /// The current view of the cluster.
+    pub(super) fn topology(&self) -> Arc<Topology> {
+        self.topology.current()
+    }
+
+    /// Node `id`, if its address is known.
+    pub(super) fn node(&self, id: u64) -> Option<Arc<dyn IngesterNode>> {
+        self.nodes.get(id, &self.topology()).map(|peer| Arc::clone(&peer.node))
     }
 
     /// Makes `call` for all of `partitions`: one call a node, unless it has to be retried. So it must be safe to repeat.

@@ -35,6 +35,8 @@ use crate::wire::decode_units;
 
 /// Between two renewals.
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
+/// The same for a ruler without units. It renews at once when it gets some.
+const IDLE_RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// Messages that wait for the connection. Each of them gets an answer first.
 const REQUESTS_MAX: usize = 8;
 /// How long a ruler that stops waits until others have its units.
@@ -191,6 +193,8 @@ impl Member {
         let (mut heard, mut said) = (Instant::now(), Instant::now());
         let mut answers = FuturesUnordered::new();
         loop {
+            let is_idle = self.units.borrow().is_empty();
+            let interval = if is_idle { IDLE_RENEWAL_INTERVAL } else { RENEWAL_INTERVAL };
             let answer = tokio::select! {
                 reply = tokio::time::timeout_at(heard + SILENCE_MAX, session.replies.next()) => {
                     let reply = reply.ok().flatten().ok_or_else(|| lost("it says nothing"))?;
@@ -214,7 +218,7 @@ impl Member {
                     self.units.send_replace(Arc::default());
                     None
                 }
-                () = tokio::time::sleep_until(said + RENEWAL_INTERVAL) => None,
+                () = tokio::time::sleep_until(said + interval) => None,
             };
             said = Instant::now();
             session.number += 1;

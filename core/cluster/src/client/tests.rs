@@ -1,5 +1,7 @@
 //! The client of a cluster over real sockets, with nodes in memory that misbehave on demand.
 
+mod barrier;
+mod batches;
 mod single;
 mod sources;
 

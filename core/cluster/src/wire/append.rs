@@ -1,10 +1,63 @@
-//! What became of a frame. The frame itself travels as it is.
+//! Where a frame goes, and what became of it. The frame itself travels as it is.
 
-use model::SeriesRef;
+use bytes::Bytes;
+use chassis::grpc::ERROR_ID;
+use model::{PartitionId, SeriesRef};
 use proto::ingester as pb;
+use tonic::{Code, Status};
 
 use super::MessageError;
-use crate::client::{AppendAck, RejectReason, Written};
+use crate::client::{AppendAck, Destination, RejectReason, Written};
+use crate::service::{EPOCH, LEADER, TERM};
+
+/// Without the cluster's id.
+pub(crate) fn encode_frame(to: Destination, frame: Bytes) -> pb::AppendRequest {
+    let Destination { partition, generation, epoch, newest_ms, covered_ms } = to;
+    pb::AppendRequest {
+        cluster: Bytes::new(),
+        route_epoch: epoch,
+        partition: partition.0,
+        generation,
+        frame,
+        newest_ms,
+        covered_ms,
+    }
+}
+
+pub(crate) fn decode_frame(request: pb::AppendRequest) -> (Destination, Bytes) {
+    let (partition, epoch) = (PartitionId(request.partition), request.route_epoch);
+    let pb::AppendRequest { generation, frame, newest_ms, covered_ms, .. } = request;
+    (Destination { partition, generation, epoch, newest_ms, covered_ms }, frame)
+}
+
+pub(crate) fn encode_refusal(status: &Status) -> pb::FrameRefusal {
+    let header = |name: &str| status.metadata().get(name)?.to_str().ok();
+    let number = |name: &str| header(name)?.parse().ok();
+    pb::FrameRefusal {
+        code: status.code().into(),
+        message: status.message().to_owned(),
+        error_id: header(ERROR_ID).unwrap_or_default().to_owned(),
+        leader: number(LEADER),
+        term: number(TERM),
+        route_epoch: number(EPOCH),
+    }
+}
+
+pub(crate) fn decode_refusal(refusal: pb::FrameRefusal) -> Status {
+    let pb::FrameRefusal { code, message, error_id, leader, term, route_epoch } = refusal;
+    let mut status = Status::new(Code::from_i32(code), message);
+    if !error_id.is_empty()
+        && let Ok(id) = error_id.parse()
+    {
+        status.metadata_mut().insert(ERROR_ID, id);
+    }
+    for (name, number) in [(LEADER, leader), (TERM, term), (EPOCH, route_epoch)] {
+        if let Some(number) = number {
+            status.metadata_mut().insert(name, number.into());
+        }
+    }
+    status
+}
 
 pub(crate) fn encode_ack(ack: AppendAck) -> pb::AppendReply {
     let AppendAck { accepted, duplicates, rejected, first_rejection, new_refs, written } = ack;

@@ -122,7 +122,7 @@ pub(crate) fn take_answer(
     answer: &mut IndexAnswer,
     reply: pb::AskReply,
 ) -> Result<(), MessageError> {
-    let pb::AskReply { series, texts, families, exemplars, census } = reply;
+    let pb::AskReply { series, texts, families, exemplars, census, proof: _ } = reply;
     for encoded in &series {
         answer.series.push(decode_labels(encoded)?);
     }

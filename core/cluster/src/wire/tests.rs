@@ -36,7 +36,7 @@ fn stored_fragments() -> impl Iterator<Item = Fragment> {
 
 fn scope() -> ReadScope {
     let partitions = vec![PartitionId(1), PartitionId(4)];
-    ReadScope { partitions, epoch: 5, consistency: Consistency::Stale }
+    ReadScope { partitions, epoch: 5, consistency: Consistency::Stale, proof: None }
 }
 
 const CLUSTER: ClusterId = [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15];

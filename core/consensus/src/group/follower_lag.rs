@@ -70,7 +70,7 @@ impl<M: Machine> Group<M> {
         let voters = self.members().voters;
         let count = |last: Option<u64>| last.map_or(0, |index| index + 1);
         let (committed, purged, progress) = {
-            let metrics = self.raft().metrics();
+            let metrics = self.metrics();
             let now = metrics.borrow_watched();
             let committed = count(now.cluster_committed.map(|last| last.index));
             let purged = count(now.purged.map(|last| last.index));

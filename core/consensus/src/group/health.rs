@@ -17,7 +17,7 @@ impl<M: Machine> Group<M> {
     /// Why the replica has stopped although nobody told it to, if it has.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
-        match &self.raft().metrics().borrow_watched().running_state {
+        match &self.metrics().borrow_watched().running_state {
             Ok(()) | Err(Fatal::Stopped) => None,
             Err(fatal) => Some(fatal.to_string()),
         }

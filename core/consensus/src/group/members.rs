@@ -4,6 +4,7 @@
 //! never leaves a group with fewer replicas that could carry it on than before.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::metrics::RaftServerMetrics;
 use openraft::{ChangeMembers, Instant, RaftMetrics, RaftState};
 
-use super::{Group, GroupError, READ_TIMEOUT};
+use super::{Group, GroupError};
 use crate::types::{Member, StoredMembership, TypeConfig};
 
 /// Entries that a learner may lack when it becomes a voter; it gets them within a round or two.
@@ -65,7 +66,7 @@ impl Members {
 impl<M: Machine> Group<M> {
     /// Who belongs to the group.
     pub fn members(&self) -> Members {
-        let server = self.raft().server_metrics();
+        let server = self.server_metrics();
         let now = server.borrow_watched();
         let (newest, agreed) = (&now.membership_config, &now.committed_membership_config);
         Members { is_proposed: newest.log_id() != agreed.log_id(), ..Members::of(newest) }
@@ -81,14 +82,14 @@ impl<M: Machine> Group<M> {
     /// Whether this replica votes. One that only listens has still to get what the others have, and answers no reads,
     /// however old their answers may be.
     pub fn is_voter(&self) -> bool {
-        let server = self.raft().server_metrics();
+        let server = self.server_metrics();
         let now = server.borrow_watched();
         now.membership_config.voter_ids().any(|voter| voter == self.id.replica)
     }
 
     /// The node of the replica that leads, as far as this one knows.
     pub fn leader_node(&self) -> Option<u64> {
-        leader_node(&self.raft().server_metrics().borrow_watched())
+        leader_node(&self.server_metrics().borrow_watched())
     }
 
     /// Has the replica on `node` listen to this group.
@@ -97,8 +98,7 @@ impl<M: Machine> Group<M> {
     /// When this replica does not lead, or another change is under way.
     pub async fn add_learner(&self, replica: u64, node: u64) -> Result<(), GroupError> {
         let raft = self.raft();
-        // The only member has none.
-        raft.runtime_config().tick(true);
+        self.renew_lease().await;
         let added = raft.add_learner(replica, Member { node }, false).await;
         added.map(|_| ()).map_err(|error| self.unchanged(error))
     }
@@ -115,7 +115,11 @@ impl<M: Machine> Group<M> {
     ) -> Result<(), GroupError> {
         self.leadership.is_alone.store(false, Ordering::Release);
         let change = ChangeMembers::ReplaceAllVoters(voters);
-        let changed = self.raft().change_membership(change, keeps_others).await;
+        self.renew_lease().await;
+        let raft = self.raft();
+        // The second of its two entries needs the lease, too.
+        let changed = pin!(raft.change_membership(change, keeps_others));
+        let changed = self.with_heartbeats(changed).await;
         changed.map(|_| ()).map_err(|error| self.unchanged(error))
     }
 
@@ -125,6 +129,7 @@ impl<M: Machine> Group<M> {
     /// As [`Group::add_learner`].
     pub async fn remove_learner(&self, learner: u64) -> Result<(), GroupError> {
         let change = ChangeMembers::RemoveNodes(BTreeSet::from([learner]));
+        self.renew_lease().await;
         let changed = self.raft().change_membership(change, true).await;
         changed.map(|_| ()).map_err(|error| self.unchanged(error))
     }
@@ -132,7 +137,7 @@ impl<M: Machine> Group<M> {
     /// Whether `replica` has nearly all that this leader has, and answers.
     pub fn is_caught_up(&self, replica: u64) -> bool {
         self.silence(replica) <= SILENCE_MAX
-            && has_caught_up(&self.raft().metrics().borrow_watched(), replica)
+            && has_caught_up(&self.metrics().borrow_watched(), replica)
     }
 
     /// How long ago `replica` has last answered this leader; one that never has is silent for as long as
@@ -142,12 +147,13 @@ impl<M: Machine> Group<M> {
         self.last_answer(replica).unwrap_or_else(since)
     }
 
-    /// How long ago `replica` has last answered this leader, if it ever has.
+    /// How long ago `replica` has last answered this leader, itself or in its node's heartbeat, if it ever has.
     pub fn last_answer(&self, replica: u64) -> Option<Duration> {
-        let metrics = self.raft().metrics();
+        let metrics = self.metrics();
         let now = metrics.borrow_watched();
-        let answered = now.heartbeat.as_ref().and_then(|heard| heard.get(&replica)?.as_ref());
-        answered.map(|at| at.elapsed())
+        let answered = now.heartbeat.as_ref()?.get(&replica)?.as_ref().map(|at| at.elapsed());
+        let listed = self.run.load().liveness.last_heartbeat(now.vote.leader_id, replica);
+        answered.into_iter().chain(listed.map(|at| at.elapsed())).min()
     }
 
     /// Whether this replica leads, and a quorum has answered it recently. A leader that is cut off does not step down.
@@ -155,8 +161,10 @@ impl<M: Machine> Group<M> {
         if !self.leads() {
             return false;
         }
-        let acknowledged = self.raft().metrics().borrow_watched().last_quorum_acked;
+        let acknowledged = self.metrics().borrow_watched().last_quorum_acked;
+        let confirmed = self.run.load().liveness.last_quorum(self.leader_id());
         acknowledged.is_some_and(|at| at.elapsed() < UNREACHABLE_AFTER)
+            || confirmed.is_some_and(|at| at.elapsed() < UNREACHABLE_AFTER)
             || self.members().is_only_voter(self.id.replica)
     }
 
@@ -171,24 +179,12 @@ impl<M: Machine> Group<M> {
         others.filter(|replica| self.silence(*replica) >= UNREACHABLE_AFTER).collect()
     }
 
-    /// Waits a moment until a majority has answered this leader for the first time. Before that openraft refuses what is
-    /// proposed, and whoever has sent it would take the leader for lost.
-    pub(super) async fn await_first_answers(&self) {
-        if self.may_read() {
-            return;
-        }
-        let is_answered = |now: &RaftMetrics<TypeConfig>| {
-            now.last_quorum_acked.is_some() || !now.state.is_leader()
-        };
-        tokio::time::timeout(READ_TIMEOUT, self.wait_until(is_answered)).await.ok();
-    }
-
     /// Has the voter lead that lacks least, if there is another one that answers, and waits for it a moment.
     pub async fn transfer_leadership(&self) {
         let others =
             self.members().voters.into_keys().filter(|replica| *replica != self.id.replica);
         let matched = |replica: &u64| {
-            let metrics = self.raft().metrics();
+            let metrics = self.metrics();
             let now = metrics.borrow_watched();
             now.replication.as_ref().and_then(|progress| *progress.get(replica)?)
         };
@@ -223,7 +219,7 @@ impl<M: Machine> Group<M> {
 
 /// The node of the replica that leads.
 pub(super) fn leader_node(server: &RaftServerMetrics<TypeConfig>) -> Option<u64> {
-    Members::of(&server.membership_config).node(server.current_leader?)
+    server.membership_config.get_node(&server.current_leader?).map(|member| member.node)
 }
 
 fn has_caught_up(now: &RaftMetrics<TypeConfig>, replica: u64) -> bool {

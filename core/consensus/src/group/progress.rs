@@ -15,7 +15,7 @@ const LAG_MAX: u64 = 1_000;
 impl<M: Machine> Group<M> {
     /// The replicas that lack more than what is just on its way to them. None unless this one leads.
     pub fn lagging(&self) -> Vec<u64> {
-        let metrics = self.raft().metrics();
+        let metrics = self.metrics();
         let now = metrics.borrow_watched();
         let (last, purged) = (now.last_log_index, now.purged.map(|purged| purged.index));
         let progress = now.replication.iter().flatten();
@@ -32,7 +32,7 @@ impl<M: Machine> Group<M> {
 
     /// The index of the last applied entry.
     pub fn applied_index(&self) -> Option<u64> {
-        self.raft().metrics().borrow_watched().last_applied.map(|applied| applied.index)
+        self.metrics().borrow_watched().last_applied.map(|applied| applied.index)
     }
 
     /// The index of the last entry that a checkpoint on disk covers.

@@ -12,10 +12,11 @@ use super::GroupError;
 use crate::codec::Applied;
 use crate::commit_conflict::implied_commit;
 use crate::election::ElectionTimeout;
-use crate::lease;
+use crate::liveness::replica::ReplicaLiveness;
 use crate::log_writer::LogWriter;
 use crate::network::Network;
 use crate::network::acknowledged::Acknowledged;
+use crate::network::shared_stream::GroupSessions;
 use crate::raft_log::commands::CommandReader;
 use crate::raft_log::{CacheBudget, GroupLog};
 use crate::snapshot::Checkpoints;
@@ -23,8 +24,8 @@ use crate::state_machine::{AnyMachine, StateMachine};
 use crate::transport::Transport;
 use crate::types::{LogId, TypeConfig};
 
-/// Between a leader's signs of life.
-const HEARTBEAT_MS: u64 = 100;
+/// Between the heartbeats of a leader that is not quiescent.
+pub(super) const HEARTBEAT_MS: u64 = 100;
 /// Proposals that may wait for a group's core; whoever batches them keeps far fewer in flight.
 const PROPOSALS_MAX: u64 = 256;
 /// How many of the last entries are searched for one that must have been committed.
@@ -63,6 +64,10 @@ pub(super) struct Run {
     pub(super) election: ElectionTimeout,
     /// What the others have acknowledged to this replica.
     pub(super) acknowledged: Acknowledged,
+    /// What heartbeats between nodes have confirmed.
+    pub(super) liveness: ReplicaLiveness,
+    /// Carry its entries to the others.
+    pub(super) sessions: GroupSessions,
     /// What it has logged, for whoever reads it.
     pub(super) commands: CommandReader,
     /// Closed once none of openraft's tasks holds the storage any more.
@@ -88,8 +93,10 @@ impl Run {
         let stopped = |reason: String| GroupError::Stopped { group: id, reason };
         let config =
             Arc::new(config(election).validate().map_err(|error| stopped(error.to_string()))?);
-        let network = Network::new(id, transport);
+        let liveness = ReplicaLiveness::new(election);
+        let network = Network::new(id, transport, liveness.clone());
         let acknowledged = network.acknowledged().clone();
+        let sessions = network.sessions().clone();
         let raft = Raft::new(id.replica, config, network, log, state)
             .await
             .map_err(|fatal| stopped(fatal.to_string()))?;
@@ -100,6 +107,8 @@ impl Run {
             logged_bytes,
             election,
             acknowledged,
+            liveness,
+            sessions,
             commands,
             storage_use,
         })
@@ -113,7 +122,8 @@ fn config(election: ElectionTimeout) -> Config {
         heartbeat_interval: HEARTBEAT_MS,
         election_timeout_min: start,
         election_timeout_max: end,
-        quorum_loss_probe_interval: Some(lease::QUIET_TIMEOUTS * end),
+        // openraft would take an idle leader for one without a quorum; `liveness` mutes those instead.
+        quorum_loss_probe_interval: None,
         enable_pre_vote: Some(true),
         // A leader that restarts is elected again: only so does it learn what is committed.
         enable_leader_restore: Some(false),

@@ -50,7 +50,7 @@ impl<M: Machine> Group<M> {
     /// What the replica says of itself at this moment.
     #[must_use]
     pub fn status(&self) -> ReplicaStatus {
-        let metrics = self.raft().metrics();
+        let metrics = self.metrics();
         let now = metrics.borrow_watched();
         let id = |log_id: Option<LogId>| log_id.map(EntryId::from);
         let matched = now.replication.as_ref().map(|progress| {

@@ -8,6 +8,7 @@ use tokio::sync::Notify;
 
 use super::{Handle, LogWriter, OnFatal, Shared};
 use crate::metrics::LogMetrics;
+use crate::simulation::Stalls;
 use crate::storage::log::LogStore;
 
 /// How long the next sync takes.
@@ -20,10 +21,12 @@ impl LogWriter {
         tasks: &Tasks,
         on_fatal: OnFatal,
         sync_time: SyncTime,
+        stalls: Stalls,
     ) -> Self {
         let mut shared = Shared::new(store, LogMetrics::unregistered(), on_fatal, Duration::ZERO);
         let submitted = Arc::new(Notify::new());
         shared.task_wakes = Some(Arc::clone(&submitted));
+        shared.stalls = Some(stalls);
         let shared = Arc::new(shared);
         tasks.spawn("log", Arc::clone(&shared).run_simulated(sync_time, submitted));
         Self { handle: Arc::new(Handle { shared, thread: None }) }
@@ -52,6 +55,9 @@ impl Shared {
             // It finds the batch written, and not synced.
             self.disk_latency.begin(tokio::time::Instant::now());
             tokio::time::sleep(sync_time()).await;
+            if let Some(stalls) = &self.stalls {
+                stalls.before_sync().await;
+            }
             self.make_durable(written);
         }
     }

@@ -141,9 +141,29 @@ async fn one_sync_serves_what_was_proposed_together() {
         ack.unwrap();
     }
     assert_eq!(store.syncs.load(Ordering::SeqCst), 1);
-    // What was not proposed here, as a follower's entries are not, is not waited for.
+    // What was not proposed or announced, is not waited for.
     writer.submit_durable(entry(9)).await.unwrap();
     assert_eq!(store.syncs.load(Ordering::SeqCst), 2);
+}
+
+#[tokio::test]
+async fn the_callbacks_of_a_batch_run_on_the_runtime_in_order() {
+    let log: Arc<dyn LogStore> = Arc::new(Odd::default());
+    let metrics = LogMetrics::unregistered();
+    let fatal: OnFatal = Box::new(|failure| panic!("{failure}"));
+    let patient = Duration::from_secs(600);
+    let writer = LogWriter::start_with(log, &Tasks::new(), metrics, fatal, patient).unwrap();
+    let (sender, mut acks) = tokio::sync::mpsc::channel(4);
+    writer.arrivals().proposed.add_many(4);
+    for partition in 0..4 {
+        let sender = sender.clone();
+        let done: OnDurable =
+            Box::new(move |_| sender.try_send((partition, std::thread::current().id())).unwrap());
+        writer.submit(entry(partition), Some(done)).await.unwrap();
+    }
+    for partition in 0..4 {
+        assert_eq!(acks.recv().await, Some((partition, std::thread::current().id())));
+    }
 }
 
 #[tokio::test]

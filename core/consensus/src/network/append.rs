@@ -1,7 +1,9 @@
-//! Log entries from a leader to one follower: a stream of requests, answered in order.
+//! Send windows, and the `Append` call for nodes that do not know the [shared stream](super::shared_stream): log entries from
+//! a leader to one follower, answered in order.
 //!
 //! openraft sends on without waiting for answers, and bounds how many requests are in flight, not how large they are.
 //! So the next request is taken from it only while there is room in a [`SendWindow`], both on this call and to this node.
+//! A call with nothing in flight needs no room to the node, so groups that are stuck cannot stop the others.
 //!
 //! A follower answers after its own sync. One with a slow disk would be no faster on another call, so this one lasts as
 //! long as the node answers the connection's pings. When openraft drops the answers, the call ends, and requests that
@@ -26,10 +28,13 @@ use crate::types::TypeConfig;
 
 /// Bytes of entries that may be in flight to one follower of one group.
 const CALL_BYTES_MAX: u32 = 4 << 20;
-/// The same for all groups that have a follower on one node: as much as its connection takes before it is read.
-const NODE_BYTES_MAX: u32 = 32 << 20;
+/// The same for all groups that have a follower on one node: as much as its connection takes before it is read. Each group
+/// may exceed it by one request.
+pub(super) const NODE_BYTES_MAX: u32 = 32 << 20;
+/// Requests that may be in flight to one follower of one group, however small.
+pub(super) const REQUESTS_MAX: usize = 256;
 /// How long a call may take to begin. The follower need not have done anything then.
-const BEGIN_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const BEGIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The largest answer, far above what one takes.
 const ANSWER_BYTES_MAX: usize = 4 << 10;
 
@@ -52,7 +57,8 @@ pub(super) enum AppendError {
 pub(crate) struct SendWindow(Arc<Semaphore>);
 
 /// The room that each unanswered request takes, on its call and to its node; the oldest comes first.
-type Unanswered = Arc<Mutex<VecDeque<[OwnedSemaphorePermit; 2]>>>;
+pub(super) type Unanswered =
+    Arc<Mutex<VecDeque<(OwnedSemaphorePermit, Option<OwnedSemaphorePermit>)>>>;
 
 impl SendWindow {
     /// An empty one.
@@ -98,7 +104,7 @@ where
 }
 
 /// The messages that `requests` become, each as soon as there is room for it.
-fn admitted<S>(
+pub(super) fn admitted<S>(
     requests: S,
     way: Way,
     node: SendWindow,
@@ -113,9 +119,16 @@ where
         let (encoded, call, SendWindow(node), unanswered) = &mut sending;
         let request = encoded.next().await?;
         let bytes = request.encoded_len();
-        let on_call = take(call, CALL_BYTES_MAX, bytes).await?;
-        let to_node = take(node, NODE_BYTES_MAX, bytes).await?;
-        unanswered.lock().push_back([on_call, to_node]);
+        let share = bytes.max(CALL_BYTES_MAX as usize / REQUESTS_MAX);
+        let on_call = take(call, CALL_BYTES_MAX, share).await?;
+        let rest_of_call = CALL_BYTES_MAX as usize - on_call.num_permits();
+        let to_node = tokio::select! {
+            biased;
+            room = take(node, NODE_BYTES_MAX, bytes) => room,
+            // It is free once all earlier requests of the call are answered.
+            _ = take(call, CALL_BYTES_MAX, rest_of_call) => None,
+        };
+        unanswered.lock().push_back((on_call, to_node));
         Some((request, sending))
     })
 }
@@ -180,16 +193,32 @@ mod tests {
         let window = SendWindow::new();
         let mut calls: Vec<_> = (0..10)
             .map(|_| {
-                let requests = stream::iter([4_000; 2].map(request));
+                let requests = stream::iter([2_000; 3].map(request));
                 let unanswered = Unanswered::default();
                 Box::pin(admitted(requests, Way::default(), window.clone(), unanswered))
             })
             .collect();
         let gone: usize = calls.iter_mut().map(|messages| sent(messages).len()).sum();
-        assert_eq!(gone, 8, "32 MiB");
+        assert_eq!(gone, 16 + 2, "32 MiB, and one request of each other call");
         // Whoever leaves makes room for the others.
         drop(calls.drain(..8));
         let gone: usize = calls.iter_mut().map(|messages| sent(messages).len()).sum();
         assert_eq!(gone, 2);
+    }
+
+    #[tokio::test]
+    async fn a_call_with_nothing_in_flight_sends_although_the_nodes_window_is_full() {
+        let (window, unanswered) = (SendWindow::new(), Unanswered::default());
+        let stuck = window.0.try_acquire_many(NODE_BYTES_MAX).unwrap();
+        let requests = stream::iter([1, 9_000, 2, 3, 4].map(request));
+        let messages = admitted(requests, Way::default(), window.clone(), Arc::clone(&unanswered));
+        let mut messages = Box::pin(messages);
+        for kib in [1, 9_000, 2] {
+            assert_eq!(sent(&mut messages), [kib]);
+            unanswered.lock().clear();
+        }
+        assert_eq!(sent(&mut messages), [3]);
+        drop(stuck);
+        assert_eq!(sent(&mut messages), [4]);
     }
 }

@@ -4,6 +4,8 @@
 //! moment later, and they were a seventh of the packets between nodes. So while entries come in quick succession, a notice waits
 //! for the next request, and is left out if that comes. To Raft it is a message that was lost. A group that is written to now and
 //! then waits for nothing.
+//!
+//! This is for the `Append` call. The [shared stream](super::shared_stream) holds the notices of all groups with one timer.
 
 use std::time::Duration;
 
@@ -17,11 +19,11 @@ use crate::types::TypeConfig;
 /// burst so much later; the leader, who answers writes and reads, does not.
 const HOLD: Duration = Duration::from_millis(25);
 
-/// When entries were sent last, and whether that was within [`HOLD`] of those before.
+/// When entries were sent last, and whether that was soon after those before.
 #[derive(Debug, Default)]
-struct Pace {
+pub(super) struct Pace {
     last: Option<Instant>,
-    is_busy: bool,
+    pub(super) is_busy: bool,
 }
 
 /// `requests`, less the notices that the next request makes needless.
@@ -43,7 +45,7 @@ where
                 }
             }
             if !request.entries.is_empty() {
-                pace.note_entries(Instant::now());
+                pace.note_entries(Instant::now(), HOLD);
             }
             Some((request, (requests, pace)))
         },
@@ -51,8 +53,9 @@ where
 }
 
 impl Pace {
-    fn note_entries(&mut self, now: Instant) {
-        self.is_busy = self.last.replace(now).is_some_and(|last| now - last <= HOLD);
+    /// Entries are sent `now`. The group is busy if the last ones were sent at most `hold` before.
+    pub(super) fn note_entries(&mut self, now: Instant, hold: Duration) {
+        self.is_busy = self.last.replace(now).is_some_and(|last| now - last <= hold);
     }
 }
 

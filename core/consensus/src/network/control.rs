@@ -5,15 +5,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use chassis::Tasks;
-use futures::stream;
+use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use proto::raft::answer::Answer;
 use proto::raft::call::Question;
 use proto::raft::raft_client::RaftClient;
-use proto::raft::{Call, Calls, Way};
+use proto::raft::{Call, Calls, NodeHeartbeat, Way};
 use tokio::sync::{mpsc, oneshot};
 use tonic::transport::Channel;
 use tracing::debug;
@@ -27,6 +27,7 @@ const CALLS_PER_MESSAGE_MAX: usize = 256;
 #[derive(Debug, Clone)]
 pub(crate) struct ControlStream {
     queue: mpsc::Sender<Call>,
+    heartbeats: mpsc::Sender<NodeHeartbeat>,
     waiting: Arc<PendingCalls>,
 }
 
@@ -38,6 +39,10 @@ pub(crate) struct StreamLost;
 /// Who waits for which answer.
 #[derive(Debug, Default)]
 struct PendingCalls {
+    /// Whether the other node has accepted the stream, and it has not broken since.
+    is_established: AtomicBool,
+    /// The queue closes only when the connection drops the request's body, which may be later.
+    has_ended: AtomicBool,
     next: AtomicU64,
     callers: Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>,
 }
@@ -53,17 +58,28 @@ impl ControlStream {
     pub(crate) fn open(channel: Channel, tasks: &Tasks) -> Self {
         let (queue, calls) = mpsc::channel(CALLS_MAX);
         let waiting = Arc::new(PendingCalls::default());
-        let conversation = converse(channel, calls, Arc::clone(&waiting));
+        let (heartbeats, unsent) = mpsc::channel(1);
+        let conversation = converse(channel, calls, unsent, Arc::clone(&waiting));
         let stopping = tasks.stopping();
         tasks.spawn("raft-control", async move {
             futures::future::select(std::pin::pin!(conversation), std::pin::pin!(stopping)).await;
         });
-        Self { queue, waiting }
+        Self { queue, heartbeats, waiting }
+    }
+
+    /// Whether the other node is connected.
+    pub(crate) fn is_established(&self) -> bool {
+        self.waiting.is_established.load(Ordering::Relaxed)
+    }
+
+    /// Sends the node's heartbeat, unless the previous one is still waiting.
+    pub(crate) fn send_heartbeat(&self, heartbeat: NodeHeartbeat) {
+        self.heartbeats.try_send(heartbeat).ok();
     }
 
     /// Whether nothing can be asked any more.
     pub(crate) fn is_closed(&self) -> bool {
-        self.queue.is_closed()
+        self.queue.is_closed() || self.waiting.has_ended.load(Ordering::Relaxed)
     }
 
     /// Asks one question. There is no deadline but the caller's.
@@ -88,14 +104,23 @@ impl Drop for PendingCall<'_> {
 }
 
 /// Carries calls and answers until the stream breaks or nobody can ask any more.
-async fn converse(channel: Channel, calls: mpsc::Receiver<Call>, waiting: Arc<PendingCalls>) {
+async fn converse(
+    channel: Channel,
+    calls: mpsc::Receiver<Call>,
+    mut heartbeats: mpsc::Receiver<NodeHeartbeat>,
+    waiting: Arc<PendingCalls>,
+) {
     let messages = stream::unfold(calls, async |mut calls| {
         let mut batch = Vec::new();
         let count = calls.recv_many(&mut batch, CALLS_PER_MESSAGE_MAX).await;
-        (count > 0).then_some((Calls { calls: batch }, calls))
+        (count > 0).then_some((Calls { calls: batch, heartbeat: None }, calls))
     });
+    let heartbeats = stream::poll_fn(move |context| heartbeats.poll_recv(context))
+        .map(|heartbeat| Calls { calls: Vec::new(), heartbeat: Some(heartbeat) });
+    let messages = stream::select(messages, heartbeats);
     let ended = match RaftClient::new(channel).control(messages).await {
         Ok(answers) => {
+            waiting.is_established.store(true, Ordering::Relaxed);
             let mut answers = answers.into_inner();
             loop {
                 match answers.message().await {
@@ -115,5 +140,7 @@ async fn converse(channel: Channel, calls: mpsc::Receiver<Call>, waiting: Arc<Pe
     if let Some(status) = ended {
         debug!(%status, "the stream of votes and heartbeats broke");
     }
+    waiting.is_established.store(false, Ordering::Relaxed);
+    waiting.has_ended.store(true, Ordering::Relaxed);
     waiting.callers.lock().clear();
 }

@@ -13,8 +13,8 @@ use model::storage::memory::MemoryState;
 use parking_lot::Mutex;
 use proto::raft::raft_server::{Raft, RaftServer};
 use proto::raft::{
-    Answers, AppendAnswer, AppendRequest, Calls, KeptAnswer, KeptRequest, SnapshotAnswer,
-    SnapshotPiece, Way,
+    Answers, AppendAnswer, AppendBatch, AppendBatchAnswer, AppendRequest, Calls, KeptAnswer,
+    KeptRequest, SnapshotAnswer, SnapshotPiece, Way,
 };
 use tonic::{Request, Response, Status, Streaming};
 
@@ -47,6 +47,7 @@ struct Heard {
 impl Raft for Listener {
     type ControlStream = BoxStream<'static, Result<Answers, Status>>;
     type AppendStream = BoxStream<'static, Result<AppendAnswer, Status>>;
+    type ReplicateStream = BoxStream<'static, Result<AppendBatchAnswer, Status>>;
 
     /// Grants votes, and answers each other call by the replica that it was for, the last one first. [`LATE`] votes when
     /// more is said.
@@ -56,7 +57,7 @@ impl Raft for Listener {
     ) -> Result<Response<Self::ControlStream>, Status> {
         let heard = Arc::clone(&self.0);
         let mut late = Vec::new();
-        let answers = request.into_inner().map_ok(move |Calls { calls }| {
+        let answers = request.into_inner().map_ok(move |Calls { calls, .. }| {
             heard.lock().calls.push(calls.len());
             let answer = |call: proto::raft::Call| {
                 let to = call.way.unwrap_or_default().to;
@@ -89,6 +90,14 @@ impl Raft for Listener {
         Ok(Response::new(entries.map_ok(|_| AppendAnswer::default()).boxed()))
     }
 
+    /// As a node of an older version.
+    async fn replicate(
+        &self,
+        _: Request<Streaming<AppendBatch>>,
+    ) -> Result<Response<Self::ReplicateStream>, Status> {
+        Err(Status::unimplemented("no such method on this node"))
+    }
+
     /// Each checkpoint begins with this question.
     async fn kept(&self, _: Request<KeptRequest>) -> Result<Response<KeptAnswer>, Status> {
         let (now, most) = &mut self.0.lock().installs;
@@ -107,6 +116,10 @@ impl Raft for Listener {
         let vote = Some(proto::raft::Vote::default());
         Ok(Response::new(SnapshotAnswer { vote }))
     }
+}
+
+fn liveness() -> ReplicaLiveness {
+    ReplicaLiveness::new(crate::ElectionTimeout::default())
 }
 
 /// Has `speak` speak to a listener, and returns what that one has heard.
@@ -142,7 +155,8 @@ async fn heartbeats_of_many_groups_go_out_in_one_message() {
 #[tokio::test]
 async fn a_vote_that_nobody_needs_does_not_say_how_long_elections_take() {
     hear(async |transport| {
-        let network = Network::new(GroupId { partition: 0, replica: 1 }, transport.clone());
+        let network =
+            Network::new(GroupId { partition: 0, replica: 1 }, transport.clone(), liveness());
         let vote = Vote { leader_id: LeaderId { term: 1, node_id: 1 }, committed: false };
         let ask = async |to| {
             let request = VoteRequest { vote, last_log_id: None, leadership_transfer: false };
@@ -170,8 +184,11 @@ async fn a_vote_that_nobody_needs_does_not_say_how_long_elections_take() {
 async fn a_call_ends_with_whoever_waits_for_its_answers_however_slow_the_follower_is() {
     hear(async |transport| {
         let group = GroupId { partition: 0, replica: 1 };
-        let mut peer =
-            Network::new(group, transport.clone()).peer(2, &Member { node: NODE }, false);
+        let mut peer = Network::new(group, transport.clone(), liveness()).peer(
+            2,
+            &Member { node: NODE },
+            false,
+        );
         let leader_id = LeaderId { term: 1, node_id: 1 };
         let request = move |index| {
             let payload = Payload::Normal(Command(vec![0; 3 << 20].into()));
@@ -204,8 +221,11 @@ async fn a_node_is_sent_no_more_checkpoints_at_a_time_than_it_takes() {
     let heard = hear(async |transport| {
         let send = async |partition| {
             let group = GroupId { partition, replica: 1 };
-            let mut peer =
-                Network::new(group, transport.clone()).peer(2, &Member { node: NODE }, false);
+            let mut peer = Network::new(group, transport.clone(), liveness()).peer(
+                2,
+                &Member { node: NODE },
+                false,
+            );
             let vote = Vote { leader_id: LeaderId { term: 1, node_id: 1 }, committed: true };
             let meta = snapshot::meta(&Applied::default());
             let snapshot = Snapshot { meta, snapshot: checkpoints.view() };

@@ -12,7 +12,7 @@ use model::storage::StorageError;
 
 use super::{GroupLog, Shared};
 use crate::message::BATCH_BYTES;
-use crate::types::Payload;
+use crate::types::{Payload, Vote};
 
 /// Some commands of a log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -63,6 +63,11 @@ impl CommandLog for GroupLog {
 }
 
 impl CommandReader {
+    /// The vote, as last saved. `None` once the run has released the log, because a later run may have saved another.
+    pub(crate) fn saved_vote(&self) -> Option<Vote> {
+        GroupLog { shared: self.0.upgrade()? }.vote()
+    }
+
     /// What was applied from entry `from` on: about `bytes`, and at least one entry. Nothing if the log has been cut behind
     /// `from`.
     ///

@@ -1,7 +1,10 @@
 //! Groups of three replicas that speak over real sockets, on stores that lose what was not synced.
 
+mod claim;
 mod early_election;
+mod liveness;
 mod lost;
+mod replicate;
 mod resume;
 mod room;
 mod slow;
@@ -340,7 +343,8 @@ async fn who_restarts_votes_for_nobody_until_no_leader_counts_on_it() {
         let vote = Some(Vote { term, leader: 3, committed: false });
         let last = Some(LogId { term, leader: 3, index: term });
         let question = Some(Question::Vote(VoteRequest { vote, last, is_transfer }));
-        let calls = Calls { calls: vec![Call { way: Some(way), number: 1, question }] };
+        let calls =
+            Calls { calls: vec![Call { way: Some(way), number: 1, question }], heartbeat: None };
         let answers = RaftClient::new(channel.clone()).control(stream::iter([calls])).await;
         let answers = answers.unwrap().into_inner().message().await.unwrap().unwrap().answers;
         match answers.into_iter().next().unwrap().answer.unwrap() {
@@ -426,7 +430,10 @@ async fn messages_for_others_are_refused_and_change_nothing() {
         (way, "the message is malformed: it has no vote"),
     ] {
         let question = Some(Question::Vote(VoteRequest::default()));
-        let calls = Calls { calls: vec![Call { way: Some(way.clone()), number: 4, question }] };
+        let calls = Calls {
+            calls: vec![Call { way: Some(way.clone()), number: 4, question }],
+            heartbeat: None,
+        };
         let mut client = RaftClient::new(channel.clone());
         let answers = client.control(stream::iter([calls])).await.unwrap();
         let answer = answers.into_inner().message().await.unwrap().unwrap().answers.remove(0);
@@ -456,7 +463,8 @@ async fn a_checkpoint_that_does_not_come_is_given_up() {
     let surroundings = Arc::<Surroundings>::default();
     let replicas = Replicas::new(CLUSTER, Arc::<Surroundings>::clone(&surroundings));
     replicas.add(node.group.id(), node.raft.replicas.find(&way).unwrap());
-    let service = RaftService::with_timeout(TIMEOUT, replicas, node.context.tasks.clone());
+    let (tasks, arrivals) = (node.context.tasks.clone(), node.raft.log.writer.arrivals());
+    let service = RaftService::with_timeout(TIMEOUT, replicas, tasks, arrivals);
     node.server.install(mount(axum::Router::new(), service));
     let address = node.address();
     let channel = Dialer::new(node.context.tasks.clone(), None).channel(&address).unwrap();

@@ -52,7 +52,7 @@ spec:
       args: [run]
       ports:
         - {name: api, containerPort: 9009}
-        {{- if $isIngester }}
+        {{- if has $component (list "ingester" "querier") }}
         - {name: nodes, containerPort: 9095}
         {{- end }}
       env: {{- include "varve.env" . | nindent 8 }}
@@ -130,6 +130,12 @@ spec:
 - {name: VARVE_CLUSTER_CERTIFICATES, value: /etc/varve/certificates}
 {{- else }}
 - {name: VARVE_INSECURE_INTERNAL, value: "true"}
+{{- end }}
+{{- if eq .component "querier" }}
+- {name: VARVE_CLUSTER_LISTEN_ADDRESS, value: ":9095"}
+- name: POD_IP
+  valueFrom: {fieldRef: {fieldPath: status.podIP}}
+- {name: VARVE_CLUSTER_ADVERTISE_ADDRESS, value: "$(POD_IP):9095"}
 {{- end }}
 {{- if eq .component "ingester" }}
 - {name: VARVE_CLUSTER_LISTEN_ADDRESS, value: ":9095"}

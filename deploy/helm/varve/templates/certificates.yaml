@@ -16,6 +16,8 @@ spec:
   uris: ["spiffe://{{ $cluster }}/role/{{ $component }}"]
   {{- if eq $component "ingester" }}
   dnsNames: [{{ $cluster }}]
+  {{- else if eq $component "querier" }}
+  dnsNames: [querier.{{ $cluster }}]
   {{- end }}
   usages: [client auth, server auth]
   # Varve reads them when it starts: restart the pods after a renewal, and before the old certificate ends.

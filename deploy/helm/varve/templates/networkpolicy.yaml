@@ -24,7 +24,7 @@ spec:
             matchLabels: {{- include "varve.selector" $all | nindent 14 }}
       ports:
         - {port: api}
-        {{- if eq $component "ingester" }}
+        {{- if has $component (list "ingester" "querier") }}
         - {port: nodes}
         {{- end }}
     {{- if has $component (list "gateway" "querier" "ruler") }}

@@ -1,4 +1,4 @@
-{{- /* Components that keep nothing. They find the ingesters, and nobody has to find them but clients. */}}
+{{- /* Components that keep nothing. They find the ingesters, and queriers find each other through these. */}}
 {{- range $component := list "gateway" "querier" "ruler" "compactor" }}
 {{- if or (ne $component "compactor") $.Values.archive.url }}
 {{- $part := dict "root" $ "component" $component }}

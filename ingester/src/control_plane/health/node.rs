@@ -69,7 +69,7 @@ impl NodeHealth {
     pub(crate) fn request(&self, transport: &Transport) -> ReportRequest {
         let unlocated = || CallingNode { node: self.node, ..CallingNode::default() };
         let caller = Some(self.location.get().cloned().unwrap_or_else(unlocated));
-        ReportRequest { cluster: transport.cluster().clone(), caller }
+        ReportRequest { cluster: transport.cluster().clone(), caller, is_brief: false }
     }
 
     /// The health of this node now.
@@ -100,7 +100,9 @@ impl NodeHealth {
         dialer: &Dialer,
     ) -> HealthReport {
         let caller = caller.filter(|caller| caller.node != self.node);
-        let known = |caller: &CallingNode| meta.group.machine().table().node(caller.node).cloned();
+        let known = |caller: &CallingNode| {
+            meta.group.machine().with_table(|table| table.node(caller.node).cloned())
+        };
         let Some((known, caller)) = caller.as_ref().and_then(known).zip(caller) else {
             return self.report(meta);
         };

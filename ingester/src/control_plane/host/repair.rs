@@ -46,6 +46,19 @@ impl Host {
         }
     }
 
+    /// Whether a replica has stopped, has found damage, or needs another election timeout.
+    pub(crate) fn needs_repair(&self, meta: &MetaAccess) -> bool {
+        let (timeout, now_ms) = (self.election_timeout(), Some(meta.clock.common_ms()));
+        let needs_repair = |LocalPartition { group, .. }: &LocalPartition| {
+            group.failure().is_some()
+                || group.should_restart_for(timeout, now_ms)
+                || group.machine().has_damage()
+        };
+        meta.group.failure().is_some()
+            || meta.group.should_restart_for(timeout, now_ms)
+            || self.partitions.all().iter().any(needs_repair)
+    }
+
     /// Closes a replica that has failed, to be checked and opened again. If it fails again, another one takes its
     /// place, as long as somebody leads the partition: what stops this one may have stopped all others, too. Nor is a
     /// replica to blame for a full disk.

@@ -4,7 +4,7 @@
 //! Replicas that apply the same log arrive at the same state. Should one not do so, by a bug, a bit that
 //! flipped in memory or a read that failed, nothing else would tell: answers would depend on who leads. So
 //! a partition's leader asks for a digest from time to time, through the log. Each replica takes it at that
-//! entry, and the leader collects and compares.
+//! entry, and the leader collects and compares. A partition whose replicas were alike is left idle until it logs again.
 //!
 //! Invariant: a replica is replaced only when a majority of the voters has been heard to agree on another
 //! state. They can do without it, and have what most of the acknowledgements were given for.
@@ -63,6 +63,8 @@ enum AuditResult {
 /// Has every partition that `host` leads compared, one after the other.
 pub(super) async fn run(host: Arc<Host>, meta: MetaAccess) {
     let mut due = BTreeMap::new();
+    // The entry at which all replicas of a partition were last alike.
+    let mut alike_at = BTreeMap::new();
     loop {
         let mut led = host.partitions().all();
         led.retain(|local| local.group.leads());
@@ -76,10 +78,16 @@ pub(super) async fn run(host: Arc<Host>, meta: MetaAccess) {
                 due.entry(local.id).or_insert_with(|| Instant::now() + INTERVAL / count * place);
             if Instant::now() >= *due {
                 *due = Instant::now() + INTERVAL;
-                compare(local, &meta, &host.metrics).await;
+                let is_idle = alike_at.get(&local.id) == Some(&local.group.applied_index());
+                if !is_idle && compare(local, &meta, &host.metrics).await {
+                    alike_at
+                        .insert(local.id, local.group.machine().last_digest().map(|it| it.index));
+                }
             }
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        // Replicas that have left must not be kept open.
+        drop(led);
+        host.context().tasks.ticker().next(POLL_INTERVAL).await;
     }
 }
 
@@ -92,11 +100,17 @@ pub(crate) async fn compare_all(
     join_all(led.map(|local| take(local, meta))).await.into_iter().flatten().collect()
 }
 
-/// Compares the replicas of a partition that this node leads.
-pub(super) async fn compare(local: &LocalPartition, meta: &MetaAccess, metrics: &RepairMetrics) {
-    let Some(Comparison { partition, replicas, hashes }) = take(local, meta).await else { return };
+/// Compares the replicas of a partition that this node leads. Returns whether all have answered, and are alike.
+pub(super) async fn compare(
+    local: &LocalPartition,
+    meta: &MetaAccess,
+    metrics: &RepairMetrics,
+) -> bool {
+    let Some(Comparison { partition, replicas, hashes }) = take(local, meta).await else {
+        return false;
+    };
     match judge(replicas, &hashes) {
-        AuditResult::Alike => {}
+        AuditResult::Alike => return hashes.len() == replicas,
         AuditResult::Undecided => error!(
             partition,
             ?hashes,
@@ -109,6 +123,7 @@ pub(super) async fn compare(local: &LocalPartition, meta: &MetaAccess, metrics: 
             }
         }
     }
+    false
 }
 
 /// Has the replicas of a partition take digests. `None` if there is one only, or another node leads.

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use chassis::jitter;
 use futures::future::join_all;
+use model::TimestampMs;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::disk;
@@ -14,18 +16,42 @@ use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::table::Duty;
 use crate::control_plane::overview;
 
-/// Between two comparisons: as long as that, a leader may refuse what it should take.
+/// Between two checks: for so long, a leader may refuse what it should take.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
+/// Between two comparisons with other nodes, while this clock is right and runs steadily.
+const STEADY_INTERVAL: Duration = Duration::from_secs(15);
+/// A clock has been set if it has moved by so much more or less than the monotonic one.
+const JUMP_MS_MIN: u64 = 1_000;
 /// How long giving everything away may take; it is taken up again.
 const RELIEF_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many others are asked. With this node they are an odd number.
 const WITNESSES: usize = 4;
 
+/// When all witnesses last agreed, and what this node's clock showed then.
+#[derive(Debug, Clone, Copy)]
+struct Compared {
+    at: Instant,
+    clock_ms: TimestampMs,
+}
+
+impl Compared {
+    /// Whether its result can be used at `now`, when the clock shows `clock_ms`.
+    fn is_valid(self, now: Instant, clock_ms: TimestampMs) -> bool {
+        let passed = now - self.at;
+        let passed_ms = i64::try_from(passed.as_millis()).unwrap_or(i64::MAX);
+        passed < STEADY_INTERVAL
+            && clock_ms.abs_diff(self.clock_ms.saturating_add(passed_ms)) < JUMP_MS_MIN
+    }
+}
+
 /// Looks after what this node leads, for as long as it runs.
 pub(super) async fn watch(host: Arc<Host>, meta: MetaAccess) {
-    let mut was_wrong = false;
+    let (mut was_wrong, mut last) = (false, None::<Compared>);
     loop {
-        compare(&meta, host.node()).await;
+        let (at, clock_ms) = (Instant::now(), meta.clock.now_ms());
+        if was_wrong || !last.is_some_and(|last| last.is_valid(at, clock_ms)) {
+            last = compare(&meta, host.node()).await.then_some(Compared { at, clock_ms });
+        }
         let ahead_ms = meta.clock.ahead_ms();
         host.metrics.set_clock_ahead(ahead_ms);
         let is_wrong = is_wrong(ahead_ms);
@@ -52,16 +78,37 @@ pub(super) async fn watch(host: Arc<Host>, meta: MetaAccess) {
 }
 
 /// Holds this node's clock against those of the next nodes on the list, around which everybody is asked by as many.
-async fn compare(meta: &MetaAccess, own: u64) {
-    let table = meta.group.machine().table();
-    let others = table.nodes.iter().filter(|node| node.duty != Duty::Gone && node.id != own);
-    let (before, after): (Vec<u64>, Vec<u64>) =
-        others.map(|node| node.id).partition(|node| *node < own);
+/// Returns whether there were enough for a majority, and all have answered and agree.
+async fn compare(meta: &MetaAccess, own: u64) -> bool {
+    let (before, after): (Vec<u64>, Vec<u64>) = meta.group.machine().with_table(|table| {
+        let others = table.nodes.iter().filter(|node| node.duty != Duty::Gone && node.id != own);
+        others.map(|node| node.id).partition(|node| *node < own)
+    });
     let asked = after.into_iter().chain(before).take(WITNESSES);
     let ahead_of_ms = asked.map(|node| async move {
-        let told_ms = overview::ask(&meta.transport, node).await?.clock_ms;
+        let told_ms = overview::ask_briefly(&meta.transport, node).await?.clock_ms;
         // Older versions do not tell.
         (told_ms != 0).then(|| meta.clock.now_ms().saturating_sub(told_ms))
     });
-    meta.clock.compare(join_all(ahead_of_ms).await.into_iter().flatten().collect());
+    let ahead_of_ms = join_all(ahead_of_ms).await;
+    let all_agree =
+        ahead_of_ms.len() > 1 && ahead_of_ms.iter().all(|it| it.is_some_and(|ms| !is_wrong(ms)));
+    meta.clock.compare(ahead_of_ms.into_iter().flatten().collect());
+    all_agree
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_nodes_are_asked_again_when_the_clock_jumps_or_after_a_while() {
+        let compared = Compared { at: Instant::now(), clock_ms: 50_000 };
+        let is_valid = |after_s, clock_ms| {
+            compared.is_valid(compared.at + Duration::from_secs(after_s), clock_ms)
+        };
+        assert!(is_valid(3, 53_010));
+        assert!(!is_valid(3, 93_000) && !is_valid(3, 13_000));
+        assert!(!is_valid(15, 65_000));
+    }
 }

@@ -49,9 +49,9 @@ struct Volunteers<'a> {
 pub(super) async fn watch(host: Arc<Host>, meta: MetaAccess) {
     let (mut was_slow, mut timeout_before) = (false, ElectionTimeout::default());
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        host.context().tasks.ticker().next(POLL_INTERVAL).await;
         // Without others, waiting is all that is left.
-        if meta.group.machine().table().nodes.len() > 1 {
+        if meta.group.machine().with_table(|table| table.nodes.len() > 1) {
             host.storage().abort_if_sync_hangs(WAIT_MAX);
         }
         let (latency, now) = (host.storage().disk_latency(), Instant::now());
@@ -71,6 +71,7 @@ pub(super) async fn watch(host: Arc<Host>, meta: MetaAccess) {
         was_slow = is_slow;
         let timeout = host.election_timeout();
         host.metrics.set_election_timeout(timeout);
+        host.metrics.set_quiescent_replicas(host.quiescent_replicas());
         if timeout != timeout_before {
             let sync_ms = latency.sync_time().as_millis();
             let vote_ms = meta.transport.slowest_vote().as_millis();
@@ -101,7 +102,7 @@ pub(super) async fn relieve(host: &Host, meta: &MetaAccess, must_go: bool) {
 
 /// Whether disk and clock of a node are well enough for it to lead. One that does not answer should not.
 pub(super) async fn may_lead(transport: &Transport, node: u64) -> bool {
-    let answer = overview::ask(transport, node).await;
+    let answer = overview::ask_briefly(transport, node).await;
     answer.is_some_and(|answer| !answer.has_slow_disk && !is_wrong(answer.clock_ahead_ms))
 }
 
@@ -127,7 +128,7 @@ pub(super) async fn unfit(
             let (latency, now) = (host.storage().disk_latency(), Instant::now());
             return (node, latency.should_not_lead(now), latency.is_only_slow(now));
         }
-        let answer = overview::ask(&meta.transport, node).await;
+        let answer = overview::ask_briefly(&meta.transport, node).await;
         answer.map_or((node, true, false), |it| (node, it.has_slow_disk, it.slow_sync_ms > 0))
     });
     let mut unfit = Unfit::default();

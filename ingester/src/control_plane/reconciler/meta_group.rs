@@ -8,9 +8,12 @@ use consensus::{Group, Members};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use super::arrivals::Arrivals;
 use super::disk::{self, Unfit};
 use super::leader_preferences::LeaderPreferences;
 use super::losses::{Losses, losses_max};
+use super::pace::Outcome;
+use super::sizes::Sizes;
 use super::stragglers::Stragglers;
 use crate::control_plane::host::Host;
 use crate::control_plane::meta::access::MetaAccess;
@@ -34,6 +37,10 @@ pub(super) struct MetaLeader {
     losses: Losses,
     stragglers: Stragglers,
     preferences: LeaderPreferences,
+    sizes: Sizes,
+    arrivals: Arrivals,
+    /// The term in which the last pass found nothing to do.
+    settled_in: Option<u64>,
 }
 
 impl MetaLeader {
@@ -43,19 +50,40 @@ impl MetaLeader {
             losses: Losses::new(loss_memory),
             stragglers: Stragglers::default(),
             preferences: LeaderPreferences::default(),
+            sizes: Sizes::default(),
+            arrivals: Arrivals::default(),
+            settled_in: None,
         }
     }
 
     /// Takes one step for the group itself, and plans what is missing for partitions. Nodes that were silent for
     /// `replace_after` are not waited for.
-    pub(super) async fn lead(&mut self, meta: &MetaAccess, host: &Host, replace_after: Duration) {
+    pub(super) async fn lead(
+        &mut self,
+        meta: &MetaAccess,
+        host: &Host,
+        replace_after: Duration,
+    ) -> Outcome {
         let group = &meta.group;
-        let Some(table) = agreed(group).await else { return };
+        let term = group.status().vote.term;
+        // A leader that has been confirmed in this term has the newest table, unless it is cut off. Then nodes are silent,
+        // and the next pass asks again; a proposal needs a quorum in any case.
+        let table = match self.settled_in.take() {
+            Some(settled_in) if settled_in == term => Some(group.machine().table()),
+            _ => agreed(group).await,
+        };
+        let Some(table) = table else { return Outcome::Waiting };
         let mut presence = presence(group, &table, replace_after);
         let step = {
             let (own, has_caught_up) = (group.id().replica, &|replica| group.is_caught_up(replica));
             let candidates = Candidates { own, absent: &presence.absent, has_caught_up };
             next(&table, &group.members(), &candidates)
+        };
+        let is_silent =
+            |node: &Node| node.duty != Duty::Gone && !presence.answering.contains(&node.id);
+        let mut outcome = match step {
+            MetaGroupStep::Done => Outcome::waiting_if(table.nodes.iter().any(is_silent)),
+            _ => Outcome::Advanced,
         };
         let done = match step {
             MetaGroupStep::Done => Ok(()),
@@ -65,17 +93,48 @@ impl MetaLeader {
                 info!(?voters, "the voters of the meta group change");
                 group.set_voters(voters, true).await
             }
-            MetaGroupStep::TransferLeadership => return group.transfer_leadership().await,
+            MetaGroupStep::TransferLeadership => {
+                group.transfer_leadership().await;
+                return Outcome::Waiting;
+            }
         };
         if let Err(error) = done {
             warn!(%error, "the meta group stays as it is");
+            outcome = Outcome::Waiting;
         }
         self.losses.limit(Instant::now(), &table, &mut presence.absent);
         self.stragglers.find(&table, &mut presence, host, meta).await;
         presence.chosen = self.preferences.update(&table);
-        for (partition, nodes) in plan(&table, presence, host, meta).await {
+        let outcome = outcome.max(self.place(&table, presence, host, meta).await);
+        self.settled_in = (outcome == Outcome::Settled).then_some(term);
+        outcome
+    }
+
+    /// Has the table say where partitions should live.
+    async fn place(
+        &mut self,
+        table: &Table,
+        mut presence: Presence,
+        host: &Host,
+        meta: &MetaAccess,
+    ) -> Outcome {
+        // Sizes only allow more moves at once, so nobody is asked for them unless there is one.
+        presence.small = table.partitions.iter().map(|partition| partition.id).collect();
+        if placement::plan(table, &presence).is_empty() {
+            return Outcome::Settled;
+        }
+        presence.small = self.sizes.small(&presence.answering, host, meta).await;
+        let plan = plan(table, &mut presence, host, meta).await;
+        let (ready, expected) = (presence.answering.len(), host.config().cluster.peers.len());
+        if placement::is_unplaced(table)
+            && self.arrivals.are_awaited(ready, expected, Instant::now())
+        {
+            return Outcome::Waiting;
+        }
+        let group = &meta.group;
+        for (partition, nodes) in plan {
             // Nodes were asked meanwhile. What has changed is planned anew by the next look.
-            if !group.machine().table().is_as_planned(partition, &table) {
+            if !group.machine().with_table(|now| now.is_as_planned(partition, table)) {
                 continue;
             }
             info!(partition = partition.0, ?nodes, "a partition is placed");
@@ -83,9 +142,10 @@ impl MetaLeader {
             let command = MetaCommand::Place { partition, nodes };
             if let Err(error) = group.execute(command.encode()).await {
                 warn!(%error, "a partition stays where it is");
-                return;
+                break;
             }
         }
+        Outcome::Waiting
     }
 
     /// Forgets who should lead partitions, for as long as another node plans: this one could not tell its plans from
@@ -98,12 +158,12 @@ impl MetaLeader {
 /// Where partitions should live. A node whose disk is not well gets nothing that another one can take.
 async fn plan(
     table: &Table,
-    mut presence: Presence,
+    presence: &mut Presence,
     host: &Host,
     meta: &MetaAccess,
 ) -> Vec<disk::Placement> {
     loop {
-        let plan = placement::plan(table, &presence);
+        let plan = placement::plan(table, presence);
         let Unfit { unable, slow } = disk::unfit(&plan, table, host, meta).await;
         if unable.is_empty() && slow.is_subset(&presence.slow) {
             return plan;

@@ -13,6 +13,7 @@ use tracing::{debug, info, warn};
 
 use super::disk;
 use super::leadership::Leadership;
+use super::pace::Outcome;
 use crate::control_plane::meta::MetaCommand;
 use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::table::{Duty, Partition, Table};
@@ -74,15 +75,15 @@ pub(super) async fn lead(
     meta: &MetaAccess,
     replace_after: Duration,
     leadership: &mut Leadership,
-) {
+) -> Outcome {
     let Some(partition) = table.partitions.iter().find(|partition| partition.id == local.id) else {
-        return;
+        return Outcome::Waiting;
     };
-    let (group, id) = (&local.group, local.id.0);
+    let group = &local.group;
     let own = group.id().replica;
     // A node that has just started may not know yet who was taken in last. By its old table it would let them go.
     if !table.knows(&group.members()) && !planted::has(Bug::MembersByOldTable) {
-        return;
+        return Outcome::Waiting;
     }
     let members = &without_split_learners(group.members(), table, local.id);
     let lasting = &placement::lasting(table, partition);
@@ -96,12 +97,26 @@ pub(super) async fn lead(
         }
     };
     let step = PartitionInputs { partition, lasting, members, own, progress: &progress }.next();
+    if step == PartitionStep::Wait {
+        debug!(partition = local.id.0, ?members, ?silent, "a partition waits for its replicas");
+    }
+    take_step(step, local, lasting, meta, leadership).await
+}
+
+async fn take_step(
+    step: PartitionStep,
+    local: &LocalPartition,
+    lasting: &[ReplicaLocation],
+    meta: &MetaAccess,
+    leadership: &mut Leadership,
+) -> Outcome {
+    let (group, id, own) = (&local.group, local.id.0, local.group.id().replica);
     let done = match step {
-        PartitionStep::Done => return,
-        PartitionStep::Wait => {
-            debug!(partition = id, ?members, ?silent, "a partition waits for its replicas");
-            return;
+        // The replica that should lead may not be ready yet.
+        PartitionStep::Done => {
+            return Outcome::waiting_if(lasting.first().is_none_or(|it| it.id != own));
         }
+        PartitionStep::Wait => return Outcome::Waiting,
         PartitionStep::AddLearner(replica, node) => {
             info!(partition = id, replica, node, "a new replica is taken in");
             group.add_learner(replica, node).await
@@ -114,17 +129,17 @@ pub(super) async fn lead(
         PartitionStep::TransferLeadership(replica) => {
             // Who is not well has given it away; one that has to go cannot choose.
             let stays = lasting.iter().any(|known| known.id == own);
-            let node = members.node(replica).unwrap_or_default();
+            let node = group.members().node(replica).unwrap_or_default();
             let is_time = leadership.may_hand_over(Instant::now());
             if stays && !(is_time && disk::may_lead(&meta.transport, node).await) {
-                return;
+                return Outcome::Waiting;
             }
             meta.forwarding.commit(local).await;
             if group.transfer_leadership_to(replica).await {
                 leadership.has_handed_over(Instant::now());
                 info!(partition = id, replica, "another replica leads");
             }
-            return;
+            return Outcome::Waiting;
         }
         PartitionStep::Leave(nodes) => {
             return propose(meta, local.id, MetaCommand::Place { partition: local.id, nodes })
@@ -137,13 +152,17 @@ pub(super) async fn lead(
     };
     if let Err(error) = done {
         warn!(partition = id, %error, "the replicas of a partition stay as they are");
+        return Outcome::Waiting;
     }
+    Outcome::Advanced
 }
 
-async fn propose(meta: &MetaAccess, partition: PartitionId, command: MetaCommand) {
+/// If the table changes, that brings the next pass.
+async fn propose(meta: &MetaAccess, partition: PartitionId, command: MetaCommand) -> Outcome {
     if let Err(error) = meta.execute(&command).await {
         warn!(partition = partition.0, %error, "replicas that have left are not deleted yet");
     }
+    Outcome::Waiting
 }
 
 impl PartitionInputs<'_> {

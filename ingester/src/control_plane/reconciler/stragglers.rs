@@ -7,14 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::future::join_all;
 use tokio::time::Instant;
 use tracing::warn;
 
+use super::sizes::reports;
 use crate::control_plane::host::Host;
 use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::table::{Duty, Partition, Table};
-use crate::control_plane::overview;
 use crate::control_plane::placement::Presence;
 
 /// Between two questions.
@@ -47,7 +46,8 @@ impl Stragglers {
         let now = Instant::now();
         if self.asked.is_none_or(|asked| now - asked >= INTERVAL) {
             self.asked = Some(now);
-            let told = ask(&presence.answering, host, meta).await;
+            let reports = reports(&presence.answering, host, meta).await;
+            let told = reports.into_iter().flat_map(|report| report.stragglers).collect();
             self.update(now, told, table);
         }
         presence.stragglers = self.replicas.clone();
@@ -65,19 +65,6 @@ impl Stragglers {
         self.nodes.retain(|_, heard| now - *heard < MEMORY);
         self.replicas = replicas;
     }
-}
-
-/// What the leaders of partitions say that are here or on other nodes, if these answer.
-async fn ask(answering: &BTreeSet<u64>, host: &Host, meta: &MetaAccess) -> BTreeSet<u64> {
-    let mut others = answering.clone();
-    others.remove(&host.node());
-    let answers = others.into_iter().map(|node| async move {
-        let answer = overview::ask(&meta.transport, node).await.unwrap_or_default();
-        answer.replicas.into_iter().flat_map(|report| report.stragglers).collect::<Vec<_>>()
-    });
-    let mut stragglers: BTreeSet<u64> = join_all(answers).await.into_iter().flatten().collect();
-    stragglers.extend(host.partitions().all().iter().flat_map(|local| local.group.stragglers()));
-    stragglers
 }
 
 #[cfg(test)]

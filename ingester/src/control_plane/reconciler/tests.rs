@@ -6,6 +6,7 @@ mod ha_pairs;
 mod hand_over;
 mod lonely;
 mod moves;
+mod reads;
 mod records;
 mod ref_reuse;
 mod repair;

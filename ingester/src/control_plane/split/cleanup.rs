@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chassis::blocking;
+use chassis::{Ticker, blocking};
 use model::PartitionId;
 use model::storage::StorageError;
 use tokio::time::Instant;
@@ -19,10 +19,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const GRACE: Duration = Duration::from_secs(10 * 60);
 
 /// Deletes until it is dropped.
-pub(crate) async fn run(partitions: LocalPartitions) {
+pub(crate) async fn run(partitions: LocalPartitions, ticker: Ticker) {
     let mut since = BTreeMap::<PartitionId, (u64, Instant)>::new();
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        ticker.next(POLL_INTERVAL).await;
         for local in partitions.all() {
             let head = Arc::clone(local.group.machine());
             let Some(checkpoint) = head.unseen_chunks() else {

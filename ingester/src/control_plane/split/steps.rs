@@ -75,15 +75,15 @@ pub(crate) fn without_split_learners(
     members
 }
 
-/// Takes one step for a partition that this node leads.
+/// Takes one step for a partition that this node leads. Returns whether a split still has steps to take.
 pub(crate) async fn lead(
     local: &LocalPartition,
     table: &Table,
     meta: &MetaAccess,
     waits: &mut SplitWaits,
-) {
+) -> bool {
     let found = table.partitions.iter().find(|partition| partition.id == local.id);
-    let Some(partition) = found else { return };
+    let Some(partition) = found else { return false };
     let (group, ownership) = (&local.group, local.group.machine().ownership());
     let (members, is_caught_up) = (group.members(), |replica| group.is_caught_up(replica));
     let (members, is_caught_up) = (&members, &is_caught_up);
@@ -93,7 +93,8 @@ pub(crate) async fn lead(
     let step = waits.limit(local.id, step, table);
     let id = local.id.0;
     let done = match step {
-        SplitStep::None | SplitStep::Wait => return,
+        SplitStep::None => return false,
+        SplitStep::Wait => return true,
         SplitStep::AddLearner(replica, node) => {
             info!(partition = id, replica, node, "a replica copies what is to be split");
             group.add_learner(replica, node).await
@@ -115,12 +116,13 @@ pub(crate) async fn lead(
                 Ok(reply) => info!(partition = id, ?command, ?reply, "a split goes on"),
                 Err(error) => warn!(partition = id, %error, "a split has to wait"),
             }
-            return;
+            return true;
         }
     };
     if let Err(error) = done {
         warn!(partition = id, %error, "a split has to wait");
     }
+    true
 }
 
 /// Has `step` wait for series that belong to other partitions: they would be in neither half, and be forgotten. Once

@@ -162,7 +162,7 @@ impl EnlistedRulers {
         state.leadership = Some(Leadership { term, claim, table, leases });
     }
 
-    fn has_claimed(&self, term: u64) -> bool {
+    pub(super) fn has_claimed(&self, term: u64) -> bool {
         self.0.state.lock().leadership.as_ref().is_some_and(|known| known.term == term)
     }
 
@@ -192,7 +192,7 @@ impl LocalRecords {
         sign: RulerSign,
         heard: Instant,
     ) -> Result<Result<(), NameTaken>, NodeError> {
-        let group = self.current_group().await?;
+        let group = self.leading_group().await?;
         self.claim(&group).await?;
         let hear = |known: &mut Leadership| known.leases.hear(sign, heard, &known.table);
         let known = self.rulers.with(&group, hear).ok_or_else(not_leading)?;

@@ -19,7 +19,7 @@ use super::sift::{FirstRefused, Refused, sift};
 use crate::data_path::retention::CurrentRetention;
 
 /// A frame that may be proposed.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Admitted {
     /// The frame, without what was refused.
     pub(super) frame: Bytes,

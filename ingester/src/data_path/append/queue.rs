@@ -1,77 +1,87 @@
-//! Frames that wait for their entry, bounded by bytes.
+//! Frames that wait for their entry, bounded by bytes, and the limit on a partition's entries in flight.
 
 use std::collections::VecDeque;
 
+use head::command::FRAME_COMMANDS_IN_FLIGHT_MAX;
 use model::{Failure, FailureKind};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
 use super::Waiting;
-
-/// How often other tasks go first once there is a frame. Requests that were read already get their
-/// frames into the same entry then, and share its sync; on an idle node it is nothing. The first turn
-/// runs what is queued, the next ones what the sockets had to say meanwhile.
-const TURNS: u32 = 3;
 
 /// A queue of frames; one task takes from it.
 #[derive(Debug)]
 pub(super) struct Queue {
     bytes_max: usize,
     inner: Mutex<Inner>,
-    arrivals: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
     waiting: VecDeque<Waiting>,
     bytes: usize,
+    entries: Entries,
+    /// The proposer has the partition on its list.
+    is_scheduled: bool,
     is_closed: bool,
+}
+
+/// Entries that were begun and are not answered yet.
+#[derive(Debug, Default)]
+struct Entries {
+    in_flight: usize,
+    /// The last one is not proposed yet. The next one must not overtake it.
+    is_proposing: bool,
+}
+
+impl Entries {
+    const fn allow_another(&self) -> bool {
+        !self.is_proposing && self.in_flight < FRAME_COMMANDS_IN_FLIGHT_MAX
+    }
 }
 
 impl Queue {
     /// An empty queue for at most `bytes_max`; one frame may always wait.
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, inner: Mutex::default(), arrivals: Notify::new() }
+        Self { bytes_max, inner: Mutex::default() }
     }
 
     /// Adds a frame at the end.
     pub(super) fn push(&self, waiting: Waiting) -> Result<(), Failure> {
         let bytes = waiting.frame.len();
-        {
-            let mut inner = self.inner.lock();
-            if inner.is_closed {
-                return Err(unavailable("err-varve-stopping", "the node is stopping".to_owned()));
-            }
-            if inner.bytes > 0 && inner.bytes + bytes > self.bytes_max {
-                let text = format!(
-                    "{} bytes wait for the log already, the limit is {} \
-                     (--ingester.queue-bytes-max)",
-                    inner.bytes, self.bytes_max
-                );
-                return Err(unavailable("err-varve-overloaded", text));
-            }
-            inner.bytes += bytes;
-            inner.waiting.push_back(waiting);
+        let mut inner = self.inner.lock();
+        if inner.is_closed {
+            return Err(unavailable("err-varve-stopping", "the node is stopping".to_owned()));
         }
-        self.arrivals.notify_one();
+        if inner.bytes > 0 && inner.bytes + bytes > self.bytes_max {
+            let text = format!(
+                "{} bytes wait for the log already, the limit is {} (--ingester.queue-bytes-max)",
+                inner.bytes, self.bytes_max
+            );
+            return Err(unavailable("err-varve-overloaded", text));
+        }
+        inner.bytes += bytes;
+        inner.waiting.push_back(waiting);
         Ok(())
     }
 
-    /// The next frames, in order: at least one, and further ones up to `bytes` and `frames`. Waits
-    /// for the first, and lets whatever else is ready run before it takes it; dropped while waiting, it
-    /// has taken nothing.
-    pub(super) async fn next(&self, bytes: usize, frames: usize) -> Vec<Waiting> {
-        while self.inner.lock().waiting.is_empty() {
-            self.arrivals.notified().await;
-        }
-        for _ in 0..TURNS {
-            tokio::task::yield_now().await;
-        }
-        self.take(bytes, frames)
+    /// Whether an entry can begin and is not scheduled yet. The caller must then arrange for [`Queue::begin_entry`].
+    pub(super) fn schedule(&self) -> bool {
+        let mut inner = self.inner.lock();
+        let is_due =
+            !inner.is_scheduled && !inner.waiting.is_empty() && inner.entries.allow_another();
+        inner.is_scheduled |= is_due;
+        is_due
     }
 
-    fn take(&self, bytes: usize, frames: usize) -> Vec<Waiting> {
+    /// The frames of the next entry, in order: the first, and further ones up to `bytes` and `frames`. Empty if no entry can
+    /// begin now.
+    pub(super) fn begin_entry(&self, bytes: usize, frames: usize) -> Vec<Waiting> {
         let mut inner = self.inner.lock();
+        inner.is_scheduled = false;
+        if inner.waiting.is_empty() || !inner.entries.allow_another() {
+            return Vec::new();
+        }
+        inner.entries = Entries { in_flight: inner.entries.in_flight + 1, is_proposing: true };
         let mut taken = 0;
         let mut count = 0;
         for waiting in inner.waiting.iter().take(frames) {
@@ -83,6 +93,16 @@ impl Queue {
         }
         inner.bytes -= taken;
         inner.waiting.drain(..count).collect()
+    }
+
+    /// Records that the last entry was passed to Raft.
+    pub(super) fn end_proposal(&self) {
+        self.inner.lock().entries.is_proposing = false;
+    }
+
+    /// Records that an entry was applied or has failed.
+    pub(super) fn end_entry(&self) {
+        self.inner.lock().entries.in_flight -= 1;
     }
 
     /// Refuses what comes; whoever waits learns that it is over.
@@ -110,19 +130,40 @@ mod tests {
         Waiting { frame, generation: 1, refused: Vec::new(), answer }
     }
 
-    #[tokio::test]
-    async fn batches_are_bounded_and_in_order() {
+    #[test]
+    fn batches_are_bounded_and_in_order() {
         let queue = Queue::new(1_000);
         for bytes in [300, 10, 20, 5, 5] {
             queue.push(waiting(bytes)).unwrap();
         }
-        let sizes = |batch: Vec<Waiting>| -> Vec<usize> {
+        let next = |bytes, frames| -> Vec<usize> {
+            let batch = queue.begin_entry(bytes, frames);
+            queue.end_proposal();
+            queue.end_entry();
             batch.iter().map(|waiting| waiting.frame.len()).collect()
         };
-        assert_eq!(sizes(queue.next(100, 9).await), [300], "an oversized frame goes alone");
-        assert_eq!(sizes(queue.next(32, 9).await), [10, 20]);
-        assert_eq!(sizes(queue.next(32, 1).await), [5]);
-        assert_eq!(sizes(queue.next(32, 1).await), [5]);
+        assert_eq!(next(100, 9), [300], "an oversized frame goes alone");
+        assert_eq!(next(32, 9), [10, 20]);
+        assert_eq!(next(32, 1), [5]);
+        assert_eq!(next(32, 1), [5]);
+    }
+
+    #[test]
+    fn entries_are_proposed_in_order_and_limited_in_number() {
+        let queue = Queue::new(1_000);
+        for _ in 0..=FRAME_COMMANDS_IN_FLIGHT_MAX {
+            queue.push(waiting(1)).unwrap();
+        }
+        for _ in 0..FRAME_COMMANDS_IN_FLIGHT_MAX {
+            assert_eq!([queue.schedule(), queue.schedule()], [true, false]);
+            assert_eq!(queue.begin_entry(1, 1).len(), 1);
+            assert!(!queue.schedule(), "the entry is not proposed yet");
+            queue.end_proposal();
+        }
+        assert!(!queue.schedule());
+        assert!(queue.begin_entry(1, 1).is_empty());
+        queue.end_entry();
+        assert!(queue.schedule());
     }
 
     #[test]

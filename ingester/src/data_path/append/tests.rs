@@ -52,10 +52,11 @@ impl Measure for Usage {
 /// The appender of a node's only partition.
 struct Bench {
     appender: Arc<Appender>,
+    proposer: Arc<Proposer>,
     usage: Usage,
     gate: Gate,
     _partitions: LocalPartitions,
-    _tasks: Tasks,
+    tasks: Tasks,
 }
 
 impl Bench {
@@ -89,17 +90,26 @@ impl Bench {
             unordered: UnorderedPermit::default(),
             queue_bytes_max: 1 << 20,
         };
-        let appender = Appender::start(parts, &tasks);
+        let appender = Appender::new(parts, &tasks);
         partitions.insert(&LocalPartition {
             id: TO.partition,
             group,
             appender: Arc::clone(&appender),
         });
-        Self { appender, usage, gate, _partitions: partitions, _tasks: tasks }
+        let proposer = Proposer::start(&tasks);
+        Self { appender, proposer, usage, gate, _partitions: partitions, tasks }
     }
 
     async fn append(&self, frame: Bytes) -> Result<AppendAck, Failure> {
-        self.appender.append(TO, frame).await
+        self.append_all(vec![(TO, frame)]).await.pop().unwrap()
+    }
+
+    async fn append_all(
+        &self,
+        frames: Vec<(Destination, Bytes)>,
+    ) -> Vec<Result<AppendAck, Failure>> {
+        let frames = frames.into_iter().map(|(to, frame)| (Arc::clone(&self.appender), to, frame));
+        self.proposer.append_all(frames.collect()).await
     }
 }
 
@@ -149,7 +159,8 @@ async fn acks_tell_what_became_of_each_frame() {
 async fn stale_routes_are_refused_before_the_log() {
     let bench = Bench::start(Duration::ZERO, LONG).await;
     let older = Destination { generation: GENERATION - 1, ..TO };
-    let refused = bench.appender.append(older, frame(1, NOW_MS, 1.0)).await.unwrap_err();
+    let mut outcomes = bench.append_all(vec![(older, frame(1, NOW_MS, 1.0))]).await;
+    let refused = outcomes.pop().unwrap().unwrap_err();
     assert_eq!((refused.id, refused.is_retryable()), ("err-varve-stale-routes", true));
     assert_eq!(bench.appender.group.logged_bytes(), 0);
 }
@@ -188,6 +199,39 @@ async fn frames_that_queue_during_a_sync_share_an_entry() {
     }
     let entries = bench.appender.group.applied_index().unwrap() - before;
     assert!((1..=4).contains(&entries), "{entries} entries for 100 frames that came at once");
+}
+
+#[tokio::test]
+async fn each_frame_of_a_batch_has_its_own_outcome() {
+    let bench = Bench::start(Duration::ZERO, LONG).await;
+    let older = Destination { generation: GENERATION - 1, ..TO };
+    let frames = [(TO, 1), (older, 2), (TO, 3)].map(|(to, n)| (to, frame(n, NOW_MS, 1.0)));
+    let outcomes = bench.append_all(frames.into()).await.into_iter();
+    let outcomes: Vec<_> =
+        outcomes.map(|outcome| outcome.map(|ack| ack.new_refs).map_err(|it| it.id)).collect();
+    let stale = Err("err-varve-stale-routes");
+    assert_eq!(outcomes, [Ok(vec![SeriesRef(0)]), stale, Ok(vec![SeriesRef(1)])]);
+}
+
+#[tokio::test]
+async fn a_lingering_frame_is_proposed_although_no_other_arrives() {
+    let bench = Bench::start(Duration::ZERO, LONG).await;
+    let burst = (0..12).map(|series| bench.append(frame(series, NOW_MS, 1.0)));
+    futures::future::try_join_all(burst).await.unwrap();
+    assert_eq!(bench.append(frame(12, NOW_MS, 1.0)).await.unwrap().accepted, 1);
+}
+
+#[tokio::test]
+async fn a_stop_fails_waiting_and_later_frames_without_a_timeout() {
+    let stops: [fn(&Bench); 2] = [|bench| bench.appender.stop(), |bench| bench.tasks.stop()];
+    for stop in stops {
+        let bench = Bench::start(Duration::ZERO, LONG).await;
+        let waiting = bench.append(frame(1, NOW_MS, 1.0));
+        let (waiting, ()) = futures::future::join(waiting, async { stop(&bench) }).await;
+        let later = bench.append(frame(2, NOW_MS, 1.0)).await;
+        assert!(waiting.unwrap_err().message.contains("is stopping"));
+        assert!(later.unwrap_err().is_retryable());
+    }
 }
 
 /// A sample of the series `name`, which is known if it has a ref.

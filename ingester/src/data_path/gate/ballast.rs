@@ -46,7 +46,7 @@ impl Ballast {
 
     /// Follows what `gate` says of the disk, until the node stops.
     pub(crate) fn keep(self, gate: Gate, tasks: &Tasks) {
-        let ballast = Arc::new(self);
+        let (ballast, ticker) = (Arc::new(self), tasks.ticker());
         let keeping = async move {
             tokio::time::sleep(SETTLED).await;
             while let Some(disk) = gate.last().disk {
@@ -57,7 +57,7 @@ impl Ballast {
                     info!(%error, "the file system keeps no room for the worst moment");
                     return;
                 }
-                tokio::time::sleep(POLL_INTERVAL).await;
+                ticker.next(POLL_INTERVAL).await;
             }
         };
         let stopping = tasks.stopping();

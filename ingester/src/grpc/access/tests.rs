@@ -13,6 +13,7 @@ use futures::stream;
 use proto::archive::archive_client::ArchiveClient;
 use proto::ha_pairs::ha_pairs_client::HaPairsClient;
 use proto::ingester::ingester_client::IngesterClient;
+use proto::ingester::querier_client::QuerierClient;
 use proto::meta::meta_client::MetaClient;
 use proto::raft::raft_client::RaftClient;
 use proto::records::records_client::RecordsClient;
@@ -81,11 +82,11 @@ impl Guarded {
 async fn call(channel: Channel, method: &str) -> Status {
     let mut raft = RaftClient::new(channel.clone());
     let mut meta = MetaClient::new(channel.clone());
-    let mut archive = ArchiveClient::new(channel.clone());
     let mut ingester = IngesterClient::new(channel.clone());
     let said = match method.rsplit_once("v1.").unwrap().1 {
         "Raft/Control" => raft.control(stream::empty()).await.err(),
         "Raft/Append" => raft.append(stream::empty()).await.err(),
+        "Raft/Replicate" => raft.replicate(stream::empty()).await.err(),
         "Raft/Kept" => raft.kept(proto::raft::KeptRequest::default()).await.err(),
         "Raft/Install" => raft.install(stream::empty()).await.err(),
         "Meta/Hello" => meta.hello(proto::meta::HelloRequest {}).await.err(),
@@ -94,23 +95,26 @@ async fn call(channel: Channel, method: &str) -> Status {
         "Meta/Report" => meta.report(proto::meta::ReportRequest::default()).await.err(),
         "Meta/Overview" => meta.overview(proto::meta::OverviewRequest::default()).await.err(),
         "Ingester/Append" => ingester.append(proto::ingester::AppendRequest::default()).await.err(),
+        "Ingester/AppendStream" => ingester.append_stream(stream::empty()).await.err(),
         "Ingester/Run" => ingester.run(proto::ingester::RunRequest::default()).await.err(),
         "Ingester/Ask" => ingester.ask(proto::ingester::AskRequest::default()).await.err(),
         "Ingester/Locate" => ingester.locate(proto::ingester::LocateRequest::default()).await.err(),
         "Ingester/Watch" => ingester.watch(proto::ingester::LocateRequest::default()).await.err(),
-        "Archive/Read" => archive.read(proto::archive::ReadRequest::default()).await.err(),
-        "Archive/List" => archive.list(proto::archive::ListRequest::default()).await.err(),
         other => return call_enlisted(channel, other).await,
     };
     said.expect("nobody answers")
 }
 
-/// The same for what gateways and rulers enlist with.
+/// The same for the archive, for what gateways and rulers enlist with, and for queriers.
 async fn call_enlisted(channel: Channel, method: &str) -> Status {
+    let mut archive = ArchiveClient::new(channel.clone());
     let mut scrapers = ScrapersClient::new(channel.clone());
     let mut ha_pairs = HaPairsClient::new(channel.clone());
+    let mut querier = QuerierClient::new(channel.clone());
     let mut records = RecordsClient::new(channel);
     let said = match method {
+        "Archive/Read" => archive.read(proto::archive::ReadRequest::default()).await.err(),
+        "Archive/List" => archive.list(proto::archive::ListRequest::default()).await.err(),
         "Scrapers/Enlist" => scrapers.enlist(stream::empty()).await.err(),
         "Scrapers/Ask" => scrapers.ask(proto::questions::AskRequest::default()).await.err(),
         "Records/Read" => records.read(proto::records::ReadRequest::default()).await.err(),
@@ -120,6 +124,15 @@ async fn call_enlisted(channel: Channel, method: &str) -> Status {
         "Records/Ask" => records.ask(proto::questions::AskRequest::default()).await.err(),
         "HaPairs/Report" => ha_pairs.report(proto::ha_pairs::ReportRequest::default()).await.err(),
         "HaPairs/List" => ha_pairs.list(proto::ha_pairs::ListRequest::default()).await.err(),
+        "Querier/RunShard" => {
+            querier.run_shard(proto::ingester::RunShardRequest::default()).await.err()
+        }
+        "Querier/RegisterQuerier" => {
+            querier.register_querier(proto::ingester::RegisterQuerierRequest::default()).await.err()
+        }
+        "Querier/ListQueriers" => {
+            querier.list_queriers(proto::ingester::ListQueriersRequest::default()).await.err()
+        }
         other => panic!("{other}"),
     };
     said.expect("nobody answers")
@@ -152,7 +165,7 @@ async fn each_role_may_call_what_it_has_a_use_for_and_nothing_else() {
         }
     }
     assert_eq!(guarded.reached.load(Ordering::Relaxed), reached);
-    assert_eq!((guarded.metrics.count("role"), reached + denied), (denied, 150));
+    assert_eq!((guarded.metrics.count("role"), reached + denied), (denied, 180));
     guarded.stop().await;
 }
 
@@ -187,6 +200,7 @@ fn every_method_is_in_the_table() {
         ("varve.scrapers.v1.Scrapers", include_str!("../../../../proto/protos/scrapers.proto")),
         ("varve.records.v1.Records", include_str!("../../../../proto/protos/records.proto")),
         ("varve.ha_pairs.v1.HaPairs", include_str!("../../../../proto/protos/ha_pairs.proto")),
+        ("varve.ingester.v1.Querier", include_str!("../../../../proto/protos/querier.proto")),
     ];
     let methods = protos.into_iter().flat_map(|(service, text)| {
         let declared = text.lines().filter_map(|line| line.trim().strip_prefix("rpc "));

@@ -124,6 +124,7 @@ async fn damage_in_an_older_file_of_the_log_costs_nothing_that_is_elsewhere() {
             frames += 1;
         }
         append(&node, 1..=SERIES, NOW_MS + frames * SAMPLES).await;
+        node.await_retention().await;
         let digests = node.digests();
         node.crash().await;
         let older = wals(folder.path()).swap_remove(0);

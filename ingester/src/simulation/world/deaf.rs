@@ -8,6 +8,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
 use super::World;
+use crate::simulation::schedule::{Direction, Fault};
 use crate::simulation::shape::Shape;
 
 /// One partition, on all nodes.
@@ -33,19 +34,12 @@ impl World<'_> {
         self.let_clients_in(&is_over);
         self.await_writes()?;
         let deaf = self.leader(None).ok_or("nobody leads")?;
-        let others = (0..self.sites.len()).filter(|other| *other != deaf);
-        let links: Vec<(String, String)> =
-            others.map(|other| (self.name(other), self.name(deaf))).collect();
-        for (from, to) in links.clone() {
-            self.sim.partition_oneway(from, to);
-        }
+        self.begin(Fault::OneWay(deaf, Direction::Inbound));
         let since = self.sim.elapsed();
         self.until("replace its leader", |world| world.leader(Some(deaf)).is_some())?;
         let replaced_after = self.sim.elapsed() - since;
         self.await_writes()?;
-        for (from, to) in links {
-            self.sim.repair_oneway(from, to);
-        }
+        self.end(Fault::OneWay(deaf, Direction::Inbound));
         is_over.set(true);
         self.until("agree", Self::agrees)?;
         self.audit();

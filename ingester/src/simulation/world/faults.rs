@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use consensus::simulation::Stall;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
@@ -9,9 +10,10 @@ use super::{Life, WRITERS, World};
 use crate::control_plane::admin::AdminCommand;
 use crate::control_plane::meta::table::{Duty, Node};
 use crate::simulation::ambush::Ambush;
+use crate::simulation::clients::Traffic;
 use crate::simulation::promises::Promises;
 use crate::simulation::running::Running;
-use crate::simulation::schedule::Fault;
+use crate::simulation::schedule::{Direction, Fault};
 use crate::simulation::site::{Site, address};
 
 impl World<'_> {
@@ -53,11 +55,22 @@ impl World<'_> {
             Fault::Deafen(one, other) => {
                 self.sim.partition_oneway(self.name(one), self.name(other));
             }
+            Fault::OneWay(node, direction) => {
+                let links = self.links(node, direction).into_iter();
+                links.for_each(|(from, to)| self.sim.partition_oneway(from, to));
+            }
+            Fault::Hang(node) => self.sites[node].stalls.set(Some(Stall::Disk)),
+            Fault::Stall(node, partition) => {
+                self.sites[node]
+                    .stalls
+                    .set(Some(Stall::Entries(partition % self.shape.partitions)));
+            }
             Fault::Hold(one, other) => self.sim.hold(self.name(one), self.name(other)),
             Fault::Slow(node) => self.sites[node].set_sync_ms(500),
             Fault::Fill(node) => self.sites[node].set_full(true),
             Fault::Skew(node, seconds) => self.sites[node].set_clock_off_by_ms(seconds * 1_000),
-            Fault::Hush => self.is_quiet.set(true),
+            Fault::Hush => self.traffic.set(Traffic::ReadsOnly),
+            Fault::Idle => self.traffic.set(Traffic::Idle),
             Fault::Split(partition, _) => {
                 self.tell(Some(AdminCommand::Split(partition % self.shape.partitions)));
             }
@@ -102,11 +115,16 @@ impl World<'_> {
             Fault::Deafen(one, other) => {
                 self.sim.repair_oneway(self.name(one), self.name(other));
             }
+            Fault::OneWay(node, direction) => {
+                let links = self.links(node, direction).into_iter();
+                links.for_each(|(from, to)| self.sim.repair_oneway(from, to));
+            }
+            Fault::Hang(node) | Fault::Stall(node, _) => self.sites[node].stalls.set(None),
             Fault::Hold(one, other) => self.sim.release(self.name(one), self.name(other)),
             Fault::Slow(node) => self.sites[node].set_sync_ms(2),
             Fault::Fill(node) => self.sites[node].set_full(false),
             Fault::Skew(node, _) => self.sites[node].set_clock_off_by_ms(0),
-            Fault::Hush => self.is_quiet.set(false),
+            Fault::Hush | Fault::Idle => self.traffic.set(Traffic::All),
             Fault::Split(partition, true) => {
                 self.regrets += 1;
                 self.tell(Some(AdminCommand::Unsplit(partition % self.shape.partitions)));
@@ -213,6 +231,20 @@ impl World<'_> {
         let nodes: Vec<String> = nodes.map(|other| self.name(other)).collect();
         let writers = (0..WRITERS).map(|id| format!("writer-{id}"));
         nodes.into_iter().chain(writers).chain(["reader".to_owned()])
+    }
+
+    /// All nodes but one.
+    pub(super) fn peers_of(&self, node: usize) -> impl Iterator<Item = usize> + use<> {
+        (0..self.sites.len()).filter(move |other| *other != node)
+    }
+
+    /// The senders and receivers of a node's links in one direction.
+    fn links(&self, node: usize, direction: Direction) -> Vec<(String, String)> {
+        let link = |other| match direction {
+            Direction::Inbound => (self.name(other), self.name(node)),
+            Direction::Outbound => (self.name(node), self.name(other)),
+        };
+        self.peers_of(node).map(link).collect()
     }
 
     /// Each node before `first` with each other one.

@@ -22,6 +22,10 @@ const SHAPE: Shape =
 const RULERS: [&str; 2] = ["ruler-0", "ruler-1"];
 /// Leaders that are lost.
 const ROUNDS: usize = 4;
+/// How long the rulers count nothing before half of these.
+const IDLE: Duration = Duration::from_secs(2);
+/// Until a connection that has lost messages is replaced: turmoil retransmits nothing.
+const RECONNECT: Duration = Duration::from_secs(6);
 
 /// Has rulers share units while nodes fail. Returns the longest time in which some unit was not counted.
 ///
@@ -44,7 +48,7 @@ impl World<'_> {
             history: Rc::clone(&self.history),
             archive: None,
             sample_time: SampleTime::new(false),
-            is_quiet: Rc::default(),
+            traffic: Rc::clone(&self.traffic),
             is_over: Rc::clone(&is_over),
         };
         for name in RULERS {
@@ -53,6 +57,9 @@ impl World<'_> {
         self.await_counts(&counts)?;
         let mut longest = Duration::ZERO;
         for round in 0..ROUNDS {
+            if round >= ROUNDS / 2 {
+                self.stay_idle(IDLE)?;
+            }
             let leader = self.leader(None).ok_or("nobody leads")?;
             let is_killed = round % 2 == 0;
             if is_killed {
@@ -68,6 +75,8 @@ impl World<'_> {
             }
             self.await_counts(&counts)?;
         }
+        // Otherwise the next pause would include the recovery from the last fault.
+        self.stay_idle(RECONNECT)?;
         let links: Vec<String> = (0..self.sites.len()).map(|site| self.name(site)).collect();
         links.iter().for_each(|site| self.sim.partition(RULERS[0], &**site));
         longest = longest.max(self.await_counts(&counts)?);
@@ -76,6 +85,13 @@ impl World<'_> {
         is_over.set(true);
         self.until("agree", Self::agrees)?;
         Ok(longest)
+    }
+
+    fn stay_idle(&mut self, length: Duration) -> Result<(), String> {
+        self.begin(Fault::Idle);
+        self.pass(length)?;
+        self.end(Fault::Idle);
+        Ok(())
     }
 
     /// As [`Fault::Isolate`], in a world without writers.

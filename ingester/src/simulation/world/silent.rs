@@ -41,7 +41,7 @@ impl World<'_> {
             history: Rc::clone(&self.history),
             archive: None,
             sample_time: SampleTime::new(false),
-            is_quiet: Rc::default(),
+            traffic: Rc::default(),
             is_over: Rc::new(Cell::new(false)),
         };
         let is_over = Rc::clone(&shared.is_over);

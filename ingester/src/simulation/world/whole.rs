@@ -74,14 +74,20 @@ impl World<'_> {
         })
     }
 
-    /// Whether the cluster is whole, and all replicas of each partition have the same state.
+    /// Whether the cluster is whole, and all replicas of each partition have the same state, which is final. Equal
+    /// states alone may all lack the last acknowledged entry, until a new leader has committed its log.
     pub(super) fn agrees(&self) -> bool {
+        let leads_and_has_applied = |(_, local): &(usize, LocalPartition)| {
+            let status = local.group.status();
+            local.group.leads() && status.applied.map(|last| last.index) == status.last_index
+        };
         self.is_whole()
             && self.table().partitions.iter().all(|partition| {
                 let replicas = self.replicas(partition.id);
                 let mut digests = replicas.iter().map(|(_, local)| digest(local.group.machine()));
                 let first = digests.next();
-                digests.all(|digest| Some(digest) == first)
+                replicas.iter().any(leads_and_has_applied)
+                    && digests.all(|digest| Some(digest) == first)
             })
     }
 }

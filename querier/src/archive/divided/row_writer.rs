@@ -7,7 +7,7 @@ use promql::tile::TileBuilder;
 use super::super::local_run::LocalRuntime;
 
 /// Rows that come to several tiles.
-pub(super) struct RowWriter<'a> {
+pub(in crate::archive) struct RowWriter<'a> {
     builder: TileBuilder,
     tiles: Vec<RecordBatch>,
     rt: &'a LocalRuntime,
@@ -15,7 +15,7 @@ pub(super) struct RowWriter<'a> {
 
 impl<'a> RowWriter<'a> {
     /// Gathers rows in tiles of an empty `builder`.
-    pub(super) const fn new(builder: TileBuilder, rt: &'a LocalRuntime) -> Self {
+    pub(in crate::archive) const fn new(builder: TileBuilder, rt: &'a LocalRuntime) -> Self {
         Self { builder, tiles: vec![], rt }
     }
 
@@ -23,7 +23,7 @@ impl<'a> RowWriter<'a> {
     ///
     /// # Errors
     /// When the query has no memory for the rows so far.
-    pub(super) fn room(&mut self) -> Result<&mut TileBuilder, OpError> {
+    pub(in crate::archive) fn room(&mut self) -> Result<&mut TileBuilder, OpError> {
         if self.builder.is_full() {
             self.take()?;
         }
@@ -34,7 +34,7 @@ impl<'a> RowWriter<'a> {
     ///
     /// # Errors
     /// As [`RowWriter::room`].
-    pub(super) fn finish(mut self) -> Result<Vec<RecordBatch>, OpError> {
+    pub(in crate::archive) fn finish(mut self) -> Result<Vec<RecordBatch>, OpError> {
         if !self.builder.is_empty() {
             self.take()?;
         }

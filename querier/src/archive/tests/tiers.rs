@@ -4,6 +4,7 @@
 mod complete;
 mod month;
 mod old_graphs;
+mod shards;
 
 use std::fmt::Debug;
 use std::io::Write as _;

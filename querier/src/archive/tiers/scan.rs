@@ -51,7 +51,7 @@ pub(super) struct TierParts {
 }
 
 /// What rollups are made of all parts.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct RollupForm {
     pub(super) cuts: CutGrid,
     /// Until then the archive's rollups are cut into shares.

@@ -14,6 +14,7 @@ use crate::unit_test::UnitTestFile;
 /// From the folder of this crate, where tests run.
 const RULES: &str = "../../deploy/rules";
 const RUNBOOKS: &str = "docs/operations/runbooks.md";
+const EXTERNAL_URL: &str = "{{ $externalURL }}";
 
 /// Metrics that whoever scrapes writes, and the beginning of those of a node_exporter.
 const SCRAPED: &str = "up";
@@ -95,7 +96,7 @@ fn each_shipped_alert_has_a_severity_a_runbook_and_a_test() {
         assert!(["critical", "warning", "info"].contains(&severity), "{name}: {severity}");
         assert!(!alert.annotations["summary"].text().is_empty(), "{name}");
         assert!(!alert.annotations["description"].text().is_empty(), "{name}");
-        let runbook = format!("{RUNBOOKS}#{}", name.to_lowercase());
+        let runbook = format!("{EXTERNAL_URL}/{RUNBOOKS}#{}", name.to_lowercase());
         assert_eq!(alert.annotations["runbook_url"].text(), runbook);
         assert!(headings.contains(name), "{RUNBOOKS} has no section {name}");
         let in_tests = [format!("alertname: {name}\n"), format!("alertname=\"{name}\"")];

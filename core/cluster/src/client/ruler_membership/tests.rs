@@ -140,6 +140,37 @@ async fn a_lease_is_fresh_for_two_seconds_after_the_last_renewal_that_was_answer
     assert_eq!(ruler.units().borrow().len(), 1, "whoever has them now is not known here");
 }
 
+/// How often a ruler with units of these terms renews its lease in five seconds. It has to stay fresh.
+async fn renewals(terms: &[u64]) -> usize {
+    let (ruler, mut conversations) = start();
+    let mut leader = conversations.recv().await.unwrap();
+    leader.hear().await;
+    leader
+        .say(pb::LeaseReply { number: 1, units: list(1, terms), ..pb::LeaseReply::default() })
+        .await;
+    let end = Instant::now() + Duration::from_millis(5_250);
+    let mut requests = 0;
+    while let Ok(pb::LeaseRequest { number, .. }) =
+        tokio::time::timeout_at(end, leader.hear()).await
+    {
+        assert!(ruler.is_fresh());
+        leader.say(pb::LeaseReply { number, ..pb::LeaseReply::default() }).await;
+        requests += 1;
+    }
+    // The first one confirms the list.
+    requests - 1
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ruler_with_units_renews_twice_a_second() {
+    assert_eq!(renewals(&[7]).await, 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ruler_without_units_renews_once_a_second() {
+    assert_eq!(renewals(&[]).await, 5);
+}
+
 #[tokio::test(start_paused = true)]
 async fn news_of_units_renew_nothing() {
     let (ruler, mut conversations) = start();

@@ -1,7 +1,27 @@
-//! What a new cluster acknowledges is as safe from its first sample on as it is later.
+//! A new cluster uses all its nodes, and what it acknowledges is as safe from its first sample on as it is later.
 
 use super::*;
 use crate::control_plane::overview;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_cluster_spreads_its_partitions_over_all_its_nodes() {
+    const NODES: usize = 6;
+    let folders: Vec<TempDir> = (0..NODES).map(|_| tempfile::tempdir().unwrap()).collect();
+    let peers = free_addresses(NODES);
+    let start = |at: usize| Node::start(folders[at].path(), Node::settings(&peers, &peers[at]));
+    let nodes = futures::future::join_all((0..NODES).map(start)).await;
+    let has_its_share = |node: &Node| {
+        let partitions = node.ingester.partitions();
+        let led = partitions.iter().filter(|local| local.group.leads()).count();
+        let all_vote = partitions.iter().all(|local| local.group.members().voters.len() == 3);
+        all_vote && partitions.len() == 2 && led <= 1
+    };
+    until("two of the twelve replicas on each node", || nodes.iter().all(has_its_share)).await;
+    write(&nodes, 1).await;
+    for node in nodes {
+        node.stop().await;
+    }
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_node_of_a_new_cluster_is_ready_before_a_write_would_be_on_two_disks() {

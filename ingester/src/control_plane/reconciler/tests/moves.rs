@@ -105,7 +105,8 @@ impl Model {
         let stragglers = self.stragglers.keys().copied().collect();
         let slow = self.stragglers.values().copied().collect();
         let chosen = self.preferences.update(&table);
-        let presence = Presence { answering, absent, stragglers, slow, chosen };
+        let presence =
+            Presence { answering, absent, stragglers, slow, chosen, ..Presence::default() };
         for (partition, nodes) in placement::plan(&table, &presence) {
             self.preferences.has_planned(partition, &nodes);
             self.propose(&MetaCommand::Place { partition, nodes });

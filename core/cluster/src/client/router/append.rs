@@ -1,0 +1,116 @@
+//! Routes the frames of a request: one batch per node, then each failed frame separately.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use model::PartitionId;
+use tokio::time::Instant;
+
+use super::PartitionRouter;
+use crate::client::node::{AppendOutcome, IngesterNode, NodeError};
+use crate::client::reads::Consistency;
+use crate::client::{AppendAck, Destination};
+use crate::topology::Topology;
+
+/// The frames for one node.
+#[derive(Debug, Default)]
+struct NodeBatch {
+    /// The position of each frame in the request.
+    positions: Vec<usize>,
+    frames: Vec<(Destination, Bytes)>,
+}
+
+impl PartitionRouter {
+    /// Appends each frame at the leader of its partition, and returns the outcomes in the order of the frames.
+    pub(in crate::client) async fn append_all(
+        &self,
+        frames: Vec<(Destination, Bytes)>,
+    ) -> Vec<AppendOutcome> {
+        let topology = self.topology.current();
+        let mut batches = BTreeMap::<Option<u64>, NodeBatch>::new();
+        for (position, (to, frame)) in frames.into_iter().enumerate() {
+            let node = self.candidate(to.partition, &topology, Consistency::Strong, 0);
+            let batch = batches.entry(node).or_default();
+            batch.positions.push(position);
+            batch.frames.push((to, frame));
+        }
+        let appends =
+            batches.into_iter().map(|(node, batch)| self.append_batch(node, batch, &topology));
+        let mut outcomes: Vec<_> = join_all(appends).await.into_iter().flatten().collect();
+        outcomes.sort_unstable_by_key(|(position, _)| *position);
+        outcomes.into_iter().map(|(_, outcome)| outcome).collect()
+    }
+
+    /// The outcomes of a batch by position, after all retries.
+    async fn append_batch(
+        &self,
+        node: Option<u64>,
+        NodeBatch { positions, frames }: NodeBatch,
+        topology: &Topology,
+    ) -> Vec<(usize, AppendOutcome)> {
+        let attempted = match node {
+            Some(node) if frames.len() > 1 => self.attempt(node, &frames, topology).await,
+            _ => Vec::new(),
+        };
+        let mut attempted = attempted.into_iter();
+        let (mut outcomes, mut retries) = (Vec::with_capacity(frames.len()), Vec::new());
+        for (position, (to, frame)) in positions.into_iter().zip(frames) {
+            match attempted.next().flatten() {
+                Some(outcome) => outcomes.push((position, outcome)),
+                None => retries.push(async move { (position, self.append(to, frame).await) }),
+            }
+        }
+        outcomes.extend(join_all(retries).await);
+        outcomes
+    }
+
+    /// Sends `frames` to node `id` once. A frame without an outcome in the result must be retried.
+    async fn attempt(
+        &self,
+        id: u64,
+        frames: &[(Destination, Bytes)],
+        topology: &Topology,
+    ) -> Vec<Option<AppendOutcome>> {
+        let Some(peer) = self.nodes.get(id, topology) else { return Vec::new() };
+        let partitions: Vec<PartitionId> = frames.iter().map(|(to, _)| to.partition).collect();
+        let started = Instant::now();
+        let outcomes = tokio::select! {
+            biased;
+            outcomes = peer.node.append_all(frames.to_vec()) => outcomes,
+            // The node may still lead the other partitions, so its circuit breaker stays closed.
+            () = self.overtaken(id, &partitions, topology) => return Vec::new(),
+        };
+        let is_lost = outcomes.iter().any(|outcome| matches!(outcome, Err(NodeError::Lost(_))));
+        if outcomes.iter().any(Result::is_ok) {
+            peer.breaker.reset();
+        } else if is_lost {
+            peer.breaker.trip(Instant::now(), self.topology.current());
+        }
+        let may_retry = started.elapsed() < self.timeout && (!is_lost || self.budget.spend());
+        let settle = |(outcome, partition): (AppendOutcome, PartitionId)| {
+            match &outcome {
+                Ok(_) => self.budget.earn(),
+                Err(NodeError::NotLeader { leader, .. }) => {
+                    self.topology.update(|topology| topology.correct(partition, id, *leader));
+                }
+                Err(_) => {}
+            }
+            let is_retryable =
+                matches!(outcome, Err(NodeError::NotLeader { .. } | NodeError::Lost(_)));
+            (!(is_retryable && may_retry)).then_some(outcome)
+        };
+        outcomes.into_iter().zip(partitions).map(settle).collect()
+    }
+
+    /// Appends one frame, with retries until a leader is found.
+    async fn append(&self, to: Destination, frame: Bytes) -> Result<AppendAck, NodeError> {
+        let call = |node: Arc<dyn IngesterNode>, _| {
+            let frame = frame.clone();
+            async move { node.append(to, frame).await }
+        };
+        let mut routed = self.call(vec![to.partition], Consistency::Strong, &call).await?;
+        routed.answers.pop().ok_or_else(|| NodeError::Final(routed.failure()))
+    }
+}

@@ -1,0 +1,1933 @@
+# node/tests/inside/openapi.rs compares this description with the router and with the responses of a node.
+openapi: 3.1.0
+info:
+  title: Varve HTTP API
+  version: v1
+  license: { name: Apache 2.0, identifier: Apache-2.0 }
+  description: |
+    Varve implements the HTTP APIs of Prometheus and Alertmanager, and parts of Mimir's. This description has response
+    schemas for the endpoints that Prometheus and Alertmanager do not have. All routes are also served under `/prometheus`.
+
+    Authentication is off by default. When it is on, `x-permission` is the permission that an operation requires: `read`,
+    `write`, `rules`, `cluster` or `admin`. `any` means any login, and `none` means no login. Unauthenticated requests get
+    401, and requests without the permission get 403.
+externalDocs: { description: The manual, url: ../../docs/api.md }
+servers:
+  - { url: ../.., description: The node that serves this description. }
+security: [{}, { basic: [] }, { bearer: [] }, { certificate: [] }]
+tags:
+  - { name: Queries, description: "Requires the `querier` role." }
+  - { name: Cardinality, description: Series counts and limits of a tenant. }
+  - { name: Ingestion, description: Remote write and scraping. }
+  - { name: Rules, description: "The routes under `/config` require the `ruler` role." }
+  - { name: Alertmanager, description: "Requires the `ruler` role." }
+  - { name: Cluster, description: "The state of the cluster, and the commands of `varve cluster` and `varve archive`." }
+  - { name: Node, description: The status and lifecycle of one process. }
+  - { name: Profiling, description: "Requires `--web.enable-pprof`." }
+  - { name: Web UI, description: "Pages, their assets and the manual." }
+paths:
+  /api/v1/query:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { $ref: "#/components/parameters/query" }
+      - { $ref: "#/components/parameters/time" }
+      - { $ref: "#/components/parameters/timeout" }
+      - { $ref: "#/components/parameters/limit" }
+      - { $ref: "#/components/parameters/lookback" }
+      - { $ref: "#/components/parameters/stats" }
+      - { $ref: "#/components/parameters/trace" }
+      - { $ref: "#/components/parameters/consistency" }
+      - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/resolution" }
+      - { $ref: "#/components/parameters/mode" }
+    get:
+      tags: [Queries]
+      summary: Evaluate an instant query
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Queries]
+      summary: Evaluate an instant query
+      x-permission: read
+      requestBody: { $ref: "#/components/requestBodies/Form" }
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/query_range:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { $ref: "#/components/parameters/query" }
+      - name: start
+        in: query
+        required: true
+        description: "The start of the range: RFC 3339 or Unix seconds."
+        schema: { type: string }
+      - name: end
+        in: query
+        required: true
+        description: "The end of the range: RFC 3339 or Unix seconds."
+        schema: { type: string }
+      - name: step
+        in: query
+        required: true
+        description: "The resolution, as a duration or in seconds."
+        schema: { type: string }
+      - { $ref: "#/components/parameters/timeout" }
+      - { $ref: "#/components/parameters/limit" }
+      - { $ref: "#/components/parameters/lookback" }
+      - { $ref: "#/components/parameters/stats" }
+      - { $ref: "#/components/parameters/trace" }
+      - { $ref: "#/components/parameters/nocache" }
+      - { $ref: "#/components/parameters/consistency" }
+      - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/resolution" }
+      - { $ref: "#/components/parameters/mode" }
+    get:
+      tags: [Queries]
+      summary: Evaluate a range query
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Queries]
+      summary: Evaluate a range query
+      x-permission: read
+      requestBody: { $ref: "#/components/requestBodies/Form" }
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/query_explain:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { $ref: "#/components/parameters/query" }
+      - { $ref: "#/components/parameters/time" }
+      - { $ref: "#/components/parameters/start" }
+      - { $ref: "#/components/parameters/end" }
+      - { name: step, in: query, description: "The resolution, as a duration or in seconds.", schema: { type: string } }
+      - { $ref: "#/components/parameters/lookback" }
+      - { $ref: "#/components/parameters/consistency" }
+      - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/resolution" }
+      - { $ref: "#/components/parameters/mode" }
+    get:
+      tags: [Queries]
+      summary: Show the plan of a query
+      description: "With `start`, `end` and `step`, explains a range query."
+      x-permission: read
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [status, data]
+                properties:
+                  status: { const: success }
+                  data: { $ref: "#/components/schemas/Explanation" }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Queries]
+      summary: Show the plan of a query
+      description: "With `start`, `end` and `step`, explains a range query."
+      x-permission: read
+      requestBody: { $ref: "#/components/requestBodies/Form" }
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [status, data]
+                properties:
+                  status: { const: success }
+                  data: { $ref: "#/components/schemas/Explanation" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/query_exemplars:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { $ref: "#/components/parameters/query" }
+      - { $ref: "#/components/parameters/start" }
+      - { $ref: "#/components/parameters/end" }
+    get:
+      tags: [Queries]
+      summary: Query exemplars
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Queries]
+      summary: Query exemplars
+      x-permission: read
+      requestBody: { $ref: "#/components/requestBodies/Form" }
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/format_query:
+    parameters: [{ $ref: "#/components/parameters/query" }]
+    get:
+      tags: [Queries]
+      summary: Format a query
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Queries]
+      summary: Format a query
+      x-permission: read
+      requestBody: { $ref: "#/components/requestBodies/Form" }
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/parse_query:
+    parameters: [{ $ref: "#/components/parameters/query" }]
+    get:
+      tags: [Queries]
+      summary: Return the syntax tree of a query
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Queries]
+      summary: Return the syntax tree of a query
+      x-permission: read
+      requestBody: { $ref: "#/components/requestBodies/Form" }
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/series:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - name: "match[]"
+        in: query
+        description: Series selectors.
+        schema: { type: array, items: { type: string } }
+        required: true
+      - { $ref: "#/components/parameters/start" }
+      - { $ref: "#/components/parameters/end" }
+      - { $ref: "#/components/parameters/limit" }
+      - { $ref: "#/components/parameters/consistency" }
+      - { $ref: "#/components/parameters/partial" }
+    get:
+      tags: [Queries]
+      summary: Find series
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Queries]
+      summary: Find series
+      x-permission: read
+      requestBody: { $ref: "#/components/requestBodies/Form" }
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/labels:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { $ref: "#/components/parameters/match" }
+      - { $ref: "#/components/parameters/start" }
+      - { $ref: "#/components/parameters/end" }
+      - { $ref: "#/components/parameters/limit" }
+      - { $ref: "#/components/parameters/consistency" }
+      - { $ref: "#/components/parameters/partial" }
+    get:
+      tags: [Queries]
+      summary: List label names
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Queries]
+      summary: List label names
+      x-permission: read
+      requestBody: { $ref: "#/components/requestBodies/Form" }
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  "/api/v1/label/{name}/values":
+    parameters:
+      - { name: name, in: path, required: true, description: The label name., schema: { type: string } }
+      - { $ref: "#/components/parameters/tenant" }
+      - { $ref: "#/components/parameters/match" }
+      - { $ref: "#/components/parameters/start" }
+      - { $ref: "#/components/parameters/end" }
+      - { $ref: "#/components/parameters/limit" }
+      - { $ref: "#/components/parameters/consistency" }
+      - { $ref: "#/components/parameters/partial" }
+    get:
+      tags: [Queries]
+      summary: List the values of a label
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/metadata:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { name: metric, in: query, description: A metric name., schema: { type: string } }
+      - { $ref: "#/components/parameters/limit" }
+      - name: limit_per_metric
+        in: query
+        description: The maximum number of entries per metric.
+        schema: { type: integer }
+    get:
+      tags: [Queries]
+      summary: List metric metadata
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/read:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    post:
+      tags: [Queries]
+      summary: Remote read
+      x-permission: read
+      requestBody:
+        description: "A Snappy-compressed `ReadRequest`."
+        required: true
+        content: { application/x-protobuf: {} }
+      responses:
+        "200":
+          description: Samples or streamed chunks.
+          content: { application/x-protobuf: {}, application/x-streamed-protobuf: {} }
+        default: { $ref: "#/components/responses/Error" }
+  /federate:
+    parameters: [{ $ref: "#/components/parameters/tenant" }, { $ref: "#/components/parameters/match" }]
+    get:
+      tags: [Queries]
+      summary: Return the latest samples for federation
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Text" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/active_queries:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    get:
+      tags: [Queries]
+      summary: List the active queries of this process
+      x-permission: read
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [status, data]
+                properties:
+                  status: { const: success }
+                  data: { type: array, items: { $ref: "#/components/schemas/QueryRun" } }
+        default: { $ref: "#/components/responses/Error" }
+  "/api/v1/status/active_queries/{id}":
+    parameters:
+      - { name: id, in: path, required: true, description: The ID of an active query., schema: { type: string } }
+      - { $ref: "#/components/parameters/tenant" }
+    delete:
+      tags: [Queries]
+      summary: Cancel a query
+      x-permission: admin
+      responses:
+        "204": { description: The query was canceled. }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/top_queries:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    get:
+      tags: [Queries]
+      summary: List the most expensive and slow queries of this process
+      x-permission: read
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [status, data]
+                properties:
+                  status: { const: success }
+                  data: { $ref: "#/components/schemas/TopQueries" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/features:
+    get:
+      tags: [Queries]
+      summary: List the enabled features of PromQL and the API
+      x-permission: any
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/cardinality/label_names:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { $ref: "#/components/parameters/selector" }
+      - { $ref: "#/components/parameters/count" }
+      - { $ref: "#/components/parameters/limit" }
+    get:
+      tags: [Cardinality]
+      summary: Count the values of each label
+      x-permission: read
+      responses:
+        "200":
+          description: Success.
+          content: { application/json: { schema: { $ref: "#/components/schemas/LabelNames" } } }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Cardinality]
+      summary: Count the values of each label
+      x-permission: read
+      requestBody: { $ref: "#/components/requestBodies/Form" }
+      responses:
+        "200":
+          description: Success.
+          content: { application/json: { schema: { $ref: "#/components/schemas/LabelNames" } } }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/cardinality/label_values:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - name: "label_names[]"
+        in: query
+        required: true
+        description: Label names.
+        schema: { type: array, items: { type: string } }
+      - { $ref: "#/components/parameters/selector" }
+      - { $ref: "#/components/parameters/count" }
+      - { $ref: "#/components/parameters/limit" }
+    get:
+      tags: [Cardinality]
+      summary: Count the series of each label value
+      x-permission: read
+      responses:
+        "200":
+          description: Success.
+          content: { application/json: { schema: { $ref: "#/components/schemas/LabelValues" } } }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Cardinality]
+      summary: Count the series of each label value
+      x-permission: read
+      requestBody: { $ref: "#/components/requestBodies/Form" }
+      responses:
+        "200":
+          description: Success.
+          content: { application/json: { schema: { $ref: "#/components/schemas/LabelValues" } } }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/cardinality/active_series:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { name: selector, in: query, description: A series selector., schema: { type: string }, required: true }
+    get:
+      tags: [Cardinality]
+      summary: List active series
+      x-permission: read
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [data]
+                properties:
+                  data: { type: array, items: { $ref: "#/components/schemas/Labels" } }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Cardinality]
+      summary: List active series
+      x-permission: read
+      requestBody: { $ref: "#/components/requestBodies/Form" }
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [data]
+                properties:
+                  data: { type: array, items: { $ref: "#/components/schemas/Labels" } }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/tsdb:
+    parameters: [{ $ref: "#/components/parameters/tenant" }, { $ref: "#/components/parameters/limit" }]
+    get:
+      tags: [Cardinality]
+      summary: Show cardinality statistics
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/tsdb/blocks:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    get:
+      tags: [Cardinality]
+      summary: List blocks
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/user_limits:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    get:
+      tags: [Cardinality]
+      summary: Show the tenant's limits
+      x-permission: read
+      responses:
+        "200":
+          description: Success.
+          content: { application/json: { schema: { $ref: "#/components/schemas/Limits" } } }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/write:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - name: Content-Encoding
+        in: header
+        description: The compression of the body.
+        schema: { type: string, enum: [snappy] }
+    post:
+      tags: [Ingestion]
+      summary: Remote write 1.0 or 2.0
+      description: "Requires the `gateway` role."
+      x-permission: write
+      requestBody:
+        description: "A Snappy-compressed `WriteRequest`. For 2.0, add `;proto=io.prometheus.write.v2.Request` to the content type."
+        required: true
+        content: { application/x-protobuf: {} }
+      responses:
+        "204": { description: The samples are stored. }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/push: { $ref: "#/paths/~1api~1v1~1write" }
+  /api/v1/receive: { $ref: "#/paths/~1api~1v1~1write" }
+  /prom/remote/write: { $ref: "#/paths/~1api~1v1~1write" }
+  /api/v1/status/ha:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    get:
+      tags: [Ingestion]
+      summary: List HA pairs and their elected replicas
+      x-permission: read
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [status, data]
+                properties:
+                  status: { const: success }
+                  data: { $ref: "#/components/schemas/HaPairs" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/targets:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - name: state
+        in: query
+        description: Filters by state.
+        schema: { type: string, enum: [active, dropped, any] }
+      - { name: scrapePool, in: query, description: Filters by scrape job., schema: { type: string } }
+    get:
+      tags: [Ingestion]
+      summary: List scrape targets
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/targets/metadata:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { name: match_target, in: query, description: A selector for target labels., schema: { type: string } }
+      - { name: metric, in: query, description: A metric name., schema: { type: string } }
+      - { $ref: "#/components/parameters/limit" }
+    get:
+      tags: [Ingestion]
+      summary: List the metric metadata of targets
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/targets/relabel_steps:
+    parameters:
+      - { $ref: "#/components/parameters/pool" }
+      - name: labels
+        in: query
+        required: true
+        description: "The discovered labels, as a JSON object."
+        schema: { type: string }
+    get:
+      tags: [Ingestion]
+      summary: Show the effect of each relabeling rule
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/scrape_pools:
+    get:
+      tags: [Ingestion]
+      summary: List scrape jobs
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/scrape_pools/config:
+    parameters: [{ $ref: "#/components/parameters/pool" }]
+    get:
+      tags: [Ingestion]
+      summary: Show the configuration of a scrape job
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/rules:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { name: type, in: query, description: Filters by rule type., schema: { type: string, enum: [alert, record] } }
+      - name: "rule_name[]"
+        in: query
+        description: Filters by rule name.
+        schema: { type: array, items: { type: string } }
+      - name: "rule_group[]"
+        in: query
+        description: Filters by group name.
+        schema: { type: array, items: { type: string } }
+      - name: "file[]"
+        in: query
+        description: Filters by file or namespace.
+        schema: { type: array, items: { type: string } }
+      - name: "match[]"
+        in: query
+        description: Selectors for the configured labels of rules.
+        schema: { type: array, items: { type: string } }
+      - { name: exclude_alerts, in: query, description: Omits active alerts., schema: { type: boolean } }
+      - { name: group_limit, in: query, description: The number of groups per page., schema: { type: integer } }
+      - { name: group_next_token, in: query, description: The token from the previous page., schema: { type: string } }
+    get:
+      tags: [Rules]
+      summary: List rule groups with their state
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/alerts:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    get:
+      tags: [Rules]
+      summary: List pending and firing alerts
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Rules]
+      summary: Alertmanager API v1 (removed)
+      x-permission: read
+      deprecated: true
+      responses:
+        "410": { description: "Use `/api/v2/alerts`." }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/alertmanagers:
+    get:
+      tags: [Rules]
+      summary: List external Alertmanagers
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /config/v1/rules:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    get:
+      tags: [Rules]
+      summary: List rule groups by namespace
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Yaml" }
+        default: { $ref: "#/components/responses/Error" }
+  "/config/v1/rules/{namespace}":
+    parameters: [{ $ref: "#/components/parameters/namespace" }, { $ref: "#/components/parameters/tenant" }]
+    get:
+      tags: [Rules]
+      summary: List the rule groups of a namespace
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Yaml" }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Rules]
+      summary: Create or replace a rule group
+      x-permission: rules
+      requestBody:
+        description: "One group, as in a rule file."
+        required: true
+        content: { application/yaml: { schema: { type: object } } }
+      responses:
+        "202": { description: The change is stored. }
+        default: { $ref: "#/components/responses/Error" }
+    delete:
+      tags: [Rules]
+      summary: Delete a namespace
+      x-permission: rules
+      responses:
+        "202": { description: The change is stored. }
+        default: { $ref: "#/components/responses/Error" }
+  "/config/v1/rules/{namespace}/{group}":
+    parameters:
+      - { $ref: "#/components/parameters/namespace" }
+      - { name: group, in: path, required: true, description: The name of the group., schema: { type: string } }
+      - { $ref: "#/components/parameters/tenant" }
+    get:
+      tags: [Rules]
+      summary: Show a rule group
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Yaml" }
+        default: { $ref: "#/components/responses/Error" }
+    delete:
+      tags: [Rules]
+      summary: Delete a rule group
+      x-permission: rules
+      responses:
+        "202": { description: The change is stored. }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v2/status:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    get:
+      tags: [Alertmanager]
+      summary: Show the status and configuration
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Alertmanager" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v2/receivers:
+    parameters: [{ $ref: "#/components/parameters/tenant" }, { $ref: "#/components/parameters/receivers" }]
+    get:
+      tags: [Alertmanager]
+      summary: List receivers
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Alertmanager" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v2/alerts:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    get:
+      tags: [Alertmanager]
+      summary: List alerts
+      x-permission: read
+      parameters:
+        - { $ref: "#/components/parameters/filter" }
+        - { $ref: "#/components/parameters/receiver" }
+        - { $ref: "#/components/parameters/receivers" }
+        - name: active
+          in: query
+          description: Includes those that are active.
+          schema: { type: boolean, default: true }
+        - name: silenced
+          in: query
+          description: Includes those that are silenced.
+          schema: { type: boolean, default: true }
+        - name: inhibited
+          in: query
+          description: Includes those that are inhibited.
+          schema: { type: boolean, default: true }
+      responses:
+        "200": { $ref: "#/components/responses/Alertmanager" }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Alertmanager]
+      summary: Create or update alerts
+      x-permission: rules
+      requestBody:
+        required: true
+        content: { application/json: { schema: { type: array, items: { $ref: "#/components/schemas/PostedAlert" } } } }
+      responses:
+        "200": { description: The alerts are accepted. }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v2/alerts/groups:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { $ref: "#/components/parameters/filter" }
+      - { $ref: "#/components/parameters/receiver" }
+      - { $ref: "#/components/parameters/receivers" }
+      - name: active
+        in: query
+        description: Includes those that are active.
+        schema: { type: boolean, default: true }
+      - name: silenced
+        in: query
+        description: Includes those that are silenced.
+        schema: { type: boolean, default: true }
+      - name: inhibited
+        in: query
+        description: Includes those that are inhibited.
+        schema: { type: boolean, default: true }
+      - name: muted
+        in: query
+        description: Includes those that are muted.
+        schema: { type: boolean, default: true }
+    get:
+      tags: [Alertmanager]
+      summary: List alert groups
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Alertmanager" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v2/silences:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    get:
+      tags: [Alertmanager]
+      summary: List silences
+      x-permission: read
+      parameters:
+        - { $ref: "#/components/parameters/filter" }
+        - name: active
+          in: query
+          description: Includes those that are active.
+          schema: { type: boolean, default: true }
+        - name: pending
+          in: query
+          description: Includes those that are pending.
+          schema: { type: boolean, default: true }
+        - name: expired
+          in: query
+          description: Includes those that are expired.
+          schema: { type: boolean, default: true }
+      responses:
+        "200": { $ref: "#/components/responses/Alertmanager" }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Alertmanager]
+      summary: Create or update a silence
+      x-permission: rules
+      requestBody:
+        required: true
+        content: { application/json: { schema: { $ref: "#/components/schemas/PostedSilence" } } }
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [silenceID]
+                properties:
+                  silenceID: { type: string }
+        default: { $ref: "#/components/responses/Error" }
+  "/api/v2/silence/{id}": { $ref: "#/components/pathItems/Silence" }
+  /alertmanager/api/v2/status: { $ref: "#/paths/~1api~1v2~1status" }
+  /alertmanager/api/v2/receivers: { $ref: "#/paths/~1api~1v2~1receivers" }
+  /alertmanager/api/v2/alerts: { $ref: "#/paths/~1api~1v2~1alerts" }
+  /alertmanager/api/v2/alerts/groups: { $ref: "#/paths/~1api~1v2~1alerts~1groups" }
+  /alertmanager/api/v2/silences: { $ref: "#/paths/~1api~1v2~1silences" }
+  "/alertmanager/api/v2/silence/{id}": { $ref: "#/components/pathItems/Silence" }
+  /alerting/api/v2/status: { $ref: "#/paths/~1api~1v2~1status" }
+  /alerting/api/v2/receivers: { $ref: "#/paths/~1api~1v2~1receivers" }
+  /alerting/api/v2/alerts: { $ref: "#/paths/~1api~1v2~1alerts" }
+  /alerting/api/v2/alerts/groups: { $ref: "#/paths/~1api~1v2~1alerts~1groups" }
+  /alerting/api/v2/silences: { $ref: "#/paths/~1api~1v2~1silences" }
+  "/alerting/api/v2/silence/{id}": { $ref: "#/components/pathItems/Silence" }
+  /alerting/alertmanager/api/v2/status: { $ref: "#/paths/~1api~1v2~1status" }
+  /alerting/alertmanager/api/v2/receivers: { $ref: "#/paths/~1api~1v2~1receivers" }
+  /alerting/alertmanager/api/v2/alerts: { $ref: "#/paths/~1api~1v2~1alerts" }
+  /alerting/alertmanager/api/v2/alerts/groups: { $ref: "#/paths/~1api~1v2~1alerts~1groups" }
+  /alerting/alertmanager/api/v2/silences: { $ref: "#/paths/~1api~1v2~1silences" }
+  "/alerting/alertmanager/api/v2/silence/{id}": { $ref: "#/components/pathItems/Silence" }
+  /alerting/api/v1/alerts:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    get:
+      tags: [Alertmanager]
+      summary: Show the tenant's Alertmanager configuration
+      x-permission: rules
+      responses:
+        "200": { $ref: "#/components/responses/Yaml" }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Alertmanager]
+      summary: Replace the tenant's Alertmanager configuration
+      x-permission: rules
+      requestBody:
+        required: true
+        content:
+          application/yaml:
+            schema:
+              type: object
+              required: [alertmanager_config]
+              properties:
+                alertmanager_config: { type: string, description: "The contents of `alertmanager.yml`." }
+                template_files: { type: object, description: "The contents of template files, by name." }
+      responses:
+        "201": { description: The change is stored. }
+        default: { $ref: "#/components/responses/Error" }
+    delete:
+      tags: [Alertmanager]
+      summary: Delete the tenant's Alertmanager configuration
+      x-permission: rules
+      responses:
+        "200": { description: The change is stored. }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/cluster:
+    get:
+      tags: [Cluster]
+      summary: "List nodes, partitions and replicas"
+      x-permission: cluster
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [status, data]
+                properties:
+                  status: { const: success }
+                  data: { $ref: "#/components/schemas/Cluster" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/ingester:
+    get:
+      tags: [Cluster]
+      summary: List the replicas on this node
+      description: "Requires the `ingester` role."
+      x-permission: cluster
+      responses:
+        "200":
+          description: Success.
+          content: { application/json: { schema: { $ref: "#/components/schemas/Ingester" } } }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/tasks:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    get:
+      tags: [Cluster]
+      summary: List long-running operations
+      x-permission: cluster
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [status, data]
+                properties:
+                  status: { const: success }
+                  data: { type: array, items: { $ref: "#/components/schemas/Task" } }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/archive:
+    get:
+      tags: [Cluster]
+      summary: Show the location and state of the archive
+      x-permission: cluster
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [status, data]
+                properties:
+                  status: { const: success }
+                  data: { $ref: "#/components/schemas/Archive" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/archive/timeline:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    get:
+      tags: [Cluster]
+      summary: List the archived days of each tier
+      x-permission: read
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [status, data]
+                properties:
+                  status: { const: success }
+                  data: { $ref: "#/components/schemas/Timeline" }
+        default: { $ref: "#/components/responses/Error" }
+  "/api/v1/cluster/{order}":
+    parameters:
+      - name: order
+        in: path
+        required: true
+        description: "The command, as in `varve cluster`."
+        schema:
+          type: string
+          enum: [drain, resume, forget, move, transfer-leader, set-replication, split, unsplit, enable]
+      - name: node
+        in: query
+        description: "Required for `drain`, `resume` and `forget`."
+        schema: { type: integer }
+      - name: partition
+        in: query
+        description: "Required for `move`, `transfer-leader`, `split` and `unsplit`."
+        schema: { type: integer }
+      - { name: from, in: query, description: "The source node. Required for `move`.", schema: { type: integer } }
+      - name: to
+        in: query
+        description: "The destination node. Required for `move` and `transfer-leader`."
+        schema: { type: integer }
+      - name: replicas
+        in: query
+        description: "The replication factor. Required for `set-replication`."
+        schema: { type: integer }
+      - name: feature
+        in: query
+        description: "Required for `enable`."
+        schema: { type: string, enum: [scraping, rules, forwarding] }
+    post:
+      tags: [Cluster]
+      summary: Change the cluster
+      description: "Requires the `ingester` role."
+      x-permission: admin
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [status, data]
+                properties:
+                  status: { const: success }
+                  data: { $ref: "#/components/schemas/Change" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/cluster/compare:
+    post:
+      tags: [Cluster]
+      summary: Compare the replicas of the partitions that this node leads
+      description: "Requires the `ingester` role."
+      x-permission: admin
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [status, data]
+                properties:
+                  status: { const: success }
+                  data: { type: array, items: { $ref: "#/components/schemas/Comparison" } }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/cluster/move-archive:
+    parameters:
+      - { name: url, in: query, description: The destination. Omit it to cancel a move., schema: { type: string } }
+    post:
+      tags: [Cluster]
+      summary: Move the archive
+      description: "Requires the `ingester` role."
+      x-permission: admin
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [status, data]
+                properties:
+                  status: { const: success }
+                  data: { $ref: "#/components/schemas/Change" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/admin/tsdb/delete_series:
+    post:
+      tags: [Cluster]
+      summary: TSDB admin API (not supported)
+      description: "Always fails with `err-varve-admin-disabled`."
+      x-permission: admin
+      responses:
+        default: { $ref: "#/components/responses/Error" }
+    put:
+      tags: [Cluster]
+      summary: TSDB admin API (not supported)
+      description: "Always fails with `err-varve-admin-disabled`."
+      x-permission: admin
+      responses:
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/admin/tsdb/clean_tombstones: { $ref: "#/paths/~1api~1v1~1admin~1tsdb~1delete_series" }
+  /api/v1/admin/tsdb/snapshot: { $ref: "#/paths/~1api~1v1~1admin~1tsdb~1delete_series" }
+  /-/healthy:
+    get:
+      tags: [Node]
+      summary: Liveness probe
+      x-permission: none
+      security: []
+      responses:
+        "200": { $ref: "#/components/responses/Text" }
+        default: { $ref: "#/components/responses/Error" }
+  /-/ready:
+    get:
+      tags: [Node]
+      summary: Readiness probe
+      description: Returns 503 with the reason while the node is not ready.
+      x-permission: none
+      security: []
+      responses:
+        "200": { $ref: "#/components/responses/Text" }
+        default: { $ref: "#/components/responses/Error" }
+  /-/reload:
+    post:
+      tags: [Node]
+      summary: Reload the configuration
+      description: "Requires `--web.enable-lifecycle`."
+      x-permission: admin
+      responses:
+        "200": { description: The configuration is reloaded. }
+        default: { $ref: "#/components/responses/Error" }
+    put:
+      tags: [Node]
+      summary: Reload the configuration
+      description: "Requires `--web.enable-lifecycle`."
+      x-permission: admin
+      responses:
+        "200": { description: The configuration is reloaded. }
+        default: { $ref: "#/components/responses/Error" }
+  /-/quit:
+    post:
+      tags: [Node]
+      summary: Shut down gracefully
+      description: "Requires `--web.enable-lifecycle`."
+      x-permission: admin
+      responses:
+        "200": { $ref: "#/components/responses/Text" }
+        default: { $ref: "#/components/responses/Error" }
+    put:
+      tags: [Node]
+      summary: Shut down gracefully
+      description: "Requires `--web.enable-lifecycle`."
+      x-permission: admin
+      responses:
+        "200": { $ref: "#/components/responses/Text" }
+        default: { $ref: "#/components/responses/Error" }
+  /-/log-level:
+    get:
+      tags: [Node]
+      summary: Show the log level
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Text" }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Node]
+      summary: Change the log level
+      description: "Requires `--web.enable-lifecycle`."
+      x-permission: admin
+      parameters:
+        - name: level
+          in: query
+          required: true
+          description: "A level, or levels per component, such as `info,ingester=debug`."
+          schema: { type: string }
+      responses:
+        "200": { $ref: "#/components/responses/Text" }
+        default: { $ref: "#/components/responses/Error" }
+    put:
+      tags: [Node]
+      summary: Change the log level
+      description: "Requires `--web.enable-lifecycle`."
+      x-permission: admin
+      parameters:
+        - name: level
+          in: query
+          required: true
+          description: "A level, or levels per component, such as `info,ingester=debug`."
+          schema: { type: string }
+      responses:
+        "200": { $ref: "#/components/responses/Text" }
+        default: { $ref: "#/components/responses/Error" }
+  /metrics:
+    get:
+      tags: [Node]
+      summary: Return the node's own metrics
+      x-permission: cluster
+      responses:
+        "200": { description: Success., content: { text/plain: {}, application/openmetrics-text: {} } }
+        default: { $ref: "#/components/responses/Error" }
+  /version:
+    get:
+      tags: [Node]
+      summary: Show the version
+      x-permission: any
+      responses:
+        "200":
+          description: Success.
+          content: { application/json: { schema: { $ref: "#/components/schemas/Build" } } }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/buildinfo:
+    get:
+      tags: [Node]
+      summary: Show the version
+      x-permission: any
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [status, data]
+                properties:
+                  status: { const: success }
+                  data: { $ref: "#/components/schemas/Build" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/flags:
+    get:
+      tags: [Node]
+      summary: Show the flags
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/config:
+    get:
+      tags: [Node]
+      summary: "Show the configuration, without secrets"
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/runtimeinfo:
+    get:
+      tags: [Node]
+      summary: Show runtime information
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/walreplay:
+    get:
+      tags: [Node]
+      summary: Show the progress of the log replay
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/notifications:
+    get:
+      tags: [Node]
+      summary: List notifications about the node
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /debug/pprof/:
+    get:
+      tags: [Profiling]
+      summary: List profiles
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Text" }
+        default: { $ref: "#/components/responses/Error" }
+  /debug/pprof/profile:
+    parameters:
+      - name: seconds
+        in: query
+        description: The duration.
+        schema: { type: integer, minimum: 1, maximum: 300, default: 30 }
+    get:
+      tags: [Profiling]
+      summary: Record a CPU profile
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Profile" }
+        default: { $ref: "#/components/responses/Error" }
+  /debug/pprof/heap:
+    parameters: [{ $ref: "#/components/parameters/debug" }]
+    get:
+      tags: [Profiling]
+      summary: Show memory usage
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Profile" }
+        default: { $ref: "#/components/responses/Error" }
+  /debug/pprof/goroutine:
+    parameters: [{ $ref: "#/components/parameters/debug" }]
+    get:
+      tags: [Profiling]
+      summary: Count running tasks by name
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Profile" }
+        default: { $ref: "#/components/responses/Error" }
+  /debug/pprof/threadcreate:
+    parameters: [{ $ref: "#/components/parameters/debug" }]
+    get:
+      tags: [Profiling]
+      summary: Count threads by name
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Profile" }
+        default: { $ref: "#/components/responses/Error" }
+  /debug/pprof/block:
+    parameters: [{ $ref: "#/components/parameters/debug" }]
+    get:
+      tags: [Profiling]
+      summary: "Return an empty profile, for Go's tools"
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Profile" }
+        default: { $ref: "#/components/responses/Error" }
+  /debug/pprof/mutex: { $ref: "#/paths/~1debug~1pprof~1block" }
+  /debug/pprof/cmdline:
+    get:
+      tags: [Profiling]
+      summary: Show the command line
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Text" }
+        default: { $ref: "#/components/responses/Error" }
+  /debug/pprof/symbol:
+    get:
+      tags: [Profiling]
+      summary: "Return no symbols, because profiles include them"
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Text" }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Profiling]
+      summary: "Return no symbols, because profiles include them"
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Text" }
+        default: { $ref: "#/components/responses/Error" }
+  /debug/pprof/trace:
+    get:
+      tags: [Profiling]
+      summary: Execution trace (not supported)
+      x-permission: cluster
+      responses:
+        "404": { description: Only Go programs have one., content: { text/plain: {} } }
+        default: { $ref: "#/components/responses/Error" }
+  /:
+    get:
+      tags: [Web UI]
+      summary: List the main endpoints
+      description: "Redirects browsers to `/query`."
+      x-permission: any
+      responses:
+        "200": { $ref: "#/components/responses/Text" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/openapi.yaml:
+    get:
+      tags: [Web UI]
+      summary: Return this description
+      x-permission: any
+      responses:
+        "200": { $ref: "#/components/responses/Yaml" }
+        default: { $ref: "#/components/responses/Error" }
+  /docs:
+    get:
+      tags: [Web UI]
+      summary: Redirect to the manual
+      x-permission: any
+      responses:
+        "307": { description: "Redirects to `/docs/`." }
+        default: { $ref: "#/components/responses/Error" }
+  /docs/:
+    get:
+      tags: [Web UI]
+      summary: Show the contents of the manual
+      x-permission: any
+      responses:
+        "200": { description: Success., content: { text/html: {} } }
+        default: { $ref: "#/components/responses/Error" }
+  "/docs/{path}":
+    parameters:
+      - name: path
+        in: path
+        required: true
+        description: "May contain slashes, as in `operations/runbooks.md`."
+        schema: { type: string }
+    get:
+      tags: [Web UI]
+      summary: Show a page or an image of the manual
+      x-permission: any
+      responses:
+        "200": { description: Success., content: { "*/*": {} } }
+        default: { $ref: "#/components/responses/Error" }
+  /query: { $ref: "#/components/pathItems/Page" }
+  /graph: { $ref: "#/components/pathItems/Page" }
+  /explore: { $ref: "#/components/pathItems/Page" }
+  /cardinality: { $ref: "#/components/pathItems/Page" }
+  /queries: { $ref: "#/components/pathItems/Page" }
+  /alerts: { $ref: "#/components/pathItems/Page" }
+  /silences: { $ref: "#/components/pathItems/Page" }
+  /rules: { $ref: "#/components/pathItems/Page" }
+  /targets: { $ref: "#/components/pathItems/Page" }
+  /cluster: { $ref: "#/components/pathItems/Page" }
+  /archive: { $ref: "#/components/pathItems/Page" }
+  /status: { $ref: "#/components/pathItems/Page" }
+  /assets/app.js: { $ref: "#/components/pathItems/Asset" }
+  /assets/editor.js: { $ref: "#/components/pathItems/Asset" }
+  /assets/plot.js: { $ref: "#/components/pathItems/Asset" }
+  /assets/app.css: { $ref: "#/components/pathItems/Asset" }
+  /assets/icon.svg: { $ref: "#/components/pathItems/Asset" }
+  /assets/licenses.txt: { $ref: "#/components/pathItems/Asset" }
+components:
+  securitySchemes:
+    basic: { type: http, scheme: basic }
+    bearer: { type: http, scheme: bearer }
+    certificate: { type: mutualTLS }
+  pathItems:
+    Silence:
+      parameters:
+        - name: id
+          in: path
+          required: true
+          description: The ID of the silence.
+          schema: { type: string, format: uuid }
+        - { $ref: "#/components/parameters/tenant" }
+      get:
+        tags: [Alertmanager]
+        summary: Show a silence
+        x-permission: read
+        responses:
+          "200": { $ref: "#/components/responses/Alertmanager" }
+          default: { $ref: "#/components/responses/Error" }
+      delete:
+        tags: [Alertmanager]
+        summary: Expire a silence
+        x-permission: rules
+        responses:
+          "200": { description: The silence has expired. }
+          default: { $ref: "#/components/responses/Error" }
+    Page:
+      get:
+        tags: [Web UI]
+        summary: Show a page of the web UI
+        x-permission: any
+        responses:
+          "200": { description: Success., content: { text/html: {} } }
+          default: { $ref: "#/components/responses/Error" }
+    Asset:
+      get:
+        tags: [Web UI]
+        summary: Return a static file of the web UI
+        x-permission: any
+        responses:
+          "200": { description: Success., content: { "*/*": {} } }
+          default: { $ref: "#/components/responses/Error" }
+  parameters:
+    tenant:
+      name: X-Scope-OrgID
+      in: header
+      description: "The tenant, with `--tenancy.enabled`. Queries accept several, separated by `|`."
+      schema: { type: string }
+    query: { name: query, in: query, required: true, description: A PromQL expression., schema: { type: string } }
+    time:
+      name: time
+      in: query
+      description: "The evaluation time: RFC 3339 or Unix seconds. Defaults to now."
+      schema: { type: string }
+    start:
+      name: start
+      in: query
+      description: "The start of the range: RFC 3339 or Unix seconds."
+      schema: { type: string }
+    end:
+      name: end
+      in: query
+      description: "The end of the range: RFC 3339 or Unix seconds."
+      schema: { type: string }
+    limit: { name: limit, in: query, description: The maximum number of results., schema: { type: integer } }
+    timeout:
+      name: timeout
+      in: query
+      description: "The evaluation timeout, as a duration or in seconds."
+      schema: { type: string }
+    lookback: { name: lookback_delta, in: query, description: Overrides the lookback period., schema: { type: string } }
+    stats:
+      name: stats
+      in: query
+      description: "Adds query statistics. `all` includes samples per step."
+      schema: { type: string }
+    trace:
+      name: trace
+      in: query
+      description: Adds a trace of the execution.
+      schema: { type: string, enum: ["1"] }
+    nocache: { name: nocache, in: query, description: Bypasses the result cache., schema: { type: boolean } }
+    consistency:
+      name: read_consistency
+      in: query
+      description: "Defaults to the `X-Read-Consistency` header, or `strong`."
+      schema: { type: string, enum: [strong, lease, stale] }
+    partial:
+      name: partial_response
+      in: query
+      description: "Skips unavailable partitions, and lists them in `warnings`."
+      schema: { type: boolean }
+    resolution:
+      name: max_source_resolution
+      in: query
+      description: "The coarsest downsampled data to read: a duration, or `auto`."
+      schema: { type: string }
+    mode:
+      name: resolution_mode
+      in: query
+      description: "Controls the use of downsampled data. Defaults to `exact`."
+      schema: { type: string, enum: [exact, fast, strict] }
+    match:
+      name: "match[]"
+      in: query
+      description: Series selectors.
+      schema: { type: array, items: { type: string } }
+    selector: { name: selector, in: query, description: A series selector., schema: { type: string } }
+    count:
+      name: count_method
+      in: query
+      description: "`active` counts only series with a sample in the last 20 minutes."
+      schema: { type: string, enum: [inmemory, active] }
+    pool:
+      name: scrapePool
+      in: query
+      required: true
+      description: The name of a scrape job.
+      schema: { type: string }
+    filter:
+      name: filter
+      in: query
+      description: "Label matchers, such as `severity=\"critical\"`."
+      schema: { type: array, items: { type: string } }
+    receiver:
+      name: receiver
+      in: query
+      description: A regular expression for receiver names.
+      schema: { type: string }
+    receivers:
+      name: receiver_matchers
+      in: query
+      description: Matchers for the labels of receivers.
+      schema: { type: array, items: { type: string } }
+    namespace:
+      name: namespace
+      in: path
+      required: true
+      description: The namespace of rule groups.
+      schema: { type: string }
+    debug: { name: debug, in: query, description: "1 returns text instead of a profile.", schema: { type: integer } }
+  requestBodies:
+    Form:
+      description: The query parameters can be sent as a form instead.
+      content: { application/x-www-form-urlencoded: { schema: { type: object } } }
+  responses:
+    Success:
+      description: Success.
+      content: { application/json: { schema: { $ref: "#/components/schemas/Success" } } }
+    Text: { description: Success., content: { text/plain: {} } }
+    Yaml: { description: Success., content: { application/yaml: {} } }
+    Alertmanager:
+      description: "Success, as in the Alertmanager API v2."
+      content: { application/json: { schema: { type: [object, array] } } }
+    Profile:
+      description: "A profile in pprof format, or text."
+      content: { application/octet-stream: {}, text/plain: {} }
+    Error:
+      description: "An error. The Prometheus API uses the `Error` schema; other routes return text, or the error format of Alertmanager."
+      headers:
+        x-varve-error: { description: "The error ID, explained at `/docs/errors.md`.", schema: { type: string } }
+      content:
+        application/json:
+          schema: { anyOf: [{ $ref: "#/components/schemas/Error" }, { type: object }, { type: string }] }
+        text/plain: {}
+  schemas:
+    Success:
+      type: object
+      required: [status, data]
+      properties:
+        status: { const: success }
+        data: { description: "The result, as in the Prometheus HTTP API." }
+        warnings: { type: array, items: { type: string } }
+        infos: { type: array, items: { type: string } }
+      additionalProperties: true
+    Error:
+      type: object
+      required: [status, errorType, error]
+      properties:
+        status: { const: error }
+        errorType: { type: string }
+        error: { type: string }
+    Labels: { type: object, additionalProperties: { type: string } }
+    Build:
+      type: object
+      required: [version, revision, branch, buildUser, buildDate, goVersion, application, applicationVersion]
+      properties:
+        version: { type: string, description: The version of the Prometheus API that Varve implements. }
+        revision: { type: string }
+        branch: { type: string }
+        buildUser: { type: string }
+        buildDate: { type: string }
+        goVersion: { type: string }
+        application: { type: string }
+        applicationVersion: { type: string, description: The version of Varve. }
+    Cluster:
+      type: object
+      required: [cluster, node, level, replication_factor, nodes, partitions]
+      properties:
+        cluster: { type: string, description: The cluster ID. }
+        node: { type: integer, description: The node that responded. }
+        level: { type: integer, description: The feature level that all nodes support. }
+        replication_factor: { type: integer }
+        nodes: { type: array, items: { $ref: "#/components/schemas/Node" } }
+        partitions: { type: array, items: { $ref: "#/components/schemas/Partition" } }
+        archive: { $ref: "#/components/schemas/ClusterArchive" }
+        scraping: { $ref: "#/components/schemas/Scraping" }
+        rules: { $ref: "#/components/schemas/RuleEvaluation" }
+        forwarding: { type: array, items: { $ref: "#/components/schemas/Forwarding" } }
+        lacks_meta_quorum: { type: boolean, description: Whether the meta group has no leader with a quorum. }
+        refused_tenants:
+          type: array
+          items: { type: string }
+          description: Tenants whose new series were recently rejected.
+        problems: { type: array, items: { $ref: "#/components/schemas/Problem" } }
+    Node:
+      type: object
+      required: [node, address, zone, level, answers, drains, replicas, leads]
+      properties:
+        node: { type: integer }
+        address: { type: string, description: The address for other nodes. Empty for a single node. }
+        zone: { type: string }
+        level: { type: integer, description: The feature level of the node. }
+        answers: { type: boolean, description: Whether the node is reachable. }
+        drains: { type: boolean, description: Whether the node is draining. }
+        replicas: { type: integer, description: The number of replicas assigned to the node. }
+        leads: { type: integer, description: The number of partitions that the node leads. }
+        clock_ahead_s: { type: integer, description: "Clock skew in seconds, if it is too large." }
+        shortage: { type: string, description: What the node rejects because disk or memory is full. }
+    Partition:
+      type: object
+      required: [partition, series, slots, replicas]
+      properties:
+        partition: { type: integer }
+        series: { type: integer }
+        slots: { type: integer, description: The number of hash slots that the partition owns. }
+        made_from: { type: integer, description: "The source partition, during a split." }
+        closed_before_ms: { type: integer, description: "Older samples are archived, or about to be." }
+        left_ms: { type: integer, description: The end of the newest archived day. }
+        is_leader_isolated: { type: boolean, description: Whether the leader cannot reach a quorum. }
+        writes_refused_by: { type: integer, description: The node whose full disk or memory blocks writes. }
+        replicas: { type: array, items: { $ref: "#/components/schemas/Replica" } }
+    Replica:
+      type: object
+      required: [node, state, applied]
+      properties:
+        node: { type: integer }
+        state: { type: string, enum: [leads, follows, lags, joins, leaves, silent] }
+        applied: { type: [integer, "null"], description: The index of the last applied log entry. }
+        copied_percent: { type: integer, description: The progress of a checkpoint transfer. }
+        is_straggler: { type: boolean, description: Whether the replica has been lagging for a long time. }
+        has_reverted:
+          type: boolean
+          description: Whether the replica lost acknowledged entries and is being rebuilt.
+    ClusterArchive:
+      type: object
+      required: [copied_bytes, total_bytes]
+      properties:
+        url: { type: string }
+        node: { type: integer, description: The node whose data directory holds the archive. }
+        moves_to: { type: string, description: The destination of a move in progress. }
+        copied_bytes: { type: integer }
+        total_bytes: { type: integer }
+        failure: { type: string, description: Why the move is stalled. }
+        waiting_nodes:
+          type: array
+          items: { type: integer }
+          description: Nodes that do not hold their lease in the archive yet.
+        copied_nodes:
+          type: array
+          items: { type: integer }
+          description: Nodes that run on a copy of a data directory.
+        restored_nodes: { type: array, items: { type: integer }, description: Copied nodes whose original is down. }
+    Scraping:
+      type: object
+      required: [is_enabled, gateways]
+      properties:
+        is_enabled: { type: boolean }
+        gateways: { type: array, items: { $ref: "#/components/schemas/Gateway" } }
+    Gateway:
+      type: object
+      required: [name, jobs]
+      properties:
+        name: { type: string, description: Host and port. }
+        jobs: { type: string, description: Equal for gateways with the same scrape jobs. }
+    RuleEvaluation:
+      type: object
+      required: [is_enabled, rulers]
+      properties:
+        is_enabled: { type: boolean }
+        rulers: { type: array, items: { $ref: "#/components/schemas/Ruler" } }
+    Ruler:
+      type: object
+      required: [name, units]
+      properties:
+        name: { type: string, description: Host and port. }
+        units: { type: integer, description: The number of rule groups and tenants' notifications that the ruler owns. }
+    Forwarding:
+      type: object
+      required: [storage, behind_ms]
+      properties:
+        storage: { type: string, description: The name of the remote write endpoint. }
+        behind_ms: { type: integer }
+        trouble: { type: string, description: Why samples are delayed. }
+    Problem:
+      type: object
+      required: [process, kind, message]
+      properties:
+        process: { type: string }
+        kind: { type: string, description: "As in the metric `varve_problem`." }
+        message: { type: string, description: The cause and the fix. }
+    Ingester:
+      type: object
+      required: [stored_chunk_bytes, meta_group_failure, partitions]
+      properties:
+        stored_chunk_bytes: { type: integer }
+        meta_group_failure: { type: [string, "null"], description: Why the node receives no cluster changes. }
+        archived_ms: { type: integer, description: The end of the newest archived day. }
+        archive_failure: { type: string, description: Why samples are not being archived. }
+        partitions: { type: array, items: { $ref: "#/components/schemas/LocalReplica" } }
+    LocalReplica:
+      type: object
+      required: [partition, replica, leads, applied_index, series, samples, sealed_bytes]
+      properties:
+        partition: { type: integer }
+        replica: { type: integer }
+        leads: { type: boolean }
+        applied_index: { type: [integer, "null"] }
+        series: { type: integer }
+        samples: { type: integer }
+        sealed_bytes: { type: integer }
+        closed_before_ms: { type: integer }
+        left_ms: { type: integer }
+    Task:
+      type: object
+      required: [task, unit, done, total, left]
+      properties:
+        task: { type: string, description: A description. }
+        unit: { type: string, enum: [entries, partitions, bytes, series] }
+        done: { type: integer }
+        total: { type: integer }
+        left: { type: integer }
+        since: { type: string, format: date-time, description: The start of a task of this process. }
+    Archive:
+      type: object
+      required: [archive, state]
+      properties:
+        archive: { type: string, description: The location. }
+        state: { type: string, enum: [none, joining, used, read-only, refused] }
+        error: { type: string, description: Why the archive is not in use. }
+        error_id: { type: string }
+        damaged:
+          type: array
+          items: { $ref: "#/components/schemas/DamagedWindow" }
+          description: "Samples that this node cannot read, and so cannot archive."
+    DamagedWindow:
+      type: object
+      required: [partition, start_ms, end_ms, series, error_id, error]
+      properties:
+        partition: { type: integer }
+        start_ms: { type: integer }
+        end_ms: { type: integer }
+        series: { type: array, items: { type: string }, description: The first affected series. }
+        error_id: { type: string }
+        error: { type: string }
+    Timeline:
+      type: object
+      required: [tiers]
+      properties:
+        tiers: { type: array, items: { $ref: "#/components/schemas/Tier" } }
+    Tier:
+      type: object
+      required: [resolution, retentionSeconds, files, bytes, rows, spans]
+      properties:
+        resolution: { type: string }
+        retentionSeconds: { type: integer }
+        files: { type: integer }
+        bytes: { type: integer }
+        rows: { type: integer }
+        spans: { type: array, items: { $ref: "#/components/schemas/DaySpan" } }
+    DaySpan:
+      type: object
+      required: [start, end, files, bytes]
+      properties:
+        start: { type: integer, description: Unix seconds. }
+        end: { type: integer, description: Unix seconds. }
+        files: { type: integer }
+        bytes: { type: integer }
+    QueryRun:
+      type: object
+      required: [query, dashboard, panel, start, end, step, since, seconds]
+      properties:
+        id: { type: string, description: The ID of an active query. }
+        query: { type: string }
+        dashboard: { type: string }
+        panel: { type: string }
+        start: { type: number, description: Unix seconds. }
+        end: { type: number, description: Unix seconds. }
+        step: { type: number, description: "Seconds, or 0 for an instant query." }
+        since: { type: number, description: "When the query started, in Unix seconds." }
+        seconds: { type: number, description: The duration. }
+        outcome: { type: string, description: The outcome of a finished query. }
+    TopQueries:
+      type: object
+      required: [windowSeconds, slowerThanSeconds, top, slow]
+      properties:
+        windowSeconds: { type: integer }
+        slowerThanSeconds: { type: number }
+        top: { type: array, items: { $ref: "#/components/schemas/QueryTotals" } }
+        slow: { type: array, items: { $ref: "#/components/schemas/QueryRun" } }
+    QueryTotals:
+      type: object
+      required: [query, dashboard, panel, count, failed, seconds, secondsMax]
+      properties:
+        query: { type: string }
+        dashboard: { type: string }
+        panel: { type: string }
+        count: { type: integer }
+        failed: { type: integer }
+        seconds: { type: number, description: The total duration. }
+        secondsMax: { type: number }
+    HaPairs:
+      type: object
+      required: [pairs]
+      properties:
+        pairs: { type: array, items: { $ref: "#/components/schemas/HaPair" } }
+    HaPair:
+      type: object
+      required: [cluster, replica, electedAt, lastSeen, elections]
+      properties:
+        cluster: { type: string }
+        replica: { type: string, description: The elected replica. }
+        electedAt: { type: string, format: date-time }
+        lastSeen: { type: string, format: date-time }
+        elections: { type: integer }
+    Change:
+      type: object
+      required: [has_changed]
+      properties:
+        has_changed: { type: boolean, description: False if the cluster was already in the requested state. }
+    Comparison:
+      type: object
+      required: [partition, replicas, hashes]
+      properties:
+        partition: { type: integer }
+        replicas: { type: integer }
+        hashes: { type: object, description: The state hash of each replica that responded in time. }
+    Explanation:
+      type: object
+      required: [program, stages]
+      properties:
+        program: { type: string }
+        stages: { type: array, items: { $ref: "#/components/schemas/Stage" } }
+    Stage:
+      type: object
+      required: [name, plan, steps, series, memoryBytes, fragments]
+      properties:
+        name: { type: string }
+        plan: { type: string }
+        steps: { type: integer }
+        series: { type: integer }
+        memoryBytes: { type: integer }
+        fragments: { type: array, items: { $ref: "#/components/schemas/Fragment" } }
+        archive: { type: array, items: { $ref: "#/components/schemas/ArchiveRead" } }
+        shards: { type: array, items: { $ref: "#/components/schemas/Shard" } }
+    Fragment:
+      type: object
+      required: [fragment, series]
+      properties:
+        fragment: { type: string, description: The part of the query that ingesters evaluate. }
+        series:
+          type: array
+          items: { type: integer }
+          description: The number of series or groups in each partition.
+    ArchiveRead:
+      type: object
+      required: [selector, resolution, start, end]
+      properties:
+        selector: { type: string }
+        resolution: { type: string }
+        start: { type: number, description: Unix seconds. }
+        end: { type: number, description: Unix seconds. }
+    Shard:
+      type: object
+      required: [selector, shard, series, node]
+      properties:
+        selector: { type: string }
+        shard: { type: integer }
+        series: { type: integer }
+        node: { type: [integer, "null"], description: "The node that runs the shard, if it is another one." }
+    LabelNames:
+      type: object
+      required: [label_values_count_total, label_names_count, cardinality]
+      properties:
+        label_values_count_total: { type: integer }
+        label_names_count: { type: integer }
+        cardinality: { type: array, items: { $ref: "#/components/schemas/LabelNameCount" } }
+    LabelNameCount:
+      type: object
+      required: [label_name, label_values_count]
+      properties:
+        label_name: { type: string }
+        label_values_count: { type: integer }
+    LabelValues:
+      type: object
+      required: [series_count_total, labels]
+      properties:
+        series_count_total: { type: integer }
+        labels: { type: array, items: { $ref: "#/components/schemas/LabelCount" } }
+    LabelCount:
+      type: object
+      required: [label_name, label_values_count, series_count, cardinality]
+      properties:
+        label_name: { type: string }
+        label_values_count: { type: integer }
+        series_count: { type: integer }
+        cardinality: { type: array, items: { $ref: "#/components/schemas/LabelValueCount" } }
+    LabelValueCount:
+      type: object
+      required: [label_value, series_count]
+      properties:
+        label_value: { type: string }
+        series_count: { type: integer }
+    Limits:
+      type: object
+      description: "The keys of `--limits.file`, and those that Mimir's clients expect."
+      examples:
+        - compactor_blocks_retention_period_seconds: 1296000
+          ingestion_rate: 0
+          max_label_names_per_series: 64
+          max_global_series_per_user: 0
+    PostedAlert:
+      type: object
+      required: [labels]
+      properties:
+        labels: { $ref: "#/components/schemas/Labels" }
+        annotations: { $ref: "#/components/schemas/Labels" }
+        startsAt: { type: string, format: date-time }
+        endsAt: { type: string, format: date-time }
+        generatorURL: { type: string }
+    PostedSilence:
+      type: object
+      required: [matchers, startsAt, endsAt, createdBy, comment]
+      properties:
+        id: { type: string, description: The silence to update. }
+        matchers: { type: array, items: { $ref: "#/components/schemas/Matcher" } }
+        startsAt: { type: string, format: date-time }
+        endsAt: { type: string, format: date-time }
+        createdBy: { type: string }
+        comment: { type: string }
+    Matcher:
+      type: object
+      required: [name, value, isRegex]
+      properties:
+        name: { type: string }
+        value: { type: string }
+        isRegex: { type: boolean }
+        isEqual: { type: boolean }

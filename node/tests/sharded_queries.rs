@@ -1,0 +1,96 @@
+//! Real queriers, with and without an ingester, share a large archive query, and answer it completely when one of them is gone.
+
+#[path = "cluster/trio.rs"]
+mod trio;
+#[path = "cluster/varve.rs"]
+mod varve;
+
+use std::path::Path;
+use std::time::Duration;
+
+use loadtest::rollup_archive::{METRIC, RollupArchive};
+
+use crate::varve::{Varve, await_for, free_address};
+
+/// Longer than a querier is skipped after a call to it has failed.
+const TIMEOUT: Duration = Duration::from_secs(180);
+
+const SERIES: u32 = 64;
+const DAYS: u32 = 2;
+
+fn shards(node: &Varve, outcome: &str) -> u64 {
+    let (_, page) = node.client().get("/metrics", &[]).expect("the node responds");
+    let series = format!("varve_querier_shards_total{{outcome=\"{outcome}\"}} ");
+    let value = page.lines().find_map(|line| line.strip_prefix(&series));
+    value.map_or(0, |value| value.parse().expect("it is a counter"))
+}
+
+/// Three nodes with the roles of `target`, and their archive.
+fn cluster(folder: &Path, target: &str) -> (Vec<Varve>, RollupArchive) {
+    let (archive, url) = (RollupArchive::new(SERIES, DAYS), folder.join("archive"));
+    archive.write(&url).expect("the archive is written");
+    let url = url.display().to_string();
+    let variables = [
+        ("VARVE_TARGET", target),
+        ("VARVE_ARCHIVE_URL", url.as_str()),
+        ("VARVE_QUERY_SHARD_ROLLUPS", "1"),
+        // So long that a healthy querier is never late, even on an overloaded machine.
+        ("VARVE_QUERY_TIMEOUT", "2h"),
+    ];
+    (trio::form(folder, &variables), archive)
+}
+
+/// Queries the first of three queriers until each computes its share, and again after the last one is killed.
+fn assert_shared(queriers: &mut [Varve], archive: &RollupArchive) {
+    let query = format!("sum(count_over_time({METRIC}[{DAYS}d]))");
+    let count = |node: &Varve| {
+        let vector = node.client().vector(&query, archive.end_ms()).ok()?;
+        Some(vector.first()?.value.1.clone())
+    };
+    let all = (SERIES * DAYS * 48).to_string();
+
+    let spread = || {
+        let served = || [&queriers[1], &queriers[2]].map(|node| shards(node, "served"));
+        let (before, local) = (served(), shards(&queriers[0], "local"));
+        assert_eq!(count(&queriers[0])?, all);
+        let (after, local) = (served(), shards(&queriers[0], "local") - local);
+        let mut shares = [local, after[0] - before[0], after[1] - before[1]];
+        shares.sort_unstable();
+        (shares == [10, 11, 11]).then_some(())
+    };
+    await_for("each querier to compute a third of 32 shards", TIMEOUT, spread).expect("it does");
+
+    let retried = shards(&queriers[0], "retried");
+    queriers[2].kill();
+    assert_eq!(await_for("an answer", TIMEOUT, || count(&queriers[0])), Some(all));
+    assert!(shards(&queriers[0], "retried") > retried);
+}
+
+#[test]
+fn each_querier_computes_its_share_and_a_dead_one_is_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut nodes, archive) = cluster(folder.path(), "gateway,ingester,querier");
+    assert_shared(&mut nodes, &archive);
+}
+
+#[test]
+fn standalone_queriers_with_a_cluster_port_share_queries() {
+    let folder = tempfile::tempdir().unwrap();
+    let (nodes, archive) = cluster(folder.path(), "ingester");
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let authority = format!("--authority={}", path("certificates"));
+    trio::varve(&["cluster", "certificates", &path("querier"), "--target=querier", &authority]);
+    // The second one has the certificate of a node.
+    let mut queriers =
+        [("a", "querier"), ("b", "certificates"), ("c", "querier")].map(|(name, certificates)| {
+            std::fs::create_dir(path(name)).unwrap();
+            let mut querier = nodes[0]
+                .beside(&folder.path().join(name), "querier")
+                .with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", &free_address())
+                .with_variable("VARVE_CLUSTER_CERTIFICATES", &path(certificates));
+            querier.start();
+            querier
+        });
+    assert_shared(&mut queriers, &archive);
+    queriers[1].stop();
+}
