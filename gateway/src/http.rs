@@ -6,9 +6,9 @@
 mod admin;
 mod body;
 mod buffers;
-mod for_good;
 mod ha_pairs;
 mod media_type;
+mod permanent;
 mod rate;
 mod rejection_log;
 mod response;

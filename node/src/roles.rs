@@ -19,7 +19,7 @@ use chassis::routes::RouteAccess;
 use chassis::server::Server;
 use chassis::task::DrainTimeout;
 use chassis::{Context, Readiness, Routes, process};
-use cluster::client::{Enlistment, HaPairsClient, ScrapersClient};
+use cluster::client::{HaPairsClient, Registration, ScrapersClient};
 use cluster::{Append, IngesterClient};
 use compactor::StoredRetention;
 use config::ConfigFile;
@@ -70,7 +70,7 @@ pub struct Node {
     server: Server,
     ingester: Option<Arc<Ingester>>,
     /// This process among the gateways that scrape.
-    enlistment: Option<Arc<Enlistment>>,
+    registration: Option<Arc<Registration>>,
     /// The roles that write to ingesters, or read from them.
     clients: ClientRoles,
     reloader: Reloader,
@@ -276,7 +276,7 @@ impl Node {
         let (port, discovery) = (server.local_address().port(), Discovery::new(&context));
         let enlisted = || EnlistedGateway::new(&ingesters, &reloader, port, &discovery, &context);
         let scraping = target.has(Role::Gateway).then(enlisted);
-        let enlistment = scraping.as_ref().map(EnlistedGateway::enlistment);
+        let registration = scraping.as_ref().map(EnlistedGateway::registration);
         let parts = RouteParts {
             client: ingesters.client(),
             gateway: gateway::Config { cluster: ingesters.cluster_id(), ..settings.gateway },
@@ -310,7 +310,7 @@ impl Node {
         }
         server.install(routes);
         readiness.ready();
-        Ok(Self { context, readiness, server, ingester, enlistment, clients, reloader, quit })
+        Ok(Self { context, readiness, server, ingester, registration, clients, reloader, quit })
     }
 
     /// The address that HTTP is served on, with the real port.
@@ -353,8 +353,8 @@ impl Node {
     pub async fn stop(self) -> Result<(), StopError> {
         self.readiness.stopping();
         let leaving = async {
-            if let Some(enlistment) = &self.enlistment {
-                enlistment.leave().await;
+            if let Some(registration) = &self.registration {
+                registration.leave().await;
             }
         };
         let ending_rules = async {

@@ -17,6 +17,7 @@ mod flush;
 mod group_timers;
 pub(crate) mod held_alert;
 mod notice_log;
+mod notifier;
 pub(crate) mod posted;
 mod posted_configuration;
 pub(crate) mod posting;
@@ -24,7 +25,6 @@ mod renewals;
 mod routing;
 pub(crate) mod silencing;
 pub(crate) mod store;
-mod teller;
 pub(crate) mod tenant_alerts;
 mod tenant_dispatcher;
 #[cfg(test)]
@@ -53,10 +53,10 @@ pub(crate) use self::posting::TooManyAlerts;
 pub use self::routing::AlertmanagerFile;
 
 use self::delivery::{Connect, Services};
+use self::notifier::Notifier;
 use self::renewals::Renewals;
 use self::routing::Routing;
 use self::store::{AlertStore, RecordKind, Tenant};
-use self::teller::Teller;
 use self::tenant_dispatcher::TenantDispatcher;
 use crate::config::Config;
 use crate::hold::AlertHold;
@@ -232,13 +232,13 @@ impl Dispatcher {
             while !dispatcher.store.arrived(fence.term).await {
                 warn!(%tenant, "notifications wait for records that have not arrived yet");
             }
-            let teller = Teller {
+            let notifier = Notifier {
                 parts: dispatcher.parts.clone(),
                 store: Arc::clone(&dispatcher.store),
                 tenant: dispatcher.store.tenant(&tenant),
                 fence,
             };
-            TenantDispatcher::new(teller).run().await;
+            TenantDispatcher::new(notifier).run().await;
         };
         spawn(&self.parts.context, "notify-tenant", async move {
             select(pin!(work), ended).await;

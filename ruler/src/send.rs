@@ -108,7 +108,7 @@ struct Failure {
     text: String,
     reason: FailureReason,
     /// Whether another attempt may succeed.
-    may_pass: bool,
+    is_retryable: bool,
     /// When the service wants to hear of it again.
     retry_after: Option<Duration>,
 }
@@ -203,12 +203,12 @@ impl Sender {
                 Err(failure) => failure,
             };
             // The message that was to be changed may be gone, so a new one is sent.
-            if !failure.may_pass && !kept.is_empty() {
+            if !failure.is_retryable && !kept.is_empty() {
                 kept.clear();
                 continue;
             }
             let next = jitter::spread(pause).max(failure.retry_after.unwrap_or_default());
-            if !failure.may_pass || Instant::now() + next >= deadline {
+            if !failure.is_retryable || Instant::now() + next >= deadline {
                 return Err((attempts, failure));
             }
             if attempts == 1 {
@@ -288,12 +288,12 @@ impl Failure {
     /// For a connection that fails, which says nothing of the message.
     fn passing(text: impl fmt::Display) -> Self {
         let text = text.to_string();
-        Self { text, reason: FailureReason::Other, may_pass: true, retry_after: None }
+        Self { text, reason: FailureReason::Other, is_retryable: true, retry_after: None }
     }
 
     /// For a message that no attempt can deliver.
     fn lasting(text: impl fmt::Display) -> Self {
-        Self { may_pass: false, ..Self::passing(text) }
+        Self { is_retryable: false, ..Self::passing(text) }
     }
 
     fn late(after: Duration) -> Self {
@@ -314,8 +314,8 @@ impl From<PayloadError> for Failure {
 
 impl From<Rejection> for Failure {
     fn from(rejection: Rejection) -> Self {
-        let Rejection { text, may_pass, reason } = rejection;
-        Self { text, reason, may_pass, retry_after: None }
+        let Rejection { text, is_retryable, reason } = rejection;
+        Self { text, reason, is_retryable, retry_after: None }
     }
 }
 

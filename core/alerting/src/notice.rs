@@ -17,7 +17,7 @@ use crate::route::RouteTimings;
 /// The last message to an integration about a group. It is recorded as JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Notice {
+pub struct NotificationLogEntry {
     /// The flush for which it was sent.
     pub at_ms: TimestampMs,
     /// That of the message; each message about the group has a higher one.
@@ -52,10 +52,10 @@ pub struct NoticeUpdate {
     /// Of what it is told. If that is nothing, no message is sent, but the notice is recorded all the same.
     pub alerts: Vec<PostedAlert>,
     /// What to record once the message has arrived. The message has its number.
-    pub notice: Notice,
+    pub notice: NotificationLogEntry,
 }
 
-impl Notice {
+impl NotificationLogEntry {
     /// Whether nobody needs its record any longer.
     #[must_use]
     pub const fn is_forgotten(&self, now_ms: TimestampMs) -> bool {
@@ -92,7 +92,7 @@ impl NoticeTerms {
 /// `now_ms` is when the flush was due. Mostly there is nothing to tell, so they are copied only if there is.
 #[must_use]
 pub fn decide<A: Borrow<PostedAlert>>(
-    last: Option<&Notice>,
+    last: Option<&NotificationLogEntry>,
     alerts: &[A],
     terms: &NoticeTerms,
     now_ms: TimestampMs,
@@ -110,7 +110,7 @@ pub fn decide<A: Borrow<PostedAlert>>(
     let keep_ms = if firing.is_empty() { terms.keep_ms() } else { RETENTION_MS };
     // What was kept belongs to an incident that is over.
     let ongoing = last.filter(|_| reason != NotificationReason::First);
-    let notice = Notice {
+    let notice = NotificationLogEntry {
         at_ms: now_ms,
         number: last.map_or_else(|| terms.first_number(now_ms), |notice| notice.number + 1),
         firing,
@@ -122,7 +122,7 @@ pub fn decide<A: Borrow<PostedAlert>>(
 }
 
 fn reason(
-    last: Option<&Notice>,
+    last: Option<&NotificationLogEntry>,
     firing: &BTreeMap<Fingerprint, TimestampMs>,
     resolved: &BTreeMap<Fingerprint, TimestampMs>,
     terms: &NoticeTerms,

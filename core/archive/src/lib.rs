@@ -33,7 +33,7 @@
 //! [`raw::FILE_BYTES`]. Writing a file takes the memory of a row group, reading one that of some pages, and a snapshot
 //! of the largest table 100 MB.
 
-mod beside;
+mod blocking;
 mod checksum;
 pub mod claims;
 pub mod copy;

@@ -201,7 +201,7 @@ impl Merges {
             Ok(object) => Ok(Some(object)),
             Err(error @ StoreError::NotFound { .. })
                 // A bucket that is not there answers so, too, and says it.
-                if store::Error::of("", &error).may_pass() =>
+                if store::Error::of("", &error).is_retryable() =>
             {
                 Ok(None)
             }

@@ -42,7 +42,7 @@ mod rulers;
 mod scraper_registry;
 
 pub use cluster_client::ClusterClient;
-pub use enlist::Enlistment;
+pub use enlist::Registration;
 pub use follow::follow;
 pub use ha_pairs::{HaPairsClient, HaPairsError, HaPairsNode};
 pub use meta_leader::not_leader;

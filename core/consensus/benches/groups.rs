@@ -74,7 +74,7 @@ impl Machine for Nothing {
 
     fn checkpoint_done(&self, _checkpointed: Checkpointed) {}
 
-    fn reload(&self, _stid: u64) -> Result<(), StorageError> {
+    fn reload(&self, _state_id: u64) -> Result<(), StorageError> {
         Ok(())
     }
 }

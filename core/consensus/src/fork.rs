@@ -17,7 +17,7 @@ use crate::node::RaftNode;
 use crate::snapshot::Checkpoints;
 use crate::storage::keys::mark_key;
 use crate::storage::log::{LogOp, Mark};
-use crate::storage::{OpenError, state_id};
+use crate::storage::{OpenError, read_state_id};
 use crate::types::{Entry, LogId, Member, Membership, Payload, Vote};
 
 /// Where a new group parts from the one that it comes from.
@@ -48,12 +48,12 @@ impl RaftNode {
         let storage = self.storage();
         let lacks =
             || OpenError::NotReady(format!("{from} has no checkpoint of where {to} begins"));
-        let stid = state_id(storage.log(), from)?.ok_or_else(lacks)?;
+        let state_id = read_state_id(storage.log(), from)?.ok_or_else(lacks)?;
         let state = Arc::clone(storage.state());
-        let (checkpoints, applied) = Checkpoints::open(state, stid, storage.ids().clone())?;
+        let (checkpoints, applied) = Checkpoints::open(state, state_id, storage.ids().clone())?;
         let parts_at = applied.log_id.filter(|covered| covered.index == at).ok_or_else(lacks)?;
         let mut ops = fork.first_log(parts_at);
-        ops.push(codec::put_number(to, Mark::Replica, stid));
+        ops.push(codec::put_number(to, Mark::Replica, state_id));
         ops.push(LogOp::Remove { group: from, range: 0..u64::MAX });
         let marks = [Mark::Vote, Mark::Purged, Mark::Replica, Mark::Cut];
         ops.extend(marks.map(|mark| LogOp::Clear { group: from, mark }));

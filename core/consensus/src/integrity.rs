@@ -24,7 +24,7 @@ pub struct ReplicaHealth {
     /// Which replica.
     pub group: GroupId,
     /// Its state id; 0 when it has none yet.
-    pub stid: u64,
+    pub state_id: u64,
     /// What its checkpoint covers.
     pub(crate) applied: Applied,
     /// The last purged entry.
@@ -91,7 +91,7 @@ pub enum Damage {
 pub fn state_ids(state: &dyn StateStore) -> Result<Vec<u64>, StorageError> {
     let mut ids = Vec::new();
     state.scan(Column::Meta, &[], &[u8::MAX; 9], &mut |key, _| {
-        ids.extend(key.first_chunk().map(|stid| u64::from_be_bytes(*stid)));
+        ids.extend(key.first_chunk().map(|state_id| u64::from_be_bytes(*state_id)));
         ControlFlow::Continue(())
     })?;
     ids.dedup();
@@ -121,7 +121,7 @@ pub fn inspect(
 ) -> Result<ReplicaHealth, StorageError> {
     let mut health = ReplicaHealth {
         group,
-        stid: 0,
+        state_id: 0,
         applied: Applied::default(),
         purged: None,
         last: None,
@@ -147,10 +147,10 @@ impl ReplicaHealth {
     ) -> Result<Option<Damage>, StorageError> {
         let group = self.group;
         match read_mark(log, group, Mark::Replica, codec::decode_number)? {
-            Ok(stid) => self.stid = stid.unwrap_or(0),
+            Ok(state_id) => self.state_id = state_id.unwrap_or(0),
             Err(damage) => return Ok(Some(damage)),
         }
-        match read_applied(state, self.stid) {
+        match read_applied(state, self.state_id) {
             Ok(applied) => self.applied = applied,
             Err(StorageError::Damaged { reason, .. }) => {
                 return Ok(Some(Damage::Checkpoint { reason }));

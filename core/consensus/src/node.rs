@@ -22,7 +22,7 @@ use crate::replicas::Replicas;
 use crate::service::RaftService;
 use crate::snapshot::{Checkpoints, delete_state};
 use crate::storage::log::{LogOp, Mark};
-use crate::storage::{OpenError, Storage, state_id};
+use crate::storage::{OpenError, Storage, read_state_id};
 use crate::transport::Transport;
 
 /// A node that takes part in Raft groups. Clones are the same.
@@ -117,14 +117,15 @@ impl RaftNode {
         if health.last.is_some() || health.purged.is_some() {
             info!("{health}");
         }
-        let stid = self.state_of(&health).await.map_err(OpenError::from)?;
+        let state_id = self.state_of(&health).await.map_err(OpenError::from)?;
         let node = self.clone();
         let founder = founds.then_some(self.id);
         let prepare = move || {
             let state = Arc::clone(node.storage.state());
-            let opened = Checkpoints::open(Arc::clone(&state), stid, node.storage.ids().clone());
+            let opened =
+                Checkpoints::open(Arc::clone(&state), state_id, node.storage.ids().clone());
             let (checkpoints, applied) = opened.map_err(OpenError::from)?;
-            let machine = Arc::new(restore(stid, state)?);
+            let machine = Arc::new(restore(state_id, state)?);
             let Self { log, transport, replicas, .. } = node;
             Ok::<_, E>(GroupParts {
                 id,
@@ -162,12 +163,12 @@ impl RaftNode {
 
     /// The replica's state id; a fresh one, on disk before it is used, for a new replica.
     async fn state_of(&self, health: &ReplicaHealth) -> Result<u64, StorageError> {
-        if health.stid != 0 {
-            return Ok(health.stid);
+        if health.state_id != 0 {
+            return Ok(health.state_id);
         }
-        let stid = self.storage.ids().next();
-        self.storage.write(vec![codec::put_number(health.group, Mark::Replica, stid)]).await?;
-        Ok(stid)
+        let state_id = self.storage.ids().next();
+        self.storage.write(vec![codec::put_number(health.group, Mark::Replica, state_id)]).await?;
+        Ok(state_id)
     }
 
     /// Has a replica run again that has stopped by itself ([`Group::failure`]), or should wait for elections in another
@@ -190,14 +191,15 @@ impl RaftNode {
         let mut ops = vec![LogOp::Remove { group, range: 0..u64::MAX }];
         let log = self.storage.log();
         // An earlier attempt may have come no further than this.
-        let stid = state_id(log, group)?.or(codec::find_number(log, group, Mark::Discarded)?);
+        let state_id =
+            read_state_id(log, group)?.or(codec::find_number(log, group, Mark::Discarded)?);
         ops.extend([Mark::Vote, Mark::Purged, Mark::Replica, Mark::Cut].map(clear));
         // Should the node stop now, the next start deletes the rest.
-        ops.extend(stid.map(|stid| codec::put_number(group, Mark::Discarded, stid)));
+        ops.extend(state_id.map(|state_id| codec::put_number(group, Mark::Discarded, state_id)));
         self.storage.write(ops).await?;
-        if let Some(stid) = stid {
+        if let Some(state_id) = state_id {
             let state = Arc::clone(self.storage.state());
-            let deleted = blocking::run(move || delete_state(&*state, stid)).await;
+            let deleted = blocking::run(move || delete_state(&*state, state_id)).await;
             deleted.unwrap_or(Err(StorageError::Closed))?;
         }
         self.log.writer.submit(vec![clear(Mark::Discarded)], None).await

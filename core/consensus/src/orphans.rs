@@ -37,22 +37,22 @@ pub fn delete_orphans(
     for group in &groups {
         let Some(value) = log.mark(*group, Mark::Discarded)? else { continue };
         // One that cannot be read costs some disk, and deletes nothing that it should not.
-        if let Ok(stid) = codec::decode_number(&mark_key(*group, Mark::Discarded), &value) {
-            info!(%group, stid, "deleting what a replica has left");
-            delete_state(state, stid)?;
+        if let Ok(state_id) = codec::decode_number(&mark_key(*group, Mark::Discarded), &value) {
+            info!(%group, state_id, "deleting what a replica has left");
+            delete_state(state, state_id)?;
         }
         cleared.push(LogOp::Clear { group: *group, mark: Mark::Discarded });
     }
     let owned = owned_states(log, &groups)?;
-    for stid in state_ids(state)? {
-        if state.get(Column::Meta, &applied_key(stid))?.is_none() {
-            info!(stid, "deleting a checkpoint that came in part");
-            delete_state(state, stid)?;
-        } else if owned.as_ref().is_some_and(|owned| !owned.contains(&stid))
+    for state_id in state_ids(state)? {
+        if state.get(Column::Meta, &applied_key(state_id))?.is_none() {
+            info!(state_id, "deleting a checkpoint that came in part");
+            delete_state(state, state_id)?;
+        } else if owned.as_ref().is_some_and(|owned| !owned.contains(&state_id))
             && lacks_nothing(log, state)?
         {
-            info!(stid, "deleting a checkpoint that no replica has gone on from");
-            delete_state(state, stid)?;
+            info!(state_id, "deleting a checkpoint that no replica has gone on from");
+            delete_state(state, state_id)?;
         }
     }
     if !cleared.is_empty() {
@@ -70,10 +70,10 @@ fn owned_states(
     let mut owned = BTreeSet::new();
     for group in groups {
         let Some(value) = log.mark(*group, Mark::Replica)? else { continue };
-        let Ok(stid) = codec::decode_number(&mark_key(*group, Mark::Replica), &value) else {
+        let Ok(state_id) = codec::decode_number(&mark_key(*group, Mark::Replica), &value) else {
             return Ok(None);
         };
-        owned.insert(stid);
+        owned.insert(state_id);
     }
     Ok(Some(owned))
 }

@@ -170,7 +170,7 @@ impl GroupLog {
         covered: LogId,
         states: ReplacedState,
     ) -> io::Result<()> {
-        let put = |mark, stid| codec::put_number(self.shared.group, mark, stid);
+        let put = |mark, state_id| codec::put_number(self.shared.group, mark, state_id);
         let mut ops = vec![put(Mark::Replica, states.now), put(Mark::Discarded, states.before)];
         ops.extend(self.shared.forget_upto(covered));
         self.shared.writer.submit_durable(ops).await.map_err(io::Error::other)

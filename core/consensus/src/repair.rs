@@ -21,7 +21,7 @@ use crate::snapshot::read_applied;
 use crate::storage::keys::mark_key;
 use crate::storage::log::{LogOp, LogRead, LogStore, Mark};
 use crate::storage::rocks::{BlockCache, RocksLog, RocksState, Tolerance};
-use crate::storage::{LOG_FOLDER, STATE_FOLDER, state_id};
+use crate::storage::{LOG_FOLDER, STATE_FOLDER, read_state_id};
 use crate::types::{Entry, LeaderId, Payload, StoredMembership, Vote};
 
 pub use crate::identity::may_bootstrap;
@@ -98,12 +98,12 @@ impl OfflineStorage {
         Ok(Arc::new(log))
     }
 
-    /// Opens the raft log. Writes that are damaged in its files are left out; unless that is `for_good`, it opens a copy
+    /// Opens the raft log. Writes that are damaged in its files are left out; unless that is `is_permanent`, it opens a copy
     /// then, and the files stay as they are.
     ///
     /// # Errors
     /// When it is in use or cannot be read at all, or there is no room for a copy.
-    pub fn open_log(&self, for_good: bool) -> Result<OfflineLog, StorageError> {
+    pub fn open_log(&self, is_permanent: bool) -> Result<OfflineLog, StorageError> {
         let reason = match RocksLog::open(&self.log_folder(), &self.cache, Tolerance::TornTail) {
             Err(StorageError::Open { reason, .. }) => reason,
             opened => {
@@ -112,12 +112,12 @@ impl OfflineStorage {
                 return Ok(OfflineLog::Whole { log: Arc::new(log), dropped });
             }
         };
-        let (log, gone_on) = self.salvage(for_good)?;
+        let (log, gone_on) = self.salvage(is_permanent)?;
         Ok(OfflineLog::Salvaged(SalvagedLog { log: Arc::new(log), reason, gone_on }))
     }
 
-    fn salvage(&self, for_good: bool) -> Result<(RocksLog, BTreeSet<GroupId>), StorageError> {
-        RocksLog::salvage(&self.log_folder(), &self.cache, for_good)
+    fn salvage(&self, is_permanent: bool) -> Result<(RocksLog, BTreeSet<GroupId>), StorageError> {
+        RocksLog::salvage(&self.log_folder(), &self.cache, is_permanent)
     }
 
     fn log_folder(&self) -> PathBuf {
@@ -155,8 +155,9 @@ fn cut_mark(group: GroupId) -> Option<LogOp> {
 /// heard of none, or cannot tell.
 #[must_use]
 pub fn last_known_members(log: &dyn LogRead, state: &dyn StateStore, replica: GroupId) -> Members {
-    let stid = state_id(log, replica).ok().flatten();
-    let applied = stid.and_then(|stid| read_applied(state, stid).ok()).unwrap_or_default();
+    let state_id = read_state_id(log, replica).ok().flatten();
+    let applied =
+        state_id.and_then(|state_id| read_applied(state, state_id).ok()).unwrap_or_default();
     let mut membership = applied.membership;
     let mut visit = |index: u64, value: &[u8]| {
         // There may be good entries behind a damaged one.
@@ -232,7 +233,7 @@ impl Cut {
         let group = health.group;
         self.ops.extend(cut_mark(group));
         if self.is_reset {
-            let (from, to) = (health.stid.to_be_bytes(), (health.stid + 1).to_be_bytes());
+            let (from, to) = (health.state_id.to_be_bytes(), (health.state_id + 1).to_be_bytes());
             for column in Column::ALL {
                 state.delete_range(column, &from, &to)?;
             }

@@ -122,15 +122,15 @@ impl RaftService {
                 Some(Piece::Head(_)) | None => return Err(malformed("end")),
             }
         };
-        let (stid, covers) = (snapshot.snapshot.stid(), snapshot.meta.last_log_id);
+        let (state_id, covers) = (snapshot.snapshot.state_id(), snapshot.meta.last_log_id);
         let answer = replica.raft.install_full_snapshot(vote, snapshot).await;
         let checkpoints = replica.checkpoints;
-        if checkpoints.stid() == stid {
-            info!(stid, ?covers, "a replica goes on from its leader's checkpoint");
+        if checkpoints.state_id() == state_id {
+            info!(state_id, ?covers, "a replica goes on from its leader's checkpoint");
         } else if answer.is_ok() {
             // It came too late, or from a leader that is none any more. A replica that has stopped may still be about to
             // go on from it; what it does not need is deleted by the next start.
-            run_blocking(move || delete_state(checkpoints.store(), stid)).await?;
+            run_blocking(move || delete_state(checkpoints.store(), state_id)).await?;
         }
         let answer = answer
             .map_err(|fatal| self.replicas.refuse(&MessageRefusal::Stopped(fatal.to_string())))?;

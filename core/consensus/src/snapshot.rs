@@ -56,7 +56,7 @@ pub(crate) struct Checkpoints {
     ids: StateIds,
     /// Where they are. Locked while they move, and while one is completed: a checkpoint of a state
     /// that was replaced meanwhile says nothing about the new one.
-    stid: Mutex<u64>,
+    state_id: Mutex<u64>,
     latest: Mutex<Option<SnapshotMeta>>,
     /// What came of a checkpoint that broke off.
     partial: Mutex<Option<PartialSnapshot>>,
@@ -84,7 +84,7 @@ pub(crate) struct EndedCheckpoints {
 #[derive(Clone)]
 pub(crate) struct SnapshotView {
     store: Arc<dyn StateStore>,
-    stid: u64,
+    state_id: u64,
     /// Has the log kept for whoever it is sent to.
     _outgoing: Option<Arc<OutgoingSnapshot>>,
 }
@@ -92,7 +92,7 @@ pub(crate) struct SnapshotView {
 /// Where a checkpoint was written, and what its machine calls it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WrittenCheckpoint {
-    pub(super) stid: u64,
+    pub(super) state_id: u64,
     pub(super) checkpointed: Checkpointed,
 }
 
@@ -121,22 +121,22 @@ impl StateIds {
 }
 
 impl Checkpoints {
-    /// The checkpoints of the replica whose state id is `stid`, and what the last one covers. `ids`
+    /// The checkpoints of the replica whose state id is `state_id`, and what the last one covers. `ids`
     /// gives an id to each state that other replicas send.
     ///
     /// # Errors
     /// When it cannot be read.
     pub(crate) fn open(
         store: Arc<dyn StateStore>,
-        stid: u64,
+        state_id: u64,
         ids: StateIds,
     ) -> Result<(Arc<Self>, Applied), StorageError> {
-        let applied = read_applied(&*store, stid)?;
+        let applied = read_applied(&*store, state_id)?;
         let latest = applied.log_id.map(|_| meta(&applied));
         let checkpoints = Self {
             store,
             ids,
-            stid: Mutex::new(stid),
+            state_id: Mutex::new(state_id),
             latest: Mutex::new(latest),
             partial: Mutex::default(),
             is_closed: AtomicBool::new(false),
@@ -164,8 +164,8 @@ impl Checkpoints {
     }
 
     /// Where the state is.
-    pub(crate) fn stid(&self) -> u64 {
-        *self.stid.lock()
+    pub(crate) fn state_id(&self) -> u64 {
+        *self.state_id.lock()
     }
 
     /// Notes what the machine has applied that openraft lets go of.
@@ -180,12 +180,12 @@ impl Checkpoints {
 
     /// A handle to the state as of the last checkpoint.
     pub(super) fn view(&self) -> SnapshotView {
-        SnapshotView { store: Arc::clone(&self.store), stid: self.stid(), _outgoing: None }
+        SnapshotView { store: Arc::clone(&self.store), state_id: self.state_id(), _outgoing: None }
     }
 
-    /// Makes durable what has come from another replica under `stid`, and what it covers: a start may find it from now on.
-    pub(super) fn complete(&self, stid: u64, applied: &Applied) -> Result<(), StorageError> {
-        let (mut batch, key) = (self.store.batch(), keys::applied_key(stid));
+    /// Makes durable what has come from another replica under `state_id`, and what it covers: a start may find it from now on.
+    pub(super) fn complete(&self, state_id: u64, applied: &Applied) -> Result<(), StorageError> {
+        let (mut batch, key) = (self.store.batch(), keys::applied_key(state_id));
         batch.put(Column::Meta, &key, &codec::encode_applied(&key, applied));
         self.store.write(batch)?;
         self.store.flush()
@@ -200,13 +200,13 @@ impl Checkpoints {
         applied: &Applied,
     ) -> Result<(), StorageError> {
         let before = {
-            let mut stid = self.stid.lock();
-            machine.reload(view.stid)?;
-            std::mem::replace(&mut *stid, view.stid)
+            let mut state_id = self.state_id.lock();
+            machine.reload(view.state_id)?;
+            std::mem::replace(&mut *state_id, view.state_id)
         };
         *self.latest.lock() = Some(meta(applied));
         if let Err(error) = delete_state(&*self.store, before) {
-            warn!(stid = before, %error, "what a replica had stays on disk until the next start");
+            warn!(state_id = before, %error, "what a replica had stays on disk until the next start");
         }
         Ok(())
     }
@@ -226,30 +226,30 @@ impl Checkpoints {
     }
 }
 
-/// Deletes everything that stands under `stid`. Should that break off, the next start finds the rest: what says that it
+/// Deletes everything that stands under `state_id`. Should that break off, the next start finds the rest: what says that it
 /// is complete goes first, and what else is in `meta` last.
 ///
 /// # Errors
 /// When the store fails.
-pub(crate) fn delete_state(store: &dyn StateStore, stid: u64) -> Result<(), StorageError> {
+pub(crate) fn delete_state(store: &dyn StateStore, state_id: u64) -> Result<(), StorageError> {
     let mut batch = store.batch();
-    batch.delete(Column::Meta, &keys::applied_key(stid));
+    batch.delete(Column::Meta, &keys::applied_key(state_id));
     store.write(batch)?;
-    let (from, to) = (stid.to_be_bytes(), (stid + 1).to_be_bytes());
+    let (from, to) = (state_id.to_be_bytes(), (state_id + 1).to_be_bytes());
     let others = Column::ALL.into_iter().filter(|column| *column != Column::Meta);
     let mut columns = others.chain([Column::Meta]);
     columns.try_for_each(|column| store.delete_range(column, &from, &to))
 }
 
-/// What the last checkpoint of `stid` covers; nothing before the first one.
+/// What the last checkpoint of `state_id` covers; nothing before the first one.
 ///
 /// # Errors
 /// When the record cannot be read.
-pub(crate) fn read_applied(store: &dyn StateStore, stid: u64) -> Result<Applied, StorageError> {
-    let key = keys::applied_key(stid);
+pub(crate) fn read_applied(store: &dyn StateStore, state_id: u64) -> Result<Applied, StorageError> {
+    let key = keys::applied_key(state_id);
     let Some(value) = store.get(Column::Meta, &key)? else { return Ok(Applied::default()) };
     codec::decode_applied(&key, &value).map_err(|error| StorageError::Damaged {
-        what: format!("the checkpoint of state {stid}"),
+        what: format!("the checkpoint of state {state_id}"),
         reason: error.to_string(),
     })
 }
@@ -265,10 +265,10 @@ impl SnapshotBuilder {
         applied: &Applied,
         written: Result<WrittenCheckpoint, StorageError>,
     ) -> Result<SnapshotMeta, StorageError> {
-        let WrittenCheckpoint { stid: written_to, checkpointed } = written?;
+        let WrittenCheckpoint { state_id: written_to, checkpointed } = written?;
         checkpoints.store.flush()?;
-        let stid = checkpoints.stid.lock();
-        if *stid == written_to {
+        let state_id = checkpoints.state_id.lock();
+        if *state_id == written_to {
             machine.checkpoint_done(checkpointed);
         }
         Ok(meta(applied))
@@ -320,6 +320,6 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
 impl fmt::Debug for SnapshotView {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SnapshotView").field("stid", &self.stid).finish_non_exhaustive()
+        f.debug_struct("SnapshotView").field("state_id", &self.state_id).finish_non_exhaustive()
     }
 }

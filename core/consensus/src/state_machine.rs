@@ -43,7 +43,7 @@ pub(crate) trait AnyMachine: Debug + Send + Sync + 'static {
     /// [`Machine::checkpoint_done`].
     fn checkpoint_done(&self, checkpointed: Checkpointed);
     /// [`Machine::reload`].
-    fn reload(&self, stid: u64) -> Result<(), StorageError>;
+    fn reload(&self, state_id: u64) -> Result<(), StorageError>;
 }
 
 /// One replica's state.
@@ -93,8 +93,8 @@ impl<M: Machine> AnyMachine for M {
         Machine::checkpoint_done(self, checkpointed);
     }
 
-    fn reload(&self, stid: u64) -> Result<(), StorageError> {
-        Machine::reload(self, stid)
+    fn reload(&self, state_id: u64) -> Result<(), StorageError> {
+        Machine::reload(self, state_id)
     }
 }
 
@@ -137,11 +137,11 @@ impl StateMachine {
         machine.keep_commands(log)?;
         let mut batch = checkpoints.store.batch();
         let checkpointed = machine.checkpoint(&mut batch);
-        let stid = checkpoints.stid();
-        let key = keys::applied_key(stid);
+        let state_id = checkpoints.state_id();
+        let key = keys::applied_key(state_id);
         batch.put(Column::Meta, &key, &codec::encode_applied(&key, applied));
         checkpoints.store.write(batch)?;
-        Ok(WrittenCheckpoint { stid, checkpointed })
+        Ok(WrittenCheckpoint { state_id, checkpointed })
     }
 }
 
@@ -268,16 +268,16 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         }
         let applied =
             Applied { log_id: meta.last_log_id, membership: meta.last_membership.clone() };
-        let (checkpoints, stid, covers) =
-            (Arc::clone(&self.checkpoints), view.stid(), applied.clone());
-        let complete = move || checkpoints.complete(stid, &covers);
+        let (checkpoints, state_id, covers) =
+            (Arc::clone(&self.checkpoints), view.state_id(), applied.clone());
+        let complete = move || checkpoints.complete(state_id, &covers);
         blocking::run(complete).await.map_err(io::Error::other)?.map_err(io::Error::other)?;
         self.is_whole = false;
         if let Some(covered) = applied.log_id {
             self.log
                 .continue_from(
                     covered,
-                    ReplacedState { before: self.checkpoints.stid(), now: stid },
+                    ReplacedState { before: self.checkpoints.state_id(), now: state_id },
                 )
                 .await?;
             self.applied_end.set(covered.index);

@@ -247,7 +247,7 @@ fn open_databases(folder: &Path, lacks_nothing: LacksNothing) -> Result<Database
 ///
 /// # Errors
 /// When the log cannot be read.
-pub fn state_id(log: &dyn LogRead, replica: GroupId) -> Result<Option<u64>, StorageError> {
+pub fn read_state_id(log: &dyn LogRead, replica: GroupId) -> Result<Option<u64>, StorageError> {
     codec::find_number(log, replica, Mark::Replica)
 }
 
@@ -256,7 +256,7 @@ fn first_free_id(log: &dyn LogRead, state: &dyn StateStore) -> Result<u64, Stora
     let mut free = state_ids(state)?.last().map_or(1, |last| last + 1);
     for group in log.groups()? {
         // A damaged record is reported by the replica's own check.
-        free = free.max(state_id(log, group)?.map_or(0, |stid| stid + 1));
+        free = free.max(read_state_id(log, group)?.map_or(0, |state_id| state_id + 1));
     }
     Ok(free)
 }

@@ -55,10 +55,10 @@ impl Replicas {
         let writer = LogWriter::start(Arc::new(log), &Tasks::new(), metrics, fatal).unwrap();
         let budget = Arc::new(CacheBudget::default());
         let log = GroupLog::open(ID, writer, budget, held.clone()).unwrap();
-        let (stid, state) = (self.ids.next(), Arc::clone(&self.state));
-        let machine = Arc::new(Journal::restore(stid, Arc::clone(&state)).unwrap());
+        let (state_id, state) = (self.ids.next(), Arc::clone(&self.state));
+        let machine = Arc::new(Journal::restore(state_id, Arc::clone(&state)).unwrap());
         AnyMachine::apply(&*machine, 0, b"a command");
-        let (checkpoints, applied) = Checkpoints::open(state, stid, self.ids.clone()).unwrap();
+        let (checkpoints, applied) = Checkpoints::open(state, state_id, self.ids.clone()).unwrap();
         let machine = StateMachine::new(machine, checkpoints, applied, log.clone(), held);
         let machine = Patient(machine, log.applied_end());
         (log, machine)

@@ -22,7 +22,7 @@ pub(crate) const CLUSTER: [u8; 16] = [5; 16];
 /// Remembers every command, in order.
 #[derive(Debug)]
 pub(crate) struct Journal {
-    stid: AtomicU64,
+    state_id: AtomicU64,
     store: Arc<dyn StateStore>,
     commands: Mutex<Vec<u8>>,
 }
@@ -37,8 +37,8 @@ pub(crate) struct Surroundings {
 }
 
 /// The key of the journal in the state store.
-pub(crate) fn journal_key(stid: u64) -> Vec<u8> {
-    [&stid.to_be_bytes()[..], &[0x10]].concat()
+pub(crate) fn journal_key(state_id: u64) -> Vec<u8> {
+    [&state_id.to_be_bytes()[..], &[0x10]].concat()
 }
 
 /// Node `node`, on `storage`, in `surroundings`.
@@ -54,15 +54,15 @@ pub(crate) fn raft_node(
 }
 
 impl Journal {
-    /// The one that stands under `stid`.
-    pub(crate) fn restore(stid: u64, store: Arc<dyn StateStore>) -> Result<Self, StorageError> {
-        let commands = Mutex::new(Self::read(stid, &*store)?);
-        Ok(Self { stid: AtomicU64::new(stid), store, commands })
+    /// The one that stands under `state_id`.
+    pub(crate) fn restore(state_id: u64, store: Arc<dyn StateStore>) -> Result<Self, StorageError> {
+        let commands = Mutex::new(Self::read(state_id, &*store)?);
+        Ok(Self { state_id: AtomicU64::new(state_id), store, commands })
     }
 
     /// Where it stands.
-    pub(crate) fn stid(&self) -> u64 {
-        self.stid.load(Ordering::Relaxed)
+    pub(crate) fn state_id(&self) -> u64 {
+        self.state_id.load(Ordering::Relaxed)
     }
 
     /// All commands.
@@ -70,8 +70,8 @@ impl Journal {
         String::from_utf8(self.commands.lock().clone()).unwrap()
     }
 
-    fn read(stid: u64, store: &dyn StateStore) -> Result<Vec<u8>, StorageError> {
-        Ok(store.get(Column::Meta, &journal_key(stid))?.unwrap_or_default())
+    fn read(state_id: u64, store: &dyn StateStore) -> Result<Vec<u8>, StorageError> {
+        Ok(store.get(Column::Meta, &journal_key(state_id))?.unwrap_or_default())
     }
 }
 
@@ -85,15 +85,15 @@ impl Machine for Journal {
     }
 
     fn checkpoint(&self, batch: &mut StateBatch) -> Checkpointed {
-        batch.put(Column::Meta, &journal_key(self.stid()), &self.commands.lock());
+        batch.put(Column::Meta, &journal_key(self.state_id()), &self.commands.lock());
         Checkpointed(0)
     }
 
     fn checkpoint_done(&self, _checkpointed: Checkpointed) {}
 
-    fn reload(&self, stid: u64) -> Result<(), StorageError> {
-        *self.commands.lock() = Self::read(stid, &*self.store)?;
-        self.stid.store(stid, Ordering::Relaxed);
+    fn reload(&self, state_id: u64) -> Result<(), StorageError> {
+        *self.commands.lock() = Self::read(state_id, &*self.store)?;
+        self.state_id.store(state_id, Ordering::Relaxed);
         Ok(())
     }
 }

@@ -82,7 +82,7 @@ impl Node {
         let founds = storage.may_bootstrap().unwrap();
         let raft = RaftNode::new(identity, storage, environment, dialer);
         server.install(mount(axum::Router::new(), raft.service()));
-        let restore = |stid, state| Records::restore(stid, state).map_err(OpenError::from);
+        let restore = |state_id, state| Records::restore(state_id, state).map_err(OpenError::from);
         let records = raft.open(replica, founds, restore).await.unwrap();
         Self { context, server, raft, records }
     }

@@ -1,16 +1,16 @@
 //! Checkpoints: every page that changed since the last one, overwritten in place.
 //!
 //! ```text
-//!  meta      stid │ 10             counters, tenants, windows with their bytes
-//!            stid │ 11             refs that are free or retired, see [`crate::ref_reuse`]
-//!  symbols   stid │ 01 │ page u32  256 strings           stid │ 02 │ page u32  256 label pairs
-//!  series    stid │ page u32       who lives, fingerprints, pairs: 256 series
-//!  pages     stid │ page u32       open chunks and late samples of the same series
-//!            stid │ page u32 │ 01  their histograms and start timestamps
-//!            stid │ page u32 │ 02  256 slots of exemplars
-//!            stid │ ffffffff …     what remote storages still need, see [`crate::forwarding`]
-//!  metadata  stid │ tenant u32 │ family
-//!            stid │ ffffffff │ key     a record that is kept beside samples
+//!  meta      state_id │ 10             counters, tenants, windows with their bytes
+//!            state_id │ 11             refs that are free or retired, see [`crate::ref_reuse`]
+//!  symbols   state_id │ 01 │ page u32  256 strings           state_id │ 02 │ page u32  256 label pairs
+//!  series    state_id │ page u32       who lives, fingerprints, pairs: 256 series
+//!  pages     state_id │ page u32       open chunks and late samples of the same series
+//!            state_id │ page u32 │ 01  their histograms and start timestamps
+//!            state_id │ page u32 │ 02  256 slots of exemplars
+//!            state_id │ ffffffff …     what remote storages still need, see [`crate::forwarding`]
+//!  metadata  state_id │ tenant u32 │ family
+//!            state_id │ ffffffff │ key     a record that is kept beside samples
 //! ```
 //!
 //! The records are described byte by byte in `docs/formats/head.md`.
@@ -39,56 +39,56 @@ pub(crate) const PAIRS: u8 = 2;
 pub(crate) const PAGE_KEY_BYTES: usize = 12;
 
 /// The key of a numbered page.
-pub(crate) fn page_key(stid: u64, page: u32) -> [u8; PAGE_KEY_BYTES] {
+pub(crate) fn page_key(state_id: u64, page: u32) -> [u8; PAGE_KEY_BYTES] {
     let mut key = [0; PAGE_KEY_BYTES];
-    key[..8].copy_from_slice(&stid.to_be_bytes());
+    key[..8].copy_from_slice(&state_id.to_be_bytes());
     key[8..].copy_from_slice(&page.to_be_bytes());
     key
 }
 
 /// The key of a numbered page of one kind.
-pub(crate) fn kind_key(stid: u64, kind: u8, page: u32) -> [u8; 13] {
+pub(crate) fn kind_key(state_id: u64, kind: u8, page: u32) -> [u8; 13] {
     let mut key = [kind; 13];
-    key[..8].copy_from_slice(&stid.to_be_bytes());
+    key[..8].copy_from_slice(&state_id.to_be_bytes());
     key[9..].copy_from_slice(&page.to_be_bytes());
     key
 }
 
 /// The key of the counters.
-pub(crate) fn state_key(stid: u64) -> [u8; 9] {
+pub(crate) fn state_key(state_id: u64) -> [u8; 9] {
     let mut key = [STATE_TAG; 9];
-    key[..8].copy_from_slice(&stid.to_be_bytes());
+    key[..8].copy_from_slice(&state_id.to_be_bytes());
     key
 }
 
 /// The key of the record of reused refs.
-pub(crate) fn ref_reuse_key(stid: u64) -> [u8; 9] {
+pub(crate) fn ref_reuse_key(state_id: u64) -> [u8; 9] {
     let mut key = [REF_REUSE_TAG; 9];
-    key[..8].copy_from_slice(&stid.to_be_bytes());
+    key[..8].copy_from_slice(&state_id.to_be_bytes());
     key
 }
 
 /// The key of a tenant's family.
-pub(crate) fn family_key(stid: u64, tenant: u32, family: &str) -> Vec<u8> {
-    [&stid.to_be_bytes()[..], &tenant.to_be_bytes(), family.as_bytes()].concat()
+pub(crate) fn family_key(state_id: u64, tenant: u32, family: &str) -> Vec<u8> {
+    [&state_id.to_be_bytes()[..], &tenant.to_be_bytes(), family.as_bytes()].concat()
 }
 
 impl State {
     /// Puts every record that changed after what is on disk.
-    pub(crate) fn put_changes(&self, stid: u64, batch: &mut StateBatch) {
+    pub(crate) fn put_changes(&self, state_id: u64, batch: &mut StateBatch) {
         let mut record = RecordWriter::default();
-        self.put_state(stid, batch, &mut record);
-        self.put_reuse(stid, batch, &mut record);
-        self.put_symbols(stid, batch, &mut record);
-        self.put_series(stid, batch, &mut record);
-        self.put_pages(stid, batch, &mut record);
-        self.put_side_pages(stid, batch, &mut record);
-        self.put_metadata(stid, batch, &mut record);
-        self.records.put_changes(self.progress.durable, stid, batch, &mut record);
-        self.put_forwarding(stid, batch, &mut record);
+        self.put_state(state_id, batch, &mut record);
+        self.put_reuse(state_id, batch, &mut record);
+        self.put_symbols(state_id, batch, &mut record);
+        self.put_series(state_id, batch, &mut record);
+        self.put_pages(state_id, batch, &mut record);
+        self.put_side_pages(state_id, batch, &mut record);
+        self.put_metadata(state_id, batch, &mut record);
+        self.records.put_changes(self.progress.durable, state_id, batch, &mut record);
+        self.put_forwarding(state_id, batch, &mut record);
     }
 
-    fn put_state(&self, stid: u64, batch: &mut StateBatch, record: &mut RecordWriter) {
+    fn put_state(&self, state_id: u64, batch: &mut StateBatch, record: &mut RecordWriter) {
         let counters = &self.counters;
         record
             .start()
@@ -127,17 +127,17 @@ impl State {
             record.uvarint(self.records.map().len() as u64);
             self.late_merges.put(record);
         }
-        batch.put(Column::Meta, &state_key(stid), record.finish());
+        batch.put(Column::Meta, &state_key(state_id), record.finish());
     }
 
-    fn put_symbols(&self, stid: u64, batch: &mut StateBatch, record: &mut RecordWriter) {
+    fn put_symbols(&self, state_id: u64, batch: &mut StateBatch, record: &mut RecordWriter) {
         let durable = self.progress.durable;
         for page in self.index.symbols.dirty.since(durable) {
             record.start();
             for (id, text) in self.index.symbols.page(page) {
                 record.uvarint(u64::from(id)).bytes(text.as_bytes());
             }
-            batch.put(Column::Symbols, &kind_key(stid, STRINGS, page), record.finish());
+            batch.put(Column::Symbols, &kind_key(state_id, STRINGS, page), record.finish());
         }
         for page in self.index.dirty.since(durable) {
             record.start();
@@ -145,13 +145,13 @@ impl State {
                 record.uvarint(u64::from(pair.id.0)).uvarint(u64::from(pair.tenant.0));
                 record.uvarint(u64::from(pair.name.0)).uvarint(u64::from(pair.value.0));
             }
-            batch.put(Column::Symbols, &kind_key(stid, PAIRS, page), record.finish());
+            batch.put(Column::Symbols, &kind_key(state_id, PAIRS, page), record.finish());
         }
     }
 
-    fn put_series(&self, stid: u64, batch: &mut StateBatch, record: &mut RecordWriter) {
+    fn put_series(&self, state_id: u64, batch: &mut StateBatch, record: &mut RecordWriter) {
         for number in self.series_dirty.since(self.progress.durable) {
-            let key = page_key(stid, number);
+            let key = page_key(state_id, number);
             let Some(page) = self.pages.page(number) else {
                 batch.delete(Column::Series, &key);
                 batch.delete(Column::Pages, &key);
@@ -169,22 +169,22 @@ impl State {
             batch.put(Column::Series, &key, record.finish());
             // `put_pages` writes those with new samples. They are the largest records, so none is written twice.
             if page.changed <= self.progress.durable {
-                self.put_page(stid, number, page, batch, record);
+                self.put_page(state_id, number, page, batch, record);
             }
         }
     }
 
-    fn put_pages(&self, stid: u64, batch: &mut StateBatch, record: &mut RecordWriter) {
+    fn put_pages(&self, state_id: u64, batch: &mut StateBatch, record: &mut RecordWriter) {
         for (number, page) in self.pages.iter() {
             if page.changed > self.progress.durable {
-                self.put_page(stid, number, page, batch, record);
+                self.put_page(state_id, number, page, batch, record);
             }
         }
     }
 
     fn put_page(
         &self,
-        stid: u64,
+        state_id: u64,
         number: u32,
         page: &Page,
         batch: &mut StateBatch,
@@ -213,12 +213,12 @@ impl State {
                 record.i64(sample.t).u64(sample.bits);
             }
         }
-        batch.put(Column::Pages, &page_key(stid, number), record.finish());
+        batch.put(Column::Pages, &page_key(state_id, number), record.finish());
     }
 
-    fn put_metadata(&self, stid: u64, batch: &mut StateBatch, record: &mut RecordWriter) {
+    fn put_metadata(&self, state_id: u64, batch: &mut StateBatch, record: &mut RecordWriter) {
         for ((tenant, name), family) in self.metadata.since(self.progress.durable) {
-            let key = family_key(stid, tenant.0, name);
+            let key = family_key(state_id, tenant.0, name);
             let Some(family) = family else {
                 batch.delete(Column::Metadata, &key);
                 continue;

@@ -132,8 +132,8 @@ impl Head {
     /// # Errors
     /// When the store fails.
     pub fn kept_commands(&self, from: u64, bytes: usize) -> Result<KeptRead, StorageError> {
-        let (stid, covered) = (self.stid(), self.read().forwarding.kept.covered());
-        kept_commands::read(&*self.store, stid, covered, from, bytes)
+        let (state_id, covered) = (self.state_id(), self.read().forwarding.kept.covered());
+        kept_commands::read(&*self.store, state_id, covered, from, bytes)
     }
 
     /// A command from the log; `None` if it has no samples.
@@ -178,10 +178,10 @@ impl Head {
             let range = kept.missing(positions.first(), state.counters.applied);
             (kept, range)
         };
-        kept.sweep(&*self.store, self.stid())?;
+        kept.sweep(&*self.store, self.state_id())?;
         if let Some(range) = range {
             let unstored = |entry| self.read().forwarding.unstored.of(entry);
-            kept.add(range, log, &unstored, &*self.store, self.stid())?;
+            kept.add(range, log, &unstored, &*self.store, self.state_id())?;
         }
         let mut state = self.state.write();
         kept.bytes_max = state.forwarding.kept.bytes_max;

@@ -27,7 +27,7 @@ use crate::state::{ApplyError, State, StoreView};
 pub struct Head {
     partition: PartitionId,
     /// Changes only when the state is replaced, under its write lock.
-    stid: AtomicU64,
+    state_id: AtomicU64,
     pub(crate) store: Arc<dyn StateStore>,
     pub(crate) state: RwLock<State>,
     extent: AtomicExtent,
@@ -59,22 +59,22 @@ pub struct HeadStats {
 }
 
 impl Head {
-    /// The head that the newest checkpoint under `stid` wrote; an empty one when there is none.
+    /// The head that the newest checkpoint under `state_id` wrote; an empty one when there is none.
     ///
     /// # Errors
     /// When the store fails or a record is damaged.
     pub fn restore(
         partition: PartitionId,
-        stid: u64,
+        state_id: u64,
         store: Arc<dyn StateStore>,
     ) -> Result<Self, HeadError> {
         let is_damaged = AtomicBool::new(false);
-        let view = StoreView { store: &*store, stid, is_damaged: &is_damaged };
+        let view = StoreView { store: &*store, state_id, is_damaged: &is_damaged };
         let state = State::restore(partition, &view)?;
         let (extent, digest) = (AtomicExtent::new(&state.counters), Mutex::default());
-        let (stid, state) = (AtomicU64::new(stid), RwLock::new(state));
+        let (state_id, state) = (AtomicU64::new(state_id), RwLock::new(state));
         let failure = OnceLock::new();
-        Ok(Self { partition, stid, store, state, extent, digest, is_damaged, failure })
+        Ok(Self { partition, state_id, store, state, extent, digest, is_damaged, failure })
     }
 
     /// Whose head it is.
@@ -85,7 +85,7 @@ impl Head {
 
     /// The state store as this head sees it.
     pub(crate) fn store(&self) -> StoreView<'_> {
-        self.store_as(self.stid())
+        self.store_as(self.state_id())
     }
 
     /// Whether it still has everything of the partition that it is made from.
@@ -94,12 +94,12 @@ impl Head {
         self.read().ownership.split_to(self.partition).is_some()
     }
 
-    fn store_as(&self, stid: u64) -> StoreView<'_> {
-        StoreView { store: &*self.store, stid, is_damaged: &self.is_damaged }
+    fn store_as(&self, state_id: u64) -> StoreView<'_> {
+        StoreView { store: &*self.store, state_id, is_damaged: &self.is_damaged }
     }
 
-    pub(crate) fn stid(&self) -> u64 {
-        self.stid.load(Ordering::Relaxed)
+    pub(crate) fn state_id(&self) -> u64 {
+        self.state_id.load(Ordering::Relaxed)
     }
 
     /// The state, which stands still while the guard lives; hold it briefly.
@@ -243,7 +243,7 @@ impl Head {
     /// Writes sealed chunks to the store. They stay readable in memory until they are there.
     pub(crate) fn spill(&self, chunks: &ChunkMap) {
         let mut batch = self.store.batch();
-        sealed_chunks::put_chunks(&mut batch, self.stid(), chunks);
+        sealed_chunks::put_chunks(&mut batch, self.state_id(), chunks);
         let stored = self.store.write(batch);
         if let Err(error) = &stored {
             let partition = self.partition.0;
@@ -322,8 +322,8 @@ impl Machine for Head {
         let state = self.read();
         // Records are about as large as what they are made from.
         batch.reserve(state.pages.heap_bytes());
-        state.sealed.put_unstored(self.stid(), batch);
-        state.put_changes(self.stid(), batch);
+        state.sealed.put_unstored(self.state_id(), batch);
+        state.put_changes(self.state_id(), batch);
         drop(state);
         self.state.write().begin_epoch()
     }
@@ -336,15 +336,15 @@ impl Machine for Head {
         let _state = RwLockWriteGuard::downgrade(state);
         let Some(hours) = gone else { return };
         let [from, to] = [hours.start, hours.end].map(|hour| ChunkKey::first(hour, 0));
-        let (from, to) = (from.encode(self.stid()), to.encode(self.stid()));
+        let (from, to) = (from.encode(self.state_id()), to.encode(self.state_id()));
         if let Err(error) = self.store.delete_range(Column::Chunks, &from, &to) {
             let partition = self.partition.0;
             tracing::error!(partition, %error, "dropped windows stay on disk until a restart");
         }
     }
 
-    fn reload(&self, stid: u64) -> Result<(), StorageError> {
-        let read = State::restore(self.partition, &self.store_as(stid));
+    fn reload(&self, state_id: u64) -> Result<(), StorageError> {
+        let read = State::restore(self.partition, &self.store_as(state_id));
         let new = read.map_err(|error| match error {
             HeadError::Storage(error) => error,
             HeadError::Damaged { .. } => StorageError::Damaged {
@@ -353,7 +353,7 @@ impl Machine for Head {
             },
         })?;
         let mut state = self.state.write();
-        self.stid.store(stid, Ordering::Relaxed);
+        self.state_id.store(state_id, Ordering::Relaxed);
         self.extent.follow(&new.counters);
         *state = new;
         *self.digest.lock() = None;

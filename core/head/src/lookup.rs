@@ -173,7 +173,7 @@ fn each_stored(
     store: &StoreView<'_>,
     visit: &mut dyn FnMut(&SealedChunk<'_>) -> ControlFlow<()>,
 ) -> Result<ControlFlow<()>, StorageError> {
-    let [from, to] = keys.map(|key| key.encode(store.stid));
+    let [from, to] = keys.map(|key| key.encode(store.state_id));
     let mut outcome = Ok(ControlFlow::Continue(()));
     store.store.scan(Column::Chunks, &from, &to, &mut |key, value| {
         let Some(key) = ChunkKey::decode(key) else { return ControlFlow::Continue(()) };

@@ -56,12 +56,12 @@ impl ReplicatedRecords {
     pub(crate) fn put_changes(
         &self,
         durable: u64,
-        stid: u64,
+        state_id: u64,
         batch: &mut StateBatch,
         record: &mut RecordWriter,
     ) {
         for (key, _) in self.changed.iter().filter(|(_, epoch)| **epoch > durable) {
-            let stored_key = family_key(stid, RECORDS_TENANT, key);
+            let stored_key = family_key(state_id, RECORDS_TENANT, key);
             let Some(Record { value, revision, .. }) = self.map.get(key) else {
                 batch.delete(Column::Metadata, &stored_key);
                 continue;

@@ -289,9 +289,14 @@ impl State {
     }
 
     /// Puts the record of reuse, if there is one.
-    pub(crate) fn put_reuse(&self, stid: u64, batch: &mut StateBatch, record: &mut RecordWriter) {
+    pub(crate) fn put_reuse(
+        &self,
+        state_id: u64,
+        batch: &mut StateBatch,
+        record: &mut RecordWriter,
+    ) {
         if let Some(record) = self.reuse.encode(record) {
-            batch.put(Column::Meta, &ref_reuse_key(stid), record);
+            batch.put(Column::Meta, &ref_reuse_key(state_id), record);
         }
     }
 }

@@ -76,7 +76,7 @@ impl State {
         }
         // A replica that has had no checkpoint since the drop still stores these chunks, and must not read them again.
         let hours = [from_ms, self.counters.dropped_before_ms].map(window_hour);
-        let [from, to] = hours.map(|hour| ChunkKey::first(hour, 0).encode(store.stid));
+        let [from, to] = hours.map(|hour| ChunkKey::first(hour, 0).encode(store.state_id));
         store.store.delete_range(Column::Chunks, &from, &to)?;
         self.counters.dropped_before_ms = from_ms;
         // Nor may a checkpoint that is under way delete the new ones.

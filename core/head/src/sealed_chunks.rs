@@ -6,7 +6,7 @@
 //! covers it, and a replay must not see what the log has not told it yet.
 //!
 //! ```text
-//!  key    stid u64 │ window hour i32 │ ref u32 │ first ms i64      big endian, signs flipped
+//!  key    state_id u64 │ window hour i32 │ ref u32 │ first ms i64      big endian, signs flipped
 //!  value  encoding u8 │ last ms i64 │ sealed at u64 │ crc32c u32 │ chunk     little endian
 //! ```
 //!
@@ -141,22 +141,23 @@ impl ChunkKey {
     }
 
     /// As it stands in the store, or as a bound of what stands there.
-    pub(crate) fn encode(self, stid: u64) -> [u8; KEY_BYTES] {
+    pub(crate) fn encode(self, state_id: u64) -> [u8; KEY_BYTES] {
         let mut key = [0; KEY_BYTES];
-        key[..8].copy_from_slice(&stid.to_be_bytes());
+        key[..8].copy_from_slice(&state_id.to_be_bytes());
         key[8..12].copy_from_slice(&(self.hour ^ i32::MIN).to_be_bytes());
         key[12..16].copy_from_slice(&self.series.to_be_bytes());
         key[16..].copy_from_slice(&(self.first_ms ^ i64::MIN).to_be_bytes());
         key
     }
 
-    fn put(self, stid: u64, value: &[u8], batch: &mut StateBatch) {
+    fn put(self, state_id: u64, value: &[u8], batch: &mut StateBatch) {
         if self.reopened_at == 0 {
-            batch.put(Column::Chunks, &self.encode(stid), value);
+            batch.put(Column::Chunks, &self.encode(state_id), value);
             return;
         }
         let mut key = [0; KEY_BYTES + 8];
-        key[..KEY_BYTES].copy_from_slice(&Self { hour: self.filed_hour(), ..self }.encode(stid));
+        key[..KEY_BYTES]
+            .copy_from_slice(&Self { hour: self.filed_hour(), ..self }.encode(state_id));
         key[KEY_BYTES..].copy_from_slice(&self.reopened_at.to_be_bytes());
         batch.put(Column::Chunks, &key, value);
     }
@@ -291,8 +292,8 @@ impl SealedChunks {
     }
 
     /// Puts what an earlier write failed to store.
-    pub(crate) fn put_unstored(&self, stid: u64, batch: &mut StateBatch) {
-        put_chunks(batch, stid, &self.pending);
+    pub(crate) fn put_unstored(&self, state_id: u64, batch: &mut StateBatch) {
+        put_chunks(batch, state_id, &self.pending);
     }
 
     /// The chunks of `from..to` that are still in memory, by key.
@@ -380,9 +381,9 @@ impl SealedChunks {
 }
 
 /// Puts sealed chunks into a batch of the state store.
-pub(crate) fn put_chunks(batch: &mut StateBatch, stid: u64, chunks: &ChunkMap) {
+pub(crate) fn put_chunks(batch: &mut StateBatch, state_id: u64, chunks: &ChunkMap) {
     for (key, value) in chunks {
-        key.put(stid, value, batch);
+        key.put(state_id, value, batch);
     }
 }
 

@@ -309,7 +309,7 @@ impl State {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StoreView<'a> {
     pub(crate) store: &'a dyn StateStore,
-    pub(crate) stid: u64,
+    pub(crate) state_id: u64,
     /// Something in it is not what was written.
     pub(crate) is_damaged: &'a AtomicBool,
 }

@@ -13,17 +13,17 @@ use crate::sealed_chunks::{ChunkKey, SealedChunk};
 /// Keys that are deleted at a time.
 const BATCH_KEYS: usize = 1 << 14;
 
-/// Deletes what entries after `last` have sealed in the state `stid`, for good when this returns, and tells how many
+/// Deletes what entries after `last` have sealed in the state `state_id`, for good when this returns, and tells how many
 /// chunks that were. Reads every chunk. Those that are damaged stay, for queries to report.
 ///
 /// # Errors
 /// When the store fails.
 pub fn delete_sealed_after(
     store: &dyn StateStore,
-    stid: u64,
+    state_id: u64,
     last: Option<u64>,
 ) -> Result<usize, StorageError> {
-    let (mut from, to) = (stid.to_be_bytes().to_vec(), (stid + 1).to_be_bytes());
+    let (mut from, to) = (state_id.to_be_bytes().to_vec(), (state_id + 1).to_be_bytes());
     let mut deleted = 0;
     loop {
         let (mut batch, mut found, mut next) = (store.batch(), 0, None);

@@ -59,20 +59,20 @@ impl Head {
     /// When the store fails; the window is looked at again.
     pub fn delete_unseen_chunks(&self) -> Result<(), StorageError> {
         let state = self.read();
-        let (stid, left, foreign_hour) =
-            (self.stid(), state.next_left(), state.next_foreign_hour());
+        let (state_id, left, foreign_hour) =
+            (self.state_id(), state.next_left(), state.next_foreign_hour());
         drop(state);
         match (left, foreign_hour) {
-            (Some(left), _) => self.delete_left(stid, left),
-            (None, Some(hour)) => self.delete_foreign(stid, hour),
+            (Some(left), _) => self.delete_left(state_id, left),
+            (None, Some(hour)) => self.delete_foreign(state_id, hour),
             (None, None) => Ok(()),
         }
     }
 
-    fn delete_left(&self, stid: u64, left: LeftChunks) -> Result<(), StorageError> {
+    fn delete_left(&self, state_id: u64, left: LeftChunks) -> Result<(), StorageError> {
         let LeftChunks { hour, departure, sealed_by } = left;
-        let [even, odd, next] =
-            [hour, hour + 1, hour + WINDOW_HOURS].map(|hour| ChunkKey::first(hour, 0).encode(stid));
+        let [even, odd, next] = [hour, hour + 1, hour + WINDOW_HOURS]
+            .map(|hour| ChunkKey::first(hour, 0).encode(state_id));
         if departure.is_whole {
             // What comes for the window now is written behind its odd hour.
             self.store.delete_range(Column::Chunks, &even, &odd)?;
@@ -87,16 +87,16 @@ impl Head {
         })?;
         self.store.write(batch)?;
         let mut state = self.state.write();
-        if self.stid() == stid {
+        if self.state_id() == state_id {
             state.sealed.closed.deleted(hour, departure);
         }
         Ok(())
     }
 
     /// Deletes what a window has of series that are elsewhere.
-    fn delete_foreign(&self, stid: u64, hour: i32) -> Result<(), StorageError> {
+    fn delete_foreign(&self, state_id: u64, hour: i32) -> Result<(), StorageError> {
         let [from, to] =
-            [hour, hour + WINDOW_HOURS].map(|hour| ChunkKey::first(hour, 0).encode(stid));
+            [hour, hour + WINDOW_HOURS].map(|hour| ChunkKey::first(hour, 0).encode(state_id));
         let mut batch = self.store.batch();
         self.store.scan(Column::Chunks, &from, &to, &mut |key, _| {
             let series = ChunkKey::decode(key).map(|chunk| chunk.series);
@@ -108,7 +108,7 @@ impl Head {
         self.store.write(batch)?;
         let mut state = self.state.write();
         // Another state may have come meanwhile, or other series may have left.
-        if self.stid() == stid && state.next_foreign_hour() == Some(hour) {
+        if self.state_id() == state_id && state.next_foreign_hour() == Some(hour) {
             state.ownership.foreign_from_hour = Some(hour + 1);
         }
         Ok(())

@@ -75,12 +75,12 @@ pub trait Machine: Debug + Send + Sync + 'static {
     /// checkpoint then has to contain these changes again.
     fn checkpoint_done(&self, checkpointed: Checkpointed);
 
-    /// Another replica's checkpoint stands under `stid`, which is this one's from now on: forget
+    /// Another replica's checkpoint stands under `state_id`, which is this one's from now on: forget
     /// everything and read that.
     ///
     /// # Errors
     /// When it cannot be read; the machine is as it was then.
-    fn reload(&self, stid: u64) -> Result<(), StorageError>;
+    fn reload(&self, state_id: u64) -> Result<(), StorageError>;
 }
 
 /// The commands in the log of a group, for its machine.

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use crate::machine::GroupId;
 
-/// A family of keys in the state store. Every key starts with the state id (`stid`, u64 BE) of the
+/// A family of keys in the state store. Every key starts with the state id (`state_id`, u64 BE) of the
 /// replica that it belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Column {

@@ -21,7 +21,7 @@ use model::TenantId;
 use parking_lot::Mutex;
 use tracing::warn;
 
-use super::for_good::remedy;
+use super::permanent::remedy;
 use super::response::TEXT_BYTES_MAX;
 
 /// Between two lines about the same trouble.

@@ -6,7 +6,7 @@ use chassis::status::{ERROR_ID, text};
 use cluster::Written;
 use model::{Failure, FailureKind};
 
-use super::for_good;
+use super::permanent;
 use super::rate::{TOO_FAST, TooFast};
 use crate::distribute::WriteOutcome;
 use crate::remote_write::Version;
@@ -42,7 +42,7 @@ pub(super) enum RequestError {
     Method,
     /// Its tenant writes more than it may.
     TooFast(TooFast),
-    /// Anything else. [`for_good`] decides whether a retry can help, not the failure's kind.
+    /// Anything else. [`permanent`] decides whether a retry can help, not the failure's kind.
     Failure(Failure),
 }
 
@@ -120,7 +120,7 @@ pub(super) fn of_error(error: RequestError, version: Version) -> Response {
 
 fn of_failure(failure: Failure) -> Response {
     let passes_soon = failure.is_retryable();
-    let kind = for_good::kind(failure.id);
+    let kind = permanent::kind(failure.id);
     let mut response = text(&Failure { kind, ..failure });
     if kind == FailureKind::Unavailable && !passes_soon {
         // Without a time the sender waits longer after each attempt.

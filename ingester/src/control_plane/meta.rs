@@ -64,7 +64,7 @@ pub(crate) enum MetaReply {
 /// The meta group's machine.
 #[derive(Debug)]
 pub(crate) struct Meta {
-    stid: AtomicU64,
+    state_id: AtomicU64,
     store: Arc<dyn StateStore>,
     table: RwLock<Table>,
     routes: RoutingTableWatch,
@@ -76,22 +76,22 @@ pub(crate) struct Meta {
 }
 
 impl Meta {
-    /// The table as the last checkpoint of `stid` has it. Publishes to `topology`.
+    /// The table as the last checkpoint of `state_id` has it. Publishes to `topology`.
     ///
     /// # Errors
     /// When it cannot be read.
     pub(crate) fn restore(
-        stid: u64,
+        state_id: u64,
         store: Arc<dyn StateStore>,
         topology: TopologyWatch,
     ) -> Result<Self, StorageError> {
-        let table = read_table(stid, &*store)?;
+        let table = read_table(state_id, &*store)?;
         let (routes, epoch) =
             (RoutingTableWatch::new(routes(&table)), watch::Sender::new(table.epoch));
         topology.update(|topology| update_places(topology, &table));
         let stored_epoch = AtomicU64::new(table.epoch);
-        let (stid, table) = (AtomicU64::new(stid), RwLock::new(table));
-        Ok(Self { stid, store, table, routes, topology, epoch, stored_epoch })
+        let (state_id, table) = (AtomicU64::new(state_id), RwLock::new(table));
+        Ok(Self { state_id, store, table, routes, topology, epoch, stored_epoch })
     }
 
     /// Follows who owns what.
@@ -196,7 +196,7 @@ impl Machine for Meta {
     }
 
     fn checkpoint(&self, batch: &mut StateBatch) -> Checkpointed {
-        let key = table_key(self.stid.load(Ordering::Relaxed));
+        let key = table_key(self.state_id.load(Ordering::Relaxed));
         let table = self.table.read();
         batch.put(Column::Meta, &key, &table.encode(&key));
         Checkpointed(table.epoch)
@@ -206,10 +206,10 @@ impl Machine for Meta {
         self.stored_epoch.fetch_max(epoch, Ordering::Relaxed);
     }
 
-    fn reload(&self, stid: u64) -> Result<(), StorageError> {
-        let new = read_table(stid, &*self.store)?;
+    fn reload(&self, state_id: u64) -> Result<(), StorageError> {
+        let new = read_table(state_id, &*self.store)?;
         let mut table = self.table.write();
-        self.stid.store(stid, Ordering::Relaxed);
+        self.state_id.store(state_id, Ordering::Relaxed);
         self.stored_epoch.store(new.epoch, Ordering::Relaxed);
         *table = new;
         self.publish(&table, true);
@@ -217,12 +217,12 @@ impl Machine for Meta {
     }
 }
 
-/// The table as the last checkpoint of `stid` has it.
+/// The table as the last checkpoint of `state_id` has it.
 ///
 /// # Errors
 /// When it is damaged, or of a newer version.
-pub(crate) fn read_table(stid: u64, store: &dyn StateStore) -> Result<Table, StorageError> {
-    let key = table_key(stid);
+pub(crate) fn read_table(state_id: u64, store: &dyn StateStore) -> Result<Table, StorageError> {
+    let key = table_key(state_id);
     let Some(value) = store.get(Column::Meta, &key)? else { return Ok(Table::default()) };
     Table::decode(&key, &value).map_err(|error| match error {
         CodecError::Version(version) => {
@@ -277,9 +277,9 @@ fn is_reached(node: &Node, table: &Table) -> bool {
         || table.has_replicas_on(node.id) && !table.nodes.iter().any(takes_its_place)
 }
 
-fn table_key(stid: u64) -> [u8; 9] {
+fn table_key(state_id: u64) -> [u8; 9] {
     let mut key = [TABLE_TAG; 9];
-    key[..8].copy_from_slice(&stid.to_be_bytes());
+    key[..8].copy_from_slice(&state_id.to_be_bytes());
     key
 }
 

@@ -162,7 +162,8 @@ impl Opener {
         let founders = GroupId { partition: GroupId::META_PARTITION, replica: META_REPLICA };
         let id = self.raft.storage().log().groups()?.into_iter().find(is_meta).unwrap_or(founders);
         let topology = self.topology.clone();
-        let restore = |stid, state| Meta::restore(stid, state, topology).map_err(Error::from);
+        let restore =
+            |state_id, state| Meta::restore(state_id, state, topology).map_err(Error::from);
         let group = self.raft.open(id, identity.node == FIRST_NODE, restore).await?;
         if group.may_read() && group.machine().table().partitions.is_empty() {
             let command = MetaCommand::Bootstrap {
@@ -270,8 +271,9 @@ impl Opener {
         }
         let is_founder =
             self.may_bootstrap(partition, id, meta)? || planted::has(Bug::EveryoneFounds);
-        let restore =
-            move |stid, state| Head::restore(partition_id, stid, state).map_err(Error::from);
+        let restore = move |state_id, state| {
+            Head::restore(partition_id, state_id, state).map_err(Error::from)
+        };
         let is_cut = log.mark(id, Mark::Cut)?.is_some();
         if is_cut {
             self.delete_behind_cut(id).await?;

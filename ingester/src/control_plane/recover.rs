@@ -178,7 +178,7 @@ impl Recovery {
                 }
                 if self.cut && log.mark(group, Mark::Cut)?.is_some() {
                     // The next start does so, too. But should a file be unreadable, this is the place to say so.
-                    delete_sealed_after(&**state, health.stid, health.last_index())?;
+                    delete_sealed_after(&**state, health.state_id, health.last_index())?;
                 }
                 return Ok(());
             };
@@ -311,13 +311,13 @@ fn restore_fault(
 ) -> Result<Option<Damage>, StorageError> {
     let damaged = |reason| Ok(Some(Damage::Checkpoint { reason }));
     if health.group.partition == GroupId::META_PARTITION {
-        return match read_table(health.stid, &**state) {
+        return match read_table(health.state_id, &**state) {
             Ok(_) => Ok(None),
             Err(StorageError::Damaged { reason, .. }) => damaged(reason),
             Err(error) => Err(error),
         };
     }
-    match Head::restore(PartitionId(health.group.partition), health.stid, Arc::clone(state)) {
+    match Head::restore(PartitionId(health.group.partition), health.state_id, Arc::clone(state)) {
         Ok(_) => Ok(None),
         Err(HeadError::Storage(error)) => Err(error),
         Err(error @ HeadError::Damaged { .. }) => damaged(error.to_string()),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chassis::{Context, process};
-use cluster::client::{Enlistment, ScrapersClient};
+use cluster::client::{Registration, ScrapersClient};
 use discovery::Discovery;
 use futures::FutureExt;
 use gateway::{Gateway, Scraper, Scraping};
@@ -13,7 +13,7 @@ use crate::reload::Reloader;
 
 /// A gateway that has enlisted, and does not scrape yet.
 pub(super) struct EnlistedGateway {
-    enlistment: Arc<Enlistment>,
+    registration: Arc<Registration>,
     scraping: Scraping,
 }
 
@@ -29,33 +29,33 @@ impl EnlistedGateway {
         // Several processes may run on a machine. After a restart, each gets its targets back by its name.
         let name: Arc<str> = format!("{}:{port}", process::hostname()).into();
         let (settings, client) = (reloader.scraping(), ingesters.scrapers());
-        let enlistment = Enlistment::start(&name, settings.clone(), &client, context);
+        let registration = Registration::start(&name, settings.clone(), &client, context);
         let scraping = Scraping {
             name,
             cluster_id: ingesters.topology().current().cluster,
             port,
             discovery: discovery.clone(),
             settings,
-            schedule: enlistment.schedule(),
+            schedule: registration.schedule(),
         };
-        Self { enlistment: Arc::new(enlistment), scraping }
+        Self { registration: Arc::new(registration), scraping }
     }
 
     /// What gives its targets to others when the process stops.
-    pub(super) fn enlistment(&self) -> Arc<Enlistment> {
-        Arc::clone(&self.enlistment)
+    pub(super) fn registration(&self) -> Arc<Registration> {
+        Arc::clone(&self.registration)
     }
 
     /// What asks all other gateways.
     pub(super) fn others(&self) -> ScrapersClient {
-        self.enlistment.others().clone()
+        self.registration.others().clone()
     }
 
     /// Begins to scrape.
     pub(super) fn start(self, gateway: &Gateway) -> Scraper {
         let scraper = gateway.scrape(self.scraping);
         let answering = scraper.clone();
-        self.enlistment.answer_with(move |question| {
+        self.registration.answer_with(move |question| {
             let scraper = answering.clone();
             async move { scraper.answer(question).await }.boxed()
         });

@@ -8,8 +8,8 @@ use cluster::records::{Condition, RecordWrite};
 use model::TimestampMs;
 use tracing::debug;
 
+use super::notifier::Notifier;
 use super::store::RecordKind;
-use super::teller::Teller;
 use super::tenant_alerts::{ENDED_KEPT_MS, TenantAlerts};
 
 /// Renewals are kept for longer than the alerts that they are about.
@@ -19,8 +19,8 @@ const RENEWAL_KEPT_MS: i64 = ENDED_KEPT_MS + 5 * 60_000;
 const DELETES_MAX: usize = 5_000;
 
 /// Deletes records that are `over`, unless somebody has changed them since.
-pub(super) async fn tidy_records(teller: Teller, over: Vec<Condition>) {
-    teller.write_notices().await;
+pub(super) async fn tidy_records(notifier: Notifier, over: Vec<Condition>) {
+    notifier.write_notices().await;
     for over in over.chunks(DELETES_MAX) {
         // An alert may come back at this moment.
         let changeable = over.iter().filter(|condition| condition.revision > 0);
@@ -29,7 +29,7 @@ pub(super) async fn tidy_records(teller: Teller, over: Vec<Condition>) {
             deletes: over.iter().map(|condition| condition.key.clone()).collect(),
             ..RecordWrite::default()
         };
-        if let Err(error) = teller.clone().write(write).await {
+        if let Err(error) = notifier.clone().write(write).await {
             debug!(%error, "records that are over are deleted later");
             return;
         }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use alerting::batch::flushed;
 use alerting::config::receiver::Receiver;
-use alerting::notice::{Notice, NoticeTerms, NoticeUpdate, decide};
+use alerting::notice::{NoticeTerms, NoticeUpdate, NotificationLogEntry, decide};
 use alerting::notification::{Notification, NotificationReason};
 use alerting::posted_alert::PostedAlert;
 use alerting::route::RouteNode;
@@ -153,7 +153,8 @@ impl TenantAlerts {
         terms: FlushTerms,
     ) -> Vec<&'a HeldAlert> {
         let keys = (0..receiver.integrations.len()).map(|at| self.notice_key(group, receiver, at));
-        let notices: Vec<&Notice> = keys.filter_map(|key| self.notices.get(&key)).collect();
+        let notices: Vec<&NotificationLogEntry> =
+            keys.filter_map(|key| self.notices.get(&key)).collect();
         let believed: HashSet<_> = notices.iter().flat_map(|notice| notice.firing.keys()).collect();
         let first_told_ms = notices.iter().map(|notice| notice.at_ms).min();
         let alerts = self.alerts_of(group).filter(|(fingerprint, held)| {

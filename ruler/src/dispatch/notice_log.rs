@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use alerting::notice::Notice;
+use alerting::notice::NotificationLogEntry;
 
 /// Notices by the keys of their records.
 #[derive(Debug, Default)]
@@ -14,26 +14,26 @@ pub(super) struct NoticeLog(HashMap<Arc<str>, LoggedNotice>);
 
 #[derive(Debug, Default)]
 struct LoggedNotice {
-    written: Option<Notice>,
+    written: Option<NotificationLogEntry>,
     /// That of this process, until it comes back as a record.
     own: Option<OwnNotice>,
 }
 
 #[derive(Debug)]
 struct OwnNotice {
-    notice: Notice,
+    notice: NotificationLogEntry,
     /// Nobody is writing it.
     is_unwritten: bool,
 }
 
 impl NoticeLog {
-    pub(super) fn get(&self, key: &str) -> Option<&Notice> {
+    pub(super) fn get(&self, key: &str) -> Option<&NotificationLogEntry> {
         let logged = self.0.get(key)?;
         logged.own.as_ref().map(|own| &own.notice).or(logged.written.as_ref())
     }
 
     /// Takes over what a record says.
-    pub(super) fn put(&mut self, key: &Arc<str>, notice: Notice) {
+    pub(super) fn put(&mut self, key: &Arc<str>, notice: NotificationLogEntry) {
         let logged = self.0.entry(Arc::clone(key)).or_default();
         logged.own.take_if(|own| own.notice.at_ms <= notice.at_ms);
         logged.written = Some(notice);
@@ -50,7 +50,7 @@ impl NoticeLog {
     }
 
     /// An integration has been told just now. Whoever calls this writes it.
-    pub(super) fn tell(&mut self, key: &Arc<str>, notice: Notice) {
+    pub(super) fn tell(&mut self, key: &Arc<str>, notice: NotificationLogEntry) {
         let own = OwnNotice { notice, is_unwritten: false };
         self.0.entry(Arc::clone(key)).or_default().own = Some(own);
     }
@@ -63,7 +63,7 @@ impl NoticeLog {
     }
 
     /// What was told and could not be written. Whoever calls this tries again.
-    pub(super) fn take_unwritten(&mut self) -> Vec<(Arc<str>, Notice)> {
+    pub(super) fn take_unwritten(&mut self) -> Vec<(Arc<str>, NotificationLogEntry)> {
         let unwritten = self.0.iter_mut().filter_map(|(key, logged)| {
             let own = logged.own.as_mut()?;
             let is_unwritten = std::mem::take(&mut own.is_unwritten);
@@ -73,7 +73,7 @@ impl NoticeLog {
     }
 
     /// What the records say.
-    pub(super) fn written(&self) -> impl Iterator<Item = (&Arc<str>, &Notice)> {
+    pub(super) fn written(&self) -> impl Iterator<Item = (&Arc<str>, &NotificationLogEntry)> {
         self.0.iter().filter_map(|(key, logged)| Some((key, logged.written.as_ref()?)))
     }
 }
@@ -84,8 +84,8 @@ mod tests {
 
     use super::*;
 
-    fn notice(at_ms: i64) -> Notice {
-        Notice {
+    fn notice(at_ms: i64) -> NotificationLogEntry {
+        NotificationLogEntry {
             at_ms,
             number: 1,
             firing: BTreeMap::new(),

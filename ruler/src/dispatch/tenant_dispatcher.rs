@@ -30,9 +30,9 @@ use tracing::debug;
 use super::cleaning::tidy_records;
 use super::flush::{FlushTerms, Withheld};
 use super::group_timers::{DueGroup, GroupTimers};
+use super::notifier::{FlushEnd, LATE_MS, Notifier};
 use super::routing::Routing;
 use super::store::RecordKind;
-use super::teller::{FlushEnd, LATE_MS, Teller};
 use super::tenant_alerts::GroupId;
 use crate::hold::Hold;
 use crate::packed::pack;
@@ -55,7 +55,7 @@ const WRITE_RECORDS_MAX: usize = 5_000;
 /// The notifications of a tenant in one term.
 #[derive(Debug)]
 pub(super) struct TenantDispatcher {
-    teller: Teller,
+    notifier: Notifier,
     timers: GroupTimers,
     /// That by which the timers are set.
     routing: Option<Arc<Routing>>,
@@ -80,9 +80,9 @@ enum Standing {
 type Flushes = FuturesUnordered<BoxFuture<'static, FlushEnd>>;
 
 impl TenantDispatcher {
-    pub(super) fn new(teller: Teller) -> Self {
+    pub(super) fn new(notifier: Notifier) -> Self {
         Self {
-            teller,
+            notifier,
             timers: GroupTimers::default(),
             routing: None,
             unsure_since: None,
@@ -92,7 +92,7 @@ impl TenantDispatcher {
 
     /// Notifies people, and never completes. Whatever is on its way ends when this is dropped.
     pub(super) async fn run(mut self) {
-        let tenant = Arc::clone(&self.teller.tenant);
+        let tenant = Arc::clone(&self.notifier.tenant);
         let (mut flushes, mut writes) = (Flushes::new(), FuturesUnordered::new());
         let mut cleaning = FuturesUnordered::new();
         let mut clean = tokio::time::interval(jitter::spread(CLEAN_INTERVAL));
@@ -121,8 +121,8 @@ impl TenantDispatcher {
                 () = tokio::time::sleep(pause) => self.begin_flushes(&mut flushes).await,
                 Some(()) = cleaning.next() => {}
                 _ = clean.tick(), if cleaning.is_empty() && self.unsure_since.is_none() => {
-                    let over = tenant.alerts.read().over(&self.timers.keys(), self.teller.now_ms());
-                    cleaning.push(tidy_records(self.teller.clone(), over).boxed());
+                    let over = tenant.alerts.read().over(&self.timers.keys(), self.notifier.now_ms());
+                    cleaning.push(tidy_records(self.notifier.clone(), over).boxed());
                 }
             }
         }
@@ -131,7 +131,7 @@ impl TenantDispatcher {
     /// How long nothing is due.
     fn pause(&self) -> Duration {
         let Some(due_ms) = self.timers.next_due_ms() else { return SLEEP_MAX };
-        let left = Duration::from_millis((due_ms - self.teller.now_ms()).max(0).unsigned_abs());
+        let left = Duration::from_millis((due_ms - self.notifier.now_ms()).max(0).unsigned_abs());
         match self.unsure_since {
             Some(_) if left.is_zero() => jitter::spread(RETRY_INTERVAL),
             _ => left.min(SLEEP_MAX),
@@ -140,8 +140,8 @@ impl TenantDispatcher {
 
     /// Begins with groups that are new. Looks at all if the configuration is another one, and says so.
     fn follow_groups(&mut self) -> bool {
-        let now_ms = self.teller.now_ms();
-        let mut alerts = self.teller.tenant.alerts.write();
+        let now_ms = self.notifier.now_ms();
+        let mut alerts = self.notifier.tenant.alerts.write();
         let touched = alerts.take_touched();
         let is_same = |known: &Arc<Routing>| Arc::ptr_eq(known, &alerts.routing);
         if self.routing.as_ref().is_some_and(is_same) {
@@ -163,11 +163,11 @@ impl TenantDispatcher {
     /// Begins with a group of which somebody has to be told. The last flush of a group that is known already is made up for if
     /// it is `undone`; `None` stands for all.
     fn open(&mut self, id: &GroupId, undone: Option<&HashSet<Arc<str>>>, now_ms: TimestampMs) {
-        let mut alerts = self.teller.tenant.alerts.write();
+        let mut alerts = self.notifier.tenant.alerts.write();
         let Some((group, first)) = alerts.first_to_tell(id, now_ms) else { return };
         let Some((route, _)) = alerts.routing.route(id.route) else { return };
         let timings = route.timings;
-        let key = RecordKind::Batch.key(&self.teller.tenant.id, &[&group.id_hash]);
+        let key = RecordKind::Batch.key(&self.notifier.tenant.id, &[&group.id_hash]);
         let key: Arc<str> = key.into();
         let is_done = undone.is_some_and(|undone| !undone.contains(&key));
         let (batch, due_ms) = match alerts.batches.get(&key) {
@@ -188,7 +188,7 @@ impl TenantDispatcher {
 
     /// Flushes the groups that are due, if it is this process that may.
     async fn begin_flushes(&mut self, flushes: &mut Flushes) {
-        let is_due = |due_ms| due_ms <= self.teller.now_ms();
+        let is_due = |due_ms| due_ms <= self.notifier.now_ms();
         if !self.timers.next_due_ms().is_some_and(is_due) {
             return;
         }
@@ -198,7 +198,7 @@ impl TenantDispatcher {
             Standing::Alone => true,
         };
         let hold = self.hold().await;
-        let is_copy = self.teller.parts.context.problems.has(ProblemKind::ClusterCopied);
+        let is_copy = self.notifier.parts.context.problems.has(ProblemKind::ClusterCopied);
         // Other senders could not renew their alerts during the outage.
         let firing_only = is_alone || is_copy || matches!(hold, Some(Hold::CatchUp { .. }));
         let withheld = match is_alone || hold.is_some_and(Hold::stops_watchdog) {
@@ -206,29 +206,30 @@ impl TenantDispatcher {
             true => Withheld::Watchdog,
             false => Withheld::Nothing,
         };
-        let now_ms = self.teller.now_ms();
+        let now_ms = self.notifier.now_ms();
         for DueGroup { id, due_ms, first_flush_ms } in self.timers.take_due(now_ms) {
             let at_ms = if now_ms - due_ms < LATE_MS { due_ms } else { now_ms };
             let terms = FlushTerms { at_ms, first_flush_ms, firing_only, withheld };
-            let flush = self.teller.tenant.alerts.read().flush(&id, terms);
+            let flush = self.notifier.tenant.alerts.read().flush(&id, terms);
             match flush.filter(|flush| !flush.messages.is_empty()) {
-                Some(flush) => flushes.push(self.teller.tell_all(id, flush, is_alone)),
+                Some(flush) => flushes.push(self.notifier.tell_all(id, flush, is_alone)),
                 None => self.finish(&id),
             }
         }
     }
 
     async fn hold(&self) -> Option<Hold> {
-        let hold = self.teller.parts.hold.as_ref()?;
+        let hold = self.notifier.parts.hold.as_ref()?;
         hold.check().await;
         hold.now()
     }
 
     /// Whether this process owns the tenant, and knows all silences that somebody has an answer for.
     async fn standing(&mut self) -> Standing {
-        let Teller { store, tenant, .. } = &self.teller;
-        let is_current = self.teller.may_tell() && store.silences_arrived(&tenant.id).await.is_ok();
-        if is_current && self.teller.may_tell() {
+        let Notifier { store, tenant, .. } = &self.notifier;
+        let is_current =
+            self.notifier.may_tell() && store.silences_arrived(&tenant.id).await.is_ok();
+        if is_current && self.notifier.may_tell() {
             self.unsure_since = None;
             return Standing::Owner;
         }
@@ -238,8 +239,8 @@ impl TenantDispatcher {
 
     /// A flush is over, and the group as well if nobody has to hear of it again.
     fn finish(&mut self, id: &GroupId) {
-        let now_ms = self.teller.now_ms();
-        let mut alerts = self.teller.tenant.alerts.write();
+        let now_ms = self.notifier.now_ms();
+        let mut alerts = self.notifier.tenant.alerts.write();
         let goes_on = self.unsure_since.is_some() || alerts.first_to_tell(id, now_ms).is_some();
         match alerts.routing.route(id.route) {
             Some((route, _)) if goes_on => self.timers.finish(id, &route.timings, now_ms),
@@ -264,6 +265,6 @@ impl TenantDispatcher {
                 break;
             }
         }
-        self.teller.clone().write(write)
+        self.notifier.clone().write(write)
     }
 }

@@ -152,7 +152,7 @@ async fn a_webhook_gets_one_request_with_all_that_is_known() {
 }
 
 #[tokio::test]
-async fn what_may_pass_is_tried_again_with_the_same_key() {
+async fn a_retryable_failure_is_retried_with_the_same_key() {
     for (settings, answer) in [
         ("webhook_configs: [{url: 'SINK'}]", (500, "text/plain", "")),
         ("pagerduty_configs: [{routing_key: a, url: 'SINK'}]", (429, "text/plain", "")),

@@ -34,12 +34,12 @@ fn alerts(firing: &[u64], resolved: &[u64]) -> Vec<PostedAlert> {
 }
 
 /// What was told some minutes ago.
-fn notice(minutes: i64, firing: &[u64], resolved: &[u64]) -> Notice {
+fn notice(minutes: i64, firing: &[u64], resolved: &[u64]) -> NotificationLogEntry {
     let told = |numbers: &[u64]| {
         let alerts = numbers.iter().map(|number| alert(*number, false));
         alerts.map(|alert| (alert.fingerprint(), alert.starts_at_ms)).collect()
     };
-    Notice {
+    NotificationLogEntry {
         at_ms: NOW_MS - minutes * MINUTE_MS,
         number: 7,
         firing: told(firing),
@@ -50,7 +50,7 @@ fn notice(minutes: i64, firing: &[u64], resolved: &[u64]) -> Notice {
 }
 
 /// What was told last, which alerts fire and have ended, whether people hear of ends, and what they are told.
-type Case = (Option<Notice>, [&'static [u64]; 2], bool, Option<NotificationReason>);
+type Case = (Option<NotificationLogEntry>, [&'static [u64]; 2], bool, Option<NotificationReason>);
 
 #[test]
 fn people_are_told_of_changes_and_again_after_a_while() {
@@ -76,7 +76,7 @@ fn people_are_told_of_changes_and_again_after_a_while() {
         (None, [&[], &[]], true, None),
         // Nobody counts on a notice that old.
         (
-            Some(Notice { expires_at_ms: NOW_MS, ..notice(9, &[1], &[]) }),
+            Some(NotificationLogEntry { expires_at_ms: NOW_MS, ..notice(9, &[1], &[]) }),
             [&[1], &[]],
             true,
             Some(First),
@@ -123,7 +123,7 @@ fn an_alert_of_a_fast_clock_is_told_once() {
 
 #[test]
 fn a_repeated_attempt_has_the_number_of_the_first() {
-    let number = |last: Option<&Notice>, now_ms| {
+    let number = |last: Option<&NotificationLogEntry>, now_ms| {
         decide(last, &alerts(&[1], &[]), &TERMS, now_ms).unwrap().notice.number
     };
     let first = number(None, TERMS.first_flush_ms);
@@ -159,5 +159,5 @@ fn records_of_notices_can_be_read_by_people() {
     let notice = decide(None, &alerts(&[1], &[2]), &TERMS, NOW_MS).unwrap().notice;
     let record = serde_json::to_string(&notice).unwrap();
     expect_test::expect![[r#"{"atMs":1767361020000,"number":1767361020000,"firing":{"92120f8618012751":1767357420000},"resolved":{"921c0f8618097bd6":1767357420000},"expiresAtMs":1767793020000}"#]].assert_eq(&record);
-    assert_eq!(serde_json::from_str::<Notice>(&record).unwrap(), notice);
+    assert_eq!(serde_json::from_str::<NotificationLogEntry>(&record).unwrap(), notice);
 }

@@ -26,7 +26,7 @@ pub struct Rejection {
     /// In Alertmanager's words.
     pub text: String,
     /// Whether the same request may succeed later.
-    pub may_pass: bool,
+    pub is_retryable: bool,
     /// For the metric of failures.
     pub reason: FailureReason,
 }
@@ -130,8 +130,8 @@ pub(super) fn judge(
         "" => format!("unexpected status code {}", answer.status),
         details => format!("unexpected status code {}: {details}", answer.status),
     };
-    let may_pass = answer.status >= 500 || passing == Some(answer.status);
-    Err(Rejection { text, may_pass, reason: FailureReason::of_status(answer.status) })
+    let is_retryable = answer.status >= 500 || passing == Some(answer.status);
+    Err(Rejection { text, is_retryable, reason: FailureReason::of_status(answer.status) })
 }
 
 /// Slack answers some failures with a success, and explains them in the body. `is_kept`: later messages change this one.
@@ -139,7 +139,7 @@ fn judge_slack(
     answer: HttpAnswer<'_>,
     is_kept: bool,
 ) -> Result<BTreeMap<String, String>, Rejection> {
-    let refused = |text| Rejection { text, may_pass: false, reason: FailureReason::Client };
+    let refused = |text| Rejection { text, is_retryable: false, reason: FailureReason::Client };
     if !answer.content_type.starts_with("application/json") {
         return match answer.body {
             "ok" => Ok(BTreeMap::new()),
@@ -157,7 +157,7 @@ fn judge_slack(
         Err(error) => {
             let text =
                 format!("could not unmarshal JSON response {:?}: {error}", shown(answer.body));
-            Err(Rejection { may_pass: true, ..refused(text) })
+            Err(Rejection { is_retryable: true, ..refused(text) })
         }
     }
 }
@@ -170,7 +170,7 @@ fn judge_telegram(answer: HttpAnswer<'_>) -> Result<BTreeMap<String, String>, Re
     }
     let details = if told.description.is_empty() { answer.body } else { &told.description };
     let text = format!("telegram: {} ({})", shown(details), answer.status);
-    Err(Rejection { text, may_pass: true, reason: FailureReason::of_status(answer.status) })
+    Err(Rejection { text, is_retryable: true, reason: FailureReason::of_status(answer.status) })
 }
 
 /// What PagerDuty says of an event that is wrong.

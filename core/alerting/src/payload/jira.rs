@@ -215,7 +215,7 @@ fn read<'a, T: Deserialize<'a>>(answer: &'a str) -> Result<T, Rejection> {
 }
 
 fn refused(text: String) -> Rejection {
-    Rejection { text, may_pass: false, reason: FailureReason::Other }
+    Rejection { text, is_retryable: false, reason: FailureReason::Other }
 }
 
 impl Issue {

@@ -96,7 +96,7 @@ fn usual(texts: &Texts<'_>, key: &str, own: Option<&String>) -> Result<String, P
 
 /// Some failures are answered with a success, and explained in the body.
 pub(super) fn judge(body: &str) -> Result<(), Rejection> {
-    let refused = |text| Rejection { text, may_pass: false, reason: FailureReason::Client };
+    let refused = |text| Rejection { text, is_retryable: false, reason: FailureReason::Client };
     match serde_json::from_str(body) {
         Ok(Answer { success: true, .. }) => Ok(()),
         Ok(Answer { error, .. }) => {
@@ -104,7 +104,7 @@ pub(super) fn judge(body: &str) -> Result<(), Rejection> {
         }
         Err(error) => {
             let text = format!("could not unmarshal JSON response {:?}: {error}", shown(body));
-            Err(Rejection { may_pass: true, ..refused(text) })
+            Err(Rejection { is_retryable: true, ..refused(text) })
         }
     }
 }

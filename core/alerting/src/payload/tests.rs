@@ -434,7 +434,7 @@ fn answers_say_whether_another_attempt_is_worth_it() {
     let (new, old) =
         ("pagerduty_configs: [{routing_key: a}]", "pagerduty_configs: [{service_key: a}]");
     let opsgenie = "opsgenie_configs: [{api_key: a}]";
-    for (settings, status, may_pass, reason) in [
+    for (settings, status, is_retryable, reason) in [
         (webhook, 500, true, "serverError"),
         (webhook, 503, true, "serverError"),
         (webhook, 404, false, "clientError"),
@@ -450,8 +450,8 @@ fn answers_say_whether_another_attempt_is_worth_it() {
         let rejection = judged(settings, status, "", "").unwrap_err();
         assert_eq!(rejection.text, format!("unexpected status code {status}"));
         assert_eq!(
-            (rejection.may_pass, rejection.reason.text()),
-            (may_pass, reason),
+            (rejection.is_retryable, rejection.reason.text()),
+            (is_retryable, reason),
             "{settings} {status}"
         );
     }
@@ -459,6 +459,6 @@ fn answers_say_whether_another_attempt_is_worth_it() {
     let rejection = judged(new, 400, "", body).unwrap_err();
     assert_eq!(rejection.text, "unexpected status code 400: Event is invalid: a,b");
     assert_eq!(judged(slack, 200, "text/html", "ok"), Ok(BTreeMap::new()));
-    assert!(judged(slack, 200, "application/json", "{").unwrap_err().may_pass);
+    assert!(judged(slack, 200, "application/json", "{").unwrap_err().is_retryable);
     assert_eq!(judged(webhook, 204, "", ""), Ok(BTreeMap::new()));
 }

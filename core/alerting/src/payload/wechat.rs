@@ -82,14 +82,14 @@ pub(super) fn messages(
 
 /// Failures are answered with a success, and explained in the body.
 pub(super) fn judge(body: &str) -> Result<(), Rejection> {
-    let refused = |text| Rejection { text, may_pass: false, reason: FailureReason::Other };
+    let refused = |text| Rejection { text, is_retryable: false, reason: FailureReason::Other };
     match serde_json::from_str(body) {
         Ok(Answer { errcode: 0, .. }) => Ok(()),
         Ok(Answer { errcode, errmsg, .. }) => {
-            let may_pass = STALE_TOKENS.contains(&errcode);
-            Err(Rejection { may_pass, ..refused(shown(&format!("{errmsg} ({errcode})"))) })
+            let is_retryable = STALE_TOKENS.contains(&errcode);
+            Err(Rejection { is_retryable, ..refused(shown(&format!("{errmsg} ({errcode})"))) })
         }
-        Err(error) => Err(Rejection { may_pass: true, ..refused(error.to_string()) }),
+        Err(error) => Err(Rejection { is_retryable: true, ..refused(error.to_string()) }),
     }
 }
 
@@ -111,7 +111,7 @@ impl Dialogue for WaitingMessage {
         let answer: Answer = serde_json::from_str(answer).unwrap_or_default();
         if answer.access_token.is_empty() {
             let text = format!("invalid APISecret for CorpID: {}", self.corp_id);
-            return Err(Rejection { text, may_pass: false, reason: FailureReason::Auth });
+            return Err(Rejection { text, is_retryable: false, reason: FailureReason::Auth });
         }
         (self.token, self.is_token_new) = (Some(answer.access_token), true);
         Ok(self.send())

@@ -113,7 +113,7 @@ impl DeltaError {
     }
 
     /// Whether the store may answer the same request otherwise in a moment.
-    pub(super) fn may_pass(&self) -> bool {
+    pub(super) fn is_retryable(&self) -> bool {
         use object_store::Error as E;
         let Self::Store { source, .. } = self else { return false };
         let is_final = matches!(
@@ -125,7 +125,7 @@ impl DeltaError {
                 | E::Unauthenticated { .. }
                 | E::UnknownConfigurationKey { .. }
         );
-        !is_final && store::Error::of("", source).may_pass()
+        !is_final && store::Error::of("", source).is_retryable()
     }
 
     /// The immutable id, and what a caller can do.

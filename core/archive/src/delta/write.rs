@@ -63,7 +63,7 @@ impl DeltaTable {
                     return Ok(table);
                 }
                 Ok(None) => failures = 0,
-                Err(passing) if passing.may_pass() && failures < FAILURES_MAX => {
+                Err(passing) if passing.is_retryable() && failures < FAILURES_MAX => {
                     failures += 1;
                     error = passing;
                 }

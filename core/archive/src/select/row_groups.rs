@@ -15,7 +15,7 @@ use super::selection::{Gathered, SelectedSeries, Selection};
 use super::series_index::SeriesIndex;
 use super::series_range::SeriesRange;
 use super::snapshot::Shared;
-use crate::beside::beside;
+use crate::blocking::spawn_blocking;
 use crate::raw::{FileBytes, FileError, TableFile};
 
 /// Files that are opened at a time.
@@ -119,7 +119,7 @@ impl Shared {
         let found = self.look_at_series(&groups, found, add).await?;
         // If labels had to be fetched, samples will have to be, too. Other queries may have counted, which does no harm.
         let is_cold = requests() > before;
-        beside(move || found.finish(groups, range, is_cold)).await
+        spawn_blocking(move || found.finish(groups, range, is_cold)).await
     }
 
     /// Shows `look` the series of all row groups, one after the other, and returns what it has made of `found`.
@@ -135,7 +135,7 @@ impl Shared {
             let indexes = try_join_all(indexes).await?;
             let (first, look, limit) = (place, look.clone(), self.selection_limit.clone());
             place += groups.len();
-            let looked = beside(move || {
+            let looked = spawn_blocking(move || {
                 for (place, index) in (first..).zip(&indexes) {
                     let before = found.bytes();
                     look(&mut found, place, index)?;
@@ -152,7 +152,8 @@ impl Shared {
     async fn index(&self, group: &RowGroup) -> Result<Arc<SeriesIndex>, Failure> {
         let load = async {
             let fetched = group.file.fetch_series(group.number).await?;
-            let index = beside(move || Ok::<_, FileError>(SeriesIndex::new(&fetched.decode()?)));
+            let index =
+                spawn_blocking(move || Ok::<_, FileError>(SeriesIndex::new(&fetched.decode()?)));
             let index = index.await??;
             let bytes = index.memory_bytes();
             Ok((Arc::new(index), bytes))

@@ -24,7 +24,7 @@ use super::row_groups::RowGroup;
 use super::samples::ReadCost;
 use super::selection::{SelectedSeries, SeriesRows};
 use super::snapshot::Shared;
-use crate::beside::beside;
+use crate::blocking::spawn_blocking;
 use crate::raw::{FetchedSamples, FileError, Table, TableFile};
 use crate::store::Requests;
 
@@ -224,7 +224,7 @@ impl<R: ReadRows> RowReader<R> {
             tasks.push(async move {
                 // Never closed.
                 let permit = decoders.acquire_owned().await;
-                beside(move || {
+                spawn_blocking(move || {
                     let _permit = permit;
                     let parts = pieces.iter_mut().map(|piece| piece.decode(last));
                     let parts = parts.collect::<Result<Vec<_>, FileError>>()?;

@@ -33,7 +33,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use self::slots::{Measure, Slots, Volume};
 use super::block_cache::BLOCK_LENGTH;
-use crate::beside::{behind, beside};
+use crate::blocking::{behind, spawn_blocking};
 
 /// Requests whose blocks wait to be written, 8 MiB each at most. What comes while the disk is behind is not kept.
 const WRITES_MAX: usize = 4;
@@ -77,7 +77,7 @@ impl DiskCache {
         }
         let slots = Arc::clone(&self.slots);
         let read = move |(number, key)| Some((number, slots.read(key)?));
-        let read = beside(move || there.into_iter().filter_map(read).collect());
+        let read = spawn_blocking(move || there.into_iter().filter_map(read).collect());
         // Nobody waits for blocks while the node is stopping.
         read.await.unwrap_or_default()
     }

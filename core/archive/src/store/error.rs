@@ -245,7 +245,7 @@ impl Error {
 
     /// Whether it may pass without anybody doing anything.
     #[must_use]
-    pub const fn may_pass(&self) -> bool {
+    pub const fn is_retryable(&self) -> bool {
         matches!(self, Self::Away { .. } | Self::NotShared { .. } | Self::Gone { .. })
     }
 
@@ -303,7 +303,7 @@ pub(crate) fn summary(error: &object_store::Error) -> String {
 pub(crate) fn class(error: &object_store::Error) -> (FailureKind, &'static str) {
     let meaning = Error::of("", error);
     // A bucket that is not there answers 404, too, but with a code.
-    if meaning.may_pass() && matches!(error, object_store::Error::NotFound { .. }) {
+    if meaning.is_retryable() && matches!(error, object_store::Error::NotFound { .. }) {
         return (FailureKind::Corrupt, "err-varve-archive-file-missing");
     }
     meaning.class()
@@ -402,7 +402,7 @@ mod tests {
         ] {
             let error = of(said);
             assert_eq!(error.to_string(), text);
-            assert_eq!(error.may_pass(), said.contains("SlowDown"));
+            assert_eq!(error.is_retryable(), said.contains("SlowDown"));
         }
     }
 

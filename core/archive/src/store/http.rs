@@ -189,14 +189,14 @@ impl HttpService for Requests {
 /// that may have arrived only if that does no harm. Creating an object is not: whoever creates has to look.
 fn failed(error: ClientError) -> HttpError {
     let causes = successors(Some(&error as Cause<'_>), |error| cause(*error));
-    let is_for_good = |cause: Cause<'_>| {
+    let is_permanent = |cause: Cause<'_>| {
         // A certificate of somebody else's, or an address that may not be used.
         cause.downcast_ref::<io::Error>().is_some_and(|cause| {
             matches!(cause.kind(), io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput)
         })
     };
     let kind = match error.is_connect() {
-        true if causes.clone().any(is_for_good) => HttpErrorKind::Unknown,
+        true if causes.clone().any(is_permanent) => HttpErrorKind::Unknown,
         true => HttpErrorKind::Connect,
         false => HttpErrorKind::Interrupted,
     };

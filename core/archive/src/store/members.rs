@@ -132,7 +132,7 @@ mod tests {
             let own = store();
             let said = own.join(&member(Some(node), &[1, 2])).await.unwrap_err();
             let other = 3 - node;
-            assert!(said.may_pass(), "the other one may not have started yet");
+            assert!(said.is_retryable(), "the other one may not have started yet");
             assert_eq!(
                 said.to_string(),
                 format!(
@@ -153,7 +153,7 @@ mod tests {
         let (store, mut own) = (store(), member(Some(1), &[1]));
         own.has_handed_over = true;
         let said = store.join(&own).await.unwrap_err();
-        assert!(said.may_pass() && !said.is_final(), "its folder may be mounted late");
+        assert!(said.is_retryable() && !said.is_final(), "its folder may be mounted late");
         assert_eq!(
             said.to_string(),
             "the archive memory: is empty, and has had samples of this cluster. Mount its folder, or correct \

@@ -39,7 +39,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// This process among the gateways that scrape, for as long as it has scrape jobs.
 #[derive(Debug)]
-pub struct Enlistment {
+pub struct Registration {
     client: ScrapersClient,
     schedule: watch::Receiver<Arc<ScraperSchedule>>,
     leaving: watch::Sender<bool>,
@@ -65,7 +65,7 @@ struct Member {
     obstacle: String,
 }
 
-impl Enlistment {
+impl Registration {
     /// Enlists the gateway `name` for as long as `settings` have jobs.
     #[must_use]
     pub fn start(
@@ -83,7 +83,7 @@ impl Enlistment {
         let schedule = watch::Sender::new(Arc::new(current.shared(&known_since.borrow())));
         let (leaving, has_left) = (watch::Sender::new(false), watch::Sender::new(false));
         let answerer = Answerer::default();
-        let enlistment = Self {
+        let registration = Self {
             client: client.clone(),
             schedule: schedule.subscribe(),
             leaving: leaving.clone(),
@@ -96,7 +96,7 @@ impl Enlistment {
             clock: Arc::clone(&context.clock),
             client,
             settings,
-            schedule: enlistment.schedule.clone(),
+            schedule: registration.schedule.clone(),
             known_since,
             leaving: leaving.subscribe(),
             has_left,
@@ -110,7 +110,7 @@ impl Enlistment {
                 () = stopping => {}
             }
         });
-        enlistment
+        registration
     }
 
     /// Which gateway scrapes what, always current.

@@ -72,7 +72,7 @@ impl Machine for Tally {
 
     fn checkpoint_done(&self, _checkpointed: Checkpointed) {}
 
-    fn reload(&self, _stid: u64) -> Result<(), StorageError> {
+    fn reload(&self, _state_id: u64) -> Result<(), StorageError> {
         Err(StorageError::Closed)
     }
 }
@@ -302,7 +302,7 @@ async fn a_group_goes_on_without_checkpoints_while_its_volume_is_full() {
 }
 
 #[tokio::test]
-async fn a_state_store_that_has_failed_for_good_ends_the_process() {
+async fn a_state_store_that_has_failed_permanently_ends_the_process() {
     static GIVEN_UP: Mutex<Option<String>> = Mutex::new(None);
     let disk = Disk::default();
     let state = HeldState::new(Arc::<MemoryState>::clone(&disk.state));

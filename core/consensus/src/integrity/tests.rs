@@ -75,7 +75,7 @@ fn a_whole_replica_is_healthy() {
 #[test]
 fn a_replica_that_never_was_is_healthy() {
     let health = inspect(&MemoryLog::default(), &MemoryState::default(), GROUP).unwrap();
-    assert_eq!((health.damage, health.stid), (None, 0));
+    assert_eq!((health.damage, health.state_id), (None, 0));
 }
 
 #[test]

@@ -11,25 +11,25 @@ use crate::types::{LeaderId, LogId};
 const REPLICAS: [GroupId; 2] =
     [GroupId { partition: 0, replica: 7 }, GroupId { partition: 1, replica: 8 }];
 
-/// Has a checkpoint stand under `stid`, with something in it.
-fn put_checkpoint(state: &MemoryState, stid: u64) {
+/// Has a checkpoint stand under `state_id`, with something in it.
+fn put_checkpoint(state: &MemoryState, state_id: u64) {
     let log_id = Some(LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index: 9 });
-    let (mut batch, key) = (state.batch(), applied_key(stid));
+    let (mut batch, key) = (state.batch(), applied_key(state_id));
     let applied = Applied { log_id, ..Applied::default() };
     batch.put(Column::Meta, &key, &codec::encode_applied(&key, &applied));
-    batch.put(Column::Pages, &key_of(stid), b"a page");
+    batch.put(Column::Pages, &key_of(state_id), b"a page");
     state.write(batch).unwrap();
 }
 
-fn key_of(stid: u64) -> Vec<u8> {
-    [&stid.to_be_bytes()[..], b"page"].concat()
+fn key_of(state_id: u64) -> Vec<u8> {
+    [&state_id.to_be_bytes()[..], b"page"].concat()
 }
 
 fn node() -> (MemoryLog, MemoryState) {
     let (log, state) = (MemoryLog::default(), MemoryState::default());
-    for (stid, replica) in (1..).zip(REPLICAS) {
-        log.write(&[put_number(replica, Mark::Replica, stid)]).unwrap();
-        put_checkpoint(&state, stid);
+    for (state_id, replica) in (1..).zip(REPLICAS) {
+        log.write(&[put_number(replica, Mark::Replica, state_id)]).unwrap();
+        put_checkpoint(&state, state_id);
     }
     (log, state)
 }

@@ -26,9 +26,9 @@ pub fn restore_records(
     replicas: impl IntoIterator<Item = GroupId>,
 ) -> Result<(), StorageError> {
     let mut states = BTreeMap::new();
-    for (stid, members) in members_by_state(state)? {
+    for (state_id, members) in members_by_state(state)? {
         if let [replica] = members[..] {
-            states.insert(replica, stid);
+            states.insert(replica, state_id);
         }
     }
     let mut records = Vec::new();
@@ -41,8 +41,9 @@ pub fn restore_records(
         if log.mark(group, Mark::Replica)?.is_some() {
             continue;
         }
-        let record =
-            states.get(&group.replica).map(|stid| codec::put_number(group, Mark::Replica, *stid));
+        let record = states
+            .get(&group.replica)
+            .map(|state_id| codec::put_number(group, Mark::Replica, *state_id));
         // Without a checkpoint, all that the replica has is its log.
         let has_entries = log.last_index(group)?.is_some();
         records.extend(record.or_else(|| cut_mark(group).filter(|_| has_entries)));
@@ -61,9 +62,9 @@ pub fn had_others(state: &dyn StateStore) -> Result<bool, StorageError> {
 
 /// The replicas of the group of each checkpoint. What is damaged is reported later.
 fn members_by_state(state: &dyn StateStore) -> Result<Vec<(u64, Vec<u64>)>, StorageError> {
-    let members = |stid| {
-        let applied = read_applied(state, stid).ok()?;
-        Some((stid, applied.membership.nodes().map(|(replica, _)| *replica).collect()))
+    let members = |state_id| {
+        let applied = read_applied(state, state_id).ok()?;
+        Some((state_id, applied.membership.nodes().map(|(replica, _)| *replica).collect()))
     };
     Ok(state_ids(state)?.into_iter().filter_map(members).collect())
 }

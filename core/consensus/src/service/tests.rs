@@ -85,7 +85,7 @@ impl Node {
         let raft = raft_node(node, storage, &surroundings, &context.tasks);
         server.install(mount(axum::Router::new(), raft.service()));
         let id = GroupId { partition: 0, replica: node };
-        let restore = |stid, state| Journal::restore(stid, state).map_err(OpenError::from);
+        let restore = |state_id, state| Journal::restore(state_id, state).map_err(OpenError::from);
         let group = raft.open(id, node == 1, restore).await.unwrap();
         Self { context, server, group, raft, surroundings, disk }
     }
@@ -103,8 +103,8 @@ impl Node {
         self.group.machine().text()
     }
 
-    fn stid(&self) -> u64 {
-        self.group.machine().stid()
+    fn state_id(&self) -> u64 {
+        self.group.machine().state_id()
     }
 
     async fn has(&self, commands: &str) {
@@ -388,7 +388,7 @@ async fn a_follower_that_was_away_too_long_goes_on_from_a_checkpoint() {
     trio.all_have("abcd").await;
     until("nobody lags", || trio.nodes.iter().all(|node| node.group.lagging().is_empty())).await;
     let follower = &trio.nodes[2];
-    assert_ne!(follower.stid(), 1, "its state is a new one");
+    assert_ne!(follower.state_id(), 1, "its state is a new one");
     let old = follower.disk.state.get(Column::Meta, &journal_key(1)).unwrap();
     assert_eq!(old, None, "the old one is gone");
     trio.propose("e").await;

@@ -106,8 +106,8 @@ pub fn log_of(replica: GroupId, first: u64, contents: Vec<Content>) -> Vec<LogOp
     ]
 }
 
-/// Says that `replica` has its state under `stid`.
+/// Says that `replica` has its state under `state_id`.
 #[must_use]
-pub fn replica_record(replica: GroupId, stid: u64) -> LogOp {
-    codec::put_number(replica, Mark::Replica, stid)
+pub fn replica_record(replica: GroupId, state_id: u64) -> LogOp {
+    codec::put_number(replica, Mark::Replica, state_id)
 }

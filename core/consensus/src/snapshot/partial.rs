@@ -31,7 +31,7 @@ const KEPT_FOR: Duration = Duration::from_secs(10 * 60);
 #[derive(Debug)]
 pub(super) struct PartialSnapshot {
     /// Where it is.
-    pub(super) stid: u64,
+    pub(super) state_id: u64,
     /// The replica that sent it.
     pub(super) sender: u64,
     /// Which immutable rows it has.
@@ -92,7 +92,7 @@ impl Checkpoints {
                 return if from.is_none() { Ok(None) } else { Err(TransferError::NotKept) };
             }
         };
-        let (begin, end) = (partial.stid.to_be_bytes(), (partial.stid + 1).to_be_bytes());
+        let (begin, end) = (partial.state_id.to_be_bytes(), (partial.state_id + 1).to_be_bytes());
         for column in Column::ALL {
             // Every checkpoint has the same keys in `meta`, by which a start finds what was left.
             if !column.is_immutable() && column != Column::Meta {
@@ -114,9 +114,9 @@ impl Checkpoints {
     }
 
     fn discard(&self, partial: Option<PartialSnapshot>) {
-        let Some(PartialSnapshot { stid, .. }) = partial else { return };
-        if let Err(error) = delete_state(&*self.store, stid) {
-            warn!(stid, %error, "part of a checkpoint stays until the next start");
+        let Some(PartialSnapshot { state_id, .. }) = partial else { return };
+        if let Err(error) = delete_state(&*self.store, state_id) {
+            warn!(state_id, %error, "part of a checkpoint stays until the next start");
         }
     }
 }

@@ -80,7 +80,7 @@ pub(crate) struct SnapshotReceiver {
     checkpoints: Arc<Checkpoints>,
     /// The replica that sends it.
     sender: u64,
-    stid: u64,
+    state_id: u64,
     applied: Applied,
     batch: StateBatch,
     rows: u64,
@@ -103,8 +103,8 @@ struct RowPacker<'a> {
 
 impl SnapshotView {
     /// Where its rows stand.
-    pub(crate) const fn stid(&self) -> u64 {
-        self.stid
+    pub(crate) const fn state_id(&self) -> u64 {
+        self.state_id
     }
 
     /// Hands out the checkpoint, as it stands at this instant, piece by piece, without what `kept` has.
@@ -117,8 +117,8 @@ impl SnapshotView {
         kept: Option<&KeptRows>,
         take: &mut dyn FnMut(Piece) -> ControlFlow<()>,
     ) -> Result<(), StorageError> {
-        let applied_key = applied_key(self.stid);
-        let (from, to) = (self.stid.to_be_bytes(), (self.stid + 1).to_be_bytes());
+        let applied_key = applied_key(self.state_id);
+        let (from, to) = (self.state_id.to_be_bytes(), (self.state_id + 1).to_be_bytes());
         let mut packer =
             RowPacker { column: Column::Meta, rows: Vec::new(), total: 0, sent: 0, take };
         let mut failure = None;
@@ -145,7 +145,7 @@ impl SnapshotView {
             flow
         })?;
         if let Some(error) = failure {
-            let what = format!("the checkpoint of state {}", self.stid);
+            let what = format!("the checkpoint of state {}", self.state_id);
             return Err(StorageError::Damaged { what, reason: error.to_string() });
         }
         if flow.is_continue() && packer.flush().is_continue() {
@@ -194,8 +194,8 @@ impl SnapshotReceiver {
         let applied = codec::decode_applied(APPLIED, &head.applied)?;
         let sender = head.way.as_ref().map_or(0, |way| way.from);
         let partial = checkpoints.resume(sender, head.resumes.as_ref())?;
-        let (stid, kept, immutable_bytes) = match partial {
-            Some(PartialSnapshot { stid, rows, bytes, .. }) => (stid, Some(rows), bytes),
+        let (state_id, kept, immutable_bytes) = match partial {
+            Some(PartialSnapshot { state_id, rows, bytes, .. }) => (state_id, Some(rows), bytes),
             None => (checkpoints.ids.next(), None, 0),
         };
         checkpoints.count_received(immutable_bytes);
@@ -203,7 +203,7 @@ impl SnapshotReceiver {
         Ok(Self {
             checkpoints,
             sender,
-            stid,
+            state_id,
             applied,
             batch,
             rows,
@@ -238,7 +238,7 @@ impl SnapshotReceiver {
         let mut bytes = 0;
         loop {
             let ((key, _), (value, is_last)) = (part()?, part()?);
-            self.batch.put(column, &[&self.stid.to_be_bytes()[..], &key].concat(), &value);
+            self.batch.put(column, &[&self.state_id.to_be_bytes()[..], &key].concat(), &value);
             self.rows += 1;
             if column.is_immutable() {
                 bytes += STID_BYTES + key.len() + value.len();
@@ -272,7 +272,7 @@ impl SnapshotReceiver {
         self.write()?;
         self.is_finished = true;
         let store = Arc::clone(&self.checkpoints.store);
-        let view = SnapshotView { store, stid: self.stid, _outgoing: None };
+        let view = SnapshotView { store, state_id: self.state_id, _outgoing: None };
         Ok(Snapshot { meta: meta(&self.applied), snapshot: view })
     }
 
@@ -301,16 +301,16 @@ impl Drop for SnapshotReceiver {
         if self.is_finished {
             return;
         }
-        let (stid, sender, since) = (self.stid, self.sender, Instant::now());
+        let (state_id, sender, since) = (self.state_id, self.sender, Instant::now());
         let bytes = self.immutable_bytes;
         match self.kept.take() {
             Some(rows) if self.write().is_ok() => {
-                self.checkpoints.keep(PartialSnapshot { stid, sender, rows, bytes, since });
+                self.checkpoints.keep(PartialSnapshot { state_id, sender, rows, bytes, since });
             }
             None if self.rows == 0 => {}
             _ => {
                 // What cannot be deleted now is a stray, and goes at the next start.
-                delete_state(&*self.checkpoints.store, stid).ok();
+                delete_state(&*self.checkpoints.store, state_id).ok();
             }
         }
     }

@@ -21,7 +21,7 @@ type Map = BTreeMap<String, String>;
 #[derive(Debug)]
 pub(crate) struct Records {
     store: Arc<dyn StateStore>,
-    stid: AtomicU64,
+    state_id: AtomicU64,
     map: watch::Sender<Map>,
     changes: Mutex<Changes>,
 }
@@ -40,10 +40,10 @@ pub(crate) fn set(name: &str, text: &str) -> Bytes {
 }
 
 impl Records {
-    /// Those that stand under `stid`.
-    pub(crate) fn restore(stid: u64, store: Arc<dyn StateStore>) -> Result<Self, StorageError> {
-        let map = watch::Sender::new(read(stid, &*store)?);
-        Ok(Self { store, stid: AtomicU64::new(stid), map, changes: Mutex::default() })
+    /// Those that stand under `state_id`.
+    pub(crate) fn restore(state_id: u64, store: Arc<dyn StateStore>) -> Result<Self, StorageError> {
+        let map = watch::Sender::new(read(state_id, &*store)?);
+        Ok(Self { store, state_id: AtomicU64::new(state_id), map, changes: Mutex::default() })
     }
 
     /// The text of a record.
@@ -75,9 +75,9 @@ impl Machine for Records {
 
     fn checkpoint(&self, batch: &mut StateBatch) -> Checkpointed {
         let (changes, map) = (self.changes.lock(), self.map.borrow());
-        let stid = self.stid.load(Ordering::Relaxed);
+        let state_id = self.state_id.load(Ordering::Relaxed);
         for name in changes.last.keys() {
-            batch.put(COLUMN, &key(stid, name), map[name].as_bytes());
+            batch.put(COLUMN, &key(state_id, name), map[name].as_bytes());
         }
         Checkpointed(changes.count)
     }
@@ -86,21 +86,21 @@ impl Machine for Records {
         self.changes.lock().last.retain(|_, change| *change > count);
     }
 
-    fn reload(&self, stid: u64) -> Result<(), StorageError> {
-        let map = read(stid, &*self.store)?;
-        self.stid.store(stid, Ordering::Relaxed);
+    fn reload(&self, state_id: u64) -> Result<(), StorageError> {
+        let map = read(state_id, &*self.store)?;
+        self.state_id.store(state_id, Ordering::Relaxed);
         *self.changes.lock() = Changes::default();
         self.map.send_replace(map);
         Ok(())
     }
 }
 
-fn key(stid: u64, name: &str) -> Vec<u8> {
-    [&stid.to_be_bytes()[..], &[FIRST_KEY], name.as_bytes()].concat()
+fn key(state_id: u64, name: &str) -> Vec<u8> {
+    [&state_id.to_be_bytes()[..], &[FIRST_KEY], name.as_bytes()].concat()
 }
 
-fn read(stid: u64, store: &dyn StateStore) -> Result<Map, StorageError> {
-    let (from, to) = (key(stid, ""), (stid + 1).to_be_bytes());
+fn read(state_id: u64, store: &dyn StateStore) -> Result<Map, StorageError> {
+    let (from, to) = (key(state_id, ""), (state_id + 1).to_be_bytes());
     let mut map = Map::new();
     store.scan(COLUMN, &from, &to, &mut |key, value| {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

@@ -84,9 +84,9 @@ impl State {
         store: &StoreView<'_>,
     ) -> Result<Self, HeadError> {
         let mut state = Self { partition, ..Self::default() };
-        let Some(counters) = store.store.get(Column::Meta, &state_key(store.stid))? else {
+        let Some(counters) = store.store.get(Column::Meta, &state_key(store.state_id))? else {
             // Every checkpoint writes both, in one batch.
-            return match store.store.get(Column::Meta, &applied_key(store.stid))? {
+            return match store.store.get(Column::Meta, &applied_key(store.state_id))? {
                 Some(_) => Err(HeadError::Damaged { partition, what: "counters", reason: MISSING }),
                 None => Ok(state),
             };
@@ -96,7 +96,7 @@ impl State {
             what: "counters",
             reason,
         })?;
-        if let Some(record) = store.store.get(Column::Meta, &ref_reuse_key(store.stid))? {
+        if let Some(record) = store.store.get(Column::Meta, &ref_reuse_key(store.state_id))? {
             state.reuse = RefReuse::decode(&record, state.counters.next_ref)
                 .map_err(|reason| HeadError::Damaged { partition, what: "reused refs", reason })?;
         }
@@ -124,14 +124,14 @@ impl State {
 
     /// Reads the series and all that they hold. Returns how many pages have come with their open chunks.
     fn read_pages(&mut self, reader: &Reader<'_>) -> Result<usize, HeadError> {
-        let (stid, mut pages_read) = (reader.store.stid, 0);
+        let (state_id, mut pages_read) = (reader.store.state_id, 0);
         let last = self.counters.next_ref / PAGE_LEN;
         for first in (0..=last).step_by(PAGES_AT_A_TIME as usize) {
-            let from = page_key(stid, first);
+            let from = page_key(state_id, first);
             // Pages of exemplars have numbers of their own. Behind all pages are commands, which nobody needs to start.
             let to = match first + PAGES_AT_A_TIME {
-                next if next <= last => page_key(stid, next).to_vec(),
-                _ => list_key(stid).to_vec(),
+                next if next <= last => page_key(state_id, next).to_vec(),
+                _ => list_key(state_id).to_vec(),
             };
             let keys = (&from[..], &to[..]);
             reader
@@ -283,7 +283,7 @@ impl Reader<'_> {
         column: Column,
         read: impl FnMut(&[u8], &[u8]) -> ReadResult,
     ) -> Result<(), HeadError> {
-        let [from, to] = [self.store.stid, self.store.stid + 1].map(u64::to_be_bytes);
+        let [from, to] = [self.store.state_id, self.store.state_id + 1].map(u64::to_be_bytes);
         self.some(what, column, (&from, &to), read)
     }
 

@@ -25,9 +25,9 @@ const HISTOGRAMS: u8 = 1;
 const EXEMPLARS: u8 = 2;
 
 /// The key of a page of one kind.
-fn side_page_key(stid: u64, page: u32, kind: u8) -> [u8; 13] {
+fn side_page_key(state_id: u64, page: u32, kind: u8) -> [u8; 13] {
     let mut key = [kind; 13];
-    key[..8].copy_from_slice(&stid.to_be_bytes());
+    key[..8].copy_from_slice(&state_id.to_be_bytes());
     key[8..12].copy_from_slice(&page.to_be_bytes());
     key
 }
@@ -36,14 +36,14 @@ impl State {
     /// Puts the pages of histograms, starts and exemplars that changed after what is on disk.
     pub(crate) fn put_side_pages(
         &self,
-        stid: u64,
+        state_id: u64,
         batch: &mut StateBatch,
         record: &mut RecordWriter,
     ) {
         let durable = self.progress.durable;
         let changed = self.histograms.dirty.since(durable).chain(self.starts.dirty.since(durable));
         for page in changed.collect::<BTreeSet<u32>>() {
-            let key = side_page_key(stid, page, HISTOGRAMS);
+            let key = side_page_key(state_id, page, HISTOGRAMS);
             let refs = refs_of(page);
             let histograms = self.histograms.range(refs.clone()).map(|(series, _)| series);
             let starts = self.starts.range(refs).map(|(series, _)| series);
@@ -58,7 +58,7 @@ impl State {
             }
             batch.put(Column::Pages, &key, record.finish());
         }
-        self.put_exemplars(stid, batch, record);
+        self.put_exemplars(state_id, batch, record);
     }
 
     /// Puts the histograms and starts of one series.
@@ -82,7 +82,7 @@ impl State {
         }
     }
 
-    fn put_exemplars(&self, stid: u64, batch: &mut StateBatch, record: &mut RecordWriter) {
+    fn put_exemplars(&self, state_id: u64, batch: &mut StateBatch, record: &mut RecordWriter) {
         let mut changed: BTreeMap<u32, Vec<_>> =
             self.exemplars.dirty.since(self.progress.durable).map(|page| (page, vec![])).collect();
         if changed.is_empty() {
@@ -94,7 +94,7 @@ impl State {
             }
         }
         for (page, mut exemplars) in changed {
-            let key = side_page_key(stid, page, EXEMPLARS);
+            let key = side_page_key(state_id, page, EXEMPLARS);
             if exemplars.is_empty() {
                 batch.delete(Column::Pages, &key);
                 continue;

@@ -196,7 +196,7 @@ impl Head {
         chunks: &mut FoundChunks,
     ) -> Result<(), StorageError> {
         let store = self.store();
-        let encode = |key: ChunkKey| key.encode(store.stid).to_vec();
+        let encode = |key: ChunkKey| key.encode(store.state_id).to_vec();
         let runs = hours.iter().flat_map(|(hour, _)| wanted.runs(*hour));
         let mut ranges = runs.map(|run| encode(run.start)..encode(run.end));
         let visit = &mut |key: &[u8], value: &[u8]| chunks.visit(wanted, key, value);

@@ -46,7 +46,7 @@ impl<'a> PairReader<'a> {
     fn evicted_pairs(&mut self, state: &State, series: u32) -> Result<&[u32], StorageError> {
         let Some(evicted) = state.evicted.find(series) else { return Ok(&[]) };
         let store = self.head.store();
-        let id = (store.stid, evicted.number());
+        let id = (store.state_id, evicted.number());
         let page = match self.last.take().filter(|(last, _)| *last == id) {
             Some((_, page)) => page,
             None => evicted.read(&store).inspect_err(|error| store.note(error))?,

@@ -119,7 +119,7 @@ impl EvictedPage {
     }
 
     fn read_records(&self, store: &StoreView<'_>) -> Result<Page, StorageError> {
-        let key = page_key(store.stid, self.number);
+        let key = page_key(store.state_id, self.number);
         let series = store.store.get(Column::Series, &key)?;
         let open_chunks = store.store.get(Column::Pages, &key)?;
         let decode = || -> Result<Page, RecordError> {
@@ -128,7 +128,7 @@ impl EvictedPage {
             if page.live() == self.live && late.is_empty() { Ok(page) } else { Err(CONTRADICTION) }
         };
         decode().map_err(|reason| StorageError::Damaged {
-            what: format!("page {} of the series of state {}", self.number, store.stid),
+            what: format!("page {} of the series of state {}", self.number, store.state_id),
             reason: reason.to_string(),
         })
     }

@@ -1,8 +1,8 @@
 //! Commands that are in the log no more, and that remote storages still need: kept in the state store, entry by entry.
 //!
 //! ```text
-//!  column `pages`   stid │ ffffffff              how far remote storages have got, and which entries are kept
-//!                   stid │ ffffffff │ entry u64  a command, with what is not stored of it
+//!  column `pages`   state_id │ ffffffff              how far remote storages have got, and which entries are kept
+//!                   state_id │ ffffffff │ entry u64  a command, with what is not stored of it
 //! ```
 //!
 //! No page of series has such a number, so a restart does not read them. Each checkpoint adds what the log has and loses
@@ -99,13 +99,17 @@ impl KeptCommands {
     }
 
     /// Deletes what a crash has left.
-    pub(crate) fn sweep(&mut self, store: &dyn StateStore, stid: u64) -> Result<(), StorageError> {
+    pub(crate) fn sweep(
+        &mut self,
+        store: &dyn StateStore,
+        state_id: u64,
+    ) -> Result<(), StorageError> {
         if self.is_swept {
             return Ok(());
         }
         let covered = self.covered().unwrap_or(0..0);
-        let (begin, end) = (command_key(stid, 0), (stid + 1).to_be_bytes());
-        let [from, to] = [covered.start, covered.end].map(|entry| command_key(stid, entry));
+        let (begin, end) = (command_key(state_id, 0), (state_id + 1).to_be_bytes());
+        let [from, to] = [covered.start, covered.end].map(|entry| command_key(state_id, entry));
         let mut batch = store.batch();
         for (from, to) in [(&begin[..], &from[..]), (&to[..], &end[..])] {
             store.scan(Column::Pages, from, to, &mut |key, _| {
@@ -125,7 +129,7 @@ impl KeptCommands {
         log: &dyn CommandLog,
         unstored: &dyn Fn(u64) -> UnstoredFrames,
         store: &dyn StateStore,
-        stid: u64,
+        state_id: u64,
     ) -> Result<(), StorageError> {
         let (mut batch, mut bytes, mut written) = (store.batch(), 0, Ok(()));
         let mut record = RecordWriter::default();
@@ -135,7 +139,7 @@ impl KeptCommands {
             }
             unstored::put(&unstored(entry), record.start());
             let value = record.bytes(command).finish();
-            batch.put(Column::Pages, &command_key(stid, entry), value);
+            batch.put(Column::Pages, &command_key(state_id, entry), value);
             bytes += value.len() as u64;
             if batch.bytes() >= BATCH_BYTES {
                 written = store.write(std::mem::replace(&mut batch, store.batch()));
@@ -167,17 +171,17 @@ impl State {
     /// Puts how far remote storages have got, and which commands are kept for them.
     pub(crate) fn put_forwarding(
         &self,
-        stid: u64,
+        state_id: u64,
         batch: &mut StateBatch,
         record: &mut RecordWriter,
     ) {
         let Forwarding { positions, kept, .. } = &self.forwarding;
         for gone in kept.gone.iter().filter(|gone| gone.bytes > 0) {
             for entry in gone.first..=gone.last {
-                batch.delete(Column::Pages, &command_key(stid, entry));
+                batch.delete(Column::Pages, &command_key(state_id, entry));
             }
         }
-        let key = list_key(stid);
+        let key = list_key(state_id);
         if positions.0.is_empty() && kept.entries.is_empty() {
             if kept.is_stored {
                 batch.delete(Column::Pages, &key);
@@ -204,7 +208,7 @@ impl Forwarding {
     pub(crate) fn restore(
         store: &StoreView<'_>,
     ) -> Result<Result<Self, RecordError>, StorageError> {
-        let record = store.store.get(Column::Pages, &list_key(store.stid))?;
+        let record = store.store.get(Column::Pages, &list_key(store.state_id))?;
         Ok(record.map_or_else(|| Ok(Self::default()), |record| Self::take(&record)))
     }
 
@@ -224,13 +228,13 @@ impl Forwarding {
 }
 
 /// Where the pages of series end in the column `pages`, and this begins.
-pub(crate) fn list_key(stid: u64) -> [u8; 12] {
-    crate::checkpoint::page_key(stid, PAGE)
+pub(crate) fn list_key(state_id: u64) -> [u8; 12] {
+    crate::checkpoint::page_key(state_id, PAGE)
 }
 
-fn command_key(stid: u64, entry: u64) -> [u8; 20] {
+fn command_key(state_id: u64, entry: u64) -> [u8; 20] {
     let mut key = [0; 20];
-    key[..12].copy_from_slice(&list_key(stid));
+    key[..12].copy_from_slice(&list_key(state_id));
     key[12..].copy_from_slice(&entry.to_be_bytes());
     key
 }
@@ -238,7 +242,7 @@ fn command_key(stid: u64, entry: u64) -> [u8; 20] {
 /// Reads the commands from entry `from` on, about `bytes` of them. `covered` are the entries that are kept.
 pub(super) fn read(
     store: &dyn StateStore,
-    stid: u64,
+    state_id: u64,
     covered: Option<Range<u64>>,
     from: u64,
     bytes: usize,
@@ -247,7 +251,8 @@ pub(super) fn read(
     let Some(covered) = covered.filter(|covered| from < covered.end) else { return Ok(read) };
     read.lost = covered.start.saturating_sub(from);
     read.next = covered.end;
-    let [from, to] = [from.max(covered.start), covered.end].map(|entry| command_key(stid, entry));
+    let [from, to] =
+        [from.max(covered.start), covered.end].map(|entry| command_key(state_id, entry));
     let mut taken = 0;
     store.scan(Column::Pages, &from, &to, &mut |key, value| {
         let entry = key.last_chunk().map_or(0, |entry| u64::from_be_bytes(*entry));

@@ -214,7 +214,7 @@ impl Chunks {
         let wanted = |has_late: bool| if has_late { &all[..] } else { &unanswered[..] };
         let store = head.store();
         let is_close = |a: &usize, b: &usize| batch[*b].series - batch[*a].series <= GAP_MAX;
-        let key = |hour, series| ChunkKey::first(hour, series).encode(store.stid).to_vec();
+        let key = |hour, series| ChunkKey::first(hour, series).encode(store.state_id).to_vec();
         let ranges = windows.iter().flat_map(|(hour, has_late)| {
             wanted(*has_late).chunk_by(is_close).map(move |run| {
                 let (first, last) = (batch[run[0]].series, batch[run[run.len() - 1]].series);

@@ -24,7 +24,7 @@ pub(crate) const SERIES_UNDER_LOCK: usize = 4096;
 pub(crate) struct EvictedSelection<'a> {
     head: &'a Head,
     /// Of the state whose pages these are.
-    stid: u64,
+    state_id: u64,
     pages: Vec<Arc<EvictedPage>>,
     /// A series has to pass one of them; `None` for all series.
     filters: Option<Vec<PairFilter>>,
@@ -68,7 +68,7 @@ impl<'a> EvictedSelection<'a> {
         let pages = pages.filter(|page| !range.is_empty() && page.overlaps(range));
         Self {
             head,
-            stid: head.stid(),
+            state_id: head.state_id(),
             pages: pages.cloned().collect(),
             filters: None,
             range,
@@ -97,7 +97,7 @@ impl<'a> EvictedSelection<'a> {
         check: &dyn Fn() -> Result<(), OpError>,
         visit: &mut SeriesVisitor<'_>,
     ) -> Result<bool, OpError> {
-        let store = StoreView { stid: self.stid, ..self.head.store() };
+        let store = StoreView { state_id: self.state_id, ..self.head.store() };
         let (mut found, mut is_whole) = (Vec::new(), true);
         for evicted in &self.pages {
             check()?;
@@ -111,7 +111,7 @@ impl<'a> EvictedSelection<'a> {
                 }));
             }
             let state = self.head.read();
-            if self.head.stid() != self.stid {
+            if self.head.state_id() != self.state_id {
                 return Err(has_moved());
             }
             let page = match read {

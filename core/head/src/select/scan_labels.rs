@@ -19,7 +19,7 @@ use crate::state::State;
 pub(crate) struct ScanLabels<'a> {
     head: &'a Head,
     /// Of the state whose pairs these are.
-    stid: u64,
+    state_id: u64,
     /// Refs, ascending, and where the pairs of each end.
     evicted: Vec<(u32, usize)>,
     pairs: Vec<u32>,
@@ -28,7 +28,7 @@ pub(crate) struct ScanLabels<'a> {
 impl<'a> ScanLabels<'a> {
     /// For a scan that begins now, under the head's lock.
     pub(crate) fn new(head: &'a Head) -> Self {
-        Self { head, stid: head.stid(), evicted: Vec::new(), pairs: Vec::new() }
+        Self { head, state_id: head.state_id(), evicted: Vec::new(), pairs: Vec::new() }
     }
 
     /// Keeps the pairs of an evicted series; refs ascend. Returns how many bytes that takes.
@@ -107,7 +107,7 @@ impl<'a> ScanLabels<'a> {
         reader: &'b mut PairReader<'_>,
     ) -> Result<&'b [u32], OpError> {
         if let Ok(at) = self.evicted.binary_search_by_key(&series, |(series, _)| *series)
-            && self.head.stid() == self.stid
+            && self.head.state_id() == self.state_id
             && state.has_series(series)
         {
             let start = at.checked_sub(1).map_or(0, |before| self.evicted[before].1);

@@ -1,9 +1,9 @@
 //! What machines and their replication have to agree on in the state store.
 //!
 //! ```text
-//!  every column    stid u64 BE │ the machine's own key  → its value
-//!  column `meta`   stid u64 BE │ 01                     → applied: what a checkpoint covers
-//!                  stid u64 BE │ 10…FF                  the machine's
+//!  every column    state_id u64 BE │ the machine's own key  → its value
+//!  column `meta`   state_id u64 BE │ 01                     → applied: what a checkpoint covers
+//!                  state_id u64 BE │ 10…FF                  the machine's
 //!  column `chunks` values:     encoding u8 │ last ms i64 │ sealed at u64 │ …      little endian
 //! ```
 //!
@@ -15,9 +15,9 @@ const APPLIED_TAG: u8 = 0x01;
 
 /// The key of a replica's `applied` record, in the state store's `meta` column.
 #[must_use]
-pub fn applied_key(stid: u64) -> [u8; 9] {
+pub fn applied_key(state_id: u64) -> [u8; 9] {
     let mut key = [APPLIED_TAG; 9];
-    key[..8].copy_from_slice(&stid.to_be_bytes());
+    key[..8].copy_from_slice(&state_id.to_be_bytes());
     key
 }
 

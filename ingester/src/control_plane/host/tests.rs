@@ -66,9 +66,9 @@ async fn a_replica_whose_deletion_failed_is_deleted_by_a_later_look() {
     let ingester = ingester(&state, &context).await;
     let (host, meta) = (ingester.host(), ingester.meta());
     // Replica 3 is of partition 1.
-    let (group, stid) = (GroupId { partition: 0, replica: 3 }, 99);
-    host.storage().write(vec![replica_record(group, stid)]).await.unwrap();
-    let key = [&stid.to_be_bytes()[..], b"key"].concat();
+    let (group, state_id) = (GroupId { partition: 0, replica: 3 }, 99);
+    host.storage().write(vec![replica_record(group, state_id)]).await.unwrap();
+    let key = [&state_id.to_be_bytes()[..], b"key"].concat();
     let mut batch = state.batch();
     batch.put(Column::Chunks, &key, b"chunk");
     state.write(batch).unwrap();

@@ -6,9 +6,9 @@ use model::storage::memory::MemoryState;
 
 use super::*;
 
-fn restore(stid: u64, store: &Arc<MemoryState>) -> Meta {
+fn restore(state_id: u64, store: &Arc<MemoryState>) -> Meta {
     let topology = TopologyWatch::new(Topology::default());
-    Meta::restore(stid, Arc::<MemoryState>::clone(store), topology).unwrap()
+    Meta::restore(state_id, Arc::<MemoryState>::clone(store), topology).unwrap()
 }
 
 fn new() -> Meta {

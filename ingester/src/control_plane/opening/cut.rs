@@ -28,7 +28,7 @@ impl Opener {
             return Ok(());
         }
         let (state, last) = (Arc::clone(self.raft.storage().state()), health.last_index());
-        let delete = move || Ok(delete_sealed_after(&*state, health.stid, last)?);
+        let delete = move || Ok(delete_sealed_after(&*state, health.state_id, last)?);
         let chunks = run_blocking(delete).await?;
         warn!(
             partition = id.partition,

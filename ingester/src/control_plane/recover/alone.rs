@@ -41,7 +41,7 @@ pub(super) fn go_on(
         lines.push(format!("{group} {verb} on alone after entry {last}"));
         if apply {
             // Should this break off, the entries that are here seal the same again.
-            delete_sealed_after(state, health.stid, Some(last))?;
+            delete_sealed_after(state, health.state_id, Some(last))?;
         }
         let is_meta = group.partition == GroupId::META_PARTITION;
         let news = news.iter().filter(|_| is_meta).map(MetaCommand::encode);

@@ -2,7 +2,7 @@
 
 use consensus::repair::may_bootstrap;
 use consensus::storage::log::LogRead;
-use consensus::storage::state_id;
+use consensus::storage::read_state_id;
 use consensus::{GroupId, NodeIdentity};
 use model::storage::{StateStore, StorageError};
 
@@ -17,7 +17,7 @@ pub(super) fn stored_table(
     let is_meta =
         |group: &GroupId| group.partition == GroupId::META_PARTITION && *group != GroupId::NODE;
     let Some(meta) = log.groups()?.into_iter().find(is_meta) else { return Ok(None) };
-    Ok(state_id(log, meta)?.and_then(|stid| read_table(stid, state).ok()))
+    Ok(read_state_id(log, meta)?.and_then(|state_id| read_table(state_id, state).ok()))
 }
 
 /// Whether the log knows every replica that only this node has. `false` also if the table cannot be read.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use consensus::storage::state_id;
+use consensus::storage::read_state_id;
 use consensus::{Fork, Group, GroupId};
 use head::Head;
 use head::split::CurrentSplit;
@@ -26,14 +26,15 @@ impl Opener {
         let learner = GroupId { partition: origin.0, ..id };
         let partition = PartitionId(id.partition);
         let storage = self.raft.storage();
-        if let Some(stid) = state_id(storage.log(), learner)? {
+        if let Some(state_id) = read_state_id(storage.log(), learner)? {
             let state = Arc::clone(storage.state());
-            let head = run_blocking(move || Ok(Head::restore(partition, stid, state)?)).await?;
+            let head = run_blocking(move || Ok(Head::restore(partition, state_id, state)?)).await?;
             if head.has_all_of(learner) {
                 return self.fork(Arc::new(head), learner).await;
             }
         }
-        let restore = move |stid, state| Head::restore(partition, stid, state).map_err(Error::from);
+        let restore =
+            move |state_id, state| Head::restore(partition, state_id, state).map_err(Error::from);
         self.raft.open(learner, false, restore).await
     }
 

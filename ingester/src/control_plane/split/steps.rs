@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn slots_are_taken_back_only_from_replicas_that_are_given_up_for_good() {
+    fn slots_are_taken_back_only_from_replicas_that_are_given_up_permanently() {
         let learners = members(&[1, 2, 3], &[]);
         let all = SlotSet::owned(SlotMap::even(1, 1).owners(), OLD);
         let next = |table: &Table, ownership: &Ownership| step(OLD, table, &learners, ownership);

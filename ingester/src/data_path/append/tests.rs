@@ -125,7 +125,8 @@ async fn start_group(sync_delay: Duration, gate: &Gate, tasks: &Tasks) -> Arc<Gr
     );
     let dialer = Dialer::new(tasks.clone(), None);
     let raft = RaftNode::new(NodeIdentity::founder(), storage, Arc::new(environment), dialer);
-    let restore = |stid, state| Head::restore(TO.partition, stid, state).map_err(Error::from);
+    let restore =
+        |state_id, state| Head::restore(TO.partition, state_id, state).map_err(Error::from);
     raft.open(GroupId { partition: TO.partition.0, replica: 2 }, true, restore).await.unwrap()
 }
 

@@ -201,7 +201,7 @@ async fn a_server_with_a_certificate_is_spoken_to_in_private() {
 }
 
 #[tokio::test]
-async fn what_a_server_refuses_for_good_is_not_tried_again() {
+async fn what_a_server_refuses_permanently_is_not_tried_again() {
     let sink = MailSink::start(plain(&["CLOSED"])).await;
     let error = sink.notify("require_tls: false").await.unwrap_err();
     assert_eq!(error.reason, FailureReason::Client);

@@ -258,7 +258,7 @@ fn wecom_gives_a_token_for_the_first_message() {
     assert_eq!(format!("{method} {url} {body}"), told, "the token is known");
     let answer = |body| HttpAnswer { status: 200, content_type: "", body };
     let rejection = requests.answer(answer(r#"{"errcode": 42001, "errmsg": "old"}"#)).unwrap_err();
-    assert_eq!((rejection.text.as_str(), rejection.may_pass), ("old (42001)", true));
+    assert_eq!((rejection.text.as_str(), rejection.is_retryable), ("old (42001)", true));
     assert_eq!(requests.access_token(), None);
 
     let (_, result) = talk(settings, false, &["{}"]);
@@ -379,7 +379,7 @@ fn an_issue_is_as_urgent_as_the_worst_alert_that_fires() {
 fn each_service_refuses_in_its_own_way() {
     let judged = |settings: &str, status, body| {
         let answer = HttpAnswer { status, content_type: "application/json", body };
-        judge(&receiver(settings).integrations[0], answer).map_err(|it| (it.text, it.may_pass))
+        judge(&receiver(settings).integrations[0], answer).map_err(|it| (it.text, it.is_retryable))
     };
     let rocketchat = "rocketchat_configs: [{token: t, token_id: i}]";
     let incidentio = "incidentio_configs: [{url: 'http://a', alert_source_token: t}]";
@@ -409,7 +409,7 @@ fn each_service_refuses_in_its_own_way() {
         (JIRA, 400, "", Err(("unexpected status code 400", false))),
     ] {
         let judged = judged(settings, status, body).map(drop);
-        let judged = judged.as_ref().map_err(|(text, may_pass)| (text.as_str(), *may_pass));
+        let judged = judged.as_ref().map_err(|(text, is_retryable)| (text.as_str(), *is_retryable));
         assert_eq!(judged, expected.as_ref().map_err(|error| *error), "{settings}: {status}");
     }
 }

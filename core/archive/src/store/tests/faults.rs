@@ -91,7 +91,7 @@ async fn no_fault_makes_a_safe_store_look_unsafe() {
     for Bucket { faulty, _proxy, .. } in buckets("probed", 2).await {
         for _ in 0..4 {
             let probed = faulty.probe().await;
-            assert!(probed.as_ref().err().is_none_or(Error::may_pass), "{faulty}: {probed:?}");
+            assert!(probed.as_ref().err().is_none_or(Error::is_retryable), "{faulty}: {probed:?}");
         }
         _proxy.set_seed(0);
         faulty.probe().await.unwrap();

@@ -170,7 +170,7 @@ async fn a_server_that_says_nothing_is_given_up() {
     let nobody = SocketAddr::from(([127, 0, 0, 1], 1));
     let proxy = Proxy::start(nobody, Some(Fault::Silent), None);
     let error = open("silent", proxy.address).owner().await.unwrap_err();
-    assert!(error.may_pass(), "{error}");
+    assert!(error.is_retryable(), "{error}");
     assert!(error.to_string().contains("no answer within 30 s"), "{error}");
 }
 

@@ -9,7 +9,7 @@ use crate::types::{self, Command, Entry, LeaderId, Payload};
 /// The replica of `partition` on `node`; node 1 founds the group.
 async fn open(node: &Node, partition: u32) -> Arc<Group<Journal>> {
     let id = GroupId { partition, replica: node.raft.id() };
-    let restore = |stid, state| Journal::restore(stid, state).map_err(OpenError::from);
+    let restore = |state_id, state| Journal::restore(state_id, state).map_err(OpenError::from);
     node.raft.open(id, id.replica == 1, restore).await.unwrap()
 }
 

@@ -69,8 +69,8 @@ impl BadWire {
     }
 }
 
-fn row_key(stid: u64, row: u32) -> Vec<u8> {
-    [&stid.to_be_bytes()[..], &row.to_be_bytes()].concat()
+fn row_key(state_id: u64, row: u32) -> Vec<u8> {
+    [&state_id.to_be_bytes()[..], &row.to_be_bytes()].concat()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,10 +78,10 @@ async fn a_checkpoint_whose_connection_breaks_goes_on_where_it_was() {
     let mut trio = Trio::form().await;
     let away = trio.outdate().await;
     let leader = trio.leader().await;
-    let (mut batch, stid) = (leader.disk.state.batch(), leader.stid());
+    let (mut batch, state_id) = (leader.disk.state.batch(), leader.state_id());
     for row in 0..ROWS {
         // Written at entry 0, which every checkpoint covers.
-        batch.put(IMMUTABLE, &row_key(stid, row), &vec![0; ROW_BYTES]);
+        batch.put(IMMUTABLE, &row_key(state_id, row), &vec![0; ROW_BYTES]);
     }
     leader.disk.state.write(batch).unwrap();
     let (wire, follower) =
@@ -94,9 +94,9 @@ async fn a_checkpoint_whose_connection_breaks_goes_on_where_it_was() {
     trio.nodes.push(follower);
     trio.all_have("abcd").await;
     let follower = &trio.nodes[2];
-    let stid = follower.stid();
+    let state_id = follower.state_id();
     for row in 0..ROWS {
-        let value = follower.disk.state.get(IMMUTABLE, &row_key(stid, row)).unwrap();
+        let value = follower.disk.state.get(IMMUTABLE, &row_key(state_id, row)).unwrap();
         assert_eq!(value.map(|value| value.len()), Some(ROW_BYTES), "row {row}");
     }
     assert!(wire.breaks.load(Ordering::SeqCst) > 0, "no connection broke");

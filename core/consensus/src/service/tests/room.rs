@@ -34,10 +34,10 @@ async fn no_checkpoint_comes_to_a_disk_that_is_full() {
     newcomer.surroundings.is_full.store(true, Ordering::SeqCst);
     leader.group.add_learner(2, 2).await.unwrap();
     until("it refuses", || newcomer.surroundings.refused("full") > 0).await;
-    assert_eq!(newcomer.stid(), 1, "it has gone on from a checkpoint");
+    assert_eq!(newcomer.state_id(), 1, "it has gone on from a checkpoint");
     newcomer.surroundings.is_full.store(false, Ordering::SeqCst);
     newcomer.has("a").await;
-    assert_ne!(newcomer.stid(), 1, "it has got no checkpoint");
+    assert_ne!(newcomer.state_id(), 1, "it has got no checkpoint");
     leader.stop().await;
     newcomer.stop().await;
 }

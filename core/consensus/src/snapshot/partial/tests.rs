@@ -30,17 +30,17 @@ type Rows = BTreeMap<(Column, Vec<u8>), Vec<u8>>;
 
 struct Leader(Arc<MemoryState>);
 
-fn checkpoints(store: &Arc<MemoryState>, stid: u64) -> Arc<Checkpoints> {
+fn checkpoints(store: &Arc<MemoryState>, state_id: u64) -> Arc<Checkpoints> {
     let store: Arc<dyn StateStore> = Arc::<MemoryState>::clone(store);
-    Checkpoints::open(store, stid, StateIds::from(stid + 1)).unwrap().0
+    Checkpoints::open(store, state_id, StateIds::from(state_id + 1)).unwrap().0
 }
 
 /// Everything under a state id but `applied`, whose checksum covers the key.
-fn rows(store: &MemoryState, stid: u64) -> Rows {
+fn rows(store: &MemoryState, state_id: u64) -> Rows {
     let mut rows = Rows::new();
-    let (from, to) = (stid.to_be_bytes(), (stid + 1).to_be_bytes());
+    let (from, to) = (state_id.to_be_bytes(), (state_id + 1).to_be_bytes());
     let mut visit = |column, key: &[u8], value: &[u8]| {
-        if key != keys::applied_key(stid) {
+        if key != keys::applied_key(state_id) {
             rows.insert((column, key[8..].to_vec()), value.to_vec());
         }
         ControlFlow::Continue(())
@@ -109,7 +109,7 @@ impl Leader {
                     let snapshot = receiver.take().unwrap().finish(total)?;
                     let covers = read_applied(&*self.0, STID).unwrap().log_id;
                     assert_eq!(snapshot.meta.last_log_id, covers);
-                    return Ok((sent, Some(snapshot.snapshot.stid())));
+                    return Ok((sent, Some(snapshot.snapshot.state_id())));
                 }
             }
         }
@@ -131,8 +131,8 @@ fn the_next_attempt_brings_what_is_missing_and_what_is_newer() {
     leader.checkpoint(20, &[25, 95]);
     let (sent, installed) = leader.send(&follower, SENDER, usize::MAX).unwrap();
     assert_eq!(sent, 5, "25, 70, 80, 90 and 95");
-    let stid = installed.unwrap();
-    assert_eq!(rows(&store, stid), rows(&leader.0, STID));
+    let state_id = installed.unwrap();
+    assert_eq!(rows(&store, state_id), rows(&leader.0, STID));
     assert_eq!(follower.kept_of(SENDER), None);
 }
 

@@ -126,7 +126,7 @@ impl RocksLog {
     }
 
     /// Opens what is left of a damaged log: it may have holes, and marks may be older than they were. Also tells which groups
-    /// have entries behind all damage. Without `for_good`, it opens a copy, and what is in `path` stays as it is. Only
+    /// have entries behind all damage. Without `is_permanent`, it opens a copy, and what is in `path` stays as it is. Only
     /// `varve recover` may ask for it.
     ///
     /// # Errors
@@ -134,9 +134,9 @@ impl RocksLog {
     pub(crate) fn salvage(
         path: &Path,
         cache: &BlockCache,
-        for_good: bool,
+        is_permanent: bool,
     ) -> Result<(Self, BTreeSet<GroupId>), StorageError> {
-        let copy = if for_good { None } else { Some(CopiedLog::of(path)?) };
+        let copy = if is_permanent { None } else { Some(CopiedLog::of(path)?) };
         let path = copy.as_ref().map_or(path, CopiedLog::path);
         leave_out_damaged(path)?;
         let gone_on = gone_on(path)?;

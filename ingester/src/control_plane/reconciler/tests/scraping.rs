@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use cluster::client::Enlistment;
+use cluster::client::Registration;
 use cluster::scrapers::ScrapersOfCluster;
 use config::ConfigFile;
 use config::scrape_job::ScrapeSettings;
@@ -17,7 +17,7 @@ use crate::control_plane::meta::scrapers::ClusterFeature;
 /// A gateway that can die by itself.
 struct Gateway {
     context: Context,
-    enlistment: Enlistment,
+    registration: Registration,
     settings: watch::Sender<Arc<ScrapeSettings>>,
 }
 
@@ -26,17 +26,18 @@ impl Gateway {
         let context = Context::new(Arc::<ManualClock>::clone(&node.clock));
         let settings = watch::Sender::new(Arc::new(jobs("[{job_name: a}]")));
         let client = node.ingester.scrapers();
-        let enlistment = Enlistment::start(&name.into(), settings.subscribe(), &client, &context);
-        enlistment.answer_with(move |question| {
+        let registration =
+            Registration::start(&name.into(), settings.subscribe(), &client, &context);
+        registration.answer_with(move |question| {
             let answer = [name.as_bytes(), &question].concat();
             async move { Ok(answer.into()) }.boxed()
         });
-        Self { context, enlistment, settings }
+        Self { context, registration, settings }
     }
 
     /// The newest list that it knows.
     fn listed(&self) -> String {
-        let schedule = Arc::clone(&self.enlistment.schedule().borrow());
+        let schedule = Arc::clone(&self.registration.schedule().borrow());
         let names = schedule.lists.last().into_iter().flat_map(|list| list.names());
         names.map(|name| &**name).collect()
     }
@@ -76,7 +77,7 @@ async fn gateways_share_the_targets_and_others_take_over_from_those_that_go() {
         gateways.push(Gateway::start(name, node));
     }
     until_listed(&gateways, "abc").await;
-    let answers = gateways[1].enlistment.others().ask("?".into()).await;
+    let answers = gateways[1].registration.others().ask("?".into()).await;
     let expected = ["a", "c"].map(|name| (name.to_owned(), Ok(Bytes::from(format!("{name}?")))));
     assert_eq!(answers, expected);
     let overview = nodes[0].ingester.overview().await.scraping.unwrap();
@@ -88,7 +89,7 @@ async fn gateways_share_the_targets_and_others_take_over_from_those_that_go() {
     .await;
     // The list without it holds from some later instant on.
     let leaver = gateways.remove(0);
-    let leaving = leaver.enlistment.leave();
+    let leaving = leaver.registration.leave();
     let passing = async {
         until_listed(&gateways, "bc").await;
         nodes.iter().for_each(|node| node.clock.advance(60_000));

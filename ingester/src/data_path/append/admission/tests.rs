@@ -209,7 +209,7 @@ fn a_refused_sample_is_told_with_its_reason_and_the_remedy() {
 }
 
 #[test]
-fn bytes_that_are_no_frame_are_refused_for_good() {
+fn bytes_that_are_no_frame_are_refused_permanently() {
     let rig = TestHead::new();
     for bytes in [Bytes::new(), Bytes::from_static(b"nonsense")] {
         assert_eq!(

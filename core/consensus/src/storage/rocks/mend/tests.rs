@@ -66,7 +66,7 @@ fn only_batches_that_are_damaged_are_left_out() {
 }
 
 #[test]
-fn what_was_salvaged_for_good_is_a_log_like_any_other() {
+fn what_was_salvaged_permanently_is_a_log_like_any_other() {
     let (folder, file, ends) = written();
     let (path, cache) = (folder.path().join("raft"), BlockCache::new());
     let mut wal = fs::read(&file).unwrap();

@@ -106,17 +106,17 @@ mod tests {
     }
 
     #[test]
-    fn a_write_gets_4xx_only_where_it_is_documented_to_be_for_good() {
+    fn a_write_gets_4xx_only_where_it_is_documented_to_be_permanent() {
         let errors = include_str!("../../../docs/errors.md");
         let (requests, others) = errors.split_once("\n## Writing: the node").unwrap();
-        let mut for_good = documented(requests);
+        let mut permanent = documented(requests);
         // A retry later helps against 429; the rest of this part is 503, or fails no request.
-        for_good.retain(|_, status| status.starts_with('4') && *status != "429");
+        permanent.retain(|_, status| status.starts_with('4') && *status != "429");
         let status = |kind| chassis::status::http_status(kind).as_u16().to_string();
         let table: BTreeMap<_, _> =
             FOR_GOOD.iter().map(|(id, kind, _)| (*id, status(*kind))).collect();
         let documented_statuses: BTreeMap<_, _> =
-            for_good.iter().map(|(id, status)| (*id, (*status).to_owned())).collect();
+            permanent.iter().map(|(id, status)| (*id, (*status).to_owned())).collect();
         assert_eq!(table, documented_statuses);
         for id in documented(others).keys() {
             assert_eq!(kind(id), FailureKind::Unavailable, "{id} is not the sender's fault");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use alerting::notice::Notice;
+use alerting::notice::NotificationLogEntry;
 use cluster::records::{Fence, RecordWrite, RecordWriteError};
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
@@ -56,14 +56,14 @@ struct Telling(JoinHandle<Told>);
 
 /// Tells the receivers of one tenant in one term.
 #[derive(Debug, Clone)]
-pub(super) struct Teller {
+pub(super) struct Notifier {
     pub(super) parts: DispatcherParts,
     pub(super) store: Arc<AlertStore>,
     pub(super) tenant: Arc<Tenant>,
     pub(super) fence: Fence,
 }
 
-impl Teller {
+impl Notifier {
     pub(super) fn now_ms(&self) -> TimestampMs {
         self.parts.context.clock.now_ms()
     }
@@ -85,8 +85,8 @@ impl Teller {
         let deadline = Instant::now() + flush.interval().max(DELIVERY_TIMEOUT_MIN);
         let flush = Arc::new(flush);
         let tell = |message: FlushMessage| {
-            let (teller, flush) = (self.clone(), Arc::clone(&flush));
-            let telling = async move { teller.tell(&flush, message, deadline, is_alone).await };
+            let (notifier, flush) = (self.clone(), Arc::clone(&flush));
+            let telling = async move { notifier.tell(&flush, message, deadline, is_alone).await };
             Telling(self.parts.context.tasks.spawn("notification", telling))
         };
         let told = join_all(messages.into_iter().map(tell));
@@ -179,7 +179,7 @@ impl Teller {
         join_all(unwritten.into_iter().map(|(key, notice)| self.write_notice(key, notice))).await;
     }
 
-    async fn write_notice(&self, key: Arc<str>, notice: Notice) {
+    async fn write_notice(&self, key: Arc<str>, notice: NotificationLogEntry) {
         let puts = vec![(key.to_string(), pack(&notice))];
         let written = self.clone().write(RecordWrite { puts, ..RecordWrite::default() }).await;
         if let Err(error) = written {

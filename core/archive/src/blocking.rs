@@ -5,18 +5,18 @@
 
 use model::Failure;
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::task::{self, JoinError};
 
 use crate::failure;
 
 /// Does `work`, and waits for it.
-pub(crate) async fn beside<T: Send + 'static>(
+pub(crate) async fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Failure> {
     if is_in_turn() {
         return Ok(work());
     }
-    match spawn_blocking(work).await.map_err(JoinError::try_into_panic) {
+    match task::spawn_blocking(work).await.map_err(JoinError::try_into_panic) {
         Ok(done) => Ok(done),
         // As if it had happened here.
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
@@ -29,7 +29,7 @@ pub(crate) fn behind(work: impl FnOnce() + Send + 'static) {
     if is_in_turn() {
         work();
     } else {
-        drop(spawn_blocking(work));
+        drop(task::spawn_blocking(work));
     }
 }
 
