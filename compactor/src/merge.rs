@@ -147,7 +147,7 @@ impl Merger {
             if merge.is_stuck {
                 error!(
                     merge = merge.plan.number,
-                    "too many days of tenants cannot be merged, so nothing more is archived; see the errors before"
+                    "archiving stopped because compaction failed for too many tenant days; see the previous errors"
                 );
             }
             jitter::sleep(if merge.is_stuck { STUCK_PAUSE } else { PAUSE }).await;
@@ -248,7 +248,7 @@ impl Merger {
             self.progress.begin(merge.plan.number, merge.plan.day, &tenant);
             // The tenant's claimant merges what is left, and handles its errors.
             if let Err(error) = Box::pin(self.part(merge, &tenant).assist(offer)).await {
-                debug!(%tenant, merge = merge.plan.number, %error, "merging a range has failed");
+                debug!(%tenant, merge = merge.plan.number, %error, "failed to compact a range");
             }
             self.progress.end();
         }
@@ -293,15 +293,15 @@ impl Merger {
         let tries = claim.fail().await?;
         if tries == MERGE_TRIES_MAX {
             let follows = match merge.plan.inputs.is_empty() {
-                true => "it stays as it was, and has no rollups",
+                true => "it is left unchanged, without rollups",
                 false => "it is set aside, and queries of it fail",
             };
             error!(
                 %tenant, %day, merge = number, error = %failure,
-                "a tenant's day cannot be merged into the archive: {follows}; `varve archive retry` tries it again"
+                "failed to merge a tenant's day into the archive: {follows}; run `varve archive retry` to retry"
             );
         } else {
-            debug!(%tenant, %day, merge = number, tries, error = %failure, "a merge has failed");
+            debug!(%tenant, %day, merge = number, tries, error = %failure, "compaction failed");
         }
         Ok(MergePart { is_committed: false, tries })
     }
@@ -333,7 +333,7 @@ impl Merger {
         self.metrics.damaged_shipments.inc();
         warn!(
             object = %object.path, error = %why,
-            "an object in the archive's inbox is damaged and was put aside; its samples are sent again"
+            "an object in the archive's inbox is damaged and was set aside; its samples will be uploaded again"
         );
         Ok(())
     }

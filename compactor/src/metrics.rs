@@ -81,17 +81,17 @@ impl CompactorMetrics {
         );
         compactor.register(
             "expired_files",
-            "Files of the archive whose samples have outlived their retention, and were deleted",
+            "Archive files deleted because their samples exceeded the retention",
             self.expired_files.clone(),
         );
         compactor.register(
             "set_aside",
-            "Days of tenants that could not be merged, so that queries of them fail",
+            "Tenant days whose compaction failed. Queries of these days fail",
             self.set_aside.clone(),
         );
         compactor.register(
             "waiting",
-            "1 if the compactor waits for the archive's store",
+            "1 if the compactor is waiting for the archive's store",
             self.waiting.clone(),
         );
     }

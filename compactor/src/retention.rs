@@ -99,7 +99,8 @@ enum Reason {
     )]
     Range { tier: Tier, age_ms: i64 },
     #[error(
-        "{} is {}, but {} is {}, and a coarser tier has to be kept at least as long as a finer one; raise {0}, or lower {2}{}",
+        "{} is {}, but {} is {}, and a coarser tier must be kept at least as long as a finer one; raise {0}, or lower \
+         {2}{}",
         tier.name(), format_duration(*age_ms), finer.name(), format_duration(*finer_ms), hint(*finer)
     )]
     Shorter { tier: Tier, age_ms: i64, finer: Tier, finer_ms: i64 },
@@ -108,13 +109,15 @@ enum Reason {
     #[error("match is {selector:?}: {error}")]
     Selector { selector: String, error: MatchError },
     #[error(
-        "match has {bytes} bytes, and {SELECTOR_BYTES_MAX} is the most; use a shorter expression, or several overrides"
+        "match has {bytes} bytes, the limit is {SELECTOR_BYTES_MAX}; use a shorter expression, or several overrides"
     )]
     Long { bytes: usize },
-    #[error("overrides[{before}] comes first and has all of these series; put it behind this one")]
+    #[error(
+        "overrides[{before}] comes first and matches all of these series; move it after this one"
+    )]
     Hidden { before: usize },
     #[error(
-        "{count} selectors apply to tenant {tenant}, and {SELECTORS_MAX} is the most; join some of them"
+        "{count} selectors apply to tenant {tenant}, the limit is {SELECTORS_MAX}; combine some of them"
     )]
     TooMany { tenant: TenantId, count: usize },
 }

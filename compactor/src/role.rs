@@ -112,7 +112,8 @@ impl Compactor {
             }
         });
         if let Err(error) = spawned {
-            error!(%error, "no thread for the compactor, so this node archives nothing; allow more threads, and restart");
+            error!(%error, "failed to start the compactor thread, so this node cannot archive; raise the thread limit \
+                and restart");
         }
     }
 
@@ -158,7 +159,7 @@ impl Compactor {
             return Ok(number);
         }
         let text =
-            format!("merge {number} of the archive is under way; try again when it has ended");
+            format!("merge {number} of the archive is in progress; retry when it has finished");
         Err(Failure::new(FailureKind::Unavailable, "err-varve-archive-conflict", text))
     }
 }
@@ -220,10 +221,10 @@ impl Looker {
                 && failure.id != "err-varve-archive-conflict"
                 && !std::mem::replace(&mut is_waiting, true)
             {
-                warn!(error = %failure, "nothing is merged into the archive until this has passed");
+                warn!(error = %failure, "compaction is paused until this error is resolved");
             }
             if looked.is_ok() && std::mem::take(&mut is_waiting) {
-                info!("the archive can be used again");
+                info!("the archive is available again");
             }
             self.merger.metrics.waiting.set(i64::from(is_waiting));
             if !matches!(looked, Ok(true)) {

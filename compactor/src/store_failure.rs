@@ -48,7 +48,7 @@ impl StoreFailure {
     fn note(&mut self, failure: &Failure) {
         self.failures = self.failures.saturating_add(1);
         if self.failures > 1 {
-            let text = format!("the archive cannot be used, so nothing is merged: {failure}");
+            let text = format!("the archive cannot be used, so compaction is paused: {failure}");
             self.problems.set(ProblemKind::ArchiveFailing, Some(text));
         }
     }

@@ -73,7 +73,7 @@ fn spawn<T: Send + 'static, F: Future<Output = T>>(
         let _ = sender.send(result);
     });
     if let Err(error) = spawned {
-        warn!(%error, "cannot start another thread, so the merge takes longer");
+        warn!(%error, "failed to start another thread; compaction will take longer");
         return None;
     }
     Some(receiver)

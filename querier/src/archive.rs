@@ -126,8 +126,7 @@ impl Archive {
                 },
                 ArchiveAccess::Closed(Some(reason)) => {
                     let text = format!(
-                        "the archive has some of the samples that were asked for, and this process cannot read it: \
-                         {reason}"
+                        "some of the requested samples are in the archive, but this process cannot read it: {reason}"
                     );
                     return Err(Failure::new(FailureKind::Unavailable, reason.id, text));
                 }
@@ -152,8 +151,8 @@ fn unopened() -> Failure {
     Failure::new(
         FailureKind::Unavailable,
         "err-varve-archive-away",
-        "the archive has some of the samples that were asked for, and this node has not opened it yet; its log says why \
-         if that does not end; please retry",
+        "some of the requested samples are in the archive, but this node has not opened it yet; check its log if this \
+         persists; please retry",
     )
 }
 

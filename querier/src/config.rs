@@ -26,7 +26,7 @@ const DURATION_MS_MAX: i64 = 366 * 86_400_000;
 #[group(id = "querier")]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Time limit of a query, including the time it waits; slower ones get 503. The parameter `timeout` of
+    /// Time limit of a query, including time in the queue; slower ones get 503. The `timeout` parameter of
     /// a request can shorten it.
     #[arg(long = "query.timeout", value_parser = parse_duration_ms, default_value = "2m")]
     pub timeout_ms: i64,
@@ -39,7 +39,7 @@ pub struct Config {
     #[arg(long = "query.max-concurrency", value_parser = parse_count, default_value_t = 20)]
     pub concurrency_max: usize,
 
-    /// Maximum number of queries that wait; further ones get 503.
+    /// Maximum number of queued queries; further ones get 503.
     #[arg(long = "query.max-queued", default_value_t = 200)]
     pub queued_max: usize,
 
@@ -48,7 +48,7 @@ pub struct Config {
     #[arg(long = "query.lookback-delta", value_parser = parse_duration_ms, default_value = "5m")]
     pub lookback_ms: i64,
 
-    /// Log queries that take longer, with their Grafana dashboard and panel; 0 logs none.
+    /// Log queries slower than this, with their Grafana dashboard and panel; 0 disables the log.
     #[arg(
         long = "query.log-slower-than",
         value_name = "DURATION",
@@ -62,7 +62,7 @@ pub struct Config {
     pub query_memory_bytes_max: usize,
 
     /// Maximum memory of all queries together; a query that would exceed it gets 503. 0 for a quarter of
-    /// what the process may use.
+    /// the memory available to the process.
     #[arg(long = "query.total-memory-bytes-max", value_parser = parse_bytes::<usize>, default_value_t = 0)]
     pub total_memory_bytes_max: usize,
 
@@ -71,8 +71,8 @@ pub struct Config {
     #[arg(long = "query.cache-bytes-max", value_parser = parse_bytes::<usize>, default_value_t = 128 * MIB)]
     pub cache_bytes_max: usize,
 
-    /// Disk space for what queries have read of an archive on other machines, in the folder `archive-cache`
-    /// of the storage path; 0 turns it off. By default a tenth of what is free, and at most 10 GiB.
+    /// Disk space for caching reads from a remote archive, in the folder `archive-cache`
+    /// of the storage path; 0 turns it off. By default a tenth of the free space, and at most 10 GiB.
     #[arg(long = "archive.cache-bytes-max", value_parser = parse_bytes::<u64>)]
     pub archive_cache_bytes_max: Option<u64>,
 

@@ -87,7 +87,7 @@ impl QuerierMetrics {
         querier.register("query_failures", "Failed queries", self.failures.clone());
         querier.register_with_unit(
             "query_duration",
-            "Time from a parsed query to its result, including the time it waits",
+            "Time from a parsed query to its result, including time in the queue",
             Unit::Seconds,
             self.duration.clone(),
         );
@@ -95,7 +95,7 @@ impl QuerierMetrics {
         querier.register("queries_queued", "Queries waiting to run", self.queued.clone());
         querier.register(
             "shared_queries",
-            "Range queries that did not run, because an equal one ran for them",
+            "Range queries that shared the result of an identical query instead of running",
             self.shared_queries.clone(),
         );
         querier.register("fragments", "Fragments sent to ingesters", self.fragments.clone());

@@ -141,7 +141,7 @@ where
             let (finished, of_rollups) = Box::pin(new.finish(archive)).await?;
             let (found, expected) = (of_rollups.live, written.live);
             if found != expected {
-                let what = format!("have rollups of {found} samples, and there are {expected}");
+                let what = format!("have rollups of {found} samples, expected {expected}");
                 return Err(differs(&table, &what).into());
             }
             *files = finished;

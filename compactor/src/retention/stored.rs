@@ -159,7 +159,7 @@ impl StoredRetention {
             if let Err(error) = &followed
                 && !has_failed
             {
-                warn!(%error, "the archive's retention cannot be read or changed for now");
+                warn!(%error, "failed to read or update the archive's retention; will retry");
             }
             has_failed = followed.is_err();
             jitter::sleep(POLL_INTERVAL).await;

@@ -79,8 +79,8 @@ fn settings_by_which_samples_would_get_lost_are_refused() {
         (
             "5m=10d",
             &[],
-            "retention: 5m is 10d, but raw is 15d, and a coarser tier has to be kept at least as long as a finer one; raise \
-             5m, or lower raw (--storage.retention.time, unless it is set here)",
+            "retention: 5m is 10d, but raw is 15d, and a coarser tier must be kept at least as long as a finer one; \
+             raise 5m, or lower raw (--storage.retention.time, unless it is set here)",
         ),
         ("1h=30d", &[], "1h is 30d, but 5m is 60d"),
         ("", &["- - raw=1d", "- {a=\"b\"} 1d=1d"], "overrides[1]: overrides[0] comes first"),
@@ -89,8 +89,12 @@ fn settings_by_which_samples_would_get_lost_are_refused() {
         ("", &["- {a=} -"], r#"overrides[0]: match is "{a=}": "#),
         ("", &["- {} -"], "at least one non-empty matcher"),
         ("", &["a/b - -"], "overrides[0]: tenant id \"a/b\""),
-        ("", &[&format!("- {{a=\"{}\"}} -", "b".repeat(1_020))], "match has 1026 bytes, and 1024"),
-        ("", &many, "overrides: 9 selectors apply to tenant anonymous, and 8 is the most"),
+        (
+            "",
+            &[&format!("- {{a=\"{}\"}} -", "b".repeat(1_020))],
+            "match has 1026 bytes, the limit is 1024",
+        ),
+        ("", &many, "overrides: 9 selectors apply to tenant anonymous, the limit is 8"),
     ] {
         let error = read(tiers, overrides).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}\n{expected}");
@@ -206,7 +210,7 @@ fn series_with_distributions_are_chosen_by_tenant_and_selector() {
     for (settings, told) in [
         (vec![series(None, None), series(None, Some("{"))], "distributions[1]: match is \"{\""),
         (vec![series(Some("a/b"), None)], "distributions[0]: "),
-        (many, "distributions: 9 selectors apply to tenant a, and 8 is the most"),
+        (many, "distributions: 9 selectors apply to tenant a, the limit is 8"),
     ] {
         let error = read(settings).unwrap_err().to_string();
         assert!(error.starts_with(&format!("storage.archive.{told}")), "{error}");

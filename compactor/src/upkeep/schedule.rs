@@ -82,7 +82,7 @@ impl Schedule {
                 continue;
             }
             if std::mem::take(&mut self.failures) > 1 {
-                info!("expired data is deleted from the archive again");
+                info!("deletion of expired data from the archive resumed");
             }
             self.problems.set(ProblemKind::RetentionStuck, None);
             (self.done_hour, retry_pause) = (Some(hour), RETRY_PAUSE);
@@ -126,7 +126,7 @@ impl Schedule {
         self.failures = self.failures.saturating_add(u32::from(is_there));
         // One failure may be a conflict with a merge.
         if !is_there || self.failures < 2 {
-            debug!(%error, "the archive was not cleaned up");
+            debug!(%error, "failed to clean up the archive");
             return;
         }
         let text = format!("expired data cannot be deleted, so the archive keeps growing: {error}");

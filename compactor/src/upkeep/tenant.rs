@@ -80,7 +80,7 @@ impl TenantUpkeep<'_> {
                     self.metrics.expired_files.inc_by(files.len() as u64);
                     info!(
                         table = %table.table.path(), files = files.len(),
-                        "samples that have outlived their retention were deleted"
+                        "deleted samples that exceeded their retention"
                     );
                 }
                 Ok(table.table.clean_up().await.map(drop)?)
@@ -133,7 +133,7 @@ impl TenantUpkeep<'_> {
     fn go_on_after(&self, table: &KeptTable, done: Result<(), Failure>) -> Result<(), Failure> {
         match done {
             Err(error) if !error.is_retryable() => {
-                warn!(table = %table.table.path(), %error, "a table of the archive cannot be cleaned up");
+                warn!(table = %table.table.path(), %error, "failed to clean up an archive table");
                 *self.skipped.lock() = Some(error);
                 Ok(())
             }

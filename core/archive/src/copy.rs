@@ -146,7 +146,7 @@ impl ArchiveCopy {
             return Ok(object.size);
         }
         let reason =
-            format!("{} has the checksum {read:08x}, and {written:08x} was written there", self.to);
+            format!("{} has the checksum {read:08x}, but {written:08x} was written", self.to);
         // It would be taken for a good one the next time.
         _ = to.delete(path).await;
         Err(ArchiveError::Damaged { object: path.clone(), reason })

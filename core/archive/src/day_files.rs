@@ -297,7 +297,7 @@ impl<T: Table> DayReader<T> {
         self.name = Arc::from(path.as_ref());
         let tail = tail_of(&next);
         let tail = tail
-            .ok_or_else(|| self.foreign("the table's log does not say how it ends".to_owned()))?;
+            .ok_or_else(|| self.foreign("the table's log does not describe its tail".to_owned()))?;
         let bytes = FileBytes::Object(Arc::clone(&self.objects), path);
         self.file = Some((TableFile::open(bytes, tail).await?, 0));
         Ok(true)

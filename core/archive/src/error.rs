@@ -14,7 +14,7 @@ pub const MOVED: &str = "err-varve-archive-moved";
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     /// The store has failed, or refuses.
-    #[error("the archive's store did not {action} {object}: {}", store::summary(source))]
+    #[error("the archive's store failed to {action} {object}: {}", store::summary(source))]
     Store {
         /// What was asked of it.
         action: &'static str,
@@ -33,7 +33,7 @@ pub enum ArchiveError {
     },
     /// A newer version of Varve has written it.
     #[error(
-        "{object} of the archive has format {found}, and this version knows {known}; upgrade Varve"
+        "{object} of the archive has format {found}, but this version supports {known}; upgrade Varve"
     )]
     Newer {
         /// The object.
@@ -44,13 +44,13 @@ pub enum ArchiveError {
         known: u32,
     },
     /// Merges wait until the archive has moved.
-    #[error("no merge begins while the archive moves to {to}; it goes on there by itself")]
+    #[error("compaction is paused while the archive moves to {to}; it resumes there automatically")]
     Moving {
         /// The new place.
         to: String,
     },
     /// The archive is elsewhere: what is here is not the newest any more.
-    #[error("the archive has moved to {to}; processes of its cluster follow by themselves")]
+    #[error("the archive has moved to {to}; processes of its cluster follow automatically")]
     Moved {
         /// The new place.
         to: String,

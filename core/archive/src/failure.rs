@@ -13,8 +13,8 @@ pub(crate) fn set_aside(tenant: &TenantId, day: Day) -> Failure {
         FailureKind::Corrupt,
         "err-varve-archive-set-aside",
         format!(
-            "the samples of {day} (UTC) of tenant {tenant} could not be merged into the archive, and wait in its \
-             inbox; the log of the compactor says why; until that is mended, ask for other days"
+            "the samples of {day} (UTC) of tenant {tenant} could not be merged into the archive, and remain in its \
+             inbox; see the compactor's log for the cause; until it is fixed, query other days"
         ),
     )
 }
@@ -25,8 +25,8 @@ pub(crate) fn too_large(found: usize, what: &str) -> Failure {
         FailureKind::TooLarge,
         "err-varve-answer-too-large",
         format!(
-            "the first {found} {what} that were found in the archive take more than {SELECTED_BYTES_MAX} bytes, which \
-             is the most; select fewer series, or a shorter range"
+            "the first {found} {what} found in the archive exceed the limit of {SELECTED_BYTES_MAX} bytes; select \
+             fewer series, or a shorter range"
         ),
     )
 }

@@ -314,7 +314,7 @@ fn path_of(gap: &ArchiveGap) -> Path {
 }
 
 fn under_way(number: u64) -> Failure {
-    let text = format!("merge {number} of the archive is under way; try again when it has ended");
+    let text = format!("merge {number} of the archive is in progress; retry when it has finished");
     Failure::new(FailureKind::Unavailable, "err-varve-archive-conflict", text)
 }
 

@@ -118,7 +118,7 @@ impl Inbox {
         let bytes = path.filename().map_or(0, str::len);
         if bytes > name::NAME_BYTES_MAX {
             // Partitions have one run of slots, and each half of one has, too.
-            let what = format!("its name has {bytes} bytes, {} is the most", name::NAME_BYTES_MAX);
+            let what = format!("its name has {bytes} bytes, the limit is {}", name::NAME_BYTES_MAX);
             return Err(ArchiveError::Unfit { object: path, what });
         }
         ShipmentWriter::new(self.store.clone(), path, shipment)

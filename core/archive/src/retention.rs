@@ -129,7 +129,7 @@ impl RetentionRecord {
     fn decode(path: &Path, object: &[u8]) -> Result<Self, ArchiveError> {
         let damaged = |reason: String| ArchiveError::Damaged {
             object: path.clone(),
-            reason: format!("{reason}; delete it, and the record before it applies"),
+            reason: format!("{reason}; delete it to fall back to the previous record"),
         };
         sealed_json::verify(path, object, FORMAT, damaged)?;
         let unread = |error: serde_json::Error| damaged(error.to_string());

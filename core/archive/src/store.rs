@@ -77,21 +77,20 @@ pub use stores::{ConfiguredStore, Stores, open_store};
 #[group(id = "archive")]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Where samples go that leave the nodes: `s3://bucket/prefix?region=eu-west-1`,
+    /// Location of long-term storage: `s3://bucket/prefix?region=eu-west-1`,
     /// `s3://bucket?endpoint=http://minio:9000`, `az://container/prefix?account=name`, `gs://bucket/prefix`, or a folder
-    /// like `/mnt/archive` that all nodes share. By default, that is what the cluster uses already; a new node that is
-    /// alone uses the folder `archive` in its storage path. With `none`, a new node has no archive, and deletes old samples.
+    /// like `/mnt/archive` that all nodes share. Defaults to the cluster's current archive; a new single node uses
+    /// the folder `archive` in its storage path. With `none`, a new node has no archive and deletes old samples.
     #[arg(long = "archive.url", id = "archive_url", value_name = "URL")]
     pub url: Option<String>,
 
     /// File with the credentials for the bucket: `NAME=value` lines with the names of the usual environment variables,
-    /// or as in `~/.aws/credentials`, or the JSON key of a Google service account. Read again when it changes. By default
+    /// or as in `~/.aws/credentials`, or the JSON key of a Google service account. Reloaded when it changes. By default
     /// they come from the environment.
     #[arg(long = "archive.credentials-file", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
 
-    /// File with the certificates of the authorities that the bucket's server is checked against, in PEM; by default
-    /// those that the system trusts.
+    /// PEM file with the CA certificates used to verify the bucket's server. Defaults to the system's trusted CAs.
     #[arg(long = "archive.ca-file", value_name = "FILE")]
     pub ca_file: Option<PathBuf>,
 

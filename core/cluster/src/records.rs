@@ -56,13 +56,13 @@ pub trait Records: Debug + Send + Sync + 'static {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordWriteError {
     /// The unit has another owner, or none. Whatever the writer knows of it is out of date.
-    #[error("{unit} belongs to another ruler by now")]
+    #[error("{unit} now belongs to another ruler")]
     Fenced {
         /// The unit.
         unit: Arc<str>,
     },
     /// Somebody was faster.
-    #[error("the record {key} has changed meanwhile")]
+    #[error("the record {key} was modified concurrently")]
     Conflict {
         /// The record.
         key: String,

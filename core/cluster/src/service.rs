@@ -182,7 +182,7 @@ impl Ingester for IngesterService {
     ) -> Result<Response<Self::WatchStream>, Status> {
         self.check_newcomer(&request.into_inner().cluster)?;
         let room = Arc::clone(&self.watchers).try_acquire_owned();
-        let room = room.map_err(|_| Status::unavailable("enough others watch this node"))?;
+        let room = room.map_err(|_| Status::unavailable("this node has too many watchers"))?;
         let replies = watch::replies(self.routes.subscribe(), self.topology.subscribe());
         let replies = replies.map(move |reply| {
             let _room = &room;
@@ -200,7 +200,7 @@ pub(crate) fn check_cluster(cluster: &[u8], topology: &TopologyWatch) -> Result<
     Err(grpc::status(&Failure::new(
         FailureKind::Invalid,
         "err-varve-foreign-cluster",
-        "the call is for another cluster than this node belongs to; look at the caller's peers",
+        "the request is for a different cluster than this node's; check the caller's peers",
     )))
 }
 
@@ -232,8 +232,8 @@ fn check_complete(message: &FragmentMessage, needed_ms: TimestampMs) -> Result<(
             Err(Failure::new(
                 FailureKind::Unavailable,
                 "err-varve-older-querier",
-                "the archive has some of the samples that were asked for, and this querier is of a version that cannot \
-                 read it; upgrade it",
+                "some of the requested samples are in the archive, but this querier runs a version that cannot read \
+                 it; upgrade it",
             ))
         }
         _ => Ok(()),

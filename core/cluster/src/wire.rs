@@ -66,7 +66,7 @@ pub(crate) enum MessageError {
     Malformed(Cow<'static, str>),
     /// A newer version sent it.
     #[error(
-        "a message between nodes has {what}, which this version does not know; update this node"
+        "a message between nodes has {what}, which this version does not support; upgrade this node"
     )]
     Newer {
         /// What is not known.

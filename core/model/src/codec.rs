@@ -7,10 +7,10 @@ pub enum CodecError {
     #[error("its version {0} is newer than this build")]
     Version(u8),
     /// Fewer bytes than the record needs.
-    #[error("it is cut short")]
+    #[error("it is truncated")]
     Cut,
     /// The bytes are not those that were written.
-    #[error("its checksum is {found:08x}, the bytes make {computed:08x}")]
+    #[error("its checksum is {found:08x}, but the computed one is {computed:08x}")]
     Checksum {
         /// As stored.
         found: u32,

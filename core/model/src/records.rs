@@ -83,13 +83,13 @@ pub struct Condition {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordRefusal {
     /// The unit has another owner, or none.
-    #[error("{unit} belongs to another ruler by now")]
+    #[error("{unit} now belongs to another ruler")]
     Fenced {
         /// The unit.
         unit: Arc<str>,
     },
     /// A condition does not hold.
-    #[error("the record {key} has changed meanwhile")]
+    #[error("the record {key} was modified concurrently")]
     Conflict {
         /// The record.
         key: String,

@@ -63,14 +63,14 @@ pub enum StorageError {
     #[error("the raft log is closed: the node is stopping")]
     Closed,
     /// The disk does not answer.
-    #[error("the disk has not answered a sync of the raft log for {} s", waited.as_secs())]
+    #[error("the disk has not completed a sync of the raft log for {} s", waited.as_secs())]
     Hangs {
         /// For how long.
         waited: Duration,
     },
     /// An entry does not follow the last one of its log. Only a bug does that.
     #[error(
-        "entry {index} of {group} came where {expected} is next; the replica stops before anybody relies on it"
+        "entry {index} of {group} arrived where {expected} was expected; stopping the replica before the entry is used"
     )]
     OutOfOrder {
         /// Whose log.
@@ -91,7 +91,7 @@ pub enum StorageError {
         reason: String,
     },
     /// The volume is full. What was written before is there, and the engine goes on by itself once there is room.
-    #[error("{} has no room for {operation}: {reason}; make some on its volume", path.display())]
+    #[error("{} has no space for {operation}: {reason}; free up space on its volume", path.display())]
     Full {
         /// What was being done.
         operation: &'static str,
@@ -102,8 +102,7 @@ pub enum StorageError {
     },
     /// The engine finds a file of its own damaged. What lies in it cannot be told from what lies beside it.
     #[error(
-        "{operation} in {} found a damaged file: {reason}; `varve recover --storage.path=…` says what can \
-         be done",
+        "{operation} in {} found a damaged file: {reason}; `varve recover --storage.path=…` shows the recovery options",
         path.display()
     )]
     Unreadable {
@@ -116,8 +115,7 @@ pub enum StorageError {
     },
     /// Bytes were read that are not those that were written.
     #[error(
-        "{what} is damaged: {reason}; `varve recover --storage.path=…` shows what would be lost and \
-         cuts it"
+        "{what} is damaged: {reason}; `varve recover --storage.path=…` shows what would be lost and truncates it"
     )]
     Damaged {
         /// Which record.

@@ -49,7 +49,7 @@ pub enum TenantIdError {
         id: String,
     },
     /// More than [`TENANTS_MAX`].
-    #[error("{count} tenants are asked at once, the limit is {TENANTS_MAX}")]
+    #[error("{count} tenants are queried at once, the limit is {TENANTS_MAX}")]
     TooMany {
         /// How many were named.
         count: usize,

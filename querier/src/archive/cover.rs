@@ -123,12 +123,12 @@ impl Cover {
                 "up to {until}, quantiles come from sketches of each {tier}, and may be off by 1 %"
             ),
             Loss::Widened => format!(
-                "up to {until}, samples were read as distributions of {tier}; a window that begins or ends inside of one \
-                 gets all of it"
+                "up to {until}, samples were read as distributions of {tier}; a window that begins or ends inside one \
+                 includes all of it"
             ),
             Loss::Shared => format!(
-                "up to {until}, samples were read as rollups of {tier}; a window that begins or ends inside of one gets \
-                 a share of it, which may be off by what happened in these {tier}"
+                "up to {until}, samples were read as rollups of {tier}; a window that begins or ends inside one \
+                 includes a share of it, which may be off by what happened in these {tier}"
             ),
         };
         Some(Annotation::info(span, text))

@@ -74,7 +74,7 @@ impl ArchiveCache {
             let opened = DiskCache::open(&folder, bytes_max).inspect_err(|error| {
                 warn!(
                     folder = %folder.display(),
-                    "queries read the archive without a cache on disk: {error}; --archive.cache-bytes-max=0 turns it off"
+                    "the archive's disk cache is unavailable: {error}; --archive.cache-bytes-max=0 turns it off"
                 );
             });
             opened.ok()

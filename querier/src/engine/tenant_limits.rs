@@ -89,7 +89,7 @@ impl QueryAllowance {
         }
         let text = format!(
             "the total query time range exceeds the limit (query length: {}, limit: {}; max_total_query_length in \
-             --limits.file); ask for a shorter range",
+             --limits.file); query a shorter range",
             format_duration(range_ms),
             format_duration(max_ms)
         );
@@ -118,8 +118,8 @@ impl Drop for QueryPlace {
 
 fn too_many(tenant: &TenantId, max: usize) -> Failure {
     let text = format!(
-        "tenant {tenant} has {max} queries running or waiting, which is as many as it may have \
-         (max_concurrent_queries in --limits.file); please retry"
+        "tenant {tenant} has {max} queries running or waiting, which is its limit (max_concurrent_queries in \
+         --limits.file); please retry"
     );
     Failure::new(FailureKind::TooMany, "err-varve-concurrent-queries", text)
 }
@@ -158,8 +158,8 @@ mod tests {
         );
         assert_eq!(
             refused.message,
-            "tenant a has 2 queries running or waiting, which is as many as it may have (max_concurrent_queries in \
-             --limits.file); please retry"
+            "tenant a has 2 queries running or waiting, which is its limit (max_concurrent_queries in --limits.file); \
+             please retry"
         );
         assert!(begin(&[&other]).unwrap().is_none(), "nobody counts them");
         drop(first);
@@ -193,7 +193,7 @@ mod tests {
         assert_eq!(
             refused.message,
             "the total query time range exceeds the limit (query length: 1h1ms, limit: 1h; max_total_query_length in \
-             --limits.file); ask for a shorter range"
+             --limits.file); query a shorter range"
         );
     }
 }

@@ -75,7 +75,7 @@ pub(super) async fn cancel(
         Ok(false) => status::api_error(&Failure::new(
             FailureKind::NotFound,
             "err-varve-no-such-query",
-            "no query with this id is running here: it has ended, or another process has it",
+            "no query with this id is running here: it has finished, or is running in another process",
         )),
         Err(failure) => status::api_error(&failure),
     }

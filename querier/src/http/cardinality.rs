@@ -195,7 +195,7 @@ impl CardinalityRequest {
         }
         if names_max > 0 && names.len() > names_max {
             return Err(bad_data(format!(
-                "the request is about {} label names, and {names_max} are allowed \
+                "the request has {} label names, the limit is {names_max} \
                  (label_values_max_cardinality_label_names_per_request in --limits.file)",
                 names.len()
             )));

@@ -66,14 +66,14 @@ pub enum ChangeError {
     Contradiction(#[from] Contradiction),
     /// Other programs could not read the table.
     #[error(
-        "column {column:?} has a name that SQL engines refuse; keep this label in `labels_rest`"
+        "column {column:?} has a name that SQL engines reject; keep this label in `labels_rest`"
     )]
     ColumnName {
         /// Its name.
         column: String,
     },
     /// SQL does not tell them apart.
-    #[error("column {column:?} has the name of column {there:?}, but for its case")]
+    #[error("column {column:?} differs from column {there:?} only in case")]
     SameColumn {
         /// The new one.
         column: String,
@@ -99,7 +99,7 @@ pub enum ChangeError {
         kind: DataType,
     },
     /// Each column costs every file and every reader.
-    #[error("the table would have {columns} columns, and {columns_max} is the most")]
+    #[error("the table would have {columns} columns, the limit is {columns_max}")]
     TooManyColumns {
         /// How many.
         columns: usize,
@@ -107,7 +107,7 @@ pub enum ChangeError {
         columns_max: usize,
     },
     /// It is in [`TableChange::partition_columns`], and not in the schema.
-    #[error("the table would be partitioned by {column:?}, which is none of its columns")]
+    #[error("the table would be partitioned by {column:?}, which is not one of its columns")]
     NoSuchColumn {
         /// Its name.
         column: String,
@@ -124,8 +124,8 @@ pub enum ChangeError {
     },
     /// It would be deleted as garbage.
     #[error(
-        "{path} was written {age_ms} ms ago, and {FILE_AGE_MAX_MS} ms is the most: clean-up deletes \
-         files that no commit names; write it again"
+        "{path} was written {age_ms} ms ago, the limit is {FILE_AGE_MAX_MS} ms: clean-up deletes files that no commit \
+         references; write it again"
     )]
     OldFile {
         /// The file.
@@ -134,7 +134,9 @@ pub enum ChangeError {
         age_ms: i64,
     },
     /// Every reader holds a commit in memory.
-    #[error("the commit would have {bytes} bytes, and {bytes_max} is the most; make it of several")]
+    #[error(
+        "the commit would have {bytes} bytes, the limit is {bytes_max}; split it into several commits"
+    )]
     TooLarge {
         /// Its size.
         bytes: usize,

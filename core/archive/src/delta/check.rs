@@ -36,7 +36,7 @@ impl DeltaTable {
         let found = match self.store.head(&object).await {
             Ok(found) if found.size == bytes => return Ok(()),
             Ok(found) => format!("has {}", found.size),
-            Err(StoreError::NotFound { .. }) => "is not there".to_owned(),
+            Err(StoreError::NotFound { .. }) => "is missing".to_owned(),
             Err(error) => return Err(DeltaError::store("find", &object)(error)),
         };
         Err(DeltaError::File { object, bytes, found })

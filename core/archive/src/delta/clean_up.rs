@@ -93,7 +93,7 @@ impl DeltaTable {
                 Ok(_) => {}
                 Err(error @ DeltaError::Store { .. }) => return Err(error),
                 Err(error) => {
-                    tracing::warn!(%error, "a checkpoint is of no use, so the log before it is kept");
+                    tracing::warn!(%error, "checkpoint is unusable; keeping the log before it");
                     continue;
                 }
             }

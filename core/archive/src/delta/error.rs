@@ -11,7 +11,7 @@ use crate::store;
 #[derive(Debug, thiserror::Error)]
 pub enum DeltaError {
     /// The store has failed, or refuses.
-    #[error("the archive's store did not {action} {object}: {}", store::summary(source))]
+    #[error("the archive's store failed to {action} {object}: {}", store::summary(source))]
     Store {
         /// What was asked of it.
         action: &'static str,
@@ -21,9 +21,7 @@ pub enum DeltaError {
         source: object_store::Error,
     },
     /// Other writers were always faster.
-    #[error(
-        "{table} got commits of other writers {tries} times in a row before this one; try again"
-    )]
+    #[error("commit to {table} conflicted with other writers {tries} times in a row; try again")]
     Busy {
         /// The table.
         table: Path,
@@ -31,7 +29,7 @@ pub enum DeltaError {
         tries: u32,
     },
     /// The change does not fit to the table.
-    #[error("{table} cannot have this commit: {source}")]
+    #[error("{table} rejected this commit: {source}")]
     Refused {
         /// The table.
         table: Path,
@@ -51,8 +49,8 @@ pub enum DeltaError {
     },
     /// An object of the log is not there.
     #[error(
-        "{object} is missing, but the log goes on to commit {newest}; restore this object from an \
-         older version or a copy of the store"
+        "{object} is missing, but the log continues to commit {newest}; restore this object from an older version or a \
+         copy of the store"
     )]
     Gap {
         /// The object.
@@ -72,7 +70,9 @@ pub enum DeltaError {
         engine: String,
     },
     /// The table needs a later version of Varve.
-    #[error("{object} needs {feature}, which this version of Varve does not know; upgrade Varve")]
+    #[error(
+        "{object} needs {feature}, which this version of Varve does not support; upgrade Varve"
+    )]
     Newer {
         /// The object.
         object: Path,
@@ -81,8 +81,8 @@ pub enum DeltaError {
     },
     /// A file of the table is not there, or not whole.
     #[error(
-        "{object} should have {bytes} bytes, and {found}; restore this object from an older \
-         version or a copy of the store"
+        "{object} should have {bytes} bytes, but {found}; restore this object from an older version or a copy of the \
+         store"
     )]
     File {
         /// The file.

@@ -93,7 +93,7 @@ impl DeltaTable {
                 Ok(table) => return self.replay(Some(table), newest).await.map(Some),
                 Err(error @ DeltaError::Store { .. }) => return Err(error),
                 Err(error) => {
-                    tracing::warn!(%error, "a checkpoint is of no use, so an older one is read");
+                    tracing::warn!(%error, "checkpoint is unusable; reading an older one");
                     damage.get_or_insert(error);
                 }
             }
@@ -194,7 +194,7 @@ impl DeltaTable {
         };
         let (bytes, stored_ms) = (found.meta.size, found.meta.last_modified.timestamp_millis());
         if bytes > bytes_max {
-            let reason = format!("it has {bytes} bytes, and {bytes_max} is the most");
+            let reason = format!("it has {bytes} bytes, the limit is {bytes_max}");
             return Err(DeltaError::Damaged { object: object.clone(), reason });
         }
         let bytes = found.bytes().await.map_err(DeltaError::store("read", object))?;

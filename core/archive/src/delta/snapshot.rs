@@ -54,7 +54,7 @@ pub(super) struct Metadata {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Contradiction {
     /// It belongs to another log, or a commit was replaced.
-    #[error("it follows transaction {previous:?}, but the one before is {newest:?}")]
+    #[error("it follows transaction {previous:?}, but the previous one is {newest:?}")]
     OtherLog {
         /// The transaction that it follows.
         previous: Option<String>,
@@ -90,17 +90,14 @@ pub enum Contradiction {
     NoMetadata,
     /// Every reader holds the list in memory.
     #[error(
-        "the table would have {files} files, and {FILES_MAX} is the most; join small ones, or \
-         shorten the retention"
+        "the table would have {files} files, the limit is {FILES_MAX}; merge small ones, or shorten the retention"
     )]
     TooManyFiles {
         /// With those that were removed within a day.
         files: usize,
     },
     /// Every reader holds them in memory.
-    #[error(
-        "the table would remember {applications} applications, and {APPLICATIONS_MAX} is the most"
-    )]
+    #[error("the table would track {applications} applications, the limit is {APPLICATIONS_MAX}")]
     TooManyApplications {
         /// How many.
         applications: usize,

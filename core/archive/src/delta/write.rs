@@ -133,7 +133,7 @@ impl DeltaTable {
         if made.is_some_and(|version| version > 0 && version.is_multiple_of(CHECKPOINT_EVERY))
             && let Err(error) = self.write_checkpoint(table).await
         {
-            tracing::warn!(%error, "a checkpoint was not written, so readers take the one before");
+            tracing::warn!(%error, "failed to write a checkpoint; readers will use the previous one");
         }
     }
 

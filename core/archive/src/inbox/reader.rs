@@ -79,7 +79,7 @@ impl ShipmentFile {
         let tenants = tenants.and_then(|entry| entry.value.as_deref());
         let tenants = tenants.and_then(|text| columns::decode_tenants(text, row_groups));
         let tenants =
-            tenants.ok_or_else(|| damaged(&path, "it does not say whose series it has"))?;
+            tenants.ok_or_else(|| damaged(&path, "it does not name the tenant of its series"))?;
         let ends = tenants.iter().skip(1).map(|(_, first)| *first).chain([row_groups]);
         let groups = tenants.iter().zip(ends).map(|((_, first), end)| *first..end).collect();
         let tenants = tenants.iter().map(|(tenant, _)| tenant.clone()).collect();
@@ -203,7 +203,7 @@ impl ShipmentFile {
             .map_err(failed)?;
         let batch = batches.try_next().await.map_err(failed)?;
         let batch = batch.filter(|batch| batch.num_rows() == rows);
-        batch.ok_or_else(|| damaged(&path, format!("row group {group} is not whole")))
+        batch.ok_or_else(|| damaged(&path, format!("row group {group} is incomplete")))
     }
 }
 
@@ -236,7 +236,7 @@ impl ShipmentReader {
             let Some(rows) = self.groups.try_next().await? else { return Ok(None) };
             let rows = Rows::of(&rows);
             self.rows =
-                Some(rows.ok_or_else(|| damaged(&self.path, "a column holds something else"))?);
+                Some(rows.ok_or_else(|| damaged(&self.path, "a column has the wrong type"))?);
         }
     }
 }

@@ -179,7 +179,7 @@ async fn series_that_are_out_of_order_are_refused() {
     for second in [&one, &row("b", 0, vec![vec![1]]), &row("a", 9, vec![vec![1]])] {
         let error =
             write(&inbox, shipment(5, 90), &[two.clone(), second.clone()]).await.unwrap_err();
-        assert!(error.to_string().contains("does not come after the one before"), "{error}");
+        assert!(error.to_string().contains("is out of order"), "{error}");
     }
     write(&inbox, shipment(5, 90), &[one, two, row("c", 0, vec![vec![1]])]).await.unwrap();
 }

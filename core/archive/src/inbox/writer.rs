@@ -92,7 +92,7 @@ impl ShipmentWriter {
 
     fn out_of_order(&self, series: ShippedSeries<'_>) -> ArchiveError {
         let (tenant, labels) = (series.tenant, series.labels);
-        let what = format!("series {labels} of tenant {tenant} does not come after the one before");
+        let what = format!("series {labels} of tenant {tenant} is out of order");
         ArchiveError::Unfit { object: self.path.clone(), what }
     }
 
@@ -189,7 +189,7 @@ impl ShipmentWriter {
             && let Err(error) = upload.abort().await
         {
             let error = ArchiveError::store("forget", &self.path)(error);
-            tracing::debug!(%error, "parts of an object stay until the store deletes them");
+            tracing::debug!(%error, "failed to abort an upload; its parts remain until the store deletes them");
         }
     }
 }

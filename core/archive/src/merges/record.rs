@@ -47,7 +47,7 @@ pub(super) trait Record: Sized + Send + Sync {
             return Err(Self::instead(hold));
         }
         let object: Object<Self::Json> = serde_json::from_slice(object).map_err(unread)?;
-        Self::of_json(object.merge).ok_or_else(|| damaged("a value in it is none of ours".into()))
+        Self::of_json(object.merge).ok_or_else(|| damaged("it contains an invalid value".into()))
     }
 }
 

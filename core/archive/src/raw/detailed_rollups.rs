@@ -85,7 +85,7 @@ impl Table for DetailedRollups {
         if samples.values.iter().all(is_whole) {
             return Ok(());
         }
-        Err("a distribution has other values than its rollup")
+        Err("a distribution does not match its rollup")
     }
 
     fn samples(values: &[DetailedRollup]) -> u64 {

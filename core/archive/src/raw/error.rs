@@ -30,7 +30,7 @@ pub enum FileError {
     },
     /// Written by a newer version.
     #[error(
-        "{file} of the archive has format {found}, and this version knows {known}; upgrade Varve"
+        "{file} of the archive has format {found}, but this version supports {known}; upgrade Varve"
     )]
     Newer {
         /// Which file.
@@ -42,7 +42,7 @@ pub enum FileError {
     },
     /// No file of ours, though its bytes are those that were written.
     #[error(
-        "{file} of the archive is not as Varve writes it: {what}; was it changed by another program?"
+        "{file} of the archive has unexpected contents: {what}; was it changed by another program?"
     )]
     Foreign {
         /// Which file.

@@ -104,7 +104,7 @@ impl Table for HistogramRollups {
                 return Err("a rollup of histograms has neither samples nor a staleness marker");
             }
             if !is_sound(rollup) {
-                return Err("a histogram has other buckets than its spans say");
+                return Err("a histogram's buckets do not match its spans");
             }
         }
         Ok(())

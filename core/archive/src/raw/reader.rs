@@ -310,7 +310,7 @@ impl<T: Table> fmt::Debug for FetchedSamples<T> {
 impl<T: Table> Rows<T> {
     /// Looks at rows that have all columns but those of labels. Fails with the one that is missing.
     fn of(rows: &RecordBatch) -> Result<Self, String> {
-        let missing = |name: &str| format!("its column {name} is missing, or holds something else");
+        let missing = |name: &str| format!("its column {name} is missing or has the wrong type");
         Ok(Self {
             series: numbers(rows, "series").map_err(|column| missing(column.0))?,
             arrays: T::arrays(rows).map_err(missing)?,

@@ -56,7 +56,7 @@ impl<T: SampleTable> Table for T {
 
     fn check(samples: DaySamples<'_, T::Value>) -> Result<(), &'static str> {
         let is_whole = samples.values.iter().all(|value| T::is_sound(value) || T::is_stale(value));
-        if is_whole { Ok(()) } else { Err("a histogram has other buckets than its spans say") }
+        if is_whole { Ok(()) } else { Err("a histogram's buckets do not match its spans") }
     }
 
     fn samples(values: &[T::Value]) -> u64 {

@@ -166,7 +166,7 @@ fn foreign(file: &CheckedFile, what: String) -> FileError {
 }
 
 fn missing(column: &str) -> String {
-    format!("its column {column} is missing, or holds something else")
+    format!("its column {column} is missing or has the wrong type")
 }
 
 /// Appends the series of rows, each once and without its labels: its rows stand one after the other.
@@ -210,7 +210,7 @@ fn read_labels<'a>(
             pairs.sort_unstable();
         }
         if !pairs.is_sorted_by(|(a, _), (b, _)| a < b) {
-            return Err(format!("series {} has a label twice", series.series));
+            return Err(format!("series {} has a duplicate label", series.series));
         }
         series.labels = Labels::from_sorted(pairs.iter().copied(), &mut buffer);
     }

@@ -114,8 +114,8 @@ impl CheckedFile {
             (1..=TAIL_BYTES_MAX).contains(&file_bytes.saturating_sub(*data_bytes))
         };
         let data_bytes = tail_start(&end).filter(is_tail);
-        let data_bytes =
-            data_bytes.ok_or_else(|| foreign("its end does not say where its data ends".into()))?;
+        let data_bytes = data_bytes
+            .ok_or_else(|| foreign("its tail does not record where its data ends".into()))?;
         if data_bytes < start {
             end = [bytes.read_one(data_bytes..start).await?, end].concat().into();
             start = data_bytes;
@@ -187,8 +187,9 @@ impl CheckedFile {
 
     fn outside(&self, Range { start, end }: &Range<u64>) -> FileError {
         let data_bytes = self.sums.data_bytes;
-        let what =
-            format!("its footer names bytes {start} to {end}, and its data ends at {data_bytes}");
+        let what = format!(
+            "its footer references bytes {start} to {end}, but its data ends at {data_bytes}"
+        );
         FileError::Foreign { file: Arc::clone(self.name()), what }
     }
 }

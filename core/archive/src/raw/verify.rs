@@ -21,7 +21,7 @@ pub async fn verify(bytes: FileBytes, tail: FileTail) -> Result<i64, FileError> 
         let unread = |source| FileError::Unread { file: Arc::clone(&file), source };
         let found = store.head(path).await.map_err(unread)?.size;
         if found != tail.file_bytes {
-            let what = format!("it has {found} bytes, and {} were written", tail.file_bytes);
+            let what = format!("it has {found} bytes, but {} were written", tail.file_bytes);
             return Err(FileError::Foreign { file, what });
         }
     }

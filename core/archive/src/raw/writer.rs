@@ -130,13 +130,13 @@ impl<W: Write + Send, T: Table> TableWriter<W, T> {
     fn check(&self, labels: &Labels, samples: DaySamples<'_, T::Value>) -> Result<(), FileError> {
         let is_next = |last: &Labels| compare_series(last, labels).is_lt();
         let what = if !self.last.as_ref().is_none_or(is_next) {
-            "it does not come after the one before"
+            "it is out of order"
         } else if !samples.is_in_order() {
-            "its samples are not in the order of time"
+            "its samples are not in timestamp order"
         } else if let Err(what) = T::check(samples) {
             what
         } else if self.file.contents.series == i32::MAX {
-            "the file has as many series as it can number"
+            "the file has reached the maximum number of series"
         } else {
             return Ok(());
         };

@@ -280,7 +280,7 @@ impl TableFiles {
             let path = table.locate(&file.path);
             let days = days_of_file(file);
             let Some(tail) = tail_of(file).filter(|_| !days.is_empty()) else {
-                let what = "the table's log does not tell its day and its end".to_owned();
+                let what = "the table's log does not record its day and tail".to_owned();
                 return Err(FileError::Foreign { file: path.as_ref().into(), what });
             };
             let file = Arc::new(ArchivedFile { path, tail, statistics: file.statistics.clone() });

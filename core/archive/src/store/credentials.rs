@@ -146,11 +146,11 @@ impl<T: Send + Sync + 'static> CredentialsFile<T> {
             let path = self.path.display();
             match Seen::read(&self.path, self.parse) {
                 Ok(new) => {
-                    info!(%path, "took the archive's new credentials");
+                    info!(%path, "reloaded the archive's credentials");
                     *seen = new;
                 }
                 Err(reason) => {
-                    warn!(%path, reason, "the archive keeps its old credentials: the new ones are of no use");
+                    warn!(%path, reason, "failed to reload the archive's credentials; keeping the old ones");
                     seen.version = version;
                 }
             }
@@ -184,7 +184,8 @@ impl<T> Seen<T> {
         file.take(FILE_BYTES_MAX).read_to_string(&mut text).map_err(said)?;
         let values = values(&text);
         let credential = parse(&|name| values.get(name).cloned())?;
-        let credential = credential.ok_or_else(|| format!("{} has none", path.display()))?;
+        let credential =
+            credential.ok_or_else(|| format!("{} contains no credentials", path.display()))?;
         Ok(Self { version, credential: Arc::new(credential) })
     }
 }
@@ -220,8 +221,8 @@ pub(super) fn s3(value_of: ValueOf<'_>) -> Result<Option<AwsCredential>, String>
             secret_key,
             token: checked(value_of, "AWS_SESSION_TOKEN")?,
         })),
-        [None, _] => Err(format!("{} is there without {}", NAMES[1], NAMES[0])),
-        [_, None] => Err(format!("{} is there without {}", NAMES[0], NAMES[1])),
+        [None, _] => Err(format!("{} is set without {}", NAMES[1], NAMES[0])),
+        [_, None] => Err(format!("{} is set without {}", NAMES[0], NAMES[1])),
     }
 }
 
@@ -229,14 +230,15 @@ pub(super) fn s3(value_of: ValueOf<'_>) -> Result<Option<AwsCredential>, String>
 pub(super) fn azure(value_of: ValueOf<'_>) -> Result<Option<AzureCredential>, String> {
     for name in ["AZURE_STORAGE_ACCOUNT_KEY", "AZURE_STORAGE_KEY"] {
         if let Some(key) = checked(value_of, name)? {
-            let key = AzureAccessKey::try_new(&key).map_err(|_| format!("{name} is no base64"))?;
+            let key =
+                AzureAccessKey::try_new(&key).map_err(|_| format!("{name} is not valid base64"))?;
             return Ok(Some(AzureCredential::AccessKey(key)));
         }
     }
     let Some(signature) = checked(value_of, "AZURE_STORAGE_SAS_TOKEN")? else { return Ok(None) };
     let pairs = split_sas(&signature);
-    let pairs =
-        pairs.map_err(|_| "AZURE_STORAGE_SAS_TOKEN is no signature like sv=…&sig=…".to_owned())?;
+    let pairs = pairs
+        .map_err(|_| "AZURE_STORAGE_SAS_TOKEN is not a signature like sv=…&sig=…".to_owned())?;
     Ok(Some(AzureCredential::SASToken(pairs)))
 }
 
@@ -307,16 +309,19 @@ mod tests {
         for (said, expected) in [
             (
                 s3(&only("AWS_ACCESS_KEY_ID")).map(|_| ()),
-                "AWS_ACCESS_KEY_ID is there without AWS_SECRET_ACCESS_KEY",
+                "AWS_ACCESS_KEY_ID is set without AWS_SECRET_ACCESS_KEY",
             ),
             (
                 s3(&only("AWS_SECRET_ACCESS_KEY")).map(|_| ()),
-                "AWS_SECRET_ACCESS_KEY is there without AWS_ACCESS_KEY_ID",
+                "AWS_SECRET_ACCESS_KEY is set without AWS_ACCESS_KEY_ID",
             ),
-            (azure(&only("AZURE_STORAGE_KEY")).map(|_| ()), "AZURE_STORAGE_KEY is no base64"),
+            (
+                azure(&only("AZURE_STORAGE_KEY")).map(|_| ()),
+                "AZURE_STORAGE_KEY is not valid base64",
+            ),
             (
                 azure(&only("AZURE_STORAGE_SAS_TOKEN")).map(|_| ()),
-                "AZURE_STORAGE_SAS_TOKEN is no signature like sv=…&sig=…",
+                "AZURE_STORAGE_SAS_TOKEN is not a signature like sv=…&sig=…",
             ),
         ] {
             assert_eq!(said, Err(expected.to_owned()));
@@ -357,6 +362,6 @@ mod tests {
             format!("cannot read {}: No such file or directory (os error 2)", path.display())
         );
         fs::write(&path, "AZURE_STORAGE_KEY=a\n").unwrap();
-        assert_eq!(said(&path), format!("{} has none", path.display()));
+        assert_eq!(said(&path), format!("{} contains no credentials", path.display()));
     }
 }

@@ -43,18 +43,21 @@ const REFUSALS: &[(&[&str], &str)] = &[
             "InvalidAuthentication",
             "InvalidSecurity",
         ],
-        "its credentials are wrong: correct them where they come from, see --archive.credentials-file",
+        "its credentials are wrong: correct them at their source, see --archive.credentials-file",
     ),
     (&["ExpiredToken", "TokenRefreshRequired"], "its credentials have expired: renew them"),
     (
         &["RequestTimeTooSkewed"],
-        "this machine's clock is wrong: set it, and keep it right with NTP",
+        "this machine's clock is wrong: set it, and keep it synchronized with NTP",
     ),
     (
         &[WRONG_REGION, "AuthorizationHeaderMalformed", "IllegalLocationConstraintException"],
-        "the bucket is probably in another region: name it as --archive.url=s3://bucket?region=eu-west-1 does",
+        "the bucket is probably in another region: set it, as in --archive.url=s3://bucket?region=eu-west-1",
     ),
-    (&["QuotaExceeded", "AccountIsDisabled", "InvalidObjectState"], "ask whoever runs the store"),
+    (
+        &["QuotaExceeded", "AccountIsDisabled", "InvalidObjectState"],
+        "contact the store's administrator",
+    ),
     (
         &["AccountProblem", "UserProjectAccountProblem", "UserProjectMissing"],
         "check the billing account of the bucket's project, and turn off Requester Pays",
@@ -142,7 +145,7 @@ pub enum Error {
         source: std::io::Error,
     },
     /// The store answers, and will go on saying no until somebody acts.
-    #[error("the archive {archive} answers {code}: {remedy}{}", quoted(message.as_deref()))]
+    #[error("the archive {archive} responded with {code}: {remedy}{}", quoted(message.as_deref()))]
     Refused {
         /// The store.
         archive: String,
@@ -154,7 +157,7 @@ pub enum Error {
         message: Option<String>,
     },
     /// The store does not answer, or not with sense.
-    #[error("the archive {archive} cannot be used at the moment, and will be tried again: {said}")]
+    #[error("the archive {archive} is temporarily unavailable and will be retried: {said}")]
     Away {
         /// The store.
         archive: String,
@@ -163,7 +166,7 @@ pub enum Error {
     },
     /// Another cluster, or another node, keeps its samples there.
     #[error(
-        "the archive {archive} belongs to {found}, and this is {expected}; give --archive.url a bucket, prefix or \
+        "the archive {archive} belongs to {found}, but this is {expected}; give --archive.url a bucket, prefix or \
          folder of its own"
     )]
     OtherOwner {
@@ -176,8 +179,8 @@ pub enum Error {
     },
     /// Not every node of the cluster has been there.
     #[error(
-        "the archive {archive} has not been found by node {}. Each node needs credentials for it; a folder has to be \
-         one that all nodes share, such as NFS, not one on each",
+        "the archive {archive} was not found by node {}. Each node needs credentials for it; a folder must be shared \
+         by all nodes, for example over NFS, not local to each",
         listed(missing)
     )]
     NotShared {
@@ -188,7 +191,8 @@ pub enum Error {
     },
     /// Samples were there, and nothing is.
     #[error(
-        "the archive {archive} is empty, and has had samples of this cluster. Mount its folder, or correct --archive.url"
+        "the archive {archive} is empty, but previously held samples of this cluster. Mount its folder, or correct \
+         --archive.url"
     )]
     Gone {
         /// The store.
@@ -196,7 +200,7 @@ pub enum Error {
     },
     /// A newer version of Varve has written it.
     #[error(
-        "the archive {archive} has format {found}, and this version knows {known}; upgrade Varve"
+        "the archive {archive} has format {found}, but this version supports {known}; upgrade Varve"
     )]
     Newer {
         /// The store.
@@ -208,8 +212,8 @@ pub enum Error {
     },
     /// The object that says whose it is cannot be read.
     #[error(
-        "the archive {archive} does not say whose it is: its varve.json is damaged ({reason}); restore it from a \
-         backup, or give --archive.url a new place"
+        "the archive {archive} has an unknown owner: its varve.json is damaged ({reason}); restore it from a backup, \
+         or set --archive.url to a new location"
     )]
     OwnerDamaged {
         /// The store.
@@ -339,7 +343,7 @@ fn message(said: &str) -> Option<String> {
 
 /// A store's message as the end of a sentence.
 fn quoted(message: Option<&str>) -> String {
-    message.map(|message| format!(" (the store says: {message})")).unwrap_or_default()
+    message.map(|message| format!(" (store response: {message})")).unwrap_or_default()
 }
 
 /// One line that has the store's code and message, however long the description of the request is.
@@ -386,17 +390,17 @@ mod tests {
         for (said, text) in [
             (
                 "404 <Error><Code>NoSuchBucket</Code><Message>x</Message></Error>",
-                "the archive s3://a answers NoSuchBucket: there is no such bucket: create it, or correct --archive.url \
-                 (the store says: x)",
+                "the archive s3://a responded with NoSuchBucket: there is no such bucket: create it, or correct \
+                 --archive.url (store response: x)",
             ),
             (
                 "403 <Error><Code>RequestTimeTooSkewed</Code></Error>",
-                "the archive s3://a answers RequestTimeTooSkewed: this machine's clock is wrong: set it, and keep it \
-                 right with NTP",
+                "the archive s3://a responded with RequestTimeTooSkewed: this machine's clock is wrong: set it, and \
+                 keep it synchronized with NTP",
             ),
             (
                 "503\n  <Code>SlowDown</Code>",
-                "the archive s3://a cannot be used at the moment, and will be tried again: Generic S3 error: 503 \
+                "the archive s3://a is temporarily unavailable and will be retried: Generic S3 error: 503 \
                  <Code>SlowDown</Code>",
             ),
         ] {
@@ -412,14 +416,14 @@ mod tests {
             (
                 "AccessDenied",
                 "no kms:GenerateDataKey on &quot;k&quot;",
-                "on the bucket's KMS key (the store says: no kms:GenerateDataKey on \"k\")",
+                "on the bucket's KMS key (store response: no kms:GenerateDataKey on \"k\")",
             ),
             (
                 "InvalidRequest",
                 "Content-MD5 is required",
-                "add checksum=true to --archive.url (the store says: Content-MD5 is required)",
+                "add checksum=true to --archive.url (store response: Content-MD5 is required)",
             ),
-            ("AuthorizationFailure", "No.\nRequestId:1", "delete objects (the store says: No.)"),
+            ("AuthorizationFailure", "No.\nRequestId:1", "delete objects (store response: No.)"),
             ("SlowDown", "Reduce your rate.", "… SlowDown: Reduce your rate."),
         ] {
             let request = "x".repeat(1_000);

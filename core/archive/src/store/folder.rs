@@ -77,7 +77,7 @@ impl ObjectStore for Folder {
         let naming = match options.mode {
             PutMode::Overwrite => Naming::Replace,
             PutMode::Create => Naming::Create,
-            PutMode::Update(_) => return Err(unsupported("an update on condition")),
+            PutMode::Update(_) => return Err(unsupported("a conditional update")),
         };
         if !options.attributes.is_empty() {
             return Err(unsupported("an object with attributes"));

@@ -210,7 +210,7 @@ fn cause(error: Cause<'_>) -> Option<Cause<'_>> {
 }
 
 fn silent(limit: Duration) -> HttpError {
-    let text = format!("no answer within {} s", limit.as_secs());
+    let text = format!("no response within {} s", limit.as_secs());
     HttpError::new(HttpErrorKind::Timeout, io::Error::new(io::ErrorKind::TimedOut, text))
 }
 
@@ -236,8 +236,8 @@ impl Dial {
             return Ok(TokioIo::new(Wire { stream: Box::pin(tcp), is_proxied: proxy.is_some() }));
         }
         let tls = self.tls.ok_or_else(|| {
-            let text = "this system knows no certificate authorities; install the package ca-certificates, or set \
-                        --archive.ca-file";
+            let text = "no CA certificates found on this system; install the package ca-certificates, or set \
+                --archive.ca-file";
             io::Error::new(io::ErrorKind::InvalidInput, text)
         })?;
         let name = ServerName::try_from(host).map_err(io::Error::other)?;

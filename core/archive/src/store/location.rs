@@ -15,7 +15,7 @@ use super::Error;
 use super::variables::check_characters;
 
 const FORMS: &str =
-    "it has to be a folder like /var/lib/archive, or begin with s3://, az:// or gs://";
+    "it must be a folder like /var/lib/archive, or begin with s3://, az:// or gs://";
 
 /// The longest URL of a store or an endpoint, in bytes. Requests add the name of an object to it.
 const URL_BYTES_MAX: usize = 4 << 10;
@@ -89,7 +89,7 @@ impl Location {
         }
         if url.password().is_some() {
             return Err(wrong(
-                "it has a password, which others can read there; see --archive.credentials-file",
+                "it contains a password, which would be visible to others; see --archive.credentials-file",
             ));
         }
         if url.fragment().is_some() {
@@ -156,11 +156,11 @@ impl Bucket {
     fn named_in(url: &Url, scheme: &str) -> Result<Self, Error> {
         let name = url.host_str().filter(|name| !name.is_empty());
         let name = name.ok_or_else(|| {
-            wrong(format!("it names no bucket, as {scheme}://metrics/varve does"))
+            wrong(format!("it names no bucket; for example, {scheme}://metrics/varve"))
         })?;
         if !url.username().is_empty() || url.port().is_some() {
             return Err(wrong(format!(
-                "behind {scheme}:// stands the bucket; the server is a parameter, ?endpoint=https://host:port"
+                "{scheme}:// must be followed by the bucket; set the server with ?endpoint=https://host:port"
             )));
         }
         Ok(Self { name: name.to_owned(), prefix: prefix(url)?, ..Self::default() })
@@ -170,7 +170,9 @@ impl Bucket {
         let mut bucket = Self::named_in(url, "gs")?;
         for (key, value) in url.query_pairs() {
             if key != "endpoint" {
-                return Err(wrong(format!("it has a parameter {key:?}; gs:// has only endpoint")));
+                return Err(wrong(format!(
+                    "it has a parameter {key:?}; gs:// supports only endpoint"
+                )));
             }
             bucket.endpoint = Some(endpoint(&value)?);
         }
@@ -207,7 +209,7 @@ impl Container {
     fn of(url: &Url) -> Result<Self, Error> {
         let host = url.host_str().filter(|name| !name.is_empty());
         let host =
-            host.ok_or_else(|| wrong("it names no container, as az://metrics/varve does"))?;
+            host.ok_or_else(|| wrong("it names no container; for example, az://metrics/varve"))?;
         let (name, account, server) = match url.username() {
             "" => (host, None, None),
             name => {
@@ -245,14 +247,14 @@ fn folder(url: &Url) -> Result<Location, Error> {
 
 fn prefix(url: &Url) -> Result<ObjectPath, Error> {
     ObjectPath::from_url_path(url.path()).map_err(|_| {
-        wrong("its path has an empty part, `..`, or characters that no object's name can have")
+        wrong("its path has an empty segment, `..`, or characters that are not allowed in object names")
     })
 }
 
 /// A server. Plain HTTP is used when it is asked for here, and never otherwise.
 fn endpoint(text: &str) -> Result<Url, Error> {
     let url = parse_endpoint(text);
-    url.ok_or_else(|| wrong("its endpoint is no address like https://minio.example:9000"))
+    url.ok_or_else(|| wrong("its endpoint is not an address like https://minio.example:9000"))
 }
 
 /// An address to which the path of a request can be appended. `object_store` panics unless both `url` and `http` accept it.
@@ -271,16 +273,18 @@ pub(super) fn parse_endpoint(text: &str) -> Option<Url> {
 
 fn encryption(value: &str) -> Result<&'static str, Error> {
     let known = ENCRYPTIONS.into_iter().find(|known| *known == value);
-    known.ok_or_else(|| wrong(format!("its parameter sse is none of {}", ENCRYPTIONS.join(", "))))
+    known.ok_or_else(|| {
+        wrong(format!("its parameter sse must be one of {}", ENCRYPTIONS.join(", ")))
+    })
 }
 
 fn truth(key: &str, value: &str) -> Result<bool, Error> {
-    value.parse().map_err(|_| wrong(format!("its parameter {key} is neither true nor false")))
+    value.parse().map_err(|_| wrong(format!("its parameter {key} must be true or false")))
 }
 
 /// Names the parameter, never its value: somebody may have put a key there.
 fn unknown(key: &str, known: &str) -> Error {
-    wrong(format!("it has a parameter {key:?}; known are {known}"))
+    wrong(format!("it has a parameter {key:?}; supported parameters are {known}"))
 }
 
 /// The URL names no store, for this `reason`.
@@ -386,31 +390,31 @@ mod tests {
     #[test]
     fn a_wrong_url_is_refused_without_repeating_it() {
         for (text, part) in [
-            ("", "it has to be a folder like"),
-            ("archive", "it has to be a folder like"),
-            ("ftp://h/x", "it has to be a folder like"),
-            ("gs:///x", "names no bucket, as gs://"),
-            ("gs://metrics?region=s3cret", "gs:// has only endpoint"),
+            ("", "it must be a folder like"),
+            ("archive", "it must be a folder like"),
+            ("ftp://h/x", "it must be a folder like"),
+            ("gs:///x", "names no bucket; for example, gs://"),
+            ("gs://metrics?region=s3cret", "gs:// supports only endpoint"),
             ("s3://", "names no bucket"),
             ("s3:///x", "names no bucket"),
             ("az:///x", "names no container"),
-            ("s3://key:s3cret@metrics", "it has a password"),
-            ("s3://s3cret@metrics", "behind s3:// stands the bucket"),
-            ("s3://metrics:9000", "behind s3:// stands the bucket"),
+            ("s3://key:s3cret@metrics", "it contains a password"),
+            ("s3://s3cret@metrics", "s3:// must be followed by the bucket"),
+            ("s3://metrics:9000", "s3:// must be followed by the bucket"),
             (
                 "s3://metrics?secret_key=s3cret",
-                "a parameter \"secret_key\"; known are endpoint, region",
+                "a parameter \"secret_key\"; supported parameters are endpoint, region",
             ),
-            ("s3://metrics?path-style=s3cret", "path-style is neither true nor false"),
-            ("s3://metrics?endpoint=minio:9000", "its endpoint is no address"),
-            ("s3://metrics?endpoint=http://a:s3cret@minio", "its endpoint is no address"),
+            ("s3://metrics?path-style=s3cret", "path-style must be true or false"),
+            ("s3://metrics?endpoint=minio:9000", "its endpoint is not an address"),
+            ("s3://metrics?endpoint=http://a:s3cret@minio", "its endpoint is not an address"),
             ("az://m?sig=s3cret", "a parameter \"sig\""),
-            ("s3://metrics/a//b", "its path has an empty part"),
-            ("s3://metrics/a%00b", "characters that no object's name can have"),
+            ("s3://metrics/a//b", "its path has an empty segment"),
+            ("s3://metrics/a%00b", "characters that are not allowed in object names"),
             ("s3://metrics/a#b", "it has a `#`"),
             ("s3://metrics?region=s3cret%0A", "parameter \"region\" contains a line break"),
-            ("s3://metrics?endpoint=http://a{b", "its endpoint is no address"),
-            ("s3://metrics?sse=s3cret", "sse is none of AES256, aws:kms, aws:kms:dsse"),
+            ("s3://metrics?endpoint=http://a{b", "its endpoint is not an address"),
+            ("s3://metrics?sse=s3cret", "sse must be one of AES256, aws:kms, aws:kms:dsse"),
             ("s3://metrics?sse=AES256&sse-kms-key-id=s3cret", "needs sse=aws:kms"),
         ] {
             let said = Location::parse(text).unwrap_err().to_string();

@@ -136,8 +136,8 @@ mod tests {
             assert_eq!(
                 said.to_string(),
                 format!(
-                    "the archive memory: has not been found by node {other}. Each node needs credentials for it; a \
-                     folder has to be one that all nodes share, such as NFS, not one on each"
+                    "the archive memory: was not found by node {other}. Each node needs credentials for it; a folder \
+                     must be shared by all nodes, for example over NFS, not local to each"
                 )
             );
         }
@@ -156,7 +156,7 @@ mod tests {
         assert!(said.is_retryable() && !said.is_final(), "its folder may be mounted late");
         assert_eq!(
             said.to_string(),
-            "the archive memory: is empty, and has had samples of this cluster. Mount its folder, or correct \
+            "the archive memory: is empty, but previously held samples of this cluster. Mount its folder, or correct \
              --archive.url"
         );
         assert_eq!(store.owner().await.unwrap(), None, "nothing is left in the wrong place");

@@ -34,12 +34,12 @@ impl ReadMetrics {
         let registry = registry.sub_registry_with_prefix("varve_archive");
         registry.register(
             "cache_requests",
-            "Blocks of archived files that queries needed, by where they were: memory, disk, or neither (miss)",
+            "Blocks of archived files requested by queries, by source: memory, disk, or neither (miss)",
             metrics.lookups.clone(),
         );
         registry.register(
             "hedged_requests",
-            "Requests of queries to the archive's store that were sent a second time, because the answer took long",
+            "Query requests to the archive's store that were hedged (sent again) because the response was slow",
             metrics.hedges.clone(),
         );
         // A rate needs a beginning.

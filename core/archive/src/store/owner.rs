@@ -96,7 +96,7 @@ impl ArchiveStore {
             (None, Err(error)) => Err(self.explain(&error)),
             (None, Ok(_)) => Err(Error::NotAtomic {
                 archive: self.to_string(),
-                flaw: format!("it does not have {PATH}, which it has just taken"),
+                flaw: format!("{PATH} is missing right after it was written"),
             }),
         }
     }

@@ -95,7 +95,8 @@ fn flaw(won: &[bool], seen: &[Option<usize>]) -> Option<String> {
         return None;
     }
     Some(
-        "it told one writer that it had created an object, and keeps what another wrote".to_owned(),
+        "it acknowledged one writer's creation of an object, but stored another writer's data"
+            .to_owned(),
     )
 }
 
@@ -107,7 +108,7 @@ mod tests {
     fn one_winner_whose_object_stays_is_right() {
         let several = Some("2 of 3 writers created the same object at once");
         let another =
-            Some("it told one writer that it had created an object, and keeps what another wrote");
+            Some("it acknowledged one writer's creation of an object, but stored another writer's data");
         for (won, seen, expected) in [
             ([false, true, false], [Some(1), Some(1), Some(1)], None),
             ([false, false, false], [Some(2), Some(2), Some(2)], None),

@@ -138,7 +138,9 @@ impl Registration {
         self.leaving.send_replace(true);
         let mut has_left = self.has_left.clone();
         if tokio::time::timeout(LEAVE_TIMEOUT, has_left.wait_for(|it| *it)).await.is_err() {
-            warn!("the targets of this gateway miss a scrape: others do not take them in time");
+            warn!(
+                "this gateway's targets will miss a scrape: other gateways did not take over in time"
+            );
         }
     }
 }
@@ -149,7 +151,7 @@ impl Member {
             if self.has_jobs()
                 && let Err(status) = self.take_part().await
             {
-                debug!(%status, "the meta group's leader does not hear this gateway");
+                debug!(%status, "failed to register this gateway with the meta group's leader");
                 obstacle(&status).into_iter().for_each(|obstacle| self.log_obstacle(obstacle));
             }
             // Whoever leaves does not look for another leader: the other gateways will miss it.
@@ -171,7 +173,7 @@ impl Member {
 
     /// Says that the gateway is there, until the leader has let it go.
     async fn take_part(&mut self) -> Result<(), Status> {
-        let silent = || Status::deadline_exceeded("the meta group's leader does not answer");
+        let silent = || Status::deadline_exceeded("the meta group's leader is not responding");
         let (sender, receiver) = mpsc::channel(REQUESTS_MAX);
         let send = |request| sender.try_send(request).map_err(|_| silent());
         send(self.request(None))?;
@@ -241,9 +243,9 @@ impl Member {
             return;
         }
         if obstacle.is_empty() {
-            info!("this gateway takes part in scraping");
+            info!("this gateway is registered for scraping");
         } else {
-            warn!(reason = %obstacle, "the scrape jobs of this process are not executed");
+            warn!(reason = %obstacle, "the scrape jobs of this process are not running");
         }
         self.obstacle = obstacle;
     }
@@ -284,7 +286,7 @@ fn digest(settings: &ScrapeSettings) -> u64 {
 /// What a person has to do about a refusal, if anything.
 fn obstacle(status: &Status) -> Option<String> {
     let is_old = status.code() == Code::Unimplemented;
-    let old = "the leader of the meta group is of a version that does not know scraping; upgrade all nodes";
+    let old = "the leader of the meta group runs a version that does not support scraping; upgrade all nodes";
     let is_final = is_old || matches!(status.code(), Code::AlreadyExists | Code::PermissionDenied);
     is_final.then(|| if is_old { old } else { status.message() }.to_owned())
 }

@@ -71,7 +71,7 @@ pub async fn follow(
     let Some(ClusterView { routes, topology }) = follower.look(&Topology::default(), 0).await
     else {
         let peers = follower.peers.join(", ");
-        let text = format!("none of {peers} answers; is it a member of the cluster?");
+        let text = format!("none of {peers} responded; is it a member of the cluster?");
         return Err(Failure::new(FailureKind::Unavailable, "err-varve-node-unreachable", text));
     };
     let (routes, topology) = (RoutingTableWatch::new(routes), TopologyWatch::new(topology));
@@ -107,7 +107,7 @@ impl Follower {
         let is_there = match tokio::time::timeout(TIMEOUT, watching).await {
             Ok(Ok(replies)) => listen(replies.into_inner(), followed).await,
             Ok(Err(status)) => {
-                debug!(%status, "a node cannot be watched");
+                debug!(%status, "failed to watch a node");
                 if status.code() == Code::Unimplemented {
                     self.asks_until = Instant::now() + ASKING;
                 }
@@ -167,7 +167,7 @@ async fn ask(calls: &mut Calls<Channel>, cluster: &Bytes) -> Option<ClusterView>
     match tokio::time::timeout(TIMEOUT, calls.locate(request)).await {
         Ok(Ok(reply)) => read(reply.into_inner()),
         Ok(Err(error)) => {
-            debug!(%error, "a node does not tell where the cluster is");
+            debug!(%error, "failed to get the cluster topology from a node");
             None
         }
         Err(_) => None,
@@ -194,7 +194,8 @@ async fn listen(
 
 fn read(view: pb::LocateReply) -> Option<ClusterView> {
     let view = decode_view(view);
-    let view = view.inspect_err(|error| warn!(%error, "a node's view of the cluster is of no use"));
+    let view =
+        view.inspect_err(|error| warn!(%error, "a node returned an unusable cluster topology"));
     view.ok().map(|(routes, topology)| ClusterView { routes, topology })
 }
 

@@ -53,7 +53,7 @@ pub struct HaPairsClient {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HaPairsError {
     /// The leader of the meta group does not answer, or there is none.
-    #[error("the leader of the meta group does not answer: {0}")]
+    #[error("the leader of the meta group is not responding: {0}")]
     Away(String),
     /// The cluster has nodes of a version without HA pairs.
     #[error("{0}")]
@@ -122,7 +122,7 @@ impl HaPairsClient {
                 }
             };
             let called = tokio::time::timeout(ANSWER_TIMEOUT, call(node)).await;
-            let silent = |_| Err(Status::deadline_exceeded(format!("node {id} does not answer")));
+            let silent = |_| Err(Status::deadline_exceeded(format!("node {id} is not responding")));
             let called = called.unwrap_or_else(silent);
             self.leader.learn(id, called.as_ref().err());
             match called {

@@ -58,8 +58,12 @@ impl Nodes {
         }
         remotes.retain(|id, _| topology.nodes.contains_key(id));
         let channel = self.dialer.channel(address);
-        let channel =
-            channel.inspect_err(|error| tracing::warn!(node = id, %error, "no way")).ok()?;
+        let channel = channel
+            .inspect_err(|error| {
+                tracing::warn!(node = id, %error, "failed to create a connection to a \
+                node")
+            })
+            .ok()?;
         let remote = RemoteNode::new(id, topology.cluster, channel);
         let remote = remote.with_append_stream(self.dialer.tasks().clone());
         let peer = Arc::new(Peer {

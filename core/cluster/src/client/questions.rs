@@ -42,7 +42,7 @@ impl Answerer {
                 Some(answering) => match answering.await {
                     Ok(answer) if answer.len() <= ANSWER_BYTES_MAX => Outcome::Answer(answer),
                     Ok(answer) => Outcome::Failure(format!(
-                        "its answer has {} bytes, and the limit is {ANSWER_BYTES_MAX}; ask it by itself",
+                        "its response has {} bytes, the limit is {ANSWER_BYTES_MAX}; query it directly",
                         answer.len()
                     )),
                     Err(failure) => Outcome::Failure(failure.message.into_owned()),
@@ -64,7 +64,7 @@ pub(super) fn read(pb::AskReply { name, answer }: pb::AskReply) -> (String, Resu
     let answer = match answer.and_then(|answer| answer.outcome) {
         Some(Outcome::Answer(answer)) => Ok(answer),
         Some(Outcome::Failure(reason)) => Err(reason),
-        None => Err("it is of another version".to_owned()),
+        None => Err("it runs a different version".to_owned()),
     };
     (name, answer)
 }

@@ -21,7 +21,7 @@ pub enum Consistency {
 
 /// Not the name of a consistency.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a read consistency, which is strong, lease or stale")]
+#[error("{0:?} is not a read consistency; expected strong, lease or stale")]
 pub struct ConsistencyError(String);
 
 /// How one query, or one question, is to be answered.
@@ -127,6 +127,6 @@ mod tests {
     fn consistencies_have_names() {
         assert_eq!("stale".parse(), Ok(Consistency::Stale));
         let error = "Strong".parse::<Consistency>().unwrap_err().to_string();
-        assert_eq!(error, "\"Strong\" is not a read consistency, which is strong, lease or stale");
+        assert_eq!(error, "\"Strong\" is not a read consistency; expected strong, lease or stale");
     }
 }

@@ -171,7 +171,7 @@ impl Follower {
             let event = match self.hear().await {
                 Ok(event) => event,
                 Err(failure) => {
-                    debug!(%failure, prefix = %self.prefix, "records are looked for at another leader");
+                    debug!(%failure, prefix = %self.prefix, "record watch failed; retrying with another leader");
                     jitter::sleep(RETRY_INTERVAL).await;
                     continue;
                 }
@@ -196,7 +196,7 @@ impl Follower {
             None => self.client.news(&self.prefix, self.known).await?,
         };
         let event = tokio::time::timeout(SILENCE_MAX, news.next()).await.ok().flatten();
-        let event = event.ok_or_else(|| lost("it says nothing"))??;
+        let event = event.ok_or_else(|| lost("it stopped responding"))??;
         self.news = Some(news);
         Ok(event)
     }
@@ -204,7 +204,7 @@ impl Follower {
 
 fn records_of(node: &dyn IngesterNode) -> Result<Arc<dyn RecordsNode>, NodeError> {
     node.records().ok_or_else(|| {
-        let text = "this ingester keeps no records";
+        let text = "this ingester does not store records";
         NodeError::Final(Failure::new(FailureKind::Unsupported, "err-varve-newer-call", text))
     })
 }

@@ -131,7 +131,10 @@ impl IngesterNode for RemoteNode {
         Err(NodeError::Final(Failure::new(
             FailureKind::TooLarge,
             "err-varve-answer-too-large",
-            format!("node {} has more than a GiB to answer; ask for less, or set a limit", self.id),
+            format!(
+                "the response of node {} exceeds 1 GiB; request less data, or set a limit",
+                self.id
+            ),
         )))
     }
 
@@ -148,7 +151,11 @@ impl RunReplies {
             let reply = reply.map_err(|status| refusal(self.node, &status).into_failure())?;
             let Some(reply) = reply else {
                 let is_complete = self.decoder.is_complete();
-                return if is_complete { Ok(None) } else { Err(lost(self.node, "it broke off")) };
+                return if is_complete {
+                    Ok(None)
+                } else {
+                    Err(lost(self.node, "the response was interrupted"))
+                };
             };
             let slot = self.proof.take();
             if let Some(pb::run_reply::Part::Proof(proof)) = reply.part {

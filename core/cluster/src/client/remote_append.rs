@@ -64,7 +64,7 @@ impl RemoteAppender {
             Ok(replies) if replies.len() == count => {
                 return replies.into_iter().map(|reply| self.decode(reply)).collect();
             }
-            Ok(_) => self.malformed("a batch has not one reply per frame"),
+            Ok(_) => self.malformed("a batch does not have one reply per frame"),
             Err(StreamEnd::Failed(status)) => self.stream_error(&status),
             Err(StreamEnd::Unsupported { .. }) => {
                 let outcomes = Box::pin(self.call_each(frames)).await;

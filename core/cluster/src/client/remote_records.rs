@@ -66,7 +66,9 @@ impl RecordsNode for RemoteRecords {
         let pages = pages.map_err(|status| refusal(self.node, &status))?.into_inner();
         match self.events(pages).next().await.transpose()? {
             Some(RecordEvent::All(records)) => Ok(records),
-            Some(RecordEvent::Changed { .. }) | None => Err(NodeError::Lost(lost("it broke off"))),
+            Some(RecordEvent::Changed { .. }) | None => {
+                Err(NodeError::Lost(lost("the response was interrupted")))
+            }
         }
     }
 

@@ -176,7 +176,7 @@ impl Member {
                 return;
             }
             if let Err(failure) = released {
-                debug!(%failure, "nobody renews the lease of this ruler");
+                debug!(%failure, "failed to renew this ruler's lease");
                 let is_clash = failure.id == NAME_TAKEN && begun.elapsed() >= CLASH_TIME;
                 if is_clash && !std::mem::replace(&mut self.is_warned, true) {
                     warn!(reason = %failure, "this process evaluates no rules");
@@ -189,7 +189,7 @@ impl Member {
     /// Renews the lease until the leader has let this ruler go.
     async fn take_part(&mut self) -> Result<(), Failure> {
         let beginning = tokio::time::timeout(SILENCE_MAX, self.begin()).await;
-        let mut session = beginning.unwrap_or_else(|_| Err(lost("it does not answer")))?;
+        let mut session = beginning.unwrap_or_else(|_| Err(lost("it is not responding")))?;
         let (mut heard, mut said) = (Instant::now(), Instant::now());
         let mut answers = FuturesUnordered::new();
         loop {
@@ -197,7 +197,7 @@ impl Member {
             let interval = if is_idle { IDLE_RENEWAL_INTERVAL } else { RENEWAL_INTERVAL };
             let answer = tokio::select! {
                 reply = tokio::time::timeout_at(heard + SILENCE_MAX, session.replies.next()) => {
-                    let reply = reply.ok().flatten().ok_or_else(|| lost("it says nothing"))?;
+                    let reply = reply.ok().flatten().ok_or_else(|| lost("it stopped responding"))?;
                     let reply = reply.map_err(|status| lost(status.message()))?;
                     heard = Instant::now();
                     if let Some(question) = reply.question {
@@ -224,7 +224,7 @@ impl Member {
             session.number += 1;
             session.sent.push_back((session.number, said));
             let request = self.request(session.number, session.known_list, answer);
-            session.requests.try_send(request).map_err(|_| lost("it does not answer"))?;
+            session.requests.try_send(request).map_err(|_| lost("it is not responding"))?;
         }
     }
 

@@ -36,7 +36,7 @@ impl RecordsClient {
             }
         };
         let asked = tokio::time::timeout(ANSWERS_TIMEOUT, self.call(call)).await;
-        let answers = asked.unwrap_or_else(|_| Err(lost("it does not answer in time")));
+        let answers = asked.unwrap_or_else(|_| Err(lost("the request timed out")));
         let mut answers = match answers {
             Ok(answers) => answers,
             Err(failure) => return vec![("all others".to_owned(), Err(failure))],
@@ -44,7 +44,7 @@ impl RecordsClient {
         answers.sort_by(|(left, _), (right, _)| left.cmp(right));
         let answer = |(name, answer): (String, Result<Bytes, String>)| {
             let answer = answer.map_err(|reason| {
-                let text = format!("ruler {name} does not tell about its rules: {reason}");
+                let text = format!("ruler {name} did not report its rules: {reason}");
                 Failure::new(FailureKind::Unavailable, "err-varve-node-unreachable", text)
             });
             (name, answer)

@@ -141,7 +141,7 @@ impl ScrapersOfCluster for ScrapersClient {
         if others.is_empty() {
             return Vec::new();
         }
-        let (mut answers, mut reason) = (Vec::new(), "it does not answer".to_owned());
+        let (mut answers, mut reason) = (Vec::new(), "it is not responding".to_owned());
         for _ in 0..CALLS_MAX {
             let asking = self.ask_leader(question.clone());
             match tokio::time::timeout(ANSWERS_TIMEOUT, asking).await {
@@ -190,6 +190,6 @@ impl Stream for Requests {
 }
 
 fn unreachable(name: &str, reason: &str) -> Failure {
-    let text = format!("gateway {name} does not tell about its targets: {reason}");
+    let text = format!("gateway {name} did not report its targets: {reason}");
     Failure::new(FailureKind::Unavailable, "err-varve-node-unreachable", text)
 }

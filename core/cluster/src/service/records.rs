@@ -96,8 +96,8 @@ impl Records for RecordsService {
     ) -> Result<Response<Self::LeaseStream>, Status> {
         let mut requests = request.into_inner();
         let first = tokio::time::timeout(FIRST_WORD_TIMEOUT, requests.message()).await;
-        let first = first.map_err(|_| Status::deadline_exceeded("the ruler says nothing"))??;
-        let first = first.ok_or_else(|| Status::cancelled("the ruler says nothing"))?;
+        let first = first.map_err(|_| Status::deadline_exceeded("the ruler sent no message"))??;
+        let first = first.ok_or_else(|| Status::cancelled("the ruler sent no message"))?;
         self.check_cluster(&first.cluster)?;
         // Nothing comes after an error.
         let others = requests.filter_map(|request| ready(request.ok()));

@@ -180,7 +180,7 @@ impl QuerierPeer {
             self.skip();
         }
         failure.unwrap_or_else(|| {
-            let text = format!("the querier takes no shards: {}", status.message());
+            let text = format!("the querier does not accept shards: {}", status.message());
             Failure::new(FailureKind::Unavailable, "err-varve-node-unreachable", text)
         })
     }

@@ -99,7 +99,7 @@ pub(crate) fn decode_fragment(fragment: pb::Fragment) -> Result<Fragment, Messag
     };
     let ends = usize::from(fragment.aggregate.is_some()) + usize::from(fragment.choice.is_some());
     if ends > 1 {
-        return Err(wrong("a fragment aggregates and chooses"));
+        return Err(wrong("a fragment both aggregates and selects series"));
     }
     if fragment.window.sends_samples()
         && (ends > 0 || !fragment.maps.is_empty() || fragment.grid.steps != 1)
@@ -117,7 +117,9 @@ pub(super) fn decode_grid(start_ms: i64, step_ms: i64, steps: u64) -> Result<Gri
         Ok(count) if steps <= STEPS_MAX && step_ms >= 0 && end_ms.is_some() => {
             Ok(Grid { start_ms, step_ms, steps: count })
         }
-        _ => Err(wrong(format!("{steps} steps of {step_ms} ms from {start_ms} are no grid"))),
+        _ => Err(wrong(format!(
+            "{steps} steps of {step_ms} ms from {start_ms} are not a valid grid"
+        ))),
     }
 }
 

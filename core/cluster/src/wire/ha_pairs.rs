@@ -54,7 +54,7 @@ pub(crate) fn decode_elections(
 ) -> Result<Vec<Option<HaPairStatus>>, MessageError> {
     if reply.elections.len() != count {
         let answers = reply.elections.len();
-        return Err(wrong(format!("{answers} elections answer {count} sightings")));
+        return Err(wrong(format!("got {answers} elections for {count} sightings")));
     }
     let status = |election: pb::Election| {
         let is_there = !election.replica.is_empty();

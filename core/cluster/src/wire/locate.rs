@@ -82,7 +82,7 @@ fn decode_archive(archive: pb::ClusterArchive) -> Result<ClusterArchive, Message
             Location::Node(node) => ArchiveLocation::Node(node),
         }),
         moves_to: Some(moves_to).filter(|url| !url.is_empty()),
-        former_clusters: former.map_err(|_| wrong("a cluster has 16 bytes"))?,
+        former_clusters: former.map_err(|_| wrong("a cluster ID must have 16 bytes"))?,
     })
 }
 
@@ -91,7 +91,8 @@ pub(crate) fn decode_view(
 ) -> Result<(RoutingTable, Topology), MessageError> {
     let pb::LocateReply { cluster, route_epoch, slots, partitions, nodes, archive, scrapers } =
         reply;
-    let cluster = <[u8; 16]>::try_from(&*cluster).map_err(|_| wrong("a cluster has 16 bytes"))?;
+    let cluster =
+        <[u8; 16]>::try_from(&*cluster).map_err(|_| wrong("a cluster ID must have 16 bytes"))?;
     if !partitions.is_sorted_by(|left, right| left.id < right.id) {
         return Err(wrong("partitions are not in order"));
     }

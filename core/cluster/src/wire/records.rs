@@ -120,7 +120,7 @@ impl RecordPageReader {
         self.puts.extend(puts.into_iter().map(record));
         self.deletes.extend(deletes.into_iter().map(Arc::from));
         if self.puts.len() + self.deletes.len() > NEWS_RECORDS_MAX {
-            return Err(wrong("it has more records than there can be"));
+            return Err(wrong("it has too many records"));
         }
         if has_more {
             return Ok(None);

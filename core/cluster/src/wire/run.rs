@@ -83,7 +83,7 @@ pub(crate) fn encode_message(
     | FragmentMessage::Tile { source, .. }
     | FragmentMessage::End { source, .. }) = &message;
     let partition = source.partition().ok_or_else(|| {
-        let text = format!("the {source} answers in its own process only");
+        let text = format!("the {source} can only be read in its own process");
         OpError::new(FailureKind::Internal, "err-varve-internal", text)
     })?;
     let reply = move |part| pb::RunReply { partition: partition.0, part: Some(part) };
@@ -202,7 +202,7 @@ impl RunReplyDecoder {
         let partition = self.partitions.iter_mut().find(|partition| partition.id == id);
         let partition =
             partition.ok_or_else(|| wrong(format!("partition {} was not asked", id.0)))?;
-        let part = reply.part.ok_or_else(|| MessageError::newer("a part of an answer"))?;
+        let part = reply.part.ok_or_else(|| MessageError::newer("a part of a response"))?;
         partition.take(part, &self.expected)
     }
 
@@ -257,7 +257,7 @@ impl PartitionReply {
                     store_reads: None,
                 }))
             }
-            _ => Err(wrong(format!("{source} speaks out of turn"))),
+            _ => Err(wrong(format!("{source} sent a message out of order"))),
         }
     }
 }
@@ -274,9 +274,7 @@ impl RosterPart {
         if *bytes > WHOLE_BYTES_MAX
             || !(is_empty || is_known && roster.leaving.len() == roster.len())
         {
-            return Err(wrong(
-                "a roster is too large, or knows only of some series whether they stay",
-            ));
+            return Err(wrong("a roster is too large, or has leaving flags for only some series"));
         }
         let decoded = series.iter().map(|encoded| decode_labels(encoded));
         let decoded: Vec<Labels> = decoded.collect::<Result<_, _>>()?;
@@ -306,11 +304,11 @@ impl RosterPart {
         let numbered = if expected.has_groups { 0 } else { roster.len() };
         let basis = match (known, basis) {
             (Some(known), Some(basis)) => Some(decode_basis(basis, known, refs, numbered)?),
-            (None, Some(_)) => return Err(wrong("nobody has asked what the answer rests on")),
+            (None, Some(_)) => return Err(wrong("a resume point was not requested")),
             (_, None) => None,
         };
         if basis.as_ref().is_some_and(|it| it.skipped == expected.steps) && !roster.is_empty() {
-            return Err(wrong("there are series, and no step that they could be at"));
+            return Err(wrong("there are series but no steps"));
         }
         Ok((SharedRoster::new(roster), basis))
     }
@@ -346,7 +344,7 @@ fn decode_counts(
 ) -> Result<StepCounts, MessageError> {
     let mut counts = StepCounts::new(of);
     if looked_at.len() != counts.looked_at.len() || read.len() != counts.read.len() {
-        return Err(wrong("samples are counted at other steps than the query's"));
+        return Err(wrong("sample counts do not match the query's steps"));
     }
     (counts.looked_at, counts.read) = (looked_at, read);
     Ok(counts)

@@ -150,7 +150,7 @@ pub(super) fn decode_map(map: pb::MapStep, steps: usize) -> Result<MapStep, Mess
     let pb::MapStep { kind, name, operands, is_bool, span } = map;
     let operands = decode_operands(operands, steps)?;
     let only = |operands: Vec<ScalarOperand>| {
-        let [operand] = <[_; 1]>::try_from(operands).map_err(|_| wrong("an operand too many"))?;
+        let [operand] = <[_; 1]>::try_from(operands).map_err(|_| wrong("too many operands"))?;
         Ok::<_, MessageError>(operand)
     };
     let scalar = |series_on_left, operands| {

@@ -46,7 +46,8 @@ pub(super) fn decode_tile(
     schema: &SchemaRef,
 ) -> Result<RecordBatch, MessageError> {
     let message = arrow_ipc::root_as_message(&tile.header).map_err(|e| damaged(&e))?;
-    let batch = message.header_as_record_batch().ok_or_else(|| wrong("a tile is no batch"))?;
+    let batch =
+        message.header_as_record_batch().ok_or_else(|| wrong("a tile is not a record batch"))?;
     let (Some(nodes), Some(buffers)) = (batch.nodes(), batch.buffers()) else {
         return Err(wrong("a tile has no arrays"));
     };
@@ -68,7 +69,7 @@ pub(super) fn decode_tile(
 impl Parts {
     /// The next array, with those inside it; they lie one behind the other in that order.
     fn array(&mut self, field: &Field) -> Result<ArrayData, MessageError> {
-        let (length, null_count) = self.nodes.next().ok_or_else(|| wrong("an array is lacking"))?;
+        let (length, null_count) = self.nodes.next().ok_or_else(|| wrong("an array is missing"))?;
         let length = to_size(length)?;
         // Whatever is in a tile takes a byte at least. Arrow multiplies before it compares.
         if length > self.body.len() {
@@ -114,10 +115,10 @@ impl Parts {
     }
 
     fn buffer(&mut self) -> Result<Buffer, MessageError> {
-        let (offset, length) = self.buffers.next().ok_or_else(|| wrong("a buffer is lacking"))?;
+        let (offset, length) = self.buffers.next().ok_or_else(|| wrong("a buffer is missing"))?;
         let (offset, length) = (to_size(offset)?, to_size(length)?);
         let end = offset.checked_add(length).filter(|end| *end <= self.body.len());
-        end.ok_or_else(|| wrong("a buffer ends behind its tile"))?;
+        end.ok_or_else(|| wrong("a buffer extends past its tile"))?;
         Ok(self.body.slice_with_length(offset, length))
     }
 }

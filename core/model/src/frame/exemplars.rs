@@ -50,7 +50,7 @@ pub(super) fn take<'a>(rest: &mut &'a [u8]) -> Option<ExemplarRecord<'a>> {
 /// Checks that `section` is made of whole exemplars of known series or of those below `new_series`.
 pub(super) fn check(mut section: &[u8], new_series: u32) -> Result<(), &'static str> {
     while !section.is_empty() {
-        let record = take(&mut section).ok_or("section H is cut")?;
+        let record = take(&mut section).ok_or("section H is truncated")?;
         super::check_ref(record.series, new_series)?;
         LabelsIter::checked(record.labels).map_err(|_| "labels of an exemplar are malformed")?;
     }

@@ -108,7 +108,7 @@ pub(super) fn take<'a>(rest: &mut &'a [u8]) -> Option<HistogramRun<'a>> {
 pub(super) fn check(mut section: &[u8], count: u32, new_series: u32) -> Result<(), &'static str> {
     let mut left = count;
     while !section.is_empty() {
-        let run = take(&mut section).ok_or("section G is cut")?;
+        let run = take(&mut section).ok_or("section G is truncated")?;
         let too_many = "section G has too many histograms";
         left = left.checked_sub(run.samples()).ok_or(too_many)?;
         super::check_ref(run.series, new_series)?;

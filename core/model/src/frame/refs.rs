@@ -117,7 +117,7 @@ pub(super) fn check(section: &[u8], samples: usize, new_series: u32) -> Result<(
     let mut refs = Refs::new(section, samples);
     let mut left = samples;
     while !refs.rest.is_empty() {
-        refs.next_run().ok_or("section B is cut")?;
+        refs.next_run().ok_or("section B is truncated")?;
         left = left.checked_sub(refs.run as usize).ok_or("section B has too many refs")?;
         let last = refs.next.checked_add(refs.run - 1).ok_or("a run of refs has no end")?;
         if last >= SeriesRef::LIMIT {
@@ -198,12 +198,12 @@ mod tests {
         let past = Err("a ref points past section A");
         assert_eq!(check(&section(&[new, new + 1]), 2, 1), past);
         assert_eq!(check(&section(&[new - 1, new]), 2, 9), past, "a run is of one kind");
-        assert_eq!(check(&[0], 1, 0), Err("section B is cut"));
-        assert_eq!(check(&[0, 0xff, 0xff, 0xff, 0xff, 0x1f], 1, 0), Err("section B is cut"));
+        assert_eq!(check(&[0], 1, 0), Err("section B is truncated"));
+        assert_eq!(check(&[0, 0xff, 0xff, 0xff, 0xff, 0x1f], 1, 0), Err("section B is truncated"));
         assert_eq!(check(&[0, 2], 2, 0), Err("section B has too many refs"));
         assert_eq!(check(&[0, 2], 4, 0), Err("section B has too few refs"));
         let all = [0, 0xff, 0xff, 0xff, 0xff, 0x0f];
-        assert_eq!(check(&all, usize::MAX, 0), Err("section B is cut"), "2^32 refs");
+        assert_eq!(check(&all, usize::MAX, 0), Err("section B is truncated"), "2^32 refs");
     }
 
     proptest! {

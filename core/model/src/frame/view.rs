@@ -35,7 +35,7 @@ impl<'a> FrameView<'a> {
     /// When any of that does not hold.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, FrameError> {
         let malformed = |what| FrameError::Malformed { bytes: bytes.len(), what };
-        let cut = || malformed("header is cut");
+        let cut = || malformed("header is truncated");
         let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>().ok_or_else(cut)?;
         let (newer, mut rest) = match header[0] {
             FLOATS => (&[0; HEADER_3_BYTES], rest),
@@ -98,9 +98,9 @@ impl<'a> FrameView<'a> {
     fn check_sections(&self) -> Result<(), &'static str> {
         let mut rest = self.series;
         for _ in 0..self.n_series {
-            let (len, tail) = rest.split_first_chunk::<4>().ok_or("section A is cut")?;
+            let (len, tail) = rest.split_first_chunk::<4>().ok_or("section A is truncated")?;
             let len = u32::from_le_bytes(*len) as usize;
-            rest = tail.split_at_checked(len).ok_or("section A is cut")?.1;
+            rest = tail.split_at_checked(len).ok_or("section A is truncated")?.1;
         }
         if !rest.is_empty() {
             return Err("section A is too long");
@@ -112,7 +112,7 @@ impl<'a> FrameView<'a> {
         refs::check(self.refs, self.samples(), self.n_series)?;
         let mut rest = self.metadata;
         while !rest.is_empty() {
-            rest = take_metadata(rest).ok_or("section E is cut or not UTF-8")?.1;
+            rest = take_metadata(rest).ok_or("section E is truncated or not UTF-8")?.1;
         }
         let counted: u64 = self.starts().map(|(_, count)| u64::from(count)).sum();
         if !self.starts.is_empty() && counted != self.samples() as u64 {

@@ -44,13 +44,13 @@ pub(super) struct TenantUsage(BTreeMap<String, Usage>);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordLimit {
     /// A key.
-    #[error("a record's key has {bytes} bytes, and 1 to {KEY_BYTES_MAX} are allowed")]
+    #[error("a record's key has {bytes} bytes, but must have 1 to {KEY_BYTES_MAX}")]
     Key {
         /// How long it is.
         bytes: usize,
     },
     /// A value.
-    #[error("the record {key} has {bytes} bytes, and {VALUE_BYTES_MAX} are allowed")]
+    #[error("the record {key} has {bytes} bytes, the limit is {VALUE_BYTES_MAX}")]
     Value {
         /// The record.
         key: String,
@@ -58,15 +58,15 @@ pub enum RecordLimit {
         bytes: usize,
     },
     /// Everything together.
-    #[error("records of {bytes} bytes are written at once, and {WRITE_BYTES_MAX} are allowed")]
+    #[error("a write has {bytes} bytes of records, the limit is {WRITE_BYTES_MAX}")]
     Write {
         /// How large it is.
         bytes: usize,
     },
     /// There are too many.
     #[error(
-        "the cluster has {records} records of {bytes} bytes, and {RECORDS_MAX} of {RECORDS_BYTES_MAX} bytes are \
-         allowed: there are too many rules, alerts or silences"
+        "the cluster has {records} records of {bytes} bytes, the limit is {RECORDS_MAX} records and \
+         {RECORDS_BYTES_MAX} bytes: there are too many rules, alerts or silences"
     )]
     Room {
         /// How many there are.

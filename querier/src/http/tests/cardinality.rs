@@ -94,8 +94,8 @@ async fn what_cannot_be_counted_is_refused_in_plain_text() {
     own(|own| own.label_values_max_cardinality_label_names_per_request = 1);
     let (status, text) =
         fixture.get(VALUES, &[("label_names[]", "a"), ("label_names[]", "b")]).await;
-    let expected = "the request is about 2 label names, and 1 are allowed \
-                    (label_values_max_cardinality_label_names_per_request in --limits.file)\n";
+    let expected = "the request has 2 label names, the limit is 1 \
+        (label_values_max_cardinality_label_names_per_request in --limits.file)\n";
     assert_eq!((status.as_u16(), text.as_str()), (400, expected));
     own(|own| own.active_series_results_max_size_bytes = 1);
     let (status, text) = fixture.get(SERIES, &[("selector", "up{instance=\"a\"}")]).await;

@@ -70,7 +70,7 @@ async fn damage_is_an_error_that_names_the_object() {
             "11.json",
             Damage::Deleted,
             "err-varve-archive-log-gap",
-            format!("is missing, but the log goes on to commit 12; {restore}"),
+            format!("is missing, but the log continues to commit 12; {restore}"),
         ),
         (
             "12.json",
@@ -85,7 +85,7 @@ async fn damage_is_an_error_that_names_the_object() {
             Damage::Replaced(&newer),
             "err-varve-archive-newer",
             "needs version 3 of the Delta protocol for readers, 2 for writers, which this version of Varve does not \
-             know; upgrade Varve"
+             support; upgrade Varve"
                 .to_owned(),
         ),
         (
@@ -157,13 +157,13 @@ async fn a_file_that_is_not_there_is_not_committed_and_found_if_it_goes() {
     let file = "tenants/anonymous/raw/day=2026-11-22/new.parquet";
     let restore = "restore this object from an older version or a copy of the store";
     let error = table.commit(&change(&["new"], &[])).await.unwrap_err();
-    let text = format!("{file} should have 3 bytes, and is not there; {restore}");
+    let text = format!("{file} should have 3 bytes, but is missing; {restore}");
     assert_eq!((error.to_string(), id(error)), (text, "err-varve-archive-file-missing"));
     let snapshot = commit(&store, &table, &change(&["new"], &[])).await.unwrap();
     table.check(&snapshot).await.unwrap();
     store.memory.put(&Path::from(file), "longer".into()).await.unwrap();
     let error = table.check(&snapshot).await.unwrap_err();
-    assert_eq!(error.to_string(), format!("{file} should have 3 bytes, and has 6; {restore}"));
+    assert_eq!(error.to_string(), format!("{file} should have 3 bytes, but has 6; {restore}"));
 }
 
 proptest! {

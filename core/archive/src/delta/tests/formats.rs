@@ -101,10 +101,7 @@ fn tables_get_columns_and_keep_theirs() {
         vec![Field::new("day", DataType::Date32, false), Field::new("job", DataType::Utf8, true)];
     assert_eq!(joined, Schema::new(expected), "files without the column have nulls there");
     let cases = [
-        (
-            with("Day", DataType::Date32),
-            "column \"Day\" has the name of column \"day\", but for its case",
-        ),
+        (with("Day", DataType::Date32), "column \"Day\" differs from column \"day\" only in case"),
         (with("day", DataType::Utf8), "column \"day\" has type Utf8, but Date32 in the table"),
         (
             with("n", DataType::UInt64),
@@ -112,7 +109,7 @@ fn tables_get_columns_and_keep_theirs() {
         ),
         (
             with("a b", DataType::Utf8),
-            "column \"a b\" has a name that SQL engines refuse; keep this label in `labels_rest`",
+            "column \"a b\" has a name that SQL engines reject; keep this label in `labels_rest`",
         ),
         (
             Schema::new(
@@ -120,7 +117,7 @@ fn tables_get_columns_and_keep_theirs() {
                     .map(|n| Field::new(n.to_string(), DataType::Utf8, true))
                     .collect::<Fields>(),
             ),
-            "the table would have 257 columns, and 256 is the most",
+            "the table would have 257 columns, the limit is 256",
         ),
     ];
     for (files, reason) in cases {
@@ -138,7 +135,7 @@ async fn a_commit_adds_the_columns_that_its_files_have() {
     assert_eq!(table.snapshot().await.unwrap().unwrap(), snapshot);
     let other = TableChange { partition_columns: vec![], add: vec![], ..wider };
     let error = table.commit(&other).await.unwrap_err();
-    let text = "tenants/anonymous/raw cannot have this commit: the commit is partitioned by [], and the table by \
-                [\"day\"]";
+    let text = "tenants/anonymous/raw rejected this commit: the commit is partitioned by [], and the table by \
+        [\"day\"]";
     assert_eq!((error.to_string().as_str(), id(error)), (text, "err-varve-archive-commit-refused"));
 }

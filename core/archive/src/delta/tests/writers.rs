@@ -154,7 +154,7 @@ async fn a_change_that_was_planned_on_something_else_is_refused() {
     ];
     for (change, reason) in cases {
         let error = commit(&store, &table, &change).await.unwrap_err();
-        let text = format!("tenants/anonymous/raw cannot have this commit: {reason}");
+        let text = format!("tenants/anonymous/raw rejected this commit: {reason}");
         assert_eq!((error.to_string(), id(error)), (text, "err-varve-archive-conflict"));
     }
     assert_eq!(table.snapshot().await.unwrap().unwrap(), first, "a refused change changes nothing");
@@ -177,8 +177,8 @@ async fn files_that_clean_up_may_have_deleted_are_not_committed() {
     let shared: Arc<dyn ObjectStore> = Arc::clone(&store) as _;
     let table = DeltaTable::new(shared, Path::from("raw"), Arc::new(SuspendedClock::default()));
     let error = commit(&store, &table, &change(&["old"], &[])).await.unwrap_err();
-    let text = "raw cannot have this commit: day=2026-11-22/old.parquet was written 46800000 ms ago, \
-                and 43200000 ms is the most: clean-up deletes files that no commit names; write it again";
+    let text = "raw rejected this commit: day=2026-11-22/old.parquet was written 46800000 ms ago, the limit is \
+        43200000 ms: clean-up deletes files that no commit references; write it again";
     assert_eq!((error.to_string().as_str(), id(error)), (text, "err-varve-archive-commit-refused"));
     assert_eq!(table.snapshot().await.unwrap(), None);
 }

@@ -55,7 +55,7 @@ fn changed(from: &str, to: &str) -> FileError {
 #[test]
 fn files_of_other_versions_and_programs_are_refused_by_name() {
     let newer = changed("format_version\u{18}\u{1}1", "format_version\u{18}\u{1}2");
-    let text = "a file of the archive has format 2, and this version knows 1; upgrade Varve";
+    let text = "a file of the archive has format 2, but this version supports 1; upgrade Varve";
     assert_eq!(newer.to_string(), text);
     for (from, to) in
         [("varve.format_version", "other.format_version"), ("step_ms", "step_xx"), ("PAR1", "PAR2")]
@@ -111,7 +111,7 @@ fn a_file_in_a_store_is_verified_to_its_last_byte() {
         }
         let said = verified(bytes[1..].to_vec()).await.unwrap_err().to_string();
         let expected =
-            format!("it has {} bytes, and {} were written", bytes.len() - 1, bytes.len());
+            format!("it has {} bytes, but {} were written", bytes.len() - 1, bytes.len());
         assert!(said.contains(&expected), "{said}");
     });
 }

@@ -34,8 +34,9 @@ impl Access<'_> {
             Some(account) => Some(account.clone()),
             None => self.variable(&["AZURE_STORAGE_ACCOUNT_NAME", "AZURE_STORAGE_ACCOUNT"])?,
         };
-        let account = account
-            .ok_or_else(|| wrong("it names no account, as az://metrics/varve?account=acme does"))?;
+        let account = account.ok_or_else(|| {
+            wrong("it names no account; for example, az://metrics/varve?account=acme")
+        })?;
         let endpoint = container.endpoint.clone().or_else(|| {
             let url = parse_endpoint(&format!("https://{account}.blob.{AZURE_PUBLIC_DOMAIN}"));
             url.filter(|_| is_name(&account))

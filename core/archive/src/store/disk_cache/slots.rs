@@ -172,7 +172,7 @@ impl Slots {
         }
         warn!(
             folder = %self.folder.display(),
-            "queries read the archive without their cache on disk until the next start: {error}"
+            "the archive's disk cache is disabled until the next restart: {error}"
         );
         for file in [&self.blocks, &self.entries] {
             // Whatever is left is overwritten after the next start.

@@ -138,13 +138,13 @@ impl Disk {
             path.push(part.as_ref());
             if fs::symlink_metadata(&path).is_ok_and(|metadata| metadata.is_symlink()) {
                 return Err(refuse(format!(
-                    "{} is a link; put what it leads to in its place",
+                    "{} is a link; replace it with its target",
                     path.display()
                 )));
             }
         }
         if location.is_root() || path.starts_with(self.root.join(UNFINISHED)) {
-            return Err(refuse(format!("{location:?} cannot be the name of an object")));
+            return Err(refuse(format!("{location:?} is not a valid object name")));
         }
         Ok(path)
     }

@@ -110,7 +110,7 @@ async fn a_refusal_says_what_to_do_and_shows_no_key() {
         let store = open_with(container, AZURITE.address, ("AZURE_STORAGE_KEY", key));
         let said = store.claim(Uuid::from_u128(1)).await.unwrap_err().to_string();
         let expected =
-            format!("the archive az://{container}/pre answers {expected} (the store says: ");
+            format!("the archive az://{container}/pre responded with {expected} (store response: ");
         assert!(said.starts_with(&expected), "{said}");
         assert!(!format!("{store:?}").contains(key), "{store:?}");
     }

@@ -150,7 +150,7 @@ async fn a_link_leads_nowhere() {
     symlink(above.path().join("secret"), archive.join("tenants")).unwrap();
     let path = ObjectPath::from("tenants/key");
     let said = store.objects().get(&path).await.unwrap_err().to_string();
-    assert!(said.ends_with("tenants is a link; put what it leads to in its place"), "{said}");
+    assert!(said.ends_with("tenants is a link; replace it with its target"), "{said}");
     assert!(store.objects().put(&path, "a".into()).await.is_err());
     assert!(store.objects().delete(&path).await.is_err());
     assert_eq!(fs::read(above.path().join("secret/key")).unwrap(), b"s3cret");
@@ -175,8 +175,8 @@ async fn a_store_belongs_to_one_owner() {
         store.claim(mine).await.unwrap();
         assert_eq!(store.owner().await.unwrap(), Some(mine));
         let expected = format!(
-            "the archive {store} belongs to {mine}, and this is {yours}; give --archive.url a bucket, prefix or \
-             folder of its own"
+            "the archive {store} belongs to {mine}, but this is {yours}; give --archive.url a bucket, prefix or folder \
+             of its own"
         );
         assert_eq!(store.claim(yours).await.unwrap_err().to_string(), expected);
     }
@@ -187,16 +187,13 @@ async fn a_store_that_cannot_be_read_is_left_alone() {
     for (owner, expected) in [
         (
             r#"{"format":2,"owner":{"several":[]}}"#.to_owned(),
-            "the archive memory: has format 2, and this version knows 1; upgrade Varve",
+            "the archive memory: has format 2, but this version supports 1; upgrade Varve",
         ),
         (
             format!(r#"{{"format":{FORMAT},"owner":"me"}}"#),
-            "the archive memory: does not say whose it is: its varve.json is damaged (",
+            "the archive memory: has an unknown owner: its varve.json is damaged (",
         ),
-        (
-            String::new(),
-            "the archive memory: does not say whose it is: its varve.json is damaged (",
-        ),
+        (String::new(), "the archive memory: has an unknown owner: its varve.json is damaged ("),
     ] {
         let store = open("memory:").unwrap();
         let path = ObjectPath::from("varve.json");

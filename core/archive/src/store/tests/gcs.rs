@@ -77,12 +77,12 @@ async fn a_refusal_has_the_details_and_a_missing_bucket_is_not_an_empty_one() {
     let server = GcsServer::start();
     let missing = open(&server.url("").replace("my-metrics", "other"));
     let said = missing.owner().await.unwrap_err().to_string();
-    assert!(said.starts_with("the archive gs://other answers NoSuchBucket: "), "{said}");
+    assert!(said.starts_with("the archive gs://other responded with NoSuchBucket: "), "{said}");
     server.deny(&["a"]);
     assert_eq!(
         open(&server.url("x")).owner().await.unwrap_err().to_string(),
-        "the archive gs://my-metrics/x answers AccessDenied: allow its credentials to list, read, create and delete \
-         objects (the store says: Failed. a does not have storage.objects.get)"
+        "the archive gs://my-metrics/x responded with AccessDenied: allow its credentials to list, read, create and \
+         delete objects (store response: Failed. a does not have storage.objects.get)"
     );
 }
 

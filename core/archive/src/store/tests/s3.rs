@@ -159,8 +159,8 @@ async fn a_refusal_says_what_to_do_to_whoever_asks() {
 #[tokio::test]
 async fn a_bucket_that_is_not_there_is_named() {
     let error = open("nowhere", MOTO.address).claim(Uuid::from_u128(1)).await.unwrap_err();
-    let expected = "the archive s3://nowhere/pre fix answers NoSuchBucket: there is no such bucket: create it, or \
-                    correct --archive.url (the store says: The specified bucket does not exist)";
+    let expected = "the archive s3://nowhere/pre fix responded with NoSuchBucket: there is no such bucket: create it, \
+        or correct --archive.url (store response: The specified bucket does not exist)";
     assert_eq!(error.to_string(), expected);
 }
 
@@ -171,7 +171,7 @@ async fn a_server_that_says_nothing_is_given_up() {
     let proxy = Proxy::start(nobody, Some(Fault::Silent), None);
     let error = open("silent", proxy.address).owner().await.unwrap_err();
     assert!(error.is_retryable(), "{error}");
-    assert!(error.to_string().contains("no answer within 30 s"), "{error}");
+    assert!(error.to_string().contains("no response within 30 s"), "{error}");
 }
 
 #[tokio::test]

@@ -228,5 +228,5 @@ async fn rulers_answer_each_other() {
     let names: Vec<&str> = answers.iter().map(|(name, _)| &**name).collect();
     assert_eq!((names, &answers[0].1), (vec!["b", "c"], &Ok(Bytes::from("?"))));
     let failure = answers[1].1.as_ref().unwrap_err();
-    assert_eq!(failure.message, "ruler c does not tell about its rules: it is starting");
+    assert_eq!(failure.message, "ruler c did not report its rules: it is starting");
 }

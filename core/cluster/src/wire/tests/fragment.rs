@@ -44,7 +44,7 @@ fn what_a_newer_version_means_is_refused_by_name() {
     ] {
         assert_eq!((failure.kind, failure.id), (FailureKind::Unsupported, "err-varve-newer-call"));
         let text = format!(
-            "a message between nodes has {what}, which this version does not know; update this node"
+            "a message between nodes has {what}, which this version does not support; upgrade this node"
         );
         assert_eq!(failure.message, text);
     }

@@ -136,12 +136,12 @@ fn what_an_answer_rests_on_has_to_fit() {
     };
     let skip = |steps| move |it: &mut pb::Roster| it.basis.as_mut().unwrap().skipped = steps;
     for (error, why) in [
-        (refuse(None, &|_| {}), "nobody has asked what the answer rests on"),
+        (refuse(None, &|_| {}), "a resume point was not requested"),
         (refuse(Some(&[]), &|_| {}), "4 steps are left out, and the caller has 0"),
         (refuse(Some(&known), &skip(5)), "5 steps are left out, and the caller has 4"),
         (
             refuse(Some(&keeping(99)), &skip(fragment.grid.steps as u64)),
-            "there are series, and no step that they could be at",
+            "there are series but no steps",
         ),
         (
             refuse(Some(&known), &|it| it.basis.as_mut().unwrap().version = None),
@@ -192,10 +192,13 @@ fn nobody_speaks_out_of_turn() {
     let other = pb::RunReply { partition: 8, ..roster.clone() };
     for (replies, why) in [
         (vec![other], "partition 8 was not asked"),
-        (vec![tile.clone()], "partition 7 speaks out of turn"),
-        (vec![roster.clone(), roster.clone()], "partition 7 speaks out of turn"),
-        (vec![roster.clone(), end.clone(), tile.clone()], "partition 7 speaks out of turn"),
-        (vec![roster.clone(), end.clone(), end.clone()], "partition 7 speaks out of turn"),
+        (vec![tile.clone()], "partition 7 sent a message out of order"),
+        (vec![roster.clone(), roster.clone()], "partition 7 sent a message out of order"),
+        (
+            vec![roster.clone(), end.clone(), tile.clone()],
+            "partition 7 sent a message out of order",
+        ),
+        (vec![roster.clone(), end.clone(), end.clone()], "partition 7 sent a message out of order"),
     ] {
         let error = hear(fragment, replies).unwrap_err().to_string();
         assert_eq!(error, format!("a message between nodes is malformed: {why}"));

@@ -13,7 +13,7 @@ pub enum HistogramChunkError {
     #[error("histogram chunk has version {0}, this program reads version 1")]
     Version(u8),
     /// More samples than a chunk can have.
-    #[error("histogram chunk claims {0} samples, 120 are the most")]
+    #[error("histogram chunk claims {0} samples, the limit is 120")]
     Samples(usize),
     /// The bytes end too early, or say what cannot be.
     #[error("histogram chunk of {bytes} bytes is damaged at sample {sample}")]
@@ -24,7 +24,7 @@ pub enum HistogramChunkError {
         sample: usize,
     },
     /// Bytes behind the last sample.
-    #[error("histogram chunk has {0} bytes behind its last sample")]
+    #[error("histogram chunk has {0} bytes after its last sample")]
     Trailing(usize),
 }
 
