@@ -52,7 +52,7 @@ pub struct Config {
     #[arg(long = "gateway.series-cache-entries-max", default_value_t = 0)]
     pub series_cache_entries_max: usize,
 
-    /// Total size of scraped pages that wait for ingesters to come back, compressed; the oldest are dropped.
+    /// Maximum compressed size of scraped pages buffered while ingesters are unavailable; the oldest are dropped.
     #[arg(long = "scrape.held-bytes-max", value_parser = parse_bytes::<usize>, default_value_t = 64 * MIB)]
     pub scrape_held_bytes_max: usize,
 
@@ -78,7 +78,7 @@ pub struct Config {
     #[arg(long = "limits.samples-per-second-max", default_value_t = 0)]
     pub samples_per_second_max: u64,
 
-    /// The tenant of scraped series, if tenancy is enabled. The label `__tenant_id__` of a target names another one.
+    /// The tenant of scraped series, if tenancy is enabled. A target's `__tenant_id__` label overrides it.
     #[arg(long = "scrape.tenant", value_parser = parse_tenant, default_value = ANONYMOUS)]
     pub scrape_tenant: String,
 

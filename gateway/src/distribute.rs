@@ -67,7 +67,9 @@ pub(crate) enum WriteError {
     #[error(transparent)]
     Source(Failure),
     /// The routes are in the middle of a change.
-    #[error("slot {slot} belongs to partition {partition}, which these routes do not have")]
+    #[error(
+        "slot {slot} belongs to partition {partition}, which is missing from the routing table"
+    )]
     NoOwner { slot: u16, partition: u32 },
     /// A partition failed; some of it may be stored.
     #[error(transparent)]
@@ -250,8 +252,8 @@ impl Distributor {
         let ack = acks.into_iter().next().map(|(_, ack)| ack).unwrap_or_default();
         if ack.has_unknown_ref() {
             let text = format!(
-                "partition {position} does not know a series whose labels were sent with the \
-                 sample; please retry, and report it if it stays"
+                "partition {position} reported an unknown series although its labels were sent with the sample; \
+                 please retry, and report this if it persists"
             );
             let id = "err-varve-unknown-series-ref";
             return Err(WriteError::Append(Failure::new(FailureKind::Unavailable, id, text)));

@@ -184,7 +184,7 @@ impl HaTracker {
             let reported = self.report(sightings, &recover).await;
             let reason = reported.err().map(|error| error.to_string()).unwrap_or_default();
             if obstacle != reason && !reason.is_empty() {
-                warn!(%reason, "nobody elects replicas of HA pairs");
+                warn!(%reason, "HA replica election is unavailable");
             }
             obstacle = reason;
             self.news.send_modify(|news| *news += 1);
@@ -199,7 +199,7 @@ impl HaTracker {
         let (failover, pairs_max) = (self.timeouts.failover, self.pairs_max);
         let (report, sent_at) = (HaReport { sightings, failover, pairs_max }, Instant::now());
         let answers = tokio::time::timeout(ANSWER_TIMEOUT, self.client.report(&report)).await;
-        let silent = |_| Err(HaPairsError::Away("it takes too long".to_owned()));
+        let silent = |_| Err(HaPairsError::Away("request timed out".to_owned()));
         let mut known = self.known.lock();
         let recoveries = match answers.unwrap_or_else(silent) {
             Ok(answers) => known.learn(&report.sightings, answers, sent_at),
@@ -214,7 +214,7 @@ impl HaTracker {
         for recovery in recoveries {
             let HaPair { tenant, cluster } = &recovery.pair;
             let held = recovery.requests.len();
-            info!(%tenant, %cluster, held, "another replica of this HA pair is stored from now on");
+            info!(%tenant, %cluster, held, "HA pair failed over to another replica");
             if held > 0 {
                 recover(recovery);
             }
@@ -225,8 +225,8 @@ impl HaTracker {
     fn too_many(&self, pair: &HaPair) -> Failure {
         let (HaPair { tenant, cluster }, limit) = (pair, self.pairs_max);
         let text = format!(
-            "tenant {tenant} has more than {limit} HA clusters (--ha-tracker.clusters-max), so there is no room for \
-             {cluster:?}; give senders without a second replica no replica label"
+            "tenant {tenant} has more than {limit} HA clusters (--ha-tracker.clusters-max), so {cluster:?} is \
+             rejected; remove the replica label from senders without a second replica"
         );
         Failure::new(FailureKind::Invalid, "err-varve-too-many-ha-clusters", text)
     }
@@ -235,7 +235,7 @@ impl HaTracker {
 /// Nothing is known of a pair, and the leader of the meta group does not answer.
 fn no_election(pair: &HaPair) -> Failure {
     let text = format!(
-        "nobody can say which replica of HA cluster {:?} is stored; please retry",
+        "cannot determine the elected replica of HA cluster {:?}; please retry",
         pair.cluster
     );
     Failure::new(FailureKind::Unavailable, "err-varve-no-ha-election", text)

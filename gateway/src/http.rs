@@ -124,7 +124,7 @@ impl WriteApi {
         if self.config.cluster.is_empty() || !clusters.any(|it| *it == *self.config.cluster) {
             return Ok(());
         }
-        let text = "this cluster has forwarded the request itself: its remote_write names one of its own nodes";
+        let text = "this cluster has forwarded the request itself: its remote_write points to one of its own nodes";
         Err(Failure::new(FailureKind::Invalid, "err-varve-forwarded-to-itself", text))
     }
 

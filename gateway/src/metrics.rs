@@ -79,7 +79,7 @@ impl GatewayMetrics {
         );
         gateway.register(
             "limited_writes",
-            "Writes that a limit of their tenant has refused, whole or in part, by tenant and reason",
+            "Writes fully or partially rejected by a tenant limit, by tenant and reason",
             self.limited.clone(),
         );
         gateway.register_with_unit(
@@ -188,8 +188,13 @@ impl Collector for CacheSizeCollector {
         let Some(distributor) = self.0.upgrade() else { return Ok(()) };
         let size = distributor.cache_size();
         for (name, help, unit, value) in [
-            ("series_cache_entries", "Series that the cache knows", None, size.entries),
-            ("series_cache_size", "Memory of the series cache", Some(&Unit::Bytes), size.bytes),
+            ("series_cache_entries", "Series in the series cache", None, size.entries),
+            (
+                "series_cache_size",
+                "Memory used by the series cache",
+                Some(&Unit::Bytes),
+                size.bytes,
+            ),
         ] {
             let gauge = ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
             let descriptor = encoder.encode_descriptor(name, help, unit, gauge.metric_type())?;

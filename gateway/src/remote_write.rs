@@ -61,7 +61,7 @@ pub(crate) enum DecodeError {
     ProtobufV2(ProtobufError),
     /// Remote write 2.0 lets the first symbol stand for whatever is not given, so it has to be empty.
     #[error(
-        "cannot decode {MESSAGE_V2}: its table of symbols has to begin with an empty one, and {found}"
+        "cannot decode {MESSAGE_V2}: the symbols table must start with an empty string, but {found}"
     )]
     Symbols { found: &'static str },
     /// More symbols than memory is taken for.

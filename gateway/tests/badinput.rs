@@ -258,8 +258,7 @@ async fn bytes_in_flight_are_bounded_and_given_back() {
     let (_, text) = futures::join!(first, second);
     assert_eq!(
         text,
-        "write requests in flight already hold their 100 bytes (--gateway.in-flight-bytes-max); \
-         please retry\n"
+        "write requests in flight have reached the limit of 100 bytes (--gateway.in-flight-bytes-max); please retry\n"
     );
     assert_eq!(send(&router, post(up(1.0))).await.0, 204);
     assert_eq!(partitions.stored().len(), 1);

@@ -98,10 +98,7 @@ async fn follow(
                 Ok(group) => drop(groups.insert(Arc::clone(&record.key), Arc::new(group))),
                 Err(error) => {
                     let key = &*record.key;
-                    error!(
-                        key,
-                        error, "a group of rules cannot be read; what it was before goes on"
-                    );
+                    error!(key, error, "failed to read rule group; keeping its previous version");
                     groups.extend(
                         before.get(&record.key).map(|it| (Arc::clone(&record.key), Arc::clone(it))),
                     );
@@ -117,7 +114,7 @@ async fn follow(
 
 impl HeldGroup {
     fn read(record: &Record, options: &RuleFileOptions) -> Result<Self, String> {
-        let id = RuleGroupId::from_unit(&record.key).ok_or("its key names no group")?;
+        let id = RuleGroupId::from_unit(&record.key).ok_or("its key does not identify a group")?;
         let value: GroupRecord = unpack(&record.value).map_err(|failure| failure.to_string())?;
         let rules = RuleGroup::read(&value.yaml, options).map_err(|errors| {
             errors.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")

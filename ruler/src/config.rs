@@ -29,7 +29,7 @@ pub struct Config {
     #[arg(long = "rules.max-concurrent-evals", value_parser = parse_count, default_value_t = 4)]
     pub evaluations_max: usize,
 
-    /// Minimum time until an alert that still fires is sent to the Alertmanagers of `alerting` again.
+    /// Minimum time to wait before resending a firing alert to the Alertmanagers in `alerting`.
     #[arg(
         long = "rules.alert.resend-delay",
         value_name = "DURATION",
@@ -92,7 +92,7 @@ pub struct Config {
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 #[group(id = "alertmanagers")]
 pub struct QueueConfig {
-    /// Maximum number of alerts that wait for an Alertmanager of `alerting`. The oldest ones are dropped first.
+    /// Maximum number of alerts queued for an Alertmanager in `alerting`. The oldest are dropped first.
     #[arg(
         long = "alertmanager.notification-queue-capacity",
         value_parser = parse_count,
@@ -114,12 +114,12 @@ pub struct QueueConfig {
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 #[group(id = "notifications")]
 pub struct NotificationConfig {
-    /// An alertmanager.yml: who is notified of alerts, and how. Without it, they are only shown, and sent to the
-    /// Alertmanagers that `alerting` names.
+    /// Path of an alertmanager.yml that configures notifications. Without it, alerts are only displayed, and sent to
+    /// the Alertmanagers listed in `alerting`.
     #[arg(long = "alertmanager.config-file", value_name = "FILE")]
     pub alertmanager_config_file: Option<PathBuf>,
 
-    /// Maximum number of alerts of a tenant, from rules and from other senders. A rule that would have more fails, and
+    /// Maximum number of alerts per tenant, from rules and from other senders. A rule that would exceed it fails, and
     /// a sender gets 429.
     #[arg(
         id = "limits_alerts_max",
@@ -129,7 +129,7 @@ pub struct NotificationConfig {
     )]
     pub alerts_max: usize,
 
-    /// Maximum number of silences of a tenant, with those that have ended and are kept. 0 for no limit.
+    /// Maximum number of silences per tenant, including expired ones that are still retained. 0 for no limit.
     #[arg(long = "silences.max-silences", value_parser = parse_count, default_value_t = 10_000)]
     pub silences_max: usize,
 

@@ -67,8 +67,8 @@ use crate::role::RulerParts;
 use crate::send::SenderMetrics;
 
 /// What the log says where alerts are only shown.
-const NOBODY_IS_TOLD: &str = "nobody is notified of alerts: name an alertmanager.yml with --alertmanager.config-file, \
-                              or Alertmanagers in the section alerting";
+const NOBODY_IS_TOLD: &str = "alert notifications are not configured: specify an alertmanager.yml with \
+    --alertmanager.config-file, or list Alertmanagers in the alerting section";
 
 /// Begins the keys of what tenants have configured, which are also the units of notifications.
 pub(crate) const CONFIGURATION: &str = "unit/notify";
@@ -194,7 +194,8 @@ impl Dispatcher {
         if self.store.arrived(0).await {
             return Ok(self.store.tenant(tenant));
         }
-        let text = "this node does not know alerts and silences yet: nobody leads the cluster's records; please retry";
+        let text = "this node has not loaded alerts and silences yet: the cluster's records have no leader; please \
+            retry";
         Err(Failure::new(FailureKind::Unavailable, "err-varve-alerts-behind", text))
     }
 
@@ -213,7 +214,7 @@ impl Dispatcher {
             for (unit, term) in &*current {
                 let Some(tenant) = RecordKind::Notify.tenant(unit) else { continue };
                 owned.entry(Arc::clone(unit)).or_insert_with(|| {
-                    info!(%tenant, term, "this node sends the notifications of the tenant");
+                    info!(%tenant, term, "this node now sends the tenant's notifications");
                     self.notify(tenant, Fence { unit: Arc::clone(unit), term: *term })
                 });
             }
@@ -230,7 +231,7 @@ impl Dispatcher {
         let work = async move {
             // A term is the revision at which it has begun: everything that the former owner has written is here then.
             while !dispatcher.store.arrived(fence.term).await {
-                warn!(%tenant, "notifications wait for records that have not arrived yet");
+                warn!(%tenant, "notifications are delayed until records are loaded");
             }
             let notifier = Notifier {
                 parts: dispatcher.parts.clone(),

@@ -143,7 +143,7 @@ impl RuleEvaluation<'_> {
         self.runner.metrics.observe_rule(took);
         if let Some(reason) = &error {
             let (group, rule) = (self.group.id.to_string(), self.group.rules.rules[index].name());
-            tracing::warn!(group, rule, reason, "a rule cannot be evaluated");
+            tracing::warn!(group, rule, reason, "rule evaluation failed");
             // They resolve what they do not receive again.
             self.tell_alertmanagers(state);
         }

@@ -220,7 +220,7 @@ impl AlertHold {
         let puts = vec![(HEARTBEAT_KEY.to_owned(), pack(&heartbeat))];
         match self.records.write(RecordWrite { puts, ..RecordWrite::default() }).await {
             Ok(_) => self.is_recorded.store(true, Ordering::Relaxed),
-            Err(error) => debug!(%error, "the heartbeat of rules is not recorded"),
+            Err(error) => debug!(%error, "failed to record rule heartbeat"),
         }
         true
     }

@@ -86,7 +86,7 @@ impl RulesApi {
         let has_timed_out = tokio::time::timeout(KNOWN_TIMEOUT, known).await.is_err();
         let held = self.book.of_tenant(tenant).filter(|_| !has_timed_out);
         let held = held.ok_or_else(|| {
-            let text = "this node does not know the rules of the cluster yet; please retry";
+            let text = "this node has not loaded the cluster's rules yet; please retry";
             Failure::new(FailureKind::Unavailable, "err-varve-rules-unknown", text)
         })?;
         if held.is_empty() {
@@ -98,8 +98,8 @@ impl RulesApi {
         if !held.iter().all(is_known)
             && let Err(failure) = status.add_recorded(&*self.parts.records, tenant).await
         {
-            warn!(%failure, "alerts are shown incompletely");
-            status.warnings.push(format!("some alerts are not known: {failure}"));
+            warn!(%failure, "alert list is incomplete");
+            status.warnings.push(format!("some alerts are unavailable: {failure}"));
         }
         let groups = held.into_iter().map(|held| {
             let status = status.groups.remove(&*held.unit).unwrap_or_default();

@@ -75,7 +75,7 @@ impl LostJobs {
         drop(groups.wait_for(Option::is_some).await);
         loop {
             if let Err(error) = self.survey().await {
-                debug!(%error, "it is not known whether scrape jobs are lost");
+                debug!(%error, "failed to check for lost scrape jobs");
                 self.surveys = 0;
             }
             tokio::time::sleep(INTERVAL).await;

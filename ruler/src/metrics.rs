@@ -85,7 +85,7 @@ impl RulerMetrics {
     pub(crate) fn register(&self, registry: &mut Registry, schedule: &Arc<Schedule>) {
         registry.register(
             "varve_rules_file_differs",
-            "Whether a file of this node, with rules or an alertmanager.yml, differs from what holds in the cluster",
+            "Whether a rule file or alertmanager.yml of this node differs from the cluster's active version",
             self.differing_files.clone(),
         );
         let rule = registry.sub_registry_with_prefix("varve_rule");
@@ -97,7 +97,7 @@ impl RulerMetrics {
         );
         rule.register_with_unit(
             "group_duration",
-            "Time to evaluate a group of rules",
+            "Time to evaluate a rule group",
             Unit::Seconds,
             self.groups.clone(),
         );
@@ -143,36 +143,36 @@ impl Default for NotificationMetrics {
 impl NotificationMetrics {
     fn register(&self, registry: &mut Registry) {
         let notifications = registry.sub_registry_with_prefix("varve_notifications");
-        notifications.register("sent", "Alerts that an Alertmanager has taken", self.sent.clone());
+        notifications.register("sent", "Alerts accepted by an Alertmanager", self.sent.clone());
         notifications.register(
             "errors",
-            "Alerts that an Alertmanager has not taken, or not in time",
+            "Alerts that an Alertmanager did not accept, because of an error or timeout",
             self.failed.clone(),
         );
         notifications.register(
             "dropped",
-            "Alerts that were not sent to an Alertmanager because too many waited",
+            "Alerts dropped because the queue for an Alertmanager was full",
             self.dropped.clone(),
         );
         notifications.register(
             "queue_length",
-            "Alerts that wait for an Alertmanager",
+            "Alerts queued for an Alertmanager",
             self.queued.clone(),
         );
         notifications.register(
             "queue_capacity",
-            "Alerts that may wait for an Alertmanager",
+            "Capacity of the alert queue for an Alertmanager",
             self.capacity.clone(),
         );
         notifications.register_with_unit(
             "latency",
-            "Time until an Alertmanager has taken alerts",
+            "Latency of sending alerts to an Alertmanager",
             Unit::Seconds,
             self.latency.clone(),
         );
         notifications.register(
             "alertmanagers_discovered",
-            "Alertmanagers that have been found for alerting",
+            "Alertmanagers discovered for alerting",
             self.alertmanagers.clone(),
         );
     }
@@ -271,35 +271,35 @@ impl Collector for GroupCollector {
         }
         let seconds = Some(&Unit::Seconds);
         for (family, (name, help)) in counters.iter().zip([
-            ("evaluations", "Evaluations of the rules of a group"),
-            ("evaluation_failures", "Evaluations of the rules of a group that failed"),
-            ("group_iterations", "Instants at which a group was to be evaluated"),
+            ("evaluations", "Rule evaluations, by group"),
+            ("evaluation_failures", "Failed rule evaluations, by group"),
+            ("group_iterations", "Scheduled rule group evaluations"),
             (
                 "group_iterations_missed",
-                "Instants that were skipped since an evaluation took longer",
+                "Rule group evaluations missed because of a slow evaluation",
             ),
         ]) {
             let name = format!("varve_rule_{name}");
             family.encode(encoder.encode_descriptor(&name, help, None, family.metric_type())?)?;
         }
         for (family, (name, unit, help)) in gauges.iter().zip([
-            ("group_interval", seconds, "How often a group is evaluated"),
-            ("group_last_duration", seconds, "How long the last evaluation of a group took"),
+            ("group_interval", seconds, "Evaluation interval of a rule group"),
+            ("group_last_duration", seconds, "Duration of the last rule group evaluation"),
             (
                 "group_last_rule_duration_sum",
                 seconds,
-                "How long the rules of a group took in its last evaluation, together",
+                "Sum of rule durations in the last rule group evaluation",
             ),
             (
                 "group_last_evaluation_timestamp",
                 seconds,
-                "When the last evaluation of a group began, since the Unix epoch",
+                "Unix timestamp of the start of the last rule group evaluation",
             ),
-            ("group_rules", None, "Rules of a group"),
+            ("group_rules", None, "Number of rules in a group"),
             (
                 "group_last_evaluation_samples",
                 None,
-                "Series that the last evaluation of a group has stored",
+                "Series stored by the last rule group evaluation",
             ),
         ]) {
             let name = format!("varve_rule_{name}");

@@ -95,7 +95,7 @@ impl RulerSettings {
                 Some(Ok(text)) if is_empty(&text) => {
                     tracing::warn!(
                         file = name,
-                        "this rule file is empty; its rules end only if no other node has any in it"
+                        "this rule file is empty; its rules are removed only if no other node's copy has rules"
                     );
                     empty_rule_files.insert(name);
                     continue;
@@ -175,7 +175,7 @@ fn read_text(path: &Path) -> Option<Result<String, String>> {
     match fs::read_to_string(path) {
         Ok(text) => Some(Ok(text)),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            tracing::warn!(file = %path.display(), "rule_files names a file that is not there");
+            tracing::warn!(file = %path.display(), "rule_files lists a file that does not exist");
             None
         }
         Err(error) => Some(Err(format!("cannot read {}: {error}", path.display()))),

@@ -45,7 +45,7 @@ pub(crate) async fn end_orphans(runner: Arc<RuleRunner>, book: RuleBook) {
             && !runner.hold.now().is_some_and(Hold::covers_all_rules)
             && let Err(error) = end_orphans_once(&runner, &held).await
         {
-            warn!(%error, "alerts of groups that are gone do not end yet");
+            warn!(%error, "failed to resolve alerts of removed groups; will retry");
         }
     }
 }
@@ -64,7 +64,7 @@ async fn end_orphans_once(runner: &RuleRunner, held: &HeldGroups) -> Result<(), 
             write.conditions = keys.map(condition).collect();
             let count = write.conditions.len();
             match records.write(write).await {
-                Ok(_) => info!(%group, rule_key, count, "alerts have ended: their rules are gone"),
+                Ok(_) => info!(%group, rule_key, count, "resolved alerts of removed rules"),
                 // The group is back, or another ruler was faster.
                 Err(RecordWriteError::Conflict { .. }) => {}
                 Err(error) => return Err(error),

@@ -92,13 +92,13 @@ impl OwnedGroup {
         let evaluation = RuleEvaluation { runner, group, fence: &self.fence, at_ms };
         runner.hold.check().await;
         if let Err(error) = self.follow(group, &evaluation).await {
-            warn!(group = %group.id, %error, "a group is not evaluated: its alerts are not known");
+            warn!(group = %group.id, %error, "skipping group evaluation: failed to load its alerts");
             self.counters.failures.inc_by(group.rule_keys.len() as u64);
             return;
         }
         for batch in &group.batches {
             if !self.evaluate_batch(&evaluation, batch).await {
-                info!(group = %group.id, "an evaluation is discarded: another ruler owns the group");
+                info!(group = %group.id, "discarding evaluation: another ruler owns the group");
                 return;
             }
         }
@@ -219,7 +219,7 @@ impl Leftovers {
                 Ok(alerts) => *known = alerts,
                 Err(error) => {
                     let group = evaluation.group.id.to_string();
-                    warn!(group, rule_key, %error, "alerts of a rule that is gone do not end yet");
+                    warn!(group, rule_key, %error, "cannot resolve alerts of a removed rule yet");
                 }
             }
         }
@@ -275,7 +275,7 @@ async fn take_over(
             }
             (_, error) => {
                 let (key, error) = (&*record.key, error.err().map(|error| error.to_string()));
-                warn!(key, error, "the record of an alert cannot be read, and is left out");
+                warn!(key, error, "failed to read alert record; skipping it");
             }
         }
     }
@@ -286,7 +286,7 @@ async fn take_over(
             Ok(series) => leftovers.series.extend(series),
             // They end by themselves after five minutes.
             Err(error) => {
-                warn!(group = %group.id, %error, "earlier series of a rule are not known");
+                warn!(group = %group.id, %error, "failed to load previous series of a rule");
             }
         }
     }

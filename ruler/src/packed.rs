@@ -39,7 +39,7 @@ pub(crate) fn pack(message: &impl Serialize) -> Bytes {
 pub(crate) fn unpack<T: DeserializeOwned>(packed: &[u8]) -> Result<T, Failure> {
     let read = json(packed).and_then(|json| Ok(serde_json::from_slice(&json)?));
     read.map_err(|error| {
-        let text = format!("a ruler of another version has written this: {error}");
+        let text = format!("cannot decode data written by a ruler of another version: {error}");
         Failure::new(FailureKind::Unsupported, "err-varve-newer-call", text)
     })
 }

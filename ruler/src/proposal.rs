@@ -131,7 +131,11 @@ impl Proposer {
                 Err(failure) => {
                     let text = failure.to_string();
                     if text != complaint {
-                        warn!(kind = self.kind, reason = text, "this node's files wait to hold");
+                        warn!(
+                            kind = self.kind,
+                            reason = text,
+                            "failed to apply this node's files; retrying"
+                        );
                         complaint = text;
                     }
                     RETRY_INTERVAL
@@ -162,7 +166,7 @@ impl Proposer {
                 Err(_) => jitter::sleep(RETRY_INTERVAL / 10).await,
             }
         }
-        let text = "other nodes change the same records all the time; trying again";
+        let text = "repeated conflicts with other nodes changing the same records; retrying";
         Err(Failure::new(FailureKind::Unavailable, "err-varve-records-contended", text))
     }
 
@@ -211,7 +215,7 @@ impl Proposer {
         for write in plan.writes(held) {
             let (puts, deletes) = (write.puts.len(), write.deletes.len());
             self.records.write(write).await?;
-            info!(kind = self.kind, puts, deletes, "what this node's files say holds");
+            info!(kind = self.kind, puts, deletes, "applied this node's files to the cluster");
         }
         if plan.proposed.is_empty() && plan.forgotten.is_empty() {
             return Ok(());
@@ -247,8 +251,8 @@ impl Proposer {
             if differs && before.get(file) != Some(&true) {
                 warn!(
                     file,
-                    "this file differs from what holds in the cluster, and has no effect; POST /-/reload to \
-                     this node makes it hold everywhere"
+                    "this file differs from the cluster's active version, and has no effect; POST /-/reload to this \
+                     node applies it to all nodes"
                 );
             }
             self.metrics.show_file(file, differs);

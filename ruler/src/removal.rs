@@ -104,7 +104,7 @@ impl FileRemoval {
         loop {
             tokio::time::sleep(INTERVAL).await;
             if let Err(error) = self.survey().await {
-                debug!(%error, "removed rule files do not end yet");
+                debug!(%error, "failed to clean up removed rule files; will retry");
                 self.missing.clear();
             }
         }
@@ -158,7 +158,7 @@ impl FileRemoval {
         }
         if !write.is_empty() {
             records.write(write).await?;
-            info!(file = name, "the rule file was removed from all nodes, so its groups end");
+            info!(file = name, "the rule file was removed from all nodes; deleting its groups");
         }
         Ok(())
     }

@@ -76,8 +76,8 @@ pub enum Error {
     Config(#[from] RangeError),
     /// Rules would be evaluated, and nobody notified.
     #[error(
-        "{errors}\n--alertmanager.config-file is invalid, and {fallback}, so nobody would be notified of alerts; correct \
-         the file (`varve check alertmanager-config` checks it), or start without the flag"
+        "{errors}\n--alertmanager.config-file is invalid, and {fallback}, so no alert notifications would be sent; \
+         correct the file (`varve check alertmanager-config` checks it), or start without the flag"
     )]
     AlertmanagerFile {
         /// What is wrong with the file, a line each.

@@ -78,8 +78,7 @@ impl GroupRecord {
         match value.len() {
             ..=VALUE_BYTES_MAX => Ok(value),
             bytes => Err(format!(
-                "group {group:?} has {bytes} bytes when it is compressed, and {VALUE_BYTES_MAX} are allowed: \
-                 divide it"
+                "group {group:?} has {bytes} bytes compressed, but the limit is {VALUE_BYTES_MAX}: split it"
             )),
         }
     }

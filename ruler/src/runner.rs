@@ -140,7 +140,7 @@ impl RuleRunner {
         let ended = self.append(tenant, &markers(series, at_ms)).await;
         let count = series.len();
         ended
-            .inspect_err(|error| warn!(%tenant, count, %error, "series of rules do not end yet"))
+            .inspect_err(|error| warn!(%tenant, count, %error, "failed to write stale markers for rule series"))
             .is_ok()
     }
 }

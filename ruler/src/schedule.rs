@@ -220,7 +220,7 @@ impl Schedule {
             }
         }
         let ended: Vec<Labels> = series.difference(&renewed).cloned().collect();
-        info!(group = %state.group.id, series = ended.len(), "the series of a group that is gone end");
+        info!(group = %state.group.id, series = ended.len(), "marking series of a removed group as stale");
         self.runner.end_series(tenant, &ended, gone_ms).await;
     }
 }

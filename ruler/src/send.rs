@@ -214,7 +214,7 @@ impl Sender {
             if attempts == 1 {
                 let Failure { text, .. } = &failure;
                 let (receiver, integration) = (&notification.receiver, &target.key);
-                warn!(%receiver, %integration, error = %text, "a notification was not taken; trying again");
+                warn!(%receiver, %integration, error = %text, "notification attempt failed; retrying");
             }
             sleep(next).await;
             pause = pause.mul_f64(PAUSE_GROWTH).min(PAUSE_MAX);
@@ -298,7 +298,7 @@ impl Failure {
 
     fn late(after: Duration) -> Self {
         let reason = FailureReason::DeadlineExceeded;
-        Self { reason, ..Self::passing(format!("no answer within {after:.1?}")) }
+        Self { reason, ..Self::passing(format!("no response within {after:.1?}")) }
     }
 }
 
@@ -320,7 +320,7 @@ impl From<Rejection> for Failure {
 }
 
 fn no_files(path: &str) -> String {
-    format!("{path}: a configuration that came over HTTP may name no files")
+    format!("{path}: a configuration uploaded over HTTP must not reference files")
 }
 
 /// Reads a file with a secret, if the configuration may name any.
@@ -331,7 +331,7 @@ fn read_secret(source: ConfigSource, path: &str) -> Result<String, String> {
     let read = || {
         let bytes = std::fs::metadata(path)?.len();
         if bytes > SECRET_BYTES_MAX {
-            let why = format!("{bytes} bytes are more than a secret has");
+            let why = format!("{bytes} bytes exceed the size limit for a secret");
             return Err(std::io::Error::other(why));
         }
         std::fs::read_to_string(path)

@@ -136,14 +136,14 @@ impl TenantStatus {
         let answers = match futures::future::select(asked, timeout).await {
             Either::Left((answers, _)) => answers,
             Either::Right(_) => {
-                status.warnings.push("other rulers have not answered in time".to_owned());
+                status.warnings.push("timed out waiting for other rulers".to_owned());
                 return status;
             }
         };
         for (name, answer) in answers {
             match answer.and_then(|answer| unpack::<GroupStatuses>(&answer)) {
                 Ok(groups) => status.groups.extend(groups),
-                Err(failure) => status.warnings.push(format!("{name} did not answer: {failure}")),
+                Err(failure) => status.warnings.push(format!("{name} did not respond: {failure}")),
             }
         }
         status

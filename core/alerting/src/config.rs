@@ -95,7 +95,7 @@ impl AlertmanagerConfig {
         if text.len() > CONFIG_BYTES_MAX {
             let bytes = text.len();
             return Err(wrong(&format!(
-                "{bytes} bytes are more than the {CONFIG_BYTES_MAX} that are read"
+                "size of {bytes} bytes exceeds the limit of {CONFIG_BYTES_MAX}"
             )));
         }
         let sections = yaml::read::<Option<Sections>>(text);
@@ -165,7 +165,9 @@ impl Sections {
         ];
         let unused = sections.into_iter().filter(|(_, is_there)| *is_there);
         unused
-            .map(|(key, _)| format!("{key} has no effect: it is for Alertmanager itself"))
+            .map(|(key, _)| {
+                format!("{key} has no effect: it only applies to a standalone Alertmanager")
+            })
             .collect()
     }
 }
@@ -256,8 +258,8 @@ fn unexpected_repeats(route: &Route) -> Vec<String> {
         if repeat_ms > RETENTION_MS {
             let retention = format_duration(RETENTION_MS);
             warnings.push(format!(
-                "route {key}: repeat_interval {repeat} is greater than the {retention} that notices are kept: \
-                 notifications are repeated after that time"
+                "route {key}: repeat_interval {repeat} is greater than the {retention} retention of the \
+                 notification log: notifications are repeated after that time"
             ));
         }
         if repeat_ms < route.timings.group_interval_ms {

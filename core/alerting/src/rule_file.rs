@@ -69,7 +69,7 @@ impl RuleFile {
         let mut reader = Reader::new(name, options);
         let groups = document.root.map(|root| reader.groups(&root)).unwrap_or_default();
         let warning = |place| {
-            let text = "only the first YAML document of a file is read, and more begin here";
+            let text = "only the first YAML document of a file is read; another one starts here";
             RuleFileError { file: name.to_owned(), places: vec![place], text: text.to_owned() }
         };
         let warnings = document.next.map(|place| warning(place).to_string());
@@ -87,14 +87,17 @@ impl RuleGroup {
         let mut reader = Reader::new("", options);
         let group = document.root.and_then(|root| reader.group(&root));
         let group = reader.finish(group)?;
-        group.ok_or_else(|| vec![RuleFileError::whole("", "there is no rule group in the text")])
+        group.ok_or_else(|| vec![RuleFileError::whole("", "no rule group found in the input")])
     }
 }
 
 /// Reads the first document of a file with rules, or with tests for them.
 pub(crate) fn read_document(name: &str, text: &str) -> Result<Document, Vec<RuleFileError>> {
     if text.len() > RULE_FILE_BYTES_MAX {
-        let why = format!("{} bytes exceed the {RULE_FILE_BYTES_MAX} of a rule file", text.len());
+        let why = format!(
+            "rule file size of {} bytes exceeds the limit of {RULE_FILE_BYTES_MAX}",
+            text.len()
+        );
         return Err(vec![RuleFileError::whole(name, &why)]);
     }
     Document::read(text).map_err(|(place, text)| {

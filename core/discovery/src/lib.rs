@@ -103,7 +103,7 @@ impl Discovery {
         let in_time = tokio::time::timeout(timeout, groups.known()).await.is_ok();
         let mut failures = groups.failures();
         if !in_time {
-            failures.push(format!("not everything has answered within {timeout:?}"));
+            failures.push(format!("service discovery did not complete within {timeout:?}"));
         }
         FoundOnce { groups: groups.gather(), failures }
     }

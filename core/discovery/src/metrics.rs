@@ -53,12 +53,12 @@ impl DiscoveryMetrics {
     pub(crate) fn register(&self, registry: &mut Registry) {
         registry.register(
             "prometheus_sd_discovered_targets",
-            "Targets found, before relabeling, by scrape job",
+            "Discovered targets before relabeling, by scrape job",
             self.targets.clone(),
         );
         registry.register(
             "prometheus_sd_refresh_failures",
-            "Failed attempts to find targets, by the kind of discovery and scrape job",
+            "Failed service discovery attempts, by mechanism and scrape job",
             self.failures.clone(),
         );
         registry.register(

@@ -155,10 +155,10 @@ impl GroupSender {
                 let (mechanism, job) = (self.failures.mechanism(), self.failures.job());
                 let reason = found.failure();
                 let effect = match found.completed_at {
-                    Some(_) => "those found earlier stay",
-                    None => "they are missing until this succeeds",
+                    Some(_) => "keeping previously discovered targets",
+                    None => "targets are missing until it succeeds",
                 };
-                warn!(mechanism, job, reason, "cannot find targets; {effect}");
+                warn!(mechanism, job, reason, "service discovery failed; {effect}");
                 found.is_logged = true;
                 found.logged_at = Some(Instant::now());
             }
@@ -261,8 +261,8 @@ fn check_targets(targets: usize) -> Result<usize, String> {
     match targets {
         0..=TARGETS_MAX => Ok(targets),
         _ => Err(format!(
-            "found {targets} targets, but {TARGETS_MAX} is the most that one section may find: divide it \
-             into several, by its filters"
+            "found {targets} targets, but the limit per section is {TARGETS_MAX}: use filters to split it into \
+             several sections"
         )),
     }
 }

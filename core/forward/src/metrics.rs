@@ -26,33 +26,33 @@ const REQUEST_BUCKETS_S: [f64; 12] =
 
 /// Counters of each storage.
 const COUNTERS: [Shows<u64>; 3] = [
-    ("enqueue_retries", "How often a sample had to wait for room in a full shard", |it| {
+    ("enqueue_retries", "Times a sample had to wait because its shard was full", |it| {
         it.waits.get()
     }),
-    ("bytes", "Size of all requests with samples, compressed", |it| it.bytes.get()),
-    ("metadata_bytes", "Size of all requests with metadata alone, compressed", |it| {
+    ("bytes", "Compressed size of all requests with samples", |it| it.bytes.get()),
+    ("metadata_bytes", "Compressed size of all metadata-only requests", |it| {
         it.metadata_bytes.get()
     }),
 ];
 
 /// Gauges of each storage.
 const GAUGES: [Shows<f64>; 8] = [
-    (
-        "queue_highest_timestamp_seconds",
-        "Timestamp of the newest sample that was put into the queue",
-        |it| it.newest_queued_ms.load(Ordering::Relaxed) as f64 / 1e3,
-    ),
+    ("queue_highest_timestamp_seconds", "Timestamp of the newest enqueued sample", |it| {
+        it.newest_queued_ms.load(Ordering::Relaxed) as f64 / 1e3
+    }),
     ("queue_highest_sent_timestamp_seconds", "Timestamp up to which samples were sent", |it| {
         it.newest_sent_ms.load(Ordering::Relaxed) as f64 / 1e3
     }),
-    ("shards", "Requests that may be under way at a time", |it| it.shards.get() as f64),
-    ("shards_desired", "Shards that the samples of the last seconds would need", |it| {
+    ("shards", "Number of shards, which limits concurrent requests", |it| it.shards.get() as f64),
+    ("shards_desired", "Desired number of shards, based on the recent sample rate", |it| {
         it.shards_desired.get()
     }),
-    ("shards_max", "The most shards", |it| it.settings.queue.shards_max as f64),
-    ("shards_min", "The fewest shards", |it| it.settings.queue.shards_min as f64),
-    ("shard_capacity", "Samples that can wait in a shard", |it| it.settings.queue.capacity as f64),
-    ("max_samples_per_send", "The most samples in a request", |it| {
+    ("shards_max", "Maximum number of shards", |it| it.settings.queue.shards_max as f64),
+    ("shards_min", "Minimum number of shards", |it| it.settings.queue.shards_min as f64),
+    ("shard_capacity", "Capacity of each shard, in samples", |it| {
+        it.settings.queue.capacity as f64
+    }),
+    ("max_samples_per_send", "Maximum number of samples per request", |it| {
         it.settings.queue.batch_max as f64
     }),
 ];
@@ -174,12 +174,12 @@ impl Collector for ForwardMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let storages: Vec<_> = self.0.storages.lock().iter().filter_map(Weak::upgrade).collect();
         let newest = ConstGauge::new(self.newest_stored_ms() as f64 / 1e3);
-        let help = "Timestamp of the newest sample that is stored here, if it is forwarded";
+        let help = "Timestamp of the newest locally stored sample, if forwarding is enabled";
         let name = format!("{PREFIX}highest_timestamp_in_seconds");
         newest.encode(encoder.encode_descriptor(&name, help, None, MetricType::Gauge)?)?;
         // Each storage reads them all.
         let read = storages.iter().map(|storage| storage.read.get()).max().unwrap_or_default();
-        let help = "Samples that were read to be forwarded";
+        let help = "Samples read for forwarding";
         let name = format!("{PREFIX}samples_in");
         let read = ConstCounter::new(read);
         read.encode(encoder.encode_descriptor(&name, help, None, MetricType::Counter)?)?;
@@ -194,7 +194,7 @@ impl Collector for ForwardMetrics {
         for (kind, name) in KINDS {
             put_kind(&mut encoder, kind, name, &storages)?;
         }
-        let (help, unit) = ("Time that requests with samples take", Some(&Unit::Seconds));
+        let (help, unit) = ("Duration of requests with samples", Some(&Unit::Seconds));
         let name = format!("{PREFIX}sent_batch_duration");
         let mut family = encoder.encode_descriptor(&name, help, unit, MetricType::Histogram)?;
         for storage in &storages {
@@ -211,9 +211,9 @@ fn put_kind(
     storages: &[Arc<StorageMetrics>],
 ) -> fmt::Result {
     let counters: [(&str, &str, CounterOf); 3] = [
-        ("", "that were sent; each try counts", |it| &it.sent),
-        ("_failed", "that are lost, because the storage has refused them", |it| &it.failed),
-        ("_retried", "that were sent in vain, and are sent again", |it| &it.retried),
+        ("", "sent to remote storage, including retries", |it| &it.sent),
+        ("_failed", "lost because remote storage rejected them", |it| &it.failed),
+        ("_retried", "that failed with a retryable error and were retried", |it| &it.retried),
     ];
     for (suffix, what, counter) in counters {
         let value = |it: &StorageMetrics| ConstCounter::new(counter(it.kind(kind)).get());
@@ -226,7 +226,7 @@ fn put_kind(
     }
     let pending = |it: &StorageMetrics| ConstGauge::new(it.kind(kind).pending.get());
     let values = storages.iter().map(|it| (it.labels(), pending(it)));
-    let help = format!("{} that wait to be sent", capital(name));
+    let help = format!("{} waiting to be sent", capital(name));
     put(encoder, &format!("{name}_pending"), &help, MetricType::Gauge, values)?;
     let dropped = storages.iter().flat_map(|it| {
         REASONS.iter().map(move |(reason, text)| {
@@ -234,7 +234,7 @@ fn put_kind(
             (labels, ConstCounter::new(it.kind(kind).dropped[*reason as usize].get()))
         })
     });
-    let help = format!("{} that are not sent, by the reason", capital(name));
+    let help = format!("{} dropped without being sent, by reason", capital(name));
     put(encoder, &format!("{name}_dropped"), &help, MetricType::Counter, dropped)
 }
 

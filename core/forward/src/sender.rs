@@ -190,10 +190,7 @@ impl Sender {
     fn fall_back(&self) {
         if !self.knows_v1_only.swap(true, Ordering::Relaxed) {
             let storage = &self.settings.name;
-            warn!(
-                storage,
-                "the remote storage does not know remote write 2.0: it gets 1.0 from now on"
-            );
+            warn!(storage, "remote storage does not support remote write 2.0; falling back to 1.0");
         }
     }
 

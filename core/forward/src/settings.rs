@@ -157,7 +157,7 @@ impl ForwardSettings {
             Ok(storage) => self.storages.push(Arc::new(storage)),
             Err(reason) => {
                 let url = shown_url(section);
-                self.refused.push(format!("remote_write to {url} is left out: {reason}"));
+                self.refused.push(format!("remote_write to {url} is ignored: {reason}"));
             }
         }
         if section.own.round_robin_dns == Some(true) {

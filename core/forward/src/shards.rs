@@ -95,10 +95,7 @@ impl Shards {
         if wanted == now {
             return;
         }
-        info!(
-            storage = self.sender.settings.name,
-            now, wanted, "a remote storage gets other shards"
-        );
+        info!(storage = self.sender.settings.name, now, wanted, "resharding remote storage queue");
         self.end().await;
         self.start(wanted);
     }

@@ -41,7 +41,7 @@ impl Trouble {
     pub(crate) fn waits(&self, reason: String) {
         let mut state = self.state.lock();
         if is_due(&mut state.told) {
-            warn!(storage = self.name, %reason, "samples wait for a remote storage");
+            warn!(storage = self.name, %reason, "failed to send samples to remote storage; retrying");
         }
         state.reason = Some(reason);
     }
@@ -50,7 +50,7 @@ impl Trouble {
     pub(crate) fn ends(&self) {
         let mut state = self.state.lock();
         if state.reason.take().is_some() && state.told.take().is_some() {
-            info!(storage = self.name, "the remote storage takes samples again");
+            info!(storage = self.name, "remote storage is accepting samples again");
         }
     }
 
@@ -63,7 +63,7 @@ impl Trouble {
             let samples = std::mem::take(&mut state.refused);
             error!(
                 storage = self.name,
-                reason, samples, "a remote storage has refused samples for good"
+                reason, samples, "remote storage rejected samples with a non-retryable error"
             );
         }
     }
@@ -71,7 +71,7 @@ impl Trouble {
     /// The storage has not taken the metadata of families.
     pub(crate) fn lacks_metadata(&self, reason: &str) {
         if is_due(&mut self.state.lock().metadata_told) {
-            warn!(storage = self.name, reason, "a remote storage has not taken metadata");
+            warn!(storage = self.name, reason, "failed to send metadata to remote storage");
         }
     }
 }

@@ -12,5 +12,6 @@ use crate::message::encode_v1;
 pub fn write_request(samples: &[ForwardedSample<Labels>]) -> Result<Vec<u8>, String> {
     let message = encode_v1(samples.iter());
     let compressed = snap::raw::Encoder::new().compress_vec(&message);
-    compressed.map_err(|error| format!("{} samples are no request: {error}", samples.len()))
+    compressed
+        .map_err(|error| format!("cannot encode {} samples as a request: {error}", samples.len()))
 }

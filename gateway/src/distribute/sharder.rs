@@ -167,8 +167,7 @@ impl Sharder<'_> {
             writer.reject(data.series, Reason::SeriesTooLarge, || {
                 let bytes = encoded.len();
                 format!(
-                    "labels of a series take {bytes} bytes, and a log entry has room for \
-                     {LABELS_BYTES_MAX}: {sent}"
+                    "labels of a series take {bytes} bytes, but the limit for a log entry is {LABELS_BYTES_MAX}: {sent}"
                 )
             });
             return Ok(());

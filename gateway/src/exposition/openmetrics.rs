@@ -48,7 +48,7 @@ impl Lines<'_> {
         };
         let family = family(cursor, made)?;
         if !cursor.take(b" ") {
-            return Err(cursor.expected("a blank and a text"));
+            return Err(cursor.expected("a space and text"));
         }
         let at = cursor.at;
         let text = cursor.line();
@@ -131,7 +131,7 @@ pub(super) fn exemplar(text: &[u8]) -> Result<(SentExemplar<'_>, Option<Timestam
 
 fn number_behind_blank(cursor: &mut Cursor<'_>) -> Result<f64, Fault> {
     if !cursor.take(b" ") {
-        return Err(cursor.expected("a blank and a value"));
+        return Err(cursor.expected("a space and a value"));
     }
     let before = *cursor;
     read_number(&before, cursor.take_while(|byte| !matches!(byte, b' ' | b'\n')))

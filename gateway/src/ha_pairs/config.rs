@@ -14,13 +14,13 @@ use super::HaTimeouts;
 #[group(id = "ha_tracker")]
 #[serde(default, deny_unknown_fields)]
 pub struct HaTrackerConfig {
-    /// Store the samples of one replica of each HA pair: of senders that scrape the same targets, and whose series differ in
-    /// the replica label only. For single tenants, `accept_ha_samples` in `--limits.file` says so.
+    /// Store the samples of only one replica of each HA pair (senders that scrape the same targets, and whose series
+    /// differ only in the replica label). Per-tenant override: `accept_ha_samples` in `--limits.file`.
     #[arg(id = "ha_tracker_enable", long = "ha-tracker.enable")]
     pub enable: bool,
 
-    /// Label that the replicas of an HA pair have in common. For single tenants, `ha_cluster_label` in `--limits.file` names
-    /// another one.
+    /// Label that the replicas of an HA pair have in common. Per-tenant override: `ha_cluster_label` in
+    /// `--limits.file`.
     #[arg(
         id = "ha_tracker_cluster",
         long = "ha-tracker.cluster",
@@ -29,8 +29,8 @@ pub struct HaTrackerConfig {
     )]
     pub cluster: String,
 
-    /// Label that tells the replicas of an HA pair apart; it is not stored. For single tenants, `ha_replica_label` in
-    /// `--limits.file` names another one.
+    /// Label that distinguishes the replicas of an HA pair; it is not stored. Per-tenant override: `ha_replica_label`
+    /// in `--limits.file`.
     #[arg(
         id = "ha_tracker_replica",
         long = "ha-tracker.replica",
@@ -43,7 +43,7 @@ pub struct HaTrackerConfig {
     #[arg(id = "ha_tracker_clusters_max", long = "ha-tracker.clusters-max", default_value_t = 100)]
     pub clusters_max: u32,
 
-    /// How often a gateway says which replicas of HA pairs it has heard.
+    /// How often a gateway reports which HA replicas it has received samples from.
     #[arg(
         id = "ha_tracker_update_timeout_ms",
         long = "ha-tracker.update-timeout-ms",
@@ -52,7 +52,7 @@ pub struct HaTrackerConfig {
     )]
     pub update_timeout_ms: u64,
 
-    /// After such a silence of the replica whose samples are stored, another one takes over.
+    /// Fail over to another replica after receiving no samples from the elected one for this long.
     #[arg(
         id = "ha_tracker_failover_timeout_ms",
         long = "ha-tracker.failover-timeout-ms",
@@ -61,8 +61,8 @@ pub struct HaTrackerConfig {
     )]
     pub failover_timeout_ms: u64,
 
-    /// Total size of the latest requests of other replicas, compressed, that a gateway keeps to close the gap when one of them
-    /// takes over; the oldest are dropped.
+    /// Maximum compressed size of recent requests from non-elected replicas that a gateway buffers to fill the gap
+    /// after a failover; the oldest are dropped.
     #[arg(
         id = "ha_tracker_held_bytes_max",
         long = "ha-tracker.held-bytes-max",

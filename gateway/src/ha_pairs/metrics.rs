@@ -39,7 +39,7 @@ impl HaPairMetrics {
     pub(crate) fn register(&self, gateway: &mut Registry) {
         gateway.register(
             "ha_requests",
-            "Write requests of tenants with HA pairs, by what became of them",
+            "Write requests of tenants with HA pairs, by outcome",
             self.requests.clone(),
         );
         for outcome in HaOutcome::ALL {
@@ -48,12 +48,12 @@ impl HaPairMetrics {
         }
         gateway.register(
             "ha_change_overs",
-            "How often this gateway has learned that another replica of an HA pair is stored",
+            "HA pair failovers observed by this gateway",
             self.change_overs.clone(),
         );
         gateway.register_with_unit(
             "ha_held",
-            "Size of the duplicates that are kept for a change-over, compressed",
+            "Compressed size of the duplicates buffered for HA failover",
             Unit::Bytes,
             self.held_bytes.clone(),
         );

@@ -105,8 +105,8 @@ impl PairDetector {
             warn!(
                 %tenant,
                 label,
-                "two senders write the same series but for one label, so that sums count everything twice; \
-                 --ha-tracker.enable --ha-tracker.cluster={cluster} --ha-tracker.replica={label} stores one of them"
+                "two senders write series that differ in only one label, so sums count everything twice; \
+                 --ha-tracker.enable --ha-tracker.cluster={cluster} --ha-tracker.replica={label} deduplicates them"
             );
         }
     }

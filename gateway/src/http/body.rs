@@ -48,8 +48,7 @@ impl<'a> Lease<'a> {
 
     fn overloaded(&self) -> Failure {
         let text = format!(
-            "write requests in flight already hold their {} bytes \
-             (--gateway.in-flight-bytes-max); please retry",
+            "write requests in flight have reached the limit of {} bytes (--gateway.in-flight-bytes-max); please retry",
             self.all_bytes
         );
         Failure::new(FailureKind::Unavailable, "err-varve-too-many-bytes-in-flight", text)

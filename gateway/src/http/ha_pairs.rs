@@ -124,7 +124,7 @@ impl WriteApi {
                 Ok(_) => HaOutcome::Recovered,
                 Err(failure) => {
                     let HaPair { tenant, cluster } = &replica.pair;
-                    warn!(%tenant, %cluster, %failure, "samples from before a change-over are lost");
+                    warn!(%tenant, %cluster, %failure, "samples from before an HA failover were lost");
                     HaOutcome::Lost
                 }
             };

@@ -36,23 +36,27 @@ const FOR_GOOD: [(&str, FailureKind, &str); 26] = [
     (
         "err-varve-foreign-web-page",
         Invalid,
-        "name the page's origin in --web.cors.origin if it may write",
+        "add the page's origin to --web.cors.origin to allow it to write",
     ),
     (
         "err-varve-forwarded-to-itself",
         Invalid,
         "remove this cluster's own URL from remote_write in its configuration file",
     ),
-    ("err-varve-invalid-tenant", Invalid, "name one tenant in the sender's X-Scope-OrgID header"),
+    (
+        "err-varve-invalid-tenant",
+        Invalid,
+        "specify one tenant in the sender's X-Scope-OrgID header",
+    ),
     (
         "err-varve-foreign-tenant",
         Forbidden,
-        "name a tenant of the sender's login in its X-Scope-OrgID header",
+        "set the sender's X-Scope-OrgID header to a tenant that its login can access",
     ),
     (
         "err-varve-too-many-ha-clusters",
         Invalid,
-        "raise --ha-tracker.clusters-max, or give senders without a second replica no replica label",
+        "raise --ha-tracker.clusters-max, or remove the replica label from senders without a second replica",
     ),
     ("err-varve-invalid-labels", Invalid, "fix the exporter, or drop the series there"),
     ("err-varve-duplicate-label", Invalid, "look for a relabelling rule that copies a label"),
@@ -62,10 +66,10 @@ const FOR_GOOD: [(&str, FailureKind, &str); 26] = [
     ("err-varve-series-too-large", Invalid, "drop the label at its source"),
     ("err-varve-no-samples", Invalid, "send a sample or histogram with each series"),
     ("err-varve-invalid-histogram", Invalid, "update the client library"),
-    ("err-varve-too-many-buckets", Invalid, "give the histogram a lower resolution"),
-    ("err-varve-duplicate-timestamp", Invalid, "give each sender external_labels of its own"),
+    ("err-varve-too-many-buckets", Invalid, "lower the histogram's resolution"),
+    ("err-varve-duplicate-timestamp", Invalid, "give each sender distinct external_labels"),
     ("err-varve-sample-too-old", Invalid, "find out why the sender was late"),
-    ("err-varve-sample-too-far-in-future", Invalid, "set the clocks of both machines"),
+    ("err-varve-sample-too-far-in-future", Invalid, "synchronize the clocks of both machines"),
     ("err-varve-series-limit", Invalid, "find the label that keeps creating new series"),
 ];
 
@@ -81,7 +85,7 @@ pub(super) fn remedy(id: &str) -> &'static str {
         None if id == TOO_FAST => {
             "set retry_on_http_429 in the sender's queue_config, or raise the limit"
         }
-        None => "nothing, if it passes: the sender keeps its samples and retries",
+        None => "no action needed if temporary: the sender keeps its samples and retries",
     }
 }
 

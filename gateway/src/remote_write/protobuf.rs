@@ -19,7 +19,7 @@ pub(crate) enum ProtobufError {
     #[error("byte {offset}: field {field} needs {needed} bytes, {left} are left")]
     Truncated { offset: usize, field: u32, needed: u64, left: usize },
     /// A varint has no end, or more than 64 bits.
-    #[error("byte {offset}: varint is cut or longer than {VARINT_BYTES_MAX} bytes")]
+    #[error("byte {offset}: varint is truncated or longer than {VARINT_BYTES_MAX} bytes")]
     Varint { offset: usize },
     /// Field numbers begin at 1 and end at 2^29 − 1.
     #[error("byte {offset}: {number} is not a field number")]

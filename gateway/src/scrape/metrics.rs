@@ -62,29 +62,29 @@ impl ScrapeMetrics {
         let target = registry.sub_registry_with_prefix("prometheus_target");
         target.register_with_unit(
             "interval_length",
-            "Time between two scrapes of a target, by the interval that it should have",
+            "Actual time between scrapes of a target, by configured interval",
             Unit::Seconds,
             self.intervals.clone(),
         );
         target.register_with_unit(
             "sync_length",
-            "Time to make a job's list of targets anew",
+            "Time to rebuild a job's target list",
             Unit::Seconds,
             self.syncs.clone(),
         );
         target.register(
             "sync_failed",
-            "Targets that cannot be scraped as they were found or relabeled",
+            "Targets that cannot be scraped because they are invalid after discovery or relabeling",
             self.invalid.clone(),
         );
         target.register(
             "scrape_pool_exceeded_target_limit",
-            "How often a job had more targets than its target_limit",
+            "Times a job exceeded its target_limit",
             self.over_limit.clone(),
         );
         registry.sub_registry_with_prefix("varve_scrape").register_with_unit(
             "late",
-            "How late scrapes begin",
+            "Delay between the scheduled and actual start of scrapes",
             Unit::Seconds,
             self.late.clone(),
         );
@@ -133,7 +133,7 @@ impl Collector for TargetCounter {
             owned += count;
         }
         let name = "prometheus_target_metadata_cache_entries";
-        let help = "Metric families that targets have described, by job";
+        let help = "Metric families with metadata from targets, by job";
         let descriptor = encoder.encode_descriptor(name, help, None, families.metric_type())?;
         families.encode(descriptor)?;
         let owned = ConstGauge::<i64>::new(owned);

@@ -238,7 +238,8 @@ pub(crate) fn unpack<T: DeserializeOwned>(message: &[u8]) -> Result<T, Failure> 
         .map_err(|error| error.to_string())
         .and_then(|_| serde_json::from_slice(&json).map_err(|error| error.to_string()));
     read.map_err(|error| {
-        let text = format!("a gateway of another version sent this about targets: {error}");
+        let text =
+            format!("cannot decode a targets message from a gateway of another version: {error}");
         Failure::new(FailureKind::Unsupported, "err-varve-newer-call", text)
     })
 }

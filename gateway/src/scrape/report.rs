@@ -201,7 +201,7 @@ impl TargetReport {
         };
         if let Some(reason) = silent.get(owner) {
             self.last_error =
-                format!("gateway {owner} scrapes this target, and does not answer: {reason}");
+                format!("gateway {owner} scrapes this target, but does not respond: {reason}");
         }
     }
 }

@@ -128,7 +128,7 @@ pub(super) fn public_labels(labels: &LabelMap) -> LabelMap {
 pub(super) fn tenant(labels: &LabelMap) -> Result<Option<TenantId>, String> {
     let name = labels.get(TENANT).filter(|name| !name.is_empty());
     let tenant = name.map(|name| TenantId::new(name)).transpose();
-    tenant.map_err(|error| format!("{TENANT} of the target names no tenant: {error}"))
+    tenant.map_err(|error| format!("{TENANT} of the target is not a valid tenant: {error}"))
 }
 
 /// The value of a label; empty if there is none.

@@ -52,7 +52,7 @@ impl Outbox {
             self.alerts.drain(..excess);
             warn!(
                 excess,
-                "too many alerts wait for a ruler with Alertmanagers: the oldest are dropped"
+                "too many alerts queued for a ruler with Alertmanagers; dropping the oldest"
             );
         }
     }

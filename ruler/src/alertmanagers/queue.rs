@@ -125,7 +125,7 @@ impl AlertQueue {
         if excess > 0 {
             warn!(
                 alertmanager = self.url,
-                excess, "the queue is full: the oldest alerts are dropped"
+                excess, "alert queue is full; dropping the oldest alerts"
             );
             notifications.count_dropped(&self.url, excess);
         }
@@ -179,7 +179,7 @@ impl AlertQueue {
         match outcome {
             Ok(()) => notifications.count_sent(&self.url, count, begun.elapsed()),
             Err(reason) => {
-                error!(alertmanager = self.url, count, reason, "alerts cannot be sent");
+                error!(alertmanager = self.url, count, reason, "failed to send alerts");
                 notifications.count_failed(&self.url, count);
             }
         }

@@ -30,7 +30,7 @@ pub(super) async fn tidy_records(notifier: Notifier, over: Vec<Condition>) {
             ..RecordWrite::default()
         };
         if let Err(error) = notifier.clone().write(write).await {
-            debug!(%error, "records that are over are deleted later");
+            debug!(%error, "failed to delete expired records; will retry");
             return;
         }
     }

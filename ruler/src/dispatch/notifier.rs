@@ -130,7 +130,7 @@ impl Notifier {
                         integration,
                         group = flush.group_key,
                         reason,
-                        "a notification has not arrived, and is sent again after group_interval"
+                        "failed to deliver notification; retrying after group_interval"
                     );
                     return Told::Done;
                 }
@@ -183,7 +183,7 @@ impl Notifier {
         let puts = vec![(key.to_string(), pack(&notice))];
         let written = self.clone().write(RecordWrite { puts, ..RecordWrite::default() }).await;
         if let Err(error) = written {
-            debug!(key = &*key, %error, "what a receiver was told is written later");
+            debug!(key = &*key, %error, "failed to write notification log entry; will retry");
             self.tenant.alerts.write().notices.keep(&key);
         }
     }

@@ -48,11 +48,13 @@ impl PostedConfiguration {
     pub(crate) fn record(self, external_labels: &Labels) -> Result<Bytes, String> {
         let Self { template_files, alertmanager_config } = self;
         if alertmanager_config.trim().is_empty() {
-            return Err("alertmanager_config is empty; to have none, DELETE it".to_owned());
+            return Err(
+                "alertmanager_config is empty; use DELETE to remove the configuration".to_owned()
+            );
         }
         if alertmanager_config.contains(COVER) {
             return Err(format!(
-                "alertmanager_config has {COVER} where a secret belongs: write the secret itself"
+                "alertmanager_config has {COVER} in place of a secret: provide the actual secret"
             ));
         }
         let config = AlertmanagerConfig::read("alertmanager.yml", &alertmanager_config);
@@ -60,8 +62,8 @@ impl PostedConfiguration {
         let is_missing = |name: &&String| !template_files.contains_key(*name);
         if let Some(name) = config.templates.iter().find(is_missing) {
             return Err(format!(
-                "templates names {name:?}, which template_files does not have: a configuration that came over HTTP may \
-                 name no files"
+                "templates lists {name:?}, which is missing from template_files: a configuration uploaded over HTTP \
+                 must not reference files"
             ));
         }
         let record = RoutingRecord::posted(alertmanager_config, template_files, external_labels);
@@ -69,7 +71,7 @@ impl PostedConfiguration {
         if value.len() > VALUE_BYTES_MAX {
             let bytes = value.len();
             return Err(format!(
-                "it has {bytes} bytes when it is compressed, and {VALUE_BYTES_MAX} are allowed"
+                "compressed size of {bytes} bytes exceeds the limit of {VALUE_BYTES_MAX}"
             ));
         }
         let routing = Routing::new(record, &Services::unreachable(Context::system()))?;
@@ -141,9 +143,9 @@ mod tests {
         for (config, why) in [
             ("", "alertmanager_config is empty"),
             ("route: {receiver: b}\nreceivers: []", "alertmanager.yml:1:"),
-            (&file, "/etc/passwd: a configuration that came over HTTP may name no files"),
-            (&format!("{CONFIG}templates: ['/etc/*.tmpl']"), "templates names \"/etc/*.tmpl\""),
-            (&CONFIG.replace("http://a/S", "<secret>"), "write the secret itself"),
+            (&file, "/etc/passwd: a configuration uploaded over HTTP must not reference files"),
+            (&format!("{CONFIG}templates: ['/etc/*.tmpl']"), "templates lists \"/etc/*.tmpl\""),
+            (&CONFIG.replace("http://a/S", "<secret>"), "provide the actual secret"),
         ] {
             let error = posted(config).record(&Labels::empty()).unwrap_err();
             assert!(error.contains(why), "{error}");

@@ -40,7 +40,7 @@ pub(crate) enum PostError {
 
 /// There is no room for more alerts of a tenant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("there are {alerts} alerts already, and {alerts_max} are allowed (--limits.alerts-max)")]
+#[error("there are {alerts} alerts already, and the limit is {alerts_max} (--limits.alerts-max)")]
 pub(crate) struct TooManyAlerts {
     alerts: usize,
     alerts_max: usize,
@@ -91,7 +91,7 @@ impl Dispatcher {
                 Err(_) => jitter::sleep(RETRY_INTERVAL).await,
             }
         }
-        let text = "other rulers write the same alerts all the time; please retry";
+        let text = "repeated conflicts with other rulers writing the same alerts; please retry";
         Err(Failure::new(FailureKind::Unavailable, "err-varve-records-contended", text).into())
     }
 

@@ -124,7 +124,7 @@ impl Renewals {
                 let puts = vec![record(&tenant, alerts)];
                 let write = RecordWrite { puts, ..RecordWrite::default() };
                 if let Err(error) = records.write(write).await {
-                    warn!(%tenant, alerts = alerts.len(), %error, "that alerts go on is not written yet");
+                    warn!(%tenant, alerts = alerts.len(), %error, "failed to write alert renewals; will retry");
                     self.put_back(&tenant, alerts);
                 }
             }

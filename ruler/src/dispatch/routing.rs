@@ -148,7 +148,7 @@ fn read_text(path: &Path) -> Result<String, String> {
     let name = path.display();
     let bytes = fs::metadata(path).map_or(0, |file| file.len());
     if bytes > TEMPLATE_BYTES_MAX {
-        return Err(format!("{name} has {bytes} bytes, and {TEMPLATE_BYTES_MAX} are allowed"));
+        return Err(format!("{name} has {bytes} bytes, but the limit is {TEMPLATE_BYTES_MAX}"));
     }
     fs::read_to_string(path).map_err(|error| format!("cannot read {name}: {error}"))
 }
@@ -227,8 +227,8 @@ impl Routing {
         let data = NotificationScope::new(notification, "");
         let expand = |(name, template): (&String, &Template)| {
             let text = template.expand(&data);
-            let text = text
-                .inspect_err(|error| warn!(label = name, %error, "a route's label is left out"));
+            let text =
+                text.inspect_err(|error| warn!(label = name, %error, "skipping a route label"));
             Some((name.clone(), text.ok()?))
         };
         Labels::from_pairs(labels.iter().filter_map(expand))

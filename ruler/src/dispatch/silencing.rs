@@ -127,6 +127,6 @@ impl Dispatcher {
 }
 
 fn contended() -> Failure {
-    let text = "others change the same silence all the time; please retry";
+    let text = "repeated conflicts with concurrent updates to the silence; please retry";
     Failure::new(FailureKind::Unavailable, "err-varve-records-contended", text)
 }

@@ -120,7 +120,7 @@ impl AlertStore {
         if self.arrived(newest).await {
             return Ok(());
         }
-        let text = format!("silences have not arrived within {ARRIVAL_TIMEOUT:?}");
+        let text = format!("silences were not loaded within {ARRIVAL_TIMEOUT:?}");
         Err(Failure::new(FailureKind::Unavailable, "err-varve-alerts-behind", text))
     }
 
@@ -198,7 +198,7 @@ impl AlertStore {
                 Err(error) => error!(
                     tenant = %tenant.id,
                     error,
-                    "the configuration of notifications cannot be used; the earlier one holds"
+                    "failed to apply notification configuration; keeping the previous one"
                 ),
             }
             return;
@@ -310,5 +310,5 @@ impl RecordKind {
 fn read<T: DeserializeOwned>(record: &Record) -> Option<T> {
     let key = &*record.key;
     let read = unpack(&record.value);
-    read.inspect_err(|error| warn!(key, %error, "a record cannot be read, and is left out")).ok()
+    read.inspect_err(|error| warn!(key, %error, "failed to read record; skipping it")).ok()
 }

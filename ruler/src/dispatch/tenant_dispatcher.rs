@@ -114,7 +114,7 @@ impl TenantDispatcher {
                 // If it fails, the next ruler takes these groups for new ones, and tells nobody twice all the same.
                 Some(written) = writes.next() => {
                     if let Err(error) = written {
-                        debug!(%error, "when groups of alerts began is not written");
+                        debug!(%error, "failed to write start times of alert groups");
                     }
                 }
                 () = tenant.changed.notified() => {}

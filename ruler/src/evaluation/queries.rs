@@ -67,7 +67,7 @@ impl RuleEvaluation<'_> {
         match self.query(&expression, self.at_ms).await {
             Ok(series) => Ok(series.into_iter().filter_map(query_sample).collect()),
             Err(EvaluationFailure::Failed(text)) => Err(text),
-            Err(EvaluationFailure::NotOwned) => Err("the rule has another owner".to_owned()),
+            Err(EvaluationFailure::NotOwned) => Err("another ruler owns the rule".to_owned()),
         }
     }
 }

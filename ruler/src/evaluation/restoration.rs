@@ -26,7 +26,7 @@ impl RuleEvaluation<'_> {
         let samples = match self.last_samples(&selector).await {
             Ok(samples) => samples,
             Err(error) => {
-                warn!(alert = rule.name, %error, "alerts begin anew: their earlier state is not known");
+                warn!(alert = rule.name, %error, "failed to restore alert state; alerts start over");
                 return;
             }
         };
@@ -36,7 +36,7 @@ impl RuleEvaluation<'_> {
             info!(
                 alert = rule.name,
                 count = restored.len(),
-                "alerts go on from what their series say"
+                "restored alert state from stored series"
             );
             evaluated.series = evaluated.alerts.values().flat_map(Alert::series).collect();
         }

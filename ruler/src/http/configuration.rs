@@ -63,7 +63,7 @@ async fn set(
     let tenant = api.writer(&request)?;
     let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await;
     let body = body.map_err(|_| {
-        let text = format!("a configuration has at most {BODY_BYTES_MAX} bytes");
+        let text = format!("a configuration must not exceed {BODY_BYTES_MAX} bytes");
         Failure::new(FailureKind::TooLarge, "err-varve-bad-alertmanager-config", text)
     })?;
     let posted: PostedConfiguration = yaml::read(&String::from_utf8_lossy(&body))
@@ -125,9 +125,7 @@ impl RulesApi {
             Ok(_) => Ok(()),
             Err(RecordWriteError::Failed(failure)) => Err(failure.into()),
             Err(error) => {
-                let text = format!(
-                    "somebody else has changed the configuration at the same time: {error}"
-                );
+                let text = format!("the configuration was modified concurrently: {error}");
                 let kind = FailureKind::Unavailable;
                 Err(Failure::new(kind, "err-varve-records-contended", text).into())
             }
@@ -155,8 +153,8 @@ impl IntoResponse for ConfigurationError {
             ),
             Self::OfFile(file) => {
                 let text = format!(
-                    "what holds is {file}: change that file, and reload a node that has it; it can be changed here \
-                     once no running node has --alertmanager.config-file"
+                    "the active configuration is from {file}: change that file, and reload a node that has it; it \
+                     can be changed here once no running node has --alertmanager.config-file"
                 );
                 refusal(StatusCode::CONFLICT, "err-varve-alertmanager-from-file", text)
             }

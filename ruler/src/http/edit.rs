@@ -88,7 +88,7 @@ async fn set(
     let tenant = api.writer(&request)?;
     let body = to_bytes(request.into_body(), BODY_BYTES_MAX).await;
     let body = body.map_err(|_| {
-        let text = format!("a group of rules has at most {BODY_BYTES_MAX} bytes");
+        let text = format!("a rule group must not exceed {BODY_BYTES_MAX} bytes");
         Failure::new(FailureKind::TooLarge, "err-varve-bad-rule-group", text)
     })?;
     let options = RuleFileOptions {
@@ -180,7 +180,7 @@ impl RulesApi {
         if rules_max > 0 && rules > rules_max {
             let name = "ruler_max_rules_per_rule_group";
             return Err(too_many(
-                format!("the group has {rules} rules, and {rules_max} are allowed"),
+                format!("the group has {rules} rules, but the limit is {rules_max}"),
                 name,
             ));
         }
@@ -195,7 +195,7 @@ impl RulesApi {
         let groups = others.count();
         if groups >= groups_max {
             let text = format!(
-                "there are {groups} other groups already, and {groups_max} are allowed in all"
+                "there are {groups} other groups already, and the limit is {groups_max} in total"
             );
             return Err(too_many(text, "ruler_max_rule_groups_per_tenant"));
         }
@@ -247,7 +247,7 @@ impl RulesApi {
             Ok(_) => {}
             Err(RecordWriteError::Failed(failure)) => return Err(failure.into()),
             Err(error @ (RecordWriteError::Fenced { .. } | RecordWriteError::Conflict { .. })) => {
-                let text = format!("somebody else has changed the group at the same time: {error}");
+                let text = format!("the group was modified concurrently: {error}");
                 let kind = FailureKind::Unavailable;
                 return Err(Failure::new(kind, "err-varve-records-contended", text).into());
             }

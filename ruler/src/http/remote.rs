@@ -106,13 +106,13 @@ async fn answer(
         for (_, answer) in answers {
             match answer.and_then(|answer| unpack::<Option<RemoteAnswer>>(&answer)) {
                 Ok(Some(answer)) => return Ok(Some(answer)),
-                Ok(None) => "the groups are changing hands".clone_into(&mut reason),
+                Ok(None) => "rule groups are being reassigned".clone_into(&mut reason),
                 Err(failure) => reason = failure.to_string(),
             }
         }
         chassis::jitter::sleep(RETRY_INTERVAL).await;
     }
-    let text = format!("no ruler of the cluster shows the rules: {reason}; please retry");
+    let text = format!("cannot get the rules from any ruler: {reason}; please retry");
     Err(Failure::new(FailureKind::Unavailable, "err-varve-rules-unknown", text))
 }
 

@@ -112,8 +112,9 @@ fn request(message: HttpMessage) -> Result<ClientRequest, Failure> {
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     for (name, value) in message.headers {
-        let mut value = HeaderValue::try_from(value)
-            .map_err(|_| Failure::lasting(format!("the header {name} would have a line break")))?;
+        let mut value = HeaderValue::try_from(value).map_err(|_| {
+            Failure::lasting(format!("the header {name} would contain a line break"))
+        })?;
         value.set_sensitive(true);
         headers.insert(HeaderName::from_static(name), value);
     }

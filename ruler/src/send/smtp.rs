@@ -131,8 +131,7 @@ impl MailServer {
         smtp.command(Starttls).await?;
         // Whatever has been read ahead goes with it: nobody but the server speaks after this.
         drop(smtp);
-        let plain =
-            shared.lock().take().ok_or_else(|| Failure::passing("the connection is gone"))?;
+        let plain = shared.lock().take().ok_or_else(|| Failure::passing("connection lost"))?;
         let stream = self.client.encrypt(plain, host).await.map_err(Failure::passing)?;
         let (connection, _) = SharedConnection::new(stream, GREETING);
         Ok(AsyncSmtpConnection::connect_with_transport(Box::new(connection), &self.hello).await?)
@@ -176,7 +175,7 @@ fn write_mail(mail: &Mail) -> Result<Message, Failure> {
     let mut message = Message::builder().envelope(envelope);
     for (name, value) in &mail.headers {
         let name = HeaderName::new_from_ascii(name.clone());
-        let name = name.map_err(|_| Failure::lasting("a header has an odd name"))?;
+        let name = name.map_err(|_| Failure::lasting("invalid header name"))?;
         message = message.raw_header(HeaderValue::new(name, value.clone()));
     }
     let parts = [(ContentType::TEXT_PLAIN, &mail.text), (ContentType::TEXT_HTML, &mail.html)];

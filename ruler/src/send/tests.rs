@@ -234,7 +234,7 @@ async fn a_notification_that_is_late_is_given_up() {
     let deadline = Instant::now() + Duration::from_millis(50);
     let error = sender.send(0, &notification(), &BTreeMap::new(), deadline).await.unwrap_err();
     assert_eq!(error.reason, FailureReason::DeadlineExceeded);
-    assert!(error.to_string().contains("no answer within"), "{error}");
+    assert!(error.to_string().contains("no response within"), "{error}");
 }
 
 #[tokio::test]
@@ -283,7 +283,7 @@ async fn a_configuration_from_outside_reaches_nothing_inside() {
         assert_eq!(
             sender_error(settings),
             format!(
-                "receiver \"team\": {kind}[0]: /a: a configuration that came over HTTP may name no files"
+                "receiver \"team\": {kind}[0]: /a: a configuration uploaded over HTTP must not reference files"
             )
         );
     }

@@ -72,7 +72,7 @@ fn what_alertmanager_refuses_is_refused_in_its_words() {
         (route("group_waits: 1s"), "unknown key `group_waits`; did you mean `group_wait`?"),
         (route("group_wait: 5"), "write 5s for seconds"),
         ("rout: {}".to_owned(), "unknown key `rout`; did you mean `route`?"),
-        ("x".repeat(CONFIG_BYTES_MAX + 1), "1048577 bytes are more than the 1048576 that are read"),
+        ("x".repeat(CONFIG_BYTES_MAX + 1), "size of 1048577 bytes exceeds the limit of 1048576"),
     ] {
         let error = read(&text).expect_err(&text);
         assert!(error.contains(expected), "{text}\n{error}\n{expected}");
@@ -152,9 +152,9 @@ route:
     repeat_interval: 1m
 "#;
     expect![[r#"
-        tracing has no effect: it is for Alertmanager itself
+        tracing has no effect: it only applies to a standalone Alertmanager
         matchers should be quoted: write c="'d'" instead of c='d'
-        route {}: repeat_interval 1w is greater than the 5d that notices are kept: notifications are repeated after that time
+        route {}: repeat_interval 1w is greater than the 5d retention of the notification log: notifications are repeated after that time
         route {}/{a="b",c="'d'"}: repeat_interval 1m is less than group_interval 5m: notifications are not repeated before the next group_interval"#]]
     .assert_eq(&read(text).unwrap().warnings().join("\n"));
 }

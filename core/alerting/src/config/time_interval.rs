@@ -177,8 +177,8 @@ impl FromStr for Location {
     fn from_str(name: &str) -> Result<Self, String> {
         match name {
             "" => Ok(Self(Tz::UTC)),
-            "Local" => Err("unknown time zone Local; write a place such as Europe/Berlin, because nodes may be \
-                            in different zones"
+            "Local" => Err("unknown time zone Local; use a location such as Europe/Berlin, because nodes may be in \
+                different zones"
                 .to_owned()),
             name => name.parse().map(Self).map_err(|_| format!("unknown time zone {name}")),
         }

@@ -139,7 +139,7 @@ fn ranges_that_make_no_sense_are_refused_in_alertmanagers_words() {
         ("months: ['december:january']", "end month january is before start month december"),
         ("years: ['2022:2020']", "end year 2020 is before start year 2022"),
         ("location: Europe/Bonn", "unknown time zone Europe/Bonn"),
-        ("location: Local", "write a place such as Europe/Berlin"),
+        ("location: Local", "use a location such as Europe/Berlin"),
         ("weekday: [monday]", "did you mean `weekdays`?"),
     ] {
         let error = intervals(&format!("- {text}")).unwrap_err();

@@ -211,7 +211,8 @@ fn describe(text: String, is_document: bool) -> Value {
 
 /// Reads an answer that may only have what Jira sends.
 fn read<'a, T: Deserialize<'a>>(answer: &'a str) -> Result<T, Rejection> {
-    serde_json::from_str(answer).map_err(|error| refused(format!("Jira's answer: {error}")))
+    serde_json::from_str(answer)
+        .map_err(|error| refused(format!("invalid response from Jira: {error}")))
 }
 
 fn refused(text: String) -> Rejection {

@@ -41,7 +41,9 @@ pub(super) fn messages(
     let chat_id = telegram.chat_id.filter(|id| *id != 0).map(|id| id.to_string());
     let chat_id = texts.secret(chat_id.as_ref(), telegram.chat_id_file.as_ref())?;
     if chat_id.parse::<i64>().is_err() {
-        return Err(PayloadError::Unusable("chat_id_file holds no number of a chat".to_owned()));
+        return Err(PayloadError::Unusable(
+            "chat_id_file does not contain a numeric chat ID".to_owned(),
+        ));
     }
     let parse_mode = telegram.parse_mode.unwrap_or(ParseMode::Html);
     let body = Body {

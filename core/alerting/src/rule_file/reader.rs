@@ -209,7 +209,7 @@ impl Reader<'_> {
     fn note_kind(&mut self, node: &Node, what: &str, expected: &str) {
         let found = match &node.value {
             NodeValue::Null => "nothing",
-            NodeValue::Text(_) => "a text",
+            NodeValue::Text(_) => "a string",
             NodeValue::List(_) => "a list",
             NodeValue::Map(_) => "a mapping",
         };
@@ -256,7 +256,7 @@ impl Reader<'_> {
             NodeValue::Null => None,
             NodeValue::Text(text) => Some(text),
             NodeValue::List(_) | NodeValue::Map(_) => {
-                self.note_kind(node, &format!("'{name}'"), "a text");
+                self.note_kind(node, &format!("'{name}'"), "a string");
                 None
             }
         }

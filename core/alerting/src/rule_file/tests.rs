@@ -88,13 +88,13 @@ groups:
             r.yml: 2:1: field group not found in type rulefmt.RuleGroups; did you mean 'groups'?
             r.yml: 5:13: not a valid duration string: "5"; write 5s for seconds
             r.yml: 6:10: not a whole number from 0: "many"
-            r.yml: 9:11: group "a", rule 1, "A": 'expr' must be a text, not a list
+            r.yml: 9:11: group "a", rule 1, "A": 'expr' must be a string, not a list
             r.yml: 10:5: group "a", rule 1, "A": field annotation not found in type rulefmt.Rule; did you mean 'annotations'?
             r.yml: 11:5: group "a", rule 1, "A": field severity not found in type rulefmt.Rule
             r.yml: 12:13: group "a", rule 1, "A": 'labels' must be a mapping, not a list
-            r.yml: 13:22: group "a", rule 1, "A": 'a' must be a text, not a mapping
-            r.yml: 14:5: group "a", rule 2, "": a rule must be a mapping, not a text
-            r.yml: 15:3: a group must be a mapping, not a text
+            r.yml: 13:22: group "a", rule 1, "A": 'a' must be a string, not a mapping
+            r.yml: 14:5: group "a", rule 2, "": a rule must be a mapping, not a string
+            r.yml: 15:3: a group must be a mapping, not a string
         "#]],
     );
     check(
@@ -180,7 +180,8 @@ fn labels_of_the_group_are_those_of_its_rules_unless_these_say_otherwise() {
 fn only_the_first_document_is_read() {
     let file = read("groups: [{name: a}]\n---\ngroups: [{name: b, foo: bar}]\n").unwrap();
     assert_eq!(file.groups.len(), 1);
-    let warning = "r.yml: 3:1: only the first YAML document of a file is read, and more begin here";
+    let warning =
+        "r.yml: 3:1: only the first YAML document of a file is read; another one starts here";
     assert_eq!(file.warnings, [warning]);
 }
 
@@ -188,7 +189,10 @@ fn only_the_first_document_is_read() {
 fn a_file_that_is_too_long_or_grows_by_its_anchors_is_refused() {
     let error = |text: &str| read(text).unwrap_err()[0].to_string();
     let long = " ".repeat(RULE_FILE_BYTES_MAX + 1);
-    assert_eq!(error(&long), "r.yml: 10485761 bytes exceed the 10485760 of a rule file");
+    assert_eq!(
+        error(&long),
+        "r.yml: rule file size of 10485761 bytes exceeds the limit of 10485760"
+    );
     let mut text = "a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n".to_owned();
     for i in 1..10 {
         let list = vec![format!("*a{}", i - 1); 10].join(", ");

@@ -270,10 +270,10 @@ impl Place {
                 "values cannot be printed into tags, other than as quoted attributes"
             }
             (Part::BeforeValue(_) | Part::Value(_, Quote::Nothing), _) => {
-                "a value that is an attribute needs quotes around it"
+                "a value used as an attribute must be quoted"
             }
             (Part::Value(Attribute::Code, _), _) => {
-                "values cannot be printed into styles, event handlers and sets of sources"
+                "values cannot be printed into styles, event handlers and srcset or srcdoc attributes"
             }
             (Part::Value(..), _) => return Ok(()),
         }

@@ -313,7 +313,7 @@ impl Record {
 fn depth_around<'v>(values: impl IntoIterator<Item = &'v Value>) -> Result<usize, Problem> {
     let depth = 1 + values.into_iter().map(Value::depth).max().unwrap_or(0);
     if depth > DEPTH_MAX {
-        return Err(format!("more than {DEPTH_MAX} lists inside each other").into());
+        return Err(format!("more than {DEPTH_MAX} levels of nested lists").into());
     }
     Ok(depth)
 }

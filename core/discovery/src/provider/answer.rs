@@ -48,7 +48,7 @@ pub(crate) async fn ask_json<T: DeserializeOwned>(
     let answer = serde_json::from_slice(&body);
     answer
         .map(|answer| (headers, answer))
-        .map_err(|error| format!("cannot read the answer: {error}"))
+        .map_err(|error| format!("cannot read the response: {error}"))
 }
 
 /// The whole body. One that is too long is refused as it comes.
@@ -58,7 +58,7 @@ pub(crate) async fn read_body(response: &mut ClientResponse) -> Result<Bytes, St
         if body.len() + chunk.len() > ANSWER_BYTES_MAX {
             let max_mib = ANSWER_BYTES_MAX >> 20;
             return Err(format!(
-                "the answer is longer than {max_mib} MiB: narrow it down with filters, if there are any"
+                "the response is larger than {max_mib} MiB: narrow it down with filters, if available"
             ));
         }
         body.extend_from_slice(&chunk);

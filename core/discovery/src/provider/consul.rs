@@ -98,8 +98,8 @@ impl ConsulServices {
             let services: BTreeSet<_> = services.map(|(name, _)| name).collect();
             if services.len() > SERVICES_MAX {
                 return Err(format!(
-                    "found {} services, but {SERVICES_MAX} is the most that one section may watch: choose \
-                     some by services, tags or filter",
+                    "found {} services, but the limit per section is {SERVICES_MAX}: restrict them with services, \
+                     tags or filter",
                     services.len()
                 ));
             }
@@ -294,8 +294,9 @@ impl Server {
         }
         let mut headers = HeaderMap::new();
         if let Some(token) = settings.token.as_ref().filter(|token| !token.as_ref().is_empty()) {
-            let mut token = HeaderValue::from_str(token.as_ref())
-                .map_err(|_| "the token has characters that a header cannot have".to_owned())?;
+            let mut token = HeaderValue::from_str(token.as_ref()).map_err(|_| {
+                "the token contains characters that are invalid in a header".to_owned()
+            })?;
             token.set_sensitive(true);
             headers.insert(TOKEN_HEADER, token);
         }

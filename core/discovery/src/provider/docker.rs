@@ -46,7 +46,7 @@ impl DockerContainers {
             Some(("tcp", address)) => (format!("http://{address}"), None),
             _ => {
                 return Err(format!(
-                    "host {host:?} begins with none of unix://, tcp://, http://, https://"
+                    "host {host:?} must start with unix://, tcp://, http:// or https://"
                 ));
             }
         };

@@ -83,7 +83,7 @@ impl Listing for Ec2Instances {
             match self.describe::<Zones>("DescribeAvailabilityZones", &BTreeMap::new()).await {
                 Ok(zones) => self.zones = Some(zones.ids()),
                 // It needs a permission of its own; machines are found without it, too.
-                Err(reason) => debug!(reason, "the ids of availability zones are unknown"),
+                Err(reason) => debug!(reason, "failed to look up availability zone IDs"),
             }
         }
         let mut parameters = self.filters();

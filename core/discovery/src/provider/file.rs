@@ -116,7 +116,7 @@ impl Reader {
             }
         });
         let watcher = watcher.inspect_err(|error| {
-            warn!(%error, "cannot watch the files of file_sd_configs: changes are found by refresh_interval");
+            warn!(%error, "cannot watch the files of file_sd_configs: falling back to polling every refresh_interval");
         });
         Self { patterns, watcher: watcher.ok() }
     }
@@ -132,7 +132,7 @@ impl Reader {
                 && let Err(error) = watcher.watch(folder, RecursiveMode::NonRecursive)
                 && folder.exists()
             {
-                warn!(%error, "cannot watch {}: changes are found by refresh_interval", folder.display());
+                warn!(%error, "cannot watch {}: falling back to polling every refresh_interval", folder.display());
             }
             match matching(folder, name) {
                 Ok(found) => {
@@ -201,11 +201,11 @@ fn read_file(path: &Path) -> Result<Option<Vec<TargetGroup>>, String> {
         metadata => metadata.map_err(|error| error.to_string())?,
     };
     if !metadata.is_file() {
-        return Err("this is no file".to_owned());
+        return Err("not a regular file".to_owned());
     }
     if metadata.len() > ANSWER_BYTES_MAX as u64 {
         let max_mib = ANSWER_BYTES_MAX >> 20;
-        return Err(format!("the file is longer than {max_mib} MiB: divide it into several"));
+        return Err(format!("the file is larger than {max_mib} MiB: split it into several files"));
     }
     let bytes = fs::read(path).map_err(|error| error.to_string())?;
     let is_json = path.extension().is_some_and(|end| end.eq_ignore_ascii_case("json"));

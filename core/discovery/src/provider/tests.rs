@@ -97,7 +97,10 @@ async fn more_targets_than_the_limit_are_refused_by_name_and_number() {
     ]);
     assert_eq!(sources(&found), [("a".to_owned(), 1)]);
     let failure = found.borrow().failure().unwrap().to_owned();
-    assert!(failure.starts_with("found 1000001 targets, but 1000000 is the most"), "{failure}");
+    assert!(
+        failure.starts_with("found 1000001 targets, but the limit per section is 1000000"),
+        "{failure}"
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -68,8 +68,8 @@ impl StorageAccess {
 
 fn azure_login(settings: &AzureAd) -> Result<Checked<OAuth2>, String> {
     let Some(AzureIdentity { client_id, client_secret, tenant_id, .. }) = &settings.oauth else {
-        return Err("azuread works with oauth alone, since Varve asks no service of the machine who it is: give \
-                    client_id, client_secret and tenant_id, or let url name a proxy that signs"
+        return Err("azuread supports only oauth, since Varve does not query instance metadata for an identity: set \
+            client_id, client_secret and tenant_id, or point url at a signing proxy"
             .to_owned());
     };
     let cloud = settings.cloud.as_ref().map_or("", |cloud| &cloud.0);
@@ -77,7 +77,7 @@ fn azure_login(settings: &AzureAd) -> Result<Checked<OAuth2>, String> {
     let known = AZURE_CLOUDS.iter().find(is_wanted);
     let (_, server, scope) = known.ok_or_else(|| {
         let names = AZURE_CLOUDS.map(|(name, ..)| name).join(", ");
-        format!("azuread knows no cloud {cloud:?}, only {names}")
+        format!("azuread: unknown cloud {cloud:?}; supported: {names}")
     })?;
     let tenant = required("azuread: oauth", "tenant_id", tenant_id.as_deref())?;
     let scope = settings.scope.as_deref().filter(|scope| !scope.is_empty()).unwrap_or(scope);
@@ -92,14 +92,14 @@ fn azure_login(settings: &AzureAd) -> Result<Checked<OAuth2>, String> {
 fn google_login(settings: &GoogleIam) -> Result<Checked<OAuth2>, String> {
     let file = settings.credentials_file.as_deref().filter(|path| !path.is_empty());
     let file = file.ok_or(
-        "google_iam needs credentials_file with the key of a service account, since Varve asks no service of the \
-         machine who it is",
+        "google_iam needs credentials_file with a service account key, since Varve does not query instance metadata \
+         for an identity",
     )?;
     let wrong = |why: &str| format!("google_iam: {file}: {why}");
     let text = fs::read(file).map_err(|error| wrong(&error.to_string()))?;
     let key: Value = serde_json::from_slice(&text).map_err(|error| wrong(&error.to_string()))?;
     if key["type"] != "service_account" {
-        return Err(wrong("this is no key of a service account"));
+        return Err(wrong("not a service account key"));
     }
     let field = |name| required(&format!("google_iam: {file}"), name, key[name].as_str());
     login(json!({
@@ -169,15 +169,15 @@ mod tests {
     #[test]
     fn a_login_that_cannot_be_had_is_refused_with_what_is_missing() {
         for (section, reason) in [
-            ("azuread: {managed_identity: {client_id: a}}", "azuread works with oauth alone"),
-            ("azuread: {sdk: {}}", "azuread works with oauth alone"),
+            ("azuread: {managed_identity: {client_id: a}}", "azuread supports only oauth"),
+            ("azuread: {sdk: {}}", "azuread supports only oauth"),
             (
                 "azuread: {oauth: {client_id: a, tenant_id: b}}",
                 "azuread: oauth has no client_secret",
             ),
             (
                 "azuread: {cloud: AzureMoon, oauth: {client_id: a}}",
-                "azuread knows no cloud \"AzureMoon\", only AzurePublic, AzureGovernment, AzureChina",
+                "azuread: unknown cloud \"AzureMoon\"; supported: AzurePublic, AzureGovernment, AzureChina",
             ),
             ("google_iam: {}", "google_iam needs credentials_file"),
             ("google_iam: {credentials_file: /none.json}", "google_iam: /none.json: No such file"),

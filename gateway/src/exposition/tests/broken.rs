@@ -211,11 +211,11 @@ fn pages_in_the_format_of_openmetrics() {
         &expect![[r##"
         "": data does not end with # EOF
         "\n": line 1, column 1: expected the name of a metric, found '\n'
-        "metric": line 1, column 7: expected a blank and a value, found the end
+        "metric": line 1, column 7: expected a space and a value, found the end
         "metric 1": data does not end with # EOF
         "metric 1\n": data does not end with # EOF
         "metric_total 1 # {aa=\"bb\"} 4": data does not end with # EOF
-        "a\n#EOF\n": line 1, column 2: expected a blank and a value, found '\n'
+        "a\n#EOF\n": line 1, column 2: expected a space and a value, found '\n'
         "\n\n#EOF\n": line 1, column 1: expected the name of a metric, found '\n'
         " a 1\n#EOF\n": line 1, column 1: expected the name of a metric, found ' '
         "9\n#EOF\n": line 1, column 1: expected the name of a metric, found '9'
@@ -223,15 +223,15 @@ fn pages_in_the_format_of_openmetrics() {
         "# TYPE c counter \n#EOF\n": invalid metric type "counter "
         "#  TYPE c counter\n#EOF\n": line 1, column 1: expected # HELP, # TYPE, # UNIT or # EOF, found '#'
         "# TYPE \n#EOF\n": line 1, column 8: expected the name of a metric, found '\n'
-        "# TYPE m\n#EOF\n": line 1, column 9: expected a blank and a text, found '\n'
+        "# TYPE m\n#EOF\n": line 1, column 9: expected a space and text, found '\n'
         "# UNIT metric suffix\n#EOF\n": unit "suffix" not a suffix of metric "metric"
         "# UNIT metricsuffix suffix\n#EOF\n": unit "suffix" not a suffix of metric "metricsuffix"
         "# UNIT m suffix\n#EOF\n": unit "suffix" not a suffix of metric "m"
         "# UNIT \n#EOF\n": line 1, column 8: expected the name of a metric, found '\n'
-        "# UNIT m\n#EOF\n": line 1, column 9: expected a blank and a text, found '\n'
+        "# UNIT m\n#EOF\n": line 1, column 9: expected a space and text, found '\n'
         "# HELP \n#EOF\n": line 1, column 8: expected the name of a metric, found '\n'
-        "# HELP m\n#EOF\n": line 1, column 9: expected a blank and a text, found '\n'
-        "a\t1\n#EOF\n": line 1, column 2: expected a blank and a value, found '\t'
+        "# HELP m\n#EOF\n": line 1, column 9: expected a space and text, found '\n'
+        "a\t1\n#EOF\n": line 1, column 2: expected a space and a value, found '\t'
         "a 1\t2\n#EOF\n": line 1, column 3: "1\t2" is not a number
         "a 1 2 \n#EOF\n": line 1, column 6: expected the end of the line, found ' '
         "a 1 2 #\n#EOF\n": line 1, column 6: expected the end of the line, found ' '
@@ -268,8 +268,8 @@ fn exemplars_timestamps_and_bytes_in_the_format_of_openmetrics() {
         EXEMPLARS_AND_BYTES,
         &expect![[r##"
         "custom_metric_total 1 # {aa=bb}\n# EOF\n": line 1, column 29: expected a label value between quotes, found 'b'
-        "custom_metric_total 1 # {aa=\"bb\"}\n# EOF\n": line 1, column 34: expected a blank and a value, found '\n'
-        "custom_metric_total 1 # {aa=\"bb\"}": line 1, column 34: expected a blank and a value, found the end
+        "custom_metric_total 1 # {aa=\"bb\"}\n# EOF\n": line 1, column 34: expected a space and a value, found '\n'
+        "custom_metric_total 1 # {aa=\"bb\"}": line 1, column 34: expected a space and a value, found the end
         "custom_metric_total 1 # {bb}": line 1, column 28: expected an equals sign, found '}'
         "custom_metric_total 1 # {bb, a=\"dd\"}": line 1, column 28: expected an equals sign, found ','
         "custom_metric_total 1 # {\"bb\"} 1": line 1, column 30: expected an equals sign, found '}'
@@ -296,7 +296,7 @@ fn exemplars_timestamps_and_bytes_in_the_format_of_openmetrics() {
         "a{b=\0\"ssss\"} 1\n# EOF\n": line 1, column 5: expected a label value between quotes, found '\0'
         "a{b=\"\0": line 1, column 5: expected a label value between quotes, found '"'
         "a{b\0=\"hiih\"}\t1": line 1, column 4: expected an equals sign, found '\0'
-        "a\0{b=\"ddd\"} 1": line 1, column 2: expected a blank and a value, found '\0'
+        "a\0{b=\"ddd\"} 1": line 1, column 2: expected a space and a value, found '\0'
         "#": line 1, column 1: expected # HELP, # TYPE, # UNIT or # EOF, found '#'
         "# H": line 1, column 1: expected # HELP, # TYPE, # UNIT or # EOF, found '#'
         "custom_metric_total 1 # {b=\0\"ssss\"} 1\n": line 1, column 28: expected a label value between quotes, found '\0'

@@ -67,8 +67,8 @@ impl SymbolTable {
             self.texts.push(text.range());
         }
         let found = match self.texts.first() {
-            None => "there is none",
-            Some(first) if !first.is_empty() => "the first one has a text",
+            None => "it has no symbols",
+            Some(first) if !first.is_empty() => "the first symbol is not empty",
             Some(_) => return Ok(others.unwrap_or(body.len())),
         };
         Err(DecodeError::Symbols { found }.into())

@@ -292,7 +292,7 @@ impl PageComparer {
         loop {
             let wanted = u32::try_from(room).unwrap_or(u32::MAX);
             let held = Arc::clone(&self.in_flight).acquire_many_owned(wanted).await;
-            let mut held = held.map_err(|_| PageError::Damaged("the gateway stops"))?;
+            let mut held = held.map_err(|_| PageError::Damaged("the gateway is shutting down"))?;
             memory.cover(room)?;
             match unpack(page, room, &mut buffers.body) {
                 Ok(()) => {

@@ -44,7 +44,7 @@ impl PageMetrics {
             ),
             (
                 "scrape_pool_exceeded_label_limits",
-                "Scrapes that failed because of a limit of labels",
+                "Scrapes that failed because of a label limit",
                 &self.label_limits,
             ),
             (
@@ -68,12 +68,12 @@ impl PageMetrics {
         let scrape = registry.sub_registry_with_prefix("varve_scrape");
         scrape.register(
             "dropped_pages",
-            "Scrapes whose samples are lost, because no ingester took them in time",
+            "Scrapes whose samples were lost because no ingester accepted them in time",
             self.dropped_pages.clone(),
         );
         scrape.register_with_unit(
             "held",
-            "Size of scraped pages that wait for ingesters, compressed",
+            "Compressed size of scraped pages buffered for ingesters",
             Unit::Bytes,
             self.held_bytes.clone(),
         );

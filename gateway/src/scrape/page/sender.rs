@@ -271,11 +271,11 @@ impl SampleSender {
         }
         let scrapes = scrapes.len();
         self.parts.metrics.dropped_pages.inc_by(scrapes as u64);
-        warn!(scrapes, %failure, "scraped samples cannot be stored, and are dropped");
+        warn!(scrapes, %failure, "failed to store scraped samples; dropping them");
     }
 }
 
 fn too_slow() -> Failure {
-    let text = "ingesters take too long to store what was scraped";
+    let text = "timed out waiting for ingesters to store scraped samples";
     Failure::new(FailureKind::Unavailable, "err-varve-write-timeout", text)
 }

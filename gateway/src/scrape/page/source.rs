@@ -218,7 +218,7 @@ impl BatchSource for SamplesSource<'_> {
 
 /// The batch is not this source's: a bug.
 fn gone() -> Failure {
-    let text = "a scraped page does not have what was read of it; please report it";
+    let text = "a scraped page does not match its parsed data; please report this";
     Failure::new(FailureKind::Internal, "err-varve-internal", text)
 }
 

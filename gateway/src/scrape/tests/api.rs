@@ -130,7 +130,7 @@ async fn whoever_is_asked_knows_the_targets_of_all_gateways() {
     let errors = data["activeTargets"].as_array().unwrap().iter();
     let errors = errors.filter(|target| target["health"] == "unknown");
     assert!(errors.clone().count() == 20 - up);
-    let text = "gateway two scrapes this target, and does not answer: cut off";
+    let text = "gateway two scrapes this target, but does not respond: cut off";
     assert!(errors.clone().all(|target| target["lastError"] == text), "{data}");
 }
 

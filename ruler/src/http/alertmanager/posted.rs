@@ -152,7 +152,7 @@ fn check_record(record: &PostedRecord) -> Result<(), String> {
     if bytes > ALERT_BYTES_MAX {
         let fingerprint = Fingerprint::of(&Labels::from_pairs(labels));
         return Err(format!(
-            "the alert {fingerprint} has {bytes} bytes, and {ALERT_BYTES_MAX} are allowed"
+            "the alert {fingerprint} has {bytes} bytes, but the limit is {ALERT_BYTES_MAX}"
         ));
     }
     Ok(())

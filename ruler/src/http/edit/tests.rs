@@ -80,8 +80,9 @@ async fn a_tenant_has_no_more_and_no_larger_groups_than_it_may_have() {
     assert_eq!(set(one).await.0, 202, "the group of the file does not count");
     assert_eq!(set(one).await.0, 202, "it is there already");
     let two = "name: one\nrules: [{record: a, expr: vector(1)}, {record: b, expr: vector(1)}]\n";
-    let text = "the group has 2 rules, and 1 are allowed (ruler_max_rules_per_rule_group in --limits.file)\n";
+    let text = "the group has 2 rules, but the limit is 1 (ruler_max_rules_per_rule_group in --limits.file)\n";
     assert_eq!(set(two).await, (400, text.to_owned()));
-    let text = "there are 1 other groups already, and 1 are allowed in all (ruler_max_rule_groups_per_tenant in --limits.file)\n";
+    let text = "there are 1 other groups already, and the limit is 1 in total (ruler_max_rule_groups_per_tenant in \
+        --limits.file)\n";
     assert_eq!(set("name: other\nrules: []\n").await, (400, text.to_owned()));
 }

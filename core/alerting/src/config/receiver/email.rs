@@ -105,8 +105,8 @@ impl Email {
             is_given(self.auth_password.as_ref()) || is_given(self.auth_password_file.as_ref());
         match is_given(self.auth_username.as_ref()) && has_secret && !has_password {
             true => {
-                Err("auth_secret is for logins by CRAM-MD5, which Varve does not support: set \
-                         auth_password, for PLAIN or LOGIN"
+                Err("auth_secret is for CRAM-MD5 authentication, which Varve does not support: set auth_password to \
+                    use PLAIN or LOGIN"
                     .to_owned())
             }
             false => Ok(()),
@@ -127,7 +127,7 @@ impl Check for Email {
             }
             if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b':')
             {
-                return Err(format!("{name:?} is no name of a header"));
+                return Err(format!("{name:?} is not a valid header name"));
             }
             names.push(name);
         }

@@ -66,7 +66,7 @@ pub struct JiraLabels {
 #[serde(
     untagged,
     deny_unknown_fields,
-    expecting = "must be a text, or have the keys template and enable_update"
+    expecting = "must be a string, or have the keys template and enable_update"
 )]
 enum WrittenText {
     Plain(String),
@@ -78,7 +78,7 @@ enum WrittenText {
 #[serde(
     untagged,
     deny_unknown_fields,
-    expecting = "must be a list of texts, or have the keys values and enable_update"
+    expecting = "must be a list of strings, or have the keys values and enable_update"
 )]
 enum WrittenLabels {
     Plain(Vec<String>),

@@ -119,7 +119,7 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     (
         "jira_configs: [{project: a, issue_type: b, summary: {text: c}}]",
-        "must be a text, or have the keys template and enable_update",
+        "must be a string, or have the keys template and enable_update",
     ),
     ("incidentio_configs: [{}]", "one of url or url_file must be configured"),
     (
@@ -159,8 +159,8 @@ fn what_is_missing_in_global_as_well_is_named() {
         (
             "email_configs: [{to: a}]",
             "{smtp_smarthost: 'a:25', smtp_from: a, smtp_auth_username: a, smtp_auth_secret: a}",
-            "auth_secret is for logins by CRAM-MD5, which Varve does not support: set auth_password, for PLAIN or \
-             LOGIN",
+            "auth_secret is for CRAM-MD5 authentication, which Varve does not support: set auth_password to use \
+             PLAIN or LOGIN",
         ),
         (
             "opsgenie_configs: [{}]",

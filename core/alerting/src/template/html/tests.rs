@@ -85,8 +85,9 @@ fn values_are_escaped_by_their_place() {
 fn values_are_refused_where_nothing_can_be_escaped() {
     const SCRIPT: &str = "values cannot be printed into scripts and styles";
     const TAG: &str = "values cannot be printed into tags, other than as quoted attributes";
-    const QUOTES: &str = "a value that is an attribute needs quotes around it";
-    const STYLE: &str = "values cannot be printed into styles, event handlers and sets of sources";
+    const QUOTES: &str = "a value used as an attribute must be quoted";
+    const STYLE: &str =
+        "values cannot be printed into styles, event handlers and srcset or srcdoc attributes";
     for (text, column, problem) in [
         ("<script>alert({{.C}})</script>", 16, SCRIPT),
         ("<style>{{.C}}</style>", 9, SCRIPT),

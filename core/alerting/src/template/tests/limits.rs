@@ -32,7 +32,7 @@ fn expansions_end() {
         ),
         (
             "{{$x := list}}{{range 200}}{{$x = list $x}}{{end}}",
-            "more than 100 lists inside each other",
+            "more than 100 levels of nested lists",
         ),
         (
             "{{$x := list}}{{range 90}}{{$x = list $x $x}}{{end}}{{$x}}",

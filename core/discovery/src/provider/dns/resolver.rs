@@ -56,7 +56,7 @@ impl Resolver {
             text.map_err(|error| format!("cannot read {}: {error}", self.settings.display()))?;
         let settings = ResolvConf::parse(&text);
         if settings.servers.is_empty() {
-            return Err(format!("{} names no server", self.settings.display()));
+            return Err(format!("{} lists no name server", self.settings.display()));
         }
         let mut failure = None;
         for full_name in settings.names(name) {
@@ -90,7 +90,7 @@ impl Resolver {
                 let asking = ask(server, &question);
                 let answer = match tokio::time::timeout(settings.timeout, asking).await {
                     Ok(answer) => answer,
-                    Err(_) => Err(format!("no answer within {:?}", settings.timeout)),
+                    Err(_) => Err(format!("no response within {:?}", settings.timeout)),
                 };
                 match answer {
                     Ok(answer) => match answer.metadata.response_code {
@@ -151,7 +151,8 @@ async fn ask(server: SocketAddr, question: &Message) -> Result<Message, String> 
     let length = stream.read_u16().await.map_err(text)?;
     let mut bytes = vec![0; usize::from(length)];
     stream.read_exact(&mut bytes).await.map_err(text)?;
-    answer_to(&question, &bytes).unwrap_or_else(|| Err("an answer to another question".to_owned()))
+    answer_to(&question, &bytes)
+        .unwrap_or_else(|| Err("response does not match the query".to_owned()))
 }
 
 fn encoded(question: &Message) -> Result<Vec<u8>, String> {

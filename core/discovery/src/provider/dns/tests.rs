@@ -215,5 +215,5 @@ async fn a_server_that_is_away_is_passed_over_and_long_answers_come_by_tcp() {
 async fn settings_that_name_no_server_are_a_failure() {
     let (names, file) = resolved_by("search a.test", 53, names("{names: [a], type: A, port: 80}"));
     let reason = names.resolver.look_up("a", RecordType::A).await.unwrap_err();
-    assert_eq!(reason, format!("{} names no server", file.path().display()));
+    assert_eq!(reason, format!("{} lists no name server", file.path().display()));
 }

@@ -77,7 +77,7 @@ impl Api {
                 Some(region) => region,
                 None => self.metadata("placement/region").await.map_err(|reason| {
                     format!(
-                        "the region is unknown: set 'region', as this machine has none: {reason}"
+                        "the region is unknown: set 'region', as instance metadata does not provide it: {reason}"
                     )
                 })?,
             },
@@ -173,5 +173,5 @@ pub(super) async fn ask(client: &HttpClient, request: ClientRequest) -> Result<B
 }
 
 pub(super) fn text(body: Bytes) -> Result<String, String> {
-    String::from_utf8(body.into()).map_err(|_| "the answer is not text".to_owned())
+    String::from_utf8(body.into()).map_err(|_| "the response is not valid UTF-8".to_owned())
 }

@@ -136,13 +136,13 @@ impl Api {
             }
             None => self.machine_role().await.map_err(|reason| {
                 format!(
-                    "there are no credentials: set 'access_key' and 'secret_key', or give this machine \
-                     a role: {reason}"
+                    "no credentials found: set 'access_key' and 'secret_key', or attach an IAM role to this \
+                     instance: {reason}"
                 )
             })?,
         };
         let role: RoleCredentials = serde_json::from_str(&answer)
-            .map_err(|error| format!("the credentials of this machine's role: {error}"))?;
+            .map_err(|error| format!("instance role credentials: {error}"))?;
         Ok(role.into())
     }
 

@@ -122,7 +122,7 @@ fn mistakes_are_named() {
     assert_eq!(read_file(&folder.path().join("missing.json")), Ok(None));
     write(&folder, "empty.yml", "# nothing yet\n");
     assert_eq!(read_file(&folder.path().join("empty.yml")), Ok(Some(Vec::new())));
-    assert_eq!(read_file(folder.path()).unwrap_err(), "this is no file");
+    assert_eq!(read_file(folder.path()).unwrap_err(), "not a regular file");
 }
 
 #[test]

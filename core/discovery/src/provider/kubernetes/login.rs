@@ -112,8 +112,8 @@ impl Login {
         let [host, port] = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"]
             .map(|name| variables.get(name).filter(|value| !value.is_empty()));
         let (Some(host), Some(port)) = (host, port) else {
-            return Err("this runs in no Kubernetes, as KUBERNETES_SERVICE_HOST and \
-                        KUBERNETES_SERVICE_PORT are not set: set 'api_server' or 'kubeconfig_file'"
+            return Err("not running in Kubernetes, as KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not \
+                set: set 'api_server' or 'kubeconfig_file'"
                 .to_owned());
         };
         Self::of_section(&json!({
@@ -179,33 +179,31 @@ pub(super) fn own_namespace() -> Result<String, String> {
     let file = format!("{ACCOUNT}/namespace");
     match std::fs::read_to_string(&file) {
         Ok(namespace) if !namespace.trim().is_empty() => Ok(namespace.trim().to_owned()),
-        Ok(_) => Err(format!("{file}, which has the pod's namespace, is empty")),
+        Ok(_) => Err(format!("the pod's namespace file {file} is empty")),
         Err(error) => Err(format!("cannot read the pod's namespace in {file}: {error}")),
     }
 }
 
 fn find<T>(what: &str, entries: Vec<Named<T>>, name: &str) -> Result<T, String> {
     if name.is_empty() {
-        return Err(format!(
-            "it does not say which {what} to use: see 'kubectl config use-context'"
-        ));
+        return Err(format!("no {what} is selected: see 'kubectl config use-context'"));
     }
     let found = entries.into_iter().find(|entry| entry.name == name);
-    found.map(|entry| entry.value).ok_or_else(|| format!("it has no {what} {name:?}"))
+    found.map(|entry| entry.value).ok_or_else(|| format!("{what} {name:?} not found"))
 }
 
 fn decoded(data: &str) -> Result<String, String> {
     let text = BASE64_STANDARD.decode(data).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    text.ok_or_else(|| "a certificate or key in it is not PEM in base64".to_owned())
+    text.ok_or_else(|| "a certificate or key is not base64-encoded PEM".to_owned())
 }
 
 impl KubeUser {
     /// Refuses ways to log in that are not supported, rather than to be somebody else.
     fn check(&self, name: &str) -> Result<(), String> {
         let way = match self {
-            Self { exec: Some(_), .. } => "logs in by a program ('exec')",
-            Self { auth_provider: Some(_), .. } => "logs in by an 'auth-provider'",
-            Self { r#as: Some(_), .. } => "acts for somebody else ('as')",
+            Self { exec: Some(_), .. } => "authenticates with a credential plugin ('exec')",
+            Self { auth_provider: Some(_), .. } => "authenticates with an 'auth-provider'",
+            Self { r#as: Some(_), .. } => "uses impersonation ('as')",
             _ => return Ok(()),
         };
         Err(format!(

@@ -23,7 +23,7 @@ pub(super) struct ApiServer {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ApiError {
     /// It no longer knows the changes since a version.
-    #[error("the version is too old")]
+    #[error("the resource version is too old")]
     Expired,
     #[error("{0}")]
     Other(String),

@@ -132,7 +132,7 @@ pub(super) fn check_count<T: Object>(count: usize) -> Result<(), String> {
     match count {
         0..=OBJECTS_MAX => Ok(()),
         _ => Err(format!(
-            "there are more than {OBJECTS_MAX} {}: choose some by 'namespaces' or 'selectors'",
+            "there are more than {OBJECTS_MAX} {}: restrict them with 'namespaces' or 'selectors'",
             T::PLURAL
         )),
     }

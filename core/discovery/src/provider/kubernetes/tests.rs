@@ -164,7 +164,7 @@ async fn targets_stay_while_the_server_is_away() {
     expect(&mut found, &["10.0.0.1:80"]).await;
     server.set_away(true);
     let reason = failure(&found).await;
-    assert_eq!(reason, "cannot follow pods: the server is having a break");
+    assert_eq!(reason, "cannot watch pods: the server is having a break");
     expect(&mut found, &["10.0.0.1:80"]).await;
     server.put("pods", pod("b", "10.0.0.2"));
     server.set_away(false);
@@ -289,7 +289,7 @@ async fn nothing_is_found_without_the_permission_for_all_of_it() {
         json!({ "role": "pod", "attach_metadata": { "node": true } }),
     );
     let reason = failure(&found).await;
-    assert_eq!(reason, "cannot follow nodes: nodes is forbidden: this account cannot list it");
+    assert_eq!(reason, "cannot watch nodes: nodes is forbidden: this account cannot list it");
     assert_eq!(found.borrow().groups().count(), 0);
 }
 
@@ -299,7 +299,7 @@ fn a_section_without_a_server_needs_a_pod_around_it() {
     let login = Login::new(&section, &HashMap::new());
     assert_eq!(
         login.unwrap_err(),
-        "this runs in no Kubernetes, as KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not \
-         set: set 'api_server' or 'kubeconfig_file'"
+        "not running in Kubernetes, as KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set: set \
+         'api_server' or 'kubeconfig_file'"
     );
 }

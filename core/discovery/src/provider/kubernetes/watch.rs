@@ -168,7 +168,7 @@ impl<T: Object> Watcher<T> {
                 Ok(()) => pause = pause_min,
                 Err(ApiError::Expired) => self.version = None,
                 Err(ApiError::Other(reason)) => {
-                    self.store.fail(&format!("cannot follow {}: {reason}", T::PLURAL));
+                    self.store.fail(&format!("cannot watch {}: {reason}", T::PLURAL));
                     pause = (pause * 2).min(PAUSE_MAX);
                 }
             }
@@ -246,7 +246,7 @@ impl<T: Object> Watcher<T> {
 
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
 fn unreadable(error: serde_json::Error) -> ApiError {
-    ApiError::Other(format!("the server's answer is not understood: {error}"))
+    ApiError::Other(format!("cannot parse the server's response: {error}"))
 }
 
 #[cfg(test)]

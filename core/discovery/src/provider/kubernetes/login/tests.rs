@@ -78,18 +78,18 @@ fn a_file_that_cannot_be_followed_says_why() {
     check(
         &config("{exec: {command: aws}}"),
         expect![[
-            r#"user "me" logs in by a program ('exec'), which is not supported: give it a token or a client certificate, such as the token of a service account ('kubectl create token')"#
+            r#"user "me" authenticates with a credential plugin ('exec'), which is not supported: give it a token or a client certificate, such as the token of a service account ('kubectl create token')"#
         ]],
     );
     check(
         &config("{client-certificate-data: '?', client-key-data: '?'}"),
-        expect!["a certificate or key in it is not PEM in base64"],
+        expect!["a certificate or key is not base64-encoded PEM"],
     );
     check(
         &config("{}").replace("current-context: prod", ""),
-        expect!["it does not say which context to use: see 'kubectl config use-context'"],
+        expect!["no context is selected: see 'kubectl config use-context'"],
     );
-    check(&config("{}").replace("name: eu", "name: us"), expect![[r#"it has no cluster "eu""#]]);
+    check(&config("{}").replace("name: eu", "name: us"), expect![[r#"cluster "eu" not found"#]]);
 }
 
 #[test]
