@@ -70,8 +70,8 @@ pub struct Config {
     #[arg(long = "ingester.memory-limit", value_parser = parse_bytes::<u64>, default_value_t = 0)]
     pub memory_limit: u64,
 
-    /// Time without a sample after which a series leaves memory, at least 30m; queries still find it. 0 leaves that to
-    /// retention, which takes four to six hours.
+    /// Time without a sample after which a series is evicted from memory, at least 30m; queries still find it. 0 leaves
+    /// eviction to retention, which takes four to six hours.
     #[arg(long = "ingester.idle-series-timeout", default_value = "30m", value_parser = parse_duration)]
     #[serde(deserialize_with = "duration_field")]
     pub idle_series_timeout: Duration,
@@ -86,7 +86,7 @@ pub struct Config {
     #[arg(long = "storage.retention.size", value_parser = parse_bytes::<u64>, default_value_t = 0)]
     pub retention_size: u64,
 
-    /// Age at which samples leave for the archive, measured from the newest sample. What comes later than that is added
+    /// Age at which samples are archived, measured from the newest sample. Samples that arrive later are added
     /// to the archive afterwards.
     #[arg(long = "archive.late", default_value = "12h", value_parser = parse_duration)]
     #[serde(deserialize_with = "duration_field")]
@@ -109,7 +109,7 @@ pub struct Config {
     #[serde(skip)]
     pub is_retention_given: Option<bool>,
 
-    /// Maximum size of what partitions keep for remote storages that are behind, in total; beyond it, these miss the
+    /// Maximum total size of the log kept for lagging remote storage endpoints; above it, they miss the
     /// oldest samples.
     #[arg(long = "storage.remote.log-bytes-max", value_parser = parse_bytes::<u64>, default_value_t = 4 << 30)]
     pub forward_log_bytes: u64,

@@ -141,7 +141,7 @@ impl RepairMetrics {
         );
         registry.register_with_unit(
             "election_timeout",
-            "Minimum time that replicas on this node wait for a silent leader before they start an \
+            "Minimum time that replicas on this node wait for an unresponsive leader before they start an \
              election; longer on a slow disk",
             Unit::Seconds,
             metrics.election_timeout.clone(),
@@ -240,12 +240,12 @@ impl Collector for IngesterMetrics {
             ),
             (
                 "varve_ingester_evicted_series",
-                "Series that have ended and are only on disk",
+                "Inactive series that are only on disk",
                 total(|stats| stats.evicted_series),
             ),
             (
                 "varve_ingester_samples_stored",
-                "Samples stored since the partitions began",
+                "Samples stored since the partitions were created",
                 total(|stats| stats.samples),
             ),
             (

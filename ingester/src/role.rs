@@ -122,7 +122,7 @@ impl Ingester {
     ) -> Result<Arc<Self>, Error> {
         let gate = Gate::new(measure, config.memory_limit_bytes());
         if config.has_archive {
-            let relief = "samples stay until they are in the archive, which is not open yet";
+            let relief = "samples are kept until they are in the archive, which is not open yet";
             gate.set_relief(relief.to_owned());
         }
         gate.watch(&context.tasks);
@@ -306,7 +306,7 @@ impl Ingester {
     /// When that cannot be, or the meta group has no leader.
     pub(crate) async fn execute(&self, order: AdminCommand) -> Result<bool, Failure> {
         let reply = order.give(&self.overview().await, &self.meta).await?;
-        info!(?order, ?reply, "told by a person");
+        info!(?order, ?reply, "admin command");
         Ok(reply == MetaReply::Changed)
     }
 

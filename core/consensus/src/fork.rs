@@ -47,7 +47,7 @@ impl RaftNode {
         let Fork { from, to, at, .. } = *fork;
         let storage = self.storage();
         let lacks =
-            || OpenError::NotReady(format!("{from} has no checkpoint of where {to} begins"));
+            || OpenError::NotReady(format!("{from} has no checkpoint at the start of {to}"));
         let state_id = read_state_id(storage.log(), from)?.ok_or_else(lacks)?;
         let state = Arc::clone(storage.state());
         let (checkpoints, applied) = Checkpoints::open(state, state_id, storage.ids().clone())?;
@@ -58,7 +58,7 @@ impl RaftNode {
         let marks = [Mark::Vote, Mark::Purged, Mark::Replica, Mark::Cut];
         ops.extend(marks.map(|mark| LogOp::Clear { group: from, mark }));
         storage.write(ops).await?;
-        info!(%from, %to, at, "a new group begins");
+        info!(%from, %to, at, "starting a new group");
         let parts = GroupParts {
             id: to,
             founder: None,

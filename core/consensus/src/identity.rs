@@ -43,7 +43,7 @@ impl NodeIdentity {
             return identity.map(Some).map_err(|error| damaged(error.to_string()));
         }
         if !log.groups()?.is_empty() {
-            return Err(damaged("it is gone, but the node has replicas".to_owned()));
+            return Err(damaged("it is missing, but the node has replicas".to_owned()));
         }
         Ok(None)
     }
@@ -143,6 +143,6 @@ mod tests {
         let group = GroupId { partition: 0, replica: 2 };
         log.write(&[LogOp::Put { group, mark: Mark::Vote, value: vec![1] }]).unwrap();
         let text = NodeIdentity::load(&log).unwrap_err().to_string();
-        assert!(text.starts_with("the node record is damaged: it is gone"), "{text}");
+        assert!(text.starts_with("the node record is damaged: it is missing"), "{text}");
     }
 }

@@ -268,9 +268,9 @@ impl fmt::Display for Damage {
                     Mark::Purged => "purge mark",
                     Mark::Replica => "replica record",
                     Mark::Cut => "cut mark",
-                    Mark::Discarded => "mark of what it left",
+                    Mark::Discarded => "discard mark",
                     Mark::Node => "node record",
-                    Mark::Founds => "right to found groups",
+                    Mark::Founds => "permission to create groups",
                 };
                 write!(f, "its {name} is damaged: {reason}")
             }
@@ -283,21 +283,20 @@ impl fmt::Display for Damage {
                     last.map_or_else(|| "is empty".to_owned(), |last| format!("ends at {last}"));
                 write!(
                     f,
-                    "its log {last} although the checkpoint covers {applied}: synced entries are gone"
+                    "its log {last} although the checkpoint covers {applied}: synced entries are missing"
                 )
             }
             Self::BeginsLate { purged, applied: Some(applied) } => write!(
                 f,
-                "its checkpoint covers {applied} only, but the log begins after {purged}: \
-                 {}..={purged} are gone",
+                "its checkpoint covers {applied} only, but the log begins after {purged}: {}..={purged} are missing",
                 applied + 1
             ),
             Self::BeginsLate { purged, applied: None } => {
-                write!(f, "its checkpoint is gone, and the log begins after {purged}")
+                write!(f, "its checkpoint is missing, and the log begins after {purged}")
             }
             Self::VoteBehind { term, last_term } => {
-                let term =
-                    term.map_or_else(|| "is gone".to_owned(), |term| format!("is of term {term}"));
+                let term = term
+                    .map_or_else(|| "is missing".to_owned(), |term| format!("is of term {term}"));
                 write!(f, "its vote {term} although the log reaches term {last_term}")
             }
         }

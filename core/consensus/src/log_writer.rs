@@ -161,7 +161,7 @@ impl LogWriter {
     /// What production does when the disk cannot be written.
     pub(crate) fn abort_process() -> OnFatal {
         Box::new(|failure| {
-            error!(%failure, "the disk cannot be written; the process aborts without an ack");
+            error!(%failure, "failed to write to disk; aborting without acknowledging the write");
             std::process::abort();
         })
     }
@@ -353,7 +353,7 @@ impl Shared {
                 }
                 // Its group stops; all others are as well as before.
                 Err(failure) => {
-                    error!(%failure, "a log was to be written out of order");
+                    error!(%failure, "attempted to write a log out of order");
                     complete(submission.done.into_iter().collect(), &Err(failure));
                 }
             }

@@ -44,7 +44,7 @@ pub(crate) enum Malformed {
         reason: CodecError,
     },
     /// An entry does not follow the one before it.
-    #[error("entry {index} came where {expected} is next")]
+    #[error("received entry {index}, expected {expected}")]
     OutOfOrder {
         /// The entry's index.
         index: u64,

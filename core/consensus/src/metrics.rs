@@ -21,13 +21,13 @@ impl LogMetrics {
         let registry = registry.sub_registry_with_prefix("varve_ingester");
         registry.register_with_unit(
             "log_sync",
-            "Time of one fdatasync of the raft log, which serves every partition",
+            "Duration of one fdatasync of the Raft log, which all partitions share",
             Unit::Seconds,
             metrics.sync_seconds.clone(),
         );
         registry.register_with_unit(
             "log_batch",
-            "Size of one write of the raft log",
+            "Size of one write to the Raft log",
             Unit::Bytes,
             metrics.batch_bytes.clone(),
         );

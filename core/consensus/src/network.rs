@@ -206,9 +206,7 @@ impl Peer {
         option: &RPCOption,
     ) -> Appended {
         if self.liveness.is_muted(request.vote.leader_id) {
-            return Err(unreachable(
-                "the leader has lost its quorum, and lets another one be elected",
-            ));
+            return Err(unreachable("the leader lost its quorum and is allowing a new election"));
         }
         self.acknowledged.lead_by(&request.vote);
         let question = Question::Heartbeat(message::put_append(self.way(), &request));
@@ -349,7 +347,7 @@ fn unreachable(reason: impl ToString) -> Failed {
 }
 
 fn other_answer() -> Failed {
-    unreachable(Malformed::Lacks("answer to this question"))
+    unreachable(Malformed::Lacks("response to this request"))
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ pub fn delete_orphans(
         let Some(value) = log.mark(*group, Mark::Discarded)? else { continue };
         // One that cannot be read costs some disk, and deletes nothing that it should not.
         if let Ok(state_id) = codec::decode_number(&mark_key(*group, Mark::Discarded), &value) {
-            info!(%group, state_id, "deleting what a replica has left");
+            info!(%group, state_id, "deleting orphaned replica data");
             delete_state(state, state_id)?;
         }
         cleared.push(LogOp::Clear { group: *group, mark: Mark::Discarded });
@@ -46,12 +46,12 @@ pub fn delete_orphans(
     let owned = owned_states(log, &groups)?;
     for state_id in state_ids(state)? {
         if state.get(Column::Meta, &applied_key(state_id))?.is_none() {
-            info!(state_id, "deleting a checkpoint that came in part");
+            info!(state_id, "deleting a partially received checkpoint");
             delete_state(state, state_id)?;
         } else if owned.as_ref().is_some_and(|owned| !owned.contains(&state_id))
             && lacks_nothing(log, state)?
         {
-            info!(state_id, "deleting a checkpoint that no replica has gone on from");
+            info!(state_id, "deleting a checkpoint that no replica has installed");
             delete_state(state, state_id)?;
         }
     }

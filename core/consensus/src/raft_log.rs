@@ -448,6 +448,6 @@ fn damaged(what: String, error: &CodecError) -> StorageError {
 fn missing(group: GroupId, index: u64) -> StorageError {
     StorageError::Damaged {
         what: format!("log entry {index} of {group}"),
-        reason: "it is missing although later ones are there".to_owned(),
+        reason: "it is missing although later entries exist".to_owned(),
     }
 }

@@ -198,7 +198,7 @@ impl Cut {
             }
             Damage::EndsEarly { applied, .. } => Self {
                 ops: std::iter::once(all).chain(purge_to_checkpoint(health)).collect(),
-                lost: format!("whatever {group} logged after {applied}"),
+                lost: format!("anything that {group} logged after {applied}"),
                 is_reset: false,
             },
             Damage::BeginsLate { applied: Some(applied), .. } => Self {

@@ -79,10 +79,10 @@ pub(crate) enum MessageRefusal {
     #[error("this node belongs to another cluster")]
     OtherCluster,
     /// The replica was never here, has left, or has not started yet.
-    #[error("{0} does not run here")]
+    #[error("{0} is not running on this node")]
     NotHere(GroupId),
     /// Its sender has left its group, or never belonged to it.
-    #[error("{0} is not, or not any more, a replica of this cluster")]
+    #[error("{0} is not, or is no longer, a replica of this cluster")]
     Stranger(GroupId),
     /// It cannot be read.
     #[error("the message is malformed: {0}")]
@@ -94,7 +94,7 @@ pub(crate) enum MessageRefusal {
     #[error("the disk of this node is full")]
     Full,
     /// The rest of it does not come.
-    #[error("nothing came for {0:?}")]
+    #[error("nothing was received for {0:?}")]
     Late(Duration),
     /// The replica has stopped.
     #[error("the replica has stopped: {0}")]
@@ -311,7 +311,7 @@ impl Replicas {
             let read = request.map_err(|status| replicas.broken(status)).and_then(|request| {
                 let refuse = |refusal| replicas.refuse(&refusal);
                 if request.way.as_ref() != Some(&way) {
-                    return Err(refuse(Malformed::Lacks("way of its stream").into()));
+                    return Err(refuse(Malformed::Lacks("route that matches its stream").into()));
                 }
                 if !replicas.has_room(&request) {
                     return Err(refuse(MessageRefusal::Full));

@@ -126,7 +126,7 @@ impl RaftService {
         let answer = replica.raft.install_full_snapshot(vote, snapshot).await;
         let checkpoints = replica.checkpoints;
         if checkpoints.state_id() == state_id {
-            info!(state_id, ?covers, "a replica goes on from its leader's checkpoint");
+            info!(state_id, ?covers, "replica installed its leader's checkpoint");
         } else if answer.is_ok() {
             // It came too late, or from a leader that is none any more. A replica that has stopped may still be about to
             // go on from it; what it does not need is deleted by the next start.
@@ -232,7 +232,7 @@ impl Raft for RaftService {
                 let failure = status.message().to_owned();
                 if std::mem::replace(&mut *self.last_failure.lock(), failure) != status.message() {
                     let group = message::receiver(&way);
-                    warn!(%group, %status, "a checkpoint was not taken");
+                    warn!(%group, %status, "failed to receive a checkpoint");
                 }
                 Err(status)
             }

@@ -206,7 +206,7 @@ impl Checkpoints {
         };
         *self.latest.lock() = Some(meta(applied));
         if let Err(error) = delete_state(&*self.store, before) {
-            warn!(state_id = before, %error, "what a replica had stays on disk until the next start");
+            warn!(state_id = before, %error, "old replica state remains on disk until the next start");
         }
         Ok(())
     }

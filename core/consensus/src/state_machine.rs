@@ -168,13 +168,13 @@ fn apply(
 ) -> io::Result<MachineReply> {
     let applied = catch_unwind(AssertUnwindSafe(|| machine.apply(index, command)));
     let reply = applied.map_err(|_| {
-        let (partition, reason) = (group.partition, "the replica panics");
+        let (partition, reason) = (group.partition, "the replica panicked");
         store.keep_poisoned(&PoisonedEntry { partition, index, command, reason });
-        io::Error::other(format!("entry {index} of {group} makes it panic"))
+        io::Error::other(format!("entry {index} of {group} caused a panic"))
     })?;
     match machine.failure() {
         Some(why) => {
-            Err(io::Error::other(format!("entry {index} of {group} is not applied: {why}")))
+            Err(io::Error::other(format!("entry {index} of {group} was not applied: {why}")))
         }
         None => Ok(reply),
     }
@@ -264,7 +264,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         view: SnapshotView,
     ) -> io::Result<()> {
         if self.machine.has_all_of(self.log.group()) {
-            return Err(io::Error::other("the replica is leaving the group with what it has"));
+            return Err(io::Error::other(
+                "the replica is leaving the group with its current state",
+            ));
         }
         let applied =
             Applied { log_id: meta.last_log_id, membership: meta.last_membership.clone() };

@@ -236,7 +236,7 @@ fn open_databases(folder: &Path, lacks_nothing: LacksNothing) -> Result<Database
     }
     let state = RocksState::open(&folder.join(STATE_FOLDER), &cache)?;
     if log_is_lost(&log, &state)? {
-        let what = "the raft log knows no replica, although the state store has checkpoints";
+        let what = "the raft log has no replicas, although the state store has checkpoints";
         return Err(OpenError::Damaged(what.to_owned()));
     }
     delete_orphans(&log, &state, lacks_nothing)?;

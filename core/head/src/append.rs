@@ -203,7 +203,7 @@ impl State {
         let window_start_ms = window_start_ms(t);
         let sealed = &mut self.sealed;
         if let Err(error) = self.histograms.append(series, sample, window_start_ms, index, sealed) {
-            tracing::error!(series, t, %error, "a histogram of a frame cannot be stored");
+            tracing::error!(series, t, %error, "failed to store a histogram of a frame");
             return SampleOutcome::Rejected(RejectReason::InvalidHistogram);
         }
         open.pass_over(t);
@@ -283,7 +283,7 @@ impl State {
                 SampleOutcome::Accepted
             }
             Err(error) => {
-                tracing::error!(series, t, %error, "a late sample may be stored already");
+                tracing::error!(series, t, %error, "failed to check whether a late sample is already stored");
                 store.note(&error);
                 SampleOutcome::Unsure
             }
@@ -320,7 +320,7 @@ pub fn each_histogram(frame: &FrameView<'_>, mut visit: impl FnMut(FrameRef, His
         columns.clear();
         if let Err(error) = decode(run.chunk, &mut columns) {
             // The leader checks before it proposes.
-            tracing::error!(%error, "histograms of a frame are skipped");
+            tracing::error!(%error, "skipping histograms of a frame");
             continue;
         }
         for i in 0..columns.len() {

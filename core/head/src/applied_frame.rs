@@ -137,12 +137,12 @@ pub const fn why_refused(reason: RejectReason) -> &'static str {
         RejectReason::DuplicateTimestamp => "duplicate sample for timestamp",
         // Of what retention does not keep the leader tells, before the log.
         RejectReason::TooOld => {
-            "too old sample (late ones are taken up to 2h behind the newest of their series)"
+            "too old sample (late samples are accepted up to 2h behind the newest of their series)"
         }
         RejectReason::TooFarInFuture => "out of bounds: timestamp is too far in the future",
         // Of other limits the leader tells, before the log.
         RejectReason::SeriesLimit => {
-            "the partition has given out all of its series refs and takes no new series"
+            "the partition has used all of its series refs and accepts no new series"
         }
         RejectReason::UnknownRef => "unknown series ref",
         RejectReason::InvalidHistogram => "invalid histogram",

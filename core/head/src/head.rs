@@ -247,7 +247,7 @@ impl Head {
         let stored = self.store.write(batch);
         if let Err(error) = &stored {
             let partition = self.partition.0;
-            tracing::error!(partition, %error, "sealed chunks stay in memory");
+            tracing::error!(partition, %error, "failed to store sealed chunks; keeping them in memory");
         }
         self.state.write().sealed.spilled(stored.is_ok());
     }
@@ -339,7 +339,7 @@ impl Machine for Head {
         let (from, to) = (from.encode(self.state_id()), to.encode(self.state_id()));
         if let Err(error) = self.store.delete_range(Column::Chunks, &from, &to) {
             let partition = self.partition.0;
-            tracing::error!(partition, %error, "dropped windows stay on disk until a restart");
+            tracing::error!(partition, %error, "dropped windows remain on disk until a restart");
         }
     }
 
@@ -348,7 +348,7 @@ impl Machine for Head {
         let new = read.map_err(|error| match error {
             HeadError::Storage(error) => error,
             HeadError::Damaged { .. } => StorageError::Damaged {
-                what: format!("the checkpoint that partition {} was sent", self.partition.0),
+                what: format!("the checkpoint that partition {} received", self.partition.0),
                 reason: error.to_string(),
             },
         })?;

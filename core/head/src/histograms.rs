@@ -122,7 +122,7 @@ impl SeriesHistograms {
             for sample in window {
                 if let Err(error) = chunk.append(sample.t, sample.start_ms, Some(&sample.value)) {
                     // It was checked when it came.
-                    tracing::error!(series, t = sample.t, %error, "a late histogram is lost");
+                    tracing::error!(series, t = sample.t, %error, "dropped a late histogram");
                 }
             }
             let key = ChunkKey::new(series, first_ms);

@@ -187,7 +187,7 @@ impl State {
             let SeriesRef(series) = known.series;
             let looked = self.each_sealed(hour, series, TimestampMs::MAX, store, &mut visit);
             if let Err(error) = &looked {
-                tracing::error!(series, %error, "a series stays for now");
+                tracing::error!(series, %error, "failed to read the chunks of a series; keeping it for now");
                 store.note(error);
             }
             is_found || looked.is_err()

@@ -133,7 +133,7 @@ impl<'a> RecordReader<'a> {
 
     pub(crate) fn uvarint(&mut self) -> Result<u64, RecordError> {
         let (value, rest) =
-            take_uvarint(self.0).ok_or(RecordError::Malformed("a varint is cut"))?;
+            take_uvarint(self.0).ok_or(RecordError::Malformed("a varint is truncated"))?;
         self.0 = rest;
         Ok(value)
     }
@@ -165,7 +165,7 @@ impl<'a> RecordReader<'a> {
 
     pub(crate) fn raw(&mut self, len: usize) -> Result<&'a [u8], RecordError> {
         let (taken, rest) =
-            self.0.split_at_checked(len).ok_or(RecordError::Malformed("a field is cut"))?;
+            self.0.split_at_checked(len).ok_or(RecordError::Malformed("a field is truncated"))?;
         self.0 = rest;
         Ok(taken)
     }
@@ -176,7 +176,7 @@ impl<'a> RecordReader<'a> {
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], RecordError> {
         let (taken, rest) =
-            self.0.split_first_chunk().ok_or(RecordError::Malformed("a field is cut"))?;
+            self.0.split_first_chunk().ok_or(RecordError::Malformed("a field is truncated"))?;
         self.0 = rest;
         Ok(*taken)
     }

@@ -203,7 +203,7 @@ impl State {
             return Ok(AppliedFrame { is_elsewhere: true, ..AppliedFrame::default() });
         }
         let Ok(tenant) = TenantId::new(frame.tenant()) else {
-            tracing::error!(tenant = frame.tenant(), "a frame without a valid tenant is skipped");
+            tracing::error!(tenant = frame.tenant(), "skipping a frame without a valid tenant");
             return Ok(AppliedFrame::default());
         };
         self.load_known(frame, store)?;

@@ -38,7 +38,7 @@ pub struct ClusterConfig {
     #[arg(long = "cluster.peers", value_name = "ADDRESSES", value_delimiter = ',')]
     pub peers: Vec<String>,
 
-    /// On how many nodes each sample is kept, in a cluster that this node creates. To change it later, use
+    /// Number of nodes that store each sample, in a cluster that this node creates. To change it later, use
     /// `varve cluster set-replication`.
     #[arg(long = "cluster.replication-factor", default_value_t = 3, value_name = "COUNT")]
     pub replication_factor: u16,
@@ -52,7 +52,7 @@ pub struct ClusterConfig {
     #[arg(long = "cluster.certificates", value_name = "DIR")]
     pub certificates: Option<PathBuf>,
 
-    /// Connect nodes without encryption and without authentication. Only for networks that nobody else can
+    /// Connect nodes without encryption and without authentication. Only for networks that no other host can
     /// reach.
     #[arg(long = "insecure-internal")]
     pub insecure_internal: bool,

@@ -63,7 +63,7 @@ impl AdminCommand {
         let number = |key: &str| {
             let text = parameters.get(key).map_or("", String::as_str);
             let number = text.parse::<u64>();
-            number.map_err(|_| refused(format!("{name} needs {key}=NUMBER; it is {text:?}")))
+            number.map_err(|_| refused(format!("{name} needs {key}=NUMBER; got {text:?}")))
         };
         let partition = || {
             let number = number("partition")?;
@@ -133,8 +133,7 @@ impl AdminCommand {
                 let node = find(now, id)?;
                 if node.answers && node.replicas > 0 {
                     return Err(refused(format!(
-                        "node {id} answers and has {} replicas; drain it first: varve cluster \
-                         drain {id}",
+                        "node {id} is up and has {} replicas; drain it first: varve cluster drain {id}",
                         node.replicas
                     )));
                 }
@@ -187,7 +186,7 @@ fn feature(parameters: &BTreeMap<String, String>) -> Result<ClusterFeature, Fail
     let name = parameters.get("feature").map_or("", String::as_str);
     ClusterFeature::named(name).ok_or_else(|| {
         let names = ClusterFeature::ALL.map(ClusterFeature::name).join(", ");
-        refused(format!("enable needs feature=NAME; it is {name:?}, and there is {names}"))
+        refused(format!("enable needs feature=NAME; got {name:?}, expected one of: {names}"))
     })
 }
 
@@ -204,7 +203,7 @@ pub(crate) async fn raise(level: u32, now: &Overview, meta: &MetaAccess) -> Resu
     if propose(meta, &MetaCommand::Raise { level, nodes }).await? == MetaReply::Changed {
         return Ok(());
     }
-    Err(refused("the cluster has changed meanwhile; please retry".to_owned()))
+    Err(refused("the cluster was changed concurrently; please retry".to_owned()))
 }
 
 /// Has the meta group change something, and waits a moment until this node has heard of it.
@@ -233,7 +232,7 @@ fn demand(now: &Overview, level: u32) -> Result<(), Failure> {
         if *answers {
             format!("node {node} has level {level}")
         } else {
-            format!("node {node} does not answer")
+            format!("node {node} does not respond")
         }
     };
     let old = now.nodes.iter().filter(|node| node.level < level);
@@ -242,8 +241,8 @@ fn demand(now: &Overview, level: u32) -> Result<(), Failure> {
         return Ok(());
     }
     Err(refused(format!(
-        "all nodes need feature level {level} for that, but {old}; upgrade and start them first, or give up one that \
-         is gone by `varve cluster forget`"
+        "all nodes need feature level {level} for that, but {old}; upgrade and start them first, or remove a lost \
+         node with `varve cluster forget`"
     )))
 }
 
@@ -252,14 +251,14 @@ fn relocate(now: &Overview, id: u32, from: u64, to: u64) -> Result<MetaCommand, 
     let target = find(now, to)?;
     let (partition, mut nodes) = settled(now, id)?;
     if nodes.contains(&to) {
-        return Err(refused(format!("node {to} has partition {id} already")));
+        return Err(refused(format!("node {to} already has partition {id}")));
     }
     let Some(at) = nodes.iter().position(|node| *node == from) else {
         return Err(lacks(from, id, &nodes));
     };
     if !target.answers {
         return Err(refused(format!(
-            "node {to} does not answer, so it cannot take partition {id}"
+            "node {to} does not respond, so it cannot take partition {id}"
         )));
     }
     nodes[at] = to;
@@ -275,8 +274,8 @@ fn replicate(now: &Overview, replicas: u64) -> Result<MetaCommand, Failure> {
             Ok(MetaCommand::Replicate { replication })
         }
         _ => Err(refused(format!(
-            "a partition cannot have {replicas} replicas: there has to be one, and each is on a node of its own, of \
-             which {takers} take some; for more, add nodes first"
+            "a partition cannot have {replicas} replicas: it needs at least one, each on a separate node, and \
+             {takers} nodes accept replicas; for more, add nodes first"
         ))),
     }
 }
@@ -286,13 +285,13 @@ fn split(now: &Overview, id: u32) -> Result<MetaCommand, Failure> {
     let (partition, mut nodes) = settled(now, id)?;
     if now.nodes.iter().any(|node| node.address.is_empty()) {
         return Err(refused(format!(
-            "partition {id} cannot be split by a node on its own: start it with --cluster.listen-address"
+            "partition {id} cannot be split on a standalone node: start it with --cluster.listen-address"
         )));
     }
     if let Some(node) = now.nodes.iter().find(|node| nodes.contains(&node.node) && !node.answers) {
         let node = node.node;
         return Err(refused(format!(
-            "partition {id} cannot be split while node {node}, which has a replica, does not answer"
+            "partition {id} cannot be split while node {node}, which has a replica, does not respond"
         )));
     }
     nodes.rotate_left(1);
@@ -372,7 +371,7 @@ mod tests {
         let two = MetaCommand::Replicate { replication: 2 };
         assert_eq!(told("set-replication", &[("replicas", "2")]), Ok(two));
         let refused =
-            "enable needs feature=NAME; it is \"alerts\", and there is scraping, rules, forwarding"
+            "enable needs feature=NAME; got \"alerts\", expected one of: scraping, rules, forwarding"
                 .to_owned();
         assert_eq!(told("enable", &[("feature", "alerts")]), Err(refused));
     }
@@ -381,7 +380,7 @@ mod tests {
     fn a_replica_moves_to_a_node_that_answers_and_stays_until_it_is_there() {
         let (mut now, order) = (moving(), AdminCommand::Move { partition: 1, from: 3, to: 4 });
         let error = order.command(&now).unwrap_err().to_string();
-        assert_eq!(error, "node 4 does not answer, so it cannot take partition 1");
+        assert_eq!(error, "node 4 does not respond, so it cannot take partition 1");
         now.nodes[3].answers = true;
         let place = MetaCommand::Place { partition: PartitionId(1), nodes: vec![2, 1, 4, 3] };
         assert_eq!(order.command(&now).unwrap(), place);
@@ -395,8 +394,7 @@ mod tests {
         for order in [AdminCommand::Split(1), AdminCommand::Unsplit(1)] {
             let error = order.command(&now).unwrap_err().to_string();
             let expected = "all nodes need feature level 2 for that, but node 3 has level 1, node 4 does not \
-                            answer; upgrade and start them first, or give up one that is gone by `varve \
-                            cluster forget`";
+                 respond; upgrade and start them first, or remove a lost node with `varve cluster forget`";
             assert_eq!(error, expected);
         }
         assert!(AdminCommand::Lead { partition: 1, to: 3 }.command(&now).is_ok());
@@ -411,8 +409,8 @@ mod tests {
                 "node 1 cannot be drained: only 2 other nodes can take replicas",
             ),
             ("drain", &[("node", "9")], "there is no node 9; the nodes are 1, 2, 3, 4"),
-            ("drain", &[], "drain needs node=NUMBER; it is \"\""),
-            ("forget", &[("node", "1")], "node 1 answers and has 2 replicas"),
+            ("drain", &[], "drain needs node=NUMBER; got \"\""),
+            ("forget", &[("node", "1")], "node 1 is up and has 2 replicas"),
             (
                 "move",
                 &[("partition", "0"), ("from", "1"), ("to", "3")],
@@ -422,7 +420,7 @@ mod tests {
             (
                 "move",
                 &[("partition", "1"), ("from", "1"), ("to", "2")],
-                "node 2 has partition 1 already",
+                "node 2 already has partition 1",
             ),
             ("transfer-leader", &[("partition", "8"), ("to", "1")], "there is no partition 8"),
             ("split", &[("partition", "0")], "partition 0 is being moved"),

@@ -213,9 +213,9 @@ impl Ingester {
         let refused =
             |text| Err(Failure::new(FailureKind::Invalid, "err-varve-order-refused", text));
         match (&archive.location, &url) {
-            (None, _) => refused(
-                "the cluster has no archive that could move; start its nodes with --archive.url",
-            ),
+            (None, _) => {
+                refused("the cluster has no archive to move; start its nodes with --archive.url")
+            }
             (Some(ArchiveLocation::Url(now)), Some(url)) if is_same_place(now, url) => Ok(false),
             _ => {
                 let command = MetaCommand::MoveArchive { url };

@@ -11,7 +11,8 @@ use crate::role::Ingester;
 pub(crate) enum FeatureError {
     /// The cluster was founded before there was such a thing.
     #[error(
-        "this cluster is older than {what}, and does not begin unasked: {why}; run `varve cluster enable {name}`",
+        "this cluster predates {what}, so the feature must be enabled explicitly: {why}; run `varve cluster enable \
+         {name}`",
         what = .0.what(),
         why = .0.caution(),
         name = .0.name()

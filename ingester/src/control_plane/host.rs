@@ -188,7 +188,7 @@ impl Host {
         self.take_opened(table);
         self.close_failed(table, meta).await;
         if let Err(error) = self.delete_removed_replicas(table, meta).await {
-            warn!(%error, "replicas that have left are not deleted yet");
+            warn!(%error, "failed to delete removed replicas; will retry");
         }
         let mut is_opening = false;
         for partition in &table.partitions {
@@ -230,7 +230,7 @@ impl Host {
         for (id, opened) in self.openings.take_ended() {
             match opened {
                 Ok(group) => {
-                    info!(group = %id, "a replica waits for its leader");
+                    info!(group = %id, "replica is waiting for its leader");
                     self.publish(PartitionId(id.partition), group);
                 }
                 Err(error) => self.refused(table, id, &error),
@@ -251,7 +251,7 @@ impl Host {
         // A checkpoint that was under way already may have the table before: the next look takes another one.
         for id in removed_replicas.into_iter().filter(|_| is_stored()) {
             if let Err(error) = self.leave(id).await {
-                warn!(group = %id, %error, "a replica that has left is not deleted yet");
+                warn!(group = %id, %error, "failed to delete a removed replica; will retry");
             }
         }
         Ok(())
@@ -280,7 +280,7 @@ impl Host {
         }
         self.opener.raft.delete(id).await?;
         self.quarantine.forget(id);
-        info!(group = %id, "a replica that has left is deleted");
+        info!(group = %id, "deleted a removed replica");
         Ok(())
     }
 }

@@ -58,8 +58,8 @@ pub(crate) const NEWEST: u32 = READMISSION;
 /// A node has no place in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the cluster has feature level {cluster} and the node has {node}, so it would not know what the others write; \
-     run the version of Varve that they run"
+    "the cluster has feature level {cluster} and the node has {node}, so it cannot read what the other nodes \
+     write; run the version of Varve that they run"
 )]
 pub(crate) struct TooOld {
     /// The node's level.

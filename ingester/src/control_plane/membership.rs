@@ -181,7 +181,7 @@ impl ClusterMembership {
             && answers.iter().all(Option::is_some)
             && !self.is_warned.swap(true, Ordering::Relaxed)
         {
-            warn!(%error, "the other nodes are not told where this one is");
+            warn!(%error, "failed to notify the other nodes of this node's address");
         }
         address.ok()
     }

@@ -240,7 +240,7 @@ impl Opener {
         let may_go =
             repair_plan(table, partition, id, &self.last_known_members(id)) == RepairPlan::Replace;
         if may_go {
-            error!(group = %id, what, "a replica is damaged; the node starts without it");
+            error!(group = %id, what, "replica is damaged; starting the node without it");
         }
         may_go
     }
@@ -305,7 +305,7 @@ impl Opener {
         }
         // Only the newest table tells that there are no others.
         if meta.group.may_read() && !has(Mark::Replica)? {
-            let what = format!("{id} is gone, and it was the only one");
+            let what = format!("{id} is missing, and it was the only replica");
             return Err(Error::Damaged { what });
         }
         Ok(false)

@@ -142,7 +142,7 @@ impl Reconciler {
             let led = self.led();
             let outcome = tokio::time::timeout(STEP_TIMEOUT, self.reconcile()).await;
             let outcome = outcome.unwrap_or_else(|_| {
-                warn!("a change of the cluster takes long; it is taken up again");
+                warn!("cluster change timed out; retrying");
                 Outcome::Waiting
             });
             pace.note_pass(outcome, Instant::now());
@@ -205,7 +205,7 @@ impl Reconciler {
         self.host.fork_partitions(&table).await;
         let limited = tokio::time::timeout(LIMITS_TIMEOUT, self.host.limit_exemplars(&table));
         if !matches!(limited.await, Ok(Ok(()))) {
-            warn!("a partition has not heard how many exemplars it keeps; it is told again");
+            warn!("failed to set the exemplar limit of a partition; retrying");
         }
         let replace_after = self.membership.config().replace_after;
         let is_complete = self.address.is_some() && self.host.has_opened_all(&table);
@@ -269,18 +269,18 @@ impl Reconciler {
         }
         match self.meta.group.checkpoint().await {
             Ok(()) => self.stored = current,
-            Err(error) => warn!(%error, "the addresses of the other nodes could not be stored"),
+            Err(error) => warn!(%error, "failed to store the addresses of the other nodes"),
         }
     }
 
     async fn propose(&self, command: MetaCommand) -> bool {
         match self.meta.execute(&command).await {
             Ok(reply) => {
-                info!(?command, ?reply, "told the cluster");
+                info!(?command, ?reply, "submitted a command to the meta group");
                 true
             }
             Err(error) => {
-                warn!(?command, %error, "the cluster could not be told");
+                warn!(?command, %error, "failed to submit a command to the meta group");
                 false
             }
         }
@@ -294,8 +294,8 @@ fn objection(flag: u16, table: &Table) -> Option<String> {
     let is_founded = table.node(FIRST_NODE).is_some();
     (is_founded && current != flag).then(|| {
         format!(
-            "the cluster keeps {current} replicas of each partition; --cluster.replication-factor={flag} of this node \
-             counts only where a cluster is founded: `varve cluster set-replication {flag}` changes it"
+            "the cluster keeps {current} replicas of each partition; --cluster.replication-factor={flag} of this \
+             node applies only when a cluster is created: `varve cluster set-replication {flag}` changes it"
         )
     })
 }

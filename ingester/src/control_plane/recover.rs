@@ -79,9 +79,9 @@ fn look_through(storage_path: &Path, apply: bool, remedy: Remedy) -> Result<Reco
     if apply && remedy == Remedy::Cut && has_others(&storage).unwrap_or(false) {
         let place = storage_path.display();
         return Err(Error::Cluster(format!(
-            "the node of {place} shares its partitions with others: cut, it would forget what it has \
-             promised them. Nothing was changed; move the folder away and start the node again, which \
-             then joins as a new one and gets everything from the others"
+            "the node of {place} shares its partitions with other nodes: truncating its log would discard what it \
+             has acknowledged to them. Nothing was changed; move the folder away and start the node again, which \
+             then joins as a new node and replicates all data from the others"
         )));
     }
     let mut recovery = Recovery {
@@ -101,7 +101,7 @@ fn look_through(storage_path: &Path, apply: bool, remedy: Remedy) -> Result<Reco
         let again = look_through(storage_path, false, Remedy::Cut)?;
         if again.damaged > 0 {
             recovery.lines.extend(again.lines);
-            recovery.give_up("cutting it off was not enough");
+            recovery.give_up("truncation did not remove all damage");
         }
     }
     Ok(recovery)
@@ -113,7 +113,7 @@ impl Recovery {
         let state = storage.open_state()?;
         let log = self.open_log(storage, &*state)?;
         if repair::log_is_lost(&*log, &*state)? {
-            self.give_up("the raft log knows no replica, although the state store has checkpoints");
+            self.give_up("the raft log has no replicas, although the state store has checkpoints");
             return Ok(());
         }
         NodeIdentity::load(&*log)?;
@@ -184,7 +184,7 @@ impl Recovery {
             };
             let cut = Cut::of(&health, &damage);
             if cut.is_reset && group.partition == GroupId::META_PARTITION {
-                self.give_up("  the meta group cannot be cut there");
+                self.give_up("  the meta group cannot be truncated there");
                 return Ok(());
             }
             self.damaged += 1;
@@ -205,7 +205,7 @@ impl Recovery {
     ) -> Result<(), StorageError> {
         for group in gone::gone(log, state)? {
             self.damaged += 1;
-            self.lines.push(format!("{group}: it is gone"));
+            self.lines.push(format!("{group}: it is missing"));
             self.lines.push(format!("  {}: all of {group}", will_cut(self.cut)));
             if self.cut {
                 repair::begin_anew(log, group)?;
@@ -218,7 +218,7 @@ impl Recovery {
     fn give_up(&mut self, what: &str) {
         self.damaged += 1;
         self.is_beyond = true;
-        self.lines.push(format!("{what}: restore the folder from a copy"));
+        self.lines.push(format!("{what}: restore the folder from a backup"));
     }
 }
 
@@ -230,9 +230,9 @@ impl fmt::Display for Recovery {
         if self.is_beyond {
             return write!(
                 f,
-                "the node cannot be started from this folder; when other nodes lead every partition without \
-                 it (`varve cluster status`), move the folder away and start the node again, which then joins \
-                 as a new one and gets everything from them"
+                "the node cannot be started from this folder; when other nodes lead every partition without it \
+                 (`varve cluster status`), move the folder away and start the node again, which then joins as a \
+                 new node and replicates all data from them"
             );
         }
         if self.remedy == Remedy::GoAlone {
@@ -240,13 +240,13 @@ impl fmt::Display for Recovery {
                 true => {
                     write!(f, "the node can be started, and others can join it with empty folders")
                 }
-                false => write!(f, "nothing was changed; --apply has the node go on alone"),
+                false => write!(f, "nothing was changed; --apply makes the node continue alone"),
             };
         }
         match (self.damaged, self.cut) {
             (0, _) => write!(f, "nothing is damaged"),
-            (_, true) => write!(f, "the damage is cut off; the node can be started"),
-            (_, false) => write!(f, "nothing was changed; --apply cuts the damage off"),
+            (_, true) => write!(f, "the damaged data was removed; the node can be started"),
+            (_, false) => write!(f, "nothing was changed; --apply removes the damaged data"),
         }
     }
 }

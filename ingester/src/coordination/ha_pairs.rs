@@ -100,7 +100,7 @@ impl HaPairsNode for MetaHaPairs {
             }
             for (HaPair { tenant, cluster }, election) in &changes.elections {
                 let (replica, term) = (&election.replica, election.term);
-                info!(%tenant, %cluster, %replica, term, "this replica of an HA pair is to be stored");
+                info!(%tenant, %cluster, %replica, term, "electing a replica of an HA pair");
             }
             let HaChanges { elections, forgotten } = changes;
             let command = MetaCommand::ElectHaReplicas { elections, forgotten };

@@ -75,8 +75,7 @@ impl Questions {
         &self,
         request: &pb::AskRequest,
     ) -> Result<BoxStream<'static, Result<pb::AskReply, Status>>, Status> {
-        let busy =
-            || Status::resource_exhausted("too much is asked at the same time; please retry");
+        let busy = || Status::resource_exhausted("too many concurrent requests; please retry");
         let (id, answers) = self.0.lock().ask(request).ok_or_else(busy)?;
         let (questions, deadline) = (self.clone(), Instant::now() + ANSWER_TIMEOUT);
         let replies = stream::unfold(answers, move |mut answers| {
@@ -134,7 +133,7 @@ impl State {
     fn give_up(&mut self, id: u64) {
         let silent = self.open.get(&id).map(|open| open.awaited.clone()).unwrap_or_default();
         for name in silent {
-            let outcome = Some(Outcome::Failure("it does not answer in time".to_owned()));
+            let outcome = Some(Outcome::Failure("it did not respond in time".to_owned()));
             self.answer(&name, pb::Answer { id, outcome });
         }
     }

@@ -153,7 +153,7 @@ impl RecordsNode for LocalRecords {
         let changes_units = keys.clone().any(|key| key.starts_with(UNIT_PREFIX));
         let is_reserved = |key: &&String| key.starts_with(OWNER_PREFIX) || **key == CLAIM_KEY;
         if let Some(key) = keys.find(is_reserved) {
-            let text = format!("{key} is written by the leader of the records alone");
+            let text = format!("{key} can only be written by the leader of the records");
             let failure = Failure::new(FailureKind::Invalid, "err-varve-malformed-call", text);
             return Err(NodeError::Final(failure));
         }
@@ -163,8 +163,9 @@ impl RecordsNode for LocalRecords {
         has_room.map_err(|limit| NodeError::Final(beyond_limit(&limit)))?;
         let timeout = Duration::from_millis(ingester.host().config().write_timeout_ms);
         let written = tokio::time::timeout(timeout, self.propose(&group, &write)).await;
-        let written =
-            written.map_err(|_| unknown(&format!("no majority has it in {timeout:?}")))?;
+        let written = written.map_err(|_| {
+            unknown(&format!("no quorum acknowledged the write within {timeout:?}"))
+        })?;
         let written = written.map_err(|error| unknown(&error.to_string()))?;
         if changes_units {
             self.rulers.plan_anew();

@@ -83,8 +83,8 @@ impl EnlistedGateways {
     pub(crate) fn register(&self, registry: &mut Registry) {
         registry.sub_registry_with_prefix("varve_ingester").register(
             "scrape_job_sets",
-            "How many different sets of scrape jobs the gateways of the cluster have: 1 if all have the same. 0 on nodes \
-             that do not lead the meta group",
+            "Number of distinct sets of scrape jobs among the cluster's gateways: 1 if all have the same. 0 on \
+             nodes that do not lead the meta group",
             self.job_sets.clone(),
         );
     }
@@ -138,7 +138,7 @@ impl EnlistedGateways {
     fn set_obstacle(&self, obstacle: String) {
         let mut enlisted = self.enlisted.lock();
         if enlisted.obstacle != obstacle && !obstacle.is_empty() {
-            warn!(reason = %obstacle, "the cluster does not scrape");
+            warn!(reason = %obstacle, "the cluster is not scraping");
         }
         enlisted.obstacle = obstacle;
     }
@@ -160,7 +160,7 @@ impl Scheduler {
             match self.follow(&ingester).await {
                 Ok(()) => self.gateways.set_obstacle(String::new()),
                 Err(FeatureError::Access(error)) => {
-                    warn!(%error, "the gateways that scrape stay as they are listed");
+                    warn!(%error, "failed to update the list of scraping gateways");
                 }
                 Err(error) => {
                     self.gateways.set_obstacle(error.to_string());
@@ -184,7 +184,7 @@ impl Scheduler {
         let lists = self.gateways.next(&topology.current().scrapers, now());
         if !lists.is_empty() {
             let gateways: Vec<_> = lists.last().into_iter().flat_map(ScraperList::names).collect();
-            info!(?gateways, "these gateways share the targets from now on");
+            info!(?gateways, "targets are now sharded across these gateways");
             meta.execute(&MetaCommand::ScheduleScrapers { lists }).await?;
         }
         Ok(())

@@ -247,7 +247,7 @@ impl Appender {
         let applied = match applied {
             Ok(HeadReply::Frames(applied)) if applied.len() == expected => applied,
             Ok(_) => {
-                let text = format!("the reply is not one for {expected} frames");
+                let text = format!("the reply does not match the expected {expected} frames");
                 return refuse(batch, &internal(text));
             }
             Err(error) => return refuse(batch, &unknown(error.to_string())),
@@ -329,8 +329,9 @@ fn check_size(frame: &[u8]) -> Result<(), Failure> {
         return Ok(());
     }
     let text = format!(
-        "a part of the request takes {bytes} bytes, and a log entry {COMMAND_BYTES_MAX} at most; one series has \
-         that much text or that many buckets: lower --limits.label-value-bytes-max or --limits.histogram-buckets-max"
+        "a part of the request is {bytes} bytes, but a log entry is limited to {COMMAND_BYTES_MAX}; one series has \
+         too much text or too many buckets: lower --limits.label-value-bytes-max or \
+         --limits.histogram-buckets-max"
     );
     Err(Failure::new(FailureKind::TooLarge, "err-varve-message-too-large", text))
 }
@@ -350,8 +351,8 @@ pub(crate) fn no_leader(partition: PartitionId) -> Failure {
 /// A frame with series that belong to another partition now, or will in a moment; or with refs of an older generation.
 fn elsewhere(partition: PartitionId) -> Failure {
     let text = format!(
-        "partition {} gives some of these series to another one, or has reused their refs; \
-         retry with fresh routes",
+        "partition {} is moving some of these series to another partition, or has reused their refs; retry with \
+         fresh routes",
         partition.0
     );
     Failure::new(FailureKind::Unavailable, "err-varve-stale-routes", text)

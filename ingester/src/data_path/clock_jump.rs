@@ -47,7 +47,8 @@ impl UnorderedPermit {
         let mut is_granted = self.is_granted.subscribe();
         let known = async { is_granted.wait_for(Option::is_some).await.ok().and_then(|it| *it) };
         tokio::time::timeout(timeout, known).await.ok().flatten().ok_or_else(|| {
-            let text = "the partition has samples from a clock that was ahead, and waits for the meta group; retry";
+            let text = "the partition has samples from a clock that was ahead, and is waiting for the meta group; \
+                 retry";
             Failure::new(FailureKind::Unavailable, "err-varve-no-leader", text.to_owned())
         })
     }

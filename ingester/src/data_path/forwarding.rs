@@ -79,7 +79,8 @@ struct RunningStorage {
 enum Obstacle {
     /// It was founded before it could.
     #[error(
-        "this cluster is older than forwarding, and does not begin unasked; run `varve cluster enable forwarding`"
+        "this cluster predates forwarding, so the feature must be enabled explicitly; run `varve cluster enable \
+         forwarding`"
     )]
     NotEnabled,
     /// Some node may not know it.
@@ -99,7 +100,7 @@ impl Ingester {
             let mut registry = context.metrics.lock();
             registry.sub_registry_with_prefix("varve_remote_storage").register(
                 "skipped_entries",
-                "Log entries that a remote storage has missed, because it was behind for too long",
+                "Log entries that were not forwarded because the remote storage lagged for too long",
                 skipped.clone(),
             );
             ForwardMetrics::register(&mut registry)
@@ -193,11 +194,11 @@ impl Forwarding {
         let remote = match RemoteStorage::start(settings, &self.parts) {
             Ok(remote) => remote,
             Err(error) => {
-                error!(storage, %error, "nothing is forwarded to a remote storage");
+                error!(storage, %error, "cannot forward samples to remote storage");
                 return;
             }
         };
-        info!(storage, "a remote storage gets a copy of what is stored");
+        info!(storage, "forwarding samples to remote storage");
         let tasks = &self.parts.context.tasks;
         let (progress, stop) = (Arc::new(StorageProgress::new(remote)), tasks.stop_token());
         let reader = LogReader {

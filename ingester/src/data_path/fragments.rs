@@ -339,7 +339,7 @@ fn panicked() -> Failure {
     Failure::new(
         FailureKind::Internal,
         "err-varve-internal",
-        "a query worker panicked; the log has the place",
+        "a query worker panicked; see the log for the location",
     )
 }
 

@@ -86,8 +86,8 @@ struct Shared {
 /// The process uses more memory than it may for something.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the process uses {used_bytes} bytes of memory, {what} are taken up to {limit_bytes} \
-     (--ingester.memory-limit; fewer series or more memory help)"
+    "the process uses {used_bytes} bytes of memory, {what} are accepted up to {limit_bytes} \
+     (--ingester.memory-limit; reduce the number of series or add memory)"
 )]
 pub(crate) struct Shortage {
     /// What is refused.
@@ -118,7 +118,7 @@ impl Gate {
     /// An open gate. `memory_limit_bytes` is the most resident memory.
     pub(crate) fn new(measure: Box<dyn Measure>, memory_limit_bytes: u64) -> Self {
         let last = RwLock::default();
-        let relief = RwLock::new("make room or lower --storage.retention.time".to_owned());
+        let relief = RwLock::new("free disk space or lower --storage.retention.time".to_owned());
         Self { shared: Arc::new(Shared { measure, memory_limit_bytes, last, relief }) }
     }
 
@@ -213,7 +213,7 @@ impl Gate {
         }
         match answer {
             Ok(()) => info!("writes are accepted again"),
-            Err(failure) => warn!(reason = failure.id, "writes are refused: {failure}"),
+            Err(failure) => warn!(reason = failure.id, "writes are rejected: {failure}"),
         }
     }
 

@@ -120,7 +120,7 @@ pub(crate) struct HandOverTask {
 
 /// Starts handing over to `store`.
 pub(crate) fn start(ingester: &Arc<Ingester>, store: ArchiveStore) -> HandOverTask {
-    info!(archive = %store, "samples leave for the archive");
+    info!(archive = %store, "archiving samples");
     let hand_over = HandOver::new(ingester, store);
     let tasks = &ingester.host().context().tasks;
     let stopping = tasks.stopping();
@@ -195,8 +195,10 @@ impl HandOver {
             self.status.failed();
         }
         match self.obstacle.note(failure.as_ref()) {
-            Some(Some(reason)) => warn!(archive, %reason, "samples stay in the ingesters for now"),
-            Some(None) => info!(archive, "samples leave for the archive again"),
+            Some(Some(reason)) => {
+                warn!(archive, %reason, "archiving is paused; samples stay in the ingesters")
+            }
+            Some(None) => info!(archive, "archiving resumed"),
             None => {}
         }
         let reason = self.obstacle.reason();
@@ -205,9 +207,11 @@ impl HandOver {
         self.status.set_store_failure(reason.filter(|_| is_of_store));
         ingester.host().gate().set_relief(match reason {
             Some(reason) => {
-                format!("samples stay until they are in the archive {archive}: {reason}")
+                format!("samples are kept until they are in the archive {archive}: {reason}")
             }
-            None => format!("make room: samples stay until they are in the archive {archive}"),
+            None => {
+                format!("free disk space: samples are kept until they are in the archive {archive}")
+            }
         });
     }
 
@@ -421,12 +425,12 @@ async fn begin_anew(
     }
     warn!(
         partition = local.id.0,
-        "the archive has samples of a later state of the partition than this node was started with: the partition \
-         begins anew with what it has"
+        "the archive has samples from a later state of the partition than this node started with; reinitializing \
+         the partition with its current data"
     );
     let command = MetaCommand::RaiseGeneration { partition: local.id };
     let reply = crate::control_plane::admin::propose(ingester.meta(), &command).await?;
-    info!(partition = local.id.0, ?reply, "refs that were given out before are void");
+    info!(partition = local.id.0, ?reply, "previously issued series refs are invalid");
     Ok(())
 }
 

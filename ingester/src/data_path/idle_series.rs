@@ -44,7 +44,7 @@ async fn run(ingester: Weak<Ingester>, idle_ms: i64, ticker: Ticker) {
         pause = match seal(&ingester, idle_ms).await {
             Ok(()) => POLL_INTERVAL,
             Err(reason) => {
-                warn!(%reason, "series that have ended stay in memory for now");
+                warn!(%reason, "failed to evict inactive series from memory; will retry");
                 RETRY_INTERVAL
             }
         };

@@ -139,7 +139,7 @@ async fn checkpoint(local: &LocalPartition, due: Due) -> Option<Due> {
     let partition = local.id.0;
     let Err(error) = local.group.checkpoint().await else {
         if due.has_failed {
-            info!(partition, "checkpoints are taken again");
+            info!(partition, "checkpointing resumed");
         }
         return None;
     };
@@ -221,7 +221,7 @@ impl Retention {
         }
         let told = self.drop_expired(local).await;
         if let Err(error) = &told {
-            warn!(partition = local.id.0, %error, "retention has to wait");
+            warn!(partition = local.id.0, %error, "failed to apply retention; will retry");
         }
         told.is_ok()
     }
@@ -260,7 +260,7 @@ impl Retention {
         let before_ms = self.confirmed_cut();
         if before_ms > local.group.machine().stats().dropped_before_ms {
             drop_before(before_ms).await?;
-            info!(partition = local.id.0, before_ms, "old samples are dropped");
+            info!(partition = local.id.0, before_ms, "dropping old samples");
         }
         Ok(())
     }

@@ -83,10 +83,10 @@ pub(crate) enum MoveError {
     #[error(transparent)]
     Append(#[from] Failure),
     /// Their own partition has refused a part of one.
-    #[error("their own partition says: {0}")]
+    #[error("the owning partition returned an error: {0}")]
     Refused(String),
     /// Samples have come since they were copied.
-    #[error("some are still written to, by gateways of an older version")]
+    #[error("some still receive writes from gateways of an older version")]
     Changed,
     /// It is not known whether the partition has let them go.
     #[error(transparent)]
@@ -156,7 +156,7 @@ impl Mover {
             }
         }
         if let Some(reason) = obstacle.as_ref().filter(|_| obstacle != self.obstacle) {
-            warn!(%reason, "series stay in a wrong partition for now");
+            warn!(%reason, "failed to move misplaced series; will retry");
         }
         self.obstacle = obstacle;
         self.obstacle.is_none()
@@ -200,7 +200,7 @@ impl Mover {
             info!(
                 partition = local.id.0,
                 series = moved,
-                "series have moved to their own partition"
+                "moved misplaced series to the owning partition"
             );
         }
         obstacle.map_or(Ok(()), Err)

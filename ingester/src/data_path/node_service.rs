@@ -39,7 +39,7 @@ impl Ingester {
             return Ok(());
         }
         let text =
-            format!("the call was made by routes {epoch}, this node has {newest}; please retry");
+            format!("the request used routing epoch {epoch}, this node has {newest}; please retry");
         let failure = Failure::new(FailureKind::Unavailable, "err-varve-stale-routes", text);
         Err(NodeError::StaleRoutes { failure, epoch: newest })
     }
@@ -158,7 +158,7 @@ async fn answer_on_thread(
 
 fn list_too_large(error: MemoryExhausted) -> OpError {
     let text = format!(
-        "the list is too large for this ingester: {error}; select fewer series, a shorter time, or set limit"
+        "the list is too large for this ingester: {error}; select fewer series, a shorter time range, or set limit"
     );
     OpError::new(FailureKind::Execution, "err-varve-query-memory", text)
 }

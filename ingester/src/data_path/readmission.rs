@@ -40,7 +40,7 @@ async fn run(ingester: Weak<Ingester>, ticker: Ticker) {
         pause = match readmit(&ingester).await {
             Ok(()) => POLL_INTERVAL,
             Err(reason) => {
-                warn!(%reason, "the retention was raised, but older samples are still refused");
+                warn!(%reason, "the retention was raised, but older samples are still rejected");
                 RETRY_INTERVAL
             }
         };

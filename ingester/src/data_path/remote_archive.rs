@@ -44,7 +44,7 @@ impl NodeFolder {
         let topology = self.topology.current();
         let cluster = Bytes::copy_from_slice(&topology.cluster);
         let Some(place) = topology.nodes.get(&self.node) else {
-            return Err(self.away("has left the cluster, or was not heard of yet"));
+            return Err(self.away("has left the cluster, or is not known yet"));
         };
         let mut last = self.last.lock();
         if let Some((_, client)) = last.as_ref().filter(|(address, _)| *address == place.address) {
@@ -70,8 +70,8 @@ impl NodeFolder {
         match tokio::time::timeout(ANSWER_TIMEOUT, call).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
             Ok(Err(status)) => Err(grpc::failure(&status)
-                .unwrap_or_else(|| self.away(&format!("does not answer ({})", status.message())))),
-            Err(_) => Err(self.away("does not answer")),
+                .unwrap_or_else(|| self.away(&format!("does not respond ({})", status.message())))),
+            Err(_) => Err(self.away("does not respond")),
         }
     }
 }

@@ -116,12 +116,12 @@ impl fmt::Display for Horizon {
         match age_ms.map(format_duration) {
             Some(age) => write!(
                 f,
-                "--storage.retention.time={age} keeps none from before {oldest_ms}; raise it to store older ones"
+                "--storage.retention.time={age} keeps no samples from before {oldest_ms}; raise it to store older ones"
             ),
             None => write!(
                 f,
-                "all from before {oldest_ms} have been deleted, by a shorter --storage.retention.time or by \
-                 --storage.retention.size"
+                "all samples from before {oldest_ms} have been deleted, by a shorter --storage.retention.time or \
+                 by --storage.retention.size"
             ),
         }
     }
@@ -239,8 +239,8 @@ mod tests {
             newest_ms: newest_hour * HOUR_MS,
         };
         let limits = RetentionLimits { age_ms: DAY_MS, bytes: 0 };
-        let by_age = "--storage.retention.time=1d keeps none from before";
-        let by_other = "all from before";
+        let by_age = "--storage.retention.time=1d keeps no samples from before";
+        let by_other = "all samples from before";
         for (extent, expected_hour, why) in [
             (extent(0, 101), 76, by_age),
             (extent(76, 101), 76, by_age),

@@ -103,7 +103,7 @@ async fn check(State(metrics): State<MessageMetrics>, request: Request, next: Ne
         return answer;
     }
     let denied = denial(method, wanted, caller.map_or(&[], Caller::roles));
-    debug!(%denied, "a call was refused");
+    debug!(%denied, "rejected a call");
     metrics.refused("role");
     grpc::denied("err-varve-role-not-allowed", denied).into_http::<Body>()
 }
@@ -140,8 +140,8 @@ fn reason_of(refusal: &Status) -> Option<&'static str> {
 fn denial(method: &str, wanted: &[&str], shown: &[String]) -> String {
     let shown = if shown.is_empty() { "no role here".to_owned() } else { shown.join(", ") };
     format!(
-        "{method} is for {}, and the caller's certificate is for {shown}; make it another one with `varve \
-         cluster certificates`",
+        "{method} is for {}, and the caller's certificate is for {shown}; create a new one with `varve cluster \
+         certificates`",
         wanted.join(", ")
     )
 }

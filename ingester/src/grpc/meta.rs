@@ -116,16 +116,15 @@ impl MembershipService {
     async fn check_address(&self, address: &str, boot: u64) -> Result<(), Status> {
         let channel = self.dialer.channel(address);
         let channel = channel.map_err(|error| {
-            not_taken_in(format!("{error}; look at the --cluster.advertise-address of this node"))
+            not_taken_in(format!("{error}; check the --cluster.advertise-address of this node"))
         })?;
         match hello(channel, ADDRESS_TIMEOUT).await {
             Some(answer) if answer.cluster.is_empty() && [0, answer.boot].contains(&boot) => Ok(()),
             Some(_) => Err(not_taken_in(format!(
-                "another node answers at {address}; give this one an address of its own with \
-                 --cluster.advertise-address"
+                "another node responds at {address}; give this one a unique address with --cluster.advertise-address"
             ))),
             None => Err(not_taken_in(format!(
-                "nobody answers at {address}, where other nodes are to reach this one; look at its \
+                "no response from {address}, the address that this node advertises to other nodes; check its \
                  --cluster.advertise-address"
             ))),
         }
@@ -159,15 +158,15 @@ impl Meta for MembershipService {
         let command = MetaCommand::Enrol { ident, address: address.clone(), zone, level: cluster };
         match meta.execute(&command).await {
             Ok(MetaReply::Enrolled { node, replica }) => {
-                info!(node, address, "a node joins the cluster");
+                info!(node, address, "node is joining the cluster");
                 let action = format!("join the cluster as node {node}");
                 audit::record(&AuditRecord::internal(&address, action, Ok(())));
                 let cluster = identity.cluster.as_bytes().to_vec().into();
                 Ok(Response::new(JoinAnswer { cluster, node, replica }))
             }
-            Ok(_) => Err(Status::unavailable(
-                "the cluster's feature level has changed; please ask again",
-            )),
+            Ok(_) => {
+                Err(Status::unavailable("the cluster's feature level has changed; please retry"))
+            }
             Err(error) => Err(Status::unavailable(error.to_string())),
         }
     }
@@ -179,7 +178,7 @@ impl Meta for MembershipService {
         let ExecuteRequest { cluster, command } = request.into_inner();
         let Membership { meta, .. } = self.membership_in(&cluster)?;
         if !meta.group.leads() {
-            return Err(Status::unavailable("this node does not lead the meta group any more"));
+            return Err(Status::unavailable("this node no longer leads the meta group"));
         }
         // In the log it would be an entry that this replica skips, and others may not.
         let read = MetaCommand::decode(&command);

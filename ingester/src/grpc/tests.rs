@@ -224,7 +224,7 @@ impl Node {
             ..AppendRequest::default()
         };
         let cut = "the message is malformed: entry 0 cannot be read: it is cut short";
-        let gap = "the message is malformed: entry 7 came where 0 is next";
+        let gap = "the message is malformed: received entry 7, expected 0";
         let mut all = vec![
             Wrong::new(APPEND, &entries(0), malformed(cut)),
             Wrong::new(APPEND, &entries(7), malformed(gap)),
@@ -232,12 +232,12 @@ impl Node {
         ];
         let not_here = Refusal {
             code: Code::Unavailable,
-            text: "partition 0 (replica 3) does not run here",
+            text: "partition 0 (replica 3) is not running on this node",
             reason: "not_here",
         };
         let stranger = Refusal {
             code: Code::InvalidArgument,
-            text: "partition 0 (replica 3) is not, or not any more, a replica of this cluster",
+            text: "partition 0 (replica 3) is not, or is no longer, a replica of this cluster",
             reason: "stranger",
         };
         for (way, refusal) in [
@@ -275,8 +275,8 @@ impl Node {
             (vec![head.clone(), head.clone()], LACKS_END),
             (vec![head.clone(), rows(0, 0)], "a piece is damaged: its checksum does not match"),
             (vec![head.clone(), rows(right, 5)], "a piece is damaged: rows before it are missing"),
-            (vec![head.clone(), rows(right, 0)], "a piece is damaged: a row is cut short"),
-            (vec![head, Piece::RowsTotal(3)], "0 of 3 rows came"),
+            (vec![head.clone(), rows(right, 0)], "a piece is damaged: a row is truncated"),
+            (vec![head, Piece::RowsTotal(3)], "received 0 of 3 rows"),
         ];
         let wrong = |(pieces, text): (Vec<Piece>, &str)| {
             let is_malformed = text.starts_with("the message is malformed");
@@ -313,21 +313,19 @@ impl Node {
                 // As after a copy of this node's flags: whoever joins at its address would take its place.
                 &*self.address,
                 format!(
-                    "another node answers at {}; give this one an address of its own with \
-                     --cluster.advertise-address",
+                    "another node responds at {}; give this one a unique address with --cluster.advertise-address",
                     self.address
                 ),
             ),
             (
                 "127.0.0.1:1",
-                "nobody answers at 127.0.0.1:1, where other nodes are to reach this one; look at its \
+                "no response from 127.0.0.1:1, the address that this node advertises to other nodes; check its \
                  --cluster.advertise-address"
                     .to_owned(),
             ),
             (
                 "nowhere",
-                "\"nowhere\" is not an address like node-2:9095; look at the --cluster.advertise-address of \
-                 this node"
+                "\"nowhere\" is not an address like node-2:9095; check the --cluster.advertise-address of this node"
                     .to_owned(),
             ),
         ] {
@@ -346,7 +344,7 @@ impl Node {
         let stale_routes = |text| Refusal { code: Code::Unavailable, text, reason: "stale_routes" };
         let route_epoch = self.ingester.routes().current().slots.epoch();
         let stale = format!(
-            "the call was made by routes {}, this node has {route_epoch}; please retry",
+            "the request used routing epoch {}, this node has {route_epoch}; please retry",
             route_epoch - 1
         );
         let frame = pb::AppendRequest {

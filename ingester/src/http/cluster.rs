@@ -96,14 +96,14 @@ fn check_sender(order: &str, headers: &HeaderMap) -> Result<(), Failure> {
 /// may do what cannot be taken back.
 fn refuse_pages(headers: &HeaderMap) -> Result<(), Failure> {
     if headers.contains_key(header::ORIGIN) {
-        let text = "a cluster does not take this order from this web page; use varve cluster";
+        let text = "this admin command is not accepted from this web page; use varve cluster";
         return Err(Failure::new(FailureKind::Invalid, "err-varve-order-refused", text));
     }
     Ok(())
 }
 
 fn no_such_order(name: &str) -> Failure {
-    let text = format!("nothing is called {name:?}; there are {}", ORDERS.join(", "));
+    let text = format!("unknown command {name:?}; expected one of: {}", ORDERS.join(", "));
     Failure::new(FailureKind::NotFound, "err-varve-no-such-path", text)
 }
 
@@ -131,7 +131,7 @@ mod tests {
     fn who_mistypes_an_order_is_told_all_that_there_are() {
         assert_eq!(
             no_such_order("spilt").to_string(),
-            "nothing is called \"spilt\"; there are drain, resume, forget, move, transfer-leader, \
+            "unknown command \"spilt\"; expected one of: drain, resume, forget, move, transfer-leader, \
              set-replication, split, unsplit, enable"
         );
         for name in ORDERS {

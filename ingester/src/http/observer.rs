@@ -101,7 +101,7 @@ impl Observer {
                 Err(reason) => reasons.push(format!("node {node} at {address}: {reason}")),
             }
         }
-        let text = format!("no node tells how the cluster is ({})", reasons.join("; "));
+        let text = format!("no node returned the cluster status ({})", reasons.join("; "));
         first.ok_or_else(|| {
             Failure::new(FailureKind::Unavailable, "err-varve-node-unreachable", text)
         })
@@ -116,7 +116,7 @@ impl Observer {
         let request =
             OverviewRequest { cluster: Bytes::copy_from_slice(&cluster), process, problems };
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.overview(request)).await;
-        let answer = answer.map_err(|_| format!("it says nothing for {ANSWER_TIMEOUT:?}"))?;
+        let answer = answer.map_err(|_| format!("no response within {ANSWER_TIMEOUT:?}"))?;
         let answer = answer.map_err(|status| status.message().to_owned())?.into_inner();
         serde_json::from_slice(&answer.json).map_err(|error| error.to_string())
     }
@@ -144,7 +144,7 @@ async fn refuse(State(observer): State<Observer>) -> Response {
         format!("node {node} on {host}")
     });
     let text = format!(
-        "this process has no ingester, and takes no orders for the cluster; name one that has, with --url: {}",
+        "this process has no ingester and does not accept cluster commands; set --url to a process that has one: {}",
         nodes.collect::<Vec<_>>().join(", ")
     );
     status::api_error(&Failure::new(FailureKind::Invalid, "err-varve-order-refused", text))

@@ -45,7 +45,7 @@ async fn a_drain_is_a_task_as_long_as_partitions_have_still_to_move() {
     // A person would be refused: nobody can take what the node has.
     let drain = MetaCommand::Assign { node: 1, duty: Duty::Drains };
     assert_eq!(meta.execute(&drain).await.unwrap(), MetaReply::Changed);
-    let task = "node 1 gives its replicas away".to_owned();
+    let task = "draining node 1".to_owned();
     let told = [Task { task, unit: Unit::Partitions, done: 0, total: 4, left: 4 }];
     assert_eq!(ingester.tasks().await, told);
     // A process without an ingester tells the same, and changes nothing.
@@ -56,8 +56,8 @@ async fn a_drain_is_a_task_as_long_as_partitions_have_still_to_move() {
     let overview = ask(&beside, "GET", "/api/v1/status/cluster").await;
     assert!(overview.contains(r#""answers":true,"drains":true,"replicas":4"#), "{overview}");
     let refused = ask(&beside, "POST", "/api/v1/cluster/resume?node=1").await;
-    let expected = "this process has no ingester, and takes no orders for the cluster; name one that has, with \
-                    --url: node 1 on 127.0.0.1";
+    let expected = "this process has no ingester and does not accept cluster commands; set --url to a process that \
+         has one: node 1 on 127.0.0.1";
     assert!(refused.contains(expected), "{refused}");
     ingester.drain().await.unwrap();
     drop((ingester, beside));

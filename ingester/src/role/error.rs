@@ -25,7 +25,7 @@ pub enum Error {
         source: io::Error,
     },
     /// There is nothing to recover.
-    #[error("{} holds no storage of a node; name its folder with --storage.path", path.display())]
+    #[error("{} contains no node storage; specify the node's folder with --storage.path", path.display())]
     NoStorage {
         /// The folder.
         path: PathBuf,
@@ -35,8 +35,8 @@ pub enum Error {
     Thread(#[source] io::Error),
     /// A replica lacks something that was acknowledged.
     #[error(
-        "{what}; the node does not start from it: `varve recover --storage.path=…` says what would \
-         be lost, and cuts it with --apply"
+        "{what}; the node cannot start from it: `varve recover --storage.path=…` shows what would be lost, and \
+         removes it with --apply"
     )]
     Damaged {
         /// Which replica, what it has, and what is wrong.
@@ -44,8 +44,8 @@ pub enum Error {
     },
     /// The log and the meta group are of different clusters.
     #[error(
-        "the node record is of cluster {node}, the meta group is of cluster {meta}: the folders raft \
-         and state do not belong together; restore both from one copy, `varve recover` cannot mend it"
+        "the node record belongs to cluster {node}, but the meta group to cluster {meta}: the folders raft and \
+         state do not belong together; restore both from the same backup, `varve recover` cannot repair this"
     )]
     OtherCluster {
         /// By the node record.
@@ -72,9 +72,9 @@ pub enum Error {
     },
     /// The same, of a node that can do without it if the others have what it had.
     #[error(
-        "cannot start from {}: {reason}; or let the others replace it: when `varve cluster status` on one of \
-         them names no partition without a leader, move {} away and start this node again, which then joins \
-         as a new one and gets everything from them",
+        "cannot start from {}: {reason}; or let the others replace it: when `varve cluster status` on one of them \
+         shows no partition without a leader, move {} away and start this node again, which then joins as a new \
+         node and replicates all data from them",
         path.display(),
         path.display()
     )]

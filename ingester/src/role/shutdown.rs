@@ -57,7 +57,7 @@ impl Ingester {
             membership.leave(CALLS_DEADLINE).await;
         }
         self.host.storage().flush().await?;
-        info!("the ingester has stopped after a last checkpoint");
+        info!("the ingester has stopped after a final checkpoint");
         Ok(())
     }
 }

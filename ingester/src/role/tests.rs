@@ -256,12 +256,12 @@ async fn an_only_replica_that_is_gone_begins_anew_when_a_person_says_so() {
     lose_replica(folder.path(), 1);
     let Err(refused) = try_start(folder.path()).await else { panic!("it began anew in silence") };
     let text = refused.to_string();
-    assert!(text.contains("partition 1 (replica 3) is gone"), "{text}");
+    assert!(text.contains("partition 1 (replica 3) is missing"), "{text}");
     assert!(text.contains("varve recover"), "{text}");
     let look = crate::recover(folder.path(), false).unwrap().to_string();
     assert!(look.contains("--apply would cut: all of partition 1 (replica 3)"), "{look}");
     let cut = crate::recover(folder.path(), true).unwrap().to_string();
-    assert!(cut.ends_with("the damage is cut off; the node can be started"), "{cut}");
+    assert!(cut.ends_with("the damaged data was removed; the node can be started"), "{cut}");
     let node = try_start(folder.path()).await.unwrap();
     assert_eq!(node.ingester.routes().current().partitions[1].generation, 2);
     assert_eq!(node.append(1, 0, NOW_MS).await.accepted, 1, "it was stored before");
@@ -288,7 +288,7 @@ async fn a_log_that_is_damaged_in_the_middle_is_cut_there_and_says_what_is_gone(
     assert!((1002..1010).contains(&last), "{look}");
     let cut = crate::recover(folder.path(), true).unwrap().to_string();
     assert!(cut.contains("  cut: entries "), "{cut}");
-    assert!(cut.ends_with("the damage is cut off; the node can be started"), "{cut}");
+    assert!(cut.ends_with("the damaged data was removed; the node can be started"), "{cut}");
     let node = try_start(folder.path()).await.unwrap();
     assert_eq!(node.ingester.routes().current().partitions[1].generation, 2);
     node.drain().await;
@@ -385,7 +385,7 @@ async fn short_of_memory_a_node_takes_samples_of_known_series_and_no_new_ones() 
     assert_eq!(refused.rejected, [(RejectReason::SeriesLimit, 1)]);
     let text = refused.first_rejection.unwrap();
     assert!(
-        text.contains("16777217 bytes of memory, new series are taken up to 16777216"),
+        text.contains("16777217 bytes of memory, new series are accepted up to 16777216"),
         "{text}"
     );
     assert_eq!(node.append(2, 7, NOW_MS + 1).await.accepted, 1, "it is known");

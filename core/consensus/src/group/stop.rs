@@ -29,7 +29,7 @@ impl<M: Machine> Group<M> {
         let mut storage_use = self.storage_use();
         let released = async { while storage_use.changed().await.is_ok() {} };
         if tokio::time::timeout(timeout, released).await.is_err() {
-            warn!(group = %self.id, "the group has stopped, but something still holds its storage");
+            warn!(group = %self.id, "group stopped, but its storage is still in use");
         }
     }
 

@@ -226,7 +226,7 @@ async fn a_replica_that_panics_on_an_entry_stops_and_names_it() {
     node.execute(b"x").await;
     assert!(node.group.execute(Bytes::from_static(POISON)).await.is_err());
     let stopped = node.group.wait_until(|_| false).await.unwrap_err().to_string();
-    assert!(stopped.contains("of partition 0 (replica 1) makes it panic"), "{stopped}");
+    assert!(stopped.contains("of partition 0 (replica 1) caused a panic"), "{stopped}");
     assert_eq!(node.group.failure().map(|reason| stopped.contains(&reason)), Some(true));
     assert_eq!(disk.state.poisoned_entries(), 1);
     let refused = node.restart().await.unwrap_err().to_string();
@@ -244,7 +244,7 @@ async fn a_replica_that_cannot_read_what_an_entry_needs_stops_and_applies_it_whe
     node.group.machine().failure.set(damage).unwrap();
     assert!(node.group.execute(Bytes::from_static(b"y")).await.is_err());
     let stopped = node.group.wait_until(|_| false).await.unwrap_err().to_string();
-    assert!(stopped.contains("is not applied: a page is damaged"), "{stopped}");
+    assert!(stopped.contains("was not applied: a page is damaged"), "{stopped}");
     assert_eq!(disk.state.poisoned_entries(), 0, "nothing is wrong with the entry");
     node.stop().await;
     let node = disk.boot().await;

@@ -52,8 +52,8 @@ impl Acknowledged {
                     let (lacks, last) = (lacks.index, last.map(|last| last.index));
                     error!(
                         %group, follower, lacks, ?last,
-                        "a follower lacks entries that it had acknowledged: its disk has lost them, or its volume was set \
-                         back to an older state"
+                        "a follower lacks entries that it had acknowledged: its disk has lost them, or its volume \
+                         was restored to an older state"
                     );
                 }
             }

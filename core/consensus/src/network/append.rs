@@ -45,7 +45,7 @@ pub(super) enum AppendError {
     #[error("{0}")]
     Status(#[from] Status),
     /// The call did not begin.
-    #[error("no answer for {BEGIN_TIMEOUT:?}")]
+    #[error("no response for {BEGIN_TIMEOUT:?}")]
     Silence,
     /// The answer cannot be read.
     #[error(transparent)]

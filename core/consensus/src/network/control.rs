@@ -138,7 +138,7 @@ async fn converse(
         Err(status) => Some(status),
     };
     if let Some(status) = ended {
-        debug!(%status, "the stream of votes and heartbeats broke");
+        debug!(%status, "vote and heartbeat stream failed");
     }
     waiting.is_established.store(false, Ordering::Relaxed);
     waiting.has_ended.store(true, Ordering::Relaxed);

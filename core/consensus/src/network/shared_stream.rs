@@ -69,7 +69,7 @@ impl SharedStream {
         tasks.spawn("raft-entries", async move {
             let call = async {
                 if let Err(status) = call(channel, &outbox, &sender).await {
-                    debug!(%status, "the stream of log entries broke");
+                    debug!(%status, "log entry stream failed");
                     outbox.close();
                     sender.send_replace(Some(Err(status)));
                 }

@@ -426,7 +426,7 @@ async fn messages_for_others_are_refused_and_change_nothing() {
     let dead = Way { to: 9, ..way.clone() };
     for (way, expected) in [
         (elsewhere, "this node belongs to another cluster"),
-        (dead, "partition 0 (replica 9) does not run here"),
+        (dead, "partition 0 (replica 9) is not running on this node"),
         (way, "the message is malformed: it has no vote"),
     ] {
         let question = Some(Question::Vote(VoteRequest::default()));
@@ -473,7 +473,7 @@ async fn a_checkpoint_that_does_not_come_is_given_up() {
     for pieces in [vec![], vec![SnapshotPiece { piece: Some(Piece::Head(head)) }]] {
         let silent = stream::iter(pieces).chain(stream::pending());
         let status = RaftClient::new(channel.clone()).install(silent).await.unwrap_err();
-        let expected = (Code::DeadlineExceeded, "nothing came for 20ms");
+        let expected = (Code::DeadlineExceeded, "nothing was received for 20ms");
         assert_eq!((status.code(), status.message()), expected);
     }
     assert_eq!(surroundings.refused("late"), 2);

@@ -116,7 +116,7 @@ impl Checkpoints {
     fn discard(&self, partial: Option<PartialSnapshot>) {
         let Some(PartialSnapshot { state_id, .. }) = partial else { return };
         if let Err(error) = delete_state(&*self.store, state_id) {
-            warn!(state_id, %error, "part of a checkpoint stays until the next start");
+            warn!(state_id, %error, "partial checkpoint remains on disk until the next start");
         }
     }
 }

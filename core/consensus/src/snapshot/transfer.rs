@@ -58,13 +58,13 @@ pub(crate) enum TransferError {
     #[error("a piece is damaged: {0}")]
     Damaged(&'static str),
     /// The first piece cannot be read.
-    #[error("what it covers cannot be read: {0}")]
+    #[error("its applied position cannot be read: {0}")]
     Applied(#[from] CodecError),
     /// The sender goes on from what was deleted meanwhile.
-    #[error("what it goes on from is not here any more")]
+    #[error("the partial checkpoint to resume from no longer exists")]
     NotKept,
     /// Some pieces did not come.
-    #[error("{came} of {sent} rows came")]
+    #[error("received {came} of {sent} rows")]
     Incomplete {
         /// Rows that were received.
         came: u64,
@@ -218,7 +218,7 @@ impl SnapshotReceiver {
     /// # Errors
     /// When it is damaged or cannot be written.
     pub(crate) fn add(&mut self, piece: &SnapshotRows) -> Result<(), TransferError> {
-        const CUT: TransferError = TransferError::Damaged("a row is cut short");
+        const CUT: TransferError = TransferError::Damaged("a row is truncated");
         if crc32c::crc32c(&piece.rows) != piece.checksum {
             return Err(TransferError::Damaged("its checksum does not match"));
         }

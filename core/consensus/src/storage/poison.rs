@@ -39,10 +39,10 @@ impl Poison {
             GroupId::META_PARTITION => "meta".to_owned(),
             partition => format!("partition-{partition}"),
         };
-        error!(%log, index, reason, "a log entry cannot be applied");
+        error!(%log, index, reason, "failed to apply a log entry");
         let Some(folder) = &self.folder else { return };
         if let Err(error) = keep(folder, &format!("{log}-entry-{index}"), command) {
-            warn!(folder = %folder.display(), %error, "there is no copy of it");
+            warn!(folder = %folder.display(), %error, "failed to save a copy of the log entry");
         }
     }
 

@@ -105,7 +105,7 @@ impl State {
         let pages_read = state.read_pages(&reader)?;
         reader.all("metadata", Column::Metadata, |key, value| state.read_family(key, value))?;
         state.forwarding = Forwarding::restore(store)?.map_err(|reason| {
-            let what = "what remote storages need";
+            let what = "forwarding state";
             HeadError::Damaged { partition, what, reason }
         })?;
         state.index.symbols.restored();
@@ -201,7 +201,8 @@ impl State {
         self.ownership = Ownership::take(&mut record)?;
         if !record.is_empty() {
             let days = ClosedDays::decode(&mut FieldReader(record.bytes()?));
-            self.closed = days.map_err(|_| RecordError::Malformed("its closed days are cut"))?;
+            self.closed =
+                days.map_err(|_| RecordError::Malformed("its closed days are truncated"))?;
             self.sealed.closed = ClosedWindows::take(&mut record, &self.closed)?;
         }
         let records = if record.is_empty() { 0 } else { record.uvarint()? };
@@ -255,7 +256,7 @@ impl State {
     }
 
     fn read_family(&mut self, key: &[u8], record: &[u8]) -> ReadResult {
-        let malformed = RecordError::Malformed("its key is cut");
+        let malformed = RecordError::Malformed("its key is truncated");
         let (tenant, name) = key.get(8..).and_then(<[u8]>::split_first_chunk).ok_or(malformed)?;
         let name = std::str::from_utf8(name).map_err(|_| malformed)?;
         let mut record = RecordReader::open(record)?;
@@ -272,7 +273,7 @@ impl State {
 
 fn page_number(key: &[u8]) -> Result<u32, RecordError> {
     let number = key.get(8..).and_then(|number| number.try_into().ok()).map(u32::from_be_bytes);
-    number.ok_or(RecordError::Malformed("its key is cut"))
+    number.ok_or(RecordError::Malformed("its key is truncated"))
 }
 
 impl Reader<'_> {

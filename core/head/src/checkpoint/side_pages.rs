@@ -70,7 +70,7 @@ impl State {
         for sample in histograms.map_or(&[][..], SeriesHistograms::late) {
             // It was appended to a chunk's form before, in its frame.
             if let Err(error) = late.append(sample.t, sample.start_ms, Some(&sample.value)) {
-                tracing::error!(series, t = sample.t, %error, "a late histogram is lost");
+                tracing::error!(series, t = sample.t, %error, "dropped a late histogram");
             }
         }
         record.bytes(late.bytes());

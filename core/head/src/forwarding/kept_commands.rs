@@ -146,7 +146,7 @@ impl KeptCommands {
             }
         });
         if let Err(error) = visited {
-            tracing::error!(%error, "commands that remote storages still need cannot be read, and are not forwarded");
+            tracing::error!(%error, "failed to read commands pending for remote storage; they are not forwarded");
         }
         written?;
         store.write(batch)?;
@@ -264,7 +264,7 @@ pub(super) fn read(
         match take_command(entry, value) {
             Ok(command) => read.commands.push(command),
             Err(error) => {
-                tracing::error!(entry, %error, "a command is damaged, and is not forwarded");
+                tracing::error!(entry, %error, "not forwarding a damaged command");
                 read.lost += 1;
             }
         }

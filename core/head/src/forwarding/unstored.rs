@@ -95,7 +95,7 @@ pub(crate) fn put(frames: &UnstoredFrames, record: &mut RecordWriter) {
 
 /// Reads them back.
 pub(crate) fn take(record: &mut RecordReader<'_>) -> Result<UnstoredFrames, RecordError> {
-    const MALFORMED: RecordError = RecordError::Malformed("a frame's place is too large");
+    const MALFORMED: RecordError = RecordError::Malformed("a frame's position is too large");
     let mut frames = UnstoredFrames::new();
     for _ in 0..record.uvarint()? {
         let place = u16::try_from(record.uvarint()?).map_err(|_| MALFORMED)?;

@@ -118,7 +118,7 @@ impl<'a> Frames<'a> {
             let start_ms = Some(start(histograms.starts_ms, at)).filter(|start_ms| *start_ms != 0);
             if let Err(error) = self.builder.push_histogram(self.series, *t, start_ms, value) {
                 // It came out of such a frame.
-                tracing::error!(labels = %self.labels, %error, "a histogram cannot be moved");
+                tracing::error!(labels = %self.labels, %error, "failed to move a histogram");
             }
             self.close_if_full();
         }

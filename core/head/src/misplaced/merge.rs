@@ -77,7 +77,7 @@ impl State {
         let stored = match self.stored_times(range, series.0, store) {
             Ok(stored) => stored,
             Err(error) => {
-                tracing::error!(series = series.0, %error, "samples may be stored already");
+                tracing::error!(series = series.0, %error, "failed to check whether samples are already stored");
                 store.note(&error);
                 for IncomingSample { t, .. } in window {
                     applied.count(SampleOutcome::Unsure, series, *t);

@@ -272,7 +272,7 @@ fn in_memory(state: &State, searches: &[Search], range: TimeRange) -> Vec<u32> {
 fn too_many_series(bytes_max: usize) -> OpError {
     let message = format!(
         "the labels of the series need more than {bytes_max} bytes on this ingester (--ingester.query-bytes-max); \
-         select fewer series, a shorter time, or set limit"
+         select fewer series, a shorter time range, or set limit"
     );
     OpError::new(FailureKind::Execution, "err-varve-query-memory", message)
 }

@@ -117,7 +117,7 @@ fn a_partition_whose_refs_are_used_up_says_so() {
     assert_eq!((applied.accepted, applied.rejected.clone()), (1, vec![(SeriesLimit, 1)]));
     assert!(applied.new_refs[1].0 >= SeriesRef::LIMIT, "no sender may keep it");
     let text = applied.into_ack(|series| rig.head.labels(series)).first_rejection.unwrap();
-    expect!["the partition has given out all of its series refs and takes no new series, timestamp 1699920000001"]
+    expect!["the partition has used all of its series refs and accepts no new series, timestamp 1699920000001"]
         .assert_eq(&text);
 }
 

@@ -74,7 +74,7 @@ pub(super) async fn run(
         if records_gaps() {
             let handed_over = ingester.handed_over();
             if let Err(error) = Box::pin(audit.gaps.catch_up(&handed_over)).await {
-                debug!(%error, "lost merges of the archive were not recorded");
+                debug!(%error, "failed to record lost merges of the archive");
             }
         }
         match audit.check().await {
@@ -88,7 +88,7 @@ pub(super) async fn run(
                 context.problems.set(ProblemKind::ArchiveIncomplete, problem);
             }
             // A store that does not answer is no evidence either way, and hand-over reports it.
-            Err(error) => debug!(%error, "the archive was not checked for missing days"),
+            Err(error) => debug!(%error, "failed to check the archive for missing days"),
         }
         jitter::sleep(LIST_INTERVAL).await;
     }

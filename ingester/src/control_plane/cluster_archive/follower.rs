@@ -102,8 +102,8 @@ impl Follower {
                 self.users.fail_queries(failure.clone());
             }
             let meanwhile = match self.ingester.as_ref() {
-                Some(_) => "nothing is archived, and all samples stay here",
-                None => "queries of days that have left the ingesters fail here",
+                Some(_) => "archiving is paused and all samples remain on this node",
+                None => "queries of archived days fail on this node",
             };
             if is_final {
                 error!(error_id = id, "{meanwhile}: {text}");
@@ -321,7 +321,7 @@ impl Follower {
         if let Some(ingester) = own {
             ingester.hand_over(store.clone());
         }
-        info!(archive = %store, "samples go to the archive, and queries read it");
+        info!(archive = %store, "using the archive for samples and queries");
         self.archive.status.note(&store.to_string(), ArchiveState::Used, None);
         Ok(())
     }
@@ -375,13 +375,13 @@ impl Follower {
             let newest = Merges::new(store.clone()).newest().await.map_err(Failure::from)?;
             if newest.is_none() && !ingester.member().has_handed_over {
                 ingester.give_up_archive(version).await?;
-                info!(archive = %store, "no day has left for this node's archive, so the cluster does without it");
+                info!(archive = %store, "this node's archive holds no days, so the cluster no longer uses it");
                 return Ok(());
             }
         }
         let text = format!(
-            "the archive {store} is in the folder of one of several nodes, so its days have one copy, and no more samples \
-             leave for it; bring it to a store that all nodes reach: varve archive move URL"
+            "the archive {store} is in the folder of one of several nodes, so its data has only one copy and \
+             archiving is paused; move it to a store that all nodes can reach: varve archive move URL"
         );
         let failure = Failure::new(FailureKind::Unavailable, "err-varve-archive-one-copy", text);
         warn!(error_id = failure.id, "{failure}");
@@ -432,8 +432,8 @@ impl Follower {
         if !is_it {
             warn!(
                 archive = self.name(now),
-                "the cluster has its archive elsewhere than --archive.url says ({}), and goes on using it; to bring it \
-                 there: varve archive move URL",
+                "the cluster's archive differs from --archive.url ({}) and remains in use; to move it there: varve \
+                 archive move URL",
                 known.store
             );
         }
@@ -442,8 +442,8 @@ impl Follower {
 
 /// Days have left, and nobody knows for where.
 fn unknown_place() -> Refusal {
-    let text = "days have left this node for an archive, and its cluster does not know where that is; start it with \
-                --archive.url, as the place was";
+    let text = "this node has archived data, but its cluster does not know the archive's location; start it with \
+         --archive.url set to the previous location";
     let failure = Failure::new(FailureKind::Unavailable, "err-varve-archive-gone", text);
     Refusal { failure, is_final: true }
 }

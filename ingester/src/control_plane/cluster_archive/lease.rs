@@ -155,7 +155,7 @@ impl LeaseKeeper {
             match self.renew(stored.as_ref()).await {
                 Ok(()) => self.renewed = Some(Instant::now()),
                 // A full disk must not stop the archiving that frees it.
-                Err(error) => debug!(%error, "the lease of the archive is not renewed"),
+                Err(error) => debug!(%error, "failed to renew the archive lease"),
             }
         }
         let is_alive = |at: Instant| at.elapsed() < POLL_INTERVAL * (RESPONSE_POLLS + 1);

@@ -94,7 +94,7 @@ impl Mover {
             if let Some(failure) = &failure
                 && last.replace(failure.id) != Some(failure.id)
             {
-                warn!(error_id = failure.id, "the archive does not move for now: {failure}");
+                warn!(error_id = failure.id, "failed to move the archive, will retry: {failure}");
             }
             self.ingester.set_move_progress(failure.map(|failure| {
                 let failure = Some(failure.message.into_owned());
@@ -147,7 +147,7 @@ impl Mover {
             () = reporting => {}
         }
         if self.ingester.switch_archive(version).await? {
-            info!(from = %wanted.from, to = %wanted.to, "the archive has moved; the old store stays as it is");
+            info!(from = %wanted.from, to = %wanted.to, "the archive has moved; the old store is left unchanged");
         }
         Ok(())
     }
@@ -162,8 +162,8 @@ impl Mover {
         };
         if let Some(now) = now.filter(|now| is_nested_place(now, url)) {
             return Err(refusal(format!(
-                "the archive cannot move from {now} to {url}: one is in the other; name a place beside it with varve archive \
-                 move"
+                "the archive cannot move from {now} to {url}: one contains the other; specify a separate location \
+                 with varve archive move"
             )));
         }
         Ok(())
@@ -180,8 +180,8 @@ impl Mover {
     async fn restore(&self, to: &ArchiveStore, version: u64) -> Result<(), Failure> {
         if Merges::new(to.clone()).newest().await?.is_none() {
             let text = format!(
-                "the node has left the cluster that has the archive in its folder; copy that folder to {to}, and the \
-                 cluster uses it from then on"
+                "the node that has the archive in its folder has left the cluster; copy that folder to {to}, and \
+                 the cluster will use the copy"
             );
             return Err(Failure::new(FailureKind::Unavailable, "err-varve-archive-move", text));
         }
@@ -222,8 +222,8 @@ impl Move {
     async fn check(&self) -> Result<(), Failure> {
         if Merges::new(self.to.clone()).newest().await.is_err_and(|error| error.has_moved()) {
             return Err(refusal(format!(
-                "the archive was at {} before, and what it has there is old; delete that, or name another place with varve \
-                 archive move",
+                "the archive was previously at {}, and the data there is outdated; delete it, or specify another \
+                 location with varve archive move",
                 self.to
             )));
         }

@@ -140,7 +140,7 @@ impl NodeHealth {
 }
 
 fn forgotten() -> String {
-    "the node was forgotten by its cluster, and gets no replicas; stop it. To have it join as a new node, move its data \
+    "the node was forgotten by its cluster, and gets no replicas; stop it. To rejoin as a new node, move its data \
      directory (--storage.path) away and start it again"
         .to_owned()
 }
@@ -161,7 +161,7 @@ async fn relocate(meta: MetaAccess, dialer: Dialer, caller: CallingNode, old_add
         }
     });
     if let Err(error) = meta.execute(&MetaCommand::Locate { node, address, zone }).await {
-        debug!(node, %error, "the new address of a node is not in the table yet");
+        debug!(node, %error, "failed to record the new address of a node");
     }
 }
 

@@ -159,7 +159,7 @@ impl Condition {
         let problem = self.kind.name();
         match (&message, std::mem::replace(&mut self.is_set, has_lasted)) {
             (None, false) => return,
-            (None, true) => info!(problem, "the problem is over"),
+            (None, true) => info!(problem, "problem resolved"),
             (Some(message), false) => warn!(problem, "{message}"),
             (Some(_), true) => {}
         }
@@ -179,8 +179,8 @@ fn refused_writes(overview: &Overview) -> Option<String> {
     let node = overview.partitions.iter().find_map(|partition| partition.writes_refused_by)?;
     let known = overview.nodes.iter().find(|known| known.node == node);
     let shortage = known.and_then(|known| known.shortage.as_deref());
-    let shortage = shortage.unwrap_or("disk space or memory is short");
-    Some(format!("writes to {} are refused: on node {node}, {shortage}", partitions(&ids)))
+    let shortage = shortage.unwrap_or("disk space or memory is low");
+    Some(format!("writes to {} are rejected: on node {node}, {shortage}", partitions(&ids)))
 }
 
 fn remedy(overview: &Overview) -> String {
@@ -188,7 +188,7 @@ fn remedy(overview: &Overview) -> String {
     let silent: Vec<String> =
         silent.map(|it| format!("node {} at {}", it.node, it.address)).collect();
     if silent.is_empty() {
-        return "all nodes answer, so check the network between them, and their logs".to_owned();
+        return "all nodes respond, so check the network between them, and their logs".to_owned();
     }
     format!("start or reconnect {}", silent.join(", "))
 }
@@ -308,7 +308,7 @@ mod tests {
         overview.partitions[1].writes_refused_by = Some(2);
         verdict.note_cluster(&overview);
         verdict.note_silence("no answer");
-        let text = "writes to partition 1 are refused: on node 2, the disk is full";
+        let text = "writes to partition 1 are rejected: on node 2, the disk is full";
         assert_eq!(problems.current()[&ProblemKind::WritesRefused], text);
         verdict.note_cluster(&moving());
         assert!(problems.current().is_empty());

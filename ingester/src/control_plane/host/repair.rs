@@ -40,7 +40,7 @@ impl Host {
                 && partition.replica_on(self.node()).is_some_and(|replica| replica != id.replica)
                 && partition.all_replicas().any(|replica| replica.id == id.replica)
             {
-                info!(group = %id, "another replica takes the place of this one, which is closed");
+                info!(group = %id, "closing a replica that is being replaced");
                 self.retire(&local).await;
             }
         }
@@ -70,7 +70,7 @@ impl Host {
         reason: &str,
     ) {
         let id = local.group.id();
-        error!(group = %id, reason, "a replica has stopped; it is checked and opened again");
+        error!(group = %id, reason, "replica stopped; verifying and reopening it");
         self.close_replica(local).await;
         if self.quarantine.stops(id, Instant::now())
             && !self.gate.is_disk_full()
@@ -79,7 +79,7 @@ impl Host {
                 == RepairPlan::Replace
             && self.is_led_elsewhere(table, partition, transport).await
         {
-            error!(group = %id, "a replica stops again and again; another one is to take its place");
+            error!(group = %id, "replica stopped repeatedly; it will be replaced");
             self.quarantine.close(id, RepairPlan::Replace);
         }
     }
@@ -93,7 +93,7 @@ impl Host {
     /// Restarts a replica with what it has in memory, for another election timeout. It takes part again a moment later.
     fn restart(&self, local: &LocalPartition) {
         let (id, group, opener) = (local.group.id(), Arc::clone(&local.group), self.opener.clone());
-        info!(group = %id, "restarting a replica with another election timeout");
+        info!(group = %id, "restarting a replica with a new election timeout");
         self.partitions.remove(local.id);
         local.appender.stop();
         // Should it fail, the replica is opened from disk, and only once its last run has ended.
@@ -136,7 +136,7 @@ impl Host {
         if repair_plan(table, partition, id, &self.opener.last_known_members(id))
             == RepairPlan::Replace
         {
-            error!(group = %id, "a replica has damaged chunks; another one is to take its place");
+            error!(group = %id, "replica has damaged chunks; it will be replaced");
             self.quarantine.close(id, RepairPlan::Replace);
             self.retire(local).await;
         }
@@ -167,7 +167,7 @@ impl Host {
                 self.distrust(table, partition, id, what);
             }
             (other, _) => {
-                warn!(group = %id, error = %other, "a replica cannot be opened");
+                warn!(group = %id, error = %other, "failed to open a replica");
                 self.quarantine.stops(id, Instant::now());
             }
         }
@@ -179,13 +179,13 @@ impl Host {
         self.quarantine.close(id, plan);
         match plan {
             RepairPlan::Replace => {
-                error!(group = %id, what, "a replica is damaged; another one is to take its place");
+                error!(group = %id, what, "replica is damaged; it will be replaced");
             }
             RepairPlan::AskOperator => error!(
                 group = %id,
                 what,
-                "a replica is damaged, and the others cannot do without it: its partition takes nothing; \
-                 stop the node and see what `varve recover` says"
+                "replica is damaged and cannot be rebuilt from the others: its partition accepts no writes; stop \
+                 the node and run `varve recover`"
             ),
         }
     }
@@ -220,7 +220,9 @@ impl Host {
             }
             // Another change of the partition comes first.
             Ok(_) => {}
-            Err(error) => warn!(group = %id, %error, "a damaged replica is not replaced yet"),
+            Err(error) => {
+                warn!(group = %id, %error, "failed to replace a damaged replica; will retry")
+            }
         }
     }
 }

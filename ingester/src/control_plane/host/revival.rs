@@ -19,8 +19,8 @@ use crate::control_plane::quarantine::Backoff;
 use crate::role::Error;
 
 /// What a person is told who asks whether the node is ready.
-const WORRY: &str = "it hears of no changes of the cluster, since its replica of the meta group has stopped; the log \
-                     says why";
+const WORRY: &str = "it receives no cluster updates because its replica of the meta group has stopped; see the log \
+     for the cause";
 
 /// What is needed for it.
 #[derive(Debug)]
@@ -54,9 +54,9 @@ impl Host {
         }
         match &failure {
             Some(reason) => {
-                error!(reason, "the replica of the meta group has stopped; it is to run again");
+                error!(reason, "meta group replica stopped; restarting it");
             }
-            None => info!("restarting the replica of the meta group with another election timeout"),
+            None => info!("restarting the meta group replica with a new election timeout"),
         }
         let (opener, group) = (self.opener.clone(), Arc::clone(&meta.group));
         let reviving = async move {
@@ -65,8 +65,8 @@ impl Host {
                 None => opener.raft.restart(&group).await.map_err(Error::from),
             };
             match revived {
-                Ok(()) => info!("the replica of the meta group runs again"),
-                Err(error) => error!(%error, "the replica of the meta group does not run"),
+                Ok(()) => info!("meta group replica restarted"),
+                Err(error) => error!(%error, "failed to restart the meta group replica"),
             }
             drop(rest);
         };

@@ -71,7 +71,7 @@ impl Peers {
         let channel = |name: &String| {
             dialer
                 .channel(name)
-                .map_err(|error| Error::Cluster(format!("{error}; look at --cluster.peers")))
+                .map_err(|error| Error::Cluster(format!("{error}; check --cluster.peers")))
         };
         let channels = config.peers.iter().map(channel).collect::<Result<_, _>>()?;
         Ok(Self { names: config.peers.clone(), channels, boot })
@@ -155,10 +155,10 @@ impl Peers {
     async fn join(&self, at: usize, request: JoinRequest) -> Result<Formed, tonic::Status> {
         let mut client = MetaClient::new(self.channels[at].clone());
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.join(request)).await;
-        let answer = answer.map_err(|_| tonic::Status::deadline_exceeded("no answer"))??;
+        let answer = answer.map_err(|_| tonic::Status::deadline_exceeded("no response"))??;
         let JoinAnswer { cluster, node, replica } = answer.into_inner();
         let cluster = Uuid::from_slice(&cluster)
-            .map_err(|_| tonic::Status::internal("the answer names no cluster"))?;
+            .map_err(|_| tonic::Status::internal("the response contains no cluster ID"))?;
         Ok(Formed::Member { identity: NodeIdentity { cluster, node }, replica })
     }
 
@@ -172,8 +172,7 @@ impl Peers {
         if let Some(((at, first), rest)) = members.split_first() {
             if let Some((other, _)) = rest.iter().find(|(_, each)| each.cluster != first.cluster) {
                 return Err(Error::Cluster(format!(
-                    "{} and {} belong to different clusters; name only nodes of one with \
-                     --cluster.peers",
+                    "{} and {} belong to different clusters; list only nodes of one cluster in --cluster.peers",
                     self.names[*at], self.names[*other]
                 )));
             }

@@ -51,7 +51,7 @@ async fn flags_that_do_not_go_together_are_named_with_what_to_do() {
         ),
         (
             ClusterConfig { peers: vec!["a".to_owned()], ..one.clone() },
-            "\"a\" is not an address like node-2:9095; look at --cluster.peers",
+            "\"a\" is not an address like node-2:9095; check --cluster.peers",
         ),
         (
             ClusterConfig { certificates: Some("certificates".into()), ..one.clone() },

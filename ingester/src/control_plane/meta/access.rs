@@ -56,7 +56,7 @@ pub(crate) enum AccessError {
     #[error(transparent)]
     Transport(#[from] TransportError),
     /// The leader did not do it, or did not say so.
-    #[error("the meta group's leader on node {node} says: {reason}")]
+    #[error("request to the meta group's leader on node {node} failed: {reason}")]
     Leader {
         /// Where the leader is.
         node: u64,
@@ -81,7 +81,7 @@ impl MetaAccess {
         let mut client = MetaClient::new(channel);
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, client.execute(request)).await;
         let failed = |reason: String| AccessError::Leader { node, reason };
-        let answer = answer.map_err(|_| failed("nothing, in time".to_owned()))?;
+        let answer = answer.map_err(|_| failed("timed out".to_owned()))?;
         let answer = answer.map_err(|status| failed(status.message().to_owned()))?;
         Ok(MetaReply::from(answer.into_inner()))
     }

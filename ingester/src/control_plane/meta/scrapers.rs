@@ -49,11 +49,11 @@ impl ClusterFeature {
     /// Why nobody should enable it without a look at what else there is.
     pub(crate) const fn caution(self) -> &'static str {
         match self {
-            Self::Scraping => "other Prometheus servers may have its targets",
+            Self::Scraping => "other Prometheus servers may scrape the same targets",
             Self::Rules => {
-                "other Prometheus servers may evaluate the same rules, and tell people of the same alerts"
+                "other Prometheus servers may evaluate the same rules and send notifications for the same alerts"
             }
-            Self::Forwarding => "the remote storages may get the same samples from elsewhere",
+            Self::Forwarding => "remote storage may receive the same samples from elsewhere",
         }
     }
 

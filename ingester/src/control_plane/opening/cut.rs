@@ -32,7 +32,7 @@ impl Opener {
         let chunks = run_blocking(delete).await?;
         warn!(
             partition = id.partition,
-            chunks, "the log was cut; what lost entries stored is deleted"
+            chunks, "the log was truncated; deleting data stored by the lost entries"
         );
         Ok(())
     }
@@ -47,7 +47,10 @@ impl Opener {
         raised.map_err(|error| Error::Failed(error.to_string()))?;
         let clear = vec![LogOp::Clear { group: id, mark: Mark::Cut }];
         self.raft.storage().write(clear).await?;
-        warn!(partition = id.partition, "the log was cut; refs given out before are void");
+        warn!(
+            partition = id.partition,
+            "the log was truncated; previously issued series refs are invalid"
+        );
         Ok(())
     }
 }

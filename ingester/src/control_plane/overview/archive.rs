@@ -136,7 +136,7 @@ impl Overview {
     /// The archive on its way.
     pub(super) fn archive_move(&self) -> Option<Task> {
         let archive = self.archive.as_ref()?;
-        let task = format!("the archive moves to {}", archive.moves_to.as_ref()?);
+        let task = format!("the archive is moving to {}", archive.moves_to.as_ref()?);
         Some(Task::new(task, Unit::Bytes, archive.copied_bytes, archive.total_bytes))
     }
 }

@@ -59,7 +59,7 @@ impl Overview {
         let (left, total) =
             (self.partitions.iter().filter(is_there).count() as u64, self.partitions.len() as u64);
         let task = || {
-            let task = format!("node {node} gives its replicas away");
+            let task = format!("draining node {node}");
             Task::new(task, Unit::Partitions, total - left, total)
         };
         (left > 0).then(task)
@@ -73,7 +73,7 @@ impl Overview {
         let total = replicas.filter_map(|replica| replica.applied).max().unwrap_or_default();
         let mut tasks = Vec::new();
         if let Some(origin) = partition.made_from {
-            let task = format!("half of partition {origin} becomes partition {id}");
+            let task = format!("splitting half of partition {origin} into partition {id}");
             let done = partition.replicas.iter().map(|replica| replica.entries_of(total)).min();
             tasks.push(Task::new(task, Unit::Entries, done.unwrap_or_default(), total));
         }
@@ -81,12 +81,10 @@ impl Overview {
             let node = replica.node;
             let copy = |task| Task::new(task, Unit::Entries, replica.entries_of(total), total);
             let task = match replica.state {
-                ReplicaState::Joins => copy(format!("node {node} gets partition {id}")),
-                ReplicaState::Lags => {
-                    copy(format!("node {node} gets what it lacks of partition {id}"))
-                }
+                ReplicaState::Joins => copy(format!("node {node} is receiving partition {id}")),
+                ReplicaState::Lags => copy(format!("node {node} is catching up on partition {id}")),
                 ReplicaState::Leaves => {
-                    let task = format!("node {node} gives up partition {id}");
+                    let task = format!("node {node} is releasing partition {id}");
                     Task::new(task, Unit::Partitions, 0, 1)
                 }
                 ReplicaState::Leads | ReplicaState::Follows | ReplicaState::Silent => continue,
@@ -128,13 +126,13 @@ mod tests {
     #[test]
     fn a_drain_is_told_by_what_it_moves_and_what_it_has_still_to_move() {
         let mut overview = moving();
-        let gives_up = partitions("node 3 gives up partition 0", 0, 1);
-        let drain = |done, left| partitions("node 3 gives its replicas away", done, left);
+        let gives_up = partitions("node 3 is releasing partition 0", 0, 1);
+        let drain = |done, left| partitions("draining node 3", done, left);
         assert_eq!(told(&overview), [drain(0, 2), gives_up.clone()]);
         // The fourth node answers, and has got 40 % of 93 entries.
         let copy = &mut overview.partitions[0].replicas[2];
         (copy.state, copy.copied_percent) = (ReplicaState::Joins, Some(40));
-        let gets = entries("node 4 gets partition 0", 37, 56);
+        let gets = entries("node 4 is receiving partition 0", 37, 56);
         assert_eq!(told(&overview), [drain(0, 2), gets, gives_up]);
         overview.partitions[0].replicas.truncate(2);
         assert_eq!(told(&overview), [drain(1, 1)]);
@@ -148,11 +146,12 @@ mod tests {
         overview.nodes.clear();
         overview.partitions[0].replicas.truncate(2);
         overview.partitions[1].made_from = Some(0);
-        let split = |done, left| entries("half of partition 0 becomes partition 1", done, left);
+        let split =
+            |done, left| entries("splitting half of partition 0 into partition 1", done, left);
         assert_eq!(told(&overview), [split(91, 2)]);
         let slow = &mut overview.partitions[1].replicas[0];
         (slow.state, slow.applied) = (ReplicaState::Lags, None);
-        let lacks = entries("node 2 gets what it lacks of partition 1", 0, 93);
+        let lacks = entries("node 2 is catching up on partition 1", 0, 93);
         assert_eq!(told(&overview), [split(0, 93), lacks]);
     }
 }

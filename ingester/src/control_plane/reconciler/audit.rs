@@ -219,12 +219,15 @@ async fn replace(
     let why = reason.reason();
     match meta.execute(&MetaCommand::Replace { partition, replica }).await {
         Ok(MetaReply::Changed) => {
-            warn!(partition = partition.0, replica, why, "a replica is replaced from the others");
+            warn!(partition = partition.0, replica, why, "rebuilding a replica from the others");
             metrics.repaired(reason);
         }
-        Ok(_) => warn!(partition = partition.0, replica, why, "another change comes first"),
+        Ok(_) => warn!(
+            partition = partition.0,
+            replica, why, "replica rebuild deferred by another change"
+        ),
         Err(error) => {
-            warn!(partition = partition.0, replica, why, %error, "a replica is not made anew yet");
+            warn!(partition = partition.0, replica, why, %error, "failed to start a replica rebuild");
         }
     }
 }

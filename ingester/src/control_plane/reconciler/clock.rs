@@ -62,7 +62,7 @@ pub(super) async fn watch(host: Arc<Host>, meta: MetaAccess) {
                     "this node's clock differs from most others; other nodes should lead"
                 );
             }
-            (true, false) => info!("the clock is right again; this node may lead"),
+            (true, false) => info!("the clock is back in sync; this node may lead"),
             _ => {}
         }
         was_wrong = is_wrong;
@@ -71,7 +71,7 @@ pub(super) async fn watch(host: Arc<Host>, meta: MetaAccess) {
                 .await
                 .is_err()
         {
-            warn!("handing leadership to other nodes takes long; trying again");
+            warn!("leadership transfer timed out; retrying");
         }
         jitter::sleep(POLL_INTERVAL).await;
     }

@@ -63,7 +63,7 @@ pub(super) async fn watch(host: Arc<Host>, meta: MetaAccess) {
         match (was_slow, is_slow) {
             (false, true) => warn!(
                 sync_ms = latency.sync_time().as_millis(),
-                "syncs of the raft log stay slow; other nodes lead where that makes writes faster"
+                "syncs of the raft log are persistently slow; other nodes lead where that makes writes faster"
             ),
             (true, false) => info!("syncs of the raft log are fast again; this node may lead"),
             _ => {}
@@ -85,7 +85,7 @@ pub(super) async fn watch(host: Arc<Host>, meta: MetaAccess) {
         if latency.should_not_lead(now)
             && tokio::time::timeout(RELIEF_TIMEOUT, relief).await.is_err()
         {
-            warn!("handing leadership to other nodes takes long; trying again");
+            warn!("leadership transfer timed out; retrying");
         }
     }
 }
@@ -166,7 +166,7 @@ impl Volunteers<'_> {
         if let Some((replica, node)) = able.first().filter(|_| self.must_go || are_most)
             && group.transfer_leadership_to(*replica).await
         {
-            info!(group = %group.id(), node, "another node leads, which is better off");
+            info!(group = %group.id(), node, "transferred leadership to a healthier node");
         }
     }
 

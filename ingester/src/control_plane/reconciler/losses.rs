@@ -52,8 +52,8 @@ impl Losses {
         if !spared.is_subset(&self.spared) {
             warn!(
                 nodes = ?spared,
-                "waiting for silent nodes, because others were given up recently; if they are lost \
-                 for good, run `varve cluster forget`"
+                "waiting for unresponsive nodes, because others were recently declared lost; if they are \
+                 permanently lost, run `varve cluster forget`"
             );
         }
         self.spared = spared;

@@ -90,7 +90,7 @@ impl MetaLeader {
             MetaGroupStep::AddLearner(replica, node) => group.add_learner(replica, node).await,
             MetaGroupStep::RemoveLearner(replica) => group.remove_learner(replica).await,
             MetaGroupStep::SetVoters(voters) => {
-                info!(?voters, "the voters of the meta group change");
+                info!(?voters, "changing the voters of the meta group");
                 group.set_voters(voters, true).await
             }
             MetaGroupStep::TransferLeadership => {
@@ -99,7 +99,7 @@ impl MetaLeader {
             }
         };
         if let Err(error) = done {
-            warn!(%error, "the meta group stays as it is");
+            warn!(%error, "failed to change the meta group");
             outcome = Outcome::Waiting;
         }
         self.losses.limit(Instant::now(), &table, &mut presence.absent);
@@ -137,11 +137,11 @@ impl MetaLeader {
             if !group.machine().with_table(|now| now.is_as_planned(partition, table)) {
                 continue;
             }
-            info!(partition = partition.0, ?nodes, "a partition is placed");
+            info!(partition = partition.0, ?nodes, "placing a partition");
             self.preferences.has_planned(partition, &nodes);
             let command = MetaCommand::Place { partition, nodes };
             if let Err(error) = group.execute(command.encode()).await {
-                warn!(%error, "a partition stays where it is");
+                warn!(%error, "failed to change the placement of a partition");
                 break;
             }
         }

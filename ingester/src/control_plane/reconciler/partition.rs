@@ -98,7 +98,7 @@ pub(super) async fn lead(
     };
     let step = PartitionInputs { partition, lasting, members, own, progress: &progress }.next();
     if step == PartitionStep::Wait {
-        debug!(partition = local.id.0, ?members, ?silent, "a partition waits for its replicas");
+        debug!(partition = local.id.0, ?members, ?silent, "partition is waiting for its replicas");
     }
     take_step(step, local, lasting, meta, leadership).await
 }
@@ -118,12 +118,12 @@ async fn take_step(
         }
         PartitionStep::Wait => return Outcome::Waiting,
         PartitionStep::AddLearner(replica, node) => {
-            info!(partition = id, replica, node, "a new replica is taken in");
+            info!(partition = id, replica, node, "adding a new replica");
             group.add_learner(replica, node).await
         }
         PartitionStep::RemoveLearner(replica) => group.remove_learner(replica).await,
         PartitionStep::SetVoters(voters) => {
-            info!(partition = id, ?voters, "the replicas of a partition change");
+            info!(partition = id, ?voters, "changing the replicas of a partition");
             group.set_voters(voters, false).await
         }
         PartitionStep::TransferLeadership(replica) => {
@@ -137,7 +137,7 @@ async fn take_step(
             meta.forwarding.commit(local).await;
             if group.transfer_leadership_to(replica).await {
                 leadership.has_handed_over(Instant::now());
-                info!(partition = id, replica, "another replica leads");
+                info!(partition = id, replica, "transferred leadership to another replica");
             }
             return Outcome::Waiting;
         }
@@ -151,7 +151,7 @@ async fn take_step(
         }
     };
     if let Err(error) = done {
-        warn!(partition = id, %error, "the replicas of a partition stay as they are");
+        warn!(partition = id, %error, "failed to change the replicas of a partition");
         return Outcome::Waiting;
     }
     Outcome::Advanced
@@ -160,7 +160,7 @@ async fn take_step(
 /// If the table changes, that brings the next pass.
 async fn propose(meta: &MetaAccess, partition: PartitionId, command: MetaCommand) -> Outcome {
     if let Err(error) = meta.execute(&command).await {
-        warn!(partition = partition.0, %error, "replicas that have left are not deleted yet");
+        warn!(partition = partition.0, %error, "failed to delete removed replicas; will retry");
     }
     Outcome::Waiting
 }

@@ -57,7 +57,10 @@ impl Stragglers {
     /// Takes note of all stragglers that there are.
     fn update(&mut self, now: Instant, replicas: BTreeSet<u64>, table: &Table) {
         if !replicas.is_subset(&self.replicas) {
-            warn!(?replicas, "replicas have long been behind; other nodes should have them");
+            warn!(
+                ?replicas,
+                "replicas have been lagging for a long time; they should move to other nodes"
+            );
         }
         let all = table.partitions.iter().flat_map(Partition::all_replicas);
         let slow = all.filter(|replica| replicas.contains(&replica.id));

@@ -238,7 +238,7 @@ async fn a_folder_of_one_node_grows_to_three_and_a_lost_disk_is_made_anew() {
     // A replica that is cut would forget what it has promised the others.
     for folder in [&folders[0], &empty] {
         let refused = crate::recover(folder.path(), true).unwrap_err().to_string();
-        assert!(refused.contains("shares its partitions with others"), "{refused}");
+        assert!(refused.contains("shares its partitions with other nodes"), "{refused}");
         assert!(crate::recover(folder.path(), false).is_ok());
     }
     one_goes_on_alone(&folders[2]).await;
@@ -247,7 +247,7 @@ async fn a_folder_of_one_node_grows_to_three_and_a_lost_disk_is_made_anew() {
 /// The others are lost for good: what one node has begins another cluster, which grows again.
 async fn one_goes_on_alone(folder: &TempDir) {
     let look = crate::survive(folder.path(), false).unwrap().to_string();
-    assert!(look.contains("would go on alone after entry"), "{look}");
+    assert!(look.contains("would continue alone after entry"), "{look}");
     let done = crate::survive(folder.path(), true).unwrap().to_string();
     assert!(done.contains("others can join it with empty folders"), "{done}");
     let peers = free_addresses(3);

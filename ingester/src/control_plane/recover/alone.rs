@@ -34,11 +34,11 @@ pub(super) fn go_on(
     for group in log.groups()?.into_iter().filter(|group| *group != GroupId::NODE) {
         let health = inspect(log, state, group)?;
         let Some(last) = health.last_index() else {
-            lines.push(format!("{group} was never filled, and begins empty"));
+            lines.push(format!("{group} never received data, and starts empty"));
             continue;
         };
-        let verb = if apply { "goes" } else { "would go" };
-        lines.push(format!("{group} {verb} on alone after entry {last}"));
+        let verb = if apply { "continues" } else { "would continue" };
+        lines.push(format!("{group} {verb} alone after entry {last}"));
         if apply {
             // Should this break off, the entries that are here seal the same again.
             delete_sealed_after(state, health.state_id, Some(last))?;
@@ -49,8 +49,7 @@ pub(super) fn go_on(
     }
     if apply {
         survivor.write(log)?;
-        lines
-            .push(format!("the cluster is {} from now on; it was {}", now.cluster, before.cluster));
+        lines.push(format!("the cluster ID is now {}; it was {}", now.cluster, before.cluster));
     }
     Ok(lines)
 }

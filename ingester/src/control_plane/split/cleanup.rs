@@ -38,7 +38,7 @@ pub(crate) async fn run(partitions: LocalPartitions, ticker: Ticker) {
             }
             let deleted = blocking::run(move || head.delete_unseen_chunks()).await;
             if let Err(error) = deleted.unwrap_or(Err(StorageError::Closed)) {
-                warn!(partition = local.id.0, %error, "what has left stays on disk for now");
+                warn!(partition = local.id.0, %error, "failed to delete data that moved in a split; will retry");
             }
         }
     }

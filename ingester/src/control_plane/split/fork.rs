@@ -50,7 +50,7 @@ impl Opener {
     ) -> Result<Arc<Group<Head>>, Error> {
         let id = GroupId { partition: head.partition().0, ..learner };
         let Some(CurrentSplit { entry, split }) = head.ownership().split else {
-            return Err(Error::Failed(format!("{learner} has not come to where {id} begins")));
+            return Err(Error::Failed(format!("{learner} has not reached the start of {id}")));
         };
         let fork = Fork { from: learner, to: id, at: entry, members: split.replicas };
         Ok(self.raft.fork(&fork, head).await?)

@@ -42,7 +42,7 @@ impl Host {
                 }
                 // It is opened again from what is on disk.
                 Err(error) => {
-                    warn!(partition = local.id.0, %error, "a new partition does not begin yet");
+                    warn!(partition = local.id.0, %error, "failed to start a new partition; will retry");
                 }
             }
         }

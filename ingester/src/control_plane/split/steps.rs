@@ -96,16 +96,16 @@ pub(crate) async fn lead(
         SplitStep::None => return false,
         SplitStep::Wait => return true,
         SplitStep::AddLearner(replica, node) => {
-            info!(partition = id, replica, node, "a replica copies what is to be split");
+            info!(partition = id, replica, node, "replica is copying data for a split");
             group.add_learner(replica, node).await
         }
         SplitStep::BeginSplit(split) => {
-            info!(partition = id, new = split.to.0, "a partition is split");
+            info!(partition = id, new = split.to.0, "splitting a partition");
             group.execute(encode_split(&split).into()).await.map(|_| ())
         }
         SplitStep::EndSplit(end) => {
             let slots = end.slots.count();
-            info!(partition = id, slots, "a partition keeps some slots");
+            info!(partition = id, slots, "ending a split; the partition keeps some slots");
             group.execute(encode_split_end(&end).into()).await.map(|_| ())
         }
         SplitStep::ForgetForeign => {
@@ -113,14 +113,14 @@ pub(crate) async fn lead(
         }
         SplitStep::ChangeTable(command) => {
             match meta.execute(&command).await {
-                Ok(reply) => info!(partition = id, ?command, ?reply, "a split goes on"),
-                Err(error) => warn!(partition = id, %error, "a split has to wait"),
+                Ok(reply) => info!(partition = id, ?command, ?reply, "split advanced"),
+                Err(error) => warn!(partition = id, %error, "split step failed; will retry"),
             }
             return true;
         }
     };
     if let Err(error) = done {
-        warn!(partition = id, %error, "a split has to wait");
+        warn!(partition = id, %error, "split step failed; will retry");
     }
     true
 }

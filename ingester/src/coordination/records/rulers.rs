@@ -251,7 +251,7 @@ impl LocalRecords {
                 Err(refusal) => Err(refusal),
             };
             if let Err(refusal) = assigned {
-                debug!(%refusal, "rulers have to find the leader of their records again");
+                debug!(%refusal, "rulers must reconnect to the leader of their records");
                 self.rulers.dismiss();
             }
         }
@@ -268,13 +268,10 @@ impl LocalRecords {
             match self.propose(group, &write).await {
                 Ok(Ok(_)) => {
                     let to = to.into_iter().collect::<Vec<_>>().join(", ");
-                    info!(units, to, "rules are shared");
+                    info!(units, to, "assigned rules to rulers");
                 }
                 Ok(Err(RecordRefusal::Conflict { key })) if key != CLAIM_KEY => {
-                    debug!(
-                        key,
-                        "somebody has changed a rule group; rules are shared a moment later"
-                    );
+                    debug!(key, "a rule group changed concurrently; delaying rule assignment");
                 }
                 Ok(Err(_)) => return Err(not_leading()),
                 Err(error) => return Err(unknown(&error.to_string())),

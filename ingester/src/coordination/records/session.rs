@@ -47,9 +47,9 @@ impl Session {
         let malformed = |text| {
             NodeError::Final(Failure::new(FailureKind::Invalid, "err-varve-malformed-call", text))
         };
-        let first = first.ok_or_else(|| malformed("the ruler says nothing"))?;
+        let first = first.ok_or_else(|| malformed("the ruler sent no message"))?;
         if first.name.is_empty() || first.name.len() > NAME_BYTES_MAX {
-            return Err(malformed("a ruler's name has 1 to 512 bytes"));
+            return Err(malformed("a ruler's name must be 1 to 512 bytes"));
         }
         let (name, run): (Arc<str>, u64) = (first.name.as_str().into(), first.run);
         let sign = sign(&name, run, &first);
@@ -73,7 +73,7 @@ impl Session {
                 }
                 question = self.questions.recv() => {
                     // Another node leads since, or the ruler has another stream.
-                    let question = question.ok_or_else(|| Status::unavailable("please call again"))?;
+                    let question = question.ok_or_else(|| Status::unavailable("please retry"))?;
                     let reply = pb::LeaseReply { question: Some(question), ..Default::default() };
                     return Ok(Some((reply, self)));
                 }
@@ -128,8 +128,8 @@ fn sign(name: &Arc<str>, run: u64, request: &pb::LeaseRequest) -> RulerSign {
 
 fn name_taken(name: &str) -> NodeError {
     let text = format!(
-        "another ruler is called {name}; if that is not the same one before a restart, give each machine a host name of \
-         its own"
+        "another ruler is named {name}; unless it is the same ruler before a restart, give each machine a unique \
+         host name"
     );
     NodeError::Final(Failure::new(FailureKind::Execution, NAME_TAKEN, text))
 }

@@ -99,7 +99,7 @@ impl MetaScrapers {
         let is_speaking = |live: &LiveGateways| live.is_speaking(name, Instant::now());
         if questions.has_session(name) && enlisted.live.as_ref().is_some_and(is_speaking) {
             return Err(Status::already_exists(format!(
-                "another gateway is called {name}; give each machine a host name of its own"
+                "another gateway is named {name}; give each machine a unique host name"
             )));
         }
         Ok(questions.begin_session(name))
@@ -113,10 +113,11 @@ impl ScraperRegistry for MetaScrapers {
         mut requests: BoxStream<'static, pb::EnlistRequest>,
     ) -> Result<BoxStream<'static, Result<pb::EnlistReply, Status>>, Status> {
         let first = tokio::time::timeout(ANSWER_TIMEOUT, requests.next()).await.ok().flatten();
-        let first = first.ok_or_else(|| Status::deadline_exceeded("the gateway says nothing"))?;
+        let first =
+            first.ok_or_else(|| Status::deadline_exceeded("the gateway sent no message"))?;
         self.check(&first.cluster)?;
         if first.name.is_empty() || first.name.len() > NAME_BYTES_MAX {
-            return Err(Status::invalid_argument("a gateway's name has 1 to 512 bytes"));
+            return Err(Status::invalid_argument("a gateway's name must be 1 to 512 bytes"));
         }
         let name: Arc<str> = first.name.as_str().into();
         let questions = self.open(&name)?;

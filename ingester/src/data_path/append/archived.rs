@@ -106,7 +106,7 @@ impl Appender {
         let looked = tokio::time::timeout(self.timeout / 2, self.archived.look_up(&mut left)).await;
         let failure = match looked {
             Ok(looked) => looked.err().map(|failure| unchecked(&failure.message)),
-            Err(_) => Some(unchecked("it has not answered in time")),
+            Err(_) => Some(unchecked("it did not respond in time")),
         };
         match failure {
             Some(failure) if left.needs_lookup => return Err(failure),

@@ -54,7 +54,7 @@ impl Queue {
         }
         if inner.bytes > 0 && inner.bytes + bytes > self.bytes_max {
             let text = format!(
-                "{} bytes wait for the log already, the limit is {} (--ingester.queue-bytes-max)",
+                "{} bytes are already queued for the log, the limit is {} (--ingester.queue-bytes-max)",
                 inner.bytes, self.bytes_max
             );
             return Err(unavailable("err-varve-overloaded", text));

@@ -90,7 +90,7 @@ pub(super) fn sift<V: Into<Verdict>>(
         let series = rest.place(series);
         if let Err(error) = rest.builder.push_histogram(series, t, start_ms, &value) {
             // It came out of such a frame.
-            tracing::error!(%error, "a histogram is lost on the way into the log");
+            tracing::error!(%error, "dropped a histogram before writing it to the log");
         }
     });
     for record in view.exemplars() {

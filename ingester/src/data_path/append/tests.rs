@@ -179,7 +179,7 @@ async fn a_frame_that_no_log_entry_can_carry_is_refused_where_it_arrives() {
         (refused[1].kind, refused[1].id),
         (FailureKind::TooLarge, "err-varve-message-too-large")
     );
-    let text = "takes 14680065 bytes, and a log entry 14680064 at most";
+    let text = "is 14680065 bytes, but a log entry is limited to 14680064";
     assert!(refused[1].message.contains(text), "{:?}", refused[1]);
 }
 

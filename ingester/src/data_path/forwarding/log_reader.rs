@@ -76,7 +76,7 @@ impl LogReader {
                     Ok(false) => {}
                     Err(ReadError::Stopped(_)) => return,
                     Err(error) => {
-                        warn!(partition = partition.0, %error, "a log cannot be forwarded for now");
+                        warn!(partition = partition.0, %error, "failed to forward a log; will retry");
                         pause = Some(RETRY_INTERVAL);
                     }
                 }
@@ -122,10 +122,7 @@ impl LogReader {
         if lost > 0 {
             self.skipped.inc_by(lost);
             let (storage, partition) = (&remote.settings().name, partition.0);
-            warn!(
-                partition,
-                storage, lost, "a remote storage was behind for too long, and misses entries"
-            );
+            warn!(partition, storage, lost, "remote storage lagged for too long; skipping entries");
         }
         for (entry, samples) in entries {
             let delivery = cursor.deliveries.begin(entry);

@@ -97,7 +97,7 @@ impl ForwardingProgress {
         if let Some(Err(reason)) = &is_enabled
             && known.is_enabled != is_enabled
         {
-            warn!(%reason, "the cluster does not forward samples");
+            warn!(%reason, "the cluster is not forwarding samples");
         }
         known.is_enabled = is_enabled;
     }
@@ -107,7 +107,11 @@ impl ForwardingProgress {
     pub(crate) async fn commit(&self, local: &LocalPartition) {
         let told = tokio::time::timeout(COMMAND_TIMEOUT, self.try_commit(local)).await;
         if !matches!(told, Ok(Ok(()))) {
-            debug!(partition = local.id.0, ?told, "a partition does not know what was forwarded");
+            debug!(
+                partition = local.id.0,
+                ?told,
+                "failed to record forwarding progress in a partition"
+            );
         }
     }
 

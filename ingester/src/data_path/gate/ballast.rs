@@ -54,7 +54,7 @@ impl Ballast {
                 // A full volume may take its time.
                 let followed = tokio::task::spawn_blocking(move || ballast.follow(disk)).await;
                 if let Ok(Err(error)) = followed {
-                    info!(%error, "the file system keeps no room for the worst moment");
+                    info!(%error, "failed to reserve emergency disk space");
                     return;
                 }
                 ticker.next(POLL_INTERVAL).await;
@@ -71,7 +71,7 @@ impl Ballast {
         let bytes = BYTES_MAX.min(disk.total_bytes / DIVISOR);
         if disk.free_bytes < LEAST_BYTES {
             if self.release() {
-                warn!(path = %self.path.display(), "the volume is full; the last reserve is used up");
+                warn!(path = %self.path.display(), "the volume is full; released the emergency reserve");
             }
             return Ok(());
         }

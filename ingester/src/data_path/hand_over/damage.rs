@@ -37,8 +37,8 @@ impl Ingester {
                     end_ms: start_ms + i64::from(WINDOW_HOURS) * 3_600_000,
                     series: labels.map(|labels| labels.to_string()).collect(),
                     error_id: "err-varve-chunk-damaged",
-                    error: "samples of these series cannot be read, so the archive lacks them, and queries that need \
-                            them fail: leave the series or the time out; check the disk",
+                    error: "samples of these series cannot be read, so the archive lacks them, and queries that \
+                         need them fail: exclude the series or the time range; check the disk",
                 });
             }
         }

@@ -25,7 +25,7 @@ pub(super) enum HandOverError {
     #[error(transparent)]
     Group(#[from] GroupError),
     /// The partition does not answer.
-    #[error("partition {} does not answer; most of its replicas may be away", partition.0)]
+    #[error("partition {} does not respond; a majority of its replicas may be down", partition.0)]
     NoMajority {
         /// Which.
         partition: PartitionId,
@@ -78,7 +78,8 @@ mod tests {
         let silent = |partition| HandOverError::NoMajority { partition: PartitionId(partition) };
         let mut obstacle = Obstacle::default();
         assert_eq!(obstacle.note(None), None);
-        let text = "partition 1 does not answer; most of its replicas may be away".to_owned();
+        let text =
+            "partition 1 does not respond; a majority of its replicas may be down".to_owned();
         assert_eq!(obstacle.note(Some(&silent(1))), Some(Some(text)));
         assert_eq!(obstacle.note(Some(&silent(2))), None);
         let stopping = "the work was given up: the node is stopping".to_owned();

@@ -110,7 +110,7 @@ pub(super) async fn ship(
         return Err(error);
     }
     let object = writer.finish().await?;
-    debug!(partition, day, bytes = object.bytes, "closed samples are on their way to the archive");
+    debug!(partition, day, bytes = object.bytes, "shipped closed samples to the archive");
     if planted::has(Bug::LeavesBeforeMerge) {
         let Shipment { log: PartitionLog { generation, .. }, day, span, .. } = object.shipment;
         let closed = local.group.machine().closed().days;
@@ -132,8 +132,8 @@ async fn keep_unreadable(
         error!(
             error_id = failure.id,
             series = series.len(),
-            "samples cannot be read, and no other replica can take over. They stay, and the archive gets all others. Check \
-             the disk; /api/v1/status/archive lists what is damaged. The first: {failure}"
+            "samples cannot be read, and no other replica can take over. They are kept, and all other samples are \
+             archived. Check the disk; /api/v1/status/archive lists what is damaged. First error: {failure}"
         );
     }
     Ok(())

@@ -86,13 +86,13 @@ impl HandOverStatus {
         );
         registry.register_with_unit(
             "shipped",
-            "Size of these objects",
+            "Size of the objects that this node has written for the archive",
             Unit::Bytes,
             metrics.bytes.clone(),
         );
         registry.register(
             "hand_over_failures",
-            "Failed tries of this node to hand samples over to the archive",
+            "Failed attempts by this node to upload samples to the archive",
             metrics.failures.clone(),
         );
         metrics
@@ -176,7 +176,7 @@ impl Collector for LagMetric {
         let behind = || ArchiveLag::of(&self.partitions, archived, self.late_ms).behind_ms();
         let behind_ms = if self.archive.is_on() { behind() } else { 0 };
         let gauge = ConstGauge::new(behind_ms / 1_000);
-        let help = "How much older the newest archived samples are than they should be";
+        let help = "How far the newest archived samples lag behind schedule";
         let name = "varve_archive_behind_seconds";
         gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)
     }

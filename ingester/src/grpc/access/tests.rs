@@ -153,8 +153,8 @@ async fn each_role_may_call_what_it_has_a_use_for_and_nothing_else() {
                 continue;
             }
             let expected = format!(
-                "{method} is for {}, and the caller's certificate is for {role}; make it another one with \
-                 `varve cluster certificates`",
+                "{method} is for {}, and the caller's certificate is for {role}; create a new one with `varve \
+                 cluster certificates`",
                 wanted.join(", ")
             );
             assert_eq!((said.code(), said.message()), (Code::PermissionDenied, &*expected));

@@ -89,7 +89,7 @@ async fn a_log_that_is_damaged_within_a_large_batch_is_cut_there() {
     let look = crate::recover(folder.path(), false).unwrap().to_string();
     assert!(look.contains("--apply would cut: entries "), "{look}");
     let cut = crate::recover(folder.path(), true).unwrap().to_string();
-    assert!(cut.ends_with("the damage is cut off; the node can be started"), "{cut}");
+    assert!(cut.ends_with("the damaged data was removed; the node can be started"), "{cut}");
     try_start(folder.path()).await.expect(&cut).drain().await;
 }
 
@@ -134,7 +134,7 @@ async fn damage_in_an_older_file_of_the_log_costs_nothing_that_is_elsewhere() {
         let Err(refused) = try_start(folder.path()).await else { panic!("it is damaged") };
         assert!(refused.to_string().contains("varve recover"), "{refused}");
         let look = crate::recover(folder.path(), false).unwrap().to_string();
-        assert!(look.ends_with("--apply cuts the damage off"), "{look}");
+        assert!(look.ends_with("--apply removes the damaged data"), "{look}");
         let lost: Vec<&str> =
             look.lines().filter_map(|line| line.split_once("cut: ")).map(|it| it.1).collect();
         let is_nothing = |lost: &&str| {
@@ -144,7 +144,7 @@ async fn damage_in_an_older_file_of_the_log_costs_nothing_that_is_elsewhere() {
         assert!(lost.iter().all(is_nothing), "{look}");
         assert_eq!(std::fs::read(&older).unwrap(), wal, "a look changes nothing");
         let cut = crate::recover(folder.path(), true).unwrap().to_string();
-        assert!(cut.ends_with("the damage is cut off; the node can be started"), "{cut}");
+        assert!(cut.ends_with("the damaged data was removed; the node can be started"), "{cut}");
         let node = try_start(folder.path()).await.expect(&cut);
         assert_eq!(node.digests(), digests, "{cut}");
         node.drain().await;

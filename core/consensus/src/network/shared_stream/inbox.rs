@@ -256,7 +256,8 @@ impl Session {
             mpsc::channel::<(AppendRequest, OwnedSemaphorePermit)>(2 * REQUESTS_MAX);
         let requests = stream::poll_fn(move |context| queue.poll_recv(context));
         let answers = append(way, requests.map(|(request, _room)| Ok(request)).boxed());
-        let end = Status::unavailable("the replica has stopped, or too many entries wait for it");
+        let end =
+            Status::unavailable("the replica has stopped, or too many entries are queued for it");
         let session = Self { requests: Some(sender), unanswered: VecDeque::new() };
         (session, answers.chain(stream::iter([Err(end)])).boxed())
     }
