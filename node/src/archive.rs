@@ -23,7 +23,7 @@ use crate::cluster::progress;
 /// What to look at.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Archive {
-    /// List the archived days with their size, and show how far the archive is.
+    /// List the archived days with their sizes, and show archiving progress.
     Ls(ArchiveArgs),
     /// List the files of a day.
     Show {
@@ -33,17 +33,16 @@ pub(crate) enum Archive {
         #[command(flatten)]
         args: ArchiveArgs,
     },
-    /// Read all files and compare them with their checksums. Exits with 1 if one is damaged or missing, or a day has lost
-    /// samples.
+    /// Verify the checksums of all files. Exits with 1 if a file is damaged or missing, or a day has lost samples.
     Verify {
-        /// Days to check, such as 2026-11-22; all unless given.
+        /// Days to check, such as 2026-11-22. Defaults to all days.
         #[arg(value_name = "DAY", value_parser = parse_day)]
         days: Vec<Day>,
         #[command(flatten)]
         args: ArchiveArgs,
     },
-    /// Merge a day again: one that was set aside for some tenants, or whose rollups are damaged. A running node does the
-    /// work.
+    /// Retry the compaction of a day that was set aside for some tenants, or whose rollups are damaged. A running node
+    /// performs it.
     Retry {
         /// The day, in UTC, such as 2026-11-22.
         #[arg(value_parser = parse_day)]
@@ -51,9 +50,10 @@ pub(crate) enum Archive {
         #[command(flatten)]
         args: ArchiveArgs,
     },
-    /// Let queries answer with what is left of the days that have lost samples. Until then, queries of these days fail.
+    /// Allow queries to return the remaining data of days that have lost samples. Until then, queries of these days
+    /// fail.
     AcceptLoss(ArchiveArgs),
-    /// Show the retention that is stored with the archive, and a shorter one that is pending.
+    /// Show the retention stored in the archive, and any pending shorter retention.
     Retention {
         /// Apply the pending retention now instead of after 24 hours. This deletes data.
         #[arg(long)]
@@ -61,11 +61,11 @@ pub(crate) enum Archive {
         #[command(flatten)]
         args: ArchiveArgs,
     },
-    /// Let running nodes that were restored from a backup write to the archive. Refuses while the original nodes are
+    /// Let running nodes that were restored from a backup write to the archive. Fails while the original nodes are
     /// running. Takes 20 seconds.
     TakeOver(ArchiveArgs),
-    /// Copy the archive to another store, and use it there. Nothing has to stop for that. Waits until it is done; if you
-    /// interrupt it, the nodes go on.
+    /// Copy the archive to another store and switch to it, without downtime. Waits for completion; if interrupted, the
+    /// move continues in the background.
     Move(MoveArgs),
 }
 
@@ -73,10 +73,10 @@ pub(crate) enum Archive {
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("place").required(true))]
 pub(crate) struct MoveArgs {
-    /// The new place, as --archive.url has it. Every node needs credentials for it.
+    /// Destination, in the format of --archive.url. Every node needs credentials for it.
     #[arg(group = "place", value_name = "URL")]
     to: Option<String>,
-    /// Let the archive stay where it is after all.
+    /// Cancel the move and keep the archive in its current store.
     #[arg(long, group = "place")]
     undo: bool,
     #[command(flatten)]
@@ -99,7 +99,7 @@ impl Archive {
             return order.run();
         }
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-        runtime.context("the system has no threads left")?.block_on(self.answer())
+        runtime.context("failed to start the async runtime")?.block_on(self.answer())
     }
 
     async fn answer(self) -> anyhow::Result<()> {
@@ -117,7 +117,7 @@ impl Archive {
             Self::Show { day, args } => {
                 let files = args.open().await?.files(&[day]).await?;
                 if files.is_empty() {
-                    bail!("the archive has nothing of {day}; varve archive ls lists its days");
+                    bail!("the archive has no data for {day}; varve archive ls lists its days");
                 }
                 print(&match args.output {
                     Output::Text => show::files(&files),
@@ -134,7 +134,7 @@ impl Archive {
                 print(&match args.output {
                     Output::Text if days.is_empty() => "no day has lost samples".to_owned(),
                     Output::Text => {
-                        format!("queries answer with what is left of {}", days.join(", "))
+                        format!("queries now return the remaining data of {}", days.join(", "))
                     }
                     Output::Json => serde_json::json!({ "accepted": days }).to_string(),
                 })
@@ -148,14 +148,14 @@ async fn retry(day: Day, args: &ArchiveArgs) -> anyhow::Result<()> {
     let contents = args.open().await?;
     let is_set_aside = contents.set_aside().await?.iter().any(|part| part.day == day);
     if !is_set_aside && contents.files(&[day]).await?.iter().all(ArchivedFile::is_rolled) {
-        bail!(
-            "there are no samples of {day} to be merged; varve archive ls lists the days that have some"
-        );
+        bail!("no samples to compact for {day}; varve archive ls lists the days that have samples");
     }
     let merge = contents.retry(day).await?;
     print(&match args.output {
         Output::Text => {
-            format!("merge {merge} of {day} has begun; varve archive ls shows when it has ended")
+            format!(
+                "compaction {merge} of {day} started; varve archive ls shows when it has finished"
+            )
         }
         Output::Json => format!(r#"{{"merge":{merge}}}"#),
     })
@@ -189,8 +189,8 @@ impl ArchiveArgs {
     async fn open(&self) -> anyhow::Result<Contents> {
         let Some(store) = open_store(&self.config)? else {
             bail!(
-                "name the archive with --archive.url; that of a node alone is the folder archive in its --storage.path, and \
-                 /api/v1/status/archive tells where any other one is"
+                "set --archive.url; a single node's archive is the directory archive in its --storage.path, and \
+                 /api/v1/status/archive shows the location of any other"
             );
         };
         let owner = store.owner().await?;
@@ -201,13 +201,13 @@ impl ArchiveArgs {
 
 fn nothing_there(store: &ArchiveStore) -> String {
     format!(
-        "there is no archive at {store} yet: no node has used it; is --archive.url the one of the nodes?"
+        "there is no archive at {store} yet: no node has used it; check that --archive.url matches the nodes' setting"
     )
 }
 
 fn parse_day(text: &str) -> Result<Day, String> {
     let day = Day::parse(text).filter(|day| *day != Day::NONE);
-    day.ok_or_else(|| "a day is written as 2026-11-22".to_owned())
+    day.ok_or_else(|| "expected a date such as 2026-11-22".to_owned())
 }
 
 #[cfg(test)]

@@ -28,10 +28,10 @@ const PAGE_BYTES_MAX: u64 = 1 << 30;
 pub(crate) enum Check {
     /// Check configuration files.
     Config {
-        /// Files in Prometheus' format; unless given, the one that `varve run` reads.
+        /// Files in Prometheus' format. Defaults to the file that `varve run` reads.
         #[arg(value_name = "FILE", env = "VARVE_CONFIG_FILE")]
         files: Vec<PathBuf>,
-        /// How long the nodes keep raw samples: tiers of the archive have to be kept at least as long.
+        /// Retention of raw samples on the nodes. Archive tiers must be retained at least as long.
         #[arg(
             long = "storage.retention.time",
             alias = "storage.tsdb.retention.time",
@@ -40,48 +40,49 @@ pub(crate) enum Check {
         )]
         retention_time: Duration,
     },
-    /// Check files with rules, as `promtool check rules` does.
+    /// Check rule files, as `promtool check rules` does.
     Rules(rules::Rules),
-    /// Show which targets a configuration file finds, with the labels that they get, and which ones its rules drop.
-    /// No target is scraped.
+    /// Show the targets that a configuration file discovers, their labels, and which ones relabeling drops. No target
+    /// is scraped.
     Targets {
         /// File in Prometheus' format.
         #[arg(value_name = "FILE")]
         file: PathBuf,
-        /// Only this job.
+        /// Check only this job.
         #[arg(value_name = "JOB")]
         job: Option<String>,
-        /// Longest wait for what knows the targets of a job.
+        /// Timeout for a job's service discovery.
         #[arg(long, default_value = "10s", value_name = "DURATION", value_parser = parse_duration)]
         timeout: Duration,
     },
-    /// Check files that say who is told of alerts, and the templates that they name.
+    /// Check Alertmanager configuration files and the templates that they reference.
     AlertmanagerConfig {
         /// Files in Alertmanager's format.
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
     },
-    /// Check files for `--web.config.file` and the certificates that they name, as `promtool check web-config` does.
+    /// Check files for `--web.config.file` and the certificates that they reference, as `promtool check web-config`
+    /// does.
     WebConfig {
-        /// Files in the format that all of Prometheus' servers share.
+        /// Web configuration files in Prometheus' format.
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
     },
-    /// Check files for `--web.logins.file`, and show who may do what.
+    /// Check files for `--web.logins.file`, and show each login's permissions.
     Logins {
-        /// Files with logins.
+        /// Logins files.
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
     },
-    /// Check files with limits of single tenants.
+    /// Check per-tenant limits files.
     Limits {
-        /// Files as `--limits.file` takes them.
+        /// Files in the format of `--limits.file`.
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
     },
-    /// Check the names and texts of a page of metrics on standard input, as `promtool check metrics` does.
+    /// Lint the metric names and help texts on standard input, as `promtool check metrics` does.
     Metrics,
-    /// Check whether a node accepts writes and answers queries.
+    /// Check whether a node accepts writes and serves queries.
     Ready(Server),
     /// Check whether a node is alive.
     Healthy(Server),
@@ -127,7 +128,7 @@ fn check_files(files: &[PathBuf], retention_time: Duration) -> anyhow::Result<()
                 let mut text = format!("{name} is valid");
                 if *file.archive_retention() != ArchiveRetention::default() {
                     let ages = retention.to_string().replace('\n', "\n    ");
-                    write!(text, "\n  the archive keeps, by age:\n    {ages}")
+                    write!(text, "\n  archive retention by age:\n    {ages}")
                         .context("a String takes any text")?;
                 }
                 for warning in file.warnings().iter().chain(&unused) {

@@ -33,57 +33,55 @@ enum Command {
     /// Run a node. It needs no configuration and stores its data in ./data.
     Run(Box<Config>),
 
-    /// Show what Varve does: three nodes in one process, with three months of metrics of an AI assistant.
+    /// Run a demo: three nodes in one process, with three months of metrics from an AI assistant.
     Demo(demo::Demo),
 
-    /// Run a cluster on this machine to try things out. Each node is a process, and is restarted when it
-    /// ends.
+    /// Run a local cluster for testing. Each node is a process, and is restarted when it exits.
     Dev(dev::Dev),
 
-    /// Check a configuration file or a running node. Exits with 0 if all is well, with 1 if not.
+    /// Check a configuration file or a running node. Exits with 0 on success and 1 on failure.
     #[command(subcommand)]
     Check(check::Check),
 
-    /// Try out what would run on a node; needs none.
+    /// Run unit tests. Does not require a running node.
     #[command(subcommand)]
     Test(test::Test),
 
-    /// Work with the rules of a cluster.
+    /// Manage the rules of a cluster.
     #[command(subcommand)]
     Rules(rules::Rules),
 
-    /// Show and change a cluster.
+    /// Inspect and manage a cluster.
     #[command(subcommand)]
     Cluster(cluster::Cluster),
 
-    /// Look at the archive. These commands read the store themselves, and need no node.
+    /// Inspect the archive. These commands read the store directly and do not require a running node.
     #[command(subcommand)]
     Archive(archive::Archive),
 
-    /// Work with queries; needs no node.
+    /// PromQL tools. Does not require a running node.
     #[command(subcommand)]
     Promql(promql::Promql),
 
-    /// Show who is told of alerts, by a file in Alertmanager's format; needs no node.
+    /// Show how an Alertmanager configuration file routes alerts. Does not require a running node.
     #[command(subcommand)]
     Routes(routes::Routes),
 
     /// Read a password from standard input, and print its hash for `--web.config.file` or `--web.logins.file`.
     HashPassword(hash_password::HashPassword),
 
-    /// Show what is damaged in the data folder of a node that does not start, and repair it by truncating
-    /// the log.
+    /// Show the damage in the data directory of a node that fails to start, and repair it by truncating the log.
     Recover(recover::Recover),
 
-    /// Print what a shell needs to complete commands and flags.
+    /// Print a shell completion script.
     Completions {
-        /// The shell that reads it.
+        /// Shell to generate the script for.
         shell: Shell,
     },
 
-    /// Print the manual page, or write those of all commands into a folder.
+    /// Print the man page, or write the man pages of all commands to a directory.
     Man {
-        /// Folder for the pages; made if it is not there.
+        /// Output directory; created if it does not exist.
         #[arg(value_name = "DIR")]
         folder: Option<PathBuf>,
     },
@@ -272,7 +270,7 @@ pub(crate) fn print(text: &str) -> anyhow::Result<()> {
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 #[group(id = "storage")]
 pub(crate) struct Storage {
-    /// Folder for all data; created if it does not exist.
+    /// Data directory; created if it does not exist.
     #[arg(long = "storage.path", default_value = "./data", value_name = "DIR")]
     pub(crate) storage_path: PathBuf,
 }

@@ -34,8 +34,8 @@ pub(crate) enum Cluster {
     Status {
         #[command(flatten)]
         args: StatusArgs,
-        /// Wait up to this long until there are no problems; exits with 1 if there still are. For scripts
-        /// that restart one node after the other.
+        /// Wait up to this long for all problems to clear; exits with 1 if any remain. Useful for scripted rolling
+        /// restarts.
         #[arg(long, value_name = "DURATION", value_parser = config::parse_duration)]
         wait: Option<Duration>,
     },
@@ -43,63 +43,63 @@ pub(crate) enum Cluster {
     Nodes(StatusArgs),
     /// List the partitions with their nodes, their leaders, and copies in progress.
     Partitions(StatusArgs),
-    /// Create the certificates by which the nodes of a cluster identify each other.
+    /// Create the certificates that the nodes of a cluster use to authenticate each other.
     Certificates(Certificates),
-    /// Move all replicas away from a node, so that you can remove it; waits until that is done.
+    /// Move all replicas off a node so that it can be removed. Waits for completion.
     Drain {
-        /// The node's id.
+        /// Node ID.
         node: u64,
         #[command(flatten)]
         args: WaitArgs,
     },
-    /// Cancel a drain: let the node have replicas again.
+    /// Cancel a drain, so that the node can host replicas again.
     Resume {
-        /// The node's id.
+        /// Node ID.
         node: u64,
         #[command(flatten)]
         args: CommandArgs,
     },
-    /// Remove a node that will not come back: its replicas are copied to other nodes at once.
+    /// Permanently remove a node. Its replicas are copied to other nodes immediately.
     Forget {
-        /// The node's id.
+        /// Node ID.
         node: u64,
         #[command(flatten)]
         args: CommandArgs,
     },
-    /// Move a replica of a partition to another node; waits until that is done.
+    /// Move a replica of a partition to another node. Waits for completion.
     Move {
-        /// The partition's id.
+        /// Partition ID.
         partition: u32,
-        /// Node that has the replica.
+        /// Source node.
         #[arg(long, value_name = "NODE")]
         from: u64,
-        /// Node that gets the replica.
+        /// Destination node.
         #[arg(long, value_name = "NODE")]
         to: u64,
         #[command(flatten)]
         args: WaitArgs,
     },
-    /// Make another replica the leader of a partition; waits until that is done. To keep nodes balanced,
-    /// the cluster may change the leader of another partition in return.
+    /// Make another replica the leader of a partition. Waits for completion. To keep nodes balanced, the cluster may
+    /// change the leader of another partition in return.
     TransferLeader {
-        /// The partition's id.
+        /// Partition ID.
         partition: u32,
-        /// The node whose replica is to lead.
+        /// Node to transfer leadership to.
         to: u64,
         #[command(flatten)]
         args: WaitArgs,
     },
-    /// Change the number of replicas of each partition; waits until that is done.
+    /// Change the number of replicas of each partition. Waits for completion.
     SetReplication {
-        /// How many.
+        /// Number of replicas.
         replicas: u16,
         #[command(flatten)]
         args: WaitArgs,
     },
-    /// Split a partition that has become too large or too busy: half of its series move to a new one. Waits
-    /// until that is done. Meanwhile, its replicas need their memory and disk space a second time.
+    /// Split a partition that has become too large or too busy: half of its series move to a new one. Waits for
+    /// completion. During the split, its replicas need twice their memory and disk space.
     Split {
-        /// The partition's id.
+        /// Partition ID.
         #[arg(required_unless_present = "to")]
         partition: Option<u32>,
         /// Split the largest partitions, one at a time, until the cluster has this many. Run it again to resume
@@ -112,19 +112,19 @@ pub(crate) enum Cluster {
         #[command(flatten)]
         args: WaitArgs,
     },
-    /// Have a cluster do what it did not do when an older version created it. `scraping`: the gateways execute
-    /// `scrape_configs`. Stop other servers that scrape the same targets, or their samples are stored twice. `rules`: the
-    /// rulers evaluate `rule_files`, and tell people of alerts. Stop other servers that do so, or people are told twice.
-    /// `forwarding`: samples are forwarded as `remote_write` says, beginning with those that come then.
+    /// Enable a feature on a cluster created by an older version. `scraping`: gateways run `scrape_configs`. Stop other
+    /// servers that scrape the same targets, or samples are stored twice. `rules`: rulers evaluate `rule_files` and
+    /// send alert notifications. Stop other servers that do so, or notifications are duplicated. `forwarding`: new
+    /// samples are forwarded as configured in `remote_write`.
     Enable {
-        /// What to enable.
+        /// Feature to enable.
         #[arg(value_parser = ["scraping", "rules", "forwarding"])]
         feature: String,
         #[command(flatten)]
         args: CommandArgs,
     },
-    /// Start a new cluster from the data of one node, when most of the others are lost for good. Other
-    /// nodes can join it with empty folders. Data that had not reached this node is lost.
+    /// Start a new cluster from the data of one node, after most other nodes are permanently lost. Other nodes can join
+    /// it with empty data directories. Data not replicated to this node is lost.
     Recover(Remains),
 }
 
@@ -154,7 +154,7 @@ impl Cluster {
                 args.give(&command, |now| progress::replication(now, replicas))
             }
             Self::Split { partition: None, to, args, .. } => {
-                split_to::run(&args, to.context("name a partition, or set --to")?)
+                split_to::run(&args, to.context("specify a partition, or set --to")?)
             }
             Self::Split { partition: Some(partition), undo: true, args, .. } => {
                 args.give_at_once(&format!("unsplit?partition={partition}"))

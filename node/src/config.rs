@@ -22,21 +22,21 @@ pub struct Config {
     #[command(flatten)]
     pub(crate) flags: Flags,
 
-    /// Roles of this process, separated by commas: gateway, ingester, querier, compactor, ruler, or all.
-    /// Without an ingester, `--cluster.peers` names the nodes of the cluster.
+    /// Roles of this process, separated by commas: gateway, ingester, querier, compactor, ruler, or all. Without an
+    /// ingester, `--cluster.peers` lists the nodes of the cluster.
     #[arg(long = "target", default_value = "all", value_name = "ROLES")]
     pub target: Target,
 
-    /// A prometheus.yml: what to scrape, and how long the archive keeps samples. Sections that have no effect in this
-    /// version are reported. `SIGHUP` has the node read it again.
+    /// Configuration file (prometheus.yml), with scrape jobs and archive retention. Sections that have no effect in
+    /// this version are reported. Reloaded on `SIGHUP`.
     #[arg(long = "config.file", value_name = "FILE")]
     pub config_file: Option<PathBuf>,
 
-    /// Read the configuration again when the file has changed, or one with rules or jobs that it names.
+    /// Reload the configuration when the file changes, or a rule or scrape configuration file that it references.
     #[arg(long = "config.auto-reload")]
     pub config_auto_reload: bool,
 
-    /// Time between two looks for such changes, at least a second.
+    /// Interval between checks for configuration changes; at least one second.
     #[arg(
         long = "config.auto-reload-interval",
         default_value = "30s",
@@ -45,13 +45,12 @@ pub struct Config {
     )]
     pub config_auto_reload_interval: Duration,
 
-    /// A file with limits of single tenants, such as the `overrides` of Mimir's runtime configuration. The node reads
-    /// it again when it has changed.
+    /// File with per-tenant limits, such as the `overrides` of Mimir's runtime configuration. Reloaded when it changes.
     #[arg(long = "limits.file", value_name = "FILE")]
     pub limits_file: Option<PathBuf>,
 
-    /// Require each request to name its tenant in the header `X-Scope-OrgID`. Without this flag, everything
-    /// belongs to the tenant `anonymous`.
+    /// Require each request to specify its tenant in the `X-Scope-OrgID` header. Without this flag, everything belongs
+    /// to the tenant `anonymous`.
     #[arg(long = "tenancy.enabled")]
     pub tenancy_enabled: bool,
 

@@ -58,7 +58,7 @@ const QUERY: &str = "sum by (endpoint) (rate(project_ai_requests_total[5m]))";
 /// How to run it.
 #[derive(Debug, Args)]
 pub(crate) struct Demo {
-    /// Folder for all data, which is kept. By default, it is a temporary one that is deleted at the end.
+    /// Data directory, kept on exit. Defaults to a temporary directory that is deleted on exit.
     #[arg(long = "storage.path", value_name = "DIR")]
     storage_path: Option<PathBuf>,
 
@@ -66,7 +66,7 @@ pub(crate) struct Demo {
     #[arg(long = "web.listen-address", default_value = "127.0.0.1:9009", value_name = "ADDRESS")]
     web_listen_address: SocketAddr,
 
-    /// Number from which the noise in the metrics follows. A folder that has a demo keeps its own.
+    /// Random seed for the generated metrics. An existing demo directory keeps its original seed.
     #[arg(long, default_value_t = 1, value_name = "NUMBER")]
     seed: u64,
 
@@ -116,7 +116,7 @@ impl Demo {
         let (nodes, outcome) = match started {
             Ok(Some(nodes)) => {
                 stop.asked().await;
-                print("stopping the nodes; a second Ctrl-C does not wait for them")?;
+                print("stopping the nodes; press Ctrl-C again to exit immediately")?;
                 (nodes, Ok(()))
             }
             Ok(None) => (vec![], Ok(())),
@@ -162,7 +162,7 @@ impl Demo {
         if is_new {
             folder.set_seed(self.seed)?;
         }
-        stage.tell(&format!("they have {count} samples of the last hours"))?;
+        stage.tell(&format!("they have {count} samples from the last few hours"))?;
         let url = nodes[0].url();
         stage.go_on(pages, &url)?;
         print(&greeting(&url, folder))?;
@@ -178,7 +178,8 @@ impl Stage {
 
     /// Has the nodes store everything after `start_ms`. Returns how many samples that is.
     async fn write_recent(&self, nodes: &[Node], start_ms: TimestampMs) -> anyhow::Result<usize> {
-        let appender = nodes.first().and_then(Node::appender).context("the node does not write")?;
+        let appender =
+            nodes.first().and_then(Node::appender).context("the node does not accept writes")?;
         let series = self.instances.iter().flat_map(DemoInstance::series);
         let (series, end_ms) = (series.collect::<Vec<_>>(), self.own.clock.now_ms());
         Ok(recent::write(appender, &series, start_ms, end_ms).await?)
@@ -200,17 +201,17 @@ impl Stage {
     /// Ends the nodes, and before them whoever talks to them.
     async fn end(&self, nodes: Vec<Node>) {
         if let Err(error) = self.own.tasks.drain(TASKS_DEADLINE).await {
-            warn!(%error, "stopping the nodes all the same");
+            warn!(%error, "stopping the nodes anyway");
         }
         let stopped = join_all(nodes.into_iter().map(|node| Box::pin(node.stop()))).await;
         for error in stopped.into_iter().filter_map(Result::err) {
-            warn!(%error, "a node has left something undone");
+            warn!(%error, "node did not shut down cleanly");
         }
         // Nodes that did not start may have left some. A process that ends under threads that still use the storage is
         // aborted.
         let drained = self.of_nodes.iter().map(|context| context.tasks.drain(TASKS_DEADLINE));
         for error in join_all(drained).await.into_iter().filter_map(Result::err) {
-            warn!(%error, "ending all the same");
+            warn!(%error, "exiting anyway");
         }
     }
 }
@@ -220,7 +221,7 @@ fn greeting(url: &str, folder: &DemoFolder) -> String {
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(panel).finish();
     let end = match folder.is_temporary() {
         true => "Ctrl-C stops the nodes and deletes",
-        false => "Ctrl-C stops the nodes, and the next demo goes on with",
+        false => "Ctrl-C stops the nodes, and the next demo resumes from",
     };
     format!(
         "\nAn AI assistant and its hosts; the plugin mail fails, so that one alert fires.\n\n\

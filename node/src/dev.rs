@@ -29,11 +29,11 @@ const READY: &str = "msg=ready";
 /// What to run.
 #[derive(Debug, Args)]
 pub(crate) struct Dev {
-    /// How many nodes.
+    /// Number of nodes.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9), value_name = "COUNT")]
     nodes: u16,
 
-    /// Folder for all data, with one subfolder per node.
+    /// Data directory, with one subdirectory per node.
     #[arg(long = "storage.path", default_value = "./data/dev", value_name = "DIR")]
     storage_path: PathBuf,
 
@@ -41,7 +41,7 @@ pub(crate) struct Dev {
     #[arg(long = "web.listen-address", default_value = "127.0.0.1:9009", value_name = "ADDRESS")]
     web_listen_address: SocketAddr,
 
-    /// Further arguments for each `varve run`.
+    /// Additional arguments for each `varve run`.
     #[arg(last = true, value_name = "ARGS")]
     args: Vec<String>,
 }
@@ -66,7 +66,7 @@ struct DevNode {
 impl Dev {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.context("the system has no threads left")?.block_on(self.live())
+        runtime.context("failed to start the async runtime")?.block_on(self.live())
     }
 
     async fn live(self) -> anyhow::Result<()> {
@@ -123,7 +123,7 @@ impl DevNode {
         loop {
             let mut child = self.start()?;
             let lines = child.stderr.take().map(|lines| BufReader::new(lines).lines());
-            let mut lines = lines.context("the node's log is not there")?;
+            let mut lines = lines.context("cannot capture the node's log")?;
             let show = async {
                 while let Ok(Some(line)) = lines.next_line().await {
                     was_ready |= self.is_ready(&line);
@@ -154,9 +154,9 @@ impl DevNode {
             }
             let number = self.number;
             if !was_ready {
-                bail!("node {number} ended before it was ready ({status}); its log says why");
+                bail!("node {number} exited before it was ready ({status}); see its log");
             }
-            print(&format!("node {number} has ended ({status}); it is started again in {AWAY:?}"))?;
+            print(&format!("node {number} exited ({status}); restarting it in {AWAY:?}"))?;
             tokio::time::sleep(AWAY).await;
         }
     }
@@ -174,7 +174,7 @@ impl DevNode {
 
     /// In a process group of its own: Ctrl-C is for this process, which stops all nodes in good order.
     fn start(&self) -> anyhow::Result<Child> {
-        let varve = std::env::current_exe().context("cannot find myself")?;
+        let varve = std::env::current_exe().context("cannot locate the varve executable")?;
         let mut command = Command::new(varve);
         command.args(&self.arguments).stdin(Stdio::null()).stderr(Stdio::piped());
         command.process_group(0).kill_on_drop(true);
@@ -183,7 +183,7 @@ impl DevNode {
 }
 
 fn greeting(urls: &BTreeMap<u16, String>) -> String {
-    let mut text = format!("{} nodes are ready; each answers for all:", urls.len());
+    let mut text = format!("{} nodes are ready; each serves all data:", urls.len());
     for (number, url) in urls {
         text += &format!("\n  node {number}  {url}");
     }
@@ -199,7 +199,7 @@ pub(crate) fn node_addresses(
     nodes: u16,
 ) -> anyhow::Result<Vec<NodeAddresses>> {
     if free_port(web)? != web {
-        bail!("something listens on {web} already; choose another --web.listen-address");
+        bail!("{web} is already in use; choose another --web.listen-address");
     }
     let mut internal = SocketAddr::from((Ipv4Addr::LOCALHOST, 9095));
     let next = |address: &mut SocketAddr| {
@@ -217,5 +217,5 @@ fn free_port(address: SocketAddr) -> anyhow::Result<SocketAddr> {
     let ports = (address.port()..=u16::MAX).take(TRIES);
     let mut addresses = ports.map(|port| SocketAddr::new(address.ip(), port));
     let free = addresses.find(|address| TcpListener::bind(address).is_ok());
-    free.with_context(|| format!("no port is free from {address} on"))
+    free.with_context(|| format!("no free port at or above {address}"))
 }

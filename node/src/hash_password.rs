@@ -15,7 +15,7 @@ const READ_BYTES_MAX: u64 = 4096;
 /// Makes a hash.
 #[derive(Debug, clap::Args)]
 pub(crate) struct HashPassword {
-    /// Make a token instead, which nobody can guess, and print it with its hash. Nothing is read.
+    /// Generate a random token instead, and print it with its hash. Does not read standard input.
     #[arg(long)]
     token: bool,
 }
@@ -37,7 +37,7 @@ fn read_password() -> anyhow::Result<String> {
     let input = io::stdin();
     let read = if input.is_terminal() {
         write!(io::stderr(), "Password (you will see it as you type): ")
-            .context("cannot ask for the password")?;
+            .context("cannot prompt for the password")?;
         input.read_line(&mut password)
     } else {
         input.lock().take(READ_BYTES_MAX).read_to_string(&mut password)

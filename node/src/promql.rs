@@ -15,9 +15,9 @@ const QUERY_BYTES_MAX: u64 = 16 << 20;
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Promql {
-    /// Print a query over several lines, as `/api/v1/format_query` does.
+    /// Pretty-print a query, as `/api/v1/format_query` does.
     ///
-    /// Every feature of the language is known here, experimental ones too.
+    /// All PromQL features are accepted, including experimental ones.
     Format(Format),
 }
 
@@ -47,7 +47,10 @@ impl Format {
 fn from_standard_input() -> anyhow::Result<String> {
     let mut text = String::new();
     let input = std::io::stdin().lock();
-    input.take(QUERY_BYTES_MAX).read_to_string(&mut text).context("standard input is no text")?;
+    input
+        .take(QUERY_BYTES_MAX)
+        .read_to_string(&mut text)
+        .context("cannot read standard input as text")?;
     Ok(text)
 }
 

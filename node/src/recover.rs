@@ -23,8 +23,8 @@ pub(crate) struct Remains {
     #[command(flatten)]
     storage: Storage,
 
-    /// Start the new cluster. Without this flag, nothing is changed, and the command shows how far each
-    /// partition reaches.
+    /// Start the new cluster. Without this flag, nothing is changed, and the command shows how recent each partition's
+    /// data is.
     #[arg(long)]
     apply: bool,
 }

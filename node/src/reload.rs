@@ -124,7 +124,7 @@ impl Reloader {
         let settings = Arc::new(file.scrape_settings(external_url.clone()));
         let rule_source = RuleSource::new(config);
         let (rules, mistakes) = rule_source.read(&file, 0);
-        mistakes.iter().for_each(|line| error!("{line}; what it concerns stays as it is"));
+        mistakes.iter().for_each(|line| error!("{line}; the affected settings are unchanged"));
         let has_mistakes = check_templates(&rules).is_err() || !mistakes.is_empty();
         let forwarding = ForwardSettings::new(&file, config.tenancy_enabled);
         let mut errors = file.scrape_errors().chain(file.forward_errors());
@@ -243,7 +243,7 @@ impl ReloadTask {
     async fn reload_if_changed(&mut self) {
         let digest = self.read_digest().await;
         if digest != self.digest {
-            info!("the configuration has changed: reading it again");
+            info!("configuration changed; reloading");
             // If it is an error, the next look finds the same difference and tries again.
             record("--config.auto-reload", &self.reload().await);
         }
@@ -262,7 +262,7 @@ impl ReloadTask {
         match blocking::run(digest).await.ok()? {
             Ok(digest) => Some(digest),
             Err(error) => {
-                error!(%error, "cannot tell whether the configuration has changed");
+                error!(%error, "failed to check for configuration changes");
                 self.digest
             }
         }
@@ -299,7 +299,10 @@ impl ReloadTask {
                 templates
             }
             Err(reason) => {
-                error!(error = reason, "the configuration is not reloaded; the earlier one holds");
+                error!(
+                    error = reason,
+                    "failed to reload the configuration; keeping the previous one"
+                );
                 self.loaded.send_modify(|loaded| loaded.failed_ms = Some(now_ms));
                 Err(reason)
             }
@@ -311,18 +314,15 @@ impl ReloadTask {
     fn replace(&self, file: ConfigFile, now_ms: TimestampMs, failed_ms: Option<TimestampMs>) {
         let earlier = Arc::clone(&self.loaded.borrow().file);
         if earlier.archive_retention().distributions != file.archive_retention().distributions {
-            warn!(
-                "storage.archive.distributions has changed, which has an effect when the node starts again"
-            );
+            warn!("storage.archive.distributions has changed; restart the node to apply it");
         }
         if earlier.external_labels() != file.external_labels() {
             warn!(
-                "global.external_labels has changed: /federate and remote read have the new ones when the \
-                 node starts again"
+                "global.external_labels has changed; restart the node to apply it to /federate and remote read"
             );
         }
         let settings = file.scrape_settings(self.external_url.clone());
-        info!(jobs = settings.jobs.len(), "the configuration is reloaded");
+        info!(jobs = settings.jobs.len(), "configuration reloaded");
         self.scraping.send_replace(Arc::new(settings));
         let loaded = LoadedConfig { file: Arc::new(file), loaded_ms: now_ms, failed_ms };
         self.loaded.send_replace(loaded);
@@ -403,7 +403,7 @@ impl ReloadMetrics {
         );
         registry.register_with_unit(
             "prometheus_config_last_reload_success_timestamp",
-            "When the configuration was last loaded successfully, since the Unix epoch",
+            "Unix timestamp of the last successful configuration load",
             Unit::Seconds,
             metrics.success_s.clone(),
         );

@@ -94,14 +94,13 @@ pub enum StartError {
     Archive(#[from] archive::store::Error),
     /// Without an ingester, others have to be named.
     #[error(
-        "this process has no ingester of its own: name members of the cluster with --cluster.peers, or \
-         have it play all roles with --target=all"
+        "this process has no ingester: list cluster members in --cluster.peers, or run all roles with --target=all"
     )]
     NoPeers,
     /// The node would not be trusted with a role.
     #[error(
-        "the certificate in --cluster.certificates is for {allowed}, and this process is to be {role}: make one \
-         with `varve cluster certificates --target`, or play other roles with --target"
+        "the certificate in --cluster.certificates is for {allowed}, but this process runs as {role}: create \
+         one with `varve cluster certificates --target`, or choose other roles with --target"
     )]
     Certificate {
         /// The role.
@@ -197,7 +196,7 @@ impl FromStr for Target {
                 None if name == Role::EVERY => roles.extend(Role::ALL),
                 None => {
                     let names = Role::ALL.map(Role::name).join(", ");
-                    return Err(format!("there is no role {name:?}, only all or some of {names}"));
+                    return Err(format!("unknown role {name:?}; expected all, or any of {names}"));
                 }
             }
         }
@@ -365,7 +364,7 @@ impl Node {
         let draining = self.server.drain(REQUESTS_DEADLINE);
         let (drained, (), ()) = tokio::join!(draining, leaving, ending_rules);
         if let Err(error) = drained {
-            tracing::warn!(%error, "stopping all the same");
+            tracing::warn!(%error, "stopping anyway");
         }
         if let Some(ingester) = &self.ingester {
             ingester.drain().await?;

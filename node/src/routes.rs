@@ -14,9 +14,9 @@ use crate::cli::print;
 /// What to show.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Routes {
-    /// Print the tree of routes.
+    /// Print the routing tree.
     Show(File),
-    /// Print who is told of an alert: the receivers that it reaches, in the order of the file.
+    /// Print the receivers that an alert is routed to, in file order.
     Test(Test),
 }
 
@@ -31,10 +31,10 @@ pub(crate) struct File {
 pub(crate) struct Test {
     #[command(flatten)]
     file: File,
-    /// Exit with 1 unless the alert reaches these receivers, with commas between them.
+    /// Exit with 1 unless the alert is routed to these receivers (comma-separated).
     #[arg(long = "verify.receivers", value_name = "NAMES")]
     expected: Option<String>,
-    /// Print the routes that lead there, too.
+    /// Also print the matching routes.
     #[arg(long)]
     tree: bool,
     /// Labels of the alert.

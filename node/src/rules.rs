@@ -13,11 +13,10 @@ use backfill::Backfill;
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Rules {
-    /// Evaluate recording rules for the past, and store the results.
+    /// Evaluate recording rules over a past time range, and store the results.
     ///
-    /// Do this before a node evaluates the rules: a series takes no samples that are more than two hours older than its
-    /// newest one. Do it again once a node does, to fill the gap in between: samples that are there stay as they are.
-    /// Alerting rules are passed over.
+    /// Run this before a node evaluates the rules: a series rejects samples more than two hours older than its newest
+    /// one. Run it again afterwards to fill the gap; existing samples are unchanged. Alerting rules are skipped.
     Backfill(Backfill),
 }
 

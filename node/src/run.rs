@@ -120,7 +120,7 @@ async fn live(config: Config, context: Context) -> anyhow::Result<()> {
     let started = tokio::select! {
         started = Node::start_with(config, context, readiness) => Some(started),
         name = stop.asked() => {
-            info!(signal = name, "told to stop while starting; nothing was begun");
+            info!(signal = name, "shutdown requested during startup; exiting");
             None
         }
     };
@@ -129,7 +129,7 @@ async fn live(config: Config, context: Context) -> anyhow::Result<()> {
         ended => {
             // A process that ends under threads that still use the storage is aborted.
             if let Err(error) = tasks.drain(TASKS_DEADLINE).await {
-                warn!(%error, "ending all the same");
+                warn!(%error, "exiting anyway");
             }
             return ended.map_or(Ok(()), |started| started.map(drop).map_err(Into::into));
         }
@@ -141,11 +141,11 @@ async fn live(config: Config, context: Context) -> anyhow::Result<()> {
         name = stop.asked() => name,
         () = node.asked_to_quit() => "/-/quit",
     };
-    info!(signal = name, "stopping: finishing requests, then the last checkpoint");
+    info!(signal = name, "stopping: finishing requests, then writing the last checkpoint");
     tokio::select! {
         stopped = node.stop() => stopped?,
         name = stop.asked() => {
-            anyhow::bail!("stopped at once by a second {name}; the next start replays the log");
+            anyhow::bail!("stopped immediately by a second {name}; the next start replays the log");
         }
     }
     info!("stopped");
@@ -187,7 +187,7 @@ async fn hear_hangup(mut hangup: Signal, reloader: Reloader, stopping: impl Futu
             heard = hangup.recv() => if heard.is_none() { return },
             () = &mut stopping => return,
         }
-        info!(signal = "SIGHUP", "reading the configuration again");
+        info!(signal = "SIGHUP", "reloading the configuration");
         reloader.reload_for("SIGHUP").await;
     }
 }
@@ -217,7 +217,7 @@ async fn report_phase(readiness: Readiness, stopping: impl Future<Output = ()>) 
 /// Does nothing where no service manager listens.
 fn notify(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
-        warn!(%error, "cannot tell the service manager");
+        warn!(%error, "failed to notify the service manager");
     }
 }
 

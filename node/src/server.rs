@@ -34,8 +34,8 @@ pub(crate) struct Server {
     /// The node's address.
     #[arg(long, default_value = "http://127.0.0.1:9009", value_name = "URL")]
     url: HttpUrl,
-    /// File with a login and the certificates to trust, as for `promtool` and `amtool`: `basic_auth`,
-    /// `authorization`, `tls_config`, `http_headers`.
+    /// HTTP client configuration file with credentials and trusted certificates, as for `promtool` and `amtool`:
+    /// `basic_auth`, `authorization`, `tls_config`, `http_headers`.
     #[arg(long = "http.config.file", value_name = "FILE")]
     http_config_file: Option<PathBuf>,
 }
@@ -160,7 +160,7 @@ impl Server {
             body: sent.body,
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.context("the system has no threads left")?;
+        let runtime = runtime.context("failed to start the async runtime")?;
         runtime.block_on(send(&settings, request, shown, timeout))
     }
 }
@@ -180,16 +180,17 @@ async fn send(
     let client = HttpClient::new(settings, &chassis::Context::system())?;
     let answer = client.send_by(request, Instant::now() + timeout).await;
     let mut answer = answer
-        .with_context(|| format!("no answer from {shown}; does a node run there (--url)?"))?;
+        .with_context(|| format!("no response from {shown}; is a node running there (--url)?"))?;
     let (status, mut body) = (answer.status, Vec::new());
-    let broken = || format!("{shown} answered {status} and then broke off");
+    let broken = || format!("{shown} returned {status} with an incomplete body");
     while let Some(chunk) = answer.chunk().await.with_context(broken)? {
         body.extend_from_slice(&chunk);
         if body.len() > ANSWER_BYTES_MAX {
-            bail!("{shown} answered with more than {ANSWER_BYTES_MAX} bytes");
+            bail!("{shown} returned more than {ANSWER_BYTES_MAX} bytes");
         }
     }
-    let text = String::from_utf8(body).with_context(|| format!("{shown} answered no text"))?;
+    let text =
+        String::from_utf8(body).with_context(|| format!("{shown} returned a non-text response"))?;
     Ok(Response { url: shown, status, text })
 }
 
@@ -199,10 +200,10 @@ impl Response {
         let Self { url, status, text } = self;
         match *status {
             status if status.is_success() => Ok(()),
-            StatusCode::UNAUTHORIZED => bail!(
-                "{url} answered {status}: name a file with a login that the node knows, with --http.config.file"
-            ),
-            _ => bail!("{url} answered {status}: {}", text.trim_end()),
+            StatusCode::UNAUTHORIZED => {
+                bail!("{url} returned {status}: provide valid credentials with --http.config.file")
+            }
+            _ => bail!("{url} returned {status}: {}", text.trim_end()),
         }
     }
 
@@ -213,7 +214,7 @@ impl Response {
         }
         let Self { url, status, text } = self;
         let envelope: Envelope<T> = serde_json::from_str(&text).with_context(|| {
-            format!("{url} answered {status}, not as a node of this version does")
+            format!("{url} returned {status} with a response that this version does not recognize")
         })?;
         match envelope.data {
             Some(data) => Ok(data),

@@ -36,13 +36,13 @@ pub(crate) struct RuleTests {
     /// Files in promtool's format.
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
-    /// Run only the tests whose names match this regular expression, or another one that is given.
+    /// Run only the tests whose names match this regular expression. Can be repeated.
     #[arg(long, value_name = "REGEX")]
     run: Vec<String>,
-    /// Write the results to this file too, in JUnit's format.
+    /// Also write the results to this file, in JUnit format.
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
-    /// Accept keys that Prometheus does not have, also in files with rules.
+    /// Ignore fields that Prometheus does not define, including in rule files.
     #[arg(long)]
     ignore_unknown_fields: bool,
     #[command(flatten)]
@@ -52,10 +52,10 @@ pub(crate) struct RuleTests {
 /// What is printed besides failures.
 #[derive(Debug, Default, Args)]
 struct Shown {
-    /// Show how results differ from what was expected, and not both of them whole.
+    /// Show a diff between expected and actual results, instead of both in full.
     #[arg(long)]
     diff: bool,
-    /// Show all series that there are at the end of each test.
+    /// Print all series at the end of each test.
     #[arg(long)]
     debug: bool,
 }

@@ -47,8 +47,8 @@ impl Build {
         match self {
             Self::Shipped => None,
             Self::Quick => Some(
-                "this is a quick build for tests, and several times slower than the shipped one; \
-                 `cargo xtask build` makes that",
+                "this is a quick build for tests, several times slower than a release build; create one with \
+                 `cargo xtask build`",
             ),
             Self::SlowChecksums => Some(
                 "this build computes storage checksums ten times slower than it could; build it \

@@ -49,7 +49,7 @@ struct Pages {
 pub fn configure() {
     for name in [b"arenas.dirty_decay_ms\0".as_slice(), b"arena.0.dirty_decay_ms\0"] {
         if let Err(error) = name.name().write(DIRTY_DECAY_MS) {
-            tracing::debug!(%error, "the allocator keeps freed pages as long as it likes");
+            tracing::debug!(%error, "failed to configure when the allocator releases freed pages");
         }
     }
 }

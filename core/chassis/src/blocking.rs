@@ -21,7 +21,7 @@ thread_local! {
 
 /// The work did not end: the node is stopping, or the work panicked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the work was given up: the node is stopping")]
+#[error("the operation was canceled: the node is stopping")]
 pub struct GivenUp;
 
 /// Where work that goes on beside its taker puts what it has made.

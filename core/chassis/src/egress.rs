@@ -17,8 +17,8 @@ pub enum Egress {
 }
 
 /// What is said of an address that is not allowed.
-pub const REFUSAL: &str = "a configuration that came over HTTP may reach public addresses only; \
-                                  put it into a file to reach others";
+pub const REFUSAL: &str = "a configuration uploaded over HTTP may reach public addresses only; put it in a file \
+    to reach other addresses";
 
 /// Networks that are not part of the public Internet, with the bits that their addresses have in common. From IANA's
 /// registries of special-purpose addresses, with those for multicast.

@@ -155,7 +155,7 @@ async fn read_body(body: Body) -> Result<Bytes, Failure> {
             }
             source = error.source();
         }
-        malformed("the body ended too soon")
+        malformed("unexpected end of request body")
     })
 }
 

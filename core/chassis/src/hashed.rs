@@ -51,12 +51,12 @@ pub struct TokenHash([u8; SHA256_OUTPUT_LEN]);
 pub enum HashError {
     /// It was made by something else, or not copied as a whole.
     #[error(
-        "this is no bcrypt hash, which begins like $2y$10$ and has 60 characters; `varve hash-password` makes one"
+        "not a bcrypt hash (60 characters, with a prefix such as $2y$10$); generate one with `varve hash-password`"
     )]
     NoBcrypt,
     /// Checking a password would keep the processor busy for long.
     #[error(
-        "the hash has cost {0}, and each step doubles the time that a login takes: {COST_MAX} is the highest allowed"
+        "the hash has cost {0}, but the maximum is {COST_MAX}; each increment doubles the authentication time"
     )]
     Cost(u32),
     /// Everybody knows it.
@@ -64,7 +64,7 @@ pub enum HashError {
     Empty,
     /// Whoever knows the beginning could log in.
     #[error(
-        "the password has {0} bytes, and bcrypt looks at the first {PASSWORD_BYTES_MAX} only; choose a shorter one"
+        "the password has {0} bytes, but bcrypt uses only the first {PASSWORD_BYTES_MAX}; choose a shorter one"
     )]
     TooLong(usize),
     /// bcrypt refuses it.
@@ -72,14 +72,14 @@ pub enum HashError {
     Password(String),
     /// It is not the SHA-256 of a token.
     #[error(
-        "this is no SHA-256, which has 64 hexadecimal digits; `varve hash-password --token` makes a token and its hash"
+        "not a SHA-256 hash (64 hexadecimal digits); generate a token and its hash with `varve hash-password --token`"
     )]
     NoSha256,
     /// It is the hash of no token at all.
     #[error("this is the hash of an empty token")]
     EmptyToken,
     /// There are no random numbers to make a token of.
-    #[error("the system gives no random numbers")]
+    #[error("failed to generate random numbers")]
     NoRandom,
 }
 

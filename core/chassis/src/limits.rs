@@ -219,7 +219,7 @@ impl LimitValue for f64 {
         if number >= 0.0 {
             Ok(number)
         } else {
-            Err(refused(&format!("not a number from 0: {number}")))
+            Err(refused(&format!("not a non-negative number: {number}")))
         }
     }
 }

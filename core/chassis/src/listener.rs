@@ -155,7 +155,7 @@ impl<L: Socket> Accept<L> {
                 };
                 let stream = match greeted {
                     Ok(stream) => stream,
-                    Err(error) => return debug!(%error, "a caller did not prove who it is"),
+                    Err(error) => return debug!(%error, "client authentication failed"),
                 };
                 if let Err(error) = watcher.watch(serve(TokioIo::new(stream))).await {
                     debug!(%error, "a connection ended early");
@@ -209,7 +209,7 @@ impl Socket for TcpListener {
         OpenFileLimit::current().check_accepted(&stream)?;
         // Answers are written in one piece, so waiting for more to send only adds delay.
         if let Err(error) = stream.set_nodelay(true) {
-            debug!(%error, "cannot switch off Nagle's algorithm");
+            debug!(%error, "cannot disable Nagle's algorithm");
         }
         Ok(stream)
     }

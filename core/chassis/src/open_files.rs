@@ -29,8 +29,8 @@ impl OpenFileLimit {
     /// Raises the soft limit to the hard limit.
     pub fn raise() {
         match rlimit::increase_nofile_limit(u64::MAX) {
-            Ok(limit) => debug!(limit, "raised the limit of open files"),
-            Err(error) => warn!(%error, "cannot raise the limit of open files"),
+            Ok(limit) => debug!(limit, "raised the open file limit"),
+            Err(error) => warn!(%error, "cannot raise the open file limit"),
         }
     }
 

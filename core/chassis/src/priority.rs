@@ -59,7 +59,7 @@ fn lower() {
     let Ok(low) = LOW.try_into() else { return };
     // As when the whole process has a lower one.
     if let Err(error) = set_current_thread_priority(ThreadPriority::Crossplatform(low)) {
-        tracing::debug!(%error, "a thread keeps its priority");
+        tracing::debug!(%error, "failed to change thread priority");
     }
 }
 

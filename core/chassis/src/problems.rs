@@ -156,7 +156,7 @@ impl Problems {
 
 impl Collector for Problems {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let help = "1 while the process has a problem of this kind, which `varve cluster status` describes";
+        let help = "1 while the process has a problem of this kind; see `varve cluster status` for details";
         let mut family =
             encoder.encode_descriptor("varve_problem", help, None, MetricType::Gauge)?;
         let current = self.current();

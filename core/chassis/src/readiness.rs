@@ -49,7 +49,7 @@ impl Phase {
             Self::Starting { doing, total: 0, .. } => format!("starting: {doing}"),
             Self::Starting { doing, done, total } => format!("starting: {doing} ({done}/{total})"),
             Self::Ready => "ready".to_owned(),
-            Self::Stopping => "stopping: finishing what was begun".to_owned(),
+            Self::Stopping => "stopping: finishing in-flight work".to_owned(),
         }
     }
 }

@@ -94,21 +94,21 @@ pub struct Config {
     )]
     pub web_listen_address: SocketAddr,
 
-    /// File with TLS, passwords, headers and a limit for requests, in the format that all of Prometheus' servers share.
-    /// Read again when it changes.
+    /// Web configuration file in Prometheus' format, for TLS, basic authentication, headers and rate limiting. Reloaded
+    /// when it changes.
     #[arg(long = "web.config.file", value_name = "FILE", value_parser = parse_path)]
     pub web_config_file: Option<PathBuf>,
 
-    /// File that says who may log in: by token, password or certificate, with which rights, and for which tenants. Read
-    /// again when it changes.
+    /// File that defines logins: their token, password or certificate, their permissions, and their tenants. Reloaded
+    /// when it changes.
     #[arg(long = "web.logins.file", value_name = "FILE", value_parser = parse_path)]
     pub web_logins_file: Option<PathBuf>,
 
-    /// Maximum number of connections; further ones wait to be accepted.
+    /// Maximum number of connections; additional connections wait to be accepted.
     #[arg(long = "web.max-connections", default_value_t = 512, value_name = "COUNT")]
     pub web_max_connections: usize,
 
-    /// Time for a request's body to arrive; also how long an idle connection is kept open.
+    /// Timeout for reading a request body, and for closing idle connections.
     #[arg(
         long = "web.read-timeout",
         default_value = "5m",
@@ -135,8 +135,8 @@ pub struct Config {
     #[arg(long = "web.route-prefix", value_name = "PATH", value_parser = prefix::parse_prefix)]
     pub web_route_prefix: Option<String>,
 
-    /// Allow clients to have the configuration read again (`/-/reload`), to stop the node (`/-/quit`), and to change
-    /// the log level (`/-/log-level`).
+    /// Enable configuration reload (`/-/reload`), shutdown (`/-/quit`) and log level changes (`/-/log-level`) over
+    /// HTTP.
     #[arg(long = "web.enable-lifecycle")]
     pub web_enable_lifecycle: bool,
 
@@ -160,7 +160,7 @@ pub enum Error {
     #[error(transparent)]
     File(#[from] WebFileError),
     /// Requests were still running at the deadline; their connections are cut.
-    #[error("requests were still running after {after:?}; their connections were cut")]
+    #[error("requests were still running after {after:?}; their connections were closed")]
     DrainTimeout {
         /// The deadline.
         after: Duration,
@@ -385,7 +385,7 @@ fn connections_max(config: &Config) -> usize {
     if config.web_max_connections > allowed {
         warn!(
             allowed,
-            "the limit of open files allows fewer connections than --web.max-connections; raise it (ulimit -n, LimitNOFILE)"
+            "the open file limit allows fewer connections than --web.max-connections; raise it (ulimit -n, LimitNOFILE)"
         );
     }
     config.web_max_connections.clamp(1, allowed)

@@ -40,7 +40,7 @@ struct Inner {
 
 /// Tasks that were still running when the drain's deadline passed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("still running {after:?} after they were told to stop: {}", names.join(", "))]
+#[error("still running {after:?} after shutdown was requested: {}", names.join(", "))]
 pub struct DrainTimeout {
     /// The names, each once.
     pub names: Vec<&'static str>,
@@ -278,7 +278,7 @@ mod tests {
         tasks.spawn("deaf", std::future::pending::<()>());
         tasks.spawn("deaf", std::future::pending::<()>());
         let timeout = tasks.drain(Duration::from_millis(20)).await.unwrap_err();
-        assert_eq!(timeout.to_string(), "still running 20ms after they were told to stop: deaf");
+        assert_eq!(timeout.to_string(), "still running 20ms after shutdown was requested: deaf");
     }
 
     #[tokio::test]

@@ -53,7 +53,7 @@ pub enum Error {
         source: tracing_subscriber::filter::ParseError,
     },
     /// A process has one log; setting it up twice is a bug of the caller.
-    #[error("logging is set up already: {0}")]
+    #[error("logging is already initialized: {0}")]
     Twice(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
@@ -81,7 +81,7 @@ pub fn init(config: &Config, quiet: &'static [&'static str]) -> Result<LogLevel,
 
 fn log_panic(panic: &PanicHookInfo<'_>) {
     let at = panic.location().map(ToString::to_string).unwrap_or_default();
-    let said = panic.payload_as_str().unwrap_or("a panic without words");
+    let said = panic.payload_as_str().unwrap_or("panic without a message");
     let thread = std::thread::current();
     let backtrace = std::backtrace::Backtrace::capture();
     error!(thread = thread.name().unwrap_or("unnamed"), at, %backtrace, "panicked: {said}");

@@ -18,9 +18,7 @@ const TENANT_HEADER: &str = "x-scope-orgid";
 pub fn of<B>(request: &Request<B>, tenancy_enabled: bool) -> Result<TenantId, Failure> {
     let tenants = all_of(request, tenancy_enabled)?;
     tenants.single().cloned().ok_or_else(|| {
-        invalid(format!(
-            "only queries can ask several tenants at once, and X-Scope-OrgID is {tenants}"
-        ))
+        invalid(format!("only queries support multiple tenants, but X-Scope-OrgID is {tenants}"))
     })
 }
 
@@ -39,7 +37,7 @@ pub fn all_of<B>(request: &Request<B>, tenancy_enabled: bool) -> Result<Tenants,
     match tenants.ids().iter().find(is_foreign) {
         None => Ok(tenants),
         Some(tenant) => {
-            let text = format!("this login may not reach tenant {tenant}; X-Scope-OrgID names it");
+            let text = format!("this login may not access tenant {tenant} (from X-Scope-OrgID)");
             Err(Failure::new(FailureKind::Forbidden, "err-varve-foreign-tenant", text))
         }
     }
@@ -190,6 +188,6 @@ mod tests {
     fn only_queries_ask_several_tenants() {
         assert_eq!(all_of(&request(&["b|a"]), true).unwrap().to_string(), "a|b");
         let error = tenant(&["b|a"], true).unwrap_err();
-        assert_eq!(error, "only queries can ask several tenants at once, and X-Scope-OrgID is a|b");
+        assert_eq!(error, "only queries support multiple tenants, but X-Scope-OrgID is a|b");
     }
 }

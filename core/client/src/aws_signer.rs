@@ -69,8 +69,7 @@ impl AwsSigner {
         let is_foreign = context.egress == Egress::PublicOnly;
         let given = |text: &Option<String>| text.as_ref().is_some_and(|text| !text.is_empty());
         if is_foreign && given(&settings.profile) {
-            return Err("sigv4: a configuration that came over HTTP may name no profile; give access_key and \
-                        secret_key"
+            return Err("sigv4: a configuration uploaded over HTTP cannot use a profile; set access_key and secret_key"
                 .to_owned());
         }
         let variables = VARIABLES.into_iter().filter(|_| !is_foreign);
@@ -86,8 +85,8 @@ impl AwsSigner {
     ) -> Result<Self, String> {
         settings.check(&())?;
         if settings.role_arn.as_ref().is_some_and(|role| !role.is_empty()) {
-            return Err("sigv4: Varve cannot ask Amazon for a role: remove role_arn, and give access_key and \
-                        secret_key, or a profile that has them"
+            return Err("sigv4: assuming an AWS role is not supported: remove role_arn, and set access_key and \
+                secret_key, or a profile that has them"
                 .to_owned());
         }
         let service =
@@ -306,8 +305,8 @@ mod tests {
                 "{role_arn: 'arn:r'}",
                 &keys,
                 Err(
-                    "sigv4: Varve cannot ask Amazon for a role: remove role_arn, and give access_key and secret_key, or a \
-                     profile that has them",
+                    "sigv4: assuming an AWS role is not supported: remove role_arn, and set access_key and \
+                     secret_key, or a profile that has them",
                 ),
             ),
         ] {
@@ -322,7 +321,7 @@ mod tests {
         let context = Context { egress: Egress::PublicOnly, ..context };
         let read = |section| yaml::read::<SigV4>(section).unwrap();
         let refused = AwsSigner::new(&read("{profile: prod}"), "sns", &context).unwrap_err();
-        assert!(refused.contains("may name no profile"), "{refused}");
+        assert!(refused.contains("cannot use a profile"), "{refused}");
         let signer = AwsSigner::new(&read("{region: r}"), "sns", &context).unwrap();
         assert!(signer.url().unwrap_err().contains("there are no credentials"));
         let own = read("{region: r, access_key: a, secret_key: s}");

@@ -225,7 +225,7 @@ async fn through_http(stream: Stream, proxy: &Proxy, address: &Address) -> Resul
     (*request.method_mut(), *request.uri_mut()) = (Method::CONNECT, target);
     let mut headers: HeaderMap = proxy.connect_headers.clone();
     headers.extend(proxy.login());
-    headers.insert(HOST, server.parse().map_err(|_| "the proxied host has an odd name")?);
+    headers.insert(HOST, server.parse().map_err(|_| "invalid proxied host name")?);
     *request.headers_mut() = headers;
     let broken = |error: hyper::Error| broken_text(&error, None, "EOF");
     let (mut sender, driver) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;

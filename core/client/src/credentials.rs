@@ -167,7 +167,8 @@ fn set_headers(settings: &BTreeMap<String, Header>) -> Result<FromFiles<Arc<[Set
     let mut sources = Vec::new();
     for (name, Header { values, secrets, files }) in settings {
         let valid = HeaderName::try_from(name);
-        let valid = valid.map_err(|_| format!("http_headers: {name:?} is no name of a header"))?;
+        let valid =
+            valid.map_err(|_| format!("http_headers: {name:?} is not a valid header name"))?;
         let mut add = |source, is_secret| {
             sources.push(HeaderSource { name: valid.clone(), source, is_secret });
         };

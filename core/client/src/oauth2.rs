@@ -202,7 +202,9 @@ impl OAuth2 {
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(|error| cannot(&error))? {
             if body.len() + chunk.len() > ANSWER_BYTES_MAX {
-                return Err(cannot(&format!("the answer is larger than {ANSWER_BYTES_MAX} bytes")));
+                return Err(cannot(&format!(
+                    "the response is larger than {ANSWER_BYTES_MAX} bytes"
+                )));
             }
             body.extend_from_slice(&chunk);
         }

@@ -109,7 +109,7 @@ impl Proxy {
             "socks5" | "socks5h" => (ProxyKind::Socks, "http"),
             other => {
                 return Err(format!(
-                    "a proxy's URL begins with http, https, socks5 or socks5h, not {other:?}"
+                    "a proxy URL must begin with http, https, socks5 or socks5h, not {other:?}"
                 ));
             }
         };
@@ -121,8 +121,9 @@ impl Proxy {
         let mut connect_headers = HeaderMap::new();
         for (name, values) in settings.connect_headers.into_iter().flatten() {
             let valid = HeaderName::try_from(name);
-            let valid = valid
-                .map_err(|_| format!("proxy_connect_header: {name:?} is no name of a header"))?;
+            let valid = valid.map_err(|_| {
+                format!("proxy_connect_header: {name:?} is not a valid header name")
+            })?;
             for value in values {
                 connect_headers.append(valid.clone(), secret_value(name, value.as_ref())?);
             }
@@ -182,6 +183,6 @@ mod tests {
         let url: Url = "ftp://a".parse().unwrap();
         let settings = ProxySettings { url: Some(&url), is_from_environment: false, ..NOTHING };
         let why = Proxies::new(&settings).err().unwrap();
-        assert_eq!(why, r#"a proxy's URL begins with http, https, socks5 or socks5h, not "ftp""#);
+        assert_eq!(why, r#"a proxy URL must begin with http, https, socks5 or socks5h, not "ftp""#);
     }
 }

@@ -62,7 +62,7 @@ impl Tls {
     ) -> Result<Stream, String> {
         let name = self.server_name.as_deref().unwrap_or(host).to_owned();
         let name = ServerName::try_from(name.clone())
-            .map_err(|_| format!("tls: {name:?} is no name that a certificate can have"))?;
+            .map_err(|_| format!("tls: {name:?} is not a valid server name"))?;
         let stream = TlsConnector::from(client).connect(name, stream).await;
         Ok(Box::new(stream.map_err(|error| tls_text(&error))?))
     }
@@ -148,7 +148,7 @@ fn versions(
         (_, Some(max @ (TlsVersion::Tls10 | TlsVersion::Tls11))) => {
             let max = if max == TlsVersion::Tls10 { "TLS10" } else { "TLS11" };
             Err(format!(
-                "tls_config.max_version {max} is too old: Varve speaks TLS 1.2 and 1.3; use TLS12 or leave it out"
+                "tls_config.max_version {max} is too old: Varve supports TLS 1.2 and 1.3; use TLS12 or omit it"
             ))
         }
         (Some(TlsVersion::Tls13), _) => Ok(vec![&TLS13]),

@@ -24,7 +24,7 @@ pub fn parse_bytes<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
         Ok(bytes) => bytes,
         Err(_) => parse_size(text).map_err(|error| error.to_string())?,
     };
-    T::try_from(bytes).map_err(|_| format!("{text} is more than this machine can count"))
+    T::try_from(bytes).map_err(|_| format!("{text} is too large for this platform"))
 }
 
 /// Reads `5s`, `1m30s` or a number of milliseconds for a flag.
@@ -49,7 +49,7 @@ pub fn parse_count(text: &str) -> Result<usize, String> {
         let power = 10_usize.checked_pow(zeros.trim_start_matches('+').parse().ok()?)?;
         digits.parse::<usize>().ok()?.checked_mul(power)
     });
-    count.ok_or_else(|| format!("{text} is no whole number"))
+    count.ok_or_else(|| format!("{text} is not an integer"))
 }
 
 #[cfg(test)]
@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn what_is_neither_is_told() {
         assert!(parse_bytes::<u64>("10G").unwrap_err().contains("10GB"));
-        assert!(parse_bytes::<u32>("5GB").unwrap_err().contains("more than"));
+        assert!(parse_bytes::<u32>("5GB").unwrap_err().contains("too large"));
         for text in ["5 s", "-5", "1.5s", "", "soon"] {
             assert!(parse_ms(text).is_err(), "{text}");
         }

@@ -281,9 +281,9 @@ impl ConfigFile {
 
     /// One line for each mistake because of which something is not scraped.
     pub fn scrape_errors(&self) -> impl Iterator<Item = String> {
-        let what = if self.has_wrong_global { "nothing is" } else { "what it concerns is not" };
+        let what = if self.has_wrong_global { "nothing is" } else { "affected jobs are not" };
         let mistakes = self.scrape_mistakes.iter();
-        mistakes.map(move |mistake| format!("{}; {what} scraped until it is right", mistake.line))
+        mistakes.map(move |mistake| format!("{}; {what} scraped until it is fixed", mistake.line))
     }
 
     /// The files with rules that this one names. One that is named without a star may be missing. `None` if a mistake leaves
@@ -303,13 +303,13 @@ impl ConfigFile {
     pub fn rule_errors(&self) -> impl Iterator<Item = String> {
         let mistakes = self.rule_mistakes.iter();
         mistakes
-            .map(|mistake| format!("{}; rules stay as they are until it is right", mistake.line))
+            .map(|mistake| format!("{}; rules remain unchanged until it is fixed", mistake.line))
     }
 
     /// One line for a mistake because of which nothing is forwarded.
     pub fn forward_errors(&self) -> impl Iterator<Item = String> {
         let mistakes = self.forward_mistakes.iter();
-        mistakes.map(|mistake| format!("{}; nothing is forwarded until it is right", mistake.line))
+        mistakes.map(|mistake| format!("{}; nothing is forwarded until it is fixed", mistake.line))
     }
 
     /// One line for each other mistake, and one for whatever is there and has no effect in this version.
@@ -359,7 +359,7 @@ fn decoded(bytes: Vec<u8>) -> Result<String, std::io::Error> {
 fn variable(name: &str) -> String {
     let value = std::env::var_os(name).unwrap_or_default();
     if value.is_empty() {
-        tracing::warn!(variable = name, "an external label names a variable that is not set");
+        tracing::warn!(variable = name, "an external label references a variable that is not set");
     }
     value.to_string_lossy().into_owned()
 }

@@ -189,7 +189,7 @@ impl<'de> Deserialize<'de> for PathPattern {
         let path = String::deserialize(deserializer)?;
         match path.split_once('*').is_some_and(|(_, tail)| tail.contains('/')) {
             true => Err(refused(&format!(
-                "invalid path {path:?}: stars may stand in its last part only"
+                "invalid path {path:?}: wildcards are allowed only in the last segment"
             ))),
             false => Ok(Self(path)),
         }

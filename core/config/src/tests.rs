@@ -184,7 +184,7 @@ static_config: [] => 3:3: unknown key `static_config`; did you mean `static_conf
 basic_auht: {} => 3:3: unknown key `basic_auht`; did you mean `basic_auth`?
 scrape_interval: 30 => 3:3: not a valid duration string: "30"; write 30s for seconds
 body_size_limit: 100 => 3:3: not a size: "100"; write a number and a unit, such as 512MB or 10GB
-sample_limit: many => 3:3: not a whole number from 0: "many"
+sample_limit: many => 3:3: not a non-negative integer: "many"
 honor_labels: maybe => 3:17
 scheme: gopher => unknown value `gopher`, expected one of http, https
 static_configs: [{targets: a}] => 3:
@@ -220,7 +220,7 @@ remote_write:\n- url: http://a\n  queue_config: {max_shard: 1} => did you mean `
 remote_read:\n- url: ftp://a => URL scheme must be 'http' or 'https'
 alerting:\n  alertmanagers:\n  - api_version: v1 => unknown value `v1`
 alerting:\n  alertmanager: [] => 2:3: unknown key `alertmanager`; did you mean `alertmanagers`?
-rule_files: ['*/*.yml'] => stars may stand in its last part only
+rule_files: ['*/*.yml'] => wildcards are allowed only in the last segment
 storage:\n  tsdb: {retention: {time: 15}} => write 15s for seconds
 tracing:\n  sampling_fraction: 1 => `endpoint`
 otlp:\n  translation_strategy: none => unknown value `none`
@@ -350,7 +350,7 @@ fn rules_are_named_only_if_nothing_about_them_is_wrong() {
     }
     let file = parse("rule_files: 7").unwrap();
     let errors: Vec<_> = file.rule_errors().collect();
-    assert!(errors.len() == 1 && errors[0].ends_with("rules stay as they are until it is right"));
+    assert!(errors.len() == 1 && errors[0].ends_with("rules remain unchanged until it is fixed"));
     assert_eq!(file.warnings(), [""; 0]);
 }
 
@@ -358,7 +358,7 @@ fn rules_are_named_only_if_nothing_about_them_is_wrong() {
 fn what_is_not_forwarded_is_an_error_and_no_warning() {
     let file = parse("remote_write: [{url: 'http://a', nme: b}]").unwrap();
     let errors: Vec<_> = file.forward_errors().collect();
-    let expected = "prometheus.yml:1:34: unknown key `nme`; did you mean `name`?; nothing is forwarded until it is right";
+    let expected = "prometheus.yml:1:34: unknown key `nme`; did you mean `name`?; nothing is forwarded until it is fixed";
     assert_eq!((errors, file.warnings()), (vec![expected.to_owned()], vec![]));
     assert_eq!(parse("remote_write: [{url: 'http://a'}]").unwrap().warnings(), [""; 0]);
 }

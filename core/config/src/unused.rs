@@ -9,10 +9,10 @@ use super::shown;
 
 /// Sections that have none at all.
 const SECTIONS: [(&str, &str); 4] = [
-    ("runtime", "it concerns Go's runtime"),
+    ("runtime", "it configures the Go runtime"),
     ("remote_read", "queries read this node only"),
     ("tracing", "no traces are exported yet"),
-    ("otlp", "OTLP is not taken yet"),
+    ("otlp", "OTLP is not supported yet"),
 ];
 
 /// Where targets are looked for.
@@ -50,8 +50,8 @@ pub(super) fn discovery(job: &ScrapeJob) -> Vec<String> {
     let unused = places.keys().filter(|place| !DISCOVERY.contains(&place.as_str()));
     let line = |place| {
         format!(
-            "{place} of the job {:?} has no effect: Varve does not look for targets there yet; have a \
-             program list them, and name its URL in http_sd_configs",
+            "{place} of the job {:?} has no effect: this service discovery is not supported yet; serve the \
+             targets over HTTP, and add the URL to http_sd_configs",
             job.name
         )
     };

@@ -175,7 +175,7 @@ impl FromStr for Count {
     fn from_str(text: &str) -> Result<Self, String> {
         let count = super::parse_count(&text.replace('_', "")).ok();
         let count = count.and_then(|count| u64::try_from(count).ok());
-        count.map(Self).ok_or_else(|| format!("not a whole number from 0: {text:?}"))
+        count.map(Self).ok_or_else(|| format!("not a non-negative integer: {text:?}"))
     }
 }
 
@@ -228,12 +228,12 @@ impl FromStr for Url {
             return Err(wrong("has no host"));
         }
         if text.contains(|c: char| c.is_control()) || host.contains(' ') {
-            return Err(wrong("has a blank or a control character in it"));
+            return Err(wrong("contains a space or a control character"));
         }
         let port = host.rsplit_once(':').filter(|(_, port)| !port.ends_with(']'));
         match port {
             Some((_, port)) if !port.is_empty() && port.parse::<u16>().is_err() => {
-                Err(wrong("has a port that is no number up to 65535"))
+                Err(wrong("has an invalid port (expected a number up to 65535)"))
             }
             _ => Ok(Self(text.to_owned())),
         }

@@ -31,9 +31,9 @@ async fn read(store: &ArchiveStore) -> anyhow::Result<RetentionSummary> {
 fn show(summary: &RetentionSummary, output: Output) -> anyhow::Result<()> {
     let RetentionSummary { current, pending, .. } = summary;
     print(&match (output, pending) {
-        (Output::Text, None) => format!("the archive keeps, by age:{}", indented(current)),
+        (Output::Text, None) => format!("archive retention by age:{}", indented(current)),
         (Output::Text, Some(pending)) => format!(
-            "the archive keeps, by age:{}\n{pending}:{}",
+            "archive retention by age:{}\n{pending}:{}",
             indented(current),
             indented(&pending.config)
         ),
@@ -59,7 +59,7 @@ async fn apply(
     summary.apply(store).await.map_err(|failure| anyhow!(failure.message))?;
     print(&match output {
         Output::Text => format!(
-            "compactors now delete up to {}; the archive keeps, by age:{}",
+            "compactors now delete up to {}; archive retention by age:{}",
             format_size(pending.bytes),
             indented(&pending.config)
         ),

@@ -18,11 +18,11 @@ pub(super) fn overview(overview: &ArchiveOverview) -> String {
     } = overview;
     let mut lines = vec![match archived {
         Some(day) => format!("archive {archive} of cluster {cluster} has all days up to {day}"),
-        None => format!("archive {archive} of cluster {cluster} has no day yet"),
+        None => format!("archive {archive} of cluster {cluster} has no days yet"),
     }];
     lines.extend(merging.as_ref().map(|merge| {
         let (number, day, shipments) = (merge.number, merge.day, merge.shipments);
-        format!("merge {number} of {day} is under way, with {shipments} shipments")
+        format!("compaction {number} of {day} is in progress, with {shipments} shipments")
     }));
     if let [first, .., last] | [first @ last] = &inbox[..] {
         let bytes = inbox.iter().map(|waiting| waiting.bytes).sum();
@@ -31,7 +31,7 @@ pub(super) fn overview(overview: &ArchiveOverview) -> String {
         } else {
             format!("{} to {}", first.day, last.day)
         };
-        lines.push(format!("{}B of {days} wait in the inbox", short(bytes)));
+        lines.push(format!("{}B of {days} await compaction in the inbox", short(bytes)));
     }
     lines.extend(set_aside.iter().map(|part| {
         let (day, tenant) = (part.day, &part.tenant);
@@ -147,8 +147,8 @@ mod tests {
     fn an_archive_is_shown_with_its_days_and_what_is_under_way() {
         expect![[r#"
             archive s3://metrics of cluster 7e0c has all days up to 2026-06-09
-            merge 7 of 2026-06-10 is under way, with 12 shipments
-            2.00 MB of 2026-06-10 to 2026-06-11 wait in the inbox
+            compaction 7 of 2026-06-10 is in progress, with 12 shipments
+            2.00 MB of 2026-06-10 to 2026-06-11 await compaction in the inbox
             2026-06-08 of tenant a is set aside: queries of it fail
 
             DAY         SIZE     FILES  SAMPLES  TENANTS
@@ -171,7 +171,7 @@ mod tests {
             rollups: Vec::new(),
             ..archive()
         };
-        assert_eq!(overview(&new), "archive s3://metrics of cluster 7e0c has no day yet");
+        assert_eq!(overview(&new), "archive s3://metrics of cluster 7e0c has no days yet");
     }
 
     #[test]

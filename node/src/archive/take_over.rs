@@ -27,7 +27,7 @@ pub(super) async fn run(args: &ArchiveArgs) -> anyhow::Result<()> {
         }
     }
     if granted.is_empty() && refused.is_empty() {
-        bail!("no running node waits for the archive {store}; start the restored nodes first");
+        bail!("no running node is waiting for the archive {store}; start the restored nodes first");
     }
     if !granted.is_empty() {
         let line = |(node, process)| format!("node {node} at {process} now writes to the archive");

@@ -69,7 +69,7 @@ pub(super) async fn verify(
             && gaps.iter().all(|gap| !has(gap, day))
     };
     if let Some(day) = days.iter().find(is_unknown) {
-        bail!("the archive has nothing of {day}; varve archive ls lists its days");
+        bail!("the archive has no data for {day}; varve archive ls lists its days");
     }
     let total = files.iter().map(|file| file.bytes).sum();
     let mut progress = ProgressLine { total, done: 0, shown_percent: None };
@@ -134,7 +134,7 @@ impl Verified {
         let sound = *files - damaged.len() as u64;
         let (size, samples) = (short(*bytes), short(*samples));
         lines.push(format!(
-            "read {files} files with {size}B; {sound} are as they were written, with {} samples",
+            "read {files} files with {size}B; {sound} are intact, with {} samples",
             samples.trim_end()
         ));
         lines.join("\n")

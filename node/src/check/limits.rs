@@ -16,7 +16,7 @@ pub(super) fn check(files: &[PathBuf]) -> anyhow::Result<()> {
         match LimitsFile::read(path, &default) {
             Ok(LimitsFile { table, warnings }) => {
                 let (name, tenants) = (path.display(), table.overrides.len());
-                print(&format!("{name} is valid; tenants with limits of their own: {tenants}"))?;
+                print(&format!("{name} is valid; tenants with overrides: {tenants}"))?;
                 warnings.iter().try_for_each(|line| print(&format!("  warning: {line}")))?;
             }
             Err(error) => errors.push(error.to_string()),

@@ -21,16 +21,16 @@ const LINT: u8 = 3;
 /// Files with rules, and how strictly they are checked.
 #[derive(Debug, Default, Args)]
 pub(crate) struct Rules {
-    /// Files in Prometheus' format; `-` stands for standard input, and so does no file at all.
+    /// Rule files in Prometheus' format. Reads standard input if the file is `-` or none is given.
     #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// What else to look for: rules with the same name and labels (duplicate-rules), all there is, or none.
+    /// Lint checks to apply: duplicate-rules (rules with the same name and labels), all, or none.
     #[arg(long, value_delimiter = ',', default_value = "duplicate-rules", value_name = "NAMES")]
     lint: Vec<Lint>,
-    /// Exit with 3, and not with 0, if --lint finds something and nothing is wrong otherwise.
+    /// Exit with 3 instead of 0 if --lint finds problems in otherwise valid files.
     #[arg(long)]
     lint_fatal: bool,
-    /// Accept keys that Prometheus does not have.
+    /// Ignore fields that Prometheus does not define.
     #[arg(long)]
     ignore_unknown_fields: bool,
 }

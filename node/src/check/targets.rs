@@ -23,7 +23,7 @@ pub(super) fn check(path: &Path, name: Option<&str>, timeout: Duration) -> anyho
         bail!("{} has no job{wanted}; its jobs are: {}", path.display(), names.join(", "));
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.context("the system has no threads left")?.block_on(async {
+    runtime.context("failed to start the async runtime")?.block_on(async {
         let discovery = Discovery::new(&Context::system());
         let mut n_failures = 0;
         for job in jobs.iter().filter(|job| is_wanted(&job.name)) {
@@ -33,7 +33,7 @@ pub(super) fn check(path: &Path, name: Option<&str>, timeout: Duration) -> anyho
         }
         anyhow::ensure!(
             n_failures == 0,
-            "not all targets could be looked for; the reasons are above"
+            "service discovery failed for some targets; see the errors above"
         );
         Ok(())
     })

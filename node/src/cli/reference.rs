@@ -34,7 +34,7 @@ fn sections(command: &Command, parents: &str, page: &mut String) {
     if !unused.is_empty() {
         unused.sort_unstable();
         let unused = unused.join("`, `--");
-        write!(page, "\nFlags of Prometheus that are taken and have no effect: `--{unused}`.\n")
+        write!(page, "\nFlags of Prometheus that are accepted but have no effect: `--{unused}`.\n")
             .expect("a String takes any text");
     }
     for child in command.get_subcommands().filter(|child| child.get_name() != "help") {

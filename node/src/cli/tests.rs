@@ -85,7 +85,7 @@ fn a_split_takes_either_a_partition_or_a_count() {
 #[test]
 fn a_role_that_there_is_not_is_named() {
     let error = parsed(&["run", "--target=gateway,scraper"]).unwrap_err();
-    let text = "there is no role \"scraper\", only all or some of gateway, ingester, querier, compactor, ruler";
+    let text = "unknown role \"scraper\"; expected all, or any of gateway, ingester, querier, compactor, ruler";
     assert!(error.contains(text), "{error}");
 }
 

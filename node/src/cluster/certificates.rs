@@ -19,7 +19,7 @@ const AUTHORITY_KEY_FILE: &str = "ca.key";
 /// What to make.
 #[derive(Debug, Args)]
 pub(crate) struct Certificates {
-    /// Folder for them; made if it is not there. Copy it to each node, without `ca.key`.
+    /// Output directory; created if it does not exist. Copy it to each node, without `ca.key`.
     #[arg(value_name = "DIR")]
     folder: PathBuf,
 
@@ -27,8 +27,8 @@ pub(crate) struct Certificates {
     #[arg(long, default_value = "all", value_name = "ROLES")]
     target: Target,
 
-    /// Folder with the `ca.pem` and `ca.key` of an existing cluster. Without it, the command creates an
-    /// authority for a new cluster.
+    /// Directory with the `ca.pem` and `ca.key` of an existing cluster. If omitted, a certificate authority for a new
+    /// cluster is created.
     #[arg(long, value_name = "DIR")]
     authority: Option<PathBuf>,
 }
@@ -43,7 +43,7 @@ impl Certificates {
         let Signed { certificate, key } =
             authority.sign(&self.target.names(), self.target.serves_nodes())?;
         std::fs::create_dir_all(&self.folder)
-            .with_context(|| format!("cannot make the folder {}", self.folder.display()))?;
+            .with_context(|| format!("cannot create directory {}", self.folder.display()))?;
         if self.authority.is_none() {
             self.write(AUTHORITY_KEY_FILE, &authority.key())?;
         }
@@ -76,5 +76,5 @@ fn restore(folder: &Path) -> anyhow::Result<Authority> {
     };
     let (certificate, key) = (read(AUTHORITY_FILE)?, read(AUTHORITY_KEY_FILE)?);
     Authority::restore(certificate, &key)
-        .with_context(|| format!("cannot sign with what is in {}", folder.display()))
+        .with_context(|| format!("cannot sign with the CA in {}", folder.display()))
 }

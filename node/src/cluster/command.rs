@@ -39,7 +39,7 @@ pub(crate) struct WaitArgs {
     /// Show all tasks of the cluster every second, until this one is done.
     #[arg(long)]
     watch: bool,
-    /// Return at once; `varve cluster status` shows the progress.
+    /// Return immediately; `varve cluster status` shows the progress.
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]
@@ -91,7 +91,7 @@ impl WaitArgs {
     /// Gives a command that is done at once, whatever it is about.
     pub(crate) fn give_at_once(&self, command: &str) -> anyhow::Result<()> {
         if self.watch {
-            bail!("this is done at once, so there is nothing to watch; leave --watch out");
+            bail!("this command completes immediately, so there is nothing to watch; omit --watch");
         }
         print(&execute(&self.server, command)?.said(self.output)?)
     }
@@ -234,7 +234,7 @@ mod tests {
         };
         let both = "--watch and --no-wait cannot be used together";
         assert_eq!(refused(true, false), both);
-        assert!(refused(false, true).ends_with("leave --watch out"));
-        assert!(refused(false, false).starts_with("no answer from "), "it is given");
+        assert!(refused(false, true).ends_with("omit --watch"));
+        assert!(refused(false, false).starts_with("no response from "), "it is given");
     }
 }

@@ -11,17 +11,17 @@ pub(super) fn of_availability(overview: &Overview) -> Vec<String> {
     let mut lines = lines(overview.problems.iter().filter(|it| is_of_availability(it, overview)));
     for node in &overview.nodes {
         let id = node.node;
-        lines.extend(node.shortage.iter().map(|it| format!("node {id} refuses writes: {it}")));
+        lines.extend(node.shortage.iter().map(|it| format!("node {id} rejects writes: {it}")));
         let mut replicas = overview.partitions.iter().flat_map(|partition| &partition.replicas);
         if node.answers && replicas.any(|it| it.node == id && it.state == ReplicaState::Silent) {
             // No leader reaches the node, so its own table may lack the address that it has announced.
             let address: &str = if id == overview.node {
-                "the address that it advertises, which may differ from the one listed"
+                "its advertised address, which may differ from the one listed"
             } else {
                 &node.address
             };
             lines.push(format!(
-                "node {id} runs, but leaders cannot reach it at {address}; check the network and its \
+                "node {id} is running, but leaders cannot reach it at {address}; check the network and its \
                  --cluster.advertise-address"
             ));
         }

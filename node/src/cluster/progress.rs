@@ -27,19 +27,16 @@ pub(super) fn drain(now: &Overview, id: u64) -> CommandState {
     let node = now.nodes.iter().find(|node| node.node == id && node.drains);
     let Some(node) = node else {
         return CommandState::Gone(format!(
-            "somebody has changed this for node {id} in the meantime"
+            "another command changed this for node {id} in the meantime"
         ));
     };
     let moving = now.partitions.iter().filter(|partition| partition.is_moving()).count();
     if node.replicas == 0 && moving == 0 {
         return CommandState::Done(format!(
-            "node {id} has nothing left: stop it, then run varve cluster forget {id}"
+            "node {id} has no replicas left: stop it, then run varve cluster forget {id}"
         ));
     }
-    CommandState::Running(format!(
-        "{} replicas left to place, {moving} on their way",
-        node.replicas
-    ))
+    CommandState::Running(format!("{} replicas left to place, {moving} moving", node.replicas))
 }
 
 /// A replica of partition `id` moves.
@@ -47,8 +44,7 @@ pub(super) fn relocation(now: &Overview, id: u32, from: u64, to: u64) -> Command
     let arriving = replica(now, id, to).filter(|replica| replica.state != ReplicaState::Leaves);
     let Some(arriving) = arriving else {
         return CommandState::Gone(format!(
-            "partition {id} does not stay on node {to}: somebody wants it elsewhere, or the cluster does, to keep \
-             nodes balanced"
+            "partition {id} will not stay on node {to}: another command or automatic rebalancing placed it elsewhere"
         ));
     };
     if replica(now, id, from).is_none() {
@@ -58,11 +54,11 @@ pub(super) fn relocation(now: &Overview, id: u32, from: u64, to: u64) -> Command
     }
     CommandState::Running(match (arriving.state, arriving.copied_percent) {
         (ReplicaState::Joins, Some(percent)) => {
-            format!("node {to} gets partition {id}, {percent} % copied")
+            format!("node {to} is receiving partition {id}, {percent} % copied")
         }
-        (ReplicaState::Joins, None) => format!("node {to} gets partition {id}"),
-        (ReplicaState::Silent, _) => format!("node {to} does not answer"),
-        _ => format!("node {to} has partition {id}, and node {from} gives it up"),
+        (ReplicaState::Joins, None) => format!("node {to} is receiving partition {id}"),
+        (ReplicaState::Silent, _) => format!("node {to} is not responding"),
+        _ => format!("node {to} has partition {id}, and node {from} is removing its replica"),
     })
 }
 
@@ -75,11 +71,11 @@ pub(super) fn transfer(now: &Overview, id: u32, to: u64) -> CommandState {
     let chosen = partition(now, id).and_then(|partition| partition.replicas.first());
     if chosen.is_some_and(|chosen| chosen.node == to) {
         return CommandState::Running(format!(
-            "node {to} leads partition {id} once it has everything, and its disk and clock are well"
+            "node {to} will lead partition {id} once it has caught up and its disk and clock are healthy"
         ));
     }
     CommandState::Gone(format!(
-        "node {to} does not lead partition {id}: somebody wants another one to, or node {to} is about to leave"
+        "node {to} does not lead partition {id}: another leader was requested, or node {to} is about to leave"
     ))
 }
 
@@ -87,7 +83,7 @@ pub(super) fn transfer(now: &Overview, id: u32, to: u64) -> CommandState {
 pub(super) fn replication(now: &Overview, replicas: u16) -> CommandState {
     if now.replication_factor != replicas {
         let factor = now.replication_factor;
-        return CommandState::Gone(format!("somebody wants {factor} replicas instead"));
+        return CommandState::Gone(format!("another command requested {factor} replicas instead"));
     }
     let differs = |partition: &&PartitionOverview| {
         partition.is_moving() || partition.replicas.len() != usize::from(replicas)
@@ -109,7 +105,9 @@ pub(super) fn replication(now: &Overview, replicas: u16) -> CommandState {
 pub(super) fn split(before: &Overview, now: &Overview, origin: u32) -> CommandState {
     let is_made = |partition: &&PartitionOverview| partition.made_from == Some(origin);
     if let Some(PartitionOverview { partition: id, .. }) = now.partitions.iter().find(is_made) {
-        return CommandState::Running(format!("half of partition {origin} becomes partition {id}"));
+        return CommandState::Running(format!(
+            "half of partition {origin} is moving to partition {id}"
+        ));
     }
     let whole = before.partitions.iter().filter(|partition| !is_made(partition));
     let is_new = |partition: &&PartitionOverview| {
@@ -118,9 +116,9 @@ pub(super) fn split(before: &Overview, now: &Overview, origin: u32) -> CommandSt
     };
     match now.partitions.iter().find(is_new) {
         Some(PartitionOverview { partition: id, .. }) => {
-            CommandState::Done(format!("partition {id} has half of what partition {origin} had"))
+            CommandState::Done(format!("partition {id} was split from partition {origin}"))
         }
-        None => CommandState::Gone(format!("partition {origin} stays whole: somebody wants it to")),
+        None => CommandState::Gone(format!("the split of partition {origin} was canceled")),
     }
 }
 
@@ -131,17 +129,17 @@ pub(crate) fn archive_move(now: &Overview, url: &str) -> CommandState {
     };
     if archive.url.as_deref().is_some_and(|there| is_same_place(there, url)) {
         return CommandState::Done(format!(
-            "the archive is at {url} now; the old store stays as it is, and is not needed any more"
+            "the archive is at {url} now; the old store is unchanged and no longer needed"
         ));
     }
     if archive.moves_to.as_deref() != Some(url) {
-        return CommandState::Gone("somebody wants the archive elsewhere, or to stay".to_owned());
+        return CommandState::Gone("the archive move was canceled or redirected".to_owned());
     }
     let (done, total) = (short(archive.copied_bytes), short(archive.total_bytes));
     CommandState::Running(match &archive.failure {
-        Some(failure) => format!("it waits: {failure}"),
-        None if archive.total_bytes == 0 => "the new store is being looked at".to_owned(),
-        None => format!("{done}B of {total}B are there"),
+        Some(failure) => format!("waiting: {failure}"),
+        None if archive.total_bytes == 0 => "checking the new store".to_owned(),
+        None => format!("{done}B of {total}B copied"),
     })
 }
 
@@ -195,15 +193,9 @@ mod tests {
             Overview { nodes: vec![node], ..now(3, partitions) }
         };
         let moving = || vec![partition(0, &[(1, Leads), (4, Leaves)])];
-        assert_eq!(
-            drain(&with(true, 2, moving()), 4),
-            going("2 replicas left to place, 1 on their way")
-        );
-        assert_eq!(
-            drain(&with(true, 0, moving()), 4),
-            going("0 replicas left to place, 1 on their way")
-        );
-        let end = "node 4 has nothing left: stop it, then run varve cluster forget 4";
+        assert_eq!(drain(&with(true, 2, moving()), 4), going("2 replicas left to place, 1 moving"));
+        assert_eq!(drain(&with(true, 0, moving()), 4), going("0 replicas left to place, 1 moving"));
+        let end = "node 4 has no replicas left: stop it, then run varve cluster forget 4";
         assert_eq!(drain(&with(true, 0, Vec::new()), 4), done(end));
         assert!(nothing(&drain(&with(false, 0, Vec::new()), 4)), "it was told to stay");
         assert!(nothing(&drain(&with(true, 0, Vec::new()), 3)), "it has left");
@@ -213,10 +205,10 @@ mod tests {
     fn a_partition_has_moved_when_the_old_node_has_given_it_up() {
         let state = |replicas: &[_]| relocation(&now(2, vec![partition(7, replicas)]), 7, 1, 4);
         assert!(nothing(&state(&[(1, Leads), (2, Follows)])), "the node has not heard of it");
-        let gets = "node 4 gets partition 7, 38 % copied";
+        let gets = "node 4 is receiving partition 7, 38 % copied";
         assert_eq!(state(&[(4, Joins), (2, Follows), (1, Leads)]), going(gets));
-        assert_eq!(state(&[(4, Silent), (1, Leads)]), going("node 4 does not answer"));
-        let gives_up = "node 4 has partition 7, and node 1 gives it up";
+        assert_eq!(state(&[(4, Silent), (1, Leads)]), going("node 4 is not responding"));
+        let gives_up = "node 4 has partition 7, and node 1 is removing its replica";
         assert_eq!(state(&[(4, Follows), (2, Leads), (1, Leaves)]), going(gives_up));
         let end = "partition 7 has moved from node 1 to node 4";
         assert_eq!(state(&[(4, Follows), (2, Leads)]), done(end));
@@ -228,7 +220,7 @@ mod tests {
     fn a_leader_is_one_when_its_replica_says_so() {
         let state = |replicas: &[_]| transfer(&now(2, vec![partition(0, replicas)]), 0, 2);
         let waits =
-            "node 2 leads partition 0 once it has everything, and its disk and clock are well";
+            "node 2 will lead partition 0 once it has caught up and its disk and clock are healthy";
         assert_eq!(state(&[(2, Follows), (1, Leads)]), going(waits));
         assert_eq!(state(&[(2, Leads), (1, Follows)]), done("node 2 leads partition 0"));
         assert!(nothing(&state(&[(1, Leads), (2, Follows)])), "another one was chosen");
@@ -265,8 +257,8 @@ mod tests {
             archive_move(&Overview { archive: Some(archive), ..now(1, Vec::new()) }, "s3://b")
         };
         assert_eq!(with("/a", Some("s3://b"), None), going("1.50 MB of 3.00 MB are there"));
-        assert_eq!(with("/a", Some("s3://b"), Some("no")), going("it waits: no"));
-        let end = "the archive is at s3://b now; the old store stays as it is, and is not needed any more";
+        assert_eq!(with("/a", Some("s3://b"), Some("no")), going("waiting: no"));
+        let end = "the archive is at s3://b now; the old store is unchanged and no longer needed";
         assert_eq!(with("s3://b/", None, None), done(end));
         assert!(nothing(&with("/a", Some("s3://c"), None)) && nothing(&with("/a", None, None)));
         assert!(nothing(&archive_move(&now(1, Vec::new()), "s3://b")));
@@ -285,9 +277,9 @@ mod tests {
             (now(&[(0, None), (1, None)]), now(&[(0, None), (1, None), (2, Some(1))]));
         let three = now(&[(0, None), (1, None), (2, None)]);
         assert!(nothing(&split(&two, &two, 1)), "the node has not heard of it");
-        assert_eq!(split(&two, &half, 1), going("half of partition 1 becomes partition 2"));
+        assert_eq!(split(&two, &half, 1), going("half of partition 1 is moving to partition 2"));
         assert!(nothing(&split(&two, &half, 0)), "it comes from another one");
-        let end = done("partition 2 has half of what partition 1 had");
+        let end = done("partition 2 was split from partition 1");
         assert_eq!(split(&two, &three, 1), end);
         assert_eq!(split(&half, &three, 1), end, "it had begun before");
     }

@@ -46,7 +46,7 @@ pub(super) fn status(overview: &Overview) -> String {
 /// which would read as a downgrade.
 fn level(overview: &Overview) -> String {
     match overview.nodes.iter().filter(|node| node.answers).map(|node| node.level).min() {
-        Some(level) if level > overview.level => format!("{level} on the nodes that answer"),
+        Some(level) if level > overview.level => format!("{level} on responding nodes"),
         Some(_) | None => overview.level.to_string(),
     }
 }
@@ -56,7 +56,7 @@ pub(super) fn amiss(overview: &Overview) -> Vec<String> {
     let mut lines = problems::of_availability(overview);
     for node in &overview.nodes {
         if !node.answers {
-            lines.push(format!("node {} does not answer", node.node));
+            lines.push(format!("node {} is not responding", node.node));
         }
         if node.drains {
             lines.push(drain(overview, node));
@@ -65,15 +65,15 @@ pub(super) fn amiss(overview: &Overview) -> Vec<String> {
             let (id, seconds) = (node.node, ahead_s.unsigned_abs());
             let side = if ahead_s < 0 { "behind" } else { "ahead of" };
             lines.push(format!(
-                "the clock of node {id} is {seconds} s {side} most others; the node leads nothing \
-                 until the clock is corrected"
+                "the clock of node {id} is {seconds} s {side} most others; the node leads no partitions until \
+                 the clock is corrected"
             ));
         }
     }
     for partition in &overview.partitions {
         let id = partition.partition;
         if let Some(origin) = partition.made_from {
-            lines.push(format!("half of partition {origin} becomes partition {id}"));
+            lines.push(format!("half of partition {origin} is moving to partition {id}"));
             continue;
         }
         if partition.replicas.iter().all(|replica| replica.state != ReplicaState::Leads) {
@@ -92,11 +92,11 @@ pub(super) fn amiss(overview: &Overview) -> Vec<String> {
         for ReplicaOverview { node, is_straggler, .. } in partition.replicas.iter().filter(lags) {
             lines.push(if *is_straggler {
                 format!(
-                    "node {node} has long been behind with partition {id}; if this lasts, add a \
-                     node that can take it"
+                    "node {node} has been lagging on partition {id} for a long time; if this persists, add a \
+                     node that can host it"
                 )
             } else {
-                format!("node {node} is getting what it lacks of partition {id}")
+                format!("node {node} is catching up on partition {id}")
             });
         }
     }
@@ -110,7 +110,7 @@ fn drain(overview: &Overview, node: &NodeOverview) -> String {
     // The node's own count omits the replicas that are still leaving it.
     let mut replicas = overview.partitions.iter().flat_map(|partition| &partition.replicas);
     if replicas.any(|replica| replica.node == id) {
-        return format!("node {id} gives its replicas away");
+        return format!("node {id} is draining");
     }
     let stop = if node.answers { "stop it, then " } else { "" };
     format!("node {id} is drained; to remove it, {stop}run varve cluster forget {id}")
@@ -120,8 +120,8 @@ fn drain(overview: &Overview, node: &NodeOverview) -> String {
 pub(super) fn one_copy(overview: &Overview) -> Option<String> {
     overview.lone_archive_node().map(|node| {
         format!(
-            "the archive has one copy, in the folder of node {node}, and no more samples leave for it; bring it to a \
-             store that all nodes reach: varve archive move URL"
+            "the archive has one copy, in the data directory of node {node}, and archiving is paused; move it to \
+             a store that all nodes can reach: varve archive move URL"
         )
     })
 }
@@ -132,8 +132,8 @@ pub(super) fn unscraped(overview: &Overview) -> Option<String> {
     if !scraping.is_enabled {
         let gateways = names(&scraping.gateways);
         return Some(format!(
-            "the cluster does not execute the scrape jobs of {gateways}: an older version created it, and others may \
-             have its targets. To begin: varve cluster enable scraping"
+            "the cluster does not execute the scrape jobs of {gateways}: an older version created it, and other \
+             servers may be scraping its targets. To enable: varve cluster enable scraping"
         ));
     }
     (!scraping.agrees()).then(|| {
@@ -156,8 +156,8 @@ pub(super) fn unevaluated(overview: &Overview) -> Option<String> {
     let rulers: Vec<&str> = rules.rulers.iter().map(|ruler| &*ruler.name).collect();
     let rulers = if rulers.is_empty() { "its nodes".to_owned() } else { rulers.join(", ") };
     Some(format!(
-        "the cluster does not evaluate the rules of {rulers}: an older version created it, and others may evaluate them. \
-         To begin: varve cluster enable rules"
+        "the cluster does not evaluate the rules of {rulers}: an older version created it, and other servers \
+         may be evaluating them. To enable: varve cluster enable rules"
     ))
 }
 
@@ -201,7 +201,7 @@ pub(super) fn scraping(overview: &Overview) -> String {
 fn forwarded(overview: &Overview) -> impl Iterator<Item = String> {
     overview.forwarding.iter().map(|ForwardingOverview { storage, behind_ms, trouble }| {
         match (behind_ms / 1_000, trouble) {
-            (0, None) => format!("the remote storage {storage} has got everything"),
+            (0, None) => format!("the remote storage {storage} is up to date"),
             (seconds, None) => format!("the remote storage {storage} is {seconds} s behind"),
             (seconds, Some(trouble)) => {
                 format!("the remote storage {storage} is {seconds} s behind: {trouble}")
@@ -237,8 +237,8 @@ fn too_few(overview: &Overview) -> Option<String> {
     let lacking = overview.partitions.iter().filter(lacks).count();
     (lacking > 0).then(|| {
         format!(
-            "{lacking} partitions have fewer than {wanted} replicas; if this lasts, add a node, or \
-             keep fewer replicas: varve cluster set-replication"
+            "{lacking} partitions have fewer than {wanted} replicas; if this persists, add a node, or keep fewer \
+             replicas: varve cluster set-replication"
         )
     })
 }

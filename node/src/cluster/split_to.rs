@@ -25,8 +25,8 @@ struct SplitSequence {
 /// Splits partitions until there are `target`.
 pub(super) fn run(args: &WaitArgs, target: u32) -> anyhow::Result<()> {
     let max = Config::PARTITIONS_MAX;
-    ensure!(target > 0, "--to is 0, and a cluster has at least one partition");
-    ensure!(target <= max, "--to is {target}, and a cluster can have at most {max} partitions");
+    ensure!(target > 0, "--to is 0, but a cluster needs at least one partition");
+    ensure!(target <= max, "--to is {target}, but a cluster can have at most {max} partitions");
     let (server, target) = (args.server(), target as usize);
     let partitions = complete(&overview(server)?);
     if partitions >= target {
@@ -136,7 +136,7 @@ mod tests {
         let stale = advance(&mut sequence, &two);
         assert!(matches!(stale, (CommandState::Gone(_), None)), "it is not started twice");
         let copying = with(&[(8, 10, None), (8, 50, None), (0, 0, Some(1))]);
-        let half = running("2 of 4 partitions; half of partition 1 becomes partition 2");
+        let half = running("2 of 4 partitions; half of partition 1 is moving to partition 2");
         assert_eq!(advance(&mut sequence, &copying), (half, None));
         let three = with(&[(8, 10, None), (4, 25, None), (4, 25, None)]);
         assert_eq!(advance(&mut sequence, &three).1, Some(0));
@@ -175,8 +175,8 @@ mod tests {
         assert!(unchanged(4, 2).ends_with("already, and partitions cannot be merged"));
         let args = Flags::parse_from(["varve", "--url=http://127.0.0.1:1"]).args;
         let error = run(&args, 10_001).unwrap_err().to_string();
-        assert_eq!(error, "--to is 10001, and a cluster can have at most 10000 partitions");
+        assert_eq!(error, "--to is 10001, but a cluster can have at most 10000 partitions");
         let error = run(&args, 0).unwrap_err().to_string();
-        assert_eq!(error, "--to is 0, and a cluster has at least one partition");
+        assert_eq!(error, "--to is 0, but a cluster needs at least one partition");
     }
 }

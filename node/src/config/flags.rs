@@ -37,7 +37,7 @@ impl Flags {
     /// Logs which flags have no effect.
     pub(crate) fn report(&self) {
         if let Some(flags) = self.unused() {
-            tracing::warn!(flags, "flags of Prometheus that have no effect here");
+            tracing::warn!(flags, "ignoring Prometheus flags that have no effect here");
         }
     }
 }
@@ -61,7 +61,7 @@ impl FromArgMatches for Flags {
                 values.dedup();
                 if values.len() > 1 {
                     let text = format!(
-                        "--{name} is {}; --{theirs} is another name for it, so give one of them",
+                        "--{name} is {}; --{theirs} is an alias for it, so set only one of them",
                         values.join(" and ")
                     );
                     return Err(clap::Error::raw(ErrorKind::ArgumentConflict, text));

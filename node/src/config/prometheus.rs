@@ -126,7 +126,7 @@ fn parse_switch(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "True" | "TRUE" => Ok(true),
         "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(false),
-        _ => Err("it is either true or false".to_owned()),
+        _ => Err("must be true or false".to_owned()),
     }
 }
 
@@ -207,7 +207,7 @@ mod tests {
         for (args, expected) in [
             (
                 ["--storage.path=a", "--storage.tsdb.path=b"],
-                "--storage.path is a and b; --storage.tsdb.path is another name for it, so give one of them",
+                "--storage.path is a and b; --storage.tsdb.path is an alias for it, so set only one of them",
             ),
             (
                 ["--storage.tsdb.retention.time=1d", "--storage.retention.time=2d"],

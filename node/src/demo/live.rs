@@ -72,11 +72,11 @@ impl Visitor {
             ticks.tick().await;
             let now_ms = self.context.clock.now_ms();
             if let Err(error) = self.send(now_ms).await {
-                warn!(%error, "the demo's samples of this moment are missing");
+                warn!(%error, "failed to write demo samples");
             }
             let path = panel.path(now_ms / 1_000);
             if let Err(error) = self.call(Method::GET, &path, &[], Bytes::new()).await {
-                warn!(%error, "a panel of the demo's dashboard has no answer");
+                warn!(%error, "demo dashboard query failed");
             }
         }
     }

@@ -55,16 +55,16 @@ impl DemoFolder {
         let Some(path) = path else {
             let folder = tempfile::Builder::new().prefix("varve-demo-").tempdir();
             let folder =
-                folder.context("cannot make a temporary folder; name one with --storage.path")?;
+                folder.context("cannot create a temporary directory; set --storage.path")?;
             return Ok(Self { path: folder.path().to_owned(), temporary: Some(folder) });
         };
         let path = std::path::absolute(path)?;
         let shown = path.display();
-        fs::create_dir_all(&path).with_context(|| format!("cannot make the folder {shown}"))?;
+        fs::create_dir_all(&path).with_context(|| format!("cannot create directory {shown}"))?;
         let is_empty = fs::read_dir(&path)?.next().is_none();
         ensure!(
             is_empty || path.join(SEED).exists(),
-            "{shown} has something else in it than a whole demo; name an empty folder with --storage.path"
+            "{shown} is neither empty nor a complete demo; set --storage.path to an empty directory"
         );
         Ok(Self { path, temporary: None })
     }
@@ -88,7 +88,7 @@ impl DemoFolder {
         }
         let text = fs::read_to_string(&path)?;
         let seed = text.trim().parse();
-        Ok(Some(seed.with_context(|| format!("{} has no number", path.display()))?))
+        Ok(Some(seed.with_context(|| format!("{} does not contain a number", path.display()))?))
     }
 
     /// Notes that all of the past is there.
@@ -223,7 +223,7 @@ mod tests {
         assert_eq!(folder.seed().unwrap(), None);
         fs::write(path.join("mine"), "").unwrap();
         let error = DemoFolder::open(Some(&path)).unwrap_err().to_string();
-        assert!(error.contains("has something else in it"), "{error}");
+        assert!(error.contains("is neither empty nor"), "{error}");
         folder.set_seed(7).unwrap();
         let folder = DemoFolder::open(Some(&path)).unwrap();
         assert_eq!(folder.seed().unwrap(), Some(7));

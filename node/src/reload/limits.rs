@@ -65,7 +65,7 @@ impl LimitsSource {
     pub(super) fn register(&self, context: &Context) {
         context.metrics.lock().register(
             "varve_limits_last_reload_successful",
-            "Whether the last attempt to read the file with the limits of tenants was successful",
+            "Whether the last attempt to load the tenant limits file was successful",
             self.is_successful.clone(),
         );
     }
@@ -103,16 +103,13 @@ impl LimitsSource {
         self.is_successful.set(read.is_ok().into());
         match read {
             Ok(file) => {
-                info!(tenants = file.table.overrides.len(), "the limits of tenants are reloaded");
+                info!(tenants = file.table.overrides.len(), "tenant limits reloaded");
                 self.limits.replace(file.table);
                 Ok(())
             }
             Err(error) => {
                 let reason = error.to_string();
-                error!(
-                    error = reason,
-                    "the limits of tenants are not reloaded; the earlier ones hold"
-                );
+                error!(error = reason, "failed to reload tenant limits; keeping the previous ones");
                 Err(reason)
             }
         }

@@ -110,7 +110,7 @@ fn read(
     let rules = rules.unwrap_or_else(|reason| {
         error!(
             reason,
-            "alert_relabel_configs of alerting cannot be used: alerts are sent as they are"
+            "invalid alerting.alert_relabel_configs; alerts are sent without relabeling"
         );
         Arc::default()
     });

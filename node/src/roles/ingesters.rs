@@ -199,5 +199,9 @@ async fn listen_for_shards(
     context: &Context,
 ) -> Option<ShardListener> {
     let listener = ShardListener::bind(config, topology, dialer, context).await;
-    listener.inspect_err(|error| warn!(%error, "this querier takes no shards from others")).ok()?
+    listener
+        .inspect_err(
+            |error| warn!(%error, "this querier does not accept shards from other queriers"),
+        )
+        .ok()?
 }

@@ -68,13 +68,13 @@ async fn tasks(
 impl ProcessTask {
     fn of_shipment(shipment: &ShipmentProgress) -> Self {
         let ShipmentProgress { partition, day, done, total, since_ms } = *shipment;
-        let task = format!("partition {} ships {day} to the archive", partition.0);
+        let task = format!("partition {} is uploading {day} to the archive", partition.0);
         Self::over_series(task, done, total, since_ms)
     }
 
     fn of_merge(merge: &MergeProgress) -> Self {
         let MergeProgress { merge: number, day, tenant, done, total, since_ms } = merge;
-        let task = format!("merge {number} brings {day} of tenant {tenant} to the archive");
+        let task = format!("compaction {number} is archiving {day} of tenant {tenant}");
         Self::over_series(task, *done, *total, *since_ms)
     }
 
@@ -98,8 +98,11 @@ mod tests {
         let partition = PartitionId(3);
         let shipment = ShipmentProgress { partition, day, done, total, since_ms };
         for (task, text) in [
-            (ProcessTask::of_merge(&merge), "merge 7 brings 2026-06-10 of tenant a to the archive"),
-            (ProcessTask::of_shipment(&shipment), "partition 3 ships 2026-06-10 to the archive"),
+            (ProcessTask::of_merge(&merge), "compaction 7 is archiving 2026-06-10 of tenant a"),
+            (
+                ProcessTask::of_shipment(&shipment),
+                "partition 3 is uploading 2026-06-10 to the archive",
+            ),
         ] {
             let rest = r#""unit":"series","done":30,"total":100,"left":70,"since":"1970-01-01T00:00:00.000Z""#;
             let shown = serde_json::to_string(&ShownTask::Process(task)).unwrap();

@@ -49,16 +49,16 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// Which rules, and for when.
 #[derive(Debug, Args)]
 pub(crate) struct Backfill {
-    /// Files with rules, in Prometheus' format.
+    /// Rule files in Prometheus' format.
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
-    /// The first instant: seconds since 1970, or 2026-01-02T13:37:00Z.
+    /// Start time: a Unix timestamp in seconds, or a time such as 2026-01-02T13:37:00Z.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     start: TimestampMs,
-    /// The last instant, at least five minutes ago; five minutes ago unless given.
+    /// End time, at least five minutes ago. Defaults to five minutes ago.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     end: Option<TimestampMs>,
-    /// How often groups are evaluated that do not say it themselves.
+    /// Evaluation interval for groups that do not set one.
     #[arg(long, default_value = "1m", value_name = "DURATION", value_parser = parse_duration)]
     eval_interval: Duration,
     #[command(flatten)]
@@ -89,7 +89,7 @@ impl Backfill {
         let end_ms = self.end.unwrap_or(latest_ms);
         ensure!(
             end_ms <= latest_ms,
-            "--end is later than {}, five minutes ago: rules for what is newer may still be evaluated",
+            "--end is later than {}, five minutes ago: rules may still be evaluated for later times",
             rfc3339(latest_ms)
         );
         ensure!(self.start <= end_ms, "--start is later than the end, {}", rfc3339(end_ms));
@@ -107,8 +107,8 @@ impl Backfill {
         }
         ensure!(
             are_all_stored,
-            "some results are not stored: nodes take what is within their retention, and at most two hours older than the \
-             newest sample of its series"
+            "some results were rejected: nodes accept only samples within their retention, and at most two hours \
+             older than the newest sample of the series"
         );
         Ok(())
     }
@@ -125,14 +125,14 @@ impl Backfill {
         let name = group.name.clone();
         let id = RuleGroupId { tenant: TenantId::anonymous(), namespace: file.to_owned(), name };
         let Some(instants) = Instants::of_group(&id, interval, self.start, end_ms) else {
-            writeln!(out, "{id}: no instant lies between start and end")?;
+            writeln!(out, "{id}: no evaluation time between start and end")?;
             return Ok(true);
         };
         let offset_ms = i64::try_from(group.query_offset.unwrap_or_default().as_millis())?;
         let mut are_all_stored = true;
         for rule in &group.rules {
             let Rule::Recording(rule) = rule else {
-                writeln!(out, "{id}: alerting rule {} is passed over", rule.name())?;
+                writeln!(out, "{id}: alerting rule {} is skipped", rule.name())?;
                 continue;
             };
             let name = format!("{id}: {}", rule.name);
@@ -140,7 +140,7 @@ impl Backfill {
             let Filled { stored, known, refusal } = filled.with_context(|| name.clone())?;
             writeln!(out, "{name} has {stored} new samples, and had {known}")?;
             if let Some(refusal) = refusal {
-                writeln!(out, "{name}: not all are stored: {refusal}")?;
+                writeln!(out, "{name}: some samples were rejected: {refusal}")?;
                 are_all_stored = false;
             }
         }

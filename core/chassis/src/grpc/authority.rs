@@ -32,10 +32,10 @@ pub struct Signed {
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
     /// The library refuses to make it.
-    #[error("cannot make a certificate")]
+    #[error("cannot create a certificate")]
     Make(#[from] rcgen::Error),
     /// What is there is not an authority of ours.
-    #[error("{0}; make a new authority")]
+    #[error("{0}; create a new certificate authority")]
     Unusable(&'static str),
 }
 
@@ -58,15 +58,15 @@ impl Authority {
         let key = KeyPair::from_pem(key)?;
         let unusable = AuthorityError::Unusable;
         let der = CertificateDer::from_pem_slice(certificate.as_bytes())
-            .map_err(|_| unusable("the authority's certificate cannot be read"))?;
+            .map_err(|_| unusable("cannot read the CA certificate"))?;
         let read = EndEntityCert::try_from(&der);
-        let read = read.map_err(|_| unusable("the authority's certificate cannot be read"))?;
+        let read = read.map_err(|_| unusable("cannot read the CA certificate"))?;
         if !read.subject_public_key_info().ends_with(key.public_key_raw()) {
-            return Err(unusable("the authority's key is not that of its certificate"));
+            return Err(unusable("the CA key does not match the CA certificate"));
         }
         let identity = Identity::read(&der).ok().flatten();
         let identity =
-            identity.ok_or(unusable("the authority does not say for which cluster it is"))?;
+            identity.ok_or(unusable("the CA certificate does not identify a cluster"))?;
         let issuer = Issuer::new(params(&identity.cluster)?, key);
         Ok(Self { cluster: identity.cluster, issuer, certificate })
     }

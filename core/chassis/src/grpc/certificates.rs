@@ -44,7 +44,10 @@ pub struct Certificates {
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
     /// A file cannot be read.
-    #[error("cannot read {}; the folder needs {AUTHORITY_FILE}, {CERTIFICATE_FILE} and {KEY_FILE}", path.display())]
+    #[error(
+        "cannot read {}; the directory must contain {AUTHORITY_FILE}, {CERTIFICATE_FILE} and {KEY_FILE}",
+        path.display()
+    )]
     File {
         /// The file.
         path: PathBuf,
@@ -53,7 +56,7 @@ pub enum CertificateError {
         source: std::io::Error,
     },
     /// What is in the files does not fit together.
-    #[error("the certificates in {} are of no use: {reason}", folder.display())]
+    #[error("the certificates in {} are invalid: {reason}", folder.display())]
     Unusable {
         /// The folder.
         folder: PathBuf,
@@ -109,11 +112,12 @@ impl Certificates {
 
     /// Who has shown `chain`, whose first certificate the authority has signed.
     pub(super) fn caller(&self, chain: Option<&[CertificateDer<'_>]>) -> Caller {
-        let certificate = chain.and_then(<[_]>::first).ok_or_else(|| "there is none".to_owned());
+        let certificate =
+            chain.and_then(<[_]>::first).ok_or_else(|| "no certificate presented".to_owned());
         match certificate.and_then(Identity::read) {
             Ok(shown) => Caller::new(self.identity(), shown),
             Err(error) => {
-                debug!(%error, "a caller's certificate is odd");
+                debug!(%error, "invalid client certificate");
                 Caller::nobody()
             }
         }

@@ -41,7 +41,7 @@ impl Identity {
         let mut said = certificate.valid_uri_names().filter_map(Self::parse);
         match (said.next(), said.next()) {
             (identity, None) => Ok(identity),
-            (_, Some(_)) => Err("it is for two clusters at once".to_owned()),
+            (_, Some(_)) => Err("the certificate identifies two clusters".to_owned()),
         }
     }
 

@@ -282,10 +282,13 @@ async fn an_authority_that_was_put_away_signs_for_the_same_cluster() {
     assert_eq!(front.identity().unwrap().to_string(), "spiffe://5c-1/role/gateway/querier");
     let other = Authority::create("5c-1".to_owned()).unwrap();
     let error = Authority::restore(known, &other.key()).unwrap_err().to_string();
-    assert_eq!(error, "the authority's key is not that of its certificate; make a new authority");
+    assert_eq!(
+        error,
+        "the CA key does not match the CA certificate; create a new certificate authority"
+    );
     let old = issuer();
     let error = Authority::restore(old.pem(), &old.key().serialize_pem()).unwrap_err().to_string();
-    assert!(error.starts_with("the authority does not say for which cluster it is"), "{error}");
+    assert!(error.starts_with("the CA certificate does not identify a cluster"), "{error}");
 }
 
 #[test]
@@ -293,8 +296,11 @@ fn certificates_that_are_missing_are_named() {
     let (folder, _) = certificates(&issuer(), &["varve"]);
     std::fs::remove_file(folder.path().join(certificates::KEY_FILE)).unwrap();
     let error = Certificates::load(folder.path()).unwrap_err().to_string();
-    assert!(error.ends_with("node.key; the folder needs ca.pem, node.pem and node.key"), "{error}");
+    assert!(
+        error.ends_with("node.key; the directory must contain ca.pem, node.pem and node.key"),
+        "{error}"
+    );
     std::fs::write(folder.path().join(certificates::KEY_FILE), "nonsense").unwrap();
     let error = Certificates::load(folder.path()).unwrap_err().to_string();
-    assert!(error.contains("are of no use"), "{error}");
+    assert!(error.contains("are invalid"), "{error}");
 }

@@ -88,13 +88,12 @@ impl LimitsFile {
         );
         read.map_err(|error| Mistake::new(name, &error))?;
         let overrides = sections.tenants.ok_or_else(|| {
-            let reason =
-                "overrides is missing; write `overrides: {}` if no tenant has limits of its own";
+            let reason = "overrides is missing; write `overrides: {}` if no tenant has overrides";
             Mistake::between_lines(name, reason)
         })?;
         let unused = sections.unused.into_iter();
-        let warnings = unused
-            .map(|key| format!("{name}: {key} is a setting of Mimir that has no effect here"));
+        let warnings =
+            unused.map(|key| format!("{name}: {key} is a Mimir setting that has no effect here"));
         Ok(Self {
             table: LimitsTable { default: Arc::clone(default), overrides },
             warnings: warnings.collect(),
@@ -133,7 +132,9 @@ impl EntryReader for Tenant<'_> {
         if key == "ingestion_rate" {
             if self.limits.ingestion_rate == 0.0 {
                 // In Mimir the tenant could write nothing, and here it could write as much as it likes.
-                return Err(refused("ingestion_rate must be greater than 0; .inf is no limit"));
+                return Err(refused(
+                    "ingestion_rate must be greater than 0; use .inf for no limit",
+                ));
             }
             if self.limits.ingestion_rate.is_infinite() {
                 self.limits.ingestion_rate = 0.0;

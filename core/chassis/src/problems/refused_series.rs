@@ -54,7 +54,7 @@ impl RefusedSeries {
         let more =
             if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
         Some(format!(
-            "new series are refused, so alerts may not resolve, for tenant {}{more}: {reason}",
+            "new series are rejected, so alerts may not resolve, for tenant {}{more}: {reason}",
             named.join(", ")
         ))
     }

@@ -206,7 +206,7 @@ impl Refusal {
             Self::TooManyRequests => (FailureKind::TooMany, "Too Many Requests"),
             Self::TooManyPasswords => {
                 // Not 429: a Prometheus drops the samples that get it.
-                (FailureKind::Unavailable, "too many passwords wait to be checked; please retry")
+                (FailureKind::Unavailable, "too many pending password checks; please retry")
             }
         };
         let mut response = status::text(&Failure::new(kind, self.id(), text));

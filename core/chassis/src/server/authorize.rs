@@ -100,7 +100,7 @@ pub(super) async fn authorize(
 
 fn lacks(login: &Login, right: Right) -> Failure {
     let text = format!(
-        "login {:?} may not do this: it lacks the right {:?}, which --web.logins.file gives",
+        "login {:?} is not authorized: it lacks the permission {:?}; grant it in --web.logins.file",
         login.name,
         right.name()
     );

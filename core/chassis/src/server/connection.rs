@@ -66,6 +66,6 @@ fn report(
     shared.metrics.failed_handshakes.inc();
     if authenticator.is_noted(caller) {
         let from = caller.map(|caller| caller.to_string()).unwrap_or_default();
-        warn!(from, %error, "a client could not connect, since the TLS handshake failed");
+        warn!(from, %error, "TLS handshake failed for a client connection");
     }
 }

@@ -55,17 +55,19 @@ pub(super) enum HeadError {
     NotEncrypted,
     #[error("there is a space in the URL; write %20 or +")]
     Space,
-    #[error("the URL cannot be read: {0}")]
+    #[error("the URL cannot be parsed: {0}")]
     Url(String),
     #[error("{0} is not supported here, only HTTP/1.1")]
     Version(String),
-    #[error("the header {0:?} is not like `Name: value`")]
+    #[error("the header {0:?} is not of the form `Name: value`")]
     Header(String),
     #[error("an HTTP/1.1 request needs a Host header")]
     Host,
-    #[error("Content-Length is not one number")]
+    #[error("Content-Length is not a single number")]
     ContentLength,
-    #[error("the only Transfer-Encoding that is understood is chunked, once, in HTTP/1.1")]
+    #[error(
+        "unsupported Transfer-Encoding; only a single chunked encoding in HTTP/1.1 is supported"
+    )]
     TransferEncoding,
     #[error(
         "the URL and the headers are longer than {HEAD_BYTES_MAX} bytes; send a long query as a form (POST)"
@@ -75,7 +77,7 @@ pub(super) enum HeadError {
     HeadersTooLong,
     #[error("there are more than {HEADERS_MAX} headers")]
     TooManyHeaders,
-    #[error("the request ended before its headers did")]
+    #[error("the request ended before its headers were complete")]
     Cut,
     #[error("the URL and the headers did not arrive within {0} s; please retry")]
     TooSlow(u64),

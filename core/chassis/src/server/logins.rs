@@ -90,7 +90,10 @@ impl LoginFile {
         let written: Written = read_file(path)?;
         let logins = written.logins.map(|Distinct(logins)| logins).unwrap_or_default();
         if logins.is_empty() {
-            return Err(WebFileError::new(path, "there is no login in it, so nobody could log in"));
+            return Err(WebFileError::new(
+                path,
+                "no logins are defined, so no client could authenticate",
+            ));
         }
         let unrestricted = logins.iter().filter(|Checked(login)| login.all_tenants == Some(true));
         let unrestricted = unrestricted.map(|Checked(login)| login.name.0.clone()).collect();
@@ -114,8 +117,8 @@ impl LoginFile {
         let has_restricted = self.logins.iter().any(|login| login.tenants.is_some());
         (has_restricted && !names.is_empty()).then(|| {
             format!(
-                "these logins have no tenants and so reach all of them, unlike others in the file: {}; if that is \
-                 meant, write `all_tenants: true`",
+                "these logins have no tenants and so can access all tenants, unlike others in the file: {}; if \
+                 this is intended, write `all_tenants: true`",
                 names.join(", ")
             )
         })
@@ -165,14 +168,16 @@ impl Check for WrittenLogin {
         let proofs =
             [self.token_sha256.is_some(), self.password.is_some(), self.certificate.is_some()];
         let wrong = if name.chars().count() > NAME_CHARS_MAX || name.contains(char::is_control) {
-            format!("a name has at most {NAME_CHARS_MAX} characters, and no control characters")
+            format!(
+                "a name must have at most {NAME_CHARS_MAX} characters and no control characters"
+            )
         } else if proofs.into_iter().filter(|is_given| *is_given).count() != 1 {
             format!("login {name:?} needs one of token_sha256, password and certificate")
         } else if self.password.is_some() && name.contains(':') {
-            format!("login {name:?} has a colon, behind which a password would begin")
+            format!("login {name:?} has a colon, which basic authentication does not allow")
         } else if self.rights.is_empty() {
             let all = Right::ALL.map(Right::name).join(", ");
-            format!("login {name:?} may do nothing; give it some of the rights {all}")
+            format!("login {name:?} has no permissions; set rights to one or more of {all}")
         } else if self.tenants.as_ref().is_some_and(Vec::is_empty) {
             format!(
                 "login {name:?} has no tenant; list some, remove the login, or write `all_tenants: true` instead"
@@ -253,8 +258,8 @@ mod tests {
     fn a_mistake_is_named_with_its_place_and_no_secret() {
         let rest = "rights: [read]";
         for (text, expected) in [
-            (String::new(), "logins.yml: there is no login in it, so nobody could log in"),
-            ("logins: []".to_owned(), "logins.yml: there is no login in it"),
+            (String::new(), "logins.yml: no logins are defined, so no client could authenticate"),
+            ("logins: []".to_owned(), "logins.yml: no logins are defined"),
             (format!("logins: [{{name: a, {rest}}}]"), r#"login "a" needs one of token_sha256, "#),
             (
                 format!("logins: [{{name: a, token_sha256: {ABC}, certificate: b, {rest}}}]"),
@@ -262,8 +267,8 @@ mod tests {
             ),
             (format!("logins: [{{name: a, certificate: '', {rest}}}]"), "must not be empty"),
             (format!("logins: [{{name: '', certificate: b, {rest}}}]"), "must not be empty"),
-            (format!("logins: [{{name: a, token_sha256: secret, {rest}}}]"), "this is no SHA-256"),
-            (format!("logins: [{{name: a, password: secret, {rest}}}]"), "this is no bcrypt hash"),
+            (format!("logins: [{{name: a, token_sha256: secret, {rest}}}]"), "not a SHA-256"),
+            (format!("logins: [{{name: a, password: secret, {rest}}}]"), "not a bcrypt hash"),
             (
                 format!(
                     "logins: [{{name: a, password: {}, {rest}}}]",
@@ -271,7 +276,7 @@ mod tests {
                 ),
                 "the hash has cost 31",
             ),
-            ("logins: [{name: a, certificate: b, rights: []}]".to_owned(), "may do nothing"),
+            ("logins: [{name: a, certificate: b, rights: []}]".to_owned(), "has no permissions"),
             (
                 "logins: [{name: a, certificate: b, rights: [wirte]}]".to_owned(),
                 "did you mean `write`?",

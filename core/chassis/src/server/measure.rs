@@ -63,21 +63,21 @@ impl HttpMetrics {
             Family::new_with_constructor(|| Histogram::new(SECONDS));
         let registry = registry.sub_registry_with_prefix("varve_http");
         registry.register("requests", "HTTP requests by route and status", requests.clone());
-        let help = "HTTP requests answered with an error, by route and the error's id";
+        let help = "Failed HTTP requests by route and error ID";
         registry.register("errors", help, errors.clone());
         registry.register_with_unit(
             "request_duration",
-            "Time from the headers of a request to the headers of its response, by route",
+            "Time from request headers to response headers, by route",
             Unit::Seconds,
             duration.clone(),
         );
         let (failed_handshakes, files) = (Counter::default(), Gauge::default());
         files.set(1);
-        let help = "Connections that failed because client and server did not agree on TLS";
+        let help = "Connections that failed during the TLS handshake";
         registry.register("failed_handshakes", help, failed_handshakes.clone());
         registry.register(
             "files_last_reload_successful",
-            "Whether the files of --web.config.file and --web.logins.file could be read when they last changed",
+            "Whether the last reload of --web.config.file and --web.logins.file was successful",
             files.clone(),
         );
         Self { requests, errors, duration, failed_handshakes, files }

@@ -22,7 +22,7 @@ fn path_of(url: &str) -> &str {
 pub(super) fn parse_prefix(text: &str) -> Result<String, String> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/-_.~".contains(c);
     match text.chars().find(|c| !is_plain(*c)) {
-        Some(c) => Err(format!("{text:?} has {c:?}; a prefix is like /metrics/varve")),
+        Some(c) => Err(format!("{text:?} has {c:?}; expected a prefix like /metrics/varve")),
         None => Ok(text.to_owned()),
     }
 }

@@ -90,7 +90,7 @@ async fn take_cpu(
 ) -> Result<Profile, Failure> {
     let form = Form::read(request).await?;
     let duration = duration(form.first("seconds"))?;
-    let busy = "the node is already taking a profile; retry when that has ended";
+    let busy = "the node is already taking a profile; retry when it has finished";
     let busy = Failure::new(FailureKind::Unavailable, "err-varve-profile-running", busy);
     let turn = Arc::clone(turn).try_acquire_owned().map_err(|_| busy)?;
     let sampling = blocking::run(Sampling::start).await.map_err(internal)?.map_err(internal)?;

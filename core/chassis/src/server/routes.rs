@@ -191,7 +191,7 @@ async fn not_found(OriginalUri(uri): OriginalUri, request: Request) -> Response 
         return Redirect::temporary(&location).into_response();
     }
     let path = uri.path();
-    let message = format!("there is nothing at {path}; GET / lists what is served");
+    let message = format!("no endpoint at {path}; GET / lists the endpoints");
     let failure = Failure::new(FailureKind::NotFound, "err-varve-no-such-path", message);
     if path.contains("/api/") { status::api_error(&failure) } else { status::text(&failure) }
 }
@@ -212,7 +212,7 @@ fn without_empty_segments(path: &str, query: Option<&[u8]>) -> Option<String> {
 
 /// 405; axum adds the `Allow` header.
 async fn wrong_method(request: Request) -> Response {
-    let text = format!("{} is not allowed here; the Allow header tells what is", request.method());
+    let text = format!("{} is not allowed here; see the Allow header", request.method());
     let failure = Failure::new(FailureKind::Unsupported, "err-varve-method-not-allowed", text);
     let mut response = status::text(&failure);
     *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;

@@ -213,7 +213,7 @@ async fn a_ready_node_serves_until_it_stops() {
                 content-length: 35
                 connection: close
 
-                stopping: finishing what was begun"#]],
+                stopping: finishing in-flight work"#]],
         )
         .await;
 }
@@ -234,7 +234,7 @@ async fn a_wrong_path_or_method_is_told_so() {
                 content-length: 56
                 connection: close
 
-                GET is not allowed here; the Allow header tells what is"#]],
+                GET is not allowed here; see the Allow header"#]],
         )
         .await;
     bench.check("GET /api/v1/wrote", expect![[r#"
@@ -245,7 +245,7 @@ async fn a_wrong_path_or_method_is_told_so() {
         content-length: 114
         connection: close
 
-        {"status":"error","errorType":"not_found","error":"there is nothing at /api/v1/wrote; GET / lists what is served"}"#]]).await;
+        {"status":"error","errorType":"not_found","error":"no endpoint at /api/v1/wrote; GET / lists the endpoints"}"#]]).await;
     bench
         .check(
             "GET /wrote",
@@ -256,7 +256,7 @@ async fn a_wrong_path_or_method_is_told_so() {
                 content-length: 55
                 connection: close
 
-                there is nothing at /wrote; GET / lists what is served"#]],
+                no endpoint at /wrote; GET / lists the endpoints"#]],
         )
         .await;
 }
@@ -383,7 +383,7 @@ async fn a_drain_cuts_what_does_not_end() {
     // A second exchange shows that the first request has been taken up.
     bench.exchange("GET /-/healthy HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").await;
     let error = bench.server.drain(Duration::from_millis(50)).await.unwrap_err();
-    expect!["requests were still running after 50ms; their connections were cut"]
+    expect!["requests were still running after 50ms; their connections were closed"]
         .assert_eq(&error.to_string());
     bench.context.tasks.drain(SOON).await.unwrap();
     assert_eq!(read_all(&mut stuck).await, "");

@@ -38,7 +38,7 @@ impl<S> Timed<S> {
         let timeout = self.timeout;
         let timer = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(timeout)));
         timer.as_mut().poll(cx).map(|()| {
-            let text = format!("the other end has taken nothing for {timeout:?}");
+            let text = format!("write timed out: the peer read nothing for {timeout:?}");
             Err(io::Error::new(ErrorKind::TimedOut, text))
         })
     }

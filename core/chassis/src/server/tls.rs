@@ -68,7 +68,7 @@ impl ServerTls {
         let builder = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)
             .map_err(|error| {
-                format!("cipher_suites, min_version and max_version leave nothing: {error}")
+                format!("cipher_suites, min_version and max_version leave no usable cipher suite: {error}")
             })?;
         let builder = match clients {
             None => builder.with_no_client_auth(),
@@ -158,7 +158,7 @@ fn certificate(
 ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
     let chain = read("cert_file", settings.cert_file.as_ref(), settings.cert.as_ref())?;
     let key = read("key_file", settings.key_file.as_ref(), settings.key.as_ref())?;
-    let wrong = |what: &str, why: &dyn Display| format!("the {what} is not in PEM: {why}");
+    let wrong = |what: &str, why: &dyn Display| format!("the {what} is not in PEM format: {why}");
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&chain).collect();
     let chain = chain.map_err(|why| wrong("certificate", &why))?;
     let key = PrivateKeyDer::from_pem_slice(&key).map_err(|why| wrong("key", &why))?;

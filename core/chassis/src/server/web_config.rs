@@ -152,7 +152,7 @@ impl FromStr for GoDuration {
         if let Ok(nanoseconds) = text.parse() {
             return Ok(Self(Duration::from_nanos(nanoseconds)));
         }
-        let wrong = || format!("{text:?} is no time like 1s, 500ms or 1m30s");
+        let wrong = || format!("{text:?} is not a duration like 1s, 500ms or 1m30s");
         let (mut total, mut rest) = (Duration::ZERO, text);
         loop {
             let is_number = |c: char| c.is_ascii_digit() || c == '.';

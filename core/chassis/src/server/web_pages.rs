@@ -38,8 +38,7 @@ pub fn check_web_page(headers: &HeaderMap, allowed: Option<&CorsOrigin>) -> Resu
     let origin = String::from_utf8_lossy(origin.map_or(b"unknown", HeaderValue::as_bytes));
     let origin: String = origin.chars().take(SHOWN_CHARS_MAX).collect();
     let text = format!(
-        "a web page of another site (origin {origin}) may not write; if it should, name its origin in \
-         --web.cors.origin"
+        "cross-origin write from {origin} rejected; to allow it, add the origin to --web.cors.origin"
     );
     Err(Failure::new(FailureKind::Invalid, "err-varve-foreign-web-page", text))
 }

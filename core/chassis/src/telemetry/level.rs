@@ -23,8 +23,8 @@ pub enum LevelError {
     Directives(#[from] ParseError),
     /// Many modules have a level of their own already.
     #[error(
-        "the levels of all components together are longer than {DIRECTIVES_BYTES_MAX} bytes; a level for everything, such \
-         as info, replaces them"
+        "the per-component levels are longer than {DIRECTIVES_BYTES_MAX} bytes in total; set a global level, \
+         such as info, to replace them"
     )]
     TooLong,
 }

@@ -83,7 +83,7 @@ impl Assertion {
     pub(super) fn sign(&self, key: &str) -> Result<String, String> {
         let random = SystemRandom::new();
         let mut id = [0; 16];
-        random.fill(&mut id).map_err(|_| "oauth2: the system has no random numbers")?;
+        random.fill(&mut id).map_err(|_| "oauth2: failed to generate random numbers")?;
         let now = self.clock.now_ms() / 1_000;
         let mut claims = self.claims.clone();
         claims.extend([
@@ -105,12 +105,12 @@ impl Assertion {
 
 fn read_key(pem: &str) -> Result<RsaKeyPair, String> {
     let wrong = |why: &dyn std::fmt::Display| {
-        format!("oauth2: the client_certificate_key is no RSA key in PEM: {why}")
+        format!("oauth2: the client_certificate_key is not an RSA key in PEM format: {why}")
     };
     match PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|error| wrong(&error))? {
         PrivateKeyDer::Pkcs1(key) => RsaKeyPair::from_der(key.secret_pkcs1_der()),
         PrivateKeyDer::Pkcs8(key) => RsaKeyPair::from_pkcs8(key.secret_pkcs8_der()),
-        _ => return Err(wrong(&"it is one of another kind")),
+        _ => return Err(wrong(&"wrong key type")),
     }
     .map_err(|error| wrong(&error))
 }

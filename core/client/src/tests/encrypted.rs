@@ -180,7 +180,7 @@ async fn settings_that_cannot_work_are_refused_at_once() {
     for (yaml, why) in [
         (
             "tls_config: {max_version: TLS11}",
-            "tls_config.max_version TLS11 is too old: Varve speaks TLS 1.2 and 1.3; use TLS12 or leave it out",
+            "tls_config.max_version TLS11 is too old: Varve supports TLS 1.2 and 1.3; use TLS12 or omit it",
         ),
         (
             "tls_config: {ca_ref: a}",

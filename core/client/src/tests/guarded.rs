@@ -24,10 +24,7 @@ async fn no_connection_is_made_to_this_machine_by_whatever_name() {
     assert!(error.contains("may reach public addresses only"), "{error}");
     let request = ClientRequest { unix_socket: Some("/run/a.sock".to_owned()), ..get("http://a/") };
     let error = client.send(request).await.unwrap_err().to_string();
-    assert!(
-        error.contains("dial unix /run/a.sock: a configuration that came over HTTP"),
-        "{error}"
-    );
+    assert!(error.contains("dial unix /run/a.sock: a configuration uploaded over HTTP"), "{error}");
     assert_eq!(site.accepted(), 0);
 }
 

@@ -152,7 +152,7 @@ fn a_job_with_a_mistake_is_left_out_and_the_others_stay() {
             .scrape_errors()
             .next()
             .unwrap()
-            .ends_with("nothing is scraped until it is right")
+            .ends_with("nothing is scraped until it is fixed")
     );
 
     let many = "- job: a\n".repeat(1_000);

@@ -53,7 +53,7 @@ impl Check for Otlp {
                 || attributes[..i].iter().any(|other| other.trim() == name.trim())
         };
         match attributes.iter().enumerate().any(is_wrong) {
-            true => Err("a resource attribute is empty or stands there twice".to_owned()),
+            true => Err("a resource attribute is empty or duplicated".to_owned()),
             false => Ok(()),
         }
     }

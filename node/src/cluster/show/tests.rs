@@ -33,7 +33,7 @@ fn an_archive_with_one_copy_is_shown() {
     let archive = Some(ArchiveOverview { node: Some(12), ..ArchiveOverview::default() });
     let mut overview = Overview { archive, ..overview() };
     let line =
-        "\nthe archive has one copy, in the folder of node 12, and no more samples leave for it;";
+        "\nthe archive has one copy, in the data directory of node 12, and archiving is paused;";
     assert!(status(&overview).contains(line), "{}", status(&overview));
     overview.nodes.truncate(1);
     assert!(!status(&overview).contains(line), "a node alone has no other place");
@@ -86,7 +86,7 @@ fn remote_storages_are_shown_with_what_keeps_them() {
     (overview.nodes, overview.partitions) = (Vec::new(), Vec::new());
     overview.forwarding = vec![storage("a", 900, None), storage("b", 5_900, None)];
     let text = status(&overview);
-    let lines = "\nthe remote storage a has got everything\nthe remote storage b is 5 s behind";
+    let lines = "\nthe remote storage a is up to date\nthe remote storage b is 5 s behind";
     assert!(text.contains("all is well") && text.ends_with(lines), "{text}");
     overview.forwarding = vec![storage("a", 0, Some("no route to host"))];
     let text = status(&overview);
@@ -103,7 +103,7 @@ fn a_cluster_is_shown_with_what_is_amiss() {
         NODE  ADDRESS   ZONE  LEVEL  STATE   REPLICAS  LEADS
         1     n1:9095   -     2      serves  1         1
         12    n12:9095  -     -      silent  1         0
-        node 12 does not answer"#]]
+        node 12 is not responding"#]]
     .assert_eq(&status(&overview()));
 }
 
@@ -135,7 +135,7 @@ fn the_hint_starts_below_three_partitions_for_two_nodes() {
 fn a_silent_node_does_not_lower_the_level_in_the_headline() {
     let mut overview = overview();
     overview.nodes[0].level = 10;
-    assert!(status(&overview).contains("feature level 10 on the nodes that answer: "));
+    assert!(status(&overview).contains("feature level 10 on responding nodes: "));
     overview.nodes[1].answers = true;
     assert!(status(&overview).contains("feature level 2: "), "an older node does");
 }
@@ -144,10 +144,10 @@ fn a_silent_node_does_not_lower_the_level_in_the_headline() {
 fn a_drained_node_is_shown_with_the_next_step() {
     let mut overview = Overview { replication_factor: 1, ..overview() };
     (overview.nodes[1].drains, overview.nodes[1].replicas) = (true, 0);
-    assert_eq!(amiss(&overview)[1], "node 12 gives its replicas away");
+    assert_eq!(amiss(&overview)[1], "node 12 is draining");
     overview.partitions[0].replicas.pop();
     let text = "node 12 is drained; to remove it, run varve cluster forget 12";
-    assert_eq!(amiss(&overview), ["node 12 does not answer", text]);
+    assert_eq!(amiss(&overview), ["node 12 is not responding", text]);
     overview.nodes[1].answers = true;
     assert_eq!(amiss(&overview), [text.replace("run", "stop it, then run")]);
 }
@@ -158,7 +158,7 @@ fn the_node_that_is_asked_does_not_blame_an_address_that_may_be_outdated() {
     overview.nodes[1].answers = true;
     assert!(amiss(&overview)[0].contains("cannot reach it at n12:9095;"));
     overview.node = 12;
-    assert!(amiss(&overview)[0].contains("cannot reach it at the address that it advertises"));
+    assert!(amiss(&overview)[0].contains("cannot reach it at its advertised address"));
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn a_clock_that_is_wrong_is_named() {
     let mut overview = overview();
     overview.nodes.truncate(1);
     overview.nodes[0].clock_ahead_s = Some(-540);
-    let text = "the clock of node 1 is 540 s behind most others; the node leads nothing until \
+    let text = "the clock of node 1 is 540 s behind most others; the node leads no partitions until \
          the clock is corrected";
     assert_eq!(amiss(&overview)[0], text);
 }
@@ -188,10 +188,10 @@ fn nothing_is_well_before_all_replicas_are_there_and_have_everything() {
     let mut overview = overview();
     overview.nodes[1].answers = true;
     overview.partitions[0].replicas[1].state = ReplicaState::Lags;
-    assert_eq!(amiss(&overview), ["node 12 is getting what it lacks of partition 0"]);
+    assert_eq!(amiss(&overview), ["node 12 is catching up on partition 0"]);
     overview.partitions[0].replicas[1].is_straggler = true;
-    let text = "node 12 has long been behind with partition 0; if this lasts, add a node that \
-         can take it";
+    let text = "node 12 has been lagging on partition 0 for a long time; if this persists, add a node that \
+         can host it";
     assert_eq!(amiss(&overview), [text]);
     overview.partitions[0].replicas[1].state = ReplicaState::Follows;
     assert!(amiss(&overview).is_empty());
@@ -202,7 +202,7 @@ fn nothing_is_well_before_all_replicas_are_there_and_have_everything() {
     overview.partitions[0].replicas[1].has_reverted = false;
     // As after `varve cluster forget 12`: first it is off the list, then the partition gives it up.
     overview.nodes.pop();
-    let text = "1 partitions have fewer than 2 replicas; if this lasts, add a node, or keep \
+    let text = "1 partitions have fewer than 2 replicas; if this persists, add a node, or keep \
          fewer replicas: varve cluster set-replication";
     assert_eq!(amiss(&overview), [text]);
     overview.partitions[0].replicas.pop();

@@ -65,7 +65,7 @@ pub(super) fn results(
             let known = series.entry(labels).or_default();
             for (at, value) in values {
                 let number = value.parse::<f64>();
-                let number = number.with_context(|| format!("{value:?} is no number"))?;
+                let number = number.with_context(|| format!("{value:?} is not a number"))?;
                 let before = known.insert(milliseconds(at), number);
                 ensure!(before.is_none(), EvaluationError::DuplicateSeries);
             }

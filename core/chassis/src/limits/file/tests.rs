@@ -63,9 +63,9 @@ overrides:
     assert_eq!(table.overrides[&tenant("a")], table.default);
     assert_eq!(table.overrides[&tenant("b")].max_global_series_per_user, 8);
     expect![[r"
-        limits.yml: blocked_queries is a setting of Mimir that has no effect here
-        limits.yml: ingester_limits is a setting of Mimir that has no effect here
-        limits.yml: max_query_lookback is a setting of Mimir that has no effect here"]]
+        limits.yml: blocked_queries is a Mimir setting that has no effect here
+        limits.yml: ingester_limits is a Mimir setting that has no effect here
+        limits.yml: max_query_lookback is a Mimir setting that has no effect here"]]
     .assert_eq(&warnings.join("\n"));
     let both = |name: &&&str| unused::LIMITS.contains(*name);
     assert_eq!(TenantLimits::NAMES.iter().find(both), None, "it has an effect");
@@ -79,10 +79,13 @@ fn a_mistake_is_told_with_its_remedy_where_there_is_one() {
             of_tenant("ingestion_rat: 1"),
             "unknown key `ingestion_rat`; did you mean `ingestion_rate`?",
         ),
-        (of_tenant("ingestion_rate: 0"), "ingestion_rate must be greater than 0; .inf is no limit"),
-        (of_tenant("ingestion_rate: -1"), "not a number from 0: -1"),
+        (
+            of_tenant("ingestion_rate: 0"),
+            "ingestion_rate must be greater than 0; use .inf for no limit",
+        ),
+        (of_tenant("ingestion_rate: -1"), "not a non-negative number: -1"),
         (of_tenant("ingestion_rate: fast"), ""),
-        (of_tenant("max_global_series_per_user: -1"), "not a whole number from 0: \"-1\""),
+        (of_tenant("max_global_series_per_user: -1"), "not a non-negative integer: \"-1\""),
         (
             of_tenant("max_label_names_per_series: 0"),
             "max_label_names_per_series is 0, it must be between 1 and 65536",

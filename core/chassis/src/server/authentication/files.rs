@@ -156,9 +156,9 @@ pub(crate) fn check(path: &Path) -> Result<Option<&'static str>, WebFileError> {
 /// Logs what has become of a file that has changed. Tells whether it has been read.
 fn report(path: &Path, change: Result<(), WebFileError>) -> bool {
     match &change {
-        Ok(()) => info!(file = %path.display(), "read again, since it has changed"),
+        Ok(()) => info!(file = %path.display(), "file changed; reloaded it"),
         Err(error) => {
-            error!(%error, "a file has changed and is wrong; what it said before holds on");
+            error!(%error, "changed file is invalid; keeping the previous settings");
         }
     }
     change.is_ok()

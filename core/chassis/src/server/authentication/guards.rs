@@ -57,7 +57,7 @@ impl Guards {
         match pairs.find(|(before, now)| before.is_on == Some(true) && now.is_on.is_none()) {
             None => Ok(()),
             Some((_, Guard { key, remedy, .. })) => Err(format!(
-                "it no longer has {key}, as if it were half written; if that is meant, {remedy}"
+                "it no longer has {key} and may be truncated; if this is intended, {remedy}"
             )),
         }
     }

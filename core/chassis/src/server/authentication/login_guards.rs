@@ -31,8 +31,8 @@ impl GuardedLogins {
         let mut with_tenants = history.with_tenants.clone();
         if let Some(name) = file.open_by_omission().find(|name| with_tenants.contains(*name)) {
             let reason = format!(
-                "login {name:?} no longer has tenants, as if the file were half written; if it is meant to reach \
-                 all tenants, write `all_tenants: true`"
+                "login {name:?} no longer has tenants, so the file may be truncated; to allow all tenants, write \
+                 `all_tenants: true`"
             );
             return Err(WebFileError::new(path, reason));
         }

@@ -51,7 +51,9 @@ impl HistoryFile {
         let read = || -> io::Result<Stored> { Ok(serde_json::from_slice(&fs::read(&path)?)?) };
         let reason = match read() {
             Ok(Stored { format: FORMAT, history }) => return Ok(Self { path, saved: history }),
-            Ok(Stored { format, .. }) => format!("this version does not know its format {format}"),
+            Ok(Stored { format, .. }) => {
+                format!("this version does not support its format {format}")
+            }
             Err(error) => error.to_string(),
         };
         let remedy = "check the logins with `varve check logins`, and then delete this file";

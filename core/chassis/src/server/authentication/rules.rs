@@ -64,7 +64,7 @@ impl AccessRules {
         let has_certificates = self.accounts.as_ref().is_some_and(Accounts::has_certificates);
         let verifies_clients = self.tls.as_ref().is_some_and(|tls| tls.verifies_clients());
         (has_certificates && !verifies_clients).then_some(
-            "logins with a certificate cannot log in: client_auth_type in the file of --web.config.file has to be \
+            "certificate logins cannot authenticate: client_auth_type in --web.config.file must be \
              VerifyClientCertIfGiven or RequireAndVerifyClientCert",
         )
     }
@@ -103,7 +103,8 @@ impl WebFile {
         let reading = Self::read(path)?;
         if reading.value.tls.is_some() != before.tls.is_some() {
             let change = if before.tls.is_some() { "removes" } else { "adds" };
-            let reason = format!("it {change} the server's certificate; restart the node for that");
+            let reason =
+                format!("it {change} the server's certificate; restart the node to apply this");
             return Err(WebFileError::new(path, reason));
         }
         let asks_for_nothing = || fs::read_to_string(path).is_ok_and(|text| text.trim() == "{}");

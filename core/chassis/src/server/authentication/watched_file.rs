@@ -93,10 +93,9 @@ impl<T> WatchedFile<T> {
             return None;
         }
         let version = match is_empty(&stamps) && !is_empty(&self.version.stamps) {
-            true => Err(WebFileError::new(
-                &self.path,
-                "it is empty; write {} into it if it should ask for nothing",
-            )),
+            true => {
+                Err(WebFileError::new(&self.path, "it is empty; write {} to disable all settings"))
+            }
             false => Version::read(&self.path, |path| read(path, &self.version.value)),
         };
         match version {
@@ -128,7 +127,7 @@ impl<T> Version<T> {
             }
             paths = all;
         }
-        Err(WebFileError::new(path, "it changes while it is read"))
+        Err(WebFileError::new(path, "it changed while being read"))
     }
 }
 

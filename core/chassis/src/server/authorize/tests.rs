@@ -94,7 +94,7 @@ async fn a_refusal_has_the_form_of_the_routes_other_errors() {
     let router = router("");
     let refusal = |right: &str| {
         format!(
-            "login \"alice\" may not do this: it lacks the right \"{right}\", which --web.logins.file gives"
+            "login \"alice\" is not authorized: it lacks the permission \"{right}\"; grant it in --web.logins.file"
         )
     };
     let json = |right| serde_json::to_string(&refusal(right)).unwrap();

@@ -80,7 +80,7 @@ async fn what_is_no_request_gets_an_answer_that_says_why() {
         400 err-varve-malformed-request
           an HTTP/1.1 request needs a Host header
         400 err-varve-malformed-request
-          Content-Length is not one number
+          Content-Length is not a single number
     "#]]
     .assert_eq(&table);
     let text = bench.exchange("GET /metrics HTTP/1.0\r\n\r\n").await;

@@ -146,7 +146,7 @@ impl Check for TlsServerConfig {
             "client_allowed_sans requires client_auth_type to be one of RequireAnyClientCert or \
              RequireAndVerifyClientCert"
         } else if self.max_version.is_some_and(|max| max < TlsVersion::Tls12) {
-            "max_version is too old: Varve speaks TLS 1.2 and 1.3; use TLS12 or leave it out"
+            "max_version is too old: Varve supports TLS 1.2 and 1.3; use TLS12 or omit it"
         } else if self.max_version.is_some_and(|max| Some(max) < self.min_version) {
             "max_version must be greater than or equal to min_version"
         } else {
@@ -205,7 +205,7 @@ impl FromStr for CipherSuite {
         }
         let is_old = |(begin, end): (&str, &str)| name.starts_with(begin) && name.ends_with(end);
         Err(if ONLY_IN_GO.into_iter().any(is_old) {
-            format!("the cipher suite {name} is too weak for Varve; take it out of the list")
+            format!("the cipher suite {name} is too weak for Varve; remove it from the list")
         } else {
             format!("unknown cipher: {name}")
         })
@@ -220,7 +220,9 @@ impl FromStr for KeyExchange {
             "X25519" => Ok(Self(kx_group::X25519)),
             "CurveP256" => Ok(Self(kx_group::SECP256R1)),
             "CurveP384" => Ok(Self(kx_group::SECP384R1)),
-            "CurveP521" => Err("Varve does not have the curve CurveP521; use CurveP384".to_owned()),
+            "CurveP521" => {
+                Err("Varve does not support the curve CurveP521; use CurveP384".to_owned())
+            }
             _ => Err(format!("unknown curve: {name}")),
         }
     }

@@ -52,7 +52,7 @@ async fn files_are_accepted_and_refused_as_by_prometheus() {
             &tls("client_auth_type: RequireAndVerifyClientCert, client_ca_file: none"),
             "No such file",
         ),
-        ("basic_auth_users: {bob: secret}", "this is no bcrypt hash"),
+        ("basic_auth_users: {bob: secret}", "not a bcrypt hash"),
         (&tls("cipher_suites: [TLS_AES_2048]"), "unknown cipher: TLS_AES_2048"),
         (&tls("curve_preferences: [CurveP257]"), "unknown curve: CurveP257"),
         (&tls("min_version: TLS111"), "unknown value `TLS111`"),
@@ -178,10 +178,10 @@ async fn http2_is_accepted_and_what_only_go_has_is_refused_by_name() {
             "cipher_suites: [TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA]",
             "TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA is too weak",
         ),
-        ("curve_preferences: [CurveP521]", "Varve does not have the curve CurveP521"),
+        ("curve_preferences: [CurveP521]", "Varve does not support the curve CurveP521"),
         ("max_version: TLS11", "max_version is too old"),
         ("min_version: TLS13, max_version: TLS12", "max_version must be greater than or equal to"),
-        ("cipher_suites: [TLS_AES_128_GCM_SHA256], max_version: TLS12", "leave nothing"),
+        ("cipher_suites: [TLS_AES_128_GCM_SHA256], max_version: TLS12", "no usable cipher"),
     ] {
         let error = start_error(&files, &tls(settings)).await;
         assert!(error.contains(expected), "{settings}: {error}");
