@@ -10,13 +10,15 @@
 //!  └ RemoteFragmentExec  fragment #1
 //! ```
 //!
-//! Fragments are polled together, so that a slow one delays no other. The sources of a fragment are read one after the
-//! other, so that sums over the same data have the same bits each time. Dropping the stream drops the inputs, and
+//! Fragments are polled together, so that a slow one delays no other. The nodes of a fragment are received in parallel
+//! ([`node_fan_in`]), but its sources are merged in their order,
+//! so that sums over the same data have the same bits each time. Dropping the stream drops the inputs, and
 //! with them the calls to the ingesters.
 
 pub(crate) mod answers;
 mod failure;
 pub(crate) mod limiter;
+pub(crate) mod node_fan_in;
 pub(crate) mod query_pool;
 pub(crate) mod recorder;
 pub(crate) mod remote;

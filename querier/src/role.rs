@@ -14,6 +14,7 @@ use crate::archive::{Archive, ArchiveClient};
 use crate::config::Config;
 use crate::engine::QueryEngine;
 use crate::http::{self, QueryApi};
+use crate::exec::node_fan_in::NodeFanIn;
 use crate::metrics::QuerierMetrics;
 
 /// The querier of one node. Cheap to clone; all clones are the same querier.
@@ -45,6 +46,7 @@ impl Querier {
         archive: Option<Archive>,
     ) -> Result<Self, Error> {
         config.validate()?;
+        let ingesters = Arc::clone(&client);
         let client = match archive {
             Some(archive) => ArchiveClient::new(client, archive),
             None => ArchiveClient::of_partitions(client),
@@ -54,6 +56,7 @@ impl Querier {
         let engine =
             QueryEngine::new(&config, client.clone(), memory.clone(), Arc::clone(&metrics))?;
         metrics.register(&mut context.metrics.lock(), engine.memory_pool());
+        ingesters.set_fan_in(Arc::new(NodeFanIn(Arc::clone(engine.memory_pool()))));
         let clock = Arc::clone(&context.clock);
         let (engine, client) = (Arc::new(engine), Arc::new(client));
         let activity = QueryActivity::new(config.slow());

@@ -62,6 +62,12 @@ pub use remote::RemoteNode;
 pub use ruler_membership::RulerMembership;
 pub use scraper_registry::{ScraperRegistry, ScrapersClient};
 
+/// Decides how the answers of several nodes to one fragment are received.
+pub trait FanIn: Debug + Send + Sync {
+    /// All messages of `nodes`, those of each node in their order.
+    fn merge(&self, nodes: Vec<FragmentStream>) -> FragmentStream;
+}
+
 /// Speaks to whichever nodes hold the partitions.
 #[async_trait]
 pub trait IngesterClient: Debug + Send + Sync + 'static {
@@ -73,6 +79,9 @@ pub trait IngesterClient: Debug + Send + Sync + 'static {
     fn reading(&self, _options: ReadOptions) -> Option<Arc<dyn IngesterClient>> {
         None
     }
+
+    /// Uses `fan_in` from now on, in all clones. Without one, all nodes are read in the caller's task.
+    fn set_fan_in(&self, _fan_in: Arc<dyn FanIn>) {}
 
     /// Appends one frame to its partition. `Ok` means: committed, fsynced by a majority, and
     /// visible to every read that starts afterwards; the ack tells what became of each sample.

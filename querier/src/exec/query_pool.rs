@@ -102,11 +102,15 @@ impl QueryMemory {
     pub(super) fn grow(&self, bytes: usize) -> Result<(), Failure> {
         self.reservation.try_grow(bytes).map_err(|error| match error {
             DataFusionError::External(_) => from_datafusion(&error),
-            _ => exhausted("the running queries use all of their memory"),
+            _ => pool_exhausted(),
         })?;
         let checked = self.guard.check(self.reservation.size(), bytes, || self.pool.reserved());
         checked.inspect_err(|_| self.reservation.shrink(bytes))
     }
+}
+
+pub(super) fn pool_exhausted() -> Failure {
+    exhausted("the running queries use all of their memory")
 }
 
 fn exhausted(what: &str) -> Failure {

@@ -7,7 +7,7 @@
 //! A single node is a cluster of one. There is no leader to look for and nobody else to ask, so its client
 //! makes one plain call, and whatever that says is the answer.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -29,7 +29,7 @@ use super::reads::ReadOptions;
 use super::records::RecordsClient;
 use super::router::PartitionRouter;
 use super::{
-    AppendAck, CachedSteps, Cardinality, CardinalityMerger, Count, Destination, FamilyMetadata,
+    AppendAck, CachedSteps, Cardinality, CardinalityMerger, Count, Destination, FamilyMetadata, FanIn,
     FragmentMessage, FragmentStream, IngesterClient, LabelCardinality, LabelCardinalityMerger,
     LabelCardinalityQuery, LabelCardinalityRequest, PartialCardinality, SelectedCardinality,
     SeriesExemplars, SeriesRequest,
@@ -49,6 +49,7 @@ pub struct ClusterClient {
     cluster: Cluster,
     options: ReadOptions,
     barrier: Arc<ReadBarrier>,
+    fan_in: Arc<OnceLock<Arc<dyn FanIn>>>,
 }
 
 /// The nodes of a cluster, as their client sees them.
@@ -81,6 +82,7 @@ impl ClusterClient {
             cluster: Cluster::One(node),
             options: ReadOptions::default(),
             barrier: Arc::default(),
+            fan_in: Arc::default(),
         }
     }
 
@@ -102,6 +104,7 @@ impl ClusterClient {
             cluster: Cluster::Many(router),
             options: ReadOptions::default(),
             barrier: Arc::default(),
+            fan_in: Arc::default(),
         }
     }
 
@@ -206,9 +209,10 @@ impl ClusterClient {
         };
         let (mut streams, lacking) = self.read(router, call).await?;
         streams.extend(lacking.into_iter().map(nothing));
-        Ok(match <[FragmentStream; 1]>::try_from(streams) {
-            Ok([stream]) => stream,
-            Err(streams) => select_all(streams).boxed(),
+        Ok(match (<[FragmentStream; 1]>::try_from(streams), self.fan_in.get()) {
+            (Ok([stream]), _) => stream,
+            (Err(streams), Some(fan_in)) => fan_in.merge(streams),
+            (Err(streams), None) => select_all(streams).boxed(),
         })
     }
 
@@ -256,6 +260,10 @@ impl IngesterClient for ClusterClient {
             Cluster::One(_) => None,
             Cluster::Many(_) => Some(Arc::new(Self { options, ..self.clone() })),
         }
+    }
+
+    fn set_fan_in(&self, fan_in: Arc<dyn FanIn>) {
+        self.fan_in.get_or_init(|| fan_in);
     }
 
     async fn append(&self, to: Destination, frame: Bytes) -> Result<AppendAck, Failure> {
