@@ -45,7 +45,7 @@ fn a_node_whose_checkpoints_find_no_room_takes_writes_and_needs_no_restart() {
     await_word(&node, "no checkpoint could be taken");
     ledgers.push(write(&node, "meanwhile"));
     std::fs::remove_file(&fault).expect("it is there");
-    await_word(&node, "checkpoints are taken again");
+    await_word(&node, "checkpointing resumed");
     ledgers.push(write(&node, "after"));
     node.kill();
     node.start();

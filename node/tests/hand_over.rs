@@ -196,7 +196,7 @@ fn samples_wait_for_a_bucket_that_is_not_there() {
     days.send_first(&node.url());
     days.send_rest(&node.url());
     let error = await_state(&node, "joining");
-    let expected = "the archive s3://later answers NoSuchBucket: there is no such bucket";
+    let expected = "the archive s3://later responded with NoSuchBucket: there is no such bucket";
     assert!(error.starts_with(expected), "{error}");
     let sent = days.stored();
     assert_eq!(differences(&sent, &read(&node.url())), [""; 0]);
@@ -269,7 +269,10 @@ fn an_empty_folder_in_place_of_the_archive_hides_no_samples() {
             node.stop();
             node.start();
             let error = await_state(&node, "joining");
-            assert!(error.contains("is empty, and has had samples of this cluster"), "{error}");
+            assert!(
+                error.contains("is empty, but previously held samples of this cluster"),
+                "{error}"
+            );
         }
         let (status, series) = ask_for(&node, 100);
         assert!(status == "error" || series == 6, "{status}, {series} series, {is_restarted}");
@@ -318,5 +321,5 @@ fn assert_everything_stays(node: &Varve) {
     days.send_first(&node.url());
     days.send_rest(&node.url());
     assert_eq!(differences(&days.stored(), &read(&node.url())), [""; 0]);
-    assert!(node.log().contains("nothing is archived"), "{}", node.log());
+    assert!(node.log().contains("all samples remain on this node"), "{}", node.log());
 }

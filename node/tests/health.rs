@@ -176,7 +176,7 @@ fn refused_writes_are_a_problem_of_every_process() {
         .with_variable("VARVE_INGESTER_MEMORY_LIMIT", "1048576");
     node.start();
     let ruler = standalone(&node, folder.path(), "ruler");
-    let status = await_status(&node, ": writes to partitions 0, 1, 2, 3 are refused: on node 1");
+    let status = await_status(&node, ": writes to partitions 0, 1, 2, 3 are rejected: on node 1");
     assert!(status.contains("--ingester.memory-limit"), "{status}");
     assert!(!status.contains("all is well"), "{status}");
     await_problem(&node, "writes_refused", true);

@@ -273,7 +273,7 @@ fn raising_the_retention_lets_older_samples_in_again() {
     let site = Site::new();
     let mut node = site.start(&[("VARVE_ARCHIVE_URL", "none")]);
     assert_eq!(write(&node, "new", &[site.now_ms]).0, 204);
-    until(&node, "retention to run", || node.log().contains("old samples are dropped"));
+    until(&node, "retention to run", || node.log().contains("dropping old samples"));
     let (status, text) = write(&node, "older", &[site.days_ago(30)]);
     assert!(status == 400 && text.contains("raise it"), "{status} {text}");
     node.stop();
@@ -314,7 +314,7 @@ fn without_an_archive_a_start_without_the_flag_keeps_the_longer_retention() {
     let (site, without_archive) = (Site::new(), ("VARVE_ARCHIVE_URL", "none"));
     let mut node = site.start(&[without_archive, (RETENTION, "90d")]);
     site.write_history(&node);
-    until(&node, "retention to run", || node.log().contains("old samples are dropped"));
+    until(&node, "retention to run", || node.log().contains("dropping old samples"));
     node.stop();
     let mut node = site.start(&[without_archive]);
     assert_eq!(write(&node, "older", &[site.days_ago(40)]), (204, String::new()));

@@ -210,7 +210,7 @@ fn tools_log_in_and_the_audit_log_says_who_has_changed_what() {
     assert!(site.run(&varve("cluster status", "operator")).contains("1 node"));
     assert!(
         site.run_in_vain(&varve("cluster status", "viewer"))
-            .contains(r#"lacks the right "cluster""#)
+            .contains(r#"lacks the permission "cluster""#)
     );
     // Probes have no login, but they have to trust the certificate.
     site.write("nobody.yml", &format!("tls_config: {{ca_file: {}}}\n", site.path("ca.crt")));

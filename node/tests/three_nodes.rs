@@ -58,7 +58,7 @@ fn a_killed_node_costs_no_acked_sample() {
     let beside =
         |target| nodes[0].beside(&front, target).with_variable("VARVE_CLUSTER_CERTIFICATES", &own);
     let refused = beside("gateway,ruler").start_in_vain(&[]);
-    assert!(refused.log.contains("is for gateway, querier, and this process is to be ruler"));
+    assert!(refused.log.contains("is for gateway, querier, but this process runs as ruler"));
     let mut front = beside("gateway,querier");
     front.start();
     assert_all_there(&front.url(), &ledger);

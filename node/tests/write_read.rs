@@ -144,7 +144,7 @@ fn roles_that_need_other_nodes_are_refused_without_them() {
     for (target, status, text) in [
         ("gateway", 1, "--cluster.peers"),
         ("querier,ruler", 1, "--cluster.peers"),
-        ("nonsense", 2, "there is no role \"nonsense\""),
+        ("nonsense", 2, "unknown role \"nonsense\""),
     ] {
         let exit = Varve::new(folder.path()).start_in_vain(&[&format!("--target={target}")]);
         assert_eq!(exit.status.code(), Some(status), "{}", exit.log);

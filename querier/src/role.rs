@@ -13,8 +13,8 @@ use crate::activity::QueryActivity;
 use crate::archive::{Archive, ArchiveClient};
 use crate::config::Config;
 use crate::engine::QueryEngine;
-use crate::http::{self, QueryApi};
 use crate::exec::node_fan_in::NodeFanIn;
+use crate::http::{self, QueryApi};
 use crate::metrics::QuerierMetrics;
 
 /// The querier of one node. Cheap to clone; all clones are the same querier.

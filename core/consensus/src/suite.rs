@@ -148,8 +148,8 @@ async fn neither_log_nor_machine_takes_an_entry_when_one_before_it_is_missing() 
     let text = |error: io::Error| error.to_string();
     let expected = |index, next| {
         Err(format!(
-            "entry {index} of partition 3 (replica 7) came where {next} is next; the replica stops before anybody \
-             relies on it"
+            "entry {index} of partition 3 (replica 7) arrived where {next} was expected; stopping the replica \
+             before the entry is used"
         ))
     };
     let mut append =

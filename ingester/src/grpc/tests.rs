@@ -55,7 +55,7 @@ const NOTHING_APPLIED: [u8; 7] = [1, 0, 0, 0, 0, 0, 0];
 
 const FOREIGN: &str = "this node belongs to another cluster";
 const FOREIGN_CALL: &str =
-    "the call is for another cluster than this node belongs to; look at the caller's peers";
+    "the request is for a different cluster than this node's; check the caller's peers";
 
 /// A cluster of one node, which others could join.
 struct Node {
@@ -223,7 +223,7 @@ impl Node {
             entries: vec![Entry { index, header: Bytes::from_static(b"cut"), ..Entry::default() }],
             ..AppendRequest::default()
         };
-        let cut = "the message is malformed: entry 0 cannot be read: it is cut short";
+        let cut = "the message is malformed: entry 0 cannot be read: it is truncated";
         let gap = "the message is malformed: received entry 7, expected 0";
         let mut all = vec![
             Wrong::new(APPEND, &entries(0), malformed(cut)),
@@ -371,7 +371,11 @@ impl Node {
                 &elsewhere,
                 stale_routes("partition 77 is not on this node; retry with fresh routes"),
             ),
-            Wrong::new(WRITE, &frame, malformed("frame of 8 bytes is malformed: header is cut")),
+            Wrong::new(
+                WRITE,
+                &frame,
+                malformed("frame of 8 bytes is malformed: header is truncated"),
+            ),
         ]
     }
 

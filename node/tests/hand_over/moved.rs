@@ -77,7 +77,10 @@ fn a_nodes_own_archive_is_read_by_others_and_moves_while_samples_come() {
         assert_eq!(differences(&before, &read(&process.url())), [""; 0]);
     }
     let status = varve(&["cluster", "status", "--url", &second.url()]);
-    assert!(status.contains("the archive has one copy, in the folder of node 1"), "{status}");
+    assert!(
+        status.contains("the archive has one copy, in the data directory of node 1"),
+        "{status}"
+    );
 
     let shared = place(&folder.path().join("shared"));
     let has_moved = AtomicBool::new(false);
@@ -92,7 +95,7 @@ fn a_nodes_own_archive_is_read_by_others_and_moves_while_samples_come() {
         }
         let sending = scope.spawn(|| days.send_rest(&second.url()));
         let said = varve(&["archive", "move", &shared.url, "--url", &second.url()]);
-        assert!(said.contains("the old store stays as it is"), "{said}");
+        assert!(said.contains("the old store is unchanged"), "{said}");
         sending.join().expect("the cluster takes the load");
         has_moved.store(true, Ordering::Relaxed);
     });
@@ -132,7 +135,9 @@ fn a_querier_without_credentials_for_the_archive_says_so_and_leaves_nothing_out(
     assert!(error.starts_with(expected), "{error}");
     let said = await_for("a line about it", NOTICE_TIMEOUT, || {
         let log = front.log();
-        log.lines().find(|line| line.contains("queries of days that have left")).map(str::to_owned)
+        log.lines()
+            .find(|line| line.contains("queries of archived days fail on this node"))
+            .map(str::to_owned)
     });
     let said = said.unwrap_or_else(|| front.log());
     assert!(said.contains(expected) && said.contains("--archive.credentials-file"), "{said}");

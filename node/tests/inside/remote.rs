@@ -381,7 +381,7 @@ async fn what_cannot_be_read_is_a_failure_or_a_warning() {
     for answer in [partial, names] {
         assert!(answer.starts_with("200") && answer.contains(warning), "{answer}");
     }
-    let expected = "is not a read consistency, which is strong, lease or stale";
+    let expected = "is not a read consistency; expected strong, lease or stale";
     assert!(odd.starts_with("400") && odd.contains(expected), "{odd}");
     drop(querier);
     bench.stop().await;
@@ -390,7 +390,7 @@ async fn what_cannot_be_read_is_a_failure_or_a_warning() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_takes_old_answers_says_so_and_is_told_so() {
     const WARNING: &str = r#","warnings":["stale read: the newest samples may be missing"]}"#;
-    const REASON: &str = r#"\"soon\" is not a read consistency, which is strong, lease or stale"}"#;
+    const REASON: &str = r#"\"soon\" is not a read consistency; expected strong, lease or stale"}"#;
     let bench = Bench::start().await;
     bench.append(frames(&*bench.local)).await;
     let own = Context { metrics: Arc::default(), ..bench.context.clone() };

@@ -93,7 +93,7 @@ fn a_compactor_and_a_new_node_of_a_copy_only_read_the_archive() {
     for process in [&copy, &compactor, &added] {
         await_state(process, "read-only");
         assert_eq!(archive_status(process)["error_id"], "err-varve-archive-contested");
-        assert!(!process.log().contains("samples go to the archive"), "{}", process.log());
+        assert!(!process.log().contains("using the archive for samples"), "{}", process.log());
     }
 
     original.kill();

@@ -129,7 +129,7 @@ fn a_backfill_reaches_as_far_back_as_samples_are_kept_and_says_so() {
     let (said, error) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    assert!(said.contains("not all are stored: ") && said.contains("too old"), "{said}");
+    assert!(said.contains("some samples were rejected: ") && said.contains("too old"), "{said}");
     assert!(error.contains("within their retention"), "{error}");
     let kept = recorded(&node, "always", end_ms);
     assert!(said.contains(&format!("has {} new samples, and had 0", kept.len())), "{said}");

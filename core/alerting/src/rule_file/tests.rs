@@ -87,7 +87,7 @@ groups:
         expect![[r#"
             r.yml: 2:1: field group not found in type rulefmt.RuleGroups; did you mean 'groups'?
             r.yml: 5:13: not a valid duration string: "5"; write 5s for seconds
-            r.yml: 6:10: not a whole number from 0: "many"
+            r.yml: 6:10: not a non-negative integer: "many"
             r.yml: 9:11: group "a", rule 1, "A": 'expr' must be a string, not a list
             r.yml: 10:5: group "a", rule 1, "A": field annotation not found in type rulefmt.Rule; did you mean 'annotations'?
             r.yml: 11:5: group "a", rule 1, "A": field severity not found in type rulefmt.Rule

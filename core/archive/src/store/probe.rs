@@ -107,8 +107,9 @@ mod tests {
     #[test]
     fn one_winner_whose_object_stays_is_right() {
         let several = Some("2 of 3 writers created the same object at once");
-        let another =
-            Some("it acknowledged one writer's creation of an object, but stored another writer's data");
+        let another = Some(
+            "it acknowledged one writer's creation of an object, but stored another writer's data",
+        );
         for (won, seen, expected) in [
             ([false, true, false], [Some(1), Some(1), Some(1)], None),
             ([false, false, false], [Some(2), Some(2), Some(2)], None),

@@ -29,10 +29,10 @@ use super::reads::ReadOptions;
 use super::records::RecordsClient;
 use super::router::PartitionRouter;
 use super::{
-    AppendAck, CachedSteps, Cardinality, CardinalityMerger, Count, Destination, FamilyMetadata, FanIn,
-    FragmentMessage, FragmentStream, IngesterClient, LabelCardinality, LabelCardinalityMerger,
-    LabelCardinalityQuery, LabelCardinalityRequest, PartialCardinality, SelectedCardinality,
-    SeriesExemplars, SeriesRequest,
+    AppendAck, CachedSteps, Cardinality, CardinalityMerger, Count, Destination, FamilyMetadata,
+    FanIn, FragmentMessage, FragmentStream, IngesterClient, LabelCardinality,
+    LabelCardinalityMerger, LabelCardinalityQuery, LabelCardinalityRequest, PartialCardinality,
+    SelectedCardinality, SeriesExemplars, SeriesRequest,
 };
 use crate::routing_table::{RoutingTable, RoutingTableWatch};
 use crate::topology::TopologyWatch;

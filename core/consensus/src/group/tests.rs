@@ -285,7 +285,7 @@ async fn a_group_goes_on_without_checkpoints_while_its_volume_is_full() {
     state.fill(true);
     for expected in 2..=3 {
         let refused = node.group.checkpoint().await.unwrap_err().to_string();
-        assert!(refused.contains("has no room for a flush"), "{refused}");
+        assert!(refused.contains("has no space for a flush"), "{refused}");
         assert_eq!(node.execute(b"y").await, expected);
     }
     assert_eq!(node.group.failure(), None);

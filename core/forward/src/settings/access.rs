@@ -181,7 +181,10 @@ mod tests {
             ),
             ("google_iam: {}", "google_iam needs credentials_file"),
             ("google_iam: {credentials_file: /none.json}", "google_iam: /none.json: No such file"),
-            ("sigv4: {region: eu, role_arn: 'arn:r'}", "sigv4: Varve cannot ask Amazon for a role"),
+            (
+                "sigv4: {region: eu, role_arn: 'arn:r'}",
+                "sigv4: assuming an AWS role is not supported",
+            ),
         ] {
             let refused = access(section).unwrap_err();
             assert!(refused.starts_with(reason), "{refused}");

@@ -65,8 +65,8 @@ remote_write:
     let settings = settings_of(yaml, true);
     assert_eq!(settings.storages.len(), 1);
     let expected = [
-        "remote_write to http://me:xxxxx@a/ is ignored: sigv4: Varve cannot ask Amazon for a role: remove role_arn, \
-         and give access_key and secret_key, or a profile that has them",
+        "remote_write to http://me:xxxxx@a/ is ignored: sigv4: assuming an AWS role is not supported: remove role_arn, \
+         and set access_key and secret_key, or a profile that has them",
         "remote_write to http://b is ignored: azuread supports only oauth, since Varve does not query instance \
          metadata for an identity: set client_id, client_secret and tenant_id, or point url at a signing proxy",
         "remote_write to http://c is ignored: with --tenancy.enabled, X-Scope-OrgID names the tenant whose samples \

@@ -82,7 +82,7 @@ mod tests {
             "partition 1 does not respond; a majority of its replicas may be down".to_owned();
         assert_eq!(obstacle.note(Some(&silent(1))), Some(Some(text)));
         assert_eq!(obstacle.note(Some(&silent(2))), None);
-        let stopping = "the work was given up: the node is stopping".to_owned();
+        let stopping = "the operation was canceled: the node is stopping".to_owned();
         assert_eq!(obstacle.note(Some(&GivenUp.into())), Some(Some(stopping)));
         assert_eq!(obstacle.note(None), Some(None));
         assert_eq!(obstacle.note(None), None);

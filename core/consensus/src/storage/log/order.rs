@@ -156,8 +156,9 @@ mod tests {
             (&[remove(0, 9), append(&[6])], 6, 9),
         ];
         for (ops, index, expected) in wrong {
-            let text =
-                format!("entry {index} of partition 1 (replica 2) came where {expected} is next");
+            let text = format!(
+                "entry {index} of partition 1 (replica 2) arrived where {expected} was expected"
+            );
             assert!(refused(ops).is_some_and(|refused| refused.starts_with(&text)), "{ops:?}");
         }
     }
