@@ -196,7 +196,7 @@ impl HandOver {
         }
         match self.obstacle.note(failure.as_ref()) {
             Some(Some(reason)) => {
-                warn!(archive, %reason, "archiving is paused; samples stay in the ingesters")
+                warn!(archive, %reason, "archiving is paused; samples stay in the ingesters");
             }
             Some(None) => info!(archive, "archiving resumed"),
             None => {}

@@ -60,8 +60,7 @@ impl Nodes {
         let channel = self.dialer.channel(address);
         let channel = channel
             .inspect_err(|error| {
-                tracing::warn!(node = id, %error, "failed to create a connection to a \
-                node")
+                tracing::warn!(node = id, %error, "failed to create a connection to a node");
             })
             .ok()?;
         let remote = RemoteNode::new(id, topology.cluster, channel);

@@ -221,7 +221,7 @@ impl Host {
             // Another change of the partition comes first.
             Ok(_) => {}
             Err(error) => {
-                warn!(group = %id, %error, "failed to replace a damaged replica; will retry")
+                warn!(group = %id, %error, "failed to replace a damaged replica; will retry");
             }
         }
     }
