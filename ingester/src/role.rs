@@ -97,6 +97,7 @@ impl Ingester {
         progress: Readiness,
     ) -> Result<Arc<Self>, Error> {
         config.validate()?;
+        let configured = config.partitions;
         let has_others = config.cluster.listen_address.is_some();
         progress.starting("opening the storage", 0, 0);
         let ballast = Ballast::of(storage_path);
@@ -107,6 +108,13 @@ impl Ingester {
             Self::start_on(storage, config, context, measure, progress).await
         };
         let ingester = started.await.map_err(|error| error.at(storage_path, has_others))?;
+        let partitions = ingester.routes.current().partitions.len();
+        if (1..configured as usize).contains(&partitions) {
+            tracing::warn!(
+                partitions,
+                "--ingester.partitions has no effect on an existing cluster; use `varve cluster split --to={configured}`"
+            );
+        }
         lost_writes::start(storage_path, context);
         ballast.keep(ingester.host.gate().clone(), &context.tasks);
         Ok(ingester)

@@ -33,7 +33,7 @@ pub struct ClusterConfig {
     #[arg(long = "cluster.advertise-address", value_name = "ADDRESS")]
     pub advertise_address: Option<String>,
 
-    /// Nodes that form the cluster, including this one: the same list in the same order on each node. The
+    /// Initial nodes of the cluster: the same list in the same order on each node. The
     /// first one creates the cluster once all are up; nodes that start later join it.
     #[arg(long = "cluster.peers", value_name = "ADDRESSES", value_delimiter = ',')]
     pub peers: Vec<String>,

@@ -289,9 +289,9 @@ fn split(now: &Overview, id: u32) -> Result<MetaCommand, Failure> {
         )));
     }
     if let Some(node) = now.nodes.iter().find(|node| nodes.contains(&node.node) && !node.answers) {
-        let node = node.node;
+        let (address, node) = (&node.address, node.node);
         return Err(refused(format!(
-            "partition {id} cannot be split while node {node}, which has a replica, does not respond"
+            "partition {id} cannot be split while node {node}, which has a replica, does not respond at {address}"
         )));
     }
     nodes.rotate_left(1);

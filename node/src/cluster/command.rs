@@ -163,7 +163,7 @@ impl Executed {
         match output {
             Output::Json => serde_json::to_string(self),
             Output::Text if self.has_changed => Ok("done".to_owned()),
-            Output::Text => Ok("nothing to do: this is already the case".to_owned()),
+            Output::Text => Ok("nothing was changed".to_owned()),
         }
     }
 }

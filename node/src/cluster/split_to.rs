@@ -4,6 +4,7 @@
 //! state of the cluster alone, so an interrupted command resumes when it is run again.
 
 use std::cmp::Reverse;
+use std::io::{self, BufRead, IsTerminal, Write};
 
 use anyhow::{Context, ensure};
 use ingester::Config;
@@ -13,6 +14,9 @@ use super::command::{WaitArgs, execute};
 use super::overview;
 use super::progress::{self, CommandState};
 use crate::server::Server;
+
+/// More partitions per node are probably a typo.
+const USUAL_PER_NODE_MAX: usize = 8;
 
 /// The splits that lead to a number of partitions.
 #[derive(Debug)]
@@ -28,12 +32,38 @@ pub(super) fn run(args: &WaitArgs, target: u32) -> anyhow::Result<()> {
     ensure!(target > 0, "--to is 0, but a cluster needs at least one partition");
     ensure!(target <= max, "--to is {target}, but a cluster can have at most {max} partitions");
     let (server, target) = (args.server(), target as usize);
-    let partitions = complete(&overview(server)?);
+    let now = overview(server)?;
+    let partitions = complete(&now);
     if partitions >= target {
         return args.follow(false, |_| Ok(CommandState::Done(unchanged(partitions, target))));
     }
+    let terminal = io::stdin().is_terminal().then(|| io::stdin().lock());
+    confirm(target, now.nodes.len(), terminal, &mut io::stderr())?;
     let mut sequence = SplitSequence { target, running: None };
     args.follow(true, |now| sequence.advance(now, |partition| start(server, partition)))
+}
+
+/// Warns about an unusual target, and asks for confirmation if there is a terminal.
+fn confirm(
+    target: usize,
+    nodes: usize,
+    terminal: Option<impl BufRead>,
+    out: &mut impl Write,
+) -> anyhow::Result<()> {
+    if target <= nodes * USUAL_PER_NODE_MAX {
+        return Ok(());
+    }
+    writeln!(
+        out,
+        "warning: {target} partitions are far more than the recommended two per node; each adds to the cost of \
+         every request, and partitions cannot be merged"
+    )?;
+    let Some(mut terminal) = terminal else { return Ok(()) };
+    write!(out, "Continue? [y/N] ")?;
+    let mut answer = String::new();
+    terminal.read_line(&mut answer)?;
+    ensure!(answer.trim_start().starts_with(['y', 'Y']), "canceled; no partition was split");
+    Ok(())
 }
 
 /// Why a cluster with this many partitions is left as it is.
@@ -162,6 +192,20 @@ mod tests {
         assert_eq!(sequence.advance(&settled, |_| Ok(false)).unwrap(), waits());
         let error = sequence.advance(&settled, |_| bail!("node 2 is down")).unwrap_err();
         assert_eq!(format!("{error:#}"), "stopped at 1 of 2 partitions: node 2 is down");
+    }
+
+    #[test]
+    fn an_unusual_count_is_a_warning_and_needs_confirmation_at_a_terminal() {
+        for (target, typed, proceeds, warns) in [
+            (40, Some(""), true, false),
+            (100, Some("\n"), false, true),
+            (100, Some("y\n"), true, true),
+            (100, None, true, true),
+        ] {
+            let mut out = Vec::new();
+            let result = confirm(target, 5, typed.map(str::as_bytes), &mut out);
+            assert_eq!((result.is_ok(), out.starts_with(b"warning")), (proceeds, warns));
+        }
     }
 
     #[test]

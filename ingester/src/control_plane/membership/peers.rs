@@ -186,7 +186,10 @@ impl Peers {
             .map(|(name, _)| name.as_str())
             .collect();
         if !absent.is_empty() {
-            return Ok(Next::Wait(format!("waiting for {} to form a cluster", absent.join(", "))));
+            return Ok(Next::Wait(format!(
+                "waiting for {} to form a cluster: no response; check --cluster.peers, the firewall and the certificates",
+                absent.join(", ")
+            )));
         }
         if let Some((name, _)) = self.named(answers).find(|(_, each)| each.peers != self.names) {
             return Ok(Next::Wait(format!(

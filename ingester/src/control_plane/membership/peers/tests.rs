@@ -28,7 +28,9 @@ fn only_the_first_founds_and_only_when_all_are_there() {
     let (first, own, other) = (empty(BOOT, &names), empty(BOOT, &names), empty(1, &names));
     let next = |answers: &[Option<HelloAnswer>]| peers(&names).next(answers).unwrap();
     assert_eq!(next(&[first.clone(), other.clone(), other.clone()]), Next::Found);
-    let expected = wait("waiting for c:1 to form a cluster");
+    let expected = wait(
+        "waiting for c:1 to form a cluster: no response; check --cluster.peers, the firewall and the certificates",
+    );
     assert_eq!(next(&[first, other.clone(), None]), expected);
     let expected = wait("waiting for a:1 to create the cluster");
     assert_eq!(next(&[other.clone(), own, other.clone()]), expected);
