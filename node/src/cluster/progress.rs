@@ -256,7 +256,7 @@ mod tests {
             };
             archive_move(&Overview { archive: Some(archive), ..now(1, Vec::new()) }, "s3://b")
         };
-        assert_eq!(with("/a", Some("s3://b"), None), going("1.50 MB of 3.00 MB are there"));
+        assert_eq!(with("/a", Some("s3://b"), None), going("1.50 MB of 3.00 MB copied"));
         assert_eq!(with("/a", Some("s3://b"), Some("no")), going("waiting: no"));
         let end = "the archive is at s3://b now; the old store is unchanged and no longer needed";
         assert_eq!(with("s3://b/", None, None), done(end));

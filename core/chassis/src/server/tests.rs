@@ -231,7 +231,7 @@ async fn a_wrong_path_or_method_is_told_so() {
                 x-varve-error: err-varve-method-not-allowed
                 vary: Origin
                 allow: POST
-                content-length: 56
+                content-length: 46
                 connection: close
 
                 GET is not allowed here; see the Allow header"#]],
@@ -242,7 +242,7 @@ async fn a_wrong_path_or_method_is_told_so() {
         content-type: application/json
         x-varve-error: err-varve-no-such-path
         vary: Origin
-        content-length: 114
+        content-length: 108
         connection: close
 
         {"status":"error","errorType":"not_found","error":"no endpoint at /api/v1/wrote; GET / lists the endpoints"}"#]]).await;

@@ -138,7 +138,7 @@ async fn damage_in_an_older_file_of_the_log_costs_nothing_that_is_elsewhere() {
         let lost: Vec<&str> =
             look.lines().filter_map(|line| line.split_once("cut: ")).map(|it| it.1).collect();
         let is_nothing = |lost: &&str| {
-            ["nothing", "whatever"].iter().any(|it| lost.starts_with(it))
+            ["nothing", "anything that"].iter().any(|it| lost.starts_with(it))
                 || lost.contains("if there were any")
         };
         assert!(lost.iter().all(is_nothing), "{look}");
