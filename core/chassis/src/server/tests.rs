@@ -253,7 +253,7 @@ async fn a_wrong_path_or_method_is_told_so() {
                 HTTP/1.1 404 Not Found
                 content-type: text/plain; charset=utf-8
                 x-varve-error: err-varve-no-such-path
-                content-length: 55
+                content-length: 49
                 connection: close
 
                 no endpoint at /wrote; GET / lists the endpoints"#]],
