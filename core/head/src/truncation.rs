@@ -13,7 +13,7 @@ use crate::sealed_chunks::{ChunkKey, SealedChunk};
 /// Keys that are deleted at a time.
 const BATCH_KEYS: usize = 1 << 14;
 
-/// Deletes what entries after `last` have sealed in the state `state_id`, for good when this returns, and tells how many
+/// Deletes what entries after `last` have sealed in the state `state_id`, durably, and returns how many
 /// chunks that were. Reads every chunk. Those that are damaged stay, for queries to report.
 ///
 /// # Errors

@@ -48,7 +48,7 @@ impl Nodes<'_> {
         reliefs.min().map(|(_, Reverse((_, at)), least)| (at, least))
     }
 
-    /// Whoever of these nodes leads fewest partitions, of those that can lead.
+    /// The node that leads the fewest partitions, of those that can lead.
     fn least_leading(&self, nodes: &[u64]) -> Option<u64> {
         let can_lead = |node: &u64| !self.presence.absent.contains(node);
         nodes.iter().copied().filter(can_lead).min_by_key(|node| self.led(*node))
