@@ -31,6 +31,7 @@ mod excerpt;
 mod flag;
 pub mod inline;
 mod jobs;
+pub mod json;
 pub mod mistake;
 mod named;
 mod outline;
