@@ -387,7 +387,7 @@ pub(crate) fn log_warnings(path: &Path, file: &ConfigFile, forwarding: &ForwardS
     for line in errors.chain(forwarding.refused.iter().cloned()) {
         error!(file = %path.display(), "{line}");
     }
-    for line in file.warnings().iter().chain(&forwarding.unused) {
+    for line in file.warnings().iter().chain(&forwarding.adjusted).chain(&forwarding.unused) {
         warn!(file = %path.display(), "{line}");
     }
 }

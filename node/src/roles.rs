@@ -1,6 +1,6 @@
 //! From names of roles to a running node.
 
-mod alertmanagers;
+pub(crate) mod alertmanagers;
 mod ingesters;
 mod node_archive;
 mod rules;

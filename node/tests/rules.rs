@@ -4,6 +4,8 @@
 
 #[path = "rules/backfill.rs"]
 mod backfill;
+#[path = "rules/check.rs"]
+mod check;
 #[path = "cluster/varve.rs"]
 mod varve;
 

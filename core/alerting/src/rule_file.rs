@@ -68,12 +68,13 @@ impl RuleFile {
         let document = read_document(name, text)?;
         let mut reader = Reader::new(name, options);
         let groups = document.root.map(|root| reader.groups(&root)).unwrap_or_default();
-        let warning = |place| {
-            let text = "only the first YAML document of a file is read; another one starts here";
-            RuleFileError { file: name.to_owned(), places: vec![place], text: text.to_owned() }
-        };
-        let warnings = document.next.map(|place| warning(place).to_string());
-        reader.finish(Self { groups, warnings: warnings.into_iter().collect() })
+        let mut warnings = std::mem::take(&mut reader.warnings);
+        let text = "only the first YAML document of a file is read; another one starts here";
+        warnings.extend(document.next.map(|place| (place, text.to_owned())));
+        let warnings = warnings.into_iter().map(|(place, text)| {
+            RuleFileError { file: name.to_owned(), places: vec![place], text }.to_string()
+        });
+        reader.finish(Self { groups, warnings: warnings.collect() })
     }
 }
 

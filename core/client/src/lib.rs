@@ -140,6 +140,14 @@ impl HttpClient {
         Self { inner: Arc::new(Inner { credentials, connector, pool, follows_redirects }) }
     }
 
+    /// Loads the certificates and the key, as the first HTTPS request would.
+    ///
+    /// # Errors
+    /// When they cannot be read or used.
+    pub fn check_tls(&self) -> Result<(), ClientError> {
+        self.inner.connector.tls.client().map(drop).map_err(ClientError::new)
+    }
+
     /// Sends a request, and returns once the headers of the answer are there. Dropping the future gives up.
     ///
     /// # Errors

@@ -31,7 +31,8 @@ pub(crate) fn is_no_key(snippet: &str, word: &str) -> bool {
 }
 
 /// `text` with the password covered in each word like `user:password@host`.
-pub(crate) fn without_passwords(text: &str) -> String {
+#[must_use]
+pub fn without_passwords(text: &str) -> String {
     let covered = |word: &str| {
         let (before, host) = word.rsplit_once('@')?;
         let login = before.split_once("://").map_or(before, |(_, login)| login);

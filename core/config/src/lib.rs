@@ -54,6 +54,7 @@ use scrape_job::{ScrapeJob, ScrapeSettings};
 use sections::global::Global;
 use sections::{Archive, Sections};
 
+pub use excerpt::without_passwords;
 pub use flag::{parse_bytes, parse_count, parse_duration, parse_ms};
 pub use named::matching;
 pub use range::{RangeError, check_durations_ms, check_numbers};
@@ -119,11 +120,14 @@ impl ConfigFile {
     /// # Errors
     /// When it cannot be read, or a node cannot start with it; the text shows the place.
     pub fn load(path: &Path) -> Result<Self, Error> {
-        let text = read_text(path)?;
-        let file = Self::parse(&path.display().to_string(), &text, variable);
-        let mut file = file.map_err(|mistake| Error::invalid(path, [&mistake]))?;
+        let mut file = Self::read(path)?;
         file.add_named_jobs();
         Ok(file)
+    }
+
+    fn read(path: &Path) -> Result<Self, Error> {
+        let file = Self::parse(&path.display().to_string(), &read_text(path)?, variable);
+        file.map_err(|mistake| Error::invalid(path, [&mistake]))
     }
 
     /// Reads a file for a node that runs already.
@@ -140,24 +144,27 @@ impl ConfigFile {
         }
     }
 
-    /// Reads a file, and those with rules and jobs that it names, and refuses whatever is wrong in them. `check_rules`
-    /// says what is wrong in the text of a file with rules, a line for each mistake.
+    /// Reads a file and its `scrape_config_files`, and rejects any mistake in them.
     ///
     /// # Errors
-    /// As [`Self::load`], for the first mistake in each section and job, and for all in the files with rules.
-    pub fn check(path: &Path, check_rules: &dyn Fn(&str) -> Vec<String>) -> Result<Self, Error> {
-        let file = Self::load(path)?;
-        let in_rules = file.named.check_rules(check_rules);
-        let mistakes = [
-            &file.scrape_mistakes,
-            &file.rule_mistakes,
-            &file.forward_mistakes,
-            &file.mistakes,
-            &file.missing,
-            &in_rules,
-        ];
+    /// As [`Self::load`], and for the first mistake in each section and job.
+    pub fn check(path: &Path) -> Result<Self, Error> {
+        Self::load(path)?.without_mistakes(path)
+    }
+
+    /// As [`Self::check`], but reads no other file.
+    ///
+    /// # Errors
+    /// As [`Self::check`].
+    pub fn check_syntax(path: &Path) -> Result<Self, Error> {
+        Self::read(path)?.without_mistakes(path)
+    }
+
+    fn without_mistakes(self, path: &Path) -> Result<Self, Error> {
+        let mistakes =
+            [&self.scrape_mistakes, &self.rule_mistakes, &self.forward_mistakes, &self.mistakes];
         match mistakes.iter().all(|mistakes| mistakes.is_empty()) {
-            true => Ok(file),
+            true => Ok(self),
             false => Err(Error::invalid(path, mistakes.into_iter().flatten())),
         }
     }

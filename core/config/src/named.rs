@@ -6,8 +6,6 @@ use std::path::{Path, PathBuf};
 
 use regex::Regex;
 
-use super::mistake::Mistake;
-use super::read_text;
 use super::sections::{PathPattern, Sections};
 
 /// The named files.
@@ -38,17 +36,6 @@ impl NamedFiles {
     /// The folders in which files with rules are looked for.
     pub(super) fn rule_folders(&self) -> impl Iterator<Item = &Path> {
         self.rules.iter().filter_map(|pattern| pattern.parent())
-    }
-
-    /// Returns what `check` says about each file with rules, whose text it gets.
-    pub(super) fn check_rules(&self, check: &dyn Fn(&str) -> Vec<String>) -> Vec<Mistake> {
-        let mistakes = self.rules().flat_map(|path| {
-            let reasons = read_text(&path).map(|text| check(&text));
-            let reasons = reasons.unwrap_or_else(|error| vec![error.to_string()]);
-            let name = path.display().to_string();
-            reasons.into_iter().map(move |reason| Mistake::between_lines(&name, &reason))
-        });
-        mistakes.collect()
     }
 
     /// Has whatever stands in the files.

@@ -459,10 +459,7 @@ fn the_files_that_a_configuration_names_are_checked_with_it() {
     let folder = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
     let check = || {
-        let unclosed = |text: &str| text.find('(').map(|at| format!("1:{}: unclosed", at + 1));
-        let check_rules = |text: &str| unclosed(text).into_iter().collect();
-        ConfigFile::check(&folder.path().join("prometheus.yml"), &check_rules)
-            .map_err(|error| error.to_string())
+        ConfigFile::check(&folder.path().join("prometheus.yml")).map_err(|error| error.to_string())
     };
     write(
         "prometheus.yml",
@@ -470,15 +467,13 @@ fn the_files_that_a_configuration_names_are_checked_with_it() {
     );
     write("good.rules", "groups: [{name: a, rules: [{record: b, expr: c}]}]\n");
     write("jobs.yml", "scrape_configs: [{job_name: b}]\n");
-    check().unwrap();
+    assert_eq!(check().unwrap().rule_files().unwrap(), [folder.path().join("good.rules")]);
 
-    write("bad.rules", "groups: [{name: a, rules: [{record: b, expr: (}]}]\n");
     write("jobs.yml", "scrape_configs: [{job_name: a}]\n");
     let error = check().unwrap_err();
-    assert!(error.contains("bad.rules: 1:46: unclosed"), "{error}");
     assert!(error.contains("jobs.yml:1:18"), "{error}");
     assert!(error.contains(r#"found multiple scrape configs with job name "a""#), "{error}");
 
     std::fs::remove_file(folder.path().join("jobs.yml")).unwrap();
-    assert!(check().unwrap_err().contains("job?.yml: cannot read"));
+    assert!(check().unwrap().warnings()[0].contains("job?.yml: cannot read"));
 }

@@ -32,6 +32,10 @@ const CAPACITY_MAX: u64 = 10_000_000;
 /// The most samples in a request.
 const BATCH_MAX: u64 = 1_000_000;
 
+const DEFAULT_SHARDS_MAX: u64 = 50;
+const DEFAULT_BACKOFF_MIN: Duration = Duration::from_millis(30);
+const DEFAULT_BACKOFF_MAX: Duration = Duration::from_secs(5);
+
 /// The header that names a tenant, as receivers with tenants expect it.
 pub(crate) const TENANT_HEADER: &str = "x-scope-orgid";
 
@@ -42,6 +46,8 @@ pub struct ForwardSettings {
     pub storages: Vec<Arc<RemoteStorageSettings>>,
     /// One line for each of the others.
     pub refused: Vec<String>,
+    /// One line for each `queue_config` that Prometheus rejects. Forwarding uses the nearest valid values.
+    pub adjusted: Vec<String>,
     /// One line for each setting that has no effect.
     pub unused: Vec<String>,
 }
@@ -153,18 +159,21 @@ impl ForwardSettings {
     }
 
     fn add(&mut self, section: &Http<RemoteWrite>, id: u64, inherited: &Inherited) {
+        let (own, url) = (&section.own, shown_url(section));
         match RemoteStorageSettings::new(section, id, inherited) {
             Ok(storage) => self.storages.push(Arc::new(storage)),
-            Err(reason) => {
-                let url = shown_url(section);
-                self.refused.push(format!("remote_write to {url} is ignored: {reason}"));
-            }
+            Err(reason) => self.refused.push(format!("remote_write to {url} is ignored: {reason}")),
         }
-        if section.own.round_robin_dns == Some(true) {
-            let url = shown_url(section);
-            self.unused.push(format!(
-                "round_robin_dns of remote_write to {url} has no effect: the system's resolver chooses the address"
-            ));
+        if let Some(error) = own.queue_config.as_ref().and_then(queue_error) {
+            self.adjusted.push(format!("queue_config of remote_write to {url}: {error}"));
+        }
+        for (key, value, reason) in [
+            ("round_robin_dns", own.round_robin_dns, "the system's resolver chooses the address"),
+            ("failed_request_logging", own.failed_request_logging, "request bodies are not logged"),
+        ] {
+            if value == Some(true) {
+                self.unused.push(format!("{key} of remote_write to {url} has no effect: {reason}"));
+            }
         }
     }
 }
@@ -259,20 +268,40 @@ impl QueueSettings {
         let none = Queue::default();
         let queue = queue.unwrap_or(&none);
         let shards_min = count(queue.min_shards, 1, 1..=SHARDS_MAX);
-        let backoff_min = period(queue.min_backoff, Duration::from_millis(30));
+        let backoff_min = period(queue.min_backoff, DEFAULT_BACKOFF_MIN);
         let backoff_min = backoff_min.max(Duration::from_millis(1));
         Self {
             capacity: count(queue.capacity, 10_000, 1..=CAPACITY_MAX),
             shards_min,
-            shards_max: count(queue.max_shards, 50, 1..=SHARDS_MAX).max(shards_min),
+            shards_max: count(queue.max_shards, DEFAULT_SHARDS_MAX, 1..=SHARDS_MAX).max(shards_min),
             batch_max: count(queue.max_samples_per_send, 2_000, 1..=BATCH_MAX),
             batch_deadline: period(queue.batch_send_deadline, Duration::from_secs(5)),
             backoff_min,
-            backoff_max: period(queue.max_backoff, Duration::from_secs(5)).max(backoff_min),
+            backoff_max: period(queue.max_backoff, DEFAULT_BACKOFF_MAX).max(backoff_min),
             repeats_on_429: queue.retry_on_http_429 == Some(true),
             age_max: period(queue.sample_age_limit, Duration::ZERO),
         }
     }
+}
+
+/// Why Prometheus rejects a queue.
+fn queue_error(queue: &Queue) -> Option<String> {
+    let counts = [
+        ("max_shards", queue.max_shards),
+        ("min_shards", queue.min_shards),
+        ("max_samples_per_send", queue.max_samples_per_send),
+        ("capacity", queue.capacity),
+    ];
+    if let Some((key, _)) = counts.iter().find(|(_, count)| matches!(count, Some(Count(0)))) {
+        return Some(format!("{key} must be positive"));
+    }
+    let shards_max = queue.max_shards.map_or(DEFAULT_SHARDS_MAX, |Count(count)| count);
+    if queue.min_shards.is_some_and(|Count(count)| count > shards_max) {
+        return Some(format!("min_shards must not be greater than max_shards ({shards_max})"));
+    }
+    let backoff_min = period(queue.min_backoff, DEFAULT_BACKOFF_MIN);
+    (period(queue.max_backoff, DEFAULT_BACKOFF_MAX) < backoff_min)
+        .then(|| format!("max_backoff must not be less than min_backoff ({backoff_min:?})"))
 }
 
 fn period(period: Option<Period>, default: Duration) -> Duration {

@@ -14,14 +14,24 @@ pub struct LintProblem {
     pub text: String,
 }
 
+/// The result of linting a page.
+#[derive(Debug)]
+pub struct LintReport {
+    /// Sorted by metric.
+    pub problems: Vec<LintProblem>,
+    /// The number of series of each metric family.
+    pub cardinality: Vec<(String, usize)>,
+}
+
 /// The metrics of one name; a histogram or summary has several names.
 #[derive(Debug, Default)]
 struct Family {
     kind: MetricKind,
+    has_kind: bool,
     has_help: bool,
     label_names: BTreeSet<String>,
     series: HashSet<Vec<(String, String)>>,
-    has_doubles: bool,
+    duplicates: usize,
 }
 
 /// Units with the base unit that stands for them.
@@ -65,15 +75,19 @@ const ABBREVIATIONS: [&str; 14] =
 /// Looks for what is unusual in a page in the text format.
 ///
 /// # Errors
-/// When it cannot be read.
-pub fn lint_page(page: &[u8]) -> Result<Vec<LintProblem>, String> {
+/// When promtool's parser rejects it, which is stricter than a scrape.
+pub fn lint_page(page: &[u8]) -> Result<LintReport, String> {
+    if page.iter().rfind(|byte| !b" \t".contains(byte)).is_some_and(|byte| *byte != b'\n') {
+        return Err("unexpected end of input stream: the last line has no line feed".to_owned());
+    }
     let families = families(page)?;
     let problems = families.iter().flat_map(|(metric, family)| {
         let texts = family.problems(metric).into_iter();
         texts.map(|text| LintProblem { metric: metric.clone(), text })
     });
     let problems: BTreeSet<_> = problems.collect();
-    Ok(problems.into_iter().collect())
+    let cardinality = families.into_iter().map(|(name, family)| (name, family.series.len()));
+    Ok(LintReport { problems: problems.into_iter().collect(), cardinality: cardinality.collect() })
 }
 
 fn families(page: &[u8]) -> Result<BTreeMap<String, Family>, String> {
@@ -83,12 +97,8 @@ fn families(page: &[u8]) -> Result<BTreeMap<String, Family>, String> {
         let text = |text: SeriesText| String::from_utf8_lossy(reader.text(text)).into_owned();
         let sample = match entry {
             Entry::Metadata(metadata) => {
-                let family = families.entry(text(metadata.family)).or_default();
-                match metadata.what {
-                    MetadataText::Kind(kind) => family.kind = kind,
-                    MetadataText::Help(_) => family.has_help = true,
-                    MetadataText::Unit(_) => {}
-                }
+                let name = text(metadata.family);
+                families.entry(name.clone()).or_default().describe(&name, &metadata.what)?;
                 continue;
             }
             Entry::Sample(sample) => sample,
@@ -108,7 +118,7 @@ fn families(page: &[u8]) -> Result<BTreeMap<String, Family>, String> {
         let family = families.entry(family).or_default();
         let names = labels.iter().map(|(name, _)| name).filter(|name| *name != "__name__");
         family.label_names.extend(names.cloned());
-        family.has_doubles |= !family.series.insert(labels);
+        family.duplicates += usize::from(!family.series.insert(labels));
     }
     families.retain(|_, family| !family.series.is_empty());
     Ok(families)
@@ -131,6 +141,23 @@ fn family_of<'a>(name: &'a str, families: &BTreeMap<String, Family>) -> &'a str 
 }
 
 impl Family {
+    fn describe(&mut self, name: &str, metadata: &MetadataText) -> Result<(), String> {
+        match metadata {
+            MetadataText::Kind(_) if self.has_kind || !self.series.is_empty() => {
+                return Err(format!(
+                    "second TYPE line for metric name {name:?}, or TYPE reported after samples"
+                ));
+            }
+            MetadataText::Help(_) if self.has_help => {
+                return Err(format!("second HELP line for metric name {name:?}"));
+            }
+            MetadataText::Kind(kind) => (self.kind, self.has_kind) = (*kind, true),
+            MetadataText::Help(_) => self.has_help = true,
+            MetadataText::Unit(_) => {}
+        }
+        Ok(())
+    }
+
     fn problems(&self, name: &str) -> Vec<String> {
         let mut problems = self.name_problems(name);
         if self.kind != MetricKind::Unknown {
@@ -139,7 +166,7 @@ impl Family {
         if !self.has_help {
             problems.push("no help text".to_owned());
         }
-        if self.has_doubles {
+        if self.duplicates > 0 {
             problems.push("metric not unique".to_owned());
         }
         if self.label_names.iter().any(|label| is_camel_case(label)) {
@@ -241,7 +268,7 @@ mod tests {
     use super::*;
 
     fn lint(page: &str) -> Vec<String> {
-        let problems = lint_page(page.as_bytes()).unwrap();
+        let problems = lint_page(page.as_bytes()).unwrap().problems;
         problems.iter().map(|LintProblem { metric, text }| format!("{metric} {text}")).collect()
     }
 

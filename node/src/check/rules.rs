@@ -10,13 +10,11 @@ use alerting::rule_file::{RULE_FILE_BYTES_MAX, RuleFile, RuleFileOptions};
 use clap::{Args, ValueEnum};
 use promql::parse::ParseOptions;
 
+use super::LINT_EXIT_CODE;
 use crate::cli::ExitWith;
 
 /// The exit code when a file is wrong.
 const MISTAKES: u8 = 1;
-
-/// The exit code when files are only dubious, with `--lint-fatal`.
-const LINT: u8 = 3;
 
 /// Files with rules, and how strictly they are checked.
 #[derive(Debug, Default, Args)]
@@ -30,9 +28,19 @@ pub(crate) struct Rules {
     /// Exit with 3 instead of 0 if --lint finds problems in otherwise valid files.
     #[arg(long)]
     lint_fatal: bool,
-    /// Ignore fields that Prometheus does not define.
+    #[command(flatten)]
+    syntax: RuleSyntax,
+}
+
+/// What rule files may contain.
+#[derive(Debug, Default, Args)]
+pub(super) struct RuleSyntax {
+    /// Ignore fields in rule files that Prometheus does not define. A node rejects them.
     #[arg(long)]
     ignore_unknown_fields: bool,
+    /// Experimental PromQL features that are enabled on the nodes, separated by commas.
+    #[arg(long = "enable-feature", value_name = "NAMES")]
+    features: Vec<String>,
 }
 
 /// What is valid, and most likely a mistake.
@@ -51,10 +59,11 @@ enum Verdict {
     Wrong,
 }
 
-/// All that is wrong in the text of a file with rules, with line and column.
-pub(super) fn mistakes(text: &str) -> Vec<String> {
-    let errors = RuleFile::read("", text, &options(false)).err().unwrap_or_default();
-    errors.iter().map(ToString::to_string).collect()
+impl RuleSyntax {
+    pub(super) fn options(&self) -> RuleFileOptions {
+        let querier = querier::Config { features: self.features.clone(), ..Default::default() };
+        RuleFileOptions { promql: querier.parse_options(), ..options(self.ignore_unknown_fields) }
+    }
 }
 
 /// Rules may use whatever the language has.
@@ -81,7 +90,7 @@ impl Rules {
         }
         Ok(match worst {
             Verdict::Wrong => MISTAKES,
-            Verdict::Dubious if self.lint_fatal => LINT,
+            Verdict::Dubious if self.lint_fatal => LINT_EXIT_CODE,
             Verdict::Dubious | Verdict::Right => 0,
         })
     }
@@ -104,7 +113,7 @@ impl Rules {
                 return Ok(Verdict::Wrong);
             }
         };
-        match RuleFile::read(&name, &text, &options(self.ignore_unknown_fields)) {
+        match RuleFile::read(&name, &text, &self.syntax.options()) {
             Ok(file) => self.check_groups(&file, out, errors),
             Err(mistakes) => {
                 writeln!(errors, "  FAILED:")?;
@@ -193,9 +202,10 @@ mod tests {
 
     #[test]
     fn unknown_keys_pass_on_request() {
-        let text = "groups: [{name: a, partial_response_strategy: warn}]";
+        let text = "groups: [{name: a, owner: b}]";
         assert_eq!(checked(text, Rules::default()).0, 1);
-        let rules = Rules { ignore_unknown_fields: true, ..Rules::default() };
+        let syntax = RuleSyntax { ignore_unknown_fields: true, ..RuleSyntax::default() };
+        let rules = Rules { syntax, ..Rules::default() };
         assert_eq!(checked(text, rules).0, 0);
     }
 

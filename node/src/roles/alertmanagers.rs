@@ -11,7 +11,7 @@ use config::sections::alerting::Alertmanager;
 use config::sections::global::ValidationScheme;
 use config::sections::relabel::compile;
 use config::sections::scrape::{Scheme, Targets};
-use discovery::{Discovery, GroupWatch, TargetGroup};
+use discovery::{Discovery, GroupWatch, TargetGroup, TargetGroups};
 use futures::FutureExt;
 use futures::future::select_all;
 use model::relabel::{LabelMap, LabelRule, relabel};
@@ -34,12 +34,25 @@ const PATH: &str = "__alerts_path__";
 /// One of `alerting.alertmanagers`, with what is found for it.
 struct Entry {
     client: AlertmanagerClient,
-    /// For the labels of targets.
-    target_rules: Arc<[LabelRule]>,
+    urls: AlertmanagerUrls,
     alert_rules: Arc<[LabelRule]>,
+    groups: GroupWatch,
+}
+
+/// Builds the URLs of an entry's targets.
+pub(crate) struct AlertmanagerUrls {
+    target_rules: Arc<[LabelRule]>,
     scheme: &'static str,
     path: String,
-    groups: GroupWatch,
+}
+
+/// The targets of an entry after relabeling.
+#[derive(Default)]
+pub(crate) struct RelabeledUrls {
+    active: Vec<String>,
+    dropped: Vec<String>,
+    /// The reason for each target that has no valid address.
+    pub(crate) invalid: Vec<String>,
 }
 
 /// Begins to look for the Alertmanagers of the configuration, whichever that is.
@@ -137,17 +150,12 @@ impl Entry {
         let http = HttpClient::new(&targets.client, context).map_err(|error| error.to_string())?;
         let signer = own.sigv4.as_ref().map(|sigv4| AwsSigner::new(sigv4, AWS_SERVICE, context));
         let signer = signer.transpose()?.map(Arc::new);
-        let names = ValidationScheme::Unset;
-        let prefix = own.path_prefix.as_deref().unwrap_or_default().trim_matches('/');
-        let prefix = if prefix.is_empty() { String::new() } else { format!("/{prefix}") };
         let timeout = own.timeout.filter(|timeout| timeout.ms > 0);
         let timeout = timeout.map_or(TIMEOUT, |it| Duration::from_millis(it.ms.unsigned_abs()));
         Ok(Self {
             client: AlertmanagerClient { http, signer, timeout },
-            target_rules: compile(own.relabel_configs.as_ref(), names)?,
-            alert_rules: compile(own.alert_relabel_configs.as_ref(), names)?,
-            scheme: if matches!(own.scheme, Some(Scheme::Https)) { "https" } else { "http" },
-            path: format!("{prefix}/api/v2/alerts"),
+            urls: AlertmanagerUrls::new(own)?,
+            alert_rules: compile(own.alert_relabel_configs.as_ref(), ValidationScheme::Unset)?,
             // As Prometheus calls them in its metrics.
             groups: discovery.watch(&format!("config-{number}"), &Arc::new(targets.clone())),
         })
@@ -156,29 +164,53 @@ impl Entry {
     /// What has been found by now.
     fn find(&mut self) -> AlertmanagerEntry {
         let groups = Arc::clone(&self.groups.borrow_and_update());
-        let (mut urls, mut dropped_urls) = (Vec::new(), Vec::new());
-        for (group, target) in groups.iter().flat_map(|it| it.targets.iter().map(|t| (&**it, t))) {
-            let mut labels = self.labels(group, target);
-            let before = url(&labels);
-            if !relabel(&self.target_rules, &mut labels) {
-                dropped_urls.push(before);
-                continue;
-            }
-            match labels.get(ADDRESS).filter(|address| !address.contains('/')) {
-                Some(_) => urls.push(url(&labels)),
-                None => warn!(url = url(&labels), "an Alertmanager has no valid address"),
-            }
-        }
-        for urls in [&mut urls, &mut dropped_urls] {
-            urls.sort_unstable();
-            urls.dedup();
+        let RelabeledUrls { active, dropped, invalid } = self.urls.of(&groups);
+        for reason in invalid {
+            let reason = config::without_passwords(&reason);
+            warn!(reason, "an Alertmanager has no valid address");
         }
         AlertmanagerEntry {
             client: self.client.clone(),
             relabel: Arc::clone(&self.alert_rules),
-            urls,
-            dropped_urls,
+            urls: active,
+            dropped_urls: dropped,
         }
+    }
+}
+
+impl AlertmanagerUrls {
+    pub(crate) fn new(entry: &Alertmanager) -> Result<Self, String> {
+        let prefix = entry.path_prefix.as_deref().unwrap_or_default().trim_matches('/');
+        let prefix = if prefix.is_empty() { String::new() } else { format!("/{prefix}") };
+        Ok(Self {
+            target_rules: compile(entry.relabel_configs.as_ref(), ValidationScheme::Unset)?,
+            scheme: if matches!(entry.scheme, Some(Scheme::Https)) { "https" } else { "http" },
+            path: format!("{prefix}/api/v2/alerts"),
+        })
+    }
+
+    pub(crate) fn of(&self, groups: &TargetGroups) -> RelabeledUrls {
+        let mut urls = RelabeledUrls::default();
+        for (group, target) in groups.iter().flat_map(|it| it.targets.iter().map(|t| (&**it, t))) {
+            let mut labels = self.labels(group, target);
+            let before = url(&labels);
+            if !relabel(&self.target_rules, &mut labels) {
+                urls.dropped.push(before);
+                continue;
+            }
+            match labels.get(ADDRESS) {
+                Some(address) if address.contains('/') => {
+                    urls.invalid.push(format!("{address:?} is not a valid hostname"));
+                }
+                Some(_) => urls.active.push(url(&labels)),
+                None => urls.invalid.push("no address".to_owned()),
+            }
+        }
+        for urls in [&mut urls.active, &mut urls.dropped] {
+            urls.sort_unstable();
+            urls.dedup();
+        }
+        urls
     }
 
     /// The labels of a target before relabeling. Its own win over those of its group.

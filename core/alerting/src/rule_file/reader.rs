@@ -24,10 +24,25 @@ pub(crate) struct Keys {
 
 const FILE: Keys = Keys { what: "a rule file", of: "rulefmt.RuleGroups", known: &["groups"] };
 
+/// Keys that Thanos and Mimir add to a group, and why each has no effect.
+const UNUSED: [(&str, &str); 2] = [
+    ("partial_response_strategy", "rules are never evaluated over partial data"),
+    ("align_evaluation_time_on_interval", "groups are spread over their interval"),
+];
+
 const GROUP: Keys = Keys {
     what: "a group",
     of: "rulefmt.RuleGroup",
-    known: &["name", "interval", "query_offset", "limit", "rules", "labels"],
+    known: &[
+        "name",
+        "interval",
+        "query_offset",
+        "limit",
+        "rules",
+        "labels",
+        "partial_response_strategy",
+        "align_evaluation_time_on_interval",
+    ],
 };
 
 const RULE: Keys = Keys {
@@ -41,6 +56,8 @@ pub(crate) struct Reader<'a> {
     file: &'a str,
     options: &'a RuleFileOptions,
     errors: Vec<RuleFileError>,
+    /// Keys that have no effect.
+    pub(super) warnings: Vec<(Place, String)>,
     /// Which rule the next errors are about.
     context: String,
     group_names: HashSet<String>,
@@ -58,7 +75,7 @@ pub(crate) type Texts<'n> = BTreeMap<&'n str, Text<'n>>;
 impl<'a> Reader<'a> {
     pub(crate) fn new(file: &'a str, options: &'a RuleFileOptions) -> Self {
         let (context, group_names) = (String::new(), HashSet::new());
-        Self { file, options, errors: vec![], context, group_names }
+        Self { file, options, errors: vec![], warnings: vec![], context, group_names }
     }
 
     /// Gives back what was read, unless there was a mistake.
@@ -81,6 +98,10 @@ impl<'a> Reader<'a> {
         } else if !self.group_names.insert(name.to_owned()) {
             let why = format!("groupname: \"{name}\" is repeated in the same file");
             self.note(&[node.place], &why);
+        }
+        for (key, reason) in UNUSED {
+            let warning = |node: &&Node| (node.place, format!("{key} has no effect: {reason}"));
+            self.warnings.extend(fields.get(key).map(warning));
         }
         let interval = self.duration(&fields, "interval").filter(|interval| !interval.is_zero());
         let query_offset = self.duration(&fields, "query_offset");

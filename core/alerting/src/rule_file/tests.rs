@@ -119,7 +119,7 @@ groups:
 
 #[test]
 fn unknown_keys_pass_on_request() {
-    let text = "groups: [{name: a, partial_response_strategy: warn}]";
+    let text = "groups: [{name: a, owner: b}]";
     assert!(read(text).is_err());
     let options = RuleFileOptions { ignores_unknown_keys: true, ..RuleFileOptions::default() };
     assert!(RuleFile::read("r.yml", text, &options).is_ok());

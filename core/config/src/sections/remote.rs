@@ -21,6 +21,7 @@ pub struct RemoteWrite {
     pub send_exemplars: Option<bool>,
     pub send_native_histograms: Option<bool>,
     pub round_robin_dns: Option<bool>,
+    pub failed_request_logging: Option<bool>,
     pub protobuf_message: Option<ProtobufMessage>,
     pub queue_config: Option<Queue>,
     pub metadata_config: Option<Metadata>,
@@ -83,6 +84,7 @@ pub struct AzureAd {
     pub workload_identity: Option<AzureIdentity>,
     pub oauth: Option<AzureIdentity>,
     pub sdk: Option<AzureIdentity>,
+    pub certificate: Option<AzureCertificate>,
     pub scope: Option<String>,
 }
 
@@ -93,6 +95,17 @@ pub struct AzureIdentity {
     pub client_secret: Option<Secret>,
     pub tenant_id: Option<String>,
     pub token_file_path: Option<String>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct AzureCertificate {
+    pub client_id: Option<String>,
+    pub tenant_id: Option<String>,
+    pub certificate_path: Option<String>,
+    pub certificate_key_path: Option<String>,
+    pub certificate_password: Option<Secret>,
+    pub send_certificate_chain: Option<bool>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]

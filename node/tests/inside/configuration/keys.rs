@@ -44,7 +44,7 @@ fn prometheus_error(path: &Path, text: &str) -> Option<String> {
         let error = yaml::read::<BTreeMap<String, Global>>(text).err()?;
         return Some(Mistake::new("prometheus.yml", &error).line);
     }
-    ConfigFile::check(path, &|_| Vec::new()).err().map(|error| error.to_string())
+    ConfigFile::check(path).err().map(|error| error.to_string())
 }
 
 /// The reader of rule files reports all errors at once, including missing keys.
