@@ -1,5 +1,7 @@
 //! Connects to servers: by TCP, a Unix socket, or through a proxy, and encrypts the connection if the URL says so.
 
+mod socks;
+
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
@@ -11,24 +13,18 @@ use chassis::Context;
 use chassis::egress::{Egress, REFUSAL};
 use chassis::network::Network;
 use chassis::open_files::OpenFileLimit;
-use futures::future::{Either, ready, select};
-use futures::{FutureExt, TryFutureExt, try_join};
-use http::header::HOST;
-use http::{HeaderMap, Method, Request, StatusCode, Uri};
-use http_body_util::Empty;
-use hyper::client::conn::http1;
-use hyper_util::client::legacy::connect::proxy::SocksV5;
-use hyper_util::rt::TokioIo;
+use futures::future::{Either, select};
+use http::header::{HOST, USER_AGENT};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri};
 use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
 use tokio::sync::Semaphore;
 use tokio_rustls::rustls::ClientConfig;
-use tower::{ServiceExt, service_fn};
 
 use super::address::Address;
-use super::connection::{Connection, Stream};
-use super::error::{Ends, broken_text, reason, system_text};
+use super::error::{Ends, reason, system_text};
 use super::proxy::{Proxies, Proxy, ProxyKind};
 use super::tls::Tls;
+use super::{AGENT, http1, http2};
 
 /// The most names that a client looks up at once. Each takes a thread, and dead name servers answer nobody.
 const LOOKUPS_MAX: usize = 64;
@@ -38,6 +34,25 @@ const ADDRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How far ahead the family of a host's first address is, of IPv4 and IPv6.
 const FAMILY_DELAY: Duration = Duration::from_millis(300);
+
+/// How long a TLS handshake may take, as in Prometheus.
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Bytes to and from a server.
+pub(super) type Stream = Box<dyn chassis::network::Connection>;
+
+/// A new connection, before any HTTP.
+pub(super) struct Connected {
+    pub(super) stream: Stream,
+    ends: Option<Ends>,
+    pub(super) is_http2: bool,
+}
+
+/// What one request is sent on.
+pub(super) enum Channel {
+    Http1(Box<http1::Connection>),
+    Http2(http2::Reservation),
+}
 
 /// Makes connections as a section says.
 pub(super) struct Connector {
@@ -59,6 +74,12 @@ pub(super) struct Route<'a> {
     pub(super) tls: Option<Arc<ClientConfig>>,
 }
 
+impl Connected {
+    pub(super) fn into_http1(self, tls: Option<Arc<ClientConfig>>) -> Channel {
+        Channel::Http1(Box::new(http1::Connection::new(self.stream, self.ends, tls)))
+    }
+}
+
 impl Connector {
     pub(super) fn new(tls: Tls, proxies: Proxies, context: &Context) -> Self {
         let lookups = Semaphore::new(LOOKUPS_MAX);
@@ -66,19 +87,25 @@ impl Connector {
         Self { tls, proxies, network, egress, lookups }
     }
 
-    pub(super) async fn connect(&self, route: &Route<'_>) -> Result<Connection, String> {
+    pub(super) async fn connect(
+        &self,
+        route: &Route<'_>,
+        offers_http2: bool,
+    ) -> Result<Connected, String> {
         let address = route.address;
-        let (mut stream, ends) = match (route.unix_socket, route.proxy) {
+        let (stream, ends) = match (route.unix_socket, route.proxy) {
             (Some(path), _) if self.egress == Egress::Anywhere => (dial_unix(path).await?, None),
             (Some(path), _) => return Err(format!("dial unix {path}: {REFUSAL}")),
             (None, None) => self.dial(address.host(), address.port()).await?,
             (None, Some(proxy)) => self.dial_through(proxy, address).await?,
         };
-        if let Some(client) = &route.tls {
-            stream = self.tls.encrypt(Arc::clone(client), stream, address.host()).await?;
-        }
-        let started = Connection::start(stream, ends, route.tls.clone()).await;
-        started.map_err(|error| broken_text(&error, ends, "EOF"))
+        let Some(client) = &route.tls else {
+            return Ok(Connected { stream, ends, is_http2: false });
+        };
+        let handshake = self.tls.encrypt(Arc::clone(client), stream, address.host(), offers_http2);
+        let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await;
+        let stream = stream.map_err(|_| "net/http: TLS handshake timeout")??;
+        Ok(Connected { is_http2: stream.is_http2(), stream: Box::new(stream), ends })
     }
 
     pub(super) async fn dial(
@@ -86,6 +113,8 @@ impl Connector {
         host: &str,
         port: u16,
     ) -> Result<(Stream, Option<Ends>), String> {
+        // As in Go, an address without a host means this machine.
+        let host = if host.is_empty() { "127.0.0.1" } else { host };
         if let Some(network) = &self.network {
             let is_ip = host.parse::<IpAddr>();
             if is_ip.as_ref().is_ok_and(|ip| !self.egress.allows(*ip)) {
@@ -132,7 +161,8 @@ impl Connector {
         let (host, port) = (proxy.address.host(), proxy.address.port());
         let (mut stream, ends) = self.dial(host, port).await.map_err(failed)?;
         if proxy.address.is_tls {
-            stream = self.tls.encrypt(self.tls.client()?, stream, host).await.map_err(failed)?;
+            let encrypted = self.tls.encrypt(self.tls.client()?, stream, host, false).await;
+            stream = Box::new(encrypted.map_err(failed)?);
         }
         let stream = match proxy.kind {
             ProxyKind::Socks => through_socks(stream, proxy, address).await?,
@@ -200,45 +230,37 @@ async fn connect_within(limit: OpenFileLimit, address: SocketAddr) -> io::Result
 }
 
 /// Has a SOCKS5 proxy connect to a server. The proxy looks its name up.
-async fn through_socks(stream: Stream, proxy: &Proxy, address: &Address) -> Result<Stream, String> {
-    let mut stream = Some(TokioIo::new(stream));
-    let connected = service_fn(move |_: Uri| {
-        ready(stream.take().ok_or_else(|| io::Error::other("a connection is used once")))
-    });
-    let mut socks = SocksV5::new(Uri::default(), connected);
-    if let Some((user, password)) = proxy.address.login() {
-        socks = socks.with_auth(user, password);
-    }
-    let server = address.server();
-    let way = || format!("socks connect tcp {}->{server}", proxy.address.server());
-    let target = Uri::try_from(&server).map_err(|error| format!("{}: {error}", way()))?;
-    // Without the box, no caller could spawn its task: the compiler does not see that this is `Send`.
-    let stream = socks.oneshot(target).boxed().await;
-    Ok(stream.map_err(|error| format!("{}: {error}", way()))?.into_inner())
+async fn through_socks(
+    mut stream: Stream,
+    proxy: &Proxy,
+    address: &Address,
+) -> Result<Stream, String> {
+    socks::connect(&mut stream, proxy.address.login(), address).await.map_err(|error| {
+        let (proxy, server) = (proxy.address.server(), address.server());
+        format!("socks connect tcp {proxy}->{server}: {}", system_text(&error))
+    })?;
+    Ok(stream)
 }
 
 /// Has an HTTP proxy connect to a server, by `CONNECT`.
 async fn through_http(stream: Stream, proxy: &Proxy, address: &Address) -> Result<Stream, String> {
     let server = address.server();
     let target = Uri::try_from(&server).map_err(|error| error.to_string())?;
-    let mut request = Request::new(Empty::<Bytes>::new());
+    let mut request = Request::new(Bytes::new());
     (*request.method_mut(), *request.uri_mut()) = (Method::CONNECT, target);
     let mut headers: HeaderMap = proxy.connect_headers.clone();
     headers.extend(proxy.login());
+    headers.entry(USER_AGENT).or_insert(HeaderValue::from_static(AGENT));
     headers.insert(HOST, server.parse().map_err(|_| "invalid proxied host name")?);
     *request.headers_mut() = headers;
-    let broken = |error: hyper::Error| broken_text(&error, None, "EOF");
-    let (mut sender, driver) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
-    let answered = async {
-        let response = sender.send_request(request).await.map_err(broken)?;
-        match response.status() {
-            StatusCode::OK => Ok(()),
-            // As Go does, without the number.
-            status => Err(reason(status, response.extensions().get()).into_owned()),
-        }
-    };
-    let ((), parts) = try_join!(answered, driver.without_shutdown().map_err(broken))?;
-    Ok(parts.io.into_inner())
+    let mut connection = http1::Connection::new(stream, None, None);
+    let head = connection.send(&request).await?;
+    match (head.status, reason(head.status, head.reason.as_deref())) {
+        (StatusCode::OK, _) => Ok(connection.into_stream()),
+        (status, "") => Err(format!("the proxy returned status {status}")),
+        // As Go does, without the number.
+        (_, reason) => Err(reason.to_owned()),
+    }
 }
 
 #[cfg(test)]

@@ -1,16 +1,11 @@
 //! Why requests fail, in the words of Go's `net/http`: people search for these, and alerts match them.
 
 use std::borrow::Cow;
-use std::error::Error;
 use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
 
 use http::{Method, StatusCode};
-use hyper::ext::ReasonPhrase;
-use tokio_rustls::rustls::Error as TlsError;
-
-use super::tls::tls_text;
 
 /// What is said when the time is up.
 pub(super) const DEADLINE_EXCEEDED: &str = "context deadline exceeded";
@@ -25,6 +20,25 @@ pub struct ClientError {
 /// The two ends of a TCP connection: ours, and the server's.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ends(pub(super) SocketAddr, pub(super) SocketAddr);
+
+/// Why a request got no response on a connection, which decides whether it is retried.
+pub(super) enum SendFailure {
+    /// The server has certainly not processed it.
+    Unprocessed(String),
+    /// The connection ended; the server may have processed it.
+    Disconnected(String),
+    Final(String),
+}
+
+impl From<SendFailure> for String {
+    fn from(failure: SendFailure) -> Self {
+        match failure {
+            SendFailure::Unprocessed(why)
+            | SendFailure::Disconnected(why)
+            | SendFailure::Final(why) => why,
+        }
+    }
+}
 
 impl ClientError {
     pub(super) fn new(text: impl Into<String>) -> Self {
@@ -63,43 +77,17 @@ pub(super) fn system_text(error: &io::Error) -> String {
 }
 
 /// The words after a status: the server's own, or the usual ones.
-pub(super) fn reason(status: StatusCode, own: Option<&ReasonPhrase>) -> Cow<'_, str> {
-    match own {
-        Some(own) => String::from_utf8_lossy(own.as_bytes()),
-        None => Cow::Borrowed(status.canonical_reason().unwrap_or_default()),
-    }
+pub(super) fn reason(status: StatusCode, own: Option<&str>) -> &str {
+    own.or_else(|| status.canonical_reason()).unwrap_or_default()
 }
 
-/// Why a connection broke. `at_end` is said when the server has closed it.
-pub(super) fn broken_text(error: &hyper::Error, ends: Option<Ends>, at_end: &str) -> String {
-    let mut source: Option<&(dyn Error + 'static)> = error.source();
-    while let Some(cause) = source {
-        match cause.downcast_ref::<io::Error>() {
-            Some(error)
-                if error.get_ref().is_some_and(<dyn Error + Send + Sync>::is::<TlsError>) =>
-            {
-                return tls_text(error);
-            }
-            Some(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                return at_end.to_owned();
-            }
-            Some(error) if error.raw_os_error().is_some() => {
-                let way = ends.map(|Ends(own, server)| format!(" {own}->{server}"));
-                return format!(
-                    "read tcp{}: read: {}",
-                    way.unwrap_or_default(),
-                    system_text(error)
-                );
-            }
-            _ => source = cause.source(),
-        }
+/// Why reading from a connection failed.
+pub(super) fn io_text(error: &io::Error, ends: Option<Ends>) -> String {
+    if error.raw_os_error().is_none() {
+        return error.to_string();
     }
-    if error.is_parse() {
-        return format!(
-            "net/http: HTTP/1.x transport connection broken: malformed response: {error}"
-        );
-    }
-    at_end.to_owned()
+    let ends = ends.map(|Ends(own, server)| format!(" {own}->{server}")).unwrap_or_default();
+    format!("read tcp{ends}: read: {}", system_text(error))
 }
 
 #[cfg(test)]

@@ -6,9 +6,9 @@
 //!       └────────────────── redirect ◄───────────────────── response
 //! ```
 //!
-//! It does what Prometheus' client does, and says what that says when something fails. Connections are kept, and have no
-//! task or timer of their own: whoever waits for an answer moves their bytes. Files with tokens and certificates are
-//! read again when they change. It speaks HTTP/1.1, which every exporter does; `enable_http2` changes nothing.
+//! It does what Prometheus' client does, and says what that says when something fails. Connections are reused. Over TLS
+//! it offers HTTP/2 ([`http2`]) unless `enable_http2` is false; otherwise it uses HTTP/1.1 ([`http1`]). Files with tokens
+//! and certificates are read again when they change.
 //!
 //! It authenticates with a password, a token or OAuth 2.0; [`AwsSigner`] adds Signature Version 4. The settings come from
 //! `config`; clock, tasks, network and allowed addresses come from a [`Context`].
@@ -17,10 +17,11 @@ mod address;
 pub mod aws_signature;
 mod aws_signer;
 mod connect;
-mod connection;
 mod credentials;
 mod error;
 mod from_files;
+mod http1;
+mod http2;
 mod oauth2;
 mod pool;
 mod proxy;
@@ -30,28 +31,26 @@ mod tls;
 
 use std::fmt;
 use std::sync::Arc;
-use std::task::{Context as TaskContext, Poll, Waker};
+use std::task::{Context as TaskContext, Poll, Waker, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chassis::Context;
 use config::sections::client::HttpClient as Settings;
 use futures::FutureExt;
 use futures::future::poll_fn;
-use http::header::{AUTHORIZATION, HOST, USER_AGENT};
-use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
-use http_body_util::Full;
-use hyper::body::Incoming;
-use hyper::ext::ReasonPhrase;
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, USER_AGENT};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 
 use self::address::{Address, basic};
 pub use self::aws_signer::{AwsSigner, aws_profile};
-use self::connect::{Connector, Route};
-use self::connection::Connection;
+use self::connect::{Channel, Connector, Route};
 use self::credentials::Credentials;
 pub use self::error::ClientError;
-use self::error::{DEADLINE_EXCEEDED, broken_text, reason};
+use self::error::{DEADLINE_EXCEEDED, SendFailure, reason};
+use self::http2::origins::Origins;
 use self::pool::Pool;
 use self::proxy::{Proxies, ProxyKind};
 use self::redirect::Redirects;
@@ -64,6 +63,10 @@ const AGENT: &str = concat!("Varve/", env!("CARGO_PKG_VERSION"));
 /// How many pieces of an unread body are passed over so that its connection can be used again.
 const UNREAD_CHUNKS_MAX: usize = 4;
 
+/// How often a request that an HTTP/2 server did not process is retried, and the delay that each retry adds.
+const RETRIES_MAX: u32 = 7;
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+
 /// Reaches servers as the settings of one section say. Clones share their connections and tokens.
 #[derive(Clone)]
 pub struct HttpClient {
@@ -74,6 +77,8 @@ struct Inner {
     credentials: Credentials,
     connector: Connector,
     pool: Arc<Pool>,
+    /// `None` if HTTP/2 is disabled.
+    origins: Option<Origins>,
     follows_redirects: bool,
 }
 
@@ -98,19 +103,32 @@ pub struct ClientResponse {
     pub status: StatusCode,
     /// As they came.
     pub headers: HeaderMap,
-    reason: Option<ReasonPhrase>,
-    body: UnreadBody,
+    reason: Option<String>,
+    body: BodyGuard,
     deadline: Option<Instant>,
 }
 
+/// A response without its body.
+struct ResponseHead {
+    status: StatusCode,
+    /// `None` for the standard reason phrase.
+    reason: Option<String>,
+    headers: HeaderMap,
+}
+
+/// Drains a short body when its response is dropped.
+struct BodyGuard(UnreadBody);
+
 /// What is still to come of a response.
-struct UnreadBody {
-    incoming: Incoming,
-    /// `None` once the body has ended.
-    connection: Option<Connection>,
-    /// Where the connection goes then.
-    pool: Arc<Pool>,
-    server: String,
+enum UnreadBody {
+    /// The connection returns to the pool when the body ends.
+    Http1 {
+        connection: Box<http1::Connection>,
+        pool: Arc<Pool>,
+        server: String,
+    },
+    Http2(http2::Body),
+    Ended,
 }
 
 impl HttpClient {
@@ -124,7 +142,7 @@ impl HttpClient {
             let credentials = Credentials::new(settings, context)?;
             let tls = Tls::new(settings.tls_config.as_ref().map(|tls| &tls.0))?;
             let connector = Connector::new(tls, Proxies::new(&settings.into())?, context);
-            Ok(Self::from_parts(credentials, connector, context, settings.follow_redirects))
+            Ok(Self::from_parts(credentials, connector, context, settings))
         };
         client().map_err(|why: String| ClientError::new(why))
     }
@@ -133,11 +151,13 @@ impl HttpClient {
         credentials: Credentials,
         connector: Connector,
         context: &Context,
-        follows_redirects: Option<bool>,
+        settings: &Settings,
     ) -> Self {
         let pool = Pool::new(context.tasks.clone());
-        let follows_redirects = follows_redirects.unwrap_or(true);
-        Self { inner: Arc::new(Inner { credentials, connector, pool, follows_redirects }) }
+        let follows_redirects = settings.follow_redirects.unwrap_or(true);
+        let origins =
+            settings.enable_http2.unwrap_or(true).then(|| Origins::new(context.tasks.clone()));
+        Self { inner: Arc::new(Inner { credentials, connector, pool, origins, follows_redirects }) }
     }
 
     /// Loads the certificates and the key, as the first HTTPS request would.
@@ -202,18 +222,49 @@ impl Inner {
             Some(path) => format!("{path} {}", address.server()),
             None => address.server(),
         };
+        let mut retries = 0;
         loop {
-            let idle = poll_fn(|cx| Poll::Ready(self.pool.take(&server, route.tls.as_ref(), cx)));
-            let (mut connection, is_reused) = match idle.await {
-                Some(connection) => (connection, true),
-                // In a box, since it is large and seldom needed.
-                None => (self.connector.connect(&route).boxed().await?, false),
+            let (channel, is_reused) = self.channel(&server, &route).await?;
+            let failure = match channel {
+                Channel::Http1(mut connection) => match connection.send(&sent).await {
+                    Ok(head) => {
+                        let pool = Arc::clone(&self.pool);
+                        return Ok(head.with(UnreadBody::Http1 { connection, pool, server }));
+                    }
+                    Err(failure) => failure,
+                },
+                Channel::Http2(reservation) => match reservation.send(&sent).boxed().await {
+                    Ok((head, body)) => return Ok(head.with(UnreadBody::Http2(body))),
+                    Err(failure) => failure,
+                },
             };
-            match connection.send(sent.clone()).await {
-                Ok(response) => return Ok(self.response(response, connection, server)),
-                // The server has closed it in the very moment, which says nothing of the request.
-                Err(error) if is_reused && may_repeat(&request.method, &error) => {}
-                Err(error) => return Err(broken_text(&error, connection.ends, "EOF")),
+            match failure {
+                // The server may have closed an idle connection just as the request was sent.
+                SendFailure::Disconnected(_) if is_reused && request.method.is_safe() => {}
+                SendFailure::Unprocessed(_) if retries < RETRIES_MAX => {
+                    tokio::time::sleep(RETRY_DELAY * retries).await;
+                    retries += 1;
+                }
+                failure => return Err(failure.into()),
+            }
+        }
+    }
+
+    /// A connection for one request, and whether it was open already.
+    async fn channel(&self, server: &str, route: &Route<'_>) -> Result<(Channel, bool), String> {
+        let idle = poll_fn(|cx| Poll::Ready(self.pool.take(server, route.tls.as_ref(), cx)));
+        if let Some(connection) = idle.await {
+            return Ok((Channel::Http1(connection), true));
+        }
+        // The futures that connect are boxed because they are large and rarely needed.
+        let (Some(origins), Some(tls)) = (&self.origins, &route.tls) else {
+            let connected = self.connector.connect(route, false).boxed().await?;
+            return Ok((connected.into_http1(route.tls.clone()), false));
+        };
+        match origins.reserve(server, tls) {
+            Some(reservation) => Ok((Channel::Http2(reservation), true)),
+            None => {
+                Ok((origins.connect(server, tls, &self.connector, route).boxed().await?, false))
             }
         }
     }
@@ -235,7 +286,7 @@ impl Inner {
         request: &ClientRequest,
         route: &Route<'_>,
         is_elsewhere: bool,
-    ) -> Result<Request<Full<Bytes>>, String> {
+    ) -> Result<Request<Bytes>, String> {
         let address = route.address;
         let mut headers = request.headers.clone();
         if let Some((user, password)) = address.login()
@@ -254,42 +305,34 @@ impl Inner {
         if let Some((name, login)) = passed_on.and_then(|proxy| proxy.login()) {
             headers.insert(name, login);
         }
-        let mut sent = Request::new(Full::new(request.body.clone()));
+        headers.remove(TRANSFER_ENCODING);
+        headers.remove(CONTENT_LENGTH);
+        if !request.body.is_empty()
+            || matches!(request.method, Method::POST | Method::PUT | Method::PATCH)
+        {
+            headers.insert(CONTENT_LENGTH, request.body.len().into());
+        }
+        let mut sent = Request::new(request.body.clone());
         *sent.method_mut() = request.method.clone();
         *sent.uri_mut() = if passed_on.is_some() { address.absolute() } else { address.path() };
         *sent.headers_mut() = headers;
         Ok(sent)
     }
-
-    fn response(
-        &self,
-        response: Response<Incoming>,
-        connection: Connection,
-        server: String,
-    ) -> ClientResponse {
-        let (mut parts, incoming) = response.into_parts();
-        let pool = Arc::clone(&self.pool);
-        ClientResponse {
-            status: parts.status,
-            headers: parts.headers,
-            reason: parts.extensions.remove(),
-            body: UnreadBody { incoming, connection: Some(connection), pool, server },
-            deadline: None,
-        }
-    }
 }
 
-/// Whether a request that got no answer may be sent again: it never left, or doing it twice changes nothing.
-fn may_repeat(method: &Method, error: &hyper::Error) -> bool {
-    let is_broken = !error.is_parse() && !error.is_user();
-    error.is_canceled() || (is_broken && method.is_safe())
+impl ResponseHead {
+    fn with(self, body: UnreadBody) -> ClientResponse {
+        let Self { status, reason, headers } = self;
+        ClientResponse { status, headers, reason, body: BodyGuard(body), deadline: None }
+    }
 }
 
 impl ClientResponse {
     /// The status with its words, as the server has them: `404 Not Found`.
     #[must_use]
     pub fn status_text(&self) -> String {
-        format!("{} {}", self.status.as_str(), reason(self.status, self.reason.as_ref()))
+        let reason = reason(self.status, self.reason.as_deref());
+        format!("{} {reason}", self.status.as_str()).trim_end().to_owned()
     }
 
     /// The next piece of the body; `None` at its end.
@@ -298,7 +341,7 @@ impl ClientResponse {
     /// When the connection ends before the body does, or the deadline comes.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, ClientError> {
         let deadline = self.deadline;
-        let next = poll_fn(|cx| self.body.poll_chunk(cx));
+        let next = poll_fn(|cx| self.body.0.poll_chunk(cx));
         match deadline {
             None => next.await,
             Some(deadline) => timeout_at(deadline, next)
@@ -317,31 +360,23 @@ impl fmt::Debug for ClientResponse {
 
 impl UnreadBody {
     fn poll_chunk(&mut self, cx: &mut TaskContext<'_>) -> Poll<Result<Option<Bytes>, ClientError>> {
-        let Some(connection) = &mut self.connection else { return Poll::Ready(Ok(None)) };
-        let Poll::Ready(chunk) = connection.poll_body(&mut self.incoming, cx) else {
-            return Poll::Pending;
+        let chunk = match self {
+            Self::Http1 { connection, .. } => ready!(connection.poll_body(cx)),
+            Self::Http2(body) => ready!(body.poll(cx)),
+            Self::Ended => Ok(None),
         };
-        let ends = connection.ends;
-        match chunk {
-            Some(Ok(bytes)) => Poll::Ready(Ok(Some(bytes))),
-            Some(Err(error)) => {
-                self.connection = None;
-                Poll::Ready(Err(ClientError::new(broken_text(&error, ends, "unexpected EOF"))))
-            }
-            None => {
-                if connection.is_ready(cx)
-                    && let Some(connection) = self.connection.take()
-                {
-                    self.pool.put(std::mem::take(&mut self.server), connection);
-                }
-                self.connection = None;
-                Poll::Ready(Ok(None))
-            }
+        if !matches!(chunk, Ok(Some(_)))
+            && let Self::Http1 { mut connection, pool, server } =
+                std::mem::replace(self, Self::Ended)
+            && connection.is_ready(cx)
+        {
+            pool.put(server, connection);
         }
+        Poll::Ready(chunk.map_err(ClientError::new))
     }
 }
 
-impl Drop for UnreadBody {
+impl Drop for BodyGuard {
     /// Saves the connection if the rest of the body is there already, as it is with most errors and redirects.
     fn drop(&mut self) {
         // When the process ends, nobody is left who could use it.
@@ -350,7 +385,7 @@ impl Drop for UnreadBody {
         }
         let mut cx = TaskContext::from_waker(Waker::noop());
         for _ in 0..UNREAD_CHUNKS_MAX {
-            if !matches!(self.poll_chunk(&mut cx), Poll::Ready(Ok(Some(_)))) {
+            if !matches!(self.0.poll_chunk(&mut cx), Poll::Ready(Ok(Some(_)))) {
                 return;
             }
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chassis::Context;
-use config::sections::client::OAuth2 as Settings;
+use config::sections::client::{HttpClient as ClientSettings, OAuth2 as Settings};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use serde::Deserialize;
@@ -87,7 +87,9 @@ impl OAuth2 {
         let credentials = Credentials::only_headers(settings.http_headers.as_ref())?;
         let tls = Tls::new(settings.tls_config.as_ref().map(|tls| &tls.0))?;
         let connector = Connector::new(tls, Proxies::new(&proxy)?, context);
-        let http = HttpClient::from_parts(credentials, connector, context, None);
+        // Prometheus requests tokens over HTTP/1.1.
+        let protocol = ClientSettings { enable_http2: Some(false), ..ClientSettings::default() };
+        let http = HttpClient::from_parts(credentials, connector, context, &protocol);
         let url = settings.token_url.as_ref().map_or("", AsRef::as_ref).to_owned();
         let scope = settings.scopes.as_deref().unwrap_or_default().join(" ");
         let grant = if settings.grant_type.as_deref() == Some(JWT_BEARER) {

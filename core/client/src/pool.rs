@@ -1,4 +1,4 @@
-//! Connections that wait for their next request. They are bounded in number, and end when nobody wants them.
+//! HTTP/1 connections that wait for their next request. They are bounded in number, and end when nobody wants them.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -11,14 +11,14 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_rustls::rustls::ClientConfig;
 
-use super::connection::Connection;
+use super::http1::Connection;
 
 /// The most idle connections of a client, and of these to one server.
 const IDLE_MAX: usize = 20_000;
 const IDLE_PER_SERVER_MAX: usize = 1_000;
 
 /// After this time without a request, a connection is closed.
-const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Between two looks for connections to close.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
@@ -39,7 +39,7 @@ struct Idle {
 }
 
 struct IdleConnection {
-    connection: Connection,
+    connection: Box<Connection>,
     since: Instant,
 }
 
@@ -54,7 +54,7 @@ impl Pool {
         server: &str,
         tls: Option<&Arc<ClientConfig>>,
         cx: &mut Context<'_>,
-    ) -> Option<Connection> {
+    ) -> Option<Box<Connection>> {
         loop {
             let mut connection = self.idle.lock().take(server)?;
             let is_same = connection.tls.as_ref().map(Arc::as_ptr) == tls.map(Arc::as_ptr);
@@ -65,7 +65,7 @@ impl Pool {
     }
 
     /// Keeps a connection for the next request to `server`, if there is room.
-    pub(super) fn put(self: &Arc<Self>, server: String, connection: Connection) {
+    pub(super) fn put(self: &Arc<Self>, server: String, connection: Box<Connection>) {
         let mut idle = self.idle.lock();
         if idle.count >= IDLE_MAX {
             return;
@@ -100,7 +100,7 @@ impl Pool {
 }
 
 impl Idle {
-    fn take(&mut self, server: &str) -> Option<Connection> {
+    fn take(&mut self, server: &str) -> Option<Box<Connection>> {
         let taken = self.servers.get_mut(server)?.pop()?;
         self.count -= 1;
         Some(taken.connection)

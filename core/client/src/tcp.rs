@@ -46,7 +46,7 @@ impl TcpClient {
     ) -> Result<Box<dyn Connection>, ClientError> {
         let tls = &self.connector.tls;
         let client = tls.client().map_err(ClientError::new)?;
-        tls.encrypt(client, stream, host).await.map_err(ClientError::new)
+        Ok(Box::new(tls.encrypt(client, stream, host, false).await.map_err(ClientError::new)?))
     }
 }
 

@@ -5,6 +5,7 @@ mod connections;
 mod encrypted;
 mod guarded;
 mod login;
+mod multiplexed;
 mod proxied;
 
 use std::net::SocketAddr;
@@ -26,7 +27,7 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
-use super::connection::Stream;
+use super::connect::Stream;
 use super::*;
 
 /// A section with nothing but the settings of a client.
@@ -49,6 +50,29 @@ impl Site {
     }
 
     async fn start_at(address: &str, routes: Router, tls: Option<Arc<ServerConfig>>) -> Self {
+        Self::serve(address, move |_, stream| {
+            let (routes, tls) = (routes.clone(), tls.clone().map(TlsAcceptor::from));
+            async move {
+                let stream: Stream = match tls {
+                    None => stream,
+                    Some(tls) => match tls.accept(stream).await {
+                        Ok(stream) => Box::new(stream),
+                        Err(_) => return,
+                    },
+                };
+                let service = TowerToHyperService::new(routes);
+                // A client may leave when it likes.
+                drop(http1::Builder::new().serve_connection(TokioIo::new(stream), service).await);
+            }
+        })
+        .await
+    }
+
+    /// Passes each connection to `serve`, with its number.
+    async fn serve<F: Future<Output = ()> + Send + 'static>(
+        address: &str,
+        serve: impl Fn(usize, Stream) -> F + Send + 'static,
+    ) -> Self {
         let (context, accepted) = (Context::system(), Arc::new(AtomicUsize::new(0)));
         let listener = TcpListener::bind(address).await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -56,22 +80,8 @@ impl Site {
         context.tasks.spawn("site", async move {
             loop {
                 let stream = listener.accept().await.unwrap().0;
-                count.fetch_add(1, Ordering::SeqCst);
-                let (routes, tls) = (routes.clone(), tls.clone().map(TlsAcceptor::from));
-                tasks.spawn("site-connection", async move {
-                    let stream: Stream = match tls {
-                        None => Box::new(stream),
-                        Some(tls) => match tls.accept(stream).await {
-                            Ok(stream) => Box::new(stream),
-                            Err(_) => return,
-                        },
-                    };
-                    let service = TowerToHyperService::new(routes);
-                    let serving =
-                        http1::Builder::new().serve_connection(TokioIo::new(stream), service);
-                    // A client may leave when it likes.
-                    drop(serving.await);
-                });
+                let number = count.fetch_add(1, Ordering::SeqCst);
+                tasks.spawn("site-connection", serve(number, Box::new(stream)));
             }
         });
         Self { address, accepted, context }

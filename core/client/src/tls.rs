@@ -2,21 +2,22 @@
 //!
 //! Both are read again when their files change, and connections from before are not used again.
 
+mod stream;
 mod verifier;
 
 use std::sync::Arc;
 
 use config::sections::client::{TlsConfig as Settings, TlsVersion};
-use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{ClientConfig, SupportedProtocolVersion};
 
+use self::stream::Encrypted;
 use self::verifier::ServerVerifier;
 pub(super) use self::verifier::tls_text;
-use super::connection::Stream;
+use super::connect::Stream;
 use super::from_files::{FromFiles, Source};
 
 /// How connections are encrypted.
@@ -59,12 +60,14 @@ impl Tls {
         client: Arc<ClientConfig>,
         stream: Stream,
         host: &str,
-    ) -> Result<Stream, String> {
+        offers_http2: bool,
+    ) -> Result<Encrypted, String> {
         let name = self.server_name.as_deref().unwrap_or(host).to_owned();
         let name = ServerName::try_from(name.clone())
             .map_err(|_| format!("tls: {name:?} is not a valid server name"))?;
-        let stream = TlsConnector::from(client).connect(name, stream).await;
-        Ok(Box::new(stream.map_err(|error| tls_text(&error))?))
+        Encrypted::connect(client, name, stream, offers_http2)
+            .await
+            .map_err(|error| tls_text(&error))
     }
 }
 

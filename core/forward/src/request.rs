@@ -67,7 +67,10 @@ impl Requests {
         cluster: &str,
         context: &Context,
     ) -> Result<Self, String> {
-        let client = HttpClient::new(&settings.access.client, context);
+        let mut client = settings.access.client.clone();
+        // As in Prometheus: with HTTP/2, all shards would reach one server behind a load balancer.
+        client.enable_http2.get_or_insert(false);
+        let client = HttpClient::new(&client, context);
         let client = client.map_err(|error| error.to_string())?;
         let signer = settings.access.signer(context)?;
         let cluster = HeaderValue::try_from(cluster).unwrap_or(HeaderValue::from_static(""));

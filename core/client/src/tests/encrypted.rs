@@ -57,6 +57,10 @@ impl Authority {
         Pair { certificate, key: key.serialize_pem() }
     }
 
+    pub(super) fn server(&self) -> ServerConfig {
+        server(&self.sign(&["127.0.0.1"], 4000), &[])
+    }
+
     /// A server that this authority knows by `names`.
     pub(super) async fn site(&self, names: &[&str], routes: Router) -> Site {
         encrypted(&self.sign(names, 4000), &[], routes).await
@@ -65,7 +69,7 @@ impl Authority {
 
 /// A server that shows `pair`, and wants a certificate of one of `clients` if there are any.
 #[expect(deprecated, reason = "what would also stand up to quantum computers needs CMake to build")]
-async fn encrypted(pair: &Pair, clients: &[&Authority], routes: Router) -> Site {
+fn server(pair: &Pair, clients: &[&Authority]) -> ServerConfig {
     let provider = Arc::new(ring::default_provider());
     let mut roots = RootCertStore::empty();
     for client in clients {
@@ -79,13 +83,16 @@ async fn encrypted(pair: &Pair, clients: &[&Authority], routes: Router) -> Site 
     };
     let certificate = CertificateDer::from_pem_slice(pair.certificate.as_bytes()).unwrap();
     let key = PrivateKeyDer::from_pem_slice(pair.key.as_bytes()).unwrap();
-    let config = ServerConfig::builder_with_provider(provider)
+    ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(DEFAULT_VERSIONS)
         .unwrap()
         .with_client_cert_verifier(verifier)
         .with_single_cert(vec![certificate], key)
-        .unwrap();
-    Site::start_at("127.0.0.1:0", routes, Some(Arc::new(config))).await
+        .unwrap()
+}
+
+async fn encrypted(pair: &Pair, clients: &[&Authority], routes: Router) -> Site {
+    Site::start_at("127.0.0.1:0", routes, Some(Arc::new(server(pair, clients)))).await
 }
 
 async fn ask_encrypted(client: &HttpClient, site: &Site) -> Result<String, String> {

@@ -70,7 +70,7 @@ async fn an_encrypted_connection_goes_through_a_tunnel() {
         assert_eq!(shown, "", "what is for the proxy stays there");
     }
     let expected = format!(
-        "CONNECT {0} HTTP/1.1\r\nx-a: b\r\nproxy-authorization: Basic bWU6cHc=\r\nhost: {0}\r\n\r\n",
+        "CONNECT {0} HTTP/1.1\r\nHost: {0}\r\nX-A: b\r\nProxy-Authorization: Basic bWU6cHc=\r\nUser-Agent: {AGENT}\r\n\r\n",
         site.address
     );
     assert_eq!(*heads.lock().unwrap(), [expected]);
@@ -83,20 +83,24 @@ async fn an_encrypted_connection_goes_through_a_tunnel() {
 }
 
 /// A SOCKS5 proxy (RFC 1928, RFC 1929) that knows one user, and looks every name up as this machine.
-async fn socks(context: &Context) -> SocketAddr {
+async fn socks(context: &Context, needs_login: bool) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     context.tasks.spawn("socks", async move {
         loop {
             let (mut stream, _) = listener.accept().await.unwrap();
-            let mut greeting = [0; 3];
+            let mut greeting = [0; 4];
             stream.read_exact(&mut greeting).await.unwrap();
-            assert_eq!(greeting, [5, 1, 2], "one way to log in: by name and password");
-            stream.write_all(&[5, 2]).await.unwrap();
-            let mut login = [0; 7];
-            stream.read_exact(&mut login).await.unwrap();
-            assert_eq!(&login, b"\x01\x02me\x02pw");
-            stream.write_all(&[1, 0]).await.unwrap();
+            assert_eq!(greeting, [5, 2, 0, 2], "without authentication, or with a password");
+            if needs_login {
+                stream.write_all(&[5, 2]).await.unwrap();
+                let mut login = [0; 7];
+                stream.read_exact(&mut login).await.unwrap();
+                assert_eq!(&login, b"\x01\x02me\x02pw");
+                stream.write_all(&[1, 0]).await.unwrap();
+            } else {
+                stream.write_all(&[5, 0]).await.unwrap();
+            }
             let mut wanted = [0; 5];
             stream.read_exact(&mut wanted).await.unwrap();
             assert_eq!(wanted[..4], [5, 1, 0, 3], "connect to a name");
@@ -112,13 +116,15 @@ async fn socks(context: &Context) -> SocketAddr {
 }
 
 #[tokio::test]
-async fn a_socks_proxy_looks_names_up() {
+async fn a_socks_proxy_resolves_names_and_may_ignore_the_login() {
     let (context, site) = (Context::system(), Site::start(mirror(&["host"])).await);
-    let proxy = socks(&context).await;
-    let client = client(&format!("proxy_url: 'socks5://me:pw@{proxy}'"));
-    let host = format!("exporter.example:{}", site.address.port());
-    let shown = ask(&client, format!("http://{host}/")).await.unwrap();
-    assert_eq!(shown, format!("host: {host}"));
+    for needs_login in [true, false] {
+        let proxy = socks(&context, needs_login).await;
+        let client = client(&format!("proxy_url: 'socks5://me:pw@{proxy}'"));
+        let host = format!("exporter.example:{}", site.address.port());
+        let shown = ask(&client, format!("http://{host}/")).await.unwrap();
+        assert_eq!(shown, format!("host: {host}"));
+    }
 }
 
 #[tokio::test]
