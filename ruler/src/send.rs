@@ -26,7 +26,8 @@ use alerting::payload::{FailureReason, PayloadContext, PayloadError, Rejection, 
 use alerting::template::TemplateSet;
 use chassis::egress::Egress;
 use chassis::{Context, jitter};
-use tokio::time::{Instant, sleep, timeout_at};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tracing::warn;
 
 use self::http::HttpService;
@@ -38,8 +39,12 @@ const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_GROWTH: f64 = 1.5;
 const PAUSE_MAX: Duration = Duration::from_mins(1);
 
-/// How long an attempt may take, unless the integration says so.
+/// How long an attempt may take, unless the integration has a `timeout`. It doubles whenever it expires: otherwise a service
+/// that needs longer would receive copies indefinitely.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// No retry starts with less time left: it could be canceled after the service has accepted it, and then be repeated.
+const ATTEMPT_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// The largest file with a secret.
 const SECRET_BYTES_MAX: u64 = 64 << 10;
@@ -83,6 +88,9 @@ struct Target {
     key: String,
     integration: Integration,
     service: Service,
+    /// By group key, the end of a `Retry-After` that has outlasted its notification. Other groups may have another URL or
+    /// channel, so they do not wait. Expired entries are removed when one is added.
+    postponed: Mutex<BTreeMap<String, (Instant, Failure)>>,
 }
 
 #[derive(Debug)]
@@ -142,7 +150,12 @@ impl Sender {
                 }
                 let service = Service::new(integration, &context).map_err(wrong)?;
                 metrics.show(integration.kind());
-                targets.push(Target { key, integration: integration.clone(), service });
+                targets.push(Target {
+                    key,
+                    integration: integration.clone(),
+                    service,
+                    postponed: Mutex::default(),
+                });
             }
             ready.insert(receiver.name, targets);
         }
@@ -195,10 +208,15 @@ impl Sender {
         kept: &BTreeMap<String, String>,
         deadline: Instant,
     ) -> Result<BTreeMap<String, String>, (u32, Failure)> {
+        target.wait(&notification.group_key, deadline).await.map_err(|failure| (0, failure))?;
+        let own = target.integration.timeout();
+        let mut timeout =
+            own.map_or(ATTEMPT_TIMEOUT, |own| Duration::from_millis(own.ms.unsigned_abs()));
         let (mut kept, mut pause, mut attempts) = (kept.clone(), FIRST_PAUSE, 0);
         loop {
             attempts += 1;
-            let failure = match self.attempt(target, notification, &kept, deadline).await {
+            let end = deadline.min(Instant::now() + timeout);
+            let failure = match self.attempt(target, notification, &kept, end).await {
                 Ok(kept) => return Ok(kept),
                 Err(failure) => failure,
             };
@@ -208,8 +226,12 @@ impl Sender {
                 continue;
             }
             let next = jitter::spread(pause).max(failure.retry_after.unwrap_or_default());
-            if !failure.is_retryable || Instant::now() + next >= deadline {
+            if !failure.is_retryable || Instant::now() + next + ATTEMPT_TIME_MIN >= deadline {
+                target.postpone(&notification.group_key, &failure);
                 return Err((attempts, failure));
+            }
+            if own.is_none() && failure.reason == FailureReason::DeadlineExceeded {
+                timeout *= 2;
             }
             if attempts == 1 {
                 let Failure { text, .. } = &failure;
@@ -229,12 +251,7 @@ impl Sender {
         deadline: Instant,
     ) -> Result<BTreeMap<String, String>, Failure> {
         let begun = Instant::now();
-        let own = target.integration.timeout();
-        let own = own.map(|timeout| Duration::from_millis(timeout.ms.unsigned_abs()));
-        let timeout = own.unwrap_or(ATTEMPT_TIMEOUT);
-        let attempt = self.exchange(target, notification, kept);
-        let late = |_| Err(Failure::late(begun.elapsed()));
-        let outcome = timeout_at(deadline.min(begun + timeout), attempt).await.unwrap_or_else(late);
+        let outcome = self.exchange(target, notification, kept, deadline).await;
         self.metrics.attempt(target.integration.kind(), begun.elapsed(), outcome.is_ok());
         outcome
     }
@@ -244,6 +261,7 @@ impl Sender {
         target: &Target,
         notification: &Notification,
         kept: &BTreeMap<String, String>,
+        deadline: Instant,
     ) -> Result<BTreeMap<String, String>, Failure> {
         let read_secret = |path: &str| read_secret(self.source, path);
         let access_token = match &target.service {
@@ -260,14 +278,37 @@ impl Sender {
         };
         match &target.service {
             Service::Mail(server) => {
-                server.deliver(notification, &context).await?;
+                until(deadline, server.deliver(notification, &context)).await?;
                 Ok(BTreeMap::new())
             }
             Service::Http(service) => {
                 let requests = Requests::new(&target.integration, notification, &context)?;
-                service.deliver(requests).await
+                service.deliver(requests, deadline).await
             }
         }
+    }
+}
+
+impl Target {
+    /// Keeps the `Retry-After` of a notification's last attempt for the next notification of the group.
+    fn postpone(&self, group_key: &str, failure: &Failure) {
+        let Some(delay) = failure.retry_after.filter(|_| failure.is_retryable) else { return };
+        let (now, mut postponed) = (Instant::now(), self.postponed.lock());
+        postponed.retain(|_, (end, _)| *end > now);
+        postponed.insert(group_key.to_owned(), (now + delay, failure.clone()));
+    }
+
+    /// Waits while a group is postponed. Fails immediately if that lasts beyond the deadline.
+    async fn wait(&self, group_key: &str, deadline: Instant) -> Result<(), Failure> {
+        let Some((end, failure)) = self.postponed.lock().get(group_key).cloned() else {
+            return Ok(());
+        };
+        if end + ATTEMPT_TIME_MIN >= deadline {
+            let text = format!("waiting for the Retry-After of: {}", failure.text);
+            return Err(Failure { text, ..failure });
+        }
+        sleep_until(end).await;
+        Ok(())
     }
 }
 
@@ -317,6 +358,15 @@ impl From<Rejection> for Failure {
         let Rejection { text, is_retryable, reason } = rejection;
         Self { text, reason, is_retryable, retry_after: None }
     }
+}
+
+/// Cancels a step of an attempt at the deadline.
+async fn until<T>(
+    deadline: Instant,
+    step: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    let begun = Instant::now();
+    timeout_at(deadline, step).await.unwrap_or_else(|_| Err(Failure::late(begun.elapsed())))
 }
 
 fn no_files(path: &str) -> String {

@@ -9,6 +9,7 @@
 mod answer;
 mod discord;
 mod email;
+mod endpoint;
 mod incidentio;
 mod jira;
 mod mattermost;
@@ -22,6 +23,7 @@ mod sns;
 mod teams;
 mod telegram;
 mod text;
+mod truncated;
 mod victorops;
 mod webex;
 mod webhook;
@@ -36,7 +38,7 @@ use serde::Serialize;
 use url::form_urlencoded::Serializer;
 
 pub use self::answer::{FailureReason, HttpAnswer, Rejection};
-pub use self::email::{Mail, SmtpLogin, login, mail};
+pub use self::email::{EncodedMail, Mail, SmtpLogin, login, mail};
 pub use self::requests::Requests;
 use crate::annotations::Annotations;
 use crate::config::receiver::{Integration, Receiver};

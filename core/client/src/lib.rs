@@ -26,6 +26,7 @@ mod oauth2;
 mod pool;
 mod proxy;
 mod redirect;
+mod retry_after;
 mod tcp;
 mod tls;
 
@@ -54,6 +55,7 @@ use self::http2::origins::Origins;
 use self::pool::Pool;
 use self::proxy::{Proxies, ProxyKind};
 use self::redirect::Redirects;
+pub use self::retry_after::retry_after;
 pub use self::tcp::TcpClient;
 use self::tls::Tls;
 

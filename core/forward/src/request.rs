@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chassis::Context;
-use client::{AwsSigner, ClientRequest, ClientResponse, HttpClient};
-use http::header::{CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER};
+use client::{AwsSigner, ClientRequest, ClientResponse, HttpClient, retry_after};
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use model::forwarded::FORWARDED_BY_HEADER;
 use model::{Clock, TenantId};
@@ -25,8 +25,6 @@ use crate::settings::{MessageVersion, RemoteStorageSettings, TENANT_HEADER};
 
 /// How much of an answer is read if it is an error. Prometheus reads as much.
 const ERROR_BYTES_MAX: usize = 1_024;
-/// The longest pause that a server can ask for.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(10 * 60);
 
 /// How much a server has stored, by its headers.
 const WRITTEN_HEADERS: [&str; 3] = [
@@ -142,7 +140,7 @@ impl Requests {
         let is_busy = status == StatusCode::TOO_MANY_REQUESTS && self.settings.queue.repeats_on_429;
         if status.is_server_error() || is_busy {
             let after = retry_after(&response.headers, self.clock.now_ms());
-            return Outcome::Failed { reason, after };
+            return Outcome::Failed { reason, after: after.filter(|delay| !delay.is_zero()) };
         }
         Outcome::Refused { reason, written: written.unwrap_or_default() }
     }
@@ -166,40 +164,4 @@ async fn error_text(response: &mut ClientResponse) -> String {
     }
     body.truncate(ERROR_BYTES_MAX);
     String::from_utf8_lossy(&body).trim_end().to_owned()
-}
-
-/// How long to wait, as a server says it: in seconds, or until a time.
-fn retry_after(headers: &HeaderMap, now_ms: i64) -> Option<Duration> {
-    let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
-    let after = match text.parse() {
-        Ok(seconds) => Duration::from_secs(seconds),
-        Err(_) => {
-            let until_ms = chrono::DateTime::parse_from_rfc2822(text).ok()?.timestamp_millis();
-            Duration::from_millis(u64::try_from(until_ms - now_ms).ok()?)
-        }
-    };
-    (!after.is_zero()).then_some(after.min(RETRY_AFTER_MAX))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_pause_is_a_number_of_seconds_or_a_time() {
-        let now_ms = 1_445_412_470_000;
-        for (text, expected) in [
-            ("120", Some(120)),
-            ("Wed, 21 Oct 2015 07:28:00 GMT", Some(10)),
-            ("Wed, 21 Oct 2015 07:27:00 GMT", None),
-            ("0", None),
-            ("-1", None),
-            ("soon", None),
-            ("999999", Some(600)),
-        ] {
-            let headers = HeaderMap::from_iter([(RETRY_AFTER, HeaderValue::from_static(text))]);
-            assert_eq!(retry_after(&headers, now_ms), expected.map(Duration::from_secs), "{text}");
-        }
-        assert_eq!(retry_after(&HeaderMap::new(), now_ms), None);
-    }
 }

@@ -1,24 +1,31 @@
 //! Services that take notifications by HTTP.
+//!
+//! Once a status has arrived, a body that is truncated, too large or late is not an error: the part that arrived is evaluated.
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
-use ::http::header::{CONTENT_TYPE, RETRY_AFTER};
-use ::http::{HeaderMap, HeaderName, HeaderValue, Method};
+use ::http::header::CONTENT_TYPE;
+use ::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use alerting::config::receiver::Integration;
 use alerting::payload::{HttpAnswer, HttpMessage, Requests};
 use bytes::Bytes;
 use chassis::Context;
-use client::{AwsSigner, ClientError, ClientRequest, ClientResponse, HttpClient};
+use client::{AwsSigner, ClientError, ClientRequest, ClientResponse, HttpClient, retry_after};
 use config::sections::client::HttpClient as ClientSettings;
+use model::Clock;
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
-use super::Failure;
+use super::{Failure, until};
 
-/// How much of an answer is read. What services say of a message is short.
-const ANSWER_BYTES_MAX: usize = 64 << 10;
+/// How much of a response is read. Some services echo the message, and Jira lists whole workflows.
+const BODY_BYTES_MAX: usize = 1 << 20;
+
+/// How long to wait for a body that serves only an error message, or the reuse of the connection.
+const OPTIONAL_BODY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a token is used that a service has given: WeCom's last for two hours.
 const ACCESS_TOKEN_LIFETIME: Duration = Duration::from_mins(110);
@@ -26,6 +33,7 @@ const ACCESS_TOKEN_LIFETIME: Duration = Duration::from_mins(110);
 /// A service, reached as `http_config` says.
 pub(super) struct HttpService {
     client: HttpClient,
+    clock: Arc<dyn Clock>,
     /// For services of Amazon.
     signer: Option<AwsSigner>,
     /// What the service has given to prove oneself with, and until when it is used.
@@ -44,7 +52,12 @@ impl HttpService {
             }
             _ => None,
         };
-        Ok(Self { client, signer, access_token: Mutex::default() })
+        Ok(Self {
+            client,
+            clock: Arc::clone(&context.clock),
+            signer,
+            access_token: Mutex::default(),
+        })
     }
 
     /// The token that the service has given, unless it has become too old or was not taken.
@@ -58,8 +71,9 @@ impl HttpService {
     pub(super) async fn deliver(
         &self,
         mut requests: Requests<'_>,
+        deadline: Instant,
     ) -> Result<BTreeMap<String, String>, Failure> {
-        let delivered = self.send_all(&mut requests).await;
+        let delivered = self.send_all(&mut requests, deadline).await;
         if delivered.is_err() {
             *self.access_token.lock() = None;
         } else if let Some(token) = requests.access_token() {
@@ -69,11 +83,20 @@ impl HttpService {
         delivered.map(|()| requests.into_kept())
     }
 
-    async fn send_all(&self, requests: &mut Requests<'_>) -> Result<(), Failure> {
+    async fn send_all(
+        &self,
+        requests: &mut Requests<'_>,
+        deadline: Instant,
+    ) -> Result<(), Failure> {
         while let Some(message) = requests.next_message() {
             let failed = |error: ClientError| Failure::passing(without_urls(&error.to_string()));
-            let mut response = self.client.send(self.request(message)?).await.map_err(failed)?;
-            let body = read_body(&mut response).await.map_err(failed)?;
+            let sent = async { self.client.send(self.request(message)?).await.map_err(failed) };
+            let mut response = until(deadline, sent).await?;
+            let body_deadline = match response.status.is_success() && requests.needs_body() {
+                true => deadline,
+                false => deadline.min(Instant::now() + OPTIONAL_BODY_TIMEOUT),
+            };
+            let (body, is_complete) = read_body(&mut response, body_deadline).await;
             let content_type = response.headers.get(CONTENT_TYPE);
             let content_type = content_type.map(|value| String::from_utf8_lossy(value.as_bytes()));
             let answer = HttpAnswer {
@@ -81,9 +104,17 @@ impl HttpService {
                 content_type: content_type.as_deref().unwrap_or_default(),
                 body: &String::from_utf8_lossy(&body),
             };
-            requests.answer(answer).map_err(|rejection| Failure {
-                retry_after: retry_after(&response.headers),
-                ..Failure::from(rejection)
+            let outcome = if is_complete {
+                requests.answer(answer)
+            } else {
+                requests.truncated_answer(answer)
+            };
+            outcome.map_err(|rejection| {
+                let retry_after = retry_after(&response.headers, self.clock.now_ms());
+                let is_postponed =
+                    response.status == StatusCode::TOO_MANY_REQUESTS && retry_after.is_some();
+                let is_retryable = rejection.is_retryable || is_postponed;
+                Failure { is_retryable, retry_after, ..Failure::from(rejection) }
             })?;
         }
         Ok(())
@@ -127,23 +158,16 @@ fn request(message: HttpMessage) -> Result<ClientRequest, Failure> {
     Ok(ClientRequest { method, url: message.url, unix_socket: None, headers, body })
 }
 
-/// The beginning of a body.
-async fn read_body(response: &mut ClientResponse) -> Result<Vec<u8>, ClientError> {
+/// The part of a body that arrives before the deadline and the size limit, and whether that is all of it.
+async fn read_body(response: &mut ClientResponse, deadline: Instant) -> (Vec<u8>, bool) {
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await? {
-        let room = ANSWER_BYTES_MAX - body.len();
-        body.extend_from_slice(&chunk[..chunk.len().min(room)]);
-        if body.len() == ANSWER_BYTES_MAX {
-            break;
-        }
+    while body.len() < BODY_BYTES_MAX
+        && let Ok(Ok(chunk)) = timeout_at(deadline, response.chunk()).await
+    {
+        let Some(chunk) = chunk else { return (body, true) };
+        body.extend_from_slice(&chunk[..chunk.len().min(BODY_BYTES_MAX - body.len())]);
     }
-    Ok(body)
-}
-
-/// How long a service wants to be left alone, if it says so in seconds.
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let seconds = headers.get(RETRY_AFTER)?.to_str().ok()?.trim().parse().ok()?;
-    Some(Duration::from_secs(seconds))
+    (body, false)
 }
 
 /// URLs of services are often secrets, and errors of the client name them in quotes.

@@ -1,7 +1,9 @@
 //! Notifications to services on this machine: what arrives there, and what becomes of services that refuse, fail or hang.
 
 mod mail;
+mod responses;
 mod services;
+mod smtp_dialects;
 
 use std::net::SocketAddr;
 

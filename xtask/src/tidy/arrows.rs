@@ -51,11 +51,7 @@ const ARROWS: &[Row] = &[
         &["datafusion"],
     ),
     ("compactor", &["archive", "chassis", "config", "head", "model", "promql"], &[]),
-    (
-        "ruler",
-        &["alerting", "chassis", "client", "cluster", "config", "model", "promql"],
-        &["lettre"],
-    ),
+    ("ruler", &["alerting", "chassis", "client", "cluster", "config", "model", "promql"], &[]),
     (
         "varve",
         &[

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use config::json;
 use serde::Deserialize;
 
 use super::{rocketchat, slack, sns, wechat};
@@ -97,7 +98,7 @@ pub(super) fn judge(
     if let Integration::Telegram(_) = integration {
         return judge_telegram(answer);
     }
-    if (200..300).contains(&answer.status) {
+    if answer.is_success() {
         let judged = match integration {
             Integration::Slack(slack) => {
                 return judge_slack(answer, slack.update_message == Some(true));
@@ -140,13 +141,13 @@ fn judge_slack(
     is_kept: bool,
 ) -> Result<BTreeMap<String, String>, Rejection> {
     let refused = |text| Rejection { text, is_retryable: false, reason: FailureReason::Client };
-    if !answer.content_type.starts_with("application/json") {
-        return match answer.body {
+    if !answer.is_json() {
+        return match answer.body.trim() {
             "ok" => Ok(BTreeMap::new()),
             body => Err(refused(format!("received an error response from Slack: {}", shown(body)))),
         };
     }
-    match serde_json::from_str(answer.body) {
+    match json::read(answer.body.as_bytes()) {
         Ok(SlackAnswer { ok: true, channel, ts, .. }) => {
             let is_known = !channel.is_empty() && !ts.is_empty();
             Ok(if is_kept && is_known { slack::kept(channel, ts) } else { BTreeMap::new() })
@@ -164,7 +165,7 @@ fn judge_slack(
 
 /// Telegram explains everything in the body, and nothing is final: bots are let into chats later.
 fn judge_telegram(answer: HttpAnswer<'_>) -> Result<BTreeMap<String, String>, Rejection> {
-    let told: TelegramAnswer = serde_json::from_str(answer.body).unwrap_or_default();
+    let told: TelegramAnswer = json::read(answer.body.as_bytes()).unwrap_or_default();
     if told.ok {
         return Ok(BTreeMap::new());
     }
@@ -175,7 +176,7 @@ fn judge_telegram(answer: HttpAnswer<'_>) -> Result<BTreeMap<String, String>, Re
 
 /// What PagerDuty says of an event that is wrong.
 fn pagerduty_details(answer: HttpAnswer<'_>) -> String {
-    match serde_json::from_str(answer.body) {
+    match json::read_first(answer.body.as_bytes()) {
         Ok(PagerDutyAnswer { message, errors }) if answer.status == 400 => {
             shown(&format!("{message}: {}", errors.join(",")))
         }
@@ -185,7 +186,7 @@ fn pagerduty_details(answer: HttpAnswer<'_>) -> String {
 
 /// What incident.io says of alerts that it does not take.
 fn incidentio_details(body: &str) -> String {
-    let told: IncidentIoAnswer = serde_json::from_str(body).unwrap_or_default();
+    let told: IncidentIoAnswer = json::read_first(body.as_bytes()).unwrap_or_default();
     let parts = [told.message, told.error, told.errors.join(", ")];
     let parts = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>();
     shown(&parts.join(": "))
@@ -194,6 +195,16 @@ fn incidentio_details(body: &str) -> String {
 /// The beginning of a text from outside.
 pub(super) fn shown(text: &str) -> String {
     text.trim_end().chars().take(BODY_CHARS_MAX).collect()
+}
+
+impl HttpAnswer<'_> {
+    pub(super) fn is_success(self) -> bool {
+        (200..300).contains(&self.status)
+    }
+
+    pub(super) fn is_json(self) -> bool {
+        self.content_type.starts_with("application/json")
+    }
 }
 
 impl FailureReason {

@@ -1,13 +1,15 @@
-//! Mail about a notification, before it is written out, and the login of the server that takes it.
+//! The mail about a notification, with its templates expanded.
 
-use std::fmt;
+mod address;
+mod login;
+mod mime;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use chrono::DateTime;
 use config::values::Text;
 
-use super::text::{Texts, read_secret};
+pub use self::login::{SmtpLogin, login};
+pub use self::mime::EncodedMail;
+use super::text::Texts;
 use super::{PayloadContext, PayloadError, incident_key, message_key};
 use crate::config::receiver::email::{Email, canonical_name};
 use crate::notification::Notification;
@@ -30,17 +32,6 @@ pub struct Mail {
     pub html: Option<String>,
 }
 
-/// How a mail server is told who sends.
-#[derive(Clone, PartialEq, Eq)]
-pub struct SmtpLogin {
-    /// An account of the server.
-    pub username: String,
-    /// Its password.
-    pub password: String,
-    /// For whom the account acts; empty for itself.
-    pub identity: String,
-}
-
 /// The mail that tells of a notification.
 ///
 /// # Errors
@@ -51,18 +42,20 @@ pub fn mail(
     context: &PayloadContext<'_>,
 ) -> Result<Mail, PayloadError> {
     let texts = Texts::new(notification, context);
-    let from = texts.get("from", email.from.as_ref(), "")?;
-    let to = texts.get("to", email.to.as_ref(), "")?;
+    let from = one_line(&texts.get("from", email.from.as_ref(), "")?);
+    let to = one_line(&texts.get("to", email.to.as_ref(), "")?);
     let mut headers = Vec::new();
     for (name, Text(text)) in email.headers.iter().flatten() {
         let value = texts.expand(&format!("headers: {name}"), text)?;
         headers.push((canonical_name(name), one_line(&value)));
     }
-    let subject = r#"{{ template "email.default.subject" . }}"#;
+    if !headers.iter().any(|(name, _)| name == "Subject") {
+        let subject = texts.expand("subject", r#"{{ template "email.default.subject" . }}"#)?;
+        headers.push(("Subject".to_owned(), one_line(&subject)));
+    }
     let day = DateTime::from_timestamp_millis(notification.at_ms).unwrap_or_default();
     let id = format!("<{}@{}>", message_key(notification, context), domain(&from));
     let mut usual = vec![
-        ("Subject", texts.expand("subject", subject)?),
         ("To", to.clone()),
         ("From", from.clone()),
         ("Message-Id", id),
@@ -80,7 +73,7 @@ pub fn mail(
     }
     for (name, value) in usual {
         if !headers.iter().any(|(known, _)| known == name) {
-            headers.push((name.to_owned(), one_line(&value)));
+            headers.push((name.to_owned(), value));
         }
     }
     let html = email.html.as_deref().unwrap_or(r#"{{ template "email.default.html" . }}"#);
@@ -95,27 +88,6 @@ pub fn mail(
     })
 }
 
-/// How to log in before sending; `None` for nobody in particular.
-///
-/// # Errors
-/// When the password's file cannot be read, or there is no password.
-pub fn login(
-    email: &Email,
-    context: &PayloadContext<'_>,
-) -> Result<Option<SmtpLogin>, PayloadError> {
-    let username = email.auth_username.clone().filter(|name| !name.trim().is_empty());
-    let Some(username) = username else { return Ok(None) };
-    let (password, file) = (email.auth_password.as_ref(), email.auth_password_file.as_ref());
-    let password = read_secret(context, password, file)?;
-    if password.is_empty() {
-        return Err(PayloadError::Unusable(format!(
-            "auth_username is {username:?}, but there is no auth_password"
-        )));
-    }
-    let identity = email.auth_identity.clone().unwrap_or_default();
-    Ok(Some(SmtpLogin { username, password, identity }))
-}
-
 /// Labels and annotations may have line breaks, behind which a mail would have other headers.
 fn one_line(value: &str) -> String {
     value.split(char::is_control).filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
@@ -127,18 +99,4 @@ fn domain(address: &str) -> String {
     let domain: String =
         domain.chars().take_while(|c| c.is_ascii_alphanumeric() || "-.".contains(*c)).collect();
     if domain.is_empty() { "localhost".to_owned() } else { domain }
-}
-
-impl SmtpLogin {
-    /// What the mechanism PLAIN sends.
-    #[must_use]
-    pub fn plain(&self) -> String {
-        BASE64_STANDARD.encode([&*self.identity, &self.username, &self.password].join("\0"))
-    }
-}
-
-impl fmt::Debug for SmtpLogin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SmtpLogin").field("username", &self.username).finish_non_exhaustive()
-    }
 }

@@ -8,9 +8,11 @@
 use std::mem;
 
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::answer::FailureReason;
+use super::endpoint::{endpoint, split};
 use super::requests::Dialogue;
 use super::text::{Texts, is_firing, truncate};
 use super::{HttpMessage, PayloadContext, PayloadError, Rejection, incident_key};
@@ -104,7 +106,7 @@ pub(super) fn messages(
     let texts = Texts::new(notification, context);
     let label = format!("ALERT{{{}}}", incident_key(notification));
     let is_firing = is_firing(notification);
-    let api_url = jira.api_url.as_ref().map_or("", AsRef::as_ref).trim_end_matches('/').to_owned();
+    let api_url = jira.api_url.as_ref().map_or("", AsRef::as_ref).to_owned();
     let fields = fields(jira, &texts, &label)?;
     let mut changed_fields = fields.clone();
     let is_fixed = |may_change: Option<bool>| may_change == Some(false);
@@ -114,7 +116,8 @@ pub(super) fn messages(
         ("labels", jira.labels.as_ref().is_some_and(|labels| is_fixed(labels.enable_update))),
     ];
     if let Value::Object(changed) = &mut changed_fields {
-        changed.retain(|name, _| !fixed.contains(&(name.as_str(), true)));
+        let is_custom = |name: &str| jira.fields.as_ref().is_some_and(|it| it.contains_key(name));
+        changed.retain(|name, _| is_custom(name) || !fixed.contains(&(name.as_str(), true)));
     }
     let search = search(jira, &api_url, &query(jira, &texts, &label, is_firing)?);
     let transition = if is_firing { &jira.reopen_transition } else { &jira.resolve_transition };
@@ -132,23 +135,26 @@ fn query(
     is_firing: bool,
 ) -> Result<String, PayloadError> {
     let wont_fix = jira.wont_fix_resolution.as_ref().filter(|name| !name.is_empty());
-    let wont_fix = wont_fix.map(|name| format!("resolution != {name:?} and ")).unwrap_or_default();
+    // In JQL, `!=` does not match an empty field, and open issues have no resolution. Strings are quoted as in JSON.
+    let wont_fix = wont_fix.map_or_else(String::new, |name| {
+        format!("(resolution is EMPTY or resolution != {}) and ", json!(name))
+    });
     let can_reopen = jira.reopen_transition.as_ref().is_some_and(|name| !name.is_empty());
     let minutes = jira.reopen_duration.map_or(0, |duration| duration.ms / 60_000);
     let status = match is_firing && can_reopen && minutes > 0 {
         true => format!("(resolutiondate is EMPTY OR resolutiondate >= -{minutes}m)"),
         false => "statusCategory != Done".to_owned(),
     };
-    let project = texts.get("project", jira.project.as_ref(), "")?;
+    let project = Value::from(texts.get("project", jira.project.as_ref(), "")?);
     Ok(format!(
-        "{wont_fix}{status} and project={project:?} and labels={label:?} order by status ASC,resolutiondate DESC"
+        "{wont_fix}{status} and project={project} and labels={label:?} order by status ASC,resolutiondate DESC"
     ))
 }
 
 fn search(jira: &Jira, api_url: &str, query: &str) -> HttpMessage {
     let url = match jira.is_cloud() {
-        true => format!("{api_url}/search/jql").replacen(VERSION_2, VERSION_3, 1),
-        false => format!("{api_url}/search"),
+        true => endpoint(api_url, "search/jql", "").replacen(VERSION_2, VERSION_3, 1),
+        false => endpoint(api_url, "search", ""),
     };
     let body = json!({ "jql": query, "maxResults": 2, "fields": ["status"] });
     in_english(HttpMessage::post(url, &body))
@@ -178,9 +184,9 @@ fn fields(jira: &Jira, texts: &Texts<'_>, label: &str) -> Result<Value, PayloadE
         "summary": truncate(summary, SUMMARY_CHARS_MAX),
         "labels": labels,
     });
-    if !description.is_empty() {
-        let api_url = jira.api_url.as_ref().map_or("", AsRef::as_ref).trim_end_matches('/');
-        let is_document = api_url.ends_with("/3");
+    let is_document = split(jira.api_url.as_ref().map_or("", AsRef::as_ref)).0.ends_with("/3");
+    let content = if is_document { description.trim() } else { &description };
+    if !content.is_empty() {
         fields["description"] = describe(description, is_document);
     }
     let priority = r#"{{ template "jira.default.priority" . }}"#;
@@ -210,8 +216,8 @@ fn describe(text: String, is_document: bool) -> Value {
 }
 
 /// Reads an answer that may only have what Jira sends.
-fn read<'a, T: Deserialize<'a>>(answer: &'a str) -> Result<T, Rejection> {
-    serde_json::from_str(answer)
+fn read<T: DeserializeOwned>(answer: &str) -> Result<T, Rejection> {
+    config::json::read(answer.as_bytes())
         .map_err(|error| refused(format!("invalid response from Jira: {error}")))
 }
 
@@ -221,7 +227,7 @@ fn refused(text: String) -> Rejection {
 
 impl Issue {
     fn post(&self, path: &str, body: &Value) -> HttpMessage {
-        in_english(HttpMessage::post(format!("{}/issue{path}", self.api_url), body))
+        in_english(HttpMessage::post(endpoint(&self.api_url, &format!("issue{path}"), ""), body))
     }
 
     /// Makes an issue, or changes the one that the search has found.
@@ -257,12 +263,20 @@ impl Dialogue for Issue {
                 Ok(self.save(issues.into_iter().next()))
             }
             Step::Change(key) => {
-                let url = format!("{}/issue/{key}/transitions", self.api_url);
+                let url = endpoint(&self.api_url, &format!("issue/{key}/transitions"), "");
                 self.step = Step::Transitions(key);
                 Ok(Some(in_english(HttpMessage::get(url))))
             }
             Step::Transitions(key) => self.transit(&key, answer).map(Some),
             Step::Last => Ok(None),
+        }
+    }
+
+    fn result_field(&self) -> Option<&'static str> {
+        match self.step {
+            Step::Search => Some("issues"),
+            Step::Transitions(_) => Some("transitions"),
+            Step::Change(_) | Step::Last => None,
         }
     }
 }

@@ -156,7 +156,7 @@ impl Attachment {
             fallback: get("fallback", &settings.fallback)?,
             color: get("color", &settings.color)?,
             pretext: get("pretext", &settings.pretext)?,
-            text: truncate(get("text", &settings.text)?, TEXT_CHARS_MAX),
+            text: get("text", &settings.text)?,
             author_name: get("author_name", &settings.author_name)?,
             author_link: get("author_link", &settings.author_link)?,
             author_icon: get("author_icon", &settings.author_icon)?,

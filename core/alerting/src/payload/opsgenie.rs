@@ -4,6 +4,7 @@ use config::values::Text;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::endpoint::endpoint;
 use super::text::{Texts, is_firing, truncate};
 use super::{HttpMessage, PayloadContext, PayloadError, incident_key};
 use crate::config::receiver::opsgenie::{Opsgenie, OpsgenieResponder};
@@ -63,7 +64,7 @@ pub(super) fn messages(
         }
     };
     let key = texts.secret(opsgenie.api_key.as_ref(), opsgenie.api_key_file.as_ref())?;
-    let authorization = format!("GenieKey {}", texts.expand("api_key", &key)?);
+    let authorization = format!("GenieKey {}", texts.expand("api_key", &key)?.trim());
     for message in &mut messages {
         message.headers.push(("authorization", authorization.clone()));
     }
@@ -79,24 +80,21 @@ fn firing(
     let alert = Alert::new(opsgenie, texts, alias)?;
     let mut messages = vec![HttpMessage::post(url(opsgenie, "", ""), &alert)];
     if opsgenie.update_alerts == Some(true) {
-        let changes = [
-            ("/message", json!({ "message": alert.message })),
-            ("/description", json!({ "description": alert.description })),
-        ];
-        messages.extend(changes.map(|(part, body)| HttpMessage {
-            method: "PUT",
-            ..HttpMessage::post(url(opsgenie, alias, part), &body)
-        }));
+        for (field, text) in [("message", alert.message), ("description", alert.description)] {
+            let body = if text.is_empty() { json!({}) } else { json!({ field: text }) };
+            let url = url(opsgenie, alias, &format!("/{field}"));
+            messages.push(HttpMessage { method: "PUT", ..HttpMessage::post(url, &body) });
+        }
     }
     Ok(messages)
 }
 
 /// The URL of all alerts, or of a part of the one with an alias.
 fn url(opsgenie: &Opsgenie, alias: &str, part: &str) -> String {
-    let api = opsgenie.api_url.as_ref().map_or(API_URL, AsRef::as_ref).trim_end_matches('/');
+    let api = opsgenie.api_url.as_ref().map_or(API_URL, AsRef::as_ref);
     match alias {
-        "" => format!("{api}/v2/alerts"),
-        alias => format!("{api}/v2/alerts/{alias}{part}?identifierType=alias"),
+        "" => endpoint(api, "v2/alerts", ""),
+        alias => endpoint(api, &format!("v2/alerts/{alias}{part}"), "identifierType=alias"),
     }
 }
 

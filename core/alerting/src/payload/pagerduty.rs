@@ -151,11 +151,12 @@ impl Event {
     ) -> Result<Self, PayloadError> {
         let routing_key =
             texts.secret(pagerduty.routing_key.as_ref(), pagerduty.routing_key_file.as_ref())?;
-        let source = pagerduty.source.as_ref().or(pagerduty.client.as_ref());
+        let source = pagerduty.source.as_ref().filter(|text| !text.is_empty());
+        let severity = pagerduty.severity.as_ref().filter(|text| !text.is_empty());
         let payload = Payload {
             summary: summary(pagerduty, texts)?,
-            source: texts.get("source", source, CLIENT)?,
-            severity: texts.get("severity", pagerduty.severity.as_ref(), "error")?,
+            source: texts.get("source", source.or(pagerduty.client.as_ref()), CLIENT)?,
+            severity: texts.get("severity", severity, "error")?,
             class: texts.get("class", pagerduty.class.as_ref(), "")?,
             component: texts.get("component", pagerduty.component.as_ref(), "")?,
             group: texts.get("group", pagerduty.group.as_ref(), "")?,

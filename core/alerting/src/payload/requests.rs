@@ -6,9 +6,9 @@ use std::fmt;
 
 use super::answer::judge;
 use super::{
-    HttpAnswer, HttpMessage, PayloadContext, PayloadError, Rejection, discord, incidentio, jira,
-    mattermost, opsgenie, pagerduty, pushover, rocketchat, slack, sns, teams, telegram, victorops,
-    webex, webhook, wechat,
+    FailureReason, HttpAnswer, HttpMessage, PayloadContext, PayloadError, Rejection, discord,
+    incidentio, jira, mattermost, opsgenie, pagerduty, pushover, rocketchat, slack, sns, teams,
+    telegram, truncated, victorops, webex, webhook, wechat,
 };
 use crate::config::receiver::Integration;
 use crate::notification::Notification;
@@ -28,6 +28,9 @@ pub(super) trait Dialogue: Send {
     /// # Errors
     /// When the answer leads nowhere.
     fn next(&mut self, answer: &str) -> Result<Option<HttpMessage>, Rejection>;
+
+    /// The field of the next response that decides how to continue; `None` if the status does.
+    fn result_field(&self) -> Option<&'static str>;
 
     /// What the service has given to prove oneself with, if it has by now.
     fn access_token(&self) -> Option<&str> {
@@ -74,6 +77,39 @@ impl<'a> Requests<'a> {
             self.waiting.extend(dialogue.next(answer.body)?);
         }
         Ok(())
+    }
+
+    /// Like [`Requests::answer`], for a response of whose body only the beginning has arrived.
+    ///
+    /// # Errors
+    /// When the service has rejected the request, or only the missing part would show that it has not.
+    pub fn truncated_answer(&mut self, answer: HttpAnswer<'_>) -> Result<(), Rejection> {
+        let Some(field) = self.result_field().filter(|_| answer.is_success()) else {
+            return self.answer(answer);
+        };
+        match truncated::object_with(answer.body, field) {
+            Some(body) => self.answer(HttpAnswer { body: &body, ..answer }),
+            None if truncated::is_delivery(self.integration, answer) => Ok(()),
+            None => Err(Rejection {
+                text: format!("the response is incomplete, and lacks the field {field:?}"),
+                is_retryable: true,
+                reason: FailureReason::Other,
+            }),
+        }
+    }
+
+    /// Whether the body of a 2xx response to the last request affects the result.
+    #[must_use]
+    pub fn needs_body(&self) -> bool {
+        self.result_field().is_some()
+    }
+
+    fn result_field(&self) -> Option<&'static str> {
+        match self.integration {
+            Integration::Slack(_) | Integration::Telegram(_) => Some("ok"),
+            Integration::RocketChat(_) => Some("success"),
+            _ => self.dialogue.as_ref()?.result_field(),
+        }
     }
 
     /// What later notifications prove themselves with ([`PayloadContext::access_token`]), if the service has given it.

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::answer::{FailureReason, shown};
+use super::endpoint::endpoint;
 use super::text::{Texts, truncate};
 use super::{HttpMessage, PayloadContext, PayloadError, Rejection};
 use crate::config::receiver::rocketchat::{RocketChat, RocketChatAction, RocketChatField};
@@ -80,8 +81,8 @@ pub(super) fn messages(
         avatar: usual(&texts, "icon_url", rocketchat.icon_url.as_ref())?,
         attachments: [Attachment::new(rocketchat, &texts)?],
     };
-    let url = rocketchat.api_url.as_ref().map_or(API_URL, AsRef::as_ref).trim_end_matches('/');
-    let mut message = HttpMessage::post(format!("{url}/api/v1/chat.postMessage"), &body);
+    let url = rocketchat.api_url.as_ref().map_or(API_URL, AsRef::as_ref);
+    let mut message = HttpMessage::post(endpoint(url, "api/v1/chat.postMessage", ""), &body);
     let token = texts.secret(rocketchat.token.as_ref(), rocketchat.token_file.as_ref())?;
     let id = texts.secret(rocketchat.token_id.as_ref(), rocketchat.token_id_file.as_ref())?;
     message.headers.extend([("x-auth-token", token), ("x-user-id", id)]);
@@ -97,7 +98,7 @@ fn usual(texts: &Texts<'_>, key: &str, own: Option<&String>) -> Result<String, P
 /// Some failures are answered with a success, and explained in the body.
 pub(super) fn judge(body: &str) -> Result<(), Rejection> {
     let refused = |text| Rejection { text, is_retryable: false, reason: FailureReason::Client };
-    match serde_json::from_str(body) {
+    match config::json::read(body.as_bytes()) {
         Ok(Answer { success: true, .. }) => Ok(()),
         Ok(Answer { error, .. }) => {
             Err(refused(format!("error response from Rocketchat: {}", shown(&error))))

@@ -2,6 +2,7 @@
 //! taken from their sources.
 
 mod services;
+mod settings;
 
 use std::iter;
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use config::values::Text;
 
+use super::endpoint::endpoint;
 use super::text::{Texts, is_firing, truncate};
 use super::{HttpMessage, PayloadContext, PayloadError, incident_key};
 use crate::config::receiver::victorops::VictorOps;
@@ -47,8 +48,8 @@ pub(super) fn messages(
     for (name, Text(text)) in victorops.custom_fields.iter().flatten() {
         body.insert(name, texts.expand(&format!("custom_fields: {name}"), text)?);
     }
-    let url = victorops.api_url.as_ref().map_or(API_URL, AsRef::as_ref).trim_end_matches('/');
+    let url = victorops.api_url.as_ref().map_or(API_URL, AsRef::as_ref);
     let key = texts.secret(victorops.api_key.as_ref(), victorops.api_key_file.as_ref())?;
     let route = get("routing_key", &victorops.routing_key, "")?;
-    Ok(vec![HttpMessage::post(format!("{url}/{key}/{route}"), &body)])
+    Ok(vec![HttpMessage::post(endpoint(url, &format!("{key}/{route}"), ""), &body)])
 }

@@ -5,6 +5,7 @@ use serde_json::json;
 use url::form_urlencoded::Serializer;
 
 use super::answer::{FailureReason, shown};
+use super::endpoint::endpoint;
 use super::requests::Dialogue;
 use super::text::Texts;
 use super::{HttpMessage, PayloadContext, PayloadError, Rejection};
@@ -59,7 +60,7 @@ pub(super) fn messages(
             body[name] = text.into();
         }
     }
-    let url = wechat.api_url.as_ref().map_or(API_URL, AsRef::as_ref).trim_end_matches('/');
+    let url = wechat.api_url.as_ref().map_or(API_URL, AsRef::as_ref);
     let corp_id = get("corp_id", &wechat.corp_id, "")?;
     let mut message = WaitingMessage {
         url: url.to_owned(),
@@ -77,13 +78,13 @@ pub(super) fn messages(
     let query = Serializer::new(String::new())
         .extend_pairs([("corpid", &message.corp_id), ("corpsecret", &secret)])
         .finish();
-    Ok((HttpMessage::get(format!("{url}/gettoken?{query}")), message))
+    Ok((HttpMessage::get(endpoint(url, "gettoken", &query)), message))
 }
 
 /// Failures are answered with a success, and explained in the body.
 pub(super) fn judge(body: &str) -> Result<(), Rejection> {
     let refused = |text| Rejection { text, is_retryable: false, reason: FailureReason::Other };
-    match serde_json::from_str(body) {
+    match config::json::read_first(body.as_bytes()) {
         Ok(Answer { errcode: 0, .. }) => Ok(()),
         Ok(Answer { errcode, errmsg, .. }) => {
             let is_retryable = STALE_TOKENS.contains(&errcode);
@@ -99,7 +100,7 @@ impl WaitingMessage {
         let token = self.token.as_ref()?;
         let query = Serializer::new(String::new()).append_pair("access_token", token).finish();
         self.is_sent = true;
-        Some(HttpMessage::post(format!("{}/message/send?{query}", self.url), &self.body))
+        Some(HttpMessage::post(endpoint(&self.url, "message/send", &query), &self.body))
     }
 }
 
@@ -108,13 +109,17 @@ impl Dialogue for WaitingMessage {
         if self.is_sent {
             return Ok(None);
         }
-        let answer: Answer = serde_json::from_str(answer).unwrap_or_default();
+        let answer: Answer = config::json::read_first(answer.as_bytes()).unwrap_or_default();
         if answer.access_token.is_empty() {
             let text = format!("invalid APISecret for CorpID: {}", self.corp_id);
             return Err(Rejection { text, is_retryable: false, reason: FailureReason::Auth });
         }
         (self.token, self.is_token_new) = (Some(answer.access_token), true);
         Ok(self.send())
+    }
+
+    fn result_field(&self) -> Option<&'static str> {
+        Some(if self.is_sent { "errcode" } else { "access_token" })
     }
 
     fn access_token(&self) -> Option<&str> {

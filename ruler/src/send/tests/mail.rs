@@ -10,7 +10,6 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::*;
-use crate::send::smtp::with_crlf;
 
 /// A server that takes mail, and refuses some recipients.
 struct MailSink {
@@ -128,13 +127,6 @@ fn encrypted() -> (TlsAcceptor, String) {
     let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     (TlsAcceptor::from(Arc::new(config.with_single_cert(chain, key).unwrap())), pem)
-}
-
-#[test]
-fn lines_of_mails_end_alike_whatever_the_template_has() {
-    for (text, mail) in [("", ""), ("a\nb\r\n\nc", "a\r\nb\r\n\r\nc"), ("a\rb", "a\rb")] {
-        assert_eq!(with_crlf(text), mail);
-    }
 }
 
 #[tokio::test]

@@ -96,22 +96,6 @@ impl Email {
             _ => Err("threading.thread_by_date must be either 'none' or 'daily'".to_owned()),
         }
     }
-
-    /// Refuses what asks for a login by CRAM-MD5 only, which would never succeed.
-    fn check_login(&self) -> Result<(), String> {
-        let has_secret =
-            is_given(self.auth_secret.as_ref()) || is_given(self.auth_secret_file.as_ref());
-        let has_password =
-            is_given(self.auth_password.as_ref()) || is_given(self.auth_password_file.as_ref());
-        match is_given(self.auth_username.as_ref()) && has_secret && !has_password {
-            true => {
-                Err("auth_secret is for CRAM-MD5 authentication, which Varve does not support: set auth_password to \
-                    use PLAIN or LOGIN"
-                    .to_owned())
-            }
-            false => Ok(()),
-        }
-    }
 }
 
 impl Check for Email {
@@ -124,10 +108,6 @@ impl Check for Email {
             let name = canonical_name(name);
             if names.contains(&name) {
                 return Err(format!("duplicate header {name:?} in email config"));
-            }
-            if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b':')
-            {
-                return Err(format!("{name:?} is not a valid header name"));
             }
             names.push(name);
         }
@@ -169,6 +149,6 @@ impl Settings for Email {
         );
         self.require_tls = self.require_tls.or(global.smtp_require_tls);
         self.force_implicit_tls = self.force_implicit_tls.or(global.smtp_force_implicit_tls);
-        self.check_login()
+        Ok(())
     }
 }

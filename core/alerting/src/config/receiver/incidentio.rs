@@ -1,12 +1,12 @@
 //! `incidentio_configs`: alert sources of incident.io.
 
-use config::inline::{Check, Checked};
-use config::sections::client::{Authorization, HttpClient, at_most_one};
+use config::inline::Check;
+use config::sections::client::at_most_one;
 use config::values::{Count, HttpUrl, Period, Secret, is_given};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;
-use super::values::{HttpConfig, NothingElse, one_of};
+use super::values::{HttpConfig, one_of, set_bearer_token};
 use crate::config::global::Global;
 
 /// An alert source, and the token with which it takes alerts.
@@ -23,6 +23,7 @@ pub struct IncidentIo {
     pub alert_source_token_file: Option<String>,
     /// All unless given, and if it is 0.
     pub max_alerts: Option<Count>,
+    #[serde(default, deserialize_with = "super::values::go_duration")]
     pub timeout: Option<Period>,
 }
 
@@ -41,13 +42,12 @@ impl Check for IncidentIo {
             is_given(self.alert_source_token_file.as_ref()),
         ];
         at_most_one("alert_source_token & alert_source_token_file", &tokens)?;
-        let http = self.http_config.as_ref().map(|http| http.inline.authorization.is_some());
-        match (http, self.has_token()) {
-            (Some(true), true) => {
+        match (&self.http_config, self.has_token()) {
+            (Some(http), true) if http.inline.authorization.is_some() => {
                 Err("cannot specify alert_source_token or alert_source_token_file when using \
                                        http_config.authorization")
             }
-            (Some(false), false) => {
+            (Some(http), false) if !http.inline.has_token() => {
                 Err("at least one of alert_source_token, alert_source_token_file or \
                                          http_config.authorization must be configured")
             }
@@ -64,21 +64,10 @@ impl Settings for IncidentIo {
 
     /// Has the client show the token, and nothing else that `http_config` may have.
     fn complete(&mut self, global: &Global) -> Result<(), String> {
-        if !self.has_token() {
-            return Ok(());
+        if self.has_token() {
+            let token = (self.alert_source_token.clone(), self.alert_source_token_file.clone());
+            set_bearer_token(&mut self.http_config, global, token);
         }
-        let usual = || HttpConfig { own: NothingElse {}, inline: HttpClient::default() };
-        let http = self
-            .http_config
-            .get_or_insert_with(|| global.http_config.clone().unwrap_or_else(usual));
-        (http.inline.basic_auth, http.inline.oauth2) = (None, None);
-        (http.inline.bearer_token, http.inline.bearer_token_file) = (None, None);
-        http.inline.authorization = Some(Checked(Authorization {
-            r#type: None,
-            credentials: self.alert_source_token.clone(),
-            credentials_file: self.alert_source_token_file.clone(),
-            credentials_ref: None,
-        }));
         Ok(())
     }
 }

@@ -1,11 +1,14 @@
 //! `jira_configs`: issues at Jira, one for each group of alerts.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use config::inline::Check;
 use config::values::{HttpUrl, Period, is_given};
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+use serde::de::{MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Number, Value};
 use url::Url;
 
 use super::Settings;
@@ -52,8 +55,7 @@ pub struct JiraText {
 }
 
 /// Labels of an issue, and whether later notifications change them.
-#[derive(Debug, Clone, Default, Deserialize, Serialize)]
-#[serde(from = "WrittenLabels")]
+#[derive(Debug, Clone, Default, Serialize)]
 pub struct JiraLabels {
     /// Templates.
     pub values: Option<Vec<String>>,
@@ -70,19 +72,18 @@ pub struct JiraLabels {
 )]
 enum WrittenText {
     Plain(String),
+    Number(Number),
     Mapping { template: Option<String>, enable_update: Option<bool> },
 }
 
-/// The two ways to write labels.
+/// Reads a list or a [`LabelsMapping`]. An untagged enum would reject labels that look like numbers.
+struct LabelsVisitor;
+
 #[derive(Deserialize)]
-#[serde(
-    untagged,
-    deny_unknown_fields,
-    expecting = "must be a list of strings, or have the keys values and enable_update"
-)]
-enum WrittenLabels {
-    Plain(Vec<String>),
-    Mapping { values: Option<Vec<String>>, enable_update: Option<bool> },
+#[serde(deny_unknown_fields)]
+struct LabelsMapping {
+    values: Option<Vec<String>>,
+    enable_update: Option<bool>,
 }
 
 /// Which kind of Jira it may be; Atlassian's own searches by another call.
@@ -136,16 +137,32 @@ impl From<WrittenText> for JiraText {
     fn from(written: WrittenText) -> Self {
         match written {
             WrittenText::Plain(text) => Self { template: Some(text), enable_update: None },
+            WrittenText::Number(number) => WrittenText::Plain(number.to_string()).into(),
             WrittenText::Mapping { template, enable_update } => Self { template, enable_update },
         }
     }
 }
 
-impl From<WrittenLabels> for JiraLabels {
-    fn from(written: WrittenLabels) -> Self {
-        match written {
-            WrittenLabels::Plain(values) => Self { values: Some(values), enable_update: None },
-            WrittenLabels::Mapping { values, enable_update } => Self { values, enable_update },
-        }
+impl<'de> Deserialize<'de> for JiraLabels {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(LabelsVisitor)
+    }
+}
+
+impl<'de> Visitor<'de> for LabelsVisitor {
+    type Value = JiraLabels;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of strings, or the keys values and enable_update")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<JiraLabels, A::Error> {
+        let values = Vec::deserialize(SeqAccessDeserializer::new(list))?;
+        Ok(JiraLabels { values: Some(values), enable_update: None })
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<JiraLabels, A::Error> {
+        let mapping = LabelsMapping::deserialize(MapAccessDeserializer::new(map))?;
+        Ok(JiraLabels { values: mapping.values, enable_update: mapping.enable_update })
     }
 }

@@ -41,6 +41,7 @@ pub struct PagerDuty {
     pub class: Option<String>,
     pub component: Option<String>,
     pub group: Option<String>,
+    #[serde(default, deserialize_with = "super::values::go_duration")]
     pub timeout: Option<Period>,
 }
 

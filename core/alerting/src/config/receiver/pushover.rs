@@ -29,9 +29,12 @@ pub struct Pushover {
     /// 2 for alerts that fire, which somebody has to confirm, and 0 for others, unless given.
     pub priority: Option<String>,
     /// How often phones ring until somebody confirms; a minute unless given.
+    #[serde(default, deserialize_with = "super::values::go_duration")]
     pub retry: Option<Period>,
     /// For how long; an hour unless given.
+    #[serde(default, deserialize_with = "super::values::go_duration")]
     pub expire: Option<Period>,
+    #[serde(default, deserialize_with = "super::values::go_duration")]
     pub ttl: Option<Period>,
     pub html: Option<bool>,
     pub monospace: Option<bool>,

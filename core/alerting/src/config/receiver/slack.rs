@@ -1,12 +1,12 @@
 //! `slack_configs`: a channel, by a webhook or by a bot's token.
 
 use config::inline::{Check, Checked};
-use config::sections::client::{Authorization, HttpClient, at_most_one};
+use config::sections::client::at_most_one;
 use config::values::{HttpUrl, Period, Secret, is_given};
 use serde::{Deserialize, Serialize};
 
 use super::Settings;
-use super::values::{HttpConfig, NothingElse, SecretUrl, inherit_secret};
+use super::values::{HttpConfig, SecretUrl, inherit_secret, set_bearer_token};
 use crate::config::global::Global;
 
 /// A channel, and what its messages look like. All texts are templates.
@@ -45,6 +45,7 @@ pub struct Slack {
     pub actions: Option<Vec<Checked<SlackAction>>>,
     /// Whether the first message about a group is changed, and no other one sent.
     pub update_message: Option<bool>,
+    #[serde(default, deserialize_with = "super::values::go_duration")]
     pub timeout: Option<Period>,
 }
 
@@ -112,19 +113,12 @@ impl Slack {
     }
 
     /// Has the client show the bot's token.
-    fn authorize(&mut self) -> Result<(), String> {
+    fn authorize(&mut self, global: &Global) -> Result<(), String> {
         if self.has_authorization() {
             return Err("http authorization can't be set when using Slack App tokens".to_owned());
         }
-        let authorization = Authorization {
-            r#type: None,
-            credentials: self.app_token.clone(),
-            credentials_file: self.app_token_file.clone(),
-            credentials_ref: None,
-        };
-        let usual = || HttpConfig { own: NothingElse {}, inline: HttpClient::default() };
-        let http = self.http_config.get_or_insert_with(usual);
-        http.inline.authorization = Some(Checked(authorization));
+        let token = (self.app_token.clone(), self.app_token_file.clone());
+        set_bearer_token(&mut self.http_config, global, token);
         let url = self.app_url.as_ref().map_or(APP_URL, AsRef::as_ref);
         self.api_url = Some(url.parse()?);
         self.api_url_file = None;
@@ -161,7 +155,9 @@ impl Settings for Slack {
         if self.app_url.is_none() {
             self.app_url.clone_from(&global.slack_app_url);
         }
-        if !self.has_url() && !self.has_authorization() {
+        let has_http_token = self.http_config.as_ref().is_some_and(|http| http.inline.has_token());
+        let has_global_url = global.slack_api_url.is_some();
+        if !(self.has_url() || self.has_authorization() || has_http_token && has_global_url) {
             inherit_secret(
                 (&mut self.app_token, &mut self.app_token_file),
                 (global.slack_app_token.as_ref(), global.slack_app_token_file.as_ref()),
@@ -172,7 +168,7 @@ impl Settings for Slack {
             (global.slack_api_url.as_ref(), global.slack_api_url_file.as_ref()),
         );
         if self.has_token() {
-            return self.authorize();
+            return self.authorize(global);
         }
         match self.has_url() {
             true => Ok(()),

@@ -36,7 +36,8 @@ impl Check for Sns {
         self.sigv4.as_ref().map_or(Ok(()), |sigv4| sigv4.check(&()))?;
         let targets = [&self.topic_arn, &self.phone_number, &self.target_arn];
         match targets.into_iter().filter(|target| is_given(target.as_ref())).count() {
-            1 => Ok(()),
+            // Alertmanager also accepts all three, whose templates can select one.
+            1 | 3 => Ok(()),
             _ => Err("must provide either a Target ARN, Topic ARN, or Phone Number for SNS config"
                 .to_owned()),
         }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Settings;
 use super::values::{HttpConfig, SecretUrl, one_of};
+use crate::config::global::Global;
 
 /// A channel with an old connector. All texts are templates.
 #[expect(missing_docs, reason = "these are Alertmanager's own keys; its manual describes them")]
@@ -59,5 +60,16 @@ impl Check for TeamsV2 {
 impl Settings for TeamsV2 {
     fn files_mut(&mut self) -> Vec<&mut Option<String>> {
         vec![&mut self.webhook_url_file]
+    }
+
+    /// In Alertmanager, only this integration merges the global `proxy_url` into an `http_config` of its own.
+    fn complete(&mut self, global: &Global) -> Result<(), String> {
+        if let (Some(own), Some(global)) = (&mut self.http_config, &global.http_config)
+            && own.inline.proxy_url.is_none()
+            && own.inline.proxy_from_environment != Some(true)
+        {
+            own.inline.proxy_url.clone_from(&global.inline.proxy_url);
+        }
+        Ok(())
     }
 }

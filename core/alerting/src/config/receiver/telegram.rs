@@ -28,6 +28,7 @@ pub struct Telegram {
     pub disable_notifications: Option<bool>,
     /// `HTML` unless given.
     pub parse_mode: Option<ParseMode>,
+    #[serde(default, deserialize_with = "super::values::go_duration")]
     pub timeout: Option<Period>,
 }
 

@@ -157,12 +157,6 @@ fn what_is_missing_in_global_as_well_is_named() {
         ("email_configs: [{to: a}]", "{}", "no global SMTP smarthost set"),
         ("email_configs: [{to: a}]", "{smtp_smarthost: 'a:25'}", "no global SMTP from set"),
         (
-            "email_configs: [{to: a}]",
-            "{smtp_smarthost: 'a:25', smtp_from: a, smtp_auth_username: a, smtp_auth_secret: a}",
-            "auth_secret is for CRAM-MD5 authentication, which Varve does not support: set auth_password to use \
-             PLAIN or LOGIN",
-        ),
-        (
             "opsgenie_configs: [{}]",
             "{}",
             "no global OpsGenie API Key set either inline or in a file",

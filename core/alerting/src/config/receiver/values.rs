@@ -3,12 +3,15 @@
 use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
+use std::time::Duration;
 
-use config::inline::Check;
+use config::inline::{Check, Checked};
 use config::mistake::refused;
-use config::sections::client::{Http, HttpClient, TlsConfig};
-use config::values::{HttpUrl, Secret, is_given, join_folder};
+use config::sections::client::{Authorization, Http, HttpClient, TlsConfig};
+use config::values::{HttpUrl, Period, Secret, is_given, join_folder};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::config::global::Global;
 
 /// What is shown of a webhook's URL. Older versions of amtool read it, and want a URL there.
 const COVERED_URL: &str = "http://<secret>";
@@ -61,6 +64,60 @@ pub(super) fn inherit_secret<T: Clone + AsRef<str>>(
     let (secret, file) = own;
     if !is_given(secret.as_ref()) && !is_given(file.as_ref()) {
         (*secret, *file) = (global.0.cloned(), global.1.cloned());
+    }
+}
+
+/// Makes a token, or the file with it, the only authentication of an `http_config`, which defaults to the global one.
+pub(super) fn set_bearer_token(
+    http: &mut Option<HttpConfig>,
+    global: &Global,
+    (credentials, credentials_file): (Option<Secret>, Option<String>),
+) {
+    let usual = || HttpConfig { own: NothingElse {}, inline: HttpClient::default() };
+    let http = http.get_or_insert_with(|| global.http_config.clone().unwrap_or_else(usual));
+    (http.inline.basic_auth, http.inline.oauth2) = (None, None);
+    (http.inline.bearer_token, http.inline.bearer_token_file) = (None, None);
+    let authorization =
+        Authorization { r#type: None, credentials, credentials_file, credentials_ref: None };
+    http.inline.authorization = Some(Checked(authorization));
+}
+
+/// Reads a duration in Prometheus' syntax or in Go's, which Alertmanager uses in receivers.
+pub(super) fn go_duration<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<Period>, D::Error> {
+    let Some(text) = Option::<String>::deserialize(deserializer)? else { return Ok(None) };
+    let period = text
+        .parse()
+        .or_else(|reason: String| go_duration_ms(&text).map(|ms| Period { ms }).ok_or(reason));
+    period.map(Some).map_err(|reason| refused(&reason))
+}
+
+/// `1.5s`, `500us`, or a number of nanoseconds. A negative duration is 0, which means the same in all receivers.
+fn go_duration_ms(text: &str) -> Option<i64> {
+    if let Ok(ns) = text.parse::<i64>() {
+        // A small number was meant as seconds, and would make every attempt time out.
+        return Some(ns / 1_000_000).filter(|ms| *ms > 0);
+    }
+    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
+    let (mut rest, mut seconds) = (text.strip_prefix(['+', '-']).unwrap_or(text), 0.0);
+    loop {
+        let (number, tail) = rest.split_at(rest.find(|c| !is_numeric(c))?);
+        let (unit, tail) = tail.split_at(tail.find(is_numeric).unwrap_or(tail.len()));
+        let unit_seconds = match unit {
+            "ns" => 1e-9,
+            "us" | "\u{b5}s" | "\u{3bc}s" => 1e-6,
+            "ms" => 1e-3,
+            "s" => 1.0,
+            "m" => 60.0,
+            "h" => 3_600.0,
+            _ => return None,
+        };
+        (rest, seconds) = (tail, number.parse::<f64>().ok()?.mul_add(unit_seconds, seconds));
+        if rest.is_empty() {
+            let ns = i64::try_from(Duration::try_from_secs_f64(seconds).ok()?.as_nanos()).ok()?;
+            return Some(if text.starts_with('-') { 0 } else { ns / 1_000_000 });
+        }
     }
 }
 
@@ -149,7 +206,15 @@ impl FromStr for HostPort {
             .rsplit_once(':')
             .ok_or_else(|| format!("address {text}: missing port in address"))?;
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-        match (bare, port.parse()) {
+        // Go's dialer takes an empty host for this machine, and resolves the names of services.
+        let host = if host.is_empty() { "localhost" } else { host };
+        let number = match port.to_ascii_lowercase().as_str() {
+            "smtp" | "mail" => Ok(25),
+            "smtps" | "ssmtp" | "submissions" => Ok(465),
+            "submission" => Ok(587),
+            _ => port.parse(),
+        };
+        match (bare, number) {
             (None, _) if host.contains(':') => {
                 Err(format!("address {text}: too many colons in address"))
             }

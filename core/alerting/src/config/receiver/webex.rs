@@ -27,7 +27,7 @@ impl Check for Webex {
             return Err("missing room_id on webex_config".to_owned());
         }
         let http = self.http_config.as_ref();
-        match http.is_some_and(|http| http.inline.authorization.is_some()) {
+        match http.is_some_and(|http| http.inline.has_token()) {
             true => Ok(()),
             false => Err("missing webex_configs.http_config.authorization".to_owned()),
         }

@@ -20,6 +20,7 @@ pub struct Webhook {
     pub url_file: Option<String>,
     /// All unless given, and if it is 0.
     pub max_alerts: Option<Count>,
+    #[serde(default, deserialize_with = "super::values::go_duration")]
     pub timeout: Option<Period>,
     /// What is sent instead of the usual body. Its texts are templates.
     pub payload: Option<Value>,

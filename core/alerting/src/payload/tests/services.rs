@@ -281,7 +281,8 @@ fn an_issue_is_searched_and_made_if_there_is_none() {
     let (sent, result) = talk(JIRA, false, &[r#"{"issues": []}"#, r#"{"key": "OPS-1"}"#]);
     assert_eq!(result, Ok(()));
     let query = format!(
-        "resolution != \"Won't\" and (resolutiondate is EMPTY OR resolutiondate >= -120m) and project=\"OPS\" and \
+        "(resolution is EMPTY or resolution != \"Won't\") and \
+         (resolutiondate is EMPTY OR resolutiondate >= -120m) and project=\"OPS\" and \
          labels=\"ALERT{{{KEY}}}\" order by status ASC,resolutiondate DESC"
     );
     let search = json!({ "jql": query, "maxResults": 2, "fields": ["status"] });
