@@ -10,6 +10,8 @@
 
 #[path = "alertmanager/program.rs"]
 mod alertmanager;
+#[path = "alertmanager/mail.rs"]
+mod mail;
 #[path = "prometheus/program.rs"]
 mod program;
 #[path = "cluster/varve.rs"]
