@@ -2,6 +2,8 @@
 //!
 //! Every store, proxy and credential service here is a mock on loopback.
 
+#[path = "resources/aws.rs"]
+mod aws;
 #[path = "resources/front.rs"]
 mod front;
 #[path = "resources/memory.rs"]

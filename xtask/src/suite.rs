@@ -130,6 +130,8 @@ fn nextest(cargo: &Cargo, build: &Build, filter: &str) -> Result<Command> {
     };
     let mut command = build.plugin(&program, &["nextest", "run"]);
     command.args(["--config-file", ".cargo/nextest.toml", "--filterset", filter]);
+    // No test, and no program that it starts, may ask the machine's real metadata service for credentials.
+    command.env("AWS_EC2_METADATA_DISABLED", "true");
     if std::env::var_os(SEED_VARIABLE).is_none() {
         command.env(SEED_VARIABLE, SEED);
     }

@@ -90,6 +90,11 @@ pub struct Config {
     #[arg(long = "archive.credentials-file", value_name = "FILE")]
     pub credentials_file: Option<PathBuf>,
 
+    /// AWS profile with the credentials, role, region and endpoint for an S3 bucket. Its credentials take precedence
+    /// over those of the environment, the pod and the instance.
+    #[arg(long = "archive.aws-profile", value_name = "NAME")]
+    pub aws_profile: Option<String>,
+
     /// PEM file with the CA certificates used to verify the bucket's server. Defaults to the system's trusted CAs.
     #[arg(long = "archive.ca-file", value_name = "FILE")]
     pub ca_file: Option<PathBuf>,

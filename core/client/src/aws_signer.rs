@@ -1,228 +1,238 @@
-//! `sigv4`: in whose name requests to Amazon's services are signed, and for which region. The first of these that there is:
+//! Signs requests for AWS, with the credential chain of the `aws` crate over this crate's client.
 //!
-//! 1. the keys of the section
-//! 2. those of the `profile` that it names
-//! 3. the variables `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`
-//! 4. those of the usual profile: `AWS_PROFILE`, or `default`
-//!
-//! All of these are at hand, and files are read again when they change. A role would have to be asked for, so `role_arn` is
-//! refused by name. A configuration that came over HTTP has only the keys in it: those of the process are not its author's.
+//! A configuration that was uploaded over HTTP has only the keys in it: the node's variables, files and roles do not
+//! belong to its author.
 
-use std::collections::HashMap;
-use std::fmt;
-use std::fs;
-use std::io::ErrorKind;
-use std::path::PathBuf;
 use std::sync::Arc;
 
+use async_trait::async_trait;
+use aws::{
+    AwsCredentials, AwsEnvironment, AwsRoute, AwsSettings, AwsTransport, CredentialChain,
+    DefaultRegion, RESPONSE_BYTES_MAX,
+};
+use bytes::Bytes;
 use chassis::Context;
 use chassis::egress::Egress;
 use config::inline::Check;
+use config::sections::client::HttpClient as Settings;
+use config::sections::discovery::aws::Ec2;
 use config::sections::remote::SigV4;
-use model::Clock;
+use http::{Request, Response};
+use url::Url;
 
-use super::ClientRequest;
-use super::aws_signature::{AwsCredentials, AwsScope, sign};
-use super::from_files::{FromFiles, Source};
+use super::address::Address;
+use super::{ClientRequest, HttpClient};
 
-/// The variables that Amazon's own tools read.
-const VARIABLES: [&str; 9] = [
-    "AWS_ACCESS_KEY_ID",
-    "AWS_SECRET_ACCESS_KEY",
-    "AWS_SESSION_TOKEN",
-    "AWS_REGION",
-    "AWS_DEFAULT_REGION",
-    "AWS_PROFILE",
-    "AWS_CONFIG_FILE",
-    "AWS_SHARED_CREDENTIALS_FILE",
-    "HOME",
-];
-
-/// Signs requests to one service of Amazon, as a section `sigv4` says.
+/// Signs requests to one AWS service. Creating it reads no file and sends no request.
+#[derive(Debug)]
 pub struct AwsSigner {
-    account: FromFiles<AwsAccount>,
+    chain: CredentialChain,
     service: String,
-    clock: Arc<dyn Clock>,
 }
 
-/// Who signs, and where.
-#[derive(Clone)]
-struct AwsAccount {
-    credentials: AwsCredentials,
-    region: String,
-}
-
-/// Where accounts are looked for.
-struct AccountSources {
-    settings: SigV4,
-    variables: HashMap<&'static str, String>,
-    /// A later one wins.
-    files: Vec<PathBuf>,
+/// Sends the chain's requests.
+struct Transport {
+    /// The client for STS. By default it uses the proxy of the environment, as the AWS SDK does.
+    sts_client: Option<HttpClient>,
+    context: Context,
 }
 
 impl AwsSigner {
     /// A signer for `service`, unless the section names another one.
     ///
     /// # Errors
-    /// When the section asks for what no file can mend, such as a role.
-    pub fn new(settings: &SigV4, service: &str, context: &Context) -> Result<Self, String> {
-        let is_foreign = context.egress == Egress::PublicOnly;
-        let given = |text: &Option<String>| text.as_ref().is_some_and(|text| !text.is_empty());
-        if is_foreign && given(&settings.profile) {
-            return Err("sigv4: a configuration uploaded over HTTP cannot use a profile; set access_key and secret_key"
-                .to_owned());
-        }
-        let variables = VARIABLES.into_iter().filter(|_| !is_foreign);
-        let variables = variables.filter_map(|name| Some((name, environment_variable(name)?)));
-        Self::from_variables(settings, service, variables.collect(), context)
+    /// When the section is invalid, or was uploaded over HTTP and asks for the node's credentials.
+    pub fn new(section: &SigV4, service: &str, context: &Context) -> Result<Self, String> {
+        Self::for_section(section, service, None, context)
     }
 
-    fn from_variables(
-        settings: &SigV4,
-        service: &str,
-        variables: HashMap<&'static str, String>,
+    /// A signer for an SNS receiver, which reaches STS with the receiver's `client`.
+    ///
+    /// # Errors
+    /// As [`AwsSigner::new`].
+    pub fn for_sns(
+        section: &SigV4,
+        client: &HttpClient,
         context: &Context,
     ) -> Result<Self, String> {
-        settings.check(&())?;
-        if settings.role_arn.as_ref().is_some_and(|role| !role.is_empty()) {
-            return Err("sigv4: assuming an AWS role is not supported: remove role_arn, and set access_key and \
-                secret_key, or a profile that has them"
-                .to_owned());
-        }
+        Self::for_section(section, "sns", Some(client), context)
+    }
+
+    /// A signer for EC2 discovery, which reaches STS with the section's `client`. `value_of` gives environment variables.
+    ///
+    /// # Errors
+    /// As [`AwsSigner::new`].
+    pub fn for_ec2(
+        section: &Ec2,
+        client: &HttpClient,
+        value_of: impl Fn(&str) -> Option<String>,
+        context: &Context,
+    ) -> Result<Self, String> {
+        let Ec2 { region, access_key, secret_key, profile, role_arn, external_id, .. } =
+            section.clone();
+        let section = SigV4 {
+            region,
+            access_key,
+            secret_key,
+            profile,
+            role_arn,
+            external_id,
+            ..SigV4::default()
+        };
+        let settings =
+            AwsSettings { default_region: DefaultRegion::Instance, ..settings(&section) };
+        let chain = chain(settings, AwsEnvironment::new(value_of), Some(client), context)?;
+        Ok(Self { chain, service: "ec2".to_owned() })
+    }
+
+    fn for_section(
+        section: &SigV4,
+        service: &str,
+        sts_client: Option<&HttpClient>,
+        context: &Context,
+    ) -> Result<Self, String> {
+        section.check(&())?;
+        // Lossy, so that a value that is not UTF-8 is rejected by name instead of being ignored.
+        let environment = AwsEnvironment::new(|name| {
+            Some(std::env::var_os(name)?.to_string_lossy().into_owned())
+        });
         let service =
-            settings.service_name.as_deref().filter(|name| !name.is_empty()).unwrap_or(service);
-        let sources = AccountSources::new(settings, variables);
-        let files: Vec<_> = sources.files.iter().cloned().map(Source::File).collect();
+            section.service_name.as_deref().filter(|name| !name.is_empty()).unwrap_or(service);
         Ok(Self {
-            account: FromFiles::new(&files, move || sources.find()),
+            chain: chain(settings(section), environment, sts_client, context)?,
             service: service.to_owned(),
-            clock: Arc::clone(&context.clock),
         })
     }
 
-    /// Signs a request, which must not change any more ([`sign`]).
+    /// Signs a request, which must not change afterwards. An empty URL is replaced by the service's endpoint.
     ///
     /// # Errors
     /// When there are no credentials at the moment, or the region is unknown.
-    pub fn sign(&self, request: &mut ClientRequest) -> Result<(), String> {
-        let AwsAccount { credentials, region } = self.account.get()?;
-        let scope = AwsScope { region: &region, service: &self.service };
-        sign(request, &credentials, scope, self.clock.now_ms())
+    pub async fn sign(&self, request: &mut ClientRequest) -> Result<(), String> {
+        // Boxed, so that the futures of callers that never sign stay small.
+        Box::pin(self.add_signature(request)).await.map_err(|reason| format!("sigv4: {reason}"))
     }
 
-    /// Where the service is, in the region.
+    async fn add_signature(&self, request: &mut ClientRequest) -> Result<(), String> {
+        if request.url.is_empty() {
+            let endpoint = self.chain.endpoint(&self.service, &self.region().await?);
+            request.url = endpoint.map_err(|error| error.to_string())?.into();
+        }
+        normalize_path(&mut request.url);
+        let mut signed = Request::new(request.body.clone());
+        *signed.method_mut() = request.method.clone();
+        *signed.uri_mut() = Address::read(&request.url)?.absolute();
+        *signed.headers_mut() = request.headers.clone();
+        self.chain.sign(&self.service, &mut signed).await.map_err(|error| error.to_string())?;
+        request.headers = signed.into_parts().0.headers;
+        Ok(())
+    }
+
+    /// The region that requests are signed for.
     ///
     /// # Errors
-    /// As [`AwsSigner::sign`].
-    pub fn url(&self) -> Result<String, String> {
-        let (service, region) = (&self.service, self.account.get()?.region);
-        let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
-        Ok(format!("https://{service}.{region}.{domain}/"))
+    /// When it is unknown.
+    pub async fn region(&self) -> Result<String, String> {
+        self.chain.region().await.map_err(|error| error.to_string())
+    }
+
+    /// Discards the cached credentials, after the service has rejected them.
+    pub fn invalidate(&self) {
+        self.chain.invalidate();
     }
 }
 
-impl fmt::Debug for AwsSigner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AwsSigner").field("service", &self.service).finish_non_exhaustive()
+fn settings(section: &SigV4) -> AwsSettings {
+    let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
+    let secret = section.secret_key.as_ref().map(AsRef::as_ref);
+    AwsSettings {
+        keys: AwsCredentials::from_keys(section.access_key.as_deref(), secret, None),
+        profile: given(&section.profile),
+        role_arn: given(&section.role_arn),
+        external_id: given(&section.external_id),
+        region: given(&section.region),
+        uses_fips_sts: section.use_fips_sts_endpoint == Some(true),
+        ..AwsSettings::default()
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "Amazon's tools share these variables")]
-fn environment_variable(name: &str) -> Option<String> {
-    std::env::var(name).ok().filter(|value| !value.is_empty())
-}
-
-impl AccountSources {
-    fn new(settings: &SigV4, variables: HashMap<&'static str, String>) -> Self {
-        let home = variables.get("HOME");
-        let file = |variable, name| {
-            let own = variables.get(variable).map(PathBuf::from);
-            own.or_else(|| Some(PathBuf::from(home?).join(".aws").join(name)))
-        };
-        let config = file("AWS_CONFIG_FILE", "config");
-        let credentials = file("AWS_SHARED_CREDENTIALS_FILE", "credentials");
-        let files = config.into_iter().chain(credentials).collect();
-        Self { settings: settings.clone(), variables, files }
-    }
-
-    fn find(&self) -> Result<AwsAccount, String> {
-        let settings = &self.settings;
-        let secret = settings.secret_key.as_ref().map(|secret| secret.as_ref().to_owned());
-        let own = AwsCredentials::of_keys(settings.access_key.clone(), secret, None);
-        let own_profile = settings.profile.as_ref().filter(|name| !name.is_empty());
-        let name = own_profile.or_else(|| self.variables.get("AWS_PROFILE"));
-        let mut profile = self.profile(name.map_or("default", String::as_str))?;
-        let mut take = |key| profile.remove(key);
-        let of_profile = AwsCredentials::of_keys(
-            take("aws_access_key_id"),
-            take("aws_secret_access_key"),
-            take("aws_session_token"),
-        );
-        let given = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
-        let variable = |name| self.variables.get(name).cloned();
-        let region = given(&settings.region)
-            .or_else(|| variable("AWS_REGION"))
-            .or_else(|| variable("AWS_DEFAULT_REGION"))
-            .or_else(|| take("region"));
-        let of_variables = AwsCredentials::of_keys(
-            variable("AWS_ACCESS_KEY_ID"),
-            variable("AWS_SECRET_ACCESS_KEY"),
-            variable("AWS_SESSION_TOKEN"),
-        );
-        let credentials = match own_profile {
-            Some(_) => own.or(of_profile),
-            None => own.or(of_variables).or(of_profile),
-        };
-        Ok(AwsAccount {
-            credentials: credentials.ok_or_else(|| match own_profile {
-                Some(name) => {
-                    format!(
-                        "sigv4: profile {name:?} has no aws_access_key_id and aws_secret_access_key"
-                    )
-                }
-                None => "sigv4: there are no credentials: set access_key and secret_key".to_owned(),
-            })?,
-            region: region.ok_or("sigv4: the region is unknown: set region")?,
-        })
-    }
-
-    /// The settings of a profile, from both files that may have them.
-    fn profile(&self, name: &str) -> Result<HashMap<String, String>, String> {
-        let mut settings = HashMap::new();
-        for file in &self.files {
-            match fs::read_to_string(file) {
-                Ok(text) => settings.extend(aws_profile(&text, name)),
-                Err(error) if error.kind() == ErrorKind::NotFound => {}
-                Err(error) => {
-                    return Err(format!("sigv4: cannot read {}: {error}", file.display()));
-                }
-            }
-        }
-        Ok(settings)
-    }
-}
-
-/// The settings in `[name]` or `[profile name]` of a file of Amazon's tools, such as `~/.aws/credentials`.
-#[must_use]
-pub fn aws_profile(text: &str, name: &str) -> HashMap<String, String> {
-    let title = |line: &str| {
-        let title = line.strip_prefix('[')?.split_once(']')?.0.trim();
-        Some(title.strip_prefix("profile ").unwrap_or(title).trim() == name)
+/// Every chain is made here, which decides whether it may use what belongs to the node.
+fn chain(
+    settings: AwsSettings,
+    environment: AwsEnvironment,
+    sts_client: Option<&HttpClient>,
+    context: &Context,
+) -> Result<CredentialChain, String> {
+    let denied = |what| {
+        format!(
+            "sigv4: a configuration uploaded over HTTP cannot use {what}; set access_key and secret_key"
+        )
     };
-    let (mut settings, mut is_inside) = (HashMap::new(), false);
-    for line in text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])) {
-        if let Some(is_wanted) = title(line) {
-            is_inside = is_wanted;
-        } else if let Some((key, value)) = line.split_once('=').filter(|_| is_inside) {
-            settings.insert(key.trim().to_owned(), value.trim().to_owned());
+    let (settings, environment) = match context.egress {
+        Egress::Anywhere => (AwsSettings { allows_instance: true, ..settings }, environment),
+        Egress::PublicOnly if settings.profile.is_some() => return Err(denied("a profile")),
+        Egress::PublicOnly if settings.role_arn.is_some() && settings.keys.is_none() => {
+            return Err(denied("the node's credentials for role_arn"));
         }
+        Egress::PublicOnly => (settings, AwsEnvironment::default()),
+    };
+    let transport = Transport { sts_client: sts_client.cloned(), context: context.clone() };
+    Ok(CredentialChain::new(settings, environment, Arc::new(transport), Arc::clone(&context.clock)))
+}
+
+/// Removes `//`, `.` and `..`, as Prometheus does: a workspace's URL ends in a slash, and people append `/api/…` to it.
+fn normalize_path(url: &mut String) {
+    let Ok(mut parsed) = Url::parse(url) else { return };
+    while parsed.path().contains("//") {
+        parsed.set_path(&parsed.path().replace("//", "/"));
     }
-    settings
+    *url = parsed.into();
+}
+
+impl Transport {
+    /// Clients are not kept: requests are minutes apart, and a signer with static keys needs none.
+    fn client(&self, route: AwsRoute) -> Result<HttpClient, String> {
+        let is_remote = route == AwsRoute::Remote;
+        if let Some(client) = self.sts_client.as_ref().filter(|_| is_remote) {
+            return Ok(client.clone());
+        }
+        let settings = Settings {
+            follow_redirects: Some(false),
+            proxy_from_environment: Some(is_remote && self.context.egress == Egress::Anywhere),
+            ..Settings::default()
+        };
+        HttpClient::new(&settings, &self.context).map_err(|error| error.to_string())
+    }
+}
+
+#[async_trait]
+impl AwsTransport for Transport {
+    async fn send(
+        &self,
+        route: AwsRoute,
+        request: Request<Bytes>,
+    ) -> Result<Response<Bytes>, String> {
+        let (head, body) = request.into_parts();
+        let (method, url, headers) = (head.method, head.uri.to_string(), head.headers);
+        let request = ClientRequest { method, url, unix_socket: None, headers, body };
+        let client = self.client(route)?;
+        let mut response = client.send(request).await.map_err(|error| error.to_string())?;
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await.map_err(|error| error.to_string())? {
+            if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
+                return Err(format!("the response is longer than {RESPONSE_BYTES_MAX} bytes"));
+            }
+            body.extend_from_slice(&chunk);
+        }
+        Response::builder()
+            .status(response.status)
+            .body(body.into())
+            .map_err(|error| error.to_string())
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use config::yaml;
     use http::header::AUTHORIZATION;
     use http::{HeaderMap, Method};
@@ -230,102 +240,53 @@ mod tests {
 
     use super::*;
 
-    fn signer(
-        section: &str,
-        variables: &[(&'static str, &str)],
-        egress: Egress,
-    ) -> Result<AwsSigner, String> {
-        let context = Context::new(Arc::new(ManualClock::new(1_440_938_160_000)));
-        let context = Context { egress, ..context };
-        let settings: SigV4 = yaml::read(section).unwrap();
-        let variables = variables.iter().map(|(name, value)| (*name, (*value).to_owned()));
-        AwsSigner::from_variables(&settings, "aps", variables.collect(), &context)
-    }
-
-    /// Who signs a request where, and with which token.
-    fn signed(section: &str, variables: &[(&'static str, &str)]) -> Result<String, String> {
+    /// The URL, key and scope of a request that is signed on a node with keys in its environment. Nothing is sent.
+    async fn signed(section: &str, url: &str, egress: Egress) -> Result<String, String> {
+        let context = Context { egress, ..Context::new(Arc::new(ManualClock::new(0))) };
+        let environment = AwsEnvironment::new(|name| match name {
+            "AWS_ACCESS_KEY_ID" | "AWS_SECRET_ACCESS_KEY" | "AWS_REGION" => Some("node".to_owned()),
+            "AWS_ENDPOINT_URL" => Some("http://127.0.0.1:1".to_owned()),
+            "AWS_EC2_METADATA_DISABLED" => Some("true".to_owned()),
+            _ => None,
+        });
+        let chain = chain(settings(&yaml::read(section).unwrap()), environment, None, &context)?;
         let mut request = ClientRequest {
             method: Method::POST,
-            url: "http://127.0.0.1/".to_owned(),
+            url: url.to_owned(),
             unix_socket: None,
             headers: HeaderMap::new(),
             body: Bytes::new(),
         };
-        signer(section, variables, Egress::Anywhere)?.sign(&mut request)?;
-        let headers = &request.headers;
-        let login = headers[AUTHORIZATION].to_str().unwrap().split(['=', ',']).nth(1).unwrap();
-        let token = headers.get("x-amz-security-token").map_or("", |token| token.to_str().unwrap());
-        Ok(format!("{login} {token}"))
+        chain.check().map_err(|error| error.to_string())?;
+        AwsSigner { chain, service: "sns".to_owned() }.sign(&mut request).await?;
+        let scope = request.headers[AUTHORIZATION].to_str().unwrap().split(['=', ',']).nth(1);
+        Ok(format!("{} {}", request.url, scope.unwrap()))
     }
 
-    #[test]
-    fn credentials_are_the_first_that_there_are() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("credentials");
-        let text = "[default]\naws_access_key_id = USUAL\naws_secret_access_key=s\nregion = eu-west-1\n\
-                    # keys\n[profile prod]\naws_access_key_id=PROD\naws_secret_access_key = s\naws_session_token = t\n\
-                    [empty]\n";
-        fs::write(&path, text).unwrap();
-        let file = ("AWS_SHARED_CREDENTIALS_FILE", path.to_str().unwrap());
-        let keys = [("AWS_ACCESS_KEY_ID", "VARIABLE"), ("AWS_SECRET_ACCESS_KEY", "s"), file];
-        let none = [("HOME", folder.path().to_str().unwrap())];
-        for (section, variables, expected) in [
-            (
-                "{access_key: OWN, secret_key: s, region: eu-west-2, profile: prod}",
-                &keys[..],
-                Ok("OWN/20150830/eu-west-2/aps/aws4_request "),
-            ),
-            (
-                "{profile: prod, region: r, service_name: sns}",
-                &keys,
-                Ok("PROD/20150830/r/sns/aws4_request t"),
-            ),
-            ("{}", &keys, Ok("VARIABLE/20150830/eu-west-1/aps/aws4_request ")),
-            ("{}", &[file], Ok("USUAL/20150830/eu-west-1/aps/aws4_request ")),
-            (
-                "{profile: empty, region: r}",
-                &keys,
-                Err("sigv4: profile \"empty\" has no aws_access_key_id and aws_secret_access_key"),
-            ),
-            ("{}", &none, Err("sigv4: there are no credentials: set access_key and secret_key")),
-            (
-                "{access_key: a, secret_key: s}",
-                &none,
-                Err("sigv4: the region is unknown: set region"),
-            ),
-            (
-                "{access_key: a}",
-                &keys,
-                Err(
-                    "must provide a AWS SigV4 Access key and Secret Key if credentials are specified in the SigV4 \
-                     config",
-                ),
-            ),
-            (
-                "{role_arn: 'arn:r'}",
-                &keys,
-                Err(
-                    "sigv4: assuming an AWS role is not supported: remove role_arn, and set access_key and \
-                     secret_key, or a profile that has them",
-                ),
-            ),
+    #[tokio::test]
+    async fn a_configuration_file_uses_the_environment() {
+        for (url, expected) in [
+            ("", "http://127.0.0.1:1/"),
+            ("http://a/ws///api/./b/?c=//", "http://a/ws/api/b/?c=//"),
         ] {
-            let signed = signed(section, variables);
-            assert_eq!(signed.as_deref().map_err(String::as_str), expected, "{section}");
+            let signed = signed("{profile: '', role_arn: ''}", url, Egress::Anywhere).await;
+            assert_eq!(signed, Ok(format!("{expected} node/19700101/node/sns/aws4_request")));
         }
     }
 
-    #[test]
-    fn a_configuration_that_came_over_http_has_only_its_own_keys() {
-        let context = Context::new(Arc::new(ManualClock::new(0)));
-        let context = Context { egress: Egress::PublicOnly, ..context };
-        let read = |section| yaml::read::<SigV4>(section).unwrap();
-        let refused = AwsSigner::new(&read("{profile: prod}"), "sns", &context).unwrap_err();
-        assert!(refused.contains("cannot use a profile"), "{refused}");
-        let signer = AwsSigner::new(&read("{region: r}"), "sns", &context).unwrap();
-        assert!(signer.url().unwrap_err().contains("there are no credentials"));
-        let own = read("{region: r, access_key: a, secret_key: s}");
-        let url = AwsSigner::new(&own, "sns", &context).unwrap().url();
-        assert_eq!(url.as_deref(), Ok("https://sns.r.amazonaws.com/"));
+    #[tokio::test]
+    async fn an_uploaded_configuration_has_only_its_own_keys() {
+        for (section, expected) in [
+            ("{profile: prod}", "cannot use a profile"),
+            ("{region: r, role_arn: a}", "cannot use the node's credentials"),
+            ("{region: r}", "there are no credentials"),
+            ("{region: r, access_key: ' ', secret_key: ' '}", "there are no credentials"),
+            ("{access_key: a, secret_key: s}", "the region is unknown"),
+        ] {
+            let error = signed(section, "", Egress::PublicOnly).await.unwrap_err();
+            assert!(error.contains(expected), "{section}: {error}");
+        }
+        let own = signed("{region: r, access_key: a, secret_key: s}", "", Egress::PublicOnly).await;
+        assert_eq!(own.unwrap(), "https://sns.r.amazonaws.com/ a/19700101/r/sns/aws4_request");
     }
 }

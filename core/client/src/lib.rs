@@ -14,7 +14,6 @@
 //! `config`; clock, tasks, network and allowed addresses come from a [`Context`].
 
 mod address;
-pub mod aws_signature;
 mod aws_signer;
 mod connect;
 mod credentials;
@@ -46,7 +45,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 
 use self::address::{Address, basic};
-pub use self::aws_signer::{AwsSigner, aws_profile};
+pub use self::aws_signer::AwsSigner;
 use self::connect::{Channel, Connector, Route};
 use self::credentials::Credentials;
 pub use self::error::ClientError;

@@ -91,7 +91,9 @@ impl Requests {
             headers: self.headers(version, tenant, attempt),
             body: Bytes::from(body),
         };
-        if let Some(Err(reason)) = self.signer.as_ref().map(|signer| signer.sign(&mut request)) {
+        if let Some(signer) = &self.signer
+            && let Err(reason) = signer.sign(&mut request).await
+        {
             return Outcome::Failed { reason, after: None };
         }
         let deadline = Instant::now() + self.settings.timeout;

@@ -266,13 +266,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn amazons_alertmanagers_need_keys_and_no_role() {
-        for (login, count) in [("access_key: a, secret_key: b", 1), ("role_arn: a", 0)] {
+    async fn alertmanagers_accept_aws_keys_or_a_role() {
+        for login in ["access_key: a, secret_key: b", "role_arn: a"] {
             let entry = format!(
                 "{{sigv4: {{region: eu-west-1, {login}}}, static_configs: [{{targets: ['a:1']}}]}}"
             );
             let (urls, _) = found(&format!("alerting: {{alertmanagers: [{entry}]}}"));
-            assert_eq!(urls.len(), count, "{login}");
+            assert_eq!(urls.len(), 1, "{login}");
         }
     }
 }

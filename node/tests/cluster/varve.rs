@@ -154,6 +154,7 @@ impl Varve {
             .arg(format!("--storage.path={}", self.data.display()))
             .arg(format!("--web.listen-address={}", self.address))
             .args(arguments)
+            .env("AWS_EC2_METADATA_DISABLED", "true")
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("a file can be shared"))

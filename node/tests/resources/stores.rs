@@ -21,7 +21,7 @@ fn archive_status(node: &Varve) -> Json {
     node.client().data("/api/v1/status/archive", &[]).unwrap_or_default()
 }
 
-fn await_used(node: &Varve) {
+pub(crate) fn await_used(node: &Varve) {
     await_that("the archive to be used", node, || archive_status(node)["state"] == "used");
 }
 

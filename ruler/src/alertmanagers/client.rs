@@ -24,7 +24,7 @@ impl AlertmanagerClient {
     /// Says why it was not taken.
     pub(super) async fn send(&self, mut request: ClientRequest) -> Result<(), String> {
         if let Some(signer) = &self.signer {
-            signer.sign(&mut request)?;
+            signer.sign(&mut request).await?;
         }
         match self.http.send_by(request, Instant::now() + self.timeout).await {
             Ok(response) if response.status.is_success() => Ok(()),

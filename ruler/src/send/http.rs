@@ -48,7 +48,7 @@ impl HttpService {
         let signer = match integration {
             Integration::Sns(sns) => {
                 let settings = sns.sigv4.clone().unwrap_or_default();
-                Some(AwsSigner::new(&settings, "sns", context)?)
+                Some(AwsSigner::for_sns(&settings, &client, context)?)
             }
             _ => None,
         };
@@ -90,7 +90,8 @@ impl HttpService {
     ) -> Result<(), Failure> {
         while let Some(message) = requests.next_message() {
             let failed = |error: ClientError| Failure::passing(without_urls(&error.to_string()));
-            let sent = async { self.client.send(self.request(message)?).await.map_err(failed) };
+            let sent =
+                async { self.client.send(self.request(message).await?).await.map_err(failed) };
             let mut response = until(deadline, sent).await?;
             let body_deadline = match response.status.is_success() && requests.needs_body() {
                 true => deadline,
@@ -120,14 +121,11 @@ impl HttpService {
         Ok(())
     }
 
-    fn request(&self, message: HttpMessage) -> Result<ClientRequest, Failure> {
+    async fn request(&self, message: HttpMessage) -> Result<ClientRequest, Failure> {
         let mut request = request(message)?;
         if let Some(signer) = &self.signer {
-            // Files with credentials may be on their way.
-            if request.url.is_empty() {
-                request.url = signer.url().map_err(Failure::passing)?;
-            }
-            signer.sign(&mut request).map_err(Failure::passing)?;
+            // The source of the credentials may recover.
+            signer.sign(&mut request).await.map_err(Failure::passing)?;
         }
         Ok(request)
     }

@@ -4,8 +4,8 @@
 //! an operator gave: keys from a file or the environment, a token that Kubernetes put beside them, and the machine's
 //! own identity only when that was asked for.
 //!
-//! Each store is built twice: once for the library's credential provider, with the connections that this needs, and
-//! once for requests, with that provider behind a guard.
+//! S3 gets its credentials from the `aws` crate. The other stores are built twice: once for the library's credential
+//! provider, with the connections that this needs, and once for requests, with that provider behind a guard.
 
 mod azure;
 mod gcs;

@@ -20,7 +20,7 @@ use object_store::gcp::GcpCredential;
 use object_store::{CredentialProvider, StaticCredentialProvider};
 use tracing::{info, warn};
 
-use super::variables::{TOKEN_BYTES_MAX, ValueOf, check_characters, checked};
+use super::variables::{ValueOf, check_characters, checked};
 
 /// The most that a file of credentials may hold.
 const FILE_BYTES_MAX: u64 = 64 << 10;
@@ -37,15 +37,6 @@ pub(super) type Provider<T> = Arc<dyn CredentialProvider<Credential = T>>;
 /// Credentials that `{:?}` does not show, and that are checked before `object_store` puts them into a header.
 struct Guarded<T> {
     provider: Provider<T>,
-    token_file: Option<TokenFile>,
-}
-
-/// A file that `object_store` reads to request credentials. Its content can change at any time.
-#[derive(Debug)]
-pub(super) struct TokenFile {
-    pub(super) path: PathBuf,
-    /// Whether the content is sent as a header, rather than percent-encoded.
-    pub(super) is_header: bool,
 }
 
 /// A credential of which parts are sent in headers.
@@ -99,7 +90,6 @@ impl<T: HeaderParts> CredentialProvider for Guarded<T> {
             store: "credentials",
             source: reason.into(),
         };
-        self.token_file.as_ref().map_or(Ok(()), TokenFile::check).map_err(invalid)?;
         let credential = self.provider.get_credential().await?;
         for part in credential.header_parts() {
             check_characters("the credential that was issued", part).map_err(invalid)?;
@@ -111,23 +101,6 @@ impl<T: HeaderParts> CredentialProvider for Guarded<T> {
 impl<T> fmt::Debug for Guarded<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Guarded").finish_non_exhaustive()
-    }
-}
-
-impl TokenFile {
-    /// Rejects content on which `object_store` would panic. It reports an unreadable file itself, when it needs it.
-    fn check(&self) -> Result<(), String> {
-        let mut token = Vec::new();
-        let read = File::open(&self.path)
-            .and_then(|file| file.take(TOKEN_BYTES_MAX as u64 + 1).read_to_end(&mut token));
-        let name = format!("the token in {}", self.path.display());
-        match read {
-            Ok(bytes) if bytes > TOKEN_BYTES_MAX => {
-                Err(format!("{name} is longer than {TOKEN_BYTES_MAX} bytes"))
-            }
-            Ok(_) if self.is_header => check_characters(&name, &String::from_utf8_lossy(&token)),
-            _ => Ok(()),
-        }
     }
 }
 
@@ -198,12 +171,9 @@ pub(super) fn from_file<T: Send + Sync + 'static>(
     Ok(Arc::new(CredentialsFile::open(path, parse)?))
 }
 
-/// The same credentials, hidden and checked. `token_file` is what `provider` requests them with.
-pub(super) fn guarded<T: HeaderParts>(
-    provider: &Provider<T>,
-    token_file: Option<TokenFile>,
-) -> Provider<T> {
-    Arc::new(Guarded { provider: Arc::clone(provider), token_file })
+/// The same credentials, hidden and checked.
+pub(super) fn guarded<T: HeaderParts>(provider: &Provider<T>) -> Provider<T> {
+    Arc::new(Guarded { provider: Arc::clone(provider) })
 }
 
 /// Credentials that stay as they are.

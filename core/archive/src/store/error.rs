@@ -100,7 +100,7 @@ const CAUSES: &[(&str, &str)] = &[
 
 const CHECKSUM_REMEDY: &str =
     "uploads need a checksum, as with Object Lock: add checksum=true to --archive.url";
-const ROLE_REMEDY: &str = "the role cannot be assumed: check AWS_ROLE_ARN, the role's trust policy, and the service account";
+const ROLE_REMEDY: &str = "the role cannot be assumed: check AWS_ROLE_ARN or the profile, the role's trust policy, and the service account";
 
 /// Why an archive's store cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -58,8 +58,6 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 pub(super) struct Connections {
     trust: Option<Arc<ClientConfig>>,
     proxies: Arc<Proxies>,
-    /// Whether plain HTTP is allowed even where `object_store` forbids it.
-    allows_plain: bool,
     first_reserved_descriptor: Option<u32>,
 }
 
@@ -99,12 +97,7 @@ impl<T: AsyncRead + AsyncWrite + Send> Duplex for T {}
 impl Connections {
     /// Without `trust`, only servers that speak plain HTTP can be reached.
     pub(super) fn new(trust: Option<Arc<ClientConfig>>) -> Self {
-        Self {
-            trust,
-            proxies: Arc::default(),
-            allows_plain: false,
-            first_reserved_descriptor: None,
-        }
+        Self { trust, proxies: Arc::default(), first_reserved_descriptor: None }
     }
 
     /// The same, but connections fail rather than take a reserved descriptor.
@@ -121,11 +114,6 @@ impl Connections {
     pub(super) fn direct(&self) -> Self {
         self.clone().through(Proxies::default())
     }
-
-    /// The same for an endpoint that the operator has given with `http://`.
-    pub(super) fn allowing_plain(&self) -> Self {
-        Self { allows_plain: true, ..self.clone() }
-    }
 }
 
 impl HttpConnector for Connections {
@@ -136,7 +124,7 @@ impl HttpConnector for Connections {
         tcp.set_keepalive(Some(KEEPALIVE));
         let allowed = options.get_config_value(&ClientConfigKey::AllowHttp);
         let tls = self.trust.clone().map(TlsConnector::from);
-        let may_be_plain = self.allows_plain || allowed.as_deref() == Some("true");
+        let may_be_plain = allowed.as_deref() == Some("true");
         let dial = Dial {
             tcp,
             tls,

@@ -6,8 +6,8 @@
 /// The longest value, in bytes. A URL has room for several of them, percent-encoded.
 const VALUE_BYTES_MAX: usize = 4 << 10;
 
-/// The longest token of a session or a service account, in bytes.
-pub(super) const TOKEN_BYTES_MAX: usize = 12 << 10;
+/// The longest session token, in bytes.
+const TOKEN_BYTES_MAX: usize = 12 << 10;
 
 /// Gives the value of an environment variable, or of a line of a file.
 pub(super) type ValueOf<'a> = &'a dyn Fn(&str) -> Option<String>;

@@ -13,7 +13,6 @@ use crate::group::TargetGroup;
 
 mod answer;
 mod api;
-mod credentials;
 
 use answer::{Instances, Zones};
 use api::Api;
@@ -52,13 +51,13 @@ impl Ec2Instances {
     }
 
     async fn describe<T: DeserializeOwned>(
-        &mut self,
+        &self,
         action: &str,
         parameters: &BTreeMap<String, String>,
     ) -> Result<T, String> {
         let mut form = BTreeMap::from([("Action", action), ("Version", VERSION)]);
         form.extend(parameters.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-        let answer = self.api.ec2(&form).await?;
+        let answer = self.api.call(&form).await.map_err(|reason| format!("{action}: {reason}"))?;
         quick_xml::de::from_reader(&*answer).map_err(|error| format!("{action}: {error}"))
     }
 

@@ -6,8 +6,7 @@
 //! | `azuread` with `oauth` | `oauth2` with the server of the cloud |
 //! | `google_iam` with `credentials_file` | `oauth2` with an assertion, signed with the key of the file |
 //!
-//! A machine's own identity would have to be asked for at an address of the cloud's network. Varve does not do that,
-//! and refuses such sections by name.
+//! Managed identities of Azure and Google Cloud are not supported, and such sections are rejected by name.
 
 use std::fs;
 
@@ -50,10 +49,7 @@ impl StorageAccess {
         };
         let mut client = inline.clone();
         client.oauth2 = client.oauth2.or(oauth2);
-        let access = Self { client, sigv4: own.sigv4.clone() };
-        // Whatever the machine's own settings are: what no file can mend is told when the section is read.
-        access.signer(&Context::system())?;
-        Ok(access)
+        Ok(Self { client, sigv4: own.sigv4.clone() })
     }
 
     /// Signs requests, if the storage wants that.
@@ -181,10 +177,6 @@ mod tests {
             ),
             ("google_iam: {}", "google_iam needs credentials_file"),
             ("google_iam: {credentials_file: /none.json}", "google_iam: /none.json: No such file"),
-            (
-                "sigv4: {region: eu, role_arn: 'arn:r'}",
-                "sigv4: assuming an AWS role is not supported",
-            ),
         ] {
             let refused = access(section).unwrap_err();
             assert!(refused.starts_with(reason), "{refused}");

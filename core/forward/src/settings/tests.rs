@@ -57,17 +57,15 @@ fn every_change_is_seen_even_of_a_password() {
 fn what_cannot_be_had_is_left_out_and_named() {
     let yaml = "
 remote_write:
-- { url: 'http://me:secret@a/', sigv4: { region: eu, role_arn: 'arn:r' } }
-- { url: 'http://b', azuread: {} }
+- { url: 'http://a/', sigv4: { region: eu, role_arn: 'arn:r' } }
+- { url: 'http://me:secret@b/', azuread: {} }
 - { url: 'http://c', headers: { X-Scope-OrgID: team } }
 - { url: 'http://d', round_robin_dns: true }
 ";
     let settings = settings_of(yaml, true);
-    assert_eq!(settings.storages.len(), 1);
+    assert_eq!(settings.storages.len(), 2);
     let expected = [
-        "remote_write to http://me:xxxxx@a/ is ignored: sigv4: assuming an AWS role is not supported: remove role_arn, \
-         and set access_key and secret_key, or a profile that has them",
-        "remote_write to http://b is ignored: azuread supports only oauth, since Varve does not query instance \
+        "remote_write to http://me:xxxxx@b/ is ignored: azuread supports only oauth, since Varve does not query instance \
          metadata for an identity: set client_id, client_secret and tenant_id, or point url at a signing proxy",
         "remote_write to http://c is ignored: with --tenancy.enabled, X-Scope-OrgID names the tenant whose samples \
          are sent; remove it from headers",

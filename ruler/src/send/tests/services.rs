@@ -53,8 +53,8 @@ async fn amazon_gets_a_signed_form() {
         assert!(request.body.as_str().unwrap().starts_with("Action=Publish&"));
     }
     let refused =
-        sink.sender("sns_configs: [{topic_arn: t, sigv4: {role_arn: r}}]", ConfigSource::File);
-    assert!(refused.unwrap_err().contains("remove role_arn"));
+        sink.sender("sns_configs: [{topic_arn: t, sigv4: {role_arn: r}}]", ConfigSource::Http);
+    assert!(refused.unwrap_err().contains("cannot use the node's credentials"));
 }
 
 #[tokio::test]

@@ -52,7 +52,7 @@ impl Access<'_> {
             .with_retry(retries())
             .with_http_connector(self.connections.clone());
         let credentials = self.azure_credentials(builder.clone(), &endpoint)?;
-        let store = builder.with_credentials(credentials::guarded(&credentials, None)).build();
+        let store = builder.with_credentials(credentials::guarded(&credentials)).build();
         Ok(below(&container.prefix, store.map_err(|error| self.unusable(&error))?))
     }
 

@@ -62,7 +62,7 @@ impl Access<'_> {
             .with_base_url(without_slash(&endpoint))
             .with_client_options(options(&endpoint))
             .with_retry(retries)
-            .with_credentials(credentials::guarded(&self.gcs_credentials(bucket)?, None))
+            .with_credentials(credentials::guarded(&self.gcs_credentials(bucket)?))
             .build();
         Ok(below(&bucket.prefix, store.map_err(|error| self.unusable(&error))?))
     }

@@ -1,51 +1,57 @@
 //! Opens a bucket of Amazon S3, or of a compatible server.
 
+mod chain;
+
 use std::sync::Arc;
 
+use aws::{CredentialChain, is_aws_host};
 use http::Uri;
 use object_store::ObjectStore;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, Checksum};
+use object_store::aws::{AmazonS3Builder, AwsCredential, Checksum};
 use url::Url;
 
+use self::chain::ChainProvider;
 use super::{Access, below, invalid, options, retries, without_slash};
 use crate::store::Error;
-use crate::store::credentials::{self, Provider, TokenFile};
-use crate::store::location::{Bucket, parse_endpoint, wrong};
+use crate::store::credentials::{self, Provider};
+use crate::store::location::{Bucket, wrong};
+use crate::store::variables::check_characters;
 
 /// What Amazon takes for a request without a region, and other servers ignore.
 const REGION: &str = "us-east-1";
 
-/// Amazon's domains: outside China, and in China.
-const DOMAINS: [&str; 2] = ["amazonaws.com", "amazonaws.com.cn"];
-
-/// A builder that knows where credentials come from, and the file with which it requests them.
-type CredentialSource = (AmazonS3Builder, Option<TokenFile>);
-
 impl Access<'_> {
     /// The bucket of a server that speaks S3.
     pub(in crate::store) fn s3(&self, bucket: &Bucket) -> Result<Arc<dyn ObjectStore>, Error> {
-        let region = match &bucket.region {
-            Some(region) => Some(region.clone()),
-            None => self.variable(&["AWS_REGION", "AWS_DEFAULT_REGION"])?,
-        };
-        let region = region.as_deref().unwrap_or(REGION);
-        let builder = self.s3_builder(bucket, region)?;
-        let credentials = self.s3_credentials(builder.clone(), region)?;
+        let chain = self.aws_chain(bucket)?;
+        let builder = self.s3_builder(bucket, &chain)?;
+        let credentials = self.s3_credentials(chain)?;
         let store = builder.with_credentials(credentials).build();
         Ok(below(&bucket.prefix, store.map_err(|error| self.unusable(&error))?))
     }
 
     /// Everything except credentials.
-    fn s3_builder(&self, bucket: &Bucket, region: &str) -> Result<AmazonS3Builder, Error> {
+    fn s3_builder(
+        &self,
+        bucket: &Bucket,
+        chain: &CredentialChain,
+    ) -> Result<AmazonS3Builder, Error> {
+        let failed = |error| self.chain_error(error);
+        let region = chain.configured_region().map_err(failed)?;
+        let region = region.as_deref().unwrap_or(REGION);
+        check_characters("the region", region).map_err(invalid)?;
         let endpoint = match &bucket.endpoint {
             Some(endpoint) => Some(endpoint.clone()),
-            None => self.address(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"])?,
+            None => chain.configured_endpoint("s3").map_err(failed)?,
         };
         // Certificates are for one name before the server's, and buckets may have dots.
         let has_path_style =
             bucket.has_path_style.unwrap_or(endpoint.is_some() || bucket.name.contains('.'));
-        let endpoint = endpoint.map_or_else(|| amazon_endpoint("s3", region), Ok)?;
-        let has_checksum = bucket.uploads.has_checksum.unwrap_or_else(|| is_amazon(&endpoint));
+        let endpoint = endpoint.map_or_else(|| chain.endpoint("s3", region), Ok).map_err(failed)?;
+        let has_checksum = bucket
+            .uploads
+            .has_checksum
+            .unwrap_or_else(|| endpoint.host_str().is_some_and(is_aws_host));
         let endpoint = if has_path_style { endpoint } else { hosted(endpoint, &bucket.name)? };
         if format!("{endpoint}{}", bucket.name).parse::<Uri>().is_err() {
             return Err(wrong("its bucket has a character that is not allowed in a URL"));
@@ -75,89 +81,15 @@ impl Access<'_> {
         Ok(builder)
     }
 
-    fn s3_credentials(
-        &self,
-        builder: AmazonS3Builder,
-        region: &str,
-    ) -> Result<Provider<AwsCredential>, Error> {
+    fn s3_credentials(&self, chain: CredentialChain) -> Result<Provider<AwsCredential>, Error> {
         if let Some(file) = &self.config.credentials_file {
             let keys = credentials::from_file(file, credentials::s3);
             return keys.map_err(|reason| self.lacking(reason));
         }
-        if let Some(key) = credentials::s3(self.value_of).map_err(|reason| self.lacking(reason))? {
-            return Ok(credentials::guarded(&credentials::fixed(key), None));
-        }
-        let (builder, token_file) = match self.web_identity(builder.clone(), region)? {
-            Some(source) => source,
-            None => self.local_service(builder)?,
-        };
-        let store = builder.build().map_err(|error| self.unusable(&error))?;
-        Ok(credentials::guarded(store.credentials(), token_file))
+        chain.check().map_err(|error| self.chain_error(error))?;
+        let provider: Provider<AwsCredential> = Arc::new(ChainProvider(chain));
+        Ok(credentials::guarded(&provider))
     }
-
-    /// Exchanges the token of a service account at STS, as with IRSA. `None` if that is not configured.
-    fn web_identity(
-        &self,
-        builder: AmazonS3Builder,
-        region: &str,
-    ) -> Result<Option<CredentialSource>, Error> {
-        let file = self.variable(&["AWS_WEB_IDENTITY_TOKEN_FILE"])?;
-        let Some((file, role)) = file.zip(self.variable(&["AWS_ROLE_ARN"])?) else {
-            return Ok(None);
-        };
-        let sts = self.address(&["AWS_ENDPOINT_URL_STS"])?;
-        let sts = sts.map_or_else(|| amazon_endpoint("sts", region), Ok)?;
-        let mut builder = builder
-            .with_config(Key::WebIdentityTokenFile, &file)
-            .with_config(Key::RoleArn, role)
-            .with_config(Key::StsEndpoint, sts.as_str());
-        if let Some(session) = self.variable(&["AWS_ROLE_SESSION_NAME"])? {
-            builder = builder.with_config(Key::RoleSessionName, session);
-        }
-        if sts.scheme() == "http" {
-            builder = builder.with_http_connector(self.connections.allowing_plain());
-        }
-        Ok(Some((builder, Some(TokenFile { path: file.into(), is_header: false }))))
-    }
-
-    /// Asks a service of this machine: the agent of EKS Pod Identity, or with the flag that of ECS or EC2.
-    fn local_service(&self, builder: AmazonS3Builder) -> Result<CredentialSource, Error> {
-        const TASK_PATH: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
-        let builder = builder.with_http_connector(self.connections.direct());
-        if let Some(file) = self.variable(&["AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"])?
-            && let Some(agent) = self.address(&["AWS_CONTAINER_CREDENTIALS_FULL_URI"])?
-        {
-            let builder = builder
-                .with_config(Key::ContainerCredentialsFullUri, agent.as_str())
-                .with_config(Key::ContainerAuthorizationTokenFile, &file);
-            return Ok((builder, Some(TokenFile { path: file.into(), is_header: true })));
-        }
-        if !self.config.instance_credentials {
-            return Err(self.lacking("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are not set"));
-        }
-        match self.variable(&[TASK_PATH])? {
-            Some(path) if !path.starts_with('/') || path.parse::<Uri>().is_err() => {
-                Err(invalid(format!("{TASK_PATH} is not a path like /v2/credentials/id")))
-            }
-            Some(path) => {
-                Ok((builder.with_config(Key::ContainerCredentialsRelativeUri, path), None))
-            }
-            None => Ok((builder, None)),
-        }
-    }
-}
-
-/// The address of one of Amazon's services in a region.
-fn amazon_endpoint(service: &str, region: &str) -> Result<Url, Error> {
-    let domain = DOMAINS[usize::from(region.starts_with("cn-"))];
-    let is_name = region.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
-    let url = parse_endpoint(&format!("https://{service}.{region}.{domain}")).filter(|_| is_name);
-    url.ok_or_else(|| wrong("its region, or AWS_REGION, is not a name like eu-west-1"))
-}
-
-fn is_amazon(endpoint: &Url) -> bool {
-    let host = endpoint.host_str().unwrap_or_default();
-    DOMAINS.iter().any(|domain| host.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.')))
 }
 
 /// The address of a server that has buckets before its name.
@@ -172,6 +104,8 @@ fn hosted(mut endpoint: Url, bucket: &str) -> Result<Url, Error> {
 /// Only values are compared here; no request is sent.
 #[cfg(test)]
 mod tests {
+    use object_store::aws::AmazonS3ConfigKey as Key;
+
     use super::*;
     use crate::store::Config;
     use crate::store::location::Location;
@@ -179,8 +113,10 @@ mod tests {
     fn setting(url: &str, region: &str, key: Key) -> Option<String> {
         let Ok(Location::S3(bucket)) = Location::parse(url) else { panic!("{url} is no bucket") };
         let config = Config::default();
-        let access = Access::new(url, &config, &|_| None).unwrap();
-        access.s3_builder(&bucket, region).unwrap().get_config_value(&key)
+        let value_of = |name: &str| (name == "AWS_REGION").then(|| region.to_owned());
+        let access = Access::new(url, &config, &value_of).unwrap();
+        let chain = access.aws_chain(&bucket).unwrap();
+        access.s3_builder(&bucket, &chain).unwrap().get_config_value(&key)
     }
 
     #[test]
@@ -192,7 +128,6 @@ mod tests {
         ] {
             assert_eq!(setting(url, region, Key::Endpoint).as_deref(), Some(expected));
         }
-        assert!(amazon_endpoint("sts", "elsewhere.example/").is_err());
     }
 
     #[test]

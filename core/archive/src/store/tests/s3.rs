@@ -293,7 +293,7 @@ fn a_value_that_fits_in_no_request_is_rejected_by_name() {
 #[tokio::test]
 async fn a_token_file_that_fits_in_no_header_is_an_error() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&file, "s3cret\n").unwrap();
+    fs::write(&file, "s3cret\nb").unwrap();
     let value_of = |name: &str| match name {
         "AWS_CONTAINER_CREDENTIALS_FULL_URI" => Some("http://127.0.0.1:1/".to_owned()),
         "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE" => Some(file.path().display().to_string()),

@@ -273,7 +273,7 @@ async fn credentials_are_the_first_that_there_are() {
     let profiles = file(
         "credentials",
         "# keys\n[default]\naws_access_key_id = DEFAULT\naws_secret_access_key=s\n\n[prod]\naws_access_key_id = PROD\n\
-         aws_secret_access_key = s\naws_session_token = prod-token\n",
+         aws_secret_access_key = s\naws_session_token = prod-token\n[role]\nrole_arn = arn:r\nsource_profile = prod\n",
     );
     let token = file("token", "pod-token\n");
     let none = folder.path().join("none").to_str().unwrap().to_owned();
@@ -295,6 +295,8 @@ async fn credentials_are_the_first_that_there_are() {
     for (section, more, profiles, expected) in [
         (keys(json!({})), &variables[..], &profiles, "KEY/ "),
         (in_region(json!({ "profile": "prod" })), &variables[..], &profiles, "PROD/ prod-token"),
+        (in_region(json!({ "profile": "role" })), &[], &profiles, "ROLE/ role-token"),
+        (region.clone(), &[("AWS_PROFILE", "role")], &profiles, "ROLE/ role-token"),
         (region.clone(), &variables[..], &profiles, "VARIABLE/ "),
         (region.clone(), &pod[..], &profiles, "ROLE/ role-token"),
         (region.clone(), &[], &profiles, "DEFAULT/ "),

@@ -1,7 +1,6 @@
 //! Amazon's own test suite for signatures: requests, and what comes of them.
 
-use bytes::Bytes;
-use http::{HeaderValue, Method};
+use http::HeaderValue;
 
 use super::*;
 
@@ -75,15 +74,11 @@ fn signed_as(
     body: &'static str,
 ) -> HeaderMap {
     let (method, path) = target.split_once(' ').unwrap();
-    let mut request = ClientRequest {
-        method: Method::from_bytes(method.as_bytes()).unwrap(),
-        url: format!("https://example.amazonaws.com{path}"),
-        unix_socket: None,
-        headers: HeaderMap::new(),
-        body: Bytes::from_static(body.as_bytes()),
-    };
+    let request =
+        Request::builder().method(method).uri(format!("https://example.amazonaws.com{path}"));
+    let mut request = request.body(Bytes::from_static(body.as_bytes())).unwrap();
     for (name, value) in headers {
-        request.headers.append(*name, HeaderValue::from_str(value).unwrap());
+        request.headers_mut().append(*name, HeaderValue::from_str(value).unwrap());
     }
     let credentials = AwsCredentials {
         key_id: "AKIDEXAMPLE".to_owned(),
@@ -92,7 +87,7 @@ fn signed_as(
     };
     let scope = AwsScope { region: "us-east-1", service: "service" };
     sign(&mut request, &credentials, scope, 1_440_938_160_000).unwrap();
-    request.headers
+    request.into_parts().0.headers
 }
 
 #[test]

@@ -5,33 +5,21 @@
 //! these.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
+use bytes::Bytes;
 use http::header::{AUTHORIZATION, HOST};
-use http::{HeaderMap, HeaderName};
+use http::{HeaderMap, HeaderName, Request};
 use model::TimestampMs;
 use model::calendar::civil;
 use ring::{digest, hmac};
 use url::form_urlencoded;
 
-use super::ClientRequest;
-use super::address::Address;
-use super::credentials::secret_value;
-
-/// What proves who asks.
-#[derive(Clone, PartialEq, Eq)]
-pub struct AwsCredentials {
-    /// The access key: shown to everybody.
-    pub key_id: String,
-    /// Signs, and is shown to nobody.
-    pub secret: String,
-    /// Comes with credentials that end after a while.
-    pub token: Option<String>,
-}
+use crate::AwsCredentials;
+use crate::transport::secret_value;
 
 /// For which service of which region a signature holds.
 #[derive(Debug, Clone, Copy)]
-pub struct AwsScope<'a> {
+pub(crate) struct AwsScope<'a> {
     /// `eu-west-2`
     pub region: &'a str,
     /// `sns`
@@ -42,20 +30,20 @@ const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const DATE: HeaderName = HeaderName::from_static("x-amz-date");
 const TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
 
-/// Adds the headers with which the service knows who has sent a request, and when. Whoever changes the request later has to
-/// sign it again.
+/// Adds the signature to the headers. A request that changes afterwards must be signed again.
 ///
 /// # Errors
 /// When the URL has no host, or the credentials have characters that no header can have.
-pub fn sign(
-    request: &mut ClientRequest,
+pub(crate) fn sign(
+    request: &mut Request<Bytes>,
     credentials: &AwsCredentials,
     scope: AwsScope<'_>,
     now_ms: TimestampMs,
 ) -> Result<(), String> {
-    let address = Address::read(&request.url)?;
+    let target = request.uri().clone();
+    let host = target.authority().ok_or("the URL has no host")?;
     let (date, time) = date_and_time(now_ms);
-    let headers = &mut request.headers;
+    let headers = request.headers_mut();
     headers.remove(AUTHORIZATION);
     headers.insert(DATE, secret_value(DATE.as_str(), &time)?);
     headers.remove(TOKEN);
@@ -63,12 +51,11 @@ pub fn sign(
         headers.insert(TOKEN, secret_value(TOKEN.as_str(), token)?);
     }
 
-    let signed = signed_headers(headers, address.host_header());
+    let signed = signed_headers(headers, host.as_str());
     let lines: String = signed.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
     let names = signed.into_keys().collect::<Vec<_>>().join(";");
-    let target = address.path();
     let (path, query) = (canonical_path(target.path()), canonical_query(target.query()));
-    let (method, body) = (&request.method, hash(&request.body));
+    let (method, body) = (request.method(), hash(request.body()));
     let canonical = format!("{method}\n{path}\n{query}\n{lines}\n{names}\n{body}");
     let scope = format!("{date}/{}/{}/aws4_request", scope.region, scope.service);
     let text = format!("{ALGORITHM}\n{time}\n{scope}\n{}", hash(canonical.as_bytes()));
@@ -81,7 +68,9 @@ pub fn sign(
     let login = format!(
         "{ALGORITHM} Credential={id}/{scope}, SignedHeaders={names}, Signature={signature}"
     );
-    request.headers.insert(AUTHORIZATION, secret_value("Authorization", &login)?);
+    request
+        .headers_mut()
+        .insert(AUTHORIZATION, secret_value("the access key or the region", &login)?);
     Ok(())
 }
 
@@ -152,27 +141,6 @@ fn hash(bytes: &[u8]) -> String {
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-impl AwsCredentials {
-    /// Credentials, if there are both keys. An empty text is none.
-    #[must_use]
-    pub fn of_keys(
-        key_id: Option<String>,
-        secret: Option<String>,
-        token: Option<String>,
-    ) -> Option<Self> {
-        let [key_id, secret, token] =
-            [key_id, secret, token].map(|text| text.filter(|text| !text.is_empty()));
-        Some(Self { key_id: key_id?, secret: secret?, token })
-    }
-}
-
-impl fmt::Debug for AwsCredentials {
-    /// Without what is secret.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AwsCredentials").field("key_id", &self.key_id).finish_non_exhaustive()
-    }
 }
 
 #[cfg(test)]
