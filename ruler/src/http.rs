@@ -63,13 +63,15 @@ struct Success<T> {
 
 /// The routes of rules and alerts.
 pub(crate) fn router(api: &Arc<RulesApi>) -> Routes {
+    state_router().merge(edit::router()).merge(configuration::router()).with_state(Arc::clone(api))
+}
+
+/// The routes that show no configuration, and so are open to queriers.
+fn state_router() -> Routes<Arc<RulesApi>> {
     Routes::new()
         .route("/api/v1/rules", Right::Read, get(rules::rules))
         .route("/api/v1/alerts", Right::Read, get(alerts::alerts))
         .route("/api/v1/alertmanagers", Right::Cluster, get(alerts::alertmanagers))
-        .merge(edit::router())
-        .merge(configuration::router())
-        .with_state(Arc::clone(api))
 }
 
 impl RulesApi {

@@ -129,7 +129,8 @@ impl RulesApi {
             request = request.header(TENANT, tenant);
         }
         let request = request.body(Body::empty()).ok()?;
-        let response = super::router(self).oneshot(request).await.into_response();
+        let routes: Routes = super::state_router().with_state(Arc::clone(self));
+        let response = routes.oneshot(request).await.into_response();
         let status = response.status().as_u16();
         let body = to_bytes(response.into_body(), ANSWER_BYTES_MAX).await.ok()?;
         Some(RemoteAnswer { status, body: String::from_utf8(body.into()).ok()? })
@@ -155,6 +156,7 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
+    use crate::testing::RulerSite;
 
     /// A ruler that notes whose rules it is asked for.
     #[derive(Debug, Default)]
@@ -178,6 +180,17 @@ mod tests {
             self.0.lock().push(tenant);
             let answer = RemoteAnswer { status: 200, body: "{}".to_owned() };
             vec![("one".to_owned(), Ok(pack(&Some(answer))))]
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_querier_cannot_read_the_alertmanager_configuration() {
+        let site = RulerSite::start("groups: []");
+        site.at(1).await;
+        for (uri, status) in [("/api/v1/alerts", 200), ("/alerting/grafana/api/v1/alerts", 404)] {
+            let question = RulerQuestion::Show(RemoteRequest { uri: uri.to_owned(), tenant: None });
+            let answer = site.ruler.answer(pack(&question)).await.unwrap();
+            assert_eq!(unpack::<RemoteAnswer>(&answer).unwrap().status, status, "{uri}");
         }
     }
 
