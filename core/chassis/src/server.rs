@@ -74,6 +74,7 @@ mod web_ui;
 
 pub use cors::CorsOrigin;
 pub use measure::HttpMetrics;
+pub use routes::redirect_to_clean_path;
 pub use web_pages::check_web_page;
 pub use web_ui::WebUi;
 

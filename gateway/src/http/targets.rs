@@ -166,7 +166,7 @@ impl TargetsApi {
         let pool = pool(form)?;
         let labels = match form.first("labels") {
             "" => return Err(bad_data("no labels parameter provided")),
-            labels => serde_json::from_str::<LabelMap>(labels),
+            labels => config::json::read::<LabelMap>(labels.as_bytes()),
         };
         let labels = labels.map_err(|error| bad_data(format!("error parsing labels: {error}")))?;
         match &self.scraper {

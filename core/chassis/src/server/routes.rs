@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{OriginalUri, Request, State};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header};
 use axum::middleware;
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{any_service, get};
@@ -186,9 +186,8 @@ fn unready(phase: &Phase, text: String) -> Response {
 }
 
 async fn not_found(OriginalUri(uri): OriginalUri, request: Request) -> Response {
-    let query = query_string(&uri, request.extensions());
-    if let Some(location) = without_empty_segments(uri.path(), query) {
-        return Redirect::temporary(&location).into_response();
+    if let Some(redirect) = redirect_to_clean_path(&uri, &request) {
+        return redirect;
     }
     let path = uri.path();
     let message = format!("no endpoint at {path}; GET / lists the endpoints");
@@ -196,18 +195,26 @@ async fn not_found(OriginalUri(uri): OriginalUri, request: Request) -> Response 
     if path.contains("/api/") { status::api_error(&failure) } else { status::text(&failure) }
 }
 
-/// Where a request for `//api/v1/query` belongs, which is what becomes of a node's URL that ends in a slash and a path
-/// that begins with one. Prometheus sends such callers on, too.
-fn without_empty_segments(path: &str, query: Option<&[u8]>) -> Option<String> {
-    if !path.contains("//") {
+/// Redirects a request whose original `uri` has empty, `.` or `..` segments, as Go's `ServeMux` does. Clients send
+/// `//api/v1/query` when the node's URL ends with a slash.
+pub fn redirect_to_clean_path(uri: &Uri, request: &Request) -> Option<Response> {
+    let path = uri.path();
+    if !path.contains("//") && !path.split('/').any(|segment| matches!(segment, "." | "..")) {
         return None;
     }
+    let mut segments = Vec::new();
     // To a browser a backslash is a slash, and two of them begin another host's name.
-    let segments = path.split(['/', '\\']).filter(|segment| !segment.is_empty());
-    let path = segments.collect::<Vec<_>>().join("/");
+    for segment in path.split(['/', '\\']) {
+        match segment {
+            "" | "." => {}
+            ".." => drop(segments.pop()),
+            name => segments.push(name),
+        }
+    }
+    let query = query_string(uri, request.extensions());
     let query = query.map(|query| format!("?{}", String::from_utf8_lossy(query)));
-    let query = query.unwrap_or_default();
-    Some(format!("/{path}{query}"))
+    let location = format!("/{}{}", segments.join("/"), query.unwrap_or_default());
+    Some(Redirect::temporary(&location).into_response())
 }
 
 /// 405; axum adds the `Allow` header.

@@ -505,6 +505,7 @@ async fn a_slash_too_many_leads_to_the_path_without_it() {
         ("", "/prometheus//api/v1//query", "/prometheus/api/v1/query"),
         ("/varve", "/varve//api/v1/query", "/varve/api/v1/query"),
         ("", "//", "/"),
+        ("", "/../api/./v2/../v1/query", "/api/v1/query"),
         ("", "///elsewhere.example/", "/elsewhere.example"),
         ("", "//\\elsewhere.example", "/elsewhere.example"),
     ] {

@@ -1,6 +1,6 @@
 //! Dates as the API writes them, and as its clients do.
 
-use chrono::{DateTime, NaiveDateTime};
+use chrono::{DateTime, NaiveDate, NaiveDateTime};
 use model::TimestampMs;
 use model::calendar::rfc3339;
 use serde::de::Error;
@@ -27,7 +27,6 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(
 ) -> Result<Option<TimestampMs>, D::Error> {
     let text = Option::<String>::deserialize(deserializer)?;
     let date = text
-        .filter(|text| !text.is_empty())
         .map(|text| read(&text).ok_or_else(|| D::Error::custom(format!("{text:?} is not a date"))));
     date.transpose()
 }
@@ -38,6 +37,12 @@ pub(super) fn given(at_ms: Option<TimestampMs>) -> Option<TimestampMs> {
 }
 
 fn read(text: &str) -> Option<TimestampMs> {
+    // Alertmanager reads this as 1970, which as an end time would resolve the alert.
+    if text.is_empty() {
+        return Some(NO_DATE_MS);
+    }
+    // Go also accepts a decimal comma.
+    let text = &text.replace(',', ".");
     let standard = DateTime::parse_from_rfc3339(text).ok();
     let zoned = || ZONED.iter().find_map(|format| DateTime::parse_from_str(text, format).ok());
     if let Some(date) = standard.or_else(zoned) {
@@ -45,7 +50,8 @@ fn read(text: &str) -> Option<TimestampMs> {
     }
     let text = text.strip_suffix('Z').unwrap_or(text);
     let bare = BARE.iter().find_map(|format| NaiveDateTime::parse_from_str(text, format).ok());
-    Some(bare?.and_utc().timestamp_millis())
+    let midnight = || NaiveDate::parse_from_str(text, "%Y-%m-%d").ok().map(NaiveDateTime::from);
+    Some(bare.or_else(midnight)?.and_utc().timestamp_millis())
 }
 
 #[cfg(test)]
@@ -64,6 +70,10 @@ mod tests {
             ("2026-01-02T13:37Z", Some(at_ms)),
             ("2026-01-02 13:37:00", Some(at_ms)),
             ("0001-01-01T00:00:00.000Z", Some(NO_DATE_MS)),
+            ("2026-01-02T13:37:00,046Z", Some(at_ms + 46)),
+            ("2026-01-02T9:37:00-04:00", Some(at_ms)),
+            ("2026-01-02", Some(1_767_312_000_000)),
+            ("", Some(NO_DATE_MS)),
             ("x", None),
             ("2026-13-02T13:37:00Z", None),
         ] {

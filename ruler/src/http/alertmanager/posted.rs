@@ -12,8 +12,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use model::{Labels, TimestampMs};
 use serde::Deserialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
-use url::Url;
+use serde::de::DeserializeOwned;
+use url::{ParseError, Url};
 
 use super::answer::{Invalid, Refusal};
 use super::{BODY_BYTES_MAX, date, writer_of};
@@ -24,7 +24,7 @@ use crate::dispatch::posting::PostError;
 /// The most bytes of labels, annotations and link of one alert. Its record has 64 KiB.
 const ALERT_BYTES_MAX: usize = 48 << 10;
 
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct PostableAlert {
     labels: Option<BTreeMap<String, String>>,
@@ -43,8 +43,7 @@ pub(super) async fn post(
     request: Request,
 ) -> Result<Response, Refusal> {
     let tenant = writer_of(&dispatcher, &request)?;
-    let alerts: Option<Vec<Option<PostableAlert>>> = read_body(request, "alerts").await?;
-    let alerts: Vec<_> = alerts.into_iter().flatten().map(Option::unwrap_or_default).collect();
+    let alerts: Vec<PostableAlert> = read_body(request, "alerts").await?;
     for (index, alert) in alerts.iter().enumerate() {
         alert.check(index)?;
     }
@@ -68,7 +67,7 @@ pub(super) async fn post(
     }
 }
 
-/// Reads a body of JSON. `name` is what the API calls it.
+/// Reads a JSON body as Go's `json.Decoder` does. `name` is what the API calls it.
 ///
 /// # Errors
 /// When it is missing, too large, or something else.
@@ -79,21 +78,20 @@ pub(super) async fn read_body<T: DeserializeOwned>(
     let (parts, body) = request.into_parts();
     let body = axum::body::to_bytes(body, BODY_BYTES_MAX).await;
     let body: Bytes = body.map_err(|_| Refusal::too_large(BODY_BYTES_MAX))?;
-    if body.is_empty() {
+    if body.trim_ascii().is_empty() {
         return Err(Refusal::invalid(Invalid::Required, format!("{name} in body is required")));
     }
     check_media_type(&parts.headers)?;
-    // That something is missing is said first, as there.
-    let is_cut = || serde_json::from_slice::<IgnoredAny>(&body).is_err_and(|error| error.is_eof());
-    serde_json::from_slice(&body).map_err(|error| match is_cut() {
+    config::json::read_first(&body).map_err(|error| match error.is_eof() {
         true => Refusal::malformed(name, "unexpected EOF"),
         false => Refusal::malformed(name, error),
     })
 }
 
 fn check_media_type(headers: &HeaderMap) -> Result<(), Refusal> {
-    let given = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    let given = given.filter(|value| !value.is_empty()).unwrap_or("application/octet-stream");
+    let given = headers.get(header::CONTENT_TYPE).filter(|value| !value.is_empty());
+    let given = given.map(|value| String::from_utf8_lossy(value.as_bytes()));
+    let given = given.as_deref().unwrap_or("application/octet-stream");
     let media_type = given.split(';').next().unwrap_or_default().trim();
     match media_type.eq_ignore_ascii_case("application/json") {
         true => Ok(()),
@@ -105,7 +103,9 @@ impl PostableAlert {
     /// Checks what the description of the API says.
     fn check(&self, index: usize) -> Result<(), Refusal> {
         let url = self.generator_url.as_deref().unwrap_or_default();
-        if !url.is_empty() && !url.starts_with('/') && Url::parse(url).is_err() {
+        // Go accepts hosts and ports that browsers do not, as in `http://:9090`. A bad link must not cost an alert.
+        let lacks_scheme = || Url::parse(url) == Err(ParseError::RelativeUrlWithoutBase);
+        if !matches!(url, "" | "*") && !url.starts_with('/') && lacks_scheme() {
             let message = format!("{index}.generatorURL in body must be of type uri: {url:?}");
             return Err(Refusal::invalid(Invalid::Type, message));
         }
