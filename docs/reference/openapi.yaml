@@ -20,7 +20,7 @@ tags:
   - { name: Cardinality, description: Series counts and limits of a tenant. }
   - { name: Ingestion, description: Remote write and scraping. }
   - { name: Rules, description: "The routes under `/config` require the `ruler` role." }
-  - { name: Alertmanager, description: "Requires the `ruler` role." }
+  - { name: Alertmanager, description: "Requires the `ruler` role. Paths under `/api/v2` may end with a slash." }
   - { name: Cluster, description: "The state of the cluster, and the commands of `varve cluster` and `varve archive`." }
   - { name: Node, description: The status and lifecycle of one process. }
   - { name: Profiling, description: "Requires `--web.enable-pprof`." }
@@ -837,11 +837,21 @@ paths:
   /alerting/alertmanager/api/v2/alerts/groups: { $ref: "#/paths/~1api~1v2~1alerts~1groups" }
   /alerting/alertmanager/api/v2/silences: { $ref: "#/paths/~1api~1v2~1silences" }
   "/alerting/alertmanager/api/v2/silence/{id}": { $ref: "#/components/pathItems/Silence" }
+  /alerting/grafana/alertmanager/api/v2/status: { $ref: "#/paths/~1api~1v2~1status" }
+  /alerting/grafana/alertmanager/api/v2/receivers: { $ref: "#/paths/~1api~1v2~1receivers" }
+  /alerting/grafana/alertmanager/api/v2/alerts: { $ref: "#/paths/~1api~1v2~1alerts" }
+  /alerting/grafana/alertmanager/api/v2/alerts/groups: { $ref: "#/paths/~1api~1v2~1alerts~1groups" }
+  /alerting/grafana/alertmanager/api/v2/silences: { $ref: "#/paths/~1api~1v2~1silences" }
+  "/alerting/grafana/alertmanager/api/v2/silence/{id}": { $ref: "#/components/pathItems/Silence" }
+  /alerting/grafana/api/v1/alerts: { $ref: "#/paths/~1alerting~1api~1v1~1alerts" }
   /alerting/api/v1/alerts:
     parameters: [{ $ref: "#/components/parameters/tenant" }]
     get:
       tags: [Alertmanager]
       summary: Show the tenant's Alertmanager configuration
+      description: |
+        If the tenant has none, the response is 404. Under `/alerting/grafana`, and for Grafana's user agent, it is the
+        default configuration.
       x-permission: rules
       responses:
         "200": { $ref: "#/components/responses/Yaml" }
@@ -1568,6 +1578,11 @@ components:
         goVersion: { type: string }
         application: { type: string }
         applicationVersion: { type: string, description: The version of Varve. }
+        features:
+          type: object
+          description: "As in Mimir. Only in `buildinfo`, and only on a process with the `ruler` role."
+          properties:
+            ruler_config_api: { type: string, const: "true" }
     Cluster:
       type: object
       required: [cluster, node, level, replication_factor, nodes, partitions]

@@ -48,6 +48,7 @@ pub(crate) struct Status {
     retention: ShownRetention,
     retention_size: u64,
     limits: UserLimitsApi,
+    has_ruler: bool,
 }
 
 /// Who answers. Grafana and others ask, to choose what they may use: they compare `version` with those of
@@ -64,6 +65,14 @@ struct Build {
     go_version: &'static str,
     application: &'static str,
     application_version: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    features: Option<MimirFeatures>,
+}
+
+/// Grafana offers its rule editor only if it finds this. Mimir's values are strings.
+#[derive(Clone, Copy, Serialize)]
+struct MimirFeatures {
+    ruler_config_api: &'static str,
 }
 
 const BUILD: Build = Build {
@@ -75,6 +84,7 @@ const BUILD: Build = Build {
     go_version: "",
     application: "Varve",
     application_version: VERSION,
+    features: None,
 };
 
 /// How a node is. What Prometheus says about Go's runtime is said about the one here.
@@ -131,13 +141,16 @@ impl Status {
             retention_size: ingester.retention_size,
             limits: UserLimitsApi::new(config, reloader.limits(), retention.clone()),
             retention,
+            has_ruler: config.target.evaluates_rules(),
         }
     }
 
     /// The routes.
     pub(crate) fn router(self) -> Routes {
         let limits = self.limits.clone().router();
-        let build = get(async || status::api(Ok(BUILD)));
+        // Without a ruler, Grafana would request routes that this process lacks, and fail to list rules.
+        let features = self.has_ruler.then_some(MimirFeatures { ruler_config_api: "true" });
+        let build = get(move || async move { status::api(Ok(Build { features, ..BUILD })) });
         Routes::new()
             .route("/version", RouteAccess::ANY_LOGIN, get(async || Json(BUILD)))
             .route("/api/v1/status/buildinfo", RouteAccess::ANY_LOGIN, build)

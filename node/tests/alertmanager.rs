@@ -10,10 +10,14 @@
 
 #[path = "alertmanager/program.rs"]
 mod alertmanager;
+#[path = "alertmanager/grafana.rs"]
+mod grafana;
 #[path = "alertmanager/mail.rs"]
 mod mail;
 #[path = "prometheus/program.rs"]
 mod program;
+#[path = "alertmanager/requests.rs"]
+mod requests;
 #[path = "cluster/varve.rs"]
 mod varve;
 

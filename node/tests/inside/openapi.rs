@@ -71,6 +71,9 @@ async fn served_operations(node: &PrefixedNode) -> BTreeSet<String> {
         let url = format!("{}{path}?seconds=none", node.url());
         // These only give unknown paths the error format of Alertmanager.
         let is_fallback = pattern.trim_end_matches("{*path}").ends_with("/api/v2/");
+        // The Alertmanager API ignores a trailing slash.
+        let pattern =
+            if pattern.contains("/api/v2/") { pattern.trim_end_matches('/') } else { &pattern };
         for method in METHODS {
             let permission = match access.needed(&method) {
                 Requirement::Nothing => "none",

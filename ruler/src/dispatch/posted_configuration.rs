@@ -80,6 +80,13 @@ impl PostedConfiguration {
 }
 
 impl HeldConfiguration {
+    /// What applies to a tenant without a configuration.
+    pub(crate) fn unconfigured() -> Self {
+        let alertmanager_config = UNCONFIGURED.to_owned();
+        let shown = PostedConfiguration { template_files: BTreeMap::new(), alertmanager_config };
+        Self { file: String::new(), shown }
+    }
+
     /// Reads the value of a record. `None` if nobody has configured anything.
     ///
     /// # Errors

@@ -18,21 +18,28 @@ use std::sync::Arc;
 use axum::extract::{OriginalUri, Request};
 use axum::http::{HeaderValue, Method, header};
 use axum::middleware::map_response;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, any, get, post};
 use chassis::access::Right;
 use chassis::routes::RouteAccess;
-use chassis::server::check_web_page;
+use chassis::server::{check_web_page, redirect_to_clean_path};
 use chassis::{Routes, tenant};
 use model::{Failure, TenantId};
 
 use self::answer::Refusal;
 use crate::dispatch::Dispatcher;
 
-/// Where clients look for it: Alertmanager's own path, and Mimir's. Grafana's data source of the kind `mimir` has the URL
-/// `/alerting`, below which it finds a tenant's configuration as well.
-const ROOTS: [&str; 4] =
-    ["/api/v2", "/alertmanager/api/v2", "/alerting/api/v2", "/alerting/alertmanager/api/v2"];
+/// Where clients look for it: Alertmanager's own path and Mimir's, also beside the configuration API.
+///
+/// Grafana's health check fails for a URL below which both paths respond. So `/alertmanager` must have only Alertmanager's
+/// path, and `/alerting/grafana` only Mimir's.
+const ROOTS: [&str; 5] = [
+    "/api/v2",
+    "/alertmanager/api/v2",
+    "/alerting/api/v2",
+    "/alerting/alertmanager/api/v2",
+    "/alerting/grafana/alertmanager/api/v2",
+];
 
 /// The largest body of a request, in bytes.
 const BODY_BYTES_MAX: usize = 8 << 20;
@@ -43,23 +50,26 @@ pub(crate) fn router(dispatcher: &Arc<Dispatcher>) -> Routes {
     // Every Prometheus sends its alerts again and again.
     let posted = access.without_audit();
     let (nothing, read) = (RouteAccess::ANY_LOGIN, Right::Read.into());
-    let routes: [(&str, RouteAccess, &'static str, MethodRouter<Arc<Dispatcher>>); 7] = [
+    let routes: [(&str, RouteAccess, &'static str, MethodRouter<Arc<Dispatcher>>); 6] = [
         ("status", read, "GET", get(status::status)),
         ("receivers", read, "GET", get(status::receivers)),
         ("alerts", posted, "GET,POST", get(alerts::list).post(posted::post)),
         ("alerts/groups", read, "GET", get(groups::list)),
         ("silences", access, "GET,POST", get(silences::list).post(silences::set)),
         ("silence/{id}", access, "DELETE,GET", get(silences::show).delete(silences::expire)),
-        ("{*path}", nothing, "", any(unknown_path)),
     ];
     let mut router = Routes::new().route("/api/v1/alerts", read, post(removed));
     for root in ROOTS {
-        router = router.route(&format!("{root}/"), nothing, any(unknown_path));
+        for unknown in ["", "{*path}"] {
+            router = router.route(&format!("{root}/{unknown}"), nothing, any(unknown_path));
+        }
         for &(path, access, methods, ref handlers) in &routes {
             let refuse = move |method: Method| async move { Refusal::method(&method, methods) };
-            let handlers = handlers.clone();
-            let handlers = if methods.is_empty() { handlers } else { handlers.fallback(refuse) };
-            router = router.route(&format!("{root}/{path}"), access, handlers);
+            let handlers = handlers.clone().fallback(refuse);
+            // Alertmanager ignores a trailing slash. A redirect would lose the alerts of senders that follow none.
+            for slash in ["", "/"] {
+                router = router.route(&format!("{root}/{path}{slash}"), access, handlers.clone());
+            }
         }
     }
     router.layer(map_response(not_stored)).with_state(Arc::clone(dispatcher))
@@ -71,8 +81,9 @@ async fn not_stored(mut response: Response) -> Response {
     response
 }
 
-async fn unknown_path(OriginalUri(uri): OriginalUri) -> Refusal {
-    Refusal::path(uri.path())
+async fn unknown_path(OriginalUri(uri): OriginalUri, request: Request) -> Response {
+    let redirect = redirect_to_clean_path(&uri, &request);
+    redirect.unwrap_or_else(|| Refusal::path(uri.path()).into_response())
 }
 
 /// Version 1 has gone with Alertmanager 0.27. Its path is Prometheus' for reading alerts.

@@ -3,13 +3,16 @@
 //!
 //! A change holds for every notification that begins after its answer. A configuration from a file can only be read: whoever
 //! changes it here would lose that with the next reload.
+//!
+//! A tenant without a configuration gets 404, as `mimirtool` expects. Grafana gets the default configuration instead: it can
+//! only add a contact point to a configuration that has a route and a list of receivers.
 
 use std::sync::Arc;
 
 use alerting::record_key::key;
 use axum::body::to_bytes;
 use axum::extract::{Request, State};
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use bytes::Bytes;
@@ -25,6 +28,9 @@ use super::edit::yaml_text;
 use crate::dispatch::{CONFIGURATION, HeldConfiguration, PostedConfiguration, unconfigured_record};
 use crate::removal::LoadedFiles;
 
+/// The same API below the URL of Grafana's data source.
+const GRAFANA_PATH: &str = "/alerting/grafana/api/v1/alerts";
+
 /// The largest body, in bytes.
 const BODY_BYTES_MAX: usize = 4 << 20;
 
@@ -39,10 +45,11 @@ enum ConfigurationError {
     Failed(Failure),
 }
 
-/// The route. Whoever reads a configuration sees its passwords, so it needs the right to change it.
+/// The routes. A configuration contains passwords, so reading it needs the right to change it.
 pub(super) fn router() -> Routes<Arc<RulesApi>> {
     let methods = get(show).post(set).delete(remove);
-    Routes::new().route("/alerting/api/v1/alerts", Right::Rules, methods)
+    let routes = Routes::new().route("/alerting/api/v1/alerts", Right::Rules, methods.clone());
+    routes.route(GRAFANA_PATH, Right::Rules, methods)
 }
 
 async fn show(
@@ -51,9 +58,17 @@ async fn show(
 ) -> Result<Response, ConfigurationError> {
     let tenant = api.tenant(&request)?;
     let (_, held) = api.configuration(&tenant).await?;
+    let held = held.or_else(|| is_from_grafana(&request).then(HeldConfiguration::unconfigured));
     let held = held.ok_or(ConfigurationError::Missing)?;
     let shown = serde_saphyr::to_string(&held.shown).expect("texts have a form in YAML");
     Ok(yaml_text(shown))
+}
+
+/// The user agent identifies data sources that have the URL `/alerting`.
+fn is_from_grafana(request: &Request) -> bool {
+    let agent = request.headers().get(header::USER_AGENT);
+    request.uri().path() == GRAFANA_PATH
+        || agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Grafana/"))
 }
 
 async fn set(
@@ -185,6 +200,15 @@ mod tests {
         assert!(status.contains("receiver: a"), "{status}");
         assert_eq!(site.ask("DELETE", PATH, "").await, (200, String::new()));
         assert_eq!(site.ask("GET", PATH, "").await, missing);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn grafana_starts_from_a_valid_configuration() {
+        let site = RulerSite::start("groups: []");
+        site.at(1).await;
+        let (status, default) = site.ask("GET", super::GRAFANA_PATH, "").await;
+        assert!(status == 200 && default.contains("receiver: nobody"), "{default}");
+        assert_eq!(site.ask("POST", super::GRAFANA_PATH, &default).await.0, 201);
     }
 
     #[tokio::test(start_paused = true)]

@@ -14,20 +14,32 @@ datasources:
       # As often as targets are scraped, or less often.
       timeInterval: 15s
       prometheusType: Prometheus
+      # The version of the API. Without it, older Grafana versions list series to find label values.
+      prometheusVersion: 3.14.0
       # Panels that are refreshed ask for the newest ten minutes alone.
       incrementalQuerying: true
       incrementalQueryOverlapWindow: 10m
-      # Rules can be seen in Grafana, and their alerts silenced.
+      # Rules can be viewed and edited in Grafana, and their alerts silenced.
       manageAlerts: true
       alertmanagerUid: varve-alertmanager
 
+  # Alerts and silences. Contact points and notification policies are read-only.
   - name: Varve's alerts
     uid: varve-alertmanager
     type: alertmanager
     access: proxy
-    url: $VARVE_URL
+    url: $VARVE_URL/alertmanager
     jsonData:
       implementation: prometheus
+
+  # The same Alertmanager, with editors for its configuration. Saving fails while a node has --alertmanager.config-file.
+  - name: Varve's notifications
+    uid: varve-notifications
+    type: alertmanager
+    access: proxy
+    url: $VARVE_URL/alerting/grafana
+    jsonData:
+      implementation: mimir
 
   # Logs beside metrics, if you have a Loki:
   # - name: Loki
