@@ -97,6 +97,7 @@ impl Ingester {
         progress: Readiness,
     ) -> Result<Arc<Self>, Error> {
         config.validate()?;
+        error::check_writable_mount(storage_path)?;
         let configured = config.partitions;
         let has_others = config.cluster.listen_address.is_some();
         progress.starting("opening the storage", 0, 0);

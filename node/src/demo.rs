@@ -64,6 +64,7 @@ pub(crate) struct Demo {
 
     /// Address of the first node; the others use the next free ports.
     #[arg(long = "web.listen-address", default_value = "127.0.0.1:9009", value_name = "ADDRESS")]
+    #[arg(value_parser = chassis::address::parse_listen_address)]
     web_listen_address: SocketAddr,
 
     /// Random seed for the generated metrics. An existing demo directory keeps its original seed.

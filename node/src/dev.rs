@@ -4,7 +4,7 @@
 //! a moment: `kill -9` shows what a crash costs.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
@@ -39,6 +39,7 @@ pub(crate) struct Dev {
 
     /// Address of the first node; the others use the next free ports.
     #[arg(long = "web.listen-address", default_value = "127.0.0.1:9009", value_name = "ADDRESS")]
+    #[arg(value_parser = chassis::address::parse_listen_address)]
     web_listen_address: SocketAddr,
 
     /// Additional arguments for each `varve run`.
@@ -216,6 +217,6 @@ pub(crate) fn node_addresses(
 fn free_port(address: SocketAddr) -> anyhow::Result<SocketAddr> {
     let ports = (address.port()..=u16::MAX).take(TRIES);
     let mut addresses = ports.map(|port| SocketAddr::new(address.ip(), port));
-    let free = addresses.find(|address| TcpListener::bind(address).is_ok());
+    let free = addresses.find(|address| chassis::address::bind(*address).is_ok());
     free.with_context(|| format!("no free port at or above {address}"))
 }

@@ -318,10 +318,10 @@ impl Node {
         self.server.local_address()
     }
 
-    /// The URL of [`Node::address`].
+    /// The URL at which this machine reaches [`Node::address`].
     #[must_use]
     pub fn url(&self) -> String {
-        format!("{}://{}", self.server.scheme(), self.address())
+        format!("{}://{}", self.server.scheme(), chassis::address::reachable(self.address()))
     }
 
     /// Path and access of every route that the node serves.

@@ -30,7 +30,6 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus_client::metrics::counter::Counter;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
@@ -39,7 +38,7 @@ use tonic::server::NamedService;
 use tower::{Service, ServiceExt};
 
 use crate::context::Context;
-use crate::listener::{Accepting, Listener, Socket};
+use crate::listener::{Accepting, Listener, Socket, bind_tcp};
 use crate::open_files::OpenFileLimit;
 use crate::task::Tasks;
 
@@ -133,7 +132,7 @@ impl GrpcServer {
     ) -> Result<Self, Error> {
         let tasks = &context.tasks;
         let server = match &context.network {
-            None => TcpListener::bind(address).await.and_then(|it| Self::start(it, tls, tasks)),
+            None => bind_tcp(address).and_then(|it| Self::start(it, tls, tasks)),
             Some(network) => {
                 network.listen(address).await.and_then(|it| Self::start(it, tls, tasks))
             }

@@ -20,6 +20,7 @@
 
 pub mod accept;
 pub mod access;
+pub mod address;
 pub mod allocator;
 pub mod audit;
 pub mod blocking;

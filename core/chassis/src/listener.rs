@@ -197,6 +197,11 @@ impl<L: Socket> Accept<L> {
     }
 }
 
+/// Listens on the machine's own network.
+pub(crate) fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
+    TcpListener::from_std(crate::address::bind(address)?)
+}
+
 impl Socket for TcpListener {
     type Stream = TcpStream;
 
@@ -215,7 +220,8 @@ impl Socket for TcpListener {
     }
 
     fn caller(stream: &TcpStream) -> Option<SocketAddr> {
-        stream.peer_addr().ok()
+        // A dual-stack socket reports IPv4 clients as `::ffff:10.0.0.7`.
+        stream.peer_addr().ok().map(|peer| SocketAddr::new(peer.ip().to_canonical(), peer.port()))
     }
 }
 

@@ -33,12 +33,12 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tracing::warn;
 
+use crate::address::parse_listen_address;
 use crate::context::Context;
-use crate::listener::{Accepting, Listener, Socket};
+use crate::listener::{Accepting, Listener, Socket, bind_tcp};
 use crate::open_files::OpenFileLimit;
 use crate::readiness::Readiness;
 use crate::routes::{RouteAccess, RouteTable, Routes};
@@ -86,7 +86,7 @@ const TAKING_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 #[group(id = "web")]
 pub struct Config {
-    /// Address for the API, health checks and metrics; port 0 picks a free port.
+    /// Address for the API, health checks and metrics. `:PORT` listens on all IPv4 and IPv6 addresses; port 0 picks a free port.
     #[arg(
         long = "web.listen-address",
         default_value = "127.0.0.1:9009",
@@ -277,7 +277,7 @@ impl Server {
         });
         let address = config.web_listen_address;
         let listener = match &context.network {
-            None => TcpListener::bind(address).await.and_then(|it| listen(it, config, &shared)),
+            None => bind_tcp(address).and_then(|it| listen(it, config, &shared)),
             Some(network) => {
                 network.listen(address).await.and_then(|it| listen(it, config, &shared))
             }
@@ -407,18 +407,6 @@ pub fn check_web_config(path: &Path) -> Result<Option<&'static str>, WebFileErro
 /// Reads the path of a file, or none: some scripts always give the flag.
 fn parse_path(text: &str) -> Result<PathBuf, Infallible> {
     Ok(PathBuf::from(text))
-}
-
-/// Reads `host:port`, or `:port` for all addresses, as Prometheus writes it.
-///
-/// # Errors
-/// When it is neither.
-pub fn parse_listen_address(text: &str) -> Result<SocketAddr, String> {
-    let full = match text.strip_prefix(':') {
-        Some(port) => format!("0.0.0.0:{port}"),
-        None => text.replacen("localhost:", "127.0.0.1:", 1),
-    };
-    full.parse().map_err(|_| format!("{text:?} is not an address like 127.0.0.1:9009 or :9009"))
 }
 
 #[cfg(test)]

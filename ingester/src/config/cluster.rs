@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use chassis::Tasks;
+use chassis::address::{parse_listen_address, parse_peer_address};
 use chassis::grpc::{Certificates, Dialer};
 use serde::Deserialize;
 
@@ -24,19 +25,24 @@ pub struct ClusterConfig {
     #[arg(
         long = "cluster.listen-address",
         value_name = "ADDRESS",
-        value_parser = chassis::server::parse_listen_address
+        value_parser = parse_listen_address
     )]
     pub listen_address: Option<SocketAddr>,
 
     /// Address at which other nodes reach this one; by default, the listen address or the node's own entry
     /// in `--cluster.peers`.
-    #[arg(long = "cluster.advertise-address", value_name = "ADDRESS")]
+    #[arg(long = "cluster.advertise-address", value_name = "ADDRESS", value_parser = parse_peer_address)]
     pub advertise_address: Option<String>,
 
     /// Initial nodes of the cluster: the same list in the same order on each node. The
     /// first one creates the cluster once all are up; nodes that start later join it.
-    #[arg(long = "cluster.peers", value_name = "ADDRESSES", value_delimiter = ',')]
+    #[arg(long = "cluster.peers", value_name = "ADDRESSES", value_delimiter = ',', value_parser = parse_peer_address)]
     pub peers: Vec<String>,
+
+    /// In a process without an ingester, delay the start until no running ingester has a lower feature level.
+    /// For upgrades that restart all roles at once.
+    #[arg(long = "cluster.wait-for-upgrade")]
+    pub wait_for_upgrade: bool,
 
     /// Number of nodes that store each sample, in a cluster that this node creates. To change it later, use
     /// `varve cluster set-replication`.
@@ -130,6 +136,7 @@ impl Default for ClusterConfig {
             listen_address: None,
             advertise_address: None,
             peers: Vec::new(),
+            wait_for_upgrade: false,
             replication_factor: 3,
             zone: None,
             certificates: None,

@@ -1,6 +1,5 @@
 //! The cluster port of a querier without an ingester. It serves only shards, with the authentication of a node.
 
-use std::net::Ipv6Addr;
 use std::sync::Weak;
 use std::time::Duration;
 
@@ -61,7 +60,7 @@ impl ShardListener {
             // Callers compute the shards that are cut off.
             server.drain(Duration::ZERO).await;
         });
-        let id = QuerierId::Standalone { address: bracketed(address), has_node_certificate };
+        let id = QuerierId::Standalone { address, has_node_certificate };
         let registry = RegistryClient::new(topology.clone(), dialer.clone());
         Ok(Some(Self { id, service, registry }))
     }
@@ -76,24 +75,5 @@ impl ShardListener {
     pub fn serve_shards(&self, runner: Weak<dyn ShardRunner>) {
         self.service.serve(runner);
         self.registry.keep_registered(self.id());
-    }
-}
-
-/// Puts an IPv6 host in brackets: `$(POD_IP):9095` in Kubernetes has none.
-fn bracketed(address: String) -> String {
-    match address.rsplit_once(':') {
-        Some((host, port)) if host.parse::<Ipv6Addr>().is_ok() => format!("[{host}]:{port}"),
-        _ => address,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_bare_ipv6_host_gets_brackets() {
-        let addresses = ["::1:9095", "[::1]:9095", "q:9095"].map(|it| bracketed(it.to_owned()));
-        assert_eq!(addresses, ["[::1]:9095", "[::1]:9095", "q:9095"]);
     }
 }

@@ -21,6 +21,7 @@ use proto::meta::OverviewRequest;
 use proto::meta::meta_client::MetaClient;
 
 use crate::control_plane::health::reported;
+use crate::control_plane::level;
 use crate::control_plane::overview::{Overview, Task};
 use crate::data_path::remote_archive;
 
@@ -77,6 +78,23 @@ impl Observer {
     /// When no node tells.
     pub async fn tasks(&self) -> Result<Vec<Task>, Failure> {
         Ok(self.gather().await?.tasks())
+    }
+
+    /// Why this process should not start yet, if ingesters are to be upgraded before it. Nodes that are down do not count:
+    /// the loss of one must not keep other processes from restarting.
+    pub async fn pending_upgrade(&self) -> Option<String> {
+        let nodes = match self.gather().await {
+            Ok(overview) => overview.nodes,
+            Err(failure) => return Some(failure.message.into_owned()),
+        };
+        let older = nodes.iter().find(|node| node.answers && node.level < level::NEWEST)?;
+        Some(format!(
+            "waiting for the upgrade of node {} at {} from feature level {} to {} (--cluster.wait-for-upgrade)",
+            older.node,
+            older.address,
+            older.level,
+            level::NEWEST
+        ))
     }
 
     /// The cluster as the first node sees it that answers.

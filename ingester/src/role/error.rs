@@ -7,6 +7,7 @@ use config::RangeError;
 use consensus::{GroupError, OpenError};
 use head::HeadError;
 use model::storage::StorageError;
+use rustix::fs::{StatVfsMountFlags, statvfs};
 use uuid::Uuid;
 
 /// Why an ingester cannot start, or did not stop cleanly.
@@ -23,6 +24,16 @@ pub enum Error {
         /// The system's words.
         #[source]
         source: io::Error,
+    },
+    /// The data directory cannot be written, whatever its permissions.
+    #[error(
+        "{} is on a read-only file system; choose another --storage.path, or mount it writable; under systemd, add it to \
+         ReadWritePaths= with `systemctl edit varve`",
+        path.display()
+    )]
+    ReadOnly {
+        /// The directory.
+        path: PathBuf,
     },
     /// There is nothing to recover.
     #[error("{} contains no node storage; specify the node's folder with --storage.path", path.display())]
@@ -115,6 +126,16 @@ impl From<StorageError> for Error {
             }
             other => Self::Failed(other.to_string()),
         }
+    }
+}
+
+/// Rejects a data directory on a read-only mount, which RocksDB would report like damage. It need not exist yet.
+pub(super) fn check_writable_mount(path: &Path) -> Result<(), Error> {
+    let absolute = std::path::absolute(path).unwrap_or_default();
+    let mount = absolute.ancestors().find_map(|it| statvfs(it).ok());
+    match mount.is_some_and(|it| it.f_flag.contains(StatVfsMountFlags::RDONLY)) {
+        true => Err(Error::ReadOnly { path: absolute }),
+        false => Ok(()),
     }
 }
 

@@ -162,7 +162,8 @@ impl DemoFolder {
 /// A `prometheus.yml` that has nodes scrape each other and the assistant.
 fn configuration(nodes: &[NodeAddresses], instances: &[DemoInstance], pages: SocketAddr) -> String {
     let seconds = INTERVAL.as_secs();
-    let nodes: Vec<String> = nodes.iter().map(|node| format!("\"{}\"", node.web)).collect();
+    let nodes: Vec<String> =
+        nodes.iter().map(|node| format!("\"{}\"", chassis::address::reachable(node.web))).collect();
     let mut text = format!(
         "global: {{scrape_interval: {seconds}s, evaluation_interval: 15s}}\n\
          rule_files: [rules/*.yml]\n\

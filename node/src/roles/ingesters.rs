@@ -20,6 +20,9 @@ use super::{Role, StartError, Target};
 /// How long a process without an ingester waits before it asks the cluster's members again.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The same during an upgrade, which takes minutes, and where each request reaches all nodes.
+const UPGRADE_POLL_INTERVAL: Duration = Duration::from_secs(3);
+
 /// Whoever keeps the samples. Clones are the same.
 #[derive(Debug, Clone)]
 pub(crate) enum Ingesters {
@@ -59,6 +62,9 @@ impl Ingesters {
             match cluster::client::follow(&config.peers, &dialer).await {
                 Ok((routes, topology)) => {
                     let observer = Observer::new(topology.clone(), dialer.clone());
+                    if config.wait_for_upgrade {
+                        wait_for_upgrade(&observer, readiness).await;
+                    }
                     let observer = Arc::new(observer.reporting(name, context.problems.clone()));
                     let scrapers = ScrapersClient::new(topology.clone(), None, dialer.clone());
                     let ha_pairs = HaPairsClient::new(topology.clone(), None, dialer.clone());
@@ -188,6 +194,13 @@ impl Ingesters {
             Self::Here(ingester) => Ok(ingester.tasks().await),
             Self::Elsewhere { observer, .. } => observer.tasks().await,
         }
+    }
+}
+
+async fn wait_for_upgrade(observer: &Observer, readiness: &Readiness) {
+    while let Some(reason) = observer.pending_upgrade().await {
+        readiness.starting(reason, 0, 0);
+        jitter::sleep(UPGRADE_POLL_INTERVAL).await;
     }
 }
 

@@ -137,7 +137,7 @@ pub enum Error {
         reason: String,
     },
     /// The folder cannot be written to.
-    #[error("cannot use the folder {} as archive: {source}; create it, and let this user write to it", path.display())]
+    #[error("cannot use the folder {} as archive: {source}; {}", path.display(), folder_remedy(source))]
     Folder {
         /// The folder.
         path: PathBuf,
@@ -339,6 +339,15 @@ fn message(said: &str) -> Option<String> {
     let details = first_line("<Details>", "</Details>").unwrap_or_default();
     let line = format!("{} {details}", first_line("<Message>", "</Message>")?);
     Some(shorten(&ENTITIES.iter().fold(line, |line, (from, to)| line.replace(from, to))))
+}
+
+/// Permissions do not help in a sandbox that mounts everything read-only.
+fn folder_remedy(error: &std::io::Error) -> &'static str {
+    if error.kind() == std::io::ErrorKind::ReadOnlyFilesystem {
+        "mount it writable; under systemd, add it to ReadWritePaths= with `systemctl edit varve`"
+    } else {
+        "create it, and let this user write to it"
+    }
 }
 
 /// A store's message as the end of a sentence.

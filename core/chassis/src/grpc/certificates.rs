@@ -45,15 +45,15 @@ pub struct Certificates {
 pub enum CertificateError {
     /// A file cannot be read.
     #[error(
-        "cannot read {}; the directory must contain {AUTHORITY_FILE}, {CERTIFICATE_FILE} and {KEY_FILE}",
+        "cannot read {}: {reason}; the directory must contain {AUTHORITY_FILE}, {CERTIFICATE_FILE} and {KEY_FILE}, \
+         readable by the user that runs Varve",
         path.display()
     )]
     File {
         /// The file.
         path: PathBuf,
         /// The system's words.
-        #[source]
-        source: std::io::Error,
+        reason: std::io::Error,
     },
     /// What is in the files does not fit together.
     #[error("the certificates in {} are invalid: {reason}", folder.display())]
@@ -73,7 +73,7 @@ impl Certificates {
     pub fn load(folder: &Path) -> Result<Self, CertificateError> {
         let read = |name: &str| {
             let path = folder.join(name);
-            std::fs::read(&path).map_err(|source| CertificateError::File { path, source })
+            std::fs::read(&path).map_err(|reason| CertificateError::File { path, reason })
         };
         let authority = read(AUTHORITY_FILE)?;
         let (certificate, key) = (read(CERTIFICATE_FILE)?, read(KEY_FILE)?);

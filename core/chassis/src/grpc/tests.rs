@@ -297,7 +297,9 @@ fn certificates_that_are_missing_are_named() {
     std::fs::remove_file(folder.path().join(certificates::KEY_FILE)).unwrap();
     let error = Certificates::load(folder.path()).unwrap_err().to_string();
     assert!(
-        error.ends_with("node.key; the directory must contain ca.pem, node.pem and node.key"),
+        error.contains(
+            "node.key: No such file or directory (os error 2); the directory must contain"
+        ),
         "{error}"
     );
     std::fs::write(folder.path().join(certificates::KEY_FILE), "nonsense").unwrap();

@@ -399,13 +399,18 @@ async fn a_taken_address_is_named_with_its_flag() {
     expect!["cannot listen on ADDRESS: Address already in use (os error 98); choose another with --web.listen-address"].assert_eq(&text);
 }
 
-#[test]
-fn listen_addresses_are_written_as_for_prometheus() {
-    let parsed = |text| parse_listen_address(text).map(|address| address.to_string());
-    assert_eq!(parsed(":9009"), Ok("0.0.0.0:9009".to_owned()));
-    assert_eq!(parsed("localhost:1"), Ok("127.0.0.1:1".to_owned()));
-    assert_eq!(parsed("[::1]:9009"), Ok("[::1]:9009".to_owned()));
-    assert!(parsed("9009").unwrap_err().contains("is not an address"));
+#[tokio::test]
+async fn a_bare_port_serves_both_ip_families_and_reports_unmapped_clients() {
+    let address = parse_listen_address(":0").unwrap();
+    let bench = Bench::start(|config| config.web_listen_address = address).await;
+    let client = async |ConnectInfo(from): ConnectInfo<SocketAddr>| from.ip().to_string();
+    bench.ready(Routes::new().route("/client", Right::Read, get(client)));
+    let port = bench.server.local_address().port();
+    for ip in ["127.0.0.1", "::1"] {
+        let mut stream = TcpStream::connect((ip, port)).await.unwrap();
+        stream.write_all(b"GET /client HTTP/1.0\r\n\r\n").await.unwrap();
+        assert_eq!(read_all(&mut stream).await.lines().last(), Some(ip));
+    }
 }
 
 #[tokio::test]

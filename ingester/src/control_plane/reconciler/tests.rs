@@ -267,3 +267,27 @@ async fn one_goes_on_alone(folder: &TempDir) {
         node.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_is_pending_only_while_an_older_node_runs() {
+    let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    let peers = free_addresses(3);
+    let start = |at: usize| Node::start(folders[at].path(), Node::settings(&peers, &peers[at]));
+    let mut nodes = futures::future::join_all((0..3).map(start)).await;
+    until("three replicas of everything", || nodes.iter().all(Node::is_whole)).await;
+    let dialer = Node::settings(&peers, &peers[0]).dialer(&nodes[0].context.tasks).unwrap();
+    let observer = crate::Observer::new(nodes[0].ingester.topology(), dialer);
+    let reports = async |is_expected: fn(Option<String>) -> bool| {
+        while !is_expected(observer.pending_upgrade().await) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(SOON, reports(|it| it.is_none())).await.unwrap();
+    let older = nodes.pop().unwrap();
+    older.ingester.set_level(crate::control_plane::level::EVICTION);
+    let waiting = reports(|it| it.is_some_and(|it| it.contains("from feature level 9")));
+    tokio::time::timeout(SOON, waiting).await.unwrap();
+    older.stop().await;
+    tokio::time::timeout(SOON, reports(|it| it.is_none())).await.unwrap();
+    futures::future::join_all(nodes.into_iter().map(Node::stop)).await;
+}

@@ -73,6 +73,13 @@ fn names(folder: &Path) -> Vec<String> {
         .collect()
 }
 
+#[test]
+fn a_read_only_directory_gets_the_remedy_for_systemd() {
+    let source = std::io::ErrorKind::ReadOnlyFilesystem.into();
+    let text = Error::Folder { path: "/mnt/archive".into(), source }.to_string();
+    assert!(text.contains("add it to ReadWritePaths="), "{text}");
+}
+
 /// Nobody can write to these, root included.
 #[test]
 fn a_folder_that_cannot_be_written_to_is_refused_by_name() {
