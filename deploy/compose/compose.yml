@@ -59,11 +59,19 @@ services:
     volumes:
       - s3:/data
 
-  # Makes the bucket, waits for the server if it has to, and ends. A bucket that is there stays as it is.
+  # Creates the bucket unless it exists, and exits. `weed shell` exits with 0 even if the server is not ready, so only the list of
+  # buckets shows success.
   bucket:
     image: chrislusf/seaweedfs:4.18
+    restart: on-failure
+    depends_on: [s3]
     entrypoint: [/bin/sh, -c]
-    command: ["echo s3.bucket.create -name varve | weed shell -master=s3:9333"]
+    command:
+      - |
+        until echo s3.bucket.list | weed shell -master=s3:9333 | grep -E '^[> ]*varve[[:space:]]'; do
+          echo s3.bucket.create -name varve | weed shell -master=s3:9333
+          sleep 1
+        done
 
   grafana:
     image: grafana/grafana:12.3.0
@@ -86,8 +94,8 @@ services:
       GF_AUTH_GENERIC_OAUTH_SCOPES: ${OAUTH_SCOPES:-openid profile email}
       GF_AUTH_GENERIC_OAUTH_ROLE_ATTRIBUTE_PATH: ${OAUTH_ROLE_ATTRIBUTE_PATH:-}
       GF_AUTH_GENERIC_OAUTH_USE_PKCE: "true"
-      # Where the provisioned data sources find Varve.
-      VARVE_URL: http://varve:9009
+      # Where the provisioned data sources find Varve. /prometheus is served whatever path the external URL has.
+      VARVE_URL: http://varve:9009/prometheus
     volumes:
       - grafana:/var/lib/grafana
       - ../grafana/provisioning:/etc/grafana/provisioning:ro

@@ -261,10 +261,14 @@ data:
       rule_files: [/usr/share/varve/rules/*.yml]
       scrape_configs:
         - job_name: varve
+          scheme: http
+          metrics_path: /metrics
           kubernetes_sd_configs: [{role: pod, namespaces: {own_namespace: true}}]
           relabel_configs:
             - {source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_name], regex: varve, action: keep}
+            - {source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_instance], regex: 'varve', action: keep}
             - {source_labels: [__meta_kubernetes_pod_container_port_name], regex: api, action: keep}
+            - {source_labels: [__meta_kubernetes_pod_phase], regex: Succeeded|Failed, action: drop}
             - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
         # Pods with the annotation prometheus.io/scrape: "true".
         - job_name: pods
@@ -274,8 +278,12 @@ data:
             - {source_labels: [__meta_kubernetes_pod_phase], regex: Succeeded|Failed, action: drop}
             - {source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_path], regex: (.+), target_label: __metrics_path__}
             - source_labels: [__meta_kubernetes_pod_ip, __meta_kubernetes_pod_annotation_prometheus_io_port]
-              regex: (.+);(\d+)
+              regex: ([^:]+);(\d+)
               replacement: $1:$2
+              target_label: __address__
+            - source_labels: [__meta_kubernetes_pod_ip, __meta_kubernetes_pod_annotation_prometheus_io_port]
+              regex: (.*:.*);(\d+)
+              replacement: "[$1]:$2"
               target_label: __address__
             - {source_labels: [__meta_kubernetes_namespace], target_label: namespace}
             - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
@@ -794,6 +802,13 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [ingresses]
     verbs: [get, list, watch]
+  # For attach_metadata.
+  - apiGroups: [apps]
+    resources: [replicasets]
+    verbs: [get, list, watch]
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [get, list, watch]
   - nonResourceURLs: [/metrics, /metrics/cadvisor]
     verbs: [get]
 ---
@@ -910,6 +925,11 @@ metadata:
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
+  # New pods wait for the upgrade of the ingesters. All old pods serve until then.
+  strategy:
+    type: RollingUpdate
+    rollingUpdate: {maxUnavailable: 0}
+  progressDeadlineSeconds: 2400
   selector:
     matchLabels:
       app.kubernetes.io/name: varve
@@ -918,11 +938,11 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: varve
-        app.kubernetes.io/instance: varve
         app.kubernetes.io/component: gateway
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: varve
+        app.kubernetes.io/version: 0.1.0
     spec:
       serviceAccountName: varve
       # Gateways look for targets, and rulers for Alertmanagers, where the configuration says so.
@@ -962,14 +982,18 @@ spec:
           ports:
             - {name: api, containerPort: 9009}
           env:
-            - {name: VARVE_TARGET, value: gateway}
-            - {name: VARVE_STORAGE_PATH, value: /data}
-            - {name: VARVE_WEB_LISTEN_ADDRESS, value: ":9009"}
+            - {name: POD, valueFrom: {"fieldRef":{"fieldPath":"metadata.name"}}}
+            - {name: POD_IP, valueFrom: {"fieldRef":{"fieldPath":"status.podIP"}}}
+            - {name: VARVE_ALERTMANAGER_CONFIG_FILE, value: "/etc/varve/config/alertmanager.yml"}
+            - {name: VARVE_CLUSTER_CERTIFICATES, value: "/etc/varve/certificates"}
             - {name: VARVE_CLUSTER_PEERS, value: "varve-ingester-0.varve-ingester:9095,varve-ingester-1.varve-ingester:9095,varve-ingester-2.varve-ingester:9095"}
-            - {name: VARVE_CLUSTER_CERTIFICATES, value: /etc/varve/certificates}
-            - {name: VARVE_CONFIG_FILE, value: /etc/varve/config/prometheus.yml}
-            - {name: VARVE_ALERTMANAGER_CONFIG_FILE, value: /etc/varve/config/alertmanager.yml}
+            - {name: VARVE_CLUSTER_WAIT_FOR_UPGRADE, value: "true"}
             - {name: VARVE_CONFIG_AUTO_RELOAD, value: "true"}
+            - {name: VARVE_CONFIG_FILE, value: "/etc/varve/config/prometheus.yml"}
+            - {name: VARVE_STORAGE_PATH, value: "/data"}
+            - {name: VARVE_TARGET, value: "gateway"}
+            - {name: VARVE_URL, value: "http://127.0.0.1:9009"}
+            - {name: VARVE_WEB_LISTEN_ADDRESS, value: ":9009"}
           resources:
             limits:
               memory: 1Gi
@@ -1024,6 +1048,11 @@ metadata:
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
+  # New pods wait for the upgrade of the ingesters. All old pods serve until then.
+  strategy:
+    type: RollingUpdate
+    rollingUpdate: {maxUnavailable: 0}
+  progressDeadlineSeconds: 2400
   selector:
     matchLabels:
       app.kubernetes.io/name: varve
@@ -1032,11 +1061,11 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: varve
-        app.kubernetes.io/instance: varve
         app.kubernetes.io/component: querier
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: varve
+        app.kubernetes.io/version: 0.1.0
     spec:
       serviceAccountName: varve
       # Gateways look for targets, and rulers for Alertmanagers, where the configuration says so.
@@ -1077,18 +1106,20 @@ spec:
             - {name: api, containerPort: 9009}
             - {name: nodes, containerPort: 9095}
           env:
-            - {name: VARVE_TARGET, value: querier}
-            - {name: VARVE_STORAGE_PATH, value: /data}
-            - {name: VARVE_WEB_LISTEN_ADDRESS, value: ":9009"}
-            - {name: VARVE_CLUSTER_PEERS, value: "varve-ingester-0.varve-ingester:9095,varve-ingester-1.varve-ingester:9095,varve-ingester-2.varve-ingester:9095"}
-            - {name: VARVE_CLUSTER_CERTIFICATES, value: /etc/varve/certificates}
-            - {name: VARVE_CLUSTER_LISTEN_ADDRESS, value: ":9095"}
-            - name: POD_IP
-              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            - {name: POD, valueFrom: {"fieldRef":{"fieldPath":"metadata.name"}}}
+            - {name: POD_IP, valueFrom: {"fieldRef":{"fieldPath":"status.podIP"}}}
+            - {name: VARVE_ALERTMANAGER_CONFIG_FILE, value: "/etc/varve/config/alertmanager.yml"}
             - {name: VARVE_CLUSTER_ADVERTISE_ADDRESS, value: "$(POD_IP):9095"}
-            - {name: VARVE_CONFIG_FILE, value: /etc/varve/config/prometheus.yml}
-            - {name: VARVE_ALERTMANAGER_CONFIG_FILE, value: /etc/varve/config/alertmanager.yml}
+            - {name: VARVE_CLUSTER_CERTIFICATES, value: "/etc/varve/certificates"}
+            - {name: VARVE_CLUSTER_LISTEN_ADDRESS, value: ":9095"}
+            - {name: VARVE_CLUSTER_PEERS, value: "varve-ingester-0.varve-ingester:9095,varve-ingester-1.varve-ingester:9095,varve-ingester-2.varve-ingester:9095"}
+            - {name: VARVE_CLUSTER_WAIT_FOR_UPGRADE, value: "true"}
             - {name: VARVE_CONFIG_AUTO_RELOAD, value: "true"}
+            - {name: VARVE_CONFIG_FILE, value: "/etc/varve/config/prometheus.yml"}
+            - {name: VARVE_STORAGE_PATH, value: "/data"}
+            - {name: VARVE_TARGET, value: "querier"}
+            - {name: VARVE_URL, value: "http://127.0.0.1:9009"}
+            - {name: VARVE_WEB_LISTEN_ADDRESS, value: ":9009"}
           resources:
             limits:
               memory: 2Gi
@@ -1143,6 +1174,11 @@ metadata:
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
+  # New pods wait for the upgrade of the ingesters. All old pods serve until then.
+  strategy:
+    type: RollingUpdate
+    rollingUpdate: {maxUnavailable: 0}
+  progressDeadlineSeconds: 2400
   selector:
     matchLabels:
       app.kubernetes.io/name: varve
@@ -1151,11 +1187,11 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: varve
-        app.kubernetes.io/instance: varve
         app.kubernetes.io/component: ruler
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: varve
+        app.kubernetes.io/version: 0.1.0
     spec:
       serviceAccountName: varve
       # Gateways look for targets, and rulers for Alertmanagers, where the configuration says so.
@@ -1195,14 +1231,18 @@ spec:
           ports:
             - {name: api, containerPort: 9009}
           env:
-            - {name: VARVE_TARGET, value: ruler}
-            - {name: VARVE_STORAGE_PATH, value: /data}
-            - {name: VARVE_WEB_LISTEN_ADDRESS, value: ":9009"}
+            - {name: POD, valueFrom: {"fieldRef":{"fieldPath":"metadata.name"}}}
+            - {name: POD_IP, valueFrom: {"fieldRef":{"fieldPath":"status.podIP"}}}
+            - {name: VARVE_ALERTMANAGER_CONFIG_FILE, value: "/etc/varve/config/alertmanager.yml"}
+            - {name: VARVE_CLUSTER_CERTIFICATES, value: "/etc/varve/certificates"}
             - {name: VARVE_CLUSTER_PEERS, value: "varve-ingester-0.varve-ingester:9095,varve-ingester-1.varve-ingester:9095,varve-ingester-2.varve-ingester:9095"}
-            - {name: VARVE_CLUSTER_CERTIFICATES, value: /etc/varve/certificates}
-            - {name: VARVE_CONFIG_FILE, value: /etc/varve/config/prometheus.yml}
-            - {name: VARVE_ALERTMANAGER_CONFIG_FILE, value: /etc/varve/config/alertmanager.yml}
+            - {name: VARVE_CLUSTER_WAIT_FOR_UPGRADE, value: "true"}
             - {name: VARVE_CONFIG_AUTO_RELOAD, value: "true"}
+            - {name: VARVE_CONFIG_FILE, value: "/etc/varve/config/prometheus.yml"}
+            - {name: VARVE_STORAGE_PATH, value: "/data"}
+            - {name: VARVE_TARGET, value: "ruler"}
+            - {name: VARVE_URL, value: "http://127.0.0.1:9009"}
+            - {name: VARVE_WEB_LISTEN_ADDRESS, value: ":9009"}
           resources:
             limits:
               memory: 1Gi
@@ -1276,11 +1316,11 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: varve
-        app.kubernetes.io/instance: varve
         app.kubernetes.io/component: ingester
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: varve
+        app.kubernetes.io/version: 0.1.0
     spec:
       serviceAccountName: varve
       # Gateways look for targets, and rulers for Alertmanagers, where the configuration says so.
@@ -1295,6 +1335,16 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
+      # The loss of a machine with two ingesters would cost partitions their quorum.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/name: varve
+                  app.kubernetes.io/instance: varve
+                  app.kubernetes.io/component: ingester
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
@@ -1306,7 +1356,7 @@ spec:
               app.kubernetes.io/component: ingester
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: DoNotSchedule
+          whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: varve
@@ -1321,21 +1371,20 @@ spec:
             - {name: api, containerPort: 9009}
             - {name: nodes, containerPort: 9095}
           env:
-            - {name: VARVE_TARGET, value: ingester}
-            - {name: VARVE_STORAGE_PATH, value: /data}
-            - {name: VARVE_WEB_LISTEN_ADDRESS, value: ":9009"}
-            - {name: VARVE_CLUSTER_PEERS, value: "varve-ingester-0.varve-ingester:9095,varve-ingester-1.varve-ingester:9095,varve-ingester-2.varve-ingester:9095"}
-            - {name: VARVE_CLUSTER_CERTIFICATES, value: /etc/varve/certificates}
-            - {name: VARVE_CLUSTER_LISTEN_ADDRESS, value: ":9095"}
-            - name: POD
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - {name: POD, valueFrom: {"fieldRef":{"fieldPath":"metadata.name"}}}
+            - {name: POD_IP, valueFrom: {"fieldRef":{"fieldPath":"status.podIP"}}}
+            - {name: VARVE_ALERTMANAGER_CONFIG_FILE, value: "/etc/varve/config/alertmanager.yml"}
             - {name: VARVE_CLUSTER_ADVERTISE_ADDRESS, value: "$(POD).varve-ingester:9095"}
-            # Empty before Kubernetes 1.35. Then replicas go to any ingesters, whatever their zones.
-            - name: VARVE_CLUSTER_ZONE
-              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
-            - {name: VARVE_CONFIG_FILE, value: /etc/varve/config/prometheus.yml}
-            - {name: VARVE_ALERTMANAGER_CONFIG_FILE, value: /etc/varve/config/alertmanager.yml}
+            - {name: VARVE_CLUSTER_CERTIFICATES, value: "/etc/varve/certificates"}
+            - {name: VARVE_CLUSTER_LISTEN_ADDRESS, value: ":9095"}
+            - {name: VARVE_CLUSTER_PEERS, value: "varve-ingester-0.varve-ingester:9095,varve-ingester-1.varve-ingester:9095,varve-ingester-2.varve-ingester:9095"}
+            - {name: VARVE_CLUSTER_ZONE, valueFrom: {"fieldRef":{"fieldPath":"metadata.labels['topology.kubernetes.io/zone']"}}}
             - {name: VARVE_CONFIG_AUTO_RELOAD, value: "true"}
+            - {name: VARVE_CONFIG_FILE, value: "/etc/varve/config/prometheus.yml"}
+            - {name: VARVE_STORAGE_PATH, value: "/data"}
+            - {name: VARVE_TARGET, value: "ingester"}
+            - {name: VARVE_URL, value: "http://127.0.0.1:9009"}
+            - {name: VARVE_WEB_LISTEN_ADDRESS, value: ":9009"}
           resources:
             limits:
               memory: 4Gi

@@ -3,6 +3,8 @@
 //!
 //! Its `promtool` is a 2.42, which has no `--http.config.file` yet: it logs in by its URL.
 
+#[path = "security/chart.rs"]
+mod chart;
 #[path = "prometheus/program.rs"]
 mod program;
 #[path = "cluster/terminal.rs"]

@@ -15,14 +15,9 @@ const EXPOSURE_MAX: u32 = 15;
 fn unit(dir: &Path) -> PathBuf {
     let text =
         std::fs::read_to_string("../deploy/systemd/varve.service").expect("the unit file is there");
-    let installed = "=/usr/bin/varve ";
-    for (step, command) in [("ExecStartPre", "check config"), ("ExecStart", "run")] {
-        let line = format!("\n{step}{installed}{command}");
-        assert!(text.contains(&line), "the unit has the installed program {command}");
-    }
     let path = dir.join("varve.service");
     let built = under_test::program();
-    let text = text.replace(installed, &format!("={} ", built.display()));
+    let text = text.replace("/usr/bin/varve ", &format!("{} ", built.display()));
     std::fs::write(&path, text).expect("the folder is writable");
     path
 }
@@ -46,4 +41,20 @@ fn systemd_accepts_the_unit() {
 #[test]
 fn the_service_is_locked_in() {
     analyze(&["security", "--offline=true", &format!("--threshold={EXPOSURE_MAX}")]);
+}
+
+/// systemd.exec(5) and systemd.service(5) define what these lines do.
+#[test]
+fn the_unit_has_a_named_user_and_leaves_decisions_to_the_settings_and_the_node() {
+    let text = std::fs::read_to_string("../deploy/systemd/varve.service").unwrap();
+    for (line, purpose) in [
+        ("ExecStartPre=-/usr/bin/varve check config", "an invalid job must not prevent the start"),
+        ("ExecStart=/usr/bin/varve run", "a flag would override /etc/default/varve"),
+        ("Environment=VARVE_STORAGE_PATH=/var/lib/varve", "existing data is there"),
+        ("DynamicUser=yes", "installations without the user must keep working"),
+        ("User=varve", "the package creates it"),
+        ("Group=varve", "certificates and keys belong to it"),
+    ] {
+        assert!(text.lines().any(|it| it == line), "{line} is missing: {purpose}");
+    }
 }

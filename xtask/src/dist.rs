@@ -12,9 +12,8 @@ use serde::Deserialize;
 use crate::build::{self, Cargo};
 use crate::machine::{self, DIST};
 use crate::process::{on_path, output, succeed};
-use crate::servers::from_conda_forge;
+use crate::servers;
 
-const HELM: &str = "4.2.0";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The contents of the tarball besides the program. The configuration finds its rules by a relative path.
@@ -50,8 +49,7 @@ impl Dist {
     pub(crate) fn run(&self, cargo: &Cargo) -> Result<()> {
         // Before the build, so that a missing tool is not reported an hour later.
         machine::provide(&[DIST])?;
-        let helm = on_path("helm")
-            .map_or_else(|| from_conda_forge("kubernetes-helm", HELM, "helm"), Ok)?;
+        let helm = on_path("helm").map_or_else(servers::helm, Ok)?;
         let program = match &self.program {
             Some(program) => std::path::absolute(program)?,
             None => cargo.shipped()?.program("varve")?,

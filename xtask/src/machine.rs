@@ -49,6 +49,7 @@ pub(crate) const TESTS: &[Need] = &[
     ),
     need("prometheus-alertmanager", "brings amtool", Sign::Program("amtool")),
     need("systemd", "checks the unit file", Sign::Program("systemd-analyze")),
+    need("fakeroot", "runs the scripts of the Debian package", Sign::Program("fakeroot")),
     need("curl", "is what the pages show", Sign::Program("curl")),
     need("openssl", "makes the certificates of a page and of tests", Sign::Program("openssl")),
     need("zstd", "unpacks what earlier versions have stored", Sign::Program("zstd")),

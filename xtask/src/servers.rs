@@ -20,6 +20,9 @@ const DELTA_RS: &str = "1.7.0";
 const DUCKDB: &str = "1.4.4";
 const DUCKDB_DELTA: &str = "1.4.4.20260205";
 const FLASK_EXPORTER: &str = "0.23.2";
+const HELM: &str = "4.2.0";
+const KUBERNETES: &str = "1.34.3";
+const ETCD: &str = "3.4.16";
 const K6: &str = "1.2.3";
 /// The first version that is safe under an archive.
 pub(crate) const SEAWEEDFS: &str = "4.18";
@@ -82,7 +85,26 @@ pub(crate) fn seaweedfs() -> Result<PathBuf> {
     on_path("weed").map_or_else(|| from_conda_forge("seaweedfs", SEAWEEDFS, "weed"), Ok)
 }
 
-/// The same for k6.
+/// Helm, in the version that renders `deploy/kubernetes/varve.yaml`.
+///
+/// # Errors
+/// When it cannot be installed.
+pub(crate) fn helm() -> Result<PathBuf> {
+    from_conda_forge("kubernetes-helm", HELM, "helm")
+}
+
+/// Installs a Kubernetes control plane, and returns the variables by which its test finds the programs.
+///
+/// # Errors
+/// When it cannot be installed.
+pub(crate) fn kubernetes() -> Result<[(&'static str, PathBuf); 2]> {
+    Ok([
+        ("VARVE_ETCD", from_conda_forge("etcd", ETCD, "etcd")?),
+        ("VARVE_KUBERNETES", cache::conda_forge("kubernetes-server", KUBERNETES)?.join("bin")),
+    ])
+}
+
+/// k6: the system's, or that of conda-forge.
 ///
 /// # Errors
 /// When it is not there and cannot be installed.

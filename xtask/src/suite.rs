@@ -1,7 +1,7 @@
 //! Runs the tests with nextest, so that those that mostly wait overlap. `.cargo/nextest.toml` says how many at a time.
 //!
 //! Every test belongs to one of three commands: `conformance` has those that need Prometheus' scripts, `test --long`
-//! the one that needs the shipped build, and `test` all others.
+//! those that need the shipped build or Kubernetes, and `test` all others.
 
 mod report;
 mod selection;
@@ -25,6 +25,7 @@ const NEXTEST: [u32; 3] = [0, 9, 132];
 /// Filter expressions of nextest.
 const CONFORMANCE: &str = "test(conformance::)";
 const UP: &str = "binary_id(xtask::up)";
+const KUBERNETES: &str = "(package(xtask) & test(/^kubernetes::/))";
 const PROCESSES: &str = "(package(varve) & kind(test) & !binary(inside))";
 
 /// What proptest draws its random cases from. It is fixed, so that whether a change passes never depends on luck. To look
@@ -49,6 +50,9 @@ pub(crate) struct Test {
     /// Test the shipped build: with real processes, through `up`, in the browser, and with all k6 scenarios. Takes no crate.
     #[arg(long, conflicts_with = "package")]
     long: bool,
+    /// Only the part of `--long` that installs the Helm chart in a Kubernetes control plane. Does not build Varve.
+    #[arg(long, conflicts_with_all = ["package", "long"])]
+    kubernetes: bool,
 }
 
 impl Test {
@@ -57,6 +61,7 @@ impl Test {
     pub(crate) fn run(&self, cargo: &Cargo) -> Result<()> {
         match self.package.as_deref() {
             None if self.long => long(cargo),
+            None if self.kubernetes => kubernetes(cargo),
             None => all(cargo),
             Some("ui") => pages::test(&cargo.quick()?.program("varve")?),
             Some(name) => {
@@ -70,7 +75,7 @@ impl Test {
 }
 
 fn ordinary() -> String {
-    format!("!{CONFORMANCE} & !{UP}")
+    format!("!{CONFORMANCE} & !{UP} & !{KUBERNETES}")
 }
 
 fn all(cargo: &Cargo) -> Result<()> {
@@ -91,9 +96,17 @@ fn long(cargo: &Cargo) -> Result<()> {
     with_servers(command.args(["--workspace", "--tests"]).env("VARVE_UNDER_TEST", &varve))?;
     let mut checks = Checks::default();
     checks.record("web pages", pages::test(&varve));
+    checks.record("Kubernetes", kubernetes(cargo));
     checks.record("k6", up::k6(&varve, &[]));
     checks.record("tests", run(&build, &mut command));
     checks.finish()
+}
+
+fn kubernetes(cargo: &Cargo) -> Result<()> {
+    let build = cargo.quick()?;
+    let mut command = nextest(cargo, &build, KUBERNETES)?;
+    command.args(build::only("xtask")).arg("--test=deploy").envs(servers::kubernetes()?);
+    run(&build, with_servers(&mut command)?)
 }
 
 /// Runs the tests that need Prometheus' scripts, which are in `folder`.
@@ -147,6 +160,7 @@ fn is_new_enough(nextest: &Path) -> bool {
 /// Installs the programs that tests start.
 fn with_servers(command: &mut Command) -> Result<&mut Command> {
     machine::provide(&[TESTS])?;
+    command.env("VARVE_HELM", servers::helm()?).env("VARVE_WEED", servers::seaweedfs()?);
     Ok(command.env("PATH", servers::object_stores()?).env("VARVE_PYTHON3", servers::readers()?))
 }
 

@@ -8,6 +8,8 @@ rule_files: [/usr/share/varve/rules/*.yml, rules/*.yml]
 
 scrape_configs:
   - job_name: varve
+    # Served whatever path VARVE_URL has.
+    metrics_path: /prometheus/metrics
     static_configs:
       - targets: ["127.0.0.1:9009"]
 

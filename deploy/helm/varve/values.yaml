@@ -9,6 +9,8 @@ imagePullSecrets: []
 # Keep the samples. Three are the fewest that survive the loss of one. Before you remove some, drain them with `varve cluster drain`.
 ingester:
   replicas: 3
+  allowSharedNodes: false   # true: several may run on one Kubernetes node, whose loss can then stop the cluster or lose samples
+  imageTag: ""        # overrides image.tag, to upgrade only the ingesters
   storage: 100Gi
   storageClass: ""    # a local disk, if you can choose: each write waits for it
   resources:
@@ -57,37 +59,22 @@ certificates:
 web:
   secret: ""
   scheme: HTTP        # HTTPS, once web.yml has a tls_server_config
+  # How the scrape job `varve` and commands in the pods call the API: authorization, basic_auth, tls_config and http_headers, as in
+  # a scrape job. They are stored in a ConfigMap, so refer to files of the Secret. With a Secret, the defaults are:
+  #   authorization: {credentials_file: /etc/varve/web/token}
+  #   tls_config: {ca_file: /etc/varve/web/ca.crt, server_name: varve-querier.NAMESPACE}
+  client: {}
 
 # The URL at which users reach Varve. Without it, links in alerts, such as runbook_url, open only inside the cluster.
+# Its path becomes the prefix of all routes.
 externalUrl: ""
 
 # A Secret with prometheus.yml and alertmanager.yml, in place of the two texts below.
 configSecret: ""
 
-prometheusYml: |
-  global:
-    scrape_interval: 15s
-  rule_files: [/usr/share/varve/rules/*.yml]
-  scrape_configs:
-    - job_name: varve
-      kubernetes_sd_configs: [{role: pod, namespaces: {own_namespace: true}}]
-      relabel_configs:
-        - {source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_name], regex: varve, action: keep}
-        - {source_labels: [__meta_kubernetes_pod_container_port_name], regex: api, action: keep}
-        - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
-    # Pods with the annotation prometheus.io/scrape: "true".
-    - job_name: pods
-      kubernetes_sd_configs: [{role: pod}]
-      relabel_configs:
-        - {source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_scrape], regex: "true", action: keep}
-        - {source_labels: [__meta_kubernetes_pod_phase], regex: Succeeded|Failed, action: drop}
-        - {source_labels: [__meta_kubernetes_pod_annotation_prometheus_io_path], regex: (.+), target_label: __metrics_path__}
-        - source_labels: [__meta_kubernetes_pod_ip, __meta_kubernetes_pod_annotation_prometheus_io_port]
-          regex: (.+);(\d+)
-          replacement: $1:$2
-          target_label: __address__
-        - {source_labels: [__meta_kubernetes_namespace], target_label: namespace}
-        - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
+# The text of your prometheus.yml. The default, templates/_prometheus.tpl, loads the alerts about Varve, and scrapes Varve and the
+# pods with the annotation prometheus.io/scrape: "true".
+prometheusYml: null
 
 alertmanagerYml: |
   route: {receiver: nobody}
@@ -103,7 +90,7 @@ discovery:
   clusterWide: true
 
 # Who may reach the API of gateways, queriers and rulers: by default pods of the same namespace, since nobody is asked for a login
-# unless web.secret says so.
+# unless web.secret says so. An empty list admits only the pods of this release.
 networkPolicy:
   enabled: true
   clients: [{podSelector: {}}]
@@ -120,8 +107,14 @@ ingress:
 dashboards:
   enabled: false
 
-# Further settings of all processes, by their names in docs/reference/flags.md.
+# Further settings of all processes, by their names in docs/reference/flags.md. They override those that the chart sets.
+# A value is a string, a number, a boolean, or {valueFrom: …}.
 env: {}               # {VARVE_STORAGE_RETENTION_TIME: 30d}
 
+# For the pods of all components.
+podLabels: {}         # {azure.workload.identity/use: "true"}
+podAnnotations: {}
+extraVolumes: []      # [{name: limits, configMap: {name: varve-limits}}]
+extraVolumeMounts: [] # [{name: limits, mountPath: /etc/varve/limits, readOnly: true}]
 nodeSelector: {}
 tolerations: []

@@ -6,7 +6,7 @@
 {{/* What stays the same for as long as a pod belongs to its component. Takes (dict "root" $ "component" "gateway"). */}}
 {{- define "varve.selector" -}}
 app.kubernetes.io/name: varve
-app.kubernetes.io/instance: {{ .root.Release.Name }}
+app.kubernetes.io/instance: {{ .root.Release.Name | toYaml }}
 {{- with .component }}
 app.kubernetes.io/component: {{ . }}
 {{- end }}
@@ -26,7 +26,7 @@ another list, Kubernetes would restart all pods whenever one is added.
 {{- $name := printf "%s-ingester" (include "varve.name" .) }}
 {{- $peers := list }}
 {{- range $at := until (min 3 (int .Values.ingester.replicas) | int) }}
-{{- $peers = append $peers (printf "%s-%d.%s:9095" $name $at $name) }}
+{{- $peers = append $peers (printf "%s-%d.%s:%s" $name $at $name (include "varve.clusterPort" $)) }}
 {{- end }}
 {{- join "," $peers }}
 {{- end }}
@@ -34,4 +34,57 @@ another list, Kubernetes would restart all pods whenever one is added.
 {{/* The cluster as its certificates call it. */}}
 {{- define "varve.cluster" -}}
 {{ include "varve.name" . }}.{{ .Release.Namespace }}
+{{- end }}
+
+{{/* A scalar as text. Helm reads all numbers as floats, and would print 5000000 as 5e+06. */}}
+{{- define "varve.text" -}}
+{{- if kindIs "string" . }}{{ . }}{{ else if not (kindIs "invalid" .) }}{{ toJson . }}{{ end }}
+{{- end }}
+
+{{/* Labels or annotations, whose values must be strings. */}}
+{{- define "varve.strings" -}}
+{{- $strings := dict }}
+{{- range $key, $value := . }}
+{{- $_ := set $strings $key (include "varve.text" $value) }}
+{{- end }}
+{{- toYaml $strings }}
+{{- end }}
+
+{{- define "varve.apiPort" -}}
+{{ (.Values.env).VARVE_WEB_LISTEN_ADDRESS | toString | regexFind "[0-9]+$" | default "9009" }}
+{{- end }}
+
+{{- define "varve.clusterPort" -}}
+{{ (.Values.env).VARVE_CLUSTER_LISTEN_ADDRESS | toString | regexFind "[0-9]+$" | default "9095" }}
+{{- end }}
+
+{{/* The route prefix, as Varve derives it: empty, or with a leading and no trailing slash. */}}
+{{- define "varve.prefix" -}}
+{{- $env := .Values.env | default dict }}
+{{- $url := dig "VARVE_WEB_EXTERNAL_URL" .Values.externalUrl $env | include "varve.text" }}
+{{- $path := regexReplaceAll "^https?://[^/]*|[?#].*" $url "" }}
+{{- with dig "VARVE_WEB_ROUTE_PREFIX" $path $env | include "varve.text" | trimAll "/" }}/{{ . }}{{ end }}
+{{- end }}
+
+{{/* The HTTP client settings with which the pods call their own API: web.client with its defaults. Empty if none are needed. */}}
+{{- define "varve.client" -}}
+{{- $web := .Values.web }}
+{{- $client := $web.client | default dict | deepCopy }}
+{{- if $web.secret }}
+{{- if not (or $client.authorization $client.basic_auth ($client.tls_config).cert_file) }}
+{{- $_ := set $client "authorization" (dict "credentials_file" "/etc/varve/web/token") }}
+{{- end }}
+{{- if eq $web.scheme "HTTPS" }}
+{{- /* Pods are called by their IP addresses, which are in no certificate. */}}
+{{- $tls := dict "server_name" (printf "%s-querier.%s" (include "varve.name" .) .Release.Namespace) }}
+{{- if not (or ($client.tls_config).insecure_skip_verify ($client.tls_config).ca) }}
+{{- $_ := set $tls "ca_file" "/etc/varve/web/ca.crt" }}
+{{- end }}
+{{- range $key, $value := $client.tls_config }}
+{{- if $value }}{{ $_ := set $tls $key $value }}{{ else }}{{ $_ := unset $tls $key }}{{ end }}
+{{- end }}
+{{- $_ := set $client "tls_config" $tls }}
+{{- end }}
+{{- end }}
+{{- with $client }}{{ toYaml . }}{{ end }}
 {{- end }}

@@ -8,9 +8,16 @@ volume `data`.
 {{- $values := $root.Values }}
 {{- $own := index $values $component }}
 {{- $name := include "varve.name" $root }}
+{{- $client := include "varve.client" $root }}
+{{- $tag := $own.imageTag | default $values.image.tag | default $root.Chart.AppVersion | include "varve.text" }}
 {{- $isIngester := eq $component "ingester" -}}
 metadata:
-  labels: {{- include "varve.labels" . | nindent 4 }}
+  {{- /* The chart's labels win, because selectors depend on them. */}}
+  {{- $labels := merge (include "varve.labels" . | fromYaml) ($values.podLabels | default dict) }}
+  labels: {{- include "varve.strings" $labels | nindent 4 }}
+  {{- with $values.podAnnotations }}
+  annotations: {{- include "varve.strings" . | nindent 4 }}
+  {{- end }}
 spec:
   serviceAccountName: {{ $name }}
   # Gateways look for targets, and rulers for Alertmanagers, where the configuration says so.
@@ -29,10 +36,19 @@ spec:
   imagePullSecrets: {{- toYaml . | nindent 4 }}
   {{- end }}
   {{- with $values.nodeSelector }}
-  nodeSelector: {{- toYaml . | nindent 4 }}
+  nodeSelector: {{- include "varve.strings" . | nindent 4 }}
   {{- end }}
   {{- with $values.tolerations }}
   tolerations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+  {{- if and $isIngester (not $own.allowSharedNodes) }}
+  # The loss of a machine with two ingesters would cost partitions their quorum.
+  affinity:
+    podAntiAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        - topologyKey: kubernetes.io/hostname
+          labelSelector:
+            matchLabels: {{- include "varve.selector" . | nindent 14 }}
   {{- end }}
   topologySpreadConstraints:
     - maxSkew: 1
@@ -42,23 +58,23 @@ spec:
         matchLabels: {{- include "varve.selector" . | nindent 10 }}
     - maxSkew: 1
       topologyKey: kubernetes.io/hostname
-      whenUnsatisfiable: {{ ternary "DoNotSchedule" "ScheduleAnyway" $isIngester }}
+      whenUnsatisfiable: ScheduleAnyway
       labelSelector:
         matchLabels: {{- include "varve.selector" . | nindent 10 }}
   containers:
     - name: varve
-      image: {{ printf "%s:%s" $values.image.repository ($values.image.tag | default $root.Chart.AppVersion) | quote }}
+      image: {{ printf "%s:%s" $values.image.repository $tag | quote }}
       imagePullPolicy: {{ $values.image.pullPolicy }}
       args: [run]
       ports:
-        - {name: api, containerPort: 9009}
+        - {name: api, containerPort: {{ include "varve.apiPort" $root }}}
         {{- if has $component (list "ingester" "querier") }}
-        - {name: nodes, containerPort: 9095}
+        - {name: nodes, containerPort: {{ include "varve.clusterPort" $root }}}
         {{- end }}
-      env: {{- include "varve.env" . | nindent 8 }}
+      env: {{- include "varve.env" . | trim | nindent 8 }}
       {{- if and $values.archive.secret (ne $component "gateway") }}
       envFrom:
-        - secretRef: {name: {{ $values.archive.secret }}}
+        - secretRef: {name: {{ quote $values.archive.secret }}}
       {{- end }}
       resources: {{- toYaml $own.resources | nindent 8 }}
       securityContext:
@@ -67,11 +83,11 @@ spec:
         capabilities: {drop: [ALL]}
       # A node that waits for others is alive: restarting it would help nobody.
       livenessProbe:
-        httpGet: {path: /-/healthy, port: api, scheme: {{ $values.web.scheme }}}
+        {{- include "varve.probe" (dict "web" $values.web "check" "healthy") | nindent 8 }}
         timeoutSeconds: 5
         failureThreshold: 6
       readinessProbe:
-        httpGet: {path: /-/ready, port: api, scheme: {{ $values.web.scheme }}}
+        {{- include "varve.probe" (dict "web" $values.web "check" "ready") | nindent 8 }}
         periodSeconds: 5
         timeoutSeconds: 5
       lifecycle:
@@ -88,10 +104,14 @@ spec:
         {{- if $values.web.secret }}
         - {name: web, mountPath: /etc/varve/web, readOnly: true}
         {{- end }}
+        {{- if $client }}
+        - {name: client, mountPath: /etc/varve/client, readOnly: true}
+        {{- end }}
+        {{- with $values.extraVolumeMounts }}{{ toYaml . | nindent 8 }}{{ end }}
   volumes:
     - name: config
       {{- if $values.configSecret }}
-      secret: {secretName: {{ $values.configSecret }}}
+      secret: {secretName: {{ quote $values.configSecret }}}
       {{- else }}
       configMap: {name: {{ $name }}}
       {{- end }}
@@ -111,8 +131,13 @@ spec:
     {{- end }}
     {{- if $values.web.secret }}
     - name: web
-      secret: {secretName: {{ $values.web.secret }}, defaultMode: 0440}
+      secret: {secretName: {{ quote $values.web.secret }}, defaultMode: 0440}
     {{- end }}
+    {{- if $client }}
+    - name: client
+      configMap: {name: {{ $name }}-client}
+    {{- end }}
+    {{- with $values.extraVolumes }}{{ toYaml . | nindent 4 }}{{ end }}
     {{- if not $isIngester }}
     # Queries keep here what they have read of the archive.
     - name: data
@@ -120,46 +145,77 @@ spec:
     {{- end }}
 {{- end }}
 
+{{/* The kubelet cannot present a client certificate. */}}
+{{- define "varve.probe" -}}
+{{- if ((.web.client).tls_config).cert_file -}}
+exec: {command: [/usr/bin/varve, check, {{ .check }}]}
+{{- else -}}
+httpGet: {path: /-/{{ .check }}, port: api, scheme: {{ .web.scheme }}}
+{{- end }}
+{{- end }}
+
+{{/* Each variable once, with those of `env` last: $(NAME) refers only to earlier variables. */}}
 {{- define "varve.env" -}}
-{{- $values := .root.Values -}}
-- {name: VARVE_TARGET, value: {{ .component }}}
-- {name: VARVE_STORAGE_PATH, value: /data}
-- {name: VARVE_WEB_LISTEN_ADDRESS, value: ":9009"}
-- {name: VARVE_CLUSTER_PEERS, value: {{ include "varve.peers" .root | quote }}}
-{{- if $values.certificates.enabled }}
-- {name: VARVE_CLUSTER_CERTIFICATES, value: /etc/varve/certificates}
+{{- $own := .root.Values.env | default dict }}
+{{- $all := include "varve.defaultEnv" . | fromYaml }}
+{{- $names := keys $all | sortAlpha }}
+{{- range $name, $value := $own }}
+{{- $_ := set $all $name $value }}
+{{- $names = append (without $names $name) $name }}
+{{- end }}
+{{- range $name := concat (list "POD" "POD_IP") $names | uniq }}
+{{- $value := index $all $name }}
+{{- if kindIs "map" $value }}
+- {name: {{ toYaml $name }}, valueFrom: {{ toJson $value.valueFrom }}}
 {{- else }}
-- {name: VARVE_INSECURE_INTERNAL, value: "true"}
+- {name: {{ toYaml $name }}, value: {{ include "varve.text" $value | quote }}}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "varve.defaultEnv" -}}
+{{- $values := .root.Values }}
+{{- $clusterPort := include "varve.clusterPort" .root -}}
+POD: {valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+POD_IP: {valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+VARVE_TARGET: {{ .component }}
+VARVE_STORAGE_PATH: /data
+VARVE_WEB_LISTEN_ADDRESS: ":9009"
+VARVE_CLUSTER_PEERS: {{ include "varve.peers" .root | quote }}
+{{- if $values.certificates.enabled }}
+VARVE_CLUSTER_CERTIFICATES: /etc/varve/certificates
+{{- else }}
+VARVE_INSECURE_INTERNAL: true
 {{- end }}
 {{- if eq .component "querier" }}
-- {name: VARVE_CLUSTER_LISTEN_ADDRESS, value: ":9095"}
-- name: POD_IP
-  valueFrom: {fieldRef: {fieldPath: status.podIP}}
-- {name: VARVE_CLUSTER_ADVERTISE_ADDRESS, value: "$(POD_IP):9095"}
+VARVE_CLUSTER_LISTEN_ADDRESS: ":9095"
+# Varve adds the brackets to an IPv6 address.
+VARVE_CLUSTER_ADVERTISE_ADDRESS: "$(POD_IP):{{ $clusterPort }}"
 {{- end }}
 {{- if eq .component "ingester" }}
-- {name: VARVE_CLUSTER_LISTEN_ADDRESS, value: ":9095"}
-- name: POD
-  valueFrom: {fieldRef: {fieldPath: metadata.name}}
-- {name: VARVE_CLUSTER_ADVERTISE_ADDRESS, value: "$(POD).{{ include "varve.name" .root }}-ingester:9095"}
+VARVE_CLUSTER_LISTEN_ADDRESS: ":9095"
+VARVE_CLUSTER_ADVERTISE_ADDRESS: "$(POD).{{ include "varve.name" .root }}-ingester:{{ $clusterPort }}"
 # Empty before Kubernetes 1.35. Then replicas go to any ingesters, whatever their zones.
-- name: VARVE_CLUSTER_ZONE
-  valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+VARVE_CLUSTER_ZONE: {valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
+{{- else }}
+VARVE_CLUSTER_WAIT_FOR_UPGRADE: true
 {{- end }}
-- {name: VARVE_CONFIG_FILE, value: /etc/varve/config/prometheus.yml}
-- {name: VARVE_ALERTMANAGER_CONFIG_FILE, value: /etc/varve/config/alertmanager.yml}
-- {name: VARVE_CONFIG_AUTO_RELOAD, value: "true"}
+VARVE_CONFIG_FILE: /etc/varve/config/prometheus.yml
+VARVE_ALERTMANAGER_CONFIG_FILE: /etc/varve/config/alertmanager.yml
+VARVE_CONFIG_AUTO_RELOAD: true
 {{- if $values.web.secret }}
-- {name: VARVE_WEB_CONFIG_FILE, value: /etc/varve/web/web.yml}
-- {name: VARVE_WEB_LOGINS_FILE, value: /etc/varve/web/logins.yml}
+VARVE_WEB_CONFIG_FILE: /etc/varve/web/web.yml
+VARVE_WEB_LOGINS_FILE: /etc/varve/web/logins.yml
 {{- end }}
 {{- with $values.externalUrl }}
-- {name: VARVE_WEB_EXTERNAL_URL, value: {{ . | quote }}}
+VARVE_WEB_EXTERNAL_URL: {{ quote . }}
 {{- end }}
 {{- if and $values.archive.url (ne .component "gateway") }}
-- {name: VARVE_ARCHIVE_URL, value: {{ $values.archive.url | quote }}}
+VARVE_ARCHIVE_URL: {{ quote $values.archive.url }}
 {{- end }}
-{{- range $name, $value := $values.env }}
-- {name: {{ $name }}, value: {{ $value | quote }}}
+# For commands such as `kubectl exec … varve cluster status`.
+VARVE_URL: {{ lower $values.web.scheme }}://127.0.0.1:{{ include "varve.apiPort" .root }}{{ include "varve.prefix" .root }}
+{{- if include "varve.client" .root }}
+VARVE_HTTP_CONFIG_FILE: /etc/varve/client/client.yml
 {{- end }}
 {{- end }}

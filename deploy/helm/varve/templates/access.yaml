@@ -7,7 +7,7 @@ metadata:
   name: {{ $name }}
   labels: {{- include "varve.labels" $part | nindent 4 }}
   {{- with .Values.serviceAccount.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
+  annotations: {{- include "varve.strings" . | nindent 4 }}
   {{- end }}
 ---
 # What kubernetes_sd_configs looks at. Nothing is changed, and no Secret is read.
@@ -26,6 +26,13 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [ingresses]
     verbs: [get, list, watch]
+  # For attach_metadata.
+  - apiGroups: [apps]
+    resources: [replicasets]
+    verbs: [get, list, watch]
+  - apiGroups: [batch]
+    resources: [jobs]
+    verbs: [get, list, watch]
   {{- if $scope }}
   - nonResourceURLs: [/metrics, /metrics/cadvisor]
     verbs: [get]
@@ -41,4 +48,4 @@ roleRef:
   kind: {{ $scope }}Role
   name: {{ $name }}{{ if $scope }}-{{ .Release.Namespace }}{{ end }}
 subjects:
-  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ toYaml .Release.Namespace }}}

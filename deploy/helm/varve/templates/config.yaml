@@ -7,8 +7,20 @@ metadata:
   name: {{ $name }}
   labels: {{- include "varve.labels" $part | nindent 4 }}
 data:
-  prometheus.yml: {{- .Values.prometheusYml | toYaml | nindent 4 }}
+  {{- $own := .Values.prometheusYml }}
+  prometheus.yml: {{- kindIs "string" $own | ternary $own (include "varve.prometheusYml" .) | toYaml | nindent 4 }}
   alertmanager.yml: {{- .Values.alertmanagerYml | toYaml | nindent 4 }}
+---
+{{- end }}
+{{- with include "varve.client" . }}
+# For `varve` commands in the pods.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-client
+  labels: {{- include "varve.labels" $part | nindent 4 }}
+data:
+  client.yml: | {{- nindent 4 . }}
 ---
 {{- end }}
 # Alerts about Varve itself.

@@ -6,7 +6,7 @@ metadata:
   name: {{ $name }}
   labels: {{- include "varve.labels" (dict "root" $) | nindent 4 }}
   {{- with .Values.ingress.annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
+  annotations: {{- include "varve.strings" . | nindent 4 }}
   {{- end }}
 spec:
   {{- with .Values.ingress.className }}
@@ -14,22 +14,25 @@ spec:
   {{- end }}
   {{- with .Values.ingress.tlsSecret }}
   tls:
-    - {hosts: [{{ $.Values.ingress.host }}], secretName: {{ . }}}
+    - {hosts: [{{ quote $.Values.ingress.host }}], secretName: {{ quote . }}}
   {{- end }}
   rules:
-    - host: {{ .Values.ingress.host }}
+    - host: {{ quote .Values.ingress.host }}
       http:
         paths:
+          {{- /* Every route is served under both prefixes. */}}
+          {{- range $prefix := list (include "varve.prefix" .) "/prometheus" | uniq }}
           {{- /* Senders that come from Mimir, Thanos or VictoriaMetrics keep their path. Only gateways know of HA pairs. */}}
-          {{- range list "/api/v1/write" "/api/v1/push" "/api/v1/receive" "/prom/remote/write" "/prometheus/api/v1/write" "/api/v1/status/ha" }}
-          - path: {{ . }}
+          {{- range list "/api/v1/write" "/api/v1/push" "/api/v1/receive" "/prom/remote/write" "/api/v1/status/ha" }}
+          - path: {{ $prefix }}{{ . }}
             pathType: Exact
             backend: {service: {name: {{ $name }}-gateway, port: {name: api}}}
           {{- end }}
-          {{- range list "/api/v2" "/config/v1/rules" "/prometheus/config/v1/rules" "/alerting" "/alertmanager" }}
-          - path: {{ . }}
+          {{- range list "/api/v2" "/config/v1/rules" "/alerting" "/alertmanager" }}
+          - path: {{ $prefix }}{{ . }}
             pathType: Prefix
             backend: {service: {name: {{ $name }}-ruler, port: {name: api}}}
+          {{- end }}
           {{- end }}
           - path: /
             pathType: Prefix

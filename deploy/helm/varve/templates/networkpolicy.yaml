@@ -27,7 +27,8 @@ spec:
         {{- if has $component (list "ingester" "querier") }}
         - {port: nodes}
         {{- end }}
-    {{- if has $component (list "gateway" "querier" "ruler") }}
+    {{- /* A rule with an empty `from` would admit all sources. */}}
+    {{- if and $.Values.networkPolicy.clients (has $component (list "gateway" "querier" "ruler")) }}
     - from: {{- toYaml $.Values.networkPolicy.clients | nindent 8 }}
       ports:
         - {port: api}

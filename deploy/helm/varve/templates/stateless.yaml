@@ -11,6 +11,11 @@ metadata:
   labels: {{- include "varve.labels" $part | nindent 4 }}
 spec:
   replicas: {{ (index $.Values $component).replicas }}
+  # New pods wait for the upgrade of the ingesters. All old pods serve until then.
+  strategy:
+    type: RollingUpdate
+    rollingUpdate: {maxUnavailable: 0}
+  progressDeadlineSeconds: {{ mul 600 (add1 $.Values.ingester.replicas) }}
   selector:
     matchLabels: {{- include "varve.selector" $part | nindent 6 }}
   template: {{- include "varve.pod" $part | nindent 4 }}

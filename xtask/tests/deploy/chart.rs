@@ -1,0 +1,258 @@
+//! What `helm template` renders from a values file.
+
+use std::fs;
+
+use serde_json::{Value, json};
+
+use crate::{helm, list, text, yaml};
+
+const COMPONENTS: [&str; 4] = ["ingester", "gateway", "querier", "ruler"];
+
+struct Release(Vec<Value>);
+
+impl Release {
+    fn render(values: &str) -> Self {
+        Self(helm(&["template"], values).split("\n---\n").map(yaml).collect())
+    }
+
+    fn object(&self, kind: &str, name: &str) -> &Value {
+        self.0.iter().find(|it| it["kind"] == kind && it["metadata"]["name"] == name).unwrap()
+    }
+
+    fn pod(&self, component: &str) -> &Value {
+        let kind = if component == "ingester" { "StatefulSet" } else { "Deployment" };
+        &self.object(kind, &format!("varve-{component}"))["spec"]["template"]
+    }
+
+    fn container(&self, component: &str) -> &Value {
+        &self.pod(component)["spec"]["containers"][0]
+    }
+
+    /// All values of a variable, so that duplicates show.
+    fn env(&self, component: &str, name: &str) -> Vec<&str> {
+        let all = list(&self.container(component)["env"]).iter();
+        all.filter(|it| it["name"] == name).map(|it| text(&it["value"])).collect()
+    }
+
+    fn prometheus_yml(&self) -> &str {
+        text(&self.object("ConfigMap", "varve")["data"]["prometheus.yml"])
+    }
+
+    fn job(&self, name: &str) -> Value {
+        let config = yaml(self.prometheus_yml());
+        list(&config["scrape_configs"]).iter().find(|it| it["job_name"] == name).unwrap().clone()
+    }
+
+    /// The service of the longest Ingress path that matches.
+    fn backend(&self, path: &str) -> &str {
+        let rules = list(&self.object("Ingress", "varve")["spec"]["rules"][0]["http"]["paths"]);
+        let matching = rules.iter().filter(|rule| {
+            let rest = path.strip_prefix(text(&rule["path"]).trim_end_matches('/'));
+            rest.is_some_and(|it| {
+                it.is_empty() || (rule["pathType"] == "Prefix" && it.starts_with('/'))
+            })
+        });
+        text(
+            &matching.max_by_key(|rule| text(&rule["path"]).len()).unwrap()["backend"]["service"]["name"],
+        )
+    }
+}
+
+#[test]
+fn the_plain_manifests_are_the_chart_with_its_defaults() {
+    let is_current =
+        helm(&["template"], "") == fs::read_to_string("../deploy/kubernetes/varve.yaml").unwrap();
+    assert!(is_current, "regenerate varve.yaml as deploy/kubernetes/README.md describes");
+}
+
+#[test]
+fn ingesters_share_a_node_only_if_that_is_allowed() {
+    let release = Release::render("");
+    let selector = &release.object("StatefulSet", "varve-ingester")["spec"]["selector"];
+    let rules = &release.pod("ingester")["spec"]["affinity"]["podAntiAffinity"];
+    assert_eq!(
+        rules["requiredDuringSchedulingIgnoredDuringExecution"],
+        json!([{"topologyKey": "kubernetes.io/hostname", "labelSelector": selector}])
+    );
+    let shared = Release::render("ingester: {allowSharedNodes: true}");
+    assert_eq!(shared.pod("ingester")["spec"]["affinity"], Value::Null);
+}
+
+/// `helm upgrade --reuse-values` does not add the defaults of newer values. A null removes a default, too.
+#[test]
+fn values_that_an_earlier_release_lacks_have_their_defaults() {
+    let absent = "{ingester: {allowSharedNodes: null, imageTag: null}, web: {client: null}, env: null, \
+        podLabels: null, podAnnotations: null, extraVolumes: null, extraVolumeMounts: null}";
+    assert_eq!(Release::render(absent).0, Release::render("").0);
+}
+
+#[test]
+fn numbers_are_rendered_in_full() {
+    let release = Release::render(
+        "{env: {A: 5000000, B: 107374182400, C: 0.25, D: 0, E: false, F: 30d}, image: {tag: 20260101}}",
+    );
+    let values = ["A", "B", "C", "D", "E", "F"].map(|name| release.env("gateway", name)).concat();
+    assert_eq!(values, ["5000000", "107374182400", "0.25", "0", "false", "30d"]);
+    assert_eq!(release.container("gateway")["image"], "varve:20260101");
+}
+
+#[test]
+fn env_replaces_the_variables_of_the_chart_and_ports_follow() {
+    let release = Release::render(
+        "env: {VARVE_WEB_LISTEN_ADDRESS: '[::]:8080', VARVE_CLUSTER_LISTEN_ADDRESS: ':8095', VARVE_CLUSTER_ZONE: a, \
+         VARVE_CONFIG_AUTO_RELOAD: false, KEY: {valueFrom: {secretKeyRef: {name: s, key: k}}}}",
+    );
+    let from_secret = yaml("{name: KEY, valueFrom: {secretKeyRef: {name: s, key: k}}}");
+    for component in COMPONENTS {
+        assert_eq!(release.env(component, "VARVE_WEB_LISTEN_ADDRESS"), ["[::]:8080"]);
+        assert_eq!(release.env(component, "VARVE_CLUSTER_ZONE"), ["a"]);
+        assert_eq!(release.env(component, "VARVE_CONFIG_AUTO_RELOAD"), ["false"]);
+        let container = release.container(component);
+        assert!(list(&container["env"]).contains(&from_secret));
+        assert!(
+            !["9009", "9095"].iter().any(|port| container.to_string().contains(port)),
+            "{container}"
+        );
+    }
+}
+
+#[test]
+fn all_pods_get_labels_annotations_and_volumes() {
+    let release = Release::render(
+        "{podLabels: {azure.workload.identity/use: true, app.kubernetes.io/name: other}, podAnnotations: {a: 5000000}, \
+         extraVolumes: [{name: ca, emptyDir: {}}], extraVolumeMounts: [{name: ca, mountPath: /ca}], archive: {url: 's3://a'}}",
+    );
+    for component in COMPONENTS.into_iter().chain(["compactor"]) {
+        let pod = release.pod(component);
+        assert_eq!(pod["metadata"]["labels"]["azure.workload.identity/use"], "true");
+        assert_eq!(pod["metadata"]["labels"]["app.kubernetes.io/name"], "varve");
+        assert_eq!(pod["metadata"]["annotations"]["a"], "5000000");
+        assert!(list(&pod["spec"]["volumes"]).contains(&yaml("{name: ca, emptyDir: {}}")));
+        let mounts = list(&release.container(component)["volumeMounts"]);
+        assert!(mounts.contains(&yaml("{name: ca, mountPath: /ca}")));
+    }
+}
+
+#[test]
+fn an_empty_client_list_admits_only_the_pods_of_the_release() {
+    let own = yaml(
+        "[{podSelector: {matchLabels: {app.kubernetes.io/name: varve, app.kubernetes.io/instance: varve}}}]",
+    );
+    for clients in ["[]", "null"] {
+        let release = Release::render(&format!("networkPolicy: {{clients: {clients}}}"));
+        for component in COMPONENTS {
+            let policy = release.object("NetworkPolicy", &format!("varve-{component}"));
+            let sources: Vec<_> =
+                list(&policy["spec"]["ingress"]).iter().map(|it| &it["from"]).collect();
+            assert_eq!(sources, [&own]);
+        }
+    }
+}
+
+#[test]
+fn self_scraping_and_commands_use_the_route_prefix() {
+    for (values, prefix) in [
+        ("externalUrl: https://a.example/x/y/", "/x/y"),
+        ("externalUrl: https://a.example/", ""),
+        ("{externalUrl: 'https://a.example/x', env: {VARVE_WEB_ROUTE_PREFIX: /}}", ""),
+        ("env: {VARVE_WEB_EXTERNAL_URL: 'http://a.example/z'}", "/z"),
+    ] {
+        let release = Release::render(values);
+        assert_eq!(release.job("varve")["metrics_path"], format!("{prefix}/metrics"));
+        assert_eq!(
+            release.env("ingester", "VARVE_URL"),
+            [format!("http://127.0.0.1:9009{prefix}")]
+        );
+    }
+}
+
+#[test]
+fn self_scraping_and_commands_have_the_same_login() {
+    for (web, expected, probe) in [
+        ("", "authorization: {credentials_file: /etc/varve/web/token}", "httpGet"),
+        ("client: {basic_auth: {username: u}}", "basic_auth: {username: u}", "httpGet"),
+        (
+            "scheme: HTTPS, client: {tls_config: {cert_file: c, key_file: k, ca_file: ''}}",
+            "tls_config: {cert_file: c, key_file: k, server_name: varve-querier.monitoring}",
+            "exec",
+        ),
+    ] {
+        let release = Release::render(&format!("web: {{secret: web, {web}}}"));
+        let (job, expected) = (release.job("varve"), yaml(expected));
+        for key in ["authorization", "basic_auth", "tls_config"] {
+            assert_eq!(job[key], expected[key], "{web}");
+        }
+        assert_eq!(
+            yaml(text(&release.object("ConfigMap", "varve-client")["data"]["client.yml"])),
+            expected
+        );
+        for kind in ["livenessProbe", "readinessProbe"] {
+            assert!(release.container("ingester")[kind][probe].is_object(), "{web}");
+        }
+    }
+}
+
+#[test]
+fn a_given_prometheus_yml_is_not_changed() {
+    for given in ["# {{ $labels.job }}\nglobal: {}\n", ""] {
+        let values = json!({"prometheusYml": given, "web": {"secret": "web"}});
+        assert_eq!(Release::render(&values.to_string()).prometheus_yml(), given);
+    }
+}
+
+#[test]
+fn namespaced_discovery_stays_in_its_namespace() {
+    let release = Release::render("discovery: {clusterWide: false}");
+    for job in ["varve", "pods"] {
+        assert_eq!(
+            release.job(job)["kubernetes_sd_configs"][0]["namespaces"]["own_namespace"],
+            true
+        );
+    }
+}
+
+#[test]
+fn discovery_may_read_the_owners_of_pods() {
+    let release = Release::render("");
+    let rules = list(&release.object("ClusterRole", "varve-monitoring")["rules"]);
+    for (group, resource) in [("apps", "replicasets"), ("batch", "jobs")] {
+        let rule = json!({"apiGroups": [group], "resources": [resource], "verbs": ["get", "list", "watch"]});
+        assert!(rules.contains(&rule), "{resource}");
+    }
+}
+
+#[test]
+fn ingesters_are_upgraded_first() {
+    let release = Release::render("{image: {tag: old}, ingester: {imageTag: new}}");
+    assert_eq!(release.container("ingester")["image"], "varve:new");
+    for component in &COMPONENTS[1..] {
+        assert_eq!(release.container(component)["image"], "varve:old");
+        assert_eq!(release.env(component, "VARVE_CLUSTER_WAIT_FOR_UPGRADE"), ["true"]);
+        let deployment = release.object("Deployment", &format!("varve-{component}"));
+        assert_eq!(deployment["spec"]["strategy"]["rollingUpdate"]["maxUnavailable"], 0);
+    }
+}
+
+#[test]
+fn the_ingress_sends_documented_paths_to_the_role_that_serves_them() {
+    let api = yaml(&fs::read_to_string("../docs/reference/openapi.yaml").unwrap());
+    for prefix in ["", "/varve", "/prometheus"] {
+        let release = Release::render(&format!(
+            "{{ingress: {{enabled: true}}, externalUrl: 'http://a{prefix}'}}"
+        ));
+        for (path, item) in api["paths"].as_object().unwrap() {
+            let item = item["$ref"].as_str().map_or(item, |to| api.pointer(&to[1..]).unwrap());
+            let expected = if item["post"]["tags"][0] == "Ingestion" || path == "/api/v1/status/ha"
+            {
+                "varve-gateway"
+            } else if item["get"]["tags"][0] == "Alertmanager" || path.starts_with("/config/") {
+                "varve-ruler"
+            } else {
+                "varve-querier"
+            };
+            for root in [prefix, "/prometheus"] {
+                assert_eq!(release.backend(&format!("{root}{path}")), expected, "{root}{path}");
+            }
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! The commands of the Compose file, with a real SeaweedFS on free ports of loopback.
+
+use std::fs;
+use std::net::TcpListener;
+use std::process::Command;
+
+use crate::{Server, installed, list, output, text, yaml};
+
+#[test]
+fn the_bucket_is_created_while_the_server_starts_and_only_once() {
+    let file = yaml(&fs::read_to_string("../deploy/compose/compose.yml").unwrap());
+    let (directory, weed) = (tempfile::tempdir().unwrap(), installed("VARVE_WEED"));
+    let free = || TcpListener::bind("127.0.0.1:0").unwrap();
+    let listeners = ["master", "volume", "filer", "s3"].map(|part| (part, [free(), free()]));
+    let ports =
+        listeners.map(|(part, pair)| (part, pair.map(|it| it.local_addr().unwrap().port())));
+    let (_, [http, grpc]) = ports[0];
+    let local = |argument: &str| {
+        let argument = argument.replace(":9333", &format!(":{http}.{grpc}"));
+        argument.replace("=s3", "=127.0.0.1").replace("=0.0.0.0", "=127.0.0.1")
+    };
+    let shell = |script: &str| {
+        let mut shell = Command::new("timeout");
+        shell.env("PATH", format!("{}:/usr/bin:/bin", weed.parent().unwrap().display()));
+        output(shell.env("TMPDIR", directory.path()).args(["180", "sh", "-c", &local(script)]))
+    };
+    let mut server = Command::new(&weed);
+    server.args(list(&file["services"]["s3"]["command"]).iter().map(|it| local(text(it))));
+    server.args(["-dir=.", "-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"]);
+    server.arg("-s3.port.iceberg=0").env("TMPDIR", directory.path());
+    let _sockets = ports.map(|(part, [http, grpc])| {
+        server.args([format!("-{part}.port={http}"), format!("-{part}.port.grpc={grpc}")]);
+        // SeaweedFS leaves these behind, and has no flag to move them.
+        tempfile::TempPath::try_from_path(format!("/tmp/seaweedfs-{part}-grpc-{grpc}.sock"))
+            .unwrap()
+    });
+    let _server = Server::start(server.current_dir(&directory), &directory.path().join("log"));
+
+    let create = text(&file["services"]["bucket"]["command"][0]);
+    shell(create);
+    let buckets = shell("echo s3.bucket.list | weed shell -master=s3:9333");
+    assert!(buckets.contains("varve\tsize:"), "{buckets}");
+    let repeated = shell(create);
+    assert!(!repeated.contains("create"), "{repeated}");
+}
