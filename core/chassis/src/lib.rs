@@ -24,7 +24,6 @@ pub mod address;
 pub mod allocator;
 pub mod audit;
 pub mod blocking;
-pub mod certificate;
 pub mod clock;
 pub mod context;
 pub mod egress;

@@ -240,7 +240,7 @@ impl Answer {
     /// Reads JSON, or a form as some servers send it, whatever they call it.
     fn read(status: StatusCode, shown: &str, body: &[u8]) -> Result<Self, String> {
         let answer = match body.trim_ascii_start().starts_with(b"{") {
-            true => serde_json::from_slice(body),
+            true => config::json::read(body),
             false => Ok(Self::from_form(body)),
         };
         let text = String::from_utf8_lossy(body);
@@ -262,7 +262,9 @@ impl Answer {
 
     fn from_form(body: &[u8]) -> Self {
         let mut answer = Self::default();
-        for (name, value) in form_urlencoded::parse(body) {
+        // The first of several values counts.
+        let pairs: Vec<_> = form_urlencoded::parse(body.trim_ascii()).collect();
+        for (name, value) in pairs.into_iter().rev() {
             let value = value.into_owned();
             match &*name {
                 "access_token" => answer.access_token = value,
@@ -289,6 +291,31 @@ impl Answer {
     fn lifetime(&self) -> Option<Duration> {
         let as_text = || self.expires_in.as_str()?.trim().parse().ok();
         let seconds = self.expires_in.as_f64().or_else(as_text)?;
-        Duration::try_from_secs_f64(seconds).ok().filter(|lifetime| !lifetime.is_zero())
+        // Zero means that it never expires; a negative number, that it has expired.
+        Duration::try_from_secs_f64(seconds.max(0.0)).ok().filter(|_| seconds != 0.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn token_responses_are_decoded_as_in_go() {
+        for (body, seconds) in [
+            (
+                &br#"{"access_token":"a","token_type":null,"error":null,"expires_in":null}"#[..],
+                None,
+            ),
+            (br#"{"Access_Token":"a","TOKEN_TYPE":"bearer","expires_in":"60"}"#, Some(60)),
+            (br#"{"access_token":"old","access_token":"a","expires_in":0}"#, None),
+            (br#"{"access_token":"a","expires_in":-1}"#, Some(0)),
+            (b"{\"access_token\":\"a\",\"error_description\":\"\xe9\"}", None),
+            (b"access_token=%61&expires_in=60&access_token=second", Some(60)),
+        ] {
+            let answer = Answer::read(StatusCode::OK, "200 OK", body).unwrap();
+            assert_eq!(answer.header().unwrap(), "Bearer a");
+            assert_eq!(answer.lifetime(), seconds.map(Duration::from_secs));
+        }
     }
 }

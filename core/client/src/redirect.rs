@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HOST, LOCATION};
 use http::{Method, StatusCode};
-use url::Url;
+use url::{ParseError, Position, Url};
 
-use super::address::Address;
+use super::address::{Address, split_origin};
 use super::credentials::SENSITIVE;
 use super::error::ClientError;
 use super::{ClientRequest, ClientResponse};
@@ -53,8 +53,7 @@ impl Redirects {
         if location.is_empty() {
             return Ok(false);
         }
-        let target = Url::parse(&request.url).and_then(|url| url.join(&location));
-        let target = target.map_err(|error| {
+        let target = resolve(&request.url, &location).map_err(|error| {
             let why = format!("failed to parse Location header {location:?}: {error}");
             self.failure(&request.url, why)
         })?;
@@ -63,9 +62,11 @@ impl Redirects {
             return Err(self.failure(&location, why));
         }
         self.requests += 1;
-        request.url = target.into();
+        if split_origin(&target).0 != split_origin(&request.url).0 {
+            request.headers.remove(HOST);
+        }
+        request.url = target;
         self.is_elsewhere |= !is_host_or_below(&request.url, &self.url);
-        request.headers.remove(HOST);
         if self.is_elsewhere {
             for name in &SENSITIVE {
                 request.headers.remove(name);
@@ -83,17 +84,48 @@ impl Redirects {
     }
 }
 
+/// The URL that `location` refers to. The library resolves only the path, since it rejects some hosts that Go accepts.
+fn resolve(base: &str, location: &str) -> Result<String, ParseError> {
+    let ((origin, path), (other, other_path)) = (split_origin(base), split_origin(location));
+    let (origin, path, reference) = if other.starts_with("//") {
+        (format!("{}:{other}", origin.split(':').next().unwrap_or_default()), other_path, "")
+    } else if other.contains(':') {
+        (other.to_owned(), other_path, "")
+    } else {
+        (origin.to_owned(), path, location)
+    };
+    if Address::read(&origin).is_err() {
+        return Url::parse(location).map(String::from);
+    }
+    let resolved = Url::parse(&format!("http://host{path}"))?.join(reference)?;
+    Ok(origin + &resolved[Position::BeforePath..])
+}
+
 /// Whether the host of `url` is that of `first`, or belongs to it as `a.example.com` does to `example.com`.
 fn is_host_or_below(url: &str, first: &str) -> bool {
     let (Ok(url), Ok(first)) = (Address::read(url), Address::read(first)) else { return false };
     let (host, first) = (url.host().to_ascii_lowercase(), first.host().to_ascii_lowercase());
     let below = host.strip_suffix(&first);
-    below.is_some_and(|below| below.is_empty() || (below.ends_with('.') && !host.contains(':')))
+    let has_subdomains = !first.is_empty() && !host.contains(':');
+    below.is_some_and(|below| below.is_empty() || (below.ends_with('.') && has_subdomains))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn locations_are_resolved_against_the_request() {
+        for (location, url) in [
+            ("d", "https://:1/a/d"),
+            ("?d", "https://:1/a/b?d"),
+            ("/d?to=http://e", "https://:1/d?to=http://e"),
+            ("//d/e/../f", "https://d/f"),
+            ("http://[fe80::1%25lo]:2", "http://[fe80::1%25lo]:2/"),
+        ] {
+            assert_eq!(resolve("https://:1/a/b?c", location).unwrap(), url);
+        }
+    }
 
     #[test]
     fn subdomains_belong_to_their_host() {
@@ -102,6 +134,7 @@ mod tests {
             ("b.A.example:8080", "a.example", true),
             ("a.example", "b.a.example", false),
             ("ba.example", "a.example", false),
+            ("a.example.", ":9100", false),
             ("[::1]", "[::1]:9", true),
         ] {
             let [host, first] = [host, first].map(|host| format!("http://{host}/"));

@@ -1,6 +1,7 @@
 //! The client against real servers on loopback, each with the settings of a configuration file.
 
 mod broken;
+mod compared;
 mod connections;
 mod encrypted;
 mod guarded;

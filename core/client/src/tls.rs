@@ -3,21 +3,22 @@
 //! Both are read again when their files change, and connections from before are not used again.
 
 mod stream;
-mod verifier;
 
+use std::io;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use config::sections::client::{TlsConfig as Settings, TlsVersion};
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use tokio_rustls::rustls::client::Resumption;
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{ClientConfig, SupportedProtocolVersion};
+use x509::{ServerVerifier, TlsPeer, TrustedAuthorities};
 
 use self::stream::Encrypted;
-use self::verifier::ServerVerifier;
-pub(super) use self::verifier::tls_text;
 use super::connect::Stream;
+use super::error::system_text;
 use super::from_files::{FromFiles, Source};
 
 /// How connections are encrypted.
@@ -25,6 +26,8 @@ pub(super) struct Tls {
     client: FromFiles<Arc<ClientConfig>>,
     /// The name that a server's certificate must have, if not its host's.
     server_name: Option<String>,
+    /// Whether the certificate is checked against the host.
+    verifies_host: bool,
 }
 
 /// The parts of a section that a [`ClientConfig`] is made of.
@@ -34,6 +37,7 @@ struct Parts {
     certificate: Option<Source>,
     key: Option<Source>,
     versions: Vec<&'static SupportedProtocolVersion>,
+    server_name: Option<String>,
     /// `insecure_skip_verify`.
     trusts_anybody: bool,
 }
@@ -42,10 +46,10 @@ impl Tls {
     pub(super) fn new(settings: Option<&Settings>) -> Result<Self, String> {
         let parts = settings.map_or_else(|| Ok(Parts::default()), Parts::new)?;
         let sources = [&parts.authorities, &parts.certificate, &parts.key].map(Clone::clone);
-        let server_name = settings.and_then(|settings| settings.server_name.clone());
         Ok(Self {
+            server_name: parts.server_name.clone(),
+            verifies_host: parts.server_name.is_none() && !parts.trusts_anybody,
             client: FromFiles::new(sources.iter().flatten(), move || parts.client()),
-            server_name: server_name.filter(|name| !name.is_empty()),
         })
     }
 
@@ -62,9 +66,15 @@ impl Tls {
         host: &str,
         offers_http2: bool,
     ) -> Result<Encrypted, String> {
-        let name = self.server_name.as_deref().unwrap_or(host).to_owned();
-        let name = ServerName::try_from(name.clone())
-            .map_err(|_| format!("tls: {name:?} is not a valid server name"))?;
+        let without_zone = host.split_once('%').map_or(host, |(address, _)| address);
+        let name = match ServerName::try_from(self.server_name.as_deref().unwrap_or(without_zone)) {
+            Ok(name) => name.to_owned(),
+            Err(_) if self.verifies_host => {
+                return Err(format!("tls: {host:?} is not a valid server name; set server_name"));
+            }
+            // For an address, rustls sends no name. The verifier does not use it.
+            Err(_) => Ipv4Addr::UNSPECIFIED.into(),
+        };
         Encrypted::connect(client, name, stream, offers_http2)
             .await
             .map_err(|error| tls_text(&error))
@@ -78,6 +88,7 @@ impl Default for Parts {
             certificate: None,
             key: None,
             versions: vec![&TLS13, &TLS12],
+            server_name: None,
             trusts_anybody: false,
         }
     }
@@ -97,6 +108,7 @@ impl Parts {
             )?,
             key: Source::choose("key", key.as_ref(), key_file.as_ref(), key_ref.as_ref())?,
             versions: versions(settings.min_version, settings.max_version)?,
+            server_name: settings.server_name.clone().filter(|name| !name.is_empty()),
             trusts_anybody: settings.insecure_skip_verify == Some(true),
         })
     }
@@ -107,39 +119,70 @@ impl Parts {
     )]
     fn client(&self) -> Result<Arc<ClientConfig>, String> {
         let provider = Arc::new(ring::default_provider());
-        let verifier = self.verifier(&provider)?;
-        let builder = ClientConfig::builder_with_provider(provider)
+        let verifier = self.verifier()?;
+        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&self.versions)
             .map_err(|error| error.to_string())?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
-        let (Some(certificate), Some(key)) = (&self.certificate, &self.key) else {
-            return Ok(Arc::new(builder.with_no_client_auth()));
-        };
         let read = |what: &str, source: &Source| {
             source.read().map_err(|why| format!("unable to read specified client {what}: {why}"))
         };
-        let (chain, secret) = (read("cert", certificate)?, read("key", key)?);
-        let wrong = |why: &dyn std::fmt::Display| {
-            let (certificate, key) = (certificate.described(), key.described());
-            format!("unable to use specified client cert ({certificate}) & key ({key}): {why}")
+        let mut config = if let (Some(certificate), Some(key)) = (&self.certificate, &self.key) {
+            let (chain, secret) = (read("cert", certificate)?, read("key", key)?);
+            let identity = x509::identity(chain.as_bytes(), secret.as_bytes(), &provider);
+            builder.with_client_cert_resolver(identity.map_err(|why| {
+                let (certificate, key) = (certificate.described(), key.described());
+                format!("unable to use specified client cert ({certificate}) & key ({key}): {why}")
+            })?)
+        } else {
+            builder.with_no_client_auth()
         };
-        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain.as_bytes()).collect();
-        let chain = chain.map_err(|error| wrong(&error))?;
-        let secret =
-            PrivateKeyDer::from_pem_slice(secret.as_bytes()).map_err(|error| wrong(&error))?;
-        let config = builder.with_client_auth_cert(chain, secret).map_err(|error| wrong(&error))?;
+        // As in Prometheus. A resumed session would skip verification, and some servers fail when one is offered.
+        config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
     }
 
-    fn verifier(&self, provider: &CryptoProvider) -> Result<ServerVerifier, String> {
+    fn verifier(&self) -> Result<ServerVerifier, String> {
         if self.trusts_anybody {
-            return Ok(ServerVerifier::of_anybody(provider));
+            return Ok(ServerVerifier::Insecure);
         }
-        let Some(source) = &self.authorities else { return ServerVerifier::of_public(provider) };
-        let text = source.read().map_err(|why| format!("unable to read CA cert: {why}"))?;
-        ServerVerifier::of_authorities(text.as_bytes(), source.described(), provider)
+        let authorities = self.authorities.as_ref().map_or_else(system_authorities, authorities)?;
+        Ok(ServerVerifier::Trusted { authorities, name: self.server_name.clone() })
     }
+}
+
+fn authorities(source: &Source) -> Result<TrustedAuthorities, String> {
+    let text = source.read().map_err(|why| format!("unable to read CA cert: {why}"))?;
+    TrustedAuthorities::read(text.as_bytes(), source.described()).ok_or_else(|| {
+        format!(
+            "unable to use specified CA cert {}: it must contain a certificate in PEM format",
+            source.described()
+        )
+    })
+}
+
+fn system_authorities() -> Result<TrustedAuthorities, String> {
+    let found = rustls_native_certs::load_native_certs();
+    if found.certs.is_empty() {
+        let why = found.errors.first().map(|error| format!(": {error}")).unwrap_or_default();
+        return Err(format!(
+            "tls: the system has no CA certificates; install ca-certificates or set ca_file{why}"
+        ));
+    }
+    Ok(TrustedAuthorities::of_system(found.certs))
+}
+
+/// Why a handshake or an encrypted connection failed.
+fn tls_text(error: &io::Error) -> String {
+    // Some servers reject a handshake without an alert.
+    const CLOSED: &str = "the server closed the connection during the TLS handshake; \
+        check that it supports TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20";
+    x509::error_text(error, TlsPeer::Server, "ca_file").unwrap_or_else(|| match error.kind() {
+        io::ErrorKind::UnexpectedEof => format!("EOF: {CLOSED}"),
+        io::ErrorKind::ConnectionReset => format!("{}: {CLOSED}", system_text(error)),
+        _ => system_text(error),
+    })
 }
 
 /// The versions that rustls has are enough for each minimum, and for a maximum from 1.2 on.

@@ -16,13 +16,18 @@ type Row = (&'static str, &'static [&'static str], &'static [&'static str]);
 /// Bottom floor first. Tests may use more, but no role another, except for [`MEETINGS`].
 const ARROWS: &[Row] = &[
     ("model", &[], &[]),
+    ("x509", &[], &[]),
     ("promql", &["model"], &[]),
     ("proto", &[], &["tonic-prost-build"]),
     ("aws", &["model"], &[]),
-    ("archive", &["aws", "model"], &["parquet", "object_store"]),
+    ("archive", &["aws", "model", "x509"], &["parquet", "object_store"]),
     ("config", &["model"], &[]),
-    ("chassis", &["config", "model"], &["hyper", "rustls-native-certs", "tracing-subscriber"]),
-    ("client", &["aws", "chassis", "config", "model"], &["hyper", "rustls-native-certs"]),
+    (
+        "chassis",
+        &["config", "model", "x509"],
+        &["hyper", "rustls-native-certs", "tracing-subscriber"],
+    ),
+    ("client", &["aws", "chassis", "config", "model", "x509"], &["hyper", "rustls-native-certs"]),
     ("cluster", &["chassis", "config", "model", "promql", "proto"], &["hashring"]),
     ("consensus", &["chassis", "model", "proto"], &["openraft", "rocksdb"]),
     ("head", &["model", "promql"], &[]),

@@ -6,10 +6,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::crypto::ring;
-use tokio_rustls::rustls::pki_types::CertificateDer;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use x509::{ServerVerifier, TrustedAuthorities};
 
 use super::Error;
 use super::variables::{ValueOf, trimmed};
@@ -30,7 +29,7 @@ pub(super) fn trust(
     value_of: ValueOf<'_>,
 ) -> Result<Option<Arc<ClientConfig>>, Error> {
     let named = trimmed(value_of, "SSL_CERT_FILE");
-    let roots = match file.or(named.as_deref().map(Path::new)) {
+    let authorities = match file.or(named.as_deref().map(Path::new)) {
         Some(file) => read(file)?,
         None => match SYSTEM_FILES.map(Path::new).into_iter().find(|file| file.is_file()) {
             Some(file) => read(file)?,
@@ -45,17 +44,14 @@ pub(super) fn trust(
     let config =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.map_err(|error| Error::Url { reason: error.to_string() })?;
-    Ok(Some(Arc::new(config.with_root_certificates(roots).with_no_client_auth())))
+    let verifier = Arc::new(ServerVerifier::Trusted { authorities, name: None });
+    let config = config.dangerous().with_custom_certificate_verifier(verifier);
+    Ok(Some(Arc::new(config.with_no_client_auth())))
 }
 
-fn read(file: &Path) -> Result<RootCertStore, Error> {
+fn read(file: &Path) -> Result<TrustedAuthorities, Error> {
     let wrong = |reason: String| Error::Authorities { path: file.to_owned(), reason };
-    let certificates =
-        CertificateDer::pem_file_iter(file).map_err(|error| wrong(error.to_string()))?;
-    let certificates = certificates.collect::<Result<Vec<_>, _>>();
-    let mut roots = RootCertStore::empty();
-    // A system's list has certificates that are too odd to read; they do not spoil the others.
-    let (taken, _) =
-        roots.add_parsable_certificates(certificates.map_err(|error| wrong(error.to_string()))?);
-    if taken == 0 { Err(wrong("it has no certificate".to_owned())) } else { Ok(roots) }
+    let pem = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
+    TrustedAuthorities::read(&pem, format!("file {}", file.display()))
+        .ok_or_else(|| wrong("it has no certificate".to_owned()))
 }

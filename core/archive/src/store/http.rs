@@ -189,8 +189,13 @@ fn failed(error: ClientError) -> HttpError {
         false => HttpErrorKind::Interrupted,
     };
     // The first of them says no more than that there was an error.
-    let text = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");
+    let text = causes.map(describe).collect::<Vec<_>>().join(": ");
     HttpError::new(kind, io::Error::other(text))
+}
+
+fn describe(cause: Cause<'_>) -> String {
+    let tls = |error| x509::error_text(error, x509::TlsPeer::Server, "--archive.ca-file");
+    cause.downcast_ref().and_then(tls).unwrap_or_else(|| cause.to_string())
 }
 
 fn cause(error: Cause<'_>) -> Option<Cause<'_>> {

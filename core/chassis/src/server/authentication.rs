@@ -20,6 +20,7 @@ use axum::response::Response;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use model::{Failure, FailureKind};
+use x509::CertificateNames;
 
 use self::accounts::Accounts;
 use self::failures::FailedCalls;
@@ -28,7 +29,6 @@ use self::rules::AccessRules;
 use super::prefix::COMPATIBLE;
 use crate::access::Login;
 use crate::audit::{self, AuditRecord};
-use crate::certificate::CertificateNames;
 use crate::hashed::TokenHash;
 use crate::status;
 

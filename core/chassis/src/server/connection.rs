@@ -66,6 +66,8 @@ fn report(
     shared.metrics.failed_handshakes.inc();
     if authenticator.is_noted(caller) {
         let from = caller.map(|caller| caller.to_string()).unwrap_or_default();
+        let error = x509::error_text(error, x509::TlsPeer::Client, "client_ca_file")
+            .unwrap_or_else(|| error.to_string());
         warn!(from, %error, "TLS handshake failed for a client connection");
     }
 }

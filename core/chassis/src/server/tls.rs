@@ -2,7 +2,6 @@
 //!
 //! A connection keeps what it has begun with; the next one gets what the file and the certificates say by then.
 
-use std::fmt::Display;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,15 +13,13 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{ServerConfig, SupportedProtocolVersion};
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
+use x509::CertificateNames;
 
 use self::clients::ClientVerifier;
-use crate::certificate::CertificateNames;
 use crate::server::web_config::TlsServerConfig;
 
 mod clients;
@@ -62,8 +59,11 @@ impl ServerTls {
     /// When one cannot be read, or they do not belong together.
     pub(super) fn new(settings: &TlsServerConfig) -> Result<Self, String> {
         let provider = Arc::new(provider(settings));
-        let (chain, key) = certificate(settings)?;
-        let clients = ClientVerifier::new(settings, &provider)?;
+        let chain = read("cert_file", settings.cert_file.as_ref(), settings.cert.as_ref())?;
+        let key = read("key_file", settings.key_file.as_ref(), settings.key.as_ref())?;
+        let identity = x509::identity(&chain, &key, &provider)
+            .map_err(|why| format!("the certificate and the key cannot be used: {why}"))?;
+        let clients = ClientVerifier::new(settings)?;
         let versions = versions(settings.min_version, settings.max_version);
         let builder = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)
@@ -74,9 +74,7 @@ impl ServerTls {
             None => builder.with_no_client_auth(),
             Some(clients) => builder.with_client_cert_verifier(Arc::new(clients)),
         };
-        let mut config = builder
-            .with_single_cert(chain, key)
-            .map_err(|error| format!("the certificate and the key cannot be used: {error}"))?;
+        let mut config = builder.with_cert_resolver(identity);
         config.ignore_client_order = settings.prefer_server_cipher_suites != Some(false);
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         let verifies_clients = settings.client_authentication().is_verified();
@@ -150,19 +148,6 @@ fn versions(
         (_, Some(TlsVersion::Tls12)) => vec![&TLS12],
         _ => vec![&TLS13, &TLS12],
     }
-}
-
-/// The server's certificate, with those between it and its authority, and its key.
-fn certificate(
-    settings: &TlsServerConfig,
-) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
-    let chain = read("cert_file", settings.cert_file.as_ref(), settings.cert.as_ref())?;
-    let key = read("key_file", settings.key_file.as_ref(), settings.key.as_ref())?;
-    let wrong = |what: &str, why: &dyn Display| format!("the {what} is not in PEM format: {why}");
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&chain).collect();
-    let chain = chain.map_err(|why| wrong("certificate", &why))?;
-    let key = PrivateKeyDer::from_pem_slice(&key).map_err(|why| wrong("key", &why))?;
-    Ok((chain, key))
 }
 
 /// What a file has, or else the setting beside it.

@@ -145,3 +145,12 @@ async fn a_unix_socket_stands_for_the_host() {
         )
     );
 }
+
+#[tokio::test]
+async fn a_response_may_arrive_before_the_request_is_complete() {
+    let address = answer_once("HTTP/1.1 413 Too Large\r\nContent-Length: 0\r\n\r\n", false).await;
+    let (client, body) = (client("{}"), vec![0; 64 << 20].into());
+    let request = ClientRequest { method: Method::POST, body, ..get(format!("http://{address}/")) };
+    assert_eq!(client.send(request).await.unwrap().status, 413);
+    assert_eq!(client.inner.pool.idle_count(), 0);
+}

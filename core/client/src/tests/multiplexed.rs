@@ -1,7 +1,6 @@
 //! HTTP/2: when it is used, how many connections it takes, and what happens when they end.
 
 use futures::future::{join_all, pending};
-use h2::server::SendResponse;
 use tokio::sync::Barrier;
 use tokio_rustls::server::TlsStream;
 
@@ -49,8 +48,11 @@ fn post(site: &Site) -> ClientRequest {
     ClientRequest { method: Method::POST, body: "a".into(), ..get(url(site)) }
 }
 
-fn respond(mut response: SendResponse<Bytes>) {
-    response.send_response(http::Response::new(()), true).unwrap();
+async fn respond_to_all(stream: TlsStream<Stream>) {
+    let mut connection = h2::server::handshake(stream).await.unwrap();
+    while let Some(Ok((_, mut response))) = connection.accept().await {
+        response.send_response(http::Response::new(()), true).unwrap();
+    }
 }
 
 /// Responds only when this many requests are waiting.
@@ -108,11 +110,7 @@ async fn a_post_is_retried_only_if_goaway_says_that_it_was_not_processed() {
     for (last_stream, connections) in [(0, 2), (1, 1)] {
         let site = site(move |number, mut stream| async move {
             if number > 0 {
-                let mut connection = h2::server::handshake(stream).await.unwrap();
-                while let Some(Ok((_, response))) = connection.accept().await {
-                    respond(response);
-                }
-                return;
+                return respond_to_all(stream).await;
             }
             // SETTINGS; then GOAWAY when the DATA frame of stream 1 has arrived.
             stream.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();

@@ -55,6 +55,18 @@ impl Encrypted {
     pub(crate) fn is_http2(&self) -> bool {
         self.stream.get_ref().1.alpn_protocol() == Some(HTTP2)
     }
+
+    /// Replaces a write error with the alert that the server sent before it closed. HTTP/2 does not read after a failed
+    /// write; HTTP/1 does, and needs what is left.
+    fn explain(&mut self, error: io::Error, cx: &mut Context<'_>) -> io::Error {
+        if self.is_http2()
+            && let Poll::Ready(Err(alert)) =
+                Pin::new(self).poll_read(cx, &mut ReadBuf::new(&mut [0]))
+        {
+            return alert;
+        }
+        error
+    }
 }
 
 impl RecordPosition {
@@ -104,7 +116,7 @@ impl AsyncWrite for Encrypted {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
+        Pin::new(&mut self.stream).poll_write(cx, bytes).map_err(|error| self.explain(error, cx))
     }
 
     fn poll_write_vectored(
@@ -112,7 +124,9 @@ impl AsyncWrite for Encrypted {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+        Pin::new(&mut self.stream)
+            .poll_write_vectored(cx, slices)
+            .map_err(|error| self.explain(error, cx))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -120,7 +134,7 @@ impl AsyncWrite for Encrypted {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        Pin::new(&mut self.stream).poll_flush(cx).map_err(|error| self.explain(error, cx))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -177,7 +177,12 @@ async fn a_server_that_says_nothing_is_given_up() {
 #[tokio::test]
 async fn a_server_proves_who_it_is() {
     make("encrypted").await;
-    let signed = generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).unwrap();
+    // As `openssl req -x509` makes it.
+    let mut params = rcgen::CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let signing_key = rcgen::KeyPair::generate().unwrap();
+    let signed =
+        rcgen::CertifiedKey { cert: params.self_signed(&signing_key).unwrap(), signing_key };
     let certificate = CertificateDer::from_pem_slice(signed.cert.pem().as_bytes()).unwrap();
     let key = PrivateKeyDer::from_pem_slice(signed.signing_key.serialize_pem().as_bytes()).unwrap();
     #[expect(deprecated, reason = "as in the client")]
@@ -212,7 +217,7 @@ async fn a_server_proves_who_it_is() {
 
     let other = generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).unwrap();
     let error = open(&other.cert.pem()).unwrap().owner().await.unwrap_err();
-    assert!(error.to_string().contains("certificate"), "{error}");
+    assert!(error.to_string().contains("add its CA to --archive.ca-file"), "{error}");
     let error = open("").unwrap_err();
     let expected = format!(
         "cannot read the certificates in {}: it has no certificate; correct --archive.ca-file",

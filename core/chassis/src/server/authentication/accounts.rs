@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use x509::CertificateNames;
+
 use crate::access::{Login, Scope};
-use crate::certificate::CertificateNames;
 use crate::hashed::{PasswordHash, TokenHash};
 use crate::server::logins::{LoginFile, LoginSettings, Proof};
 

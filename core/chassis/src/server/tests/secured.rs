@@ -2,6 +2,7 @@
 //! over real sockets.
 
 mod logins;
+mod openssl;
 mod rotation;
 mod web_config;
 

@@ -1,0 +1,151 @@
+//! Subject alternative names, and whether they match a host. As in Go, the common name never does.
+
+use std::fmt;
+use std::net::IpAddr;
+
+use tokio_rustls::rustls::Error;
+
+use crate::certificate::Certificate;
+use crate::der::{Der, PRIMITIVE};
+use crate::error::{malformed, rejected};
+use crate::extensions::Extensions;
+
+/// How many names an error lists.
+const LISTED_MAX: usize = 20;
+
+/// A `GeneralName`, or a constraint on names of its kind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Name<'a> {
+    Email(&'a str),
+    Dns(&'a str),
+    Uri(&'a str),
+    /// In a constraint, an address followed by its mask.
+    Ip(&'a [u8]),
+    Other,
+}
+
+/// The names of a certificate's owner.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CertificateNames {
+    /// Host names, email addresses, IP addresses and URIs.
+    pub alternative: Vec<String>,
+    /// The subject's common name.
+    pub common: Option<String>,
+}
+
+impl CertificateNames {
+    /// The names in a DER certificate; none if it is malformed.
+    #[must_use]
+    pub fn of(certificate: &[u8]) -> Self {
+        let read = || {
+            let certificate = Certificate::parse(certificate)?;
+            let alternative =
+                Extensions::of(&certificate)?.names.iter().map(Name::to_string).collect();
+            Some(Self { alternative, common: certificate.common_name() })
+        };
+        read().unwrap_or_default()
+    }
+
+    /// All of them, the common name last.
+    pub fn all(&self) -> impl Iterator<Item = &str> {
+        self.alternative.iter().chain(&self.common).map(String::as_str)
+    }
+}
+
+impl<'a> Name<'a> {
+    pub(crate) fn read(der: &mut Der<'a>) -> Option<Self> {
+        Self::read_any(der)
+            .filter(|name| !matches!(name, Self::Ip(bytes) if address(bytes).is_none()))
+    }
+
+    pub(crate) fn read_constraint(der: &mut Der<'a>) -> Option<Self> {
+        Self::read_any(der).filter(|name| match name {
+            Self::Ip(bytes) => matches!(bytes.len(), 8 | 32),
+            Self::Email(text) | Self::Dns(text) | Self::Uri(text) => {
+                text.is_empty() || is_domain(text.strip_prefix('.').unwrap_or(text))
+            }
+            Self::Other => true,
+        })
+    }
+
+    fn read_any(der: &mut Der<'a>) -> Option<Self> {
+        let (tag, bytes) = der.any()?;
+        let text = str::from_utf8(bytes).ok().filter(|text| text.is_ascii());
+        Some(match tag ^ PRIMITIVE {
+            1 => Self::Email(text?),
+            2 => Self::Dns(text?),
+            6 => Self::Uri(text?),
+            7 => Self::Ip(bytes),
+            _ => Self::Other,
+        })
+    }
+}
+
+impl fmt::Display for Name<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Email(text) | Self::Dns(text) | Self::Uri(text) => f.write_str(text),
+            Self::Ip(bytes) => address(bytes).map_or(Ok(()), |ip| ip.fmt(f)),
+            Self::Other => Ok(()),
+        }
+    }
+}
+
+pub(crate) fn address(bytes: &[u8]) -> Option<IpAddr> {
+    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+    v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok().map(|ip| ip.to_canonical())
+}
+
+/// Whether all labels are printable and none is empty. Quoting, which would give a name two spellings, is not accepted.
+pub(crate) fn is_domain(text: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"\"\\%".contains(&byte);
+    text.split('.').all(|label| !label.is_empty() && label.bytes().all(is_plain))
+}
+
+/// Checks that a certificate is valid for a host name or IP address.
+pub(crate) fn verify_host(certificate: &[u8], host: &str) -> Result<(), Error> {
+    let certificate = Certificate::parse(certificate).ok_or_else(malformed)?;
+    let names = Extensions::of(&certificate).ok_or_else(malformed)?.names;
+    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    let ip = bare.parse().ok().map(|ip: IpAddr| ip.to_canonical());
+    let is_match = |name: &Name<'_>| match (name, ip) {
+        (Name::Ip(bytes), Some(_)) => address(bytes) == ip,
+        (Name::Dns(pattern), None) => matches_host(pattern, host),
+        _ => false,
+    };
+    if names.iter().any(is_match) {
+        return Ok(());
+    }
+    let hosts = names.iter().filter(|name| matches!(name, Name::Dns(_) | Name::Ip(_)));
+    let hosts: Vec<_> =
+        hosts.take(LISTED_MAX).map(|name| name.to_string().escape_debug().to_string()).collect();
+    let cause = match hosts.as_slice() {
+        [] if certificate.common_name().is_some_and(|name| matches_host(&name, host)) => {
+            "certificate relies on legacy Common Name field, use SANs instead".to_owned()
+        }
+        [] => format!("certificate is not valid for any names, but wanted to match {host}"),
+        _ if hosts.iter().any(|name| name == host) => {
+            format!("certificate lists {host} as a DNS name, not as an IP address")
+        }
+        _ => format!("certificate is valid for {}, not {host}", hosts.join(", ")),
+    };
+    let kind = if ip.is_some() { "IP" } else { "DNS" };
+    Err(rejected(format!("{cause}; reissue it with subjectAltName={kind}:{bare}")))
+}
+
+/// A leading `*` stands for exactly one label. Anything that is not a host name matches only itself.
+pub(crate) fn matches_host(pattern: &str, host: &str) -> bool {
+    let is_label = |label: &str| {
+        let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+        !label.is_empty() && !label.starts_with('-') && label.bytes().all(is_valid)
+    };
+    let relative = host.strip_suffix('.').unwrap_or(host);
+    if pattern.eq_ignore_ascii_case(host) {
+        return !relative.is_empty();
+    }
+    relative.split('.').all(is_label)
+        && match (pattern.strip_prefix("*."), relative.split_once('.')) {
+            (Some(pattern), Some((_, parent))) => pattern.eq_ignore_ascii_case(parent),
+            _ => pattern.eq_ignore_ascii_case(relative),
+        }
+}

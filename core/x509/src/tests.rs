@@ -1,0 +1,204 @@
+//! File formats and arithmetic, against `openssl`. The tests of `client` compare chains and handshakes with Prometheus.
+
+use std::process::Command;
+
+use num_bigint::BigUint;
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType,
+    date_time_ymd,
+};
+use tempfile::TempDir;
+use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
+
+use super::signature::{Algorithm, Hash, PublicKey};
+use super::*;
+
+fn openssl(directory: &TempDir, arguments: &str) -> Vec<u8> {
+    let output = Command::new("openssl")
+        .args(arguments.split_whitespace())
+        .current_dir(directory)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{arguments}: {}", String::from_utf8_lossy(&output.stderr));
+    output.stdout
+}
+
+fn named(name: &str) -> CertificateParams {
+    let mut params = CertificateParams::new(vec!["a".to_owned()]).unwrap();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params
+}
+
+fn authority(name: &str) -> CertifiedIssuer<'static, KeyPair> {
+    CertifiedIssuer::self_signed(named(name), KeyPair::generate().unwrap()).unwrap()
+}
+
+fn issue(
+    params: &CertificateParams,
+    issuer: &CertifiedIssuer<'_, KeyPair>,
+) -> CertificateDer<'static> {
+    params.signed_by(&KeyPair::generate().unwrap(), issuer).unwrap().into()
+}
+
+/// At the start of 2030.
+fn verify(roots: &str, chain: &[CertificateDer<'_>]) -> Result<(), String> {
+    let now = UnixTime::since_unix_epoch(std::time::Duration::from_hours(525_960));
+    let trusted = TrustedAuthorities::read(roots.as_bytes(), "a file".to_owned()).unwrap();
+    let verified = trusted.verify(&chain[0], &chain[1..], TlsPeer::Client, now);
+    verified.map_err(|error| {
+        error_text(&std::io::Error::other(error), TlsPeer::Client, "ca_file").unwrap()
+    })
+}
+
+#[test]
+fn signatures_of_openssl_are_valid_and_altered_ones_are_not() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("message"), "a").unwrap();
+    let pss = "-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest";
+    for (key, algorithm, options) in [
+        ("P-521", Algorithm::Ecdsa(Hash::Sha512), "-sha512"),
+        ("P-521", Algorithm::Ecdsa(Hash::Sha256), "-sha256"),
+        ("P-384", Algorithm::Ecdsa(Hash::Sha512), "-sha512"),
+        ("P-256", Algorithm::Ecdsa(Hash::Sha512), "-sha512"),
+        ("1024", Algorithm::Pkcs1(Hash::Sha256), "-sha256"),
+        ("1025", Algorithm::Pkcs1(Hash::Sha512), "-sha512"),
+        ("1024", Algorithm::Pss(Hash::Sha256), &format!("-sha256 {pss}")),
+        ("1025", Algorithm::Pss(Hash::Sha384), &format!("-sha384 {pss}")),
+        ("1100", Algorithm::Pss(Hash::Sha512), &format!("-sha512 {pss}")),
+    ] {
+        let kind = if key.starts_with('P') { "EC -pkeyopt group" } else { "RSA -pkeyopt bits" };
+        openssl(&directory, &format!("genpkey -out key -algorithm {kind}:{key}"));
+        let public = openssl(&directory, "pkey -in key -pubout -outform DER");
+        let public = PublicKey::parse(&public).unwrap();
+        let signature = openssl(&directory, &format!("dgst -sign key {options} message"));
+        assert!(public.verifies(algorithm, b"a", &signature), "{key} {options}");
+        assert!(!public.verifies(algorithm, b"b", &signature), "{key} {options}");
+        for altered in [
+            (BigUint::from_bytes_be(&signature) + 1_u8).to_bytes_be(),
+            [&signature[..], &[0]].concat(),
+            [&[0], &signature[..]].concat(),
+            vec![0; signature.len()],
+            // ECDSA with r = s = 0.
+            vec![0x30, 6, 2, 1, 0, 2, 1, 0],
+        ] {
+            assert!(!public.verifies(algorithm, b"a", &altered), "{key} {options} {altered:?}");
+        }
+    }
+}
+
+#[test]
+fn every_change_of_a_certificate_is_rejected() {
+    let root = authority("root");
+    let (leaf, roots) = (issue(&named("leaf"), &root), root.pem());
+    for at in 0..leaf.len() {
+        verify(&roots, &[leaf[..at].into()]).unwrap_err();
+        for bit in [1, 0x80] {
+            let mut changed = leaf.to_vec();
+            changed[at] ^= bit;
+            verify(&roots, &[changed.into()]).unwrap_err();
+        }
+    }
+    assert_eq!(verify(&roots, &[leaf]), Ok(()));
+}
+
+#[test]
+fn a_certificate_is_not_valid_before_its_start() {
+    let (root, mut params) = (authority("root"), named("leaf"));
+    params.not_before = date_time_ymd(2051, 2, 3);
+    let error = verify(&root.pem(), &[issue(&params, &root)]).unwrap_err();
+    assert!(
+        error.ends_with("2030-01-01T00:00:00Z is before 2051-02-03T00:00:00Z; check the clock"),
+        "{error}"
+    );
+}
+
+#[test]
+fn the_search_tries_all_issuers_with_a_name_within_a_limit() {
+    let roots = [(); 12].map(|()| authority("same"));
+    let all: String = roots.iter().map(|root| root.pem()).collect();
+    for root in &roots {
+        assert_eq!(verify(&all, &[issue(&named("leaf"), root)]), Ok(()));
+    }
+    let error =
+        verify(&authority("other").pem(), &roots.map(|root| root.der().clone())).unwrap_err();
+    assert!(error.contains("too many candidate chains"), "{error}");
+}
+
+#[test]
+fn pem_is_read_as_editors_save_it() {
+    let root = authority("root");
+    let pem = root.pem();
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| {
+        format!("\u{feff}{pem}").encode_utf16().flat_map(bytes).collect::<Vec<_>>()
+    };
+    for (file, count) in [
+        (utf16(u16::to_le_bytes), 1),
+        (utf16(u16::to_be_bytes), 1),
+        (format!("\u{feff}{pem}").repeat(2).into(), 2),
+        (pem.replace('\n', " \t\r\n\r\n").into(), 1),
+        (format!("subject: é\n{}", pem.trim_end()).into(), 1),
+        (format!("{}\n{pem}{}", &pem[..99], pem.replace('M', "?")).into(), 1),
+        (format!("#{pem} {pem}").into(), 0),
+    ] {
+        let read: Vec<_> = pem::blocks(&file).into_iter().map(|block| block.bytes).collect();
+        assert_eq!(read, vec![root.der().to_vec(); count], "{}", file.escape_ascii());
+    }
+}
+
+#[test]
+#[expect(deprecated, reason = "the other provider needs CMake to build")]
+fn keys_load_in_every_unencrypted_format() {
+    let directory = tempfile::tempdir().unwrap();
+    let provider = tokio_rustls::rustls::crypto::ring::default_provider();
+    openssl(&directory, "ecparam -genkey -name prime256v1 -out key");
+    openssl(&directory, "ec -in key -no_public -out bare");
+    let certificate = openssl(&directory, "x509 -new -key key -subj /CN=a");
+    for (command, problem) in [
+        ("ec -in key -text", None),
+        ("pkey -in key", None),
+        ("pkcs8 -topk8 -nocrypt -in bare", None),
+        ("ec -in key -aes128 -passout pass:secret", Some("the key is encrypted")),
+        ("pkey -in key -aes128 -passout pass:secret", Some("the key is encrypted")),
+        ("pkey -in key -outform DER", Some("the key is not in PEM format")),
+        ("ecparam -genkey -name prime256v1", Some("private key does not match public key")),
+        ("genpkey -algorithm ed25519", Some("private key does not match public key")),
+    ] {
+        let error = identity(&certificate, &openssl(&directory, command), &provider).err();
+        assert_eq!(
+            error.as_ref().and_then(|error| error.split([':', ';']).next()),
+            problem,
+            "{command}"
+        );
+    }
+}
+
+#[test]
+fn all_names_of_the_owner_are_found() {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::OrganizationName, "Example");
+    params.distinguished_name.push(DnType::CommonName, "agent é");
+    params.subject_alt_names = vec![
+        SanType::DnsName("*.example.org".try_into().unwrap()),
+        SanType::Rfc822Name("a@example.org".try_into().unwrap()),
+        SanType::URI("spiffe://c/role/all".try_into().unwrap()),
+        SanType::IpAddress("10.0.0.7".parse().unwrap()),
+        SanType::IpAddress("fd00::1".parse().unwrap()),
+    ];
+    let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+    let names = CertificateNames::of(certificate.der());
+    let expected =
+        ["*.example.org", "a@example.org", "spiffe://c/role/all", "10.0.0.7", "fd00::1", "agent é"];
+    assert_eq!(names.all().collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn what_has_no_names_has_none() {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = rcgen::DistinguishedName::new();
+    let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+    assert_eq!(CertificateNames::of(certificate.der()), CertificateNames::default());
+    for bytes in [&[][..], &[48, 0], b"no certificate", &certificate.der()[..100]] {
+        assert_eq!(CertificateNames::of(bytes), CertificateNames::default());
+    }
+}
