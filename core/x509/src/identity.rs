@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio_rustls::rustls::crypto::CryptoProvider;
-use tokio_rustls::rustls::pki_types::PrivateKeyDer;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use crate::certificate::Certificate;
@@ -21,8 +21,7 @@ pub fn identity(
     key: &[u8],
     provider: &CryptoProvider,
 ) -> Result<Arc<SingleCertAndKey>, String> {
-    let chain: Vec<_> =
-        pem::blocks(chain).into_iter().filter_map(Block::into_certificate).collect();
+    let chain = certificates(chain);
     let leaf = chain.first().ok_or(
         "the certificate is not in PEM format: there is no CERTIFICATE block; check the path, or convert it with `openssl x509`",
     )?;
@@ -44,6 +43,12 @@ pub fn identity(
         _ => return Err("private key does not match public key; use the key of the first certificate in the file".to_owned()),
     };
     Ok(Arc::new(CertifiedKey::new(chain, key).into()))
+}
+
+/// The certificates in `pem`, in their order.
+#[must_use]
+pub fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
+    pem::blocks(pem).into_iter().filter_map(Block::into_certificate).collect()
 }
 
 /// The first private key in `pem`. As in Go, its content decides the format, whatever the label says.

@@ -25,7 +25,7 @@ mod signature;
 
 pub use self::chain::{TlsPeer, TrustedAuthorities};
 pub use self::error::error_text;
-pub use self::identity::{identity, private_key};
+pub use self::identity::{certificates, identity, private_key};
 pub use self::names::CertificateNames;
 pub use self::server::ServerVerifier;
 pub use self::signature::{signature_schemes, verify_tls12_signature, verify_tls13_signature};
