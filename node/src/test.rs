@@ -113,7 +113,7 @@ impl RuleTests {
             UnitTestFile::read(&name, &text, &options).map_err(|mistakes| lines(&mistakes))
         });
         let file = match file {
-            Ok(file) => file,
+            Ok(file) => file.with_local_zone(&ruler::local_zone()),
             Err(reason) => return Ok(suite.aborted(reason)),
         };
         let groups = match rule_groups(path, &file, &options, errors)? {

@@ -18,6 +18,8 @@ mod mail;
 mod program;
 #[path = "alertmanager/requests.rs"]
 mod requests;
+#[path = "alertmanager/templates.rs"]
+mod templates;
 #[path = "cluster/varve.rs"]
 mod varve;
 

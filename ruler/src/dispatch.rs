@@ -133,6 +133,7 @@ impl Dispatcher {
         let services = Services {
             context: parts.context.clone(),
             external_url: parts.settings.borrow().external_url.clone(),
+            local_zone: parts.settings.borrow().local_zone.clone(),
             metrics: sender_metrics,
         };
         let own = DispatcherParts {

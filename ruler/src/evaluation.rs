@@ -240,6 +240,7 @@ impl RuleEvaluation<'_> {
                 at_ms: self.at_ms,
                 external_labels: &settings.external_labels,
                 external_url: &settings.external_url,
+                local_zone: &settings.local_zone,
                 answers: &answers,
             };
             let queries = match step.run()? {

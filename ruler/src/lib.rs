@@ -49,6 +49,7 @@ mod runner;
 mod schedule;
 mod send;
 mod status;
+mod templates;
 #[cfg(test)]
 mod testing;
 
@@ -57,3 +58,4 @@ pub use alertmanagers::{AlertmanagerClient, AlertmanagerEntry, Alertmanagers};
 pub use dispatch::AlertmanagerFile;
 pub use node_files::{RulerSettings, SettingsSource};
 pub use role::{Error, Ruler, RulerParts};
+pub use templates::{TemplateFiles, local_zone};

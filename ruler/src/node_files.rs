@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use alerting::rule_file::RuleFileOptions;
+use alerting::zone::TimeZone;
 use config::ConfigFile;
 use model::Labels;
 use promql::parse::ParseOptions;
@@ -17,6 +18,7 @@ use crate::dispatch::AlertmanagerFile;
 use crate::lost_jobs::ConfiguredJobs;
 use crate::proposal::ProposedFile;
 use crate::rule_files::{GroupDefaults, propose_rules};
+use crate::templates::local_zone;
 
 /// The parts of a `prometheus.yml`, and of the files that it and the flags name, by which a ruler works.
 #[derive(Debug, Clone)]
@@ -43,6 +45,8 @@ pub struct RulerSettings {
     pub(crate) external_labels: Labels,
     /// Where people reach this node, without a slash at the end.
     pub(crate) external_url: String,
+    /// The time zone of this process.
+    pub(crate) local_zone: TimeZone,
     /// Whether `alerting` names Alertmanagers.
     pub(crate) has_alertmanagers: bool,
     /// Grows whenever somebody asks the node to read its files again. Then they hold, whether they have changed or not.
@@ -111,7 +115,10 @@ impl RulerSettings {
         let path = config.notifications.alertmanager_config_file.as_deref().filter(|_| reads_files);
         let (alertmanager_file, alertmanager_errors) = match path.map(AlertmanagerFile::read) {
             None => (None, vec![]),
-            Some(Ok(file)) => (Some(Arc::new(file)), vec![]),
+            Some(Ok(file)) => {
+                file.log_warnings();
+                (Some(Arc::new(file)), vec![])
+            }
             Some(Err(error)) => (None, vec![error]),
         };
         mistakes.extend(alertmanager_errors.iter().cloned());
@@ -129,6 +136,7 @@ impl RulerSettings {
             defaults,
             external_labels: file.external_labels(),
             external_url: external_url.trim_end_matches('/').to_owned(),
+            local_zone: local_zone(),
             has_alertmanagers: alertmanagers.is_some_and(|entries| !entries.is_empty()),
             requests,
         };
@@ -138,7 +146,9 @@ impl RulerSettings {
     /// What is wrong with the templates of notifications, a line each. Only the receivers that use them fail.
     #[must_use]
     pub fn template_errors(&self) -> &[String] {
-        self.alertmanager_file.as_deref().map_or(&[], |file| file.template_errors.as_slice())
+        self.alertmanager_file
+            .as_deref()
+            .map_or(&[], |file| file.templates.report.invalid.as_slice())
     }
 
     /// The folder of a rule file, if `rule_files` names it.

@@ -26,6 +26,8 @@ enum Sign {
     Program(&'static str),
     /// A shared library whose name begins so.
     Library(&'static str),
+    /// A file with this path.
+    File(&'static str),
 }
 
 /// What a build needs besides Rust.
@@ -48,6 +50,7 @@ pub(crate) const TESTS: &[Need] = &[
         Sign::Program("prometheus-node-exporter"),
     ),
     need("prometheus-alertmanager", "brings amtool", Sign::Program("amtool")),
+    need("tzdata", "gives amtool its time zones", Sign::File("/usr/share/zoneinfo/Europe/Berlin")),
     need("systemd", "checks the unit file", Sign::Program("systemd-analyze")),
     need("fakeroot", "runs the scripts of the Debian package", Sign::Program("fakeroot")),
     need("curl", "is what the pages show", Sign::Program("curl")),
@@ -144,6 +147,7 @@ impl Sign {
             Self::Program(name) => {
                 PROGRAM_DIRS.iter().any(|dir| Path::new(dir).join(name).exists())
             }
+            Self::File(path) => Path::new(path).exists(),
             Self::Library(name) => {
                 LIBRARY_DIRS.iter().any(|dir| holds_library(Path::new(dir), name))
             }

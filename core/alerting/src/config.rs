@@ -55,7 +55,7 @@ pub struct AlertmanagerConfig {
     pub inhibit_rules: Vec<InhibitRule>,
     /// What routes may be muted by.
     pub time_intervals: Vec<NamedIntervals>,
-    /// Files with templates. Only the last part of such a path may have stars.
+    /// Glob patterns of template files, in the order in which they are loaded.
     pub templates: Vec<String>,
     redacted: String,
     warnings: Vec<String>,

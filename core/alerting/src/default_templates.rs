@@ -5,10 +5,10 @@
 
 use crate::template::TemplateSet;
 
-/// The files, with their names in errors.
+/// The files, with their names in errors. These differ from any that a user's file is likely to have.
 const FILES: [(&str, &str); 2] = [
-    ("default.tmpl", include_str!("default_templates/default.tmpl")),
-    ("email.tmpl", include_str!("default_templates/email.tmpl")),
+    ("built-in default.tmpl", include_str!("default_templates/default.tmpl")),
+    ("built-in email.tmpl", include_str!("default_templates/email.tmpl")),
 ];
 
 /// A set with the default definitions. The files of a configuration come after these.

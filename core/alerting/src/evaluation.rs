@@ -19,6 +19,7 @@ use crate::alert::{ALERT_NAME, Alert, AlertState};
 use crate::group::{AlertingRule, RecordingRule, RuleText};
 use crate::posted_alert::Fingerprint;
 use crate::template::{Expansion, QueryAnswers, RuleScope};
+use crate::zone::TimeZone;
 
 /// How long an alert is kept after its end, so that nobody misses it. As long as in Prometheus.
 const RESOLVED_RETENTION_MS: i64 = 15 * 60 * 1000;
@@ -43,6 +44,8 @@ pub struct AlertingStep<'a> {
     pub external_labels: &'a Labels,
     /// Under which URL users reach the cluster, without a slash at its end.
     pub external_url: &'a str,
+    /// The time zone of the process, for templates.
+    pub local_zone: &'a TimeZone,
     /// What templates have asked so far.
     pub answers: &'a QueryAnswers,
 }
@@ -227,6 +230,7 @@ impl AlertingStep<'_> {
                 value: *value,
                 external_labels: self.external_labels,
                 external_url: self.external_url,
+                local_zone: self.local_zone,
                 at_ms: self.at_ms,
             };
             let labels = self.expand(&self.rule.labels, &scope, queries);

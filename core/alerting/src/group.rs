@@ -20,7 +20,9 @@ use std::time::Duration;
 use promql::expression::Expression;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::template::{Expansion, QueryAnswers, RuleScope, Template, TemplateError};
+use crate::template::{
+    Expansion, QueryAnswers, RuleScope, Template, TemplateError, TemplateMistake,
+};
 
 pub use id::RuleGroupId;
 
@@ -164,6 +166,11 @@ impl RuleText {
     #[must_use]
     pub fn text(&self) -> &str {
         &self.text
+    }
+
+    /// The parts that fail whenever they are expanded.
+    pub(crate) fn mistakes(&self) -> Vec<TemplateMistake> {
+        self.template.as_ref().map(Template::rule_mistakes).unwrap_or_default()
     }
 
     /// The text of every alert, if they all have the same.

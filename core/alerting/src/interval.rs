@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 
 use chrono::{DateTime, Datelike, Timelike};
-use chrono_tz::Tz;
 use model::TimestampMs;
 
 use crate::config::time_interval::{
@@ -14,20 +13,22 @@ use crate::config::time_interval::{
     Years,
 };
 use crate::route::RouteNode;
+use crate::zone::TimeZone;
 
 /// All time intervals of a configuration, by name.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct TimeIntervals {
     named: BTreeMap<String, Vec<TimeInterval>>,
+    local_zone: TimeZone,
 }
 
 impl TimeIntervals {
     /// Those of a configuration.
     #[must_use]
-    pub fn new(named: &[NamedIntervals]) -> Self {
+    pub fn new(named: &[NamedIntervals], local_zone: TimeZone) -> Self {
         let intervals = |named: &NamedIntervals| named.time_intervals.clone().unwrap_or_default();
         let named = named.iter().map(|named| (named.name().to_owned(), intervals(named)));
-        Self { named: named.collect() }
+        Self { named: named.collect(), local_zone }
     }
 
     /// The intervals because of which nobody is told by a route at a time; none if somebody is. A route outside of all its
@@ -36,7 +37,7 @@ impl TimeIntervals {
     pub fn muted_by(&self, route: &RouteNode, now_ms: TimestampMs) -> Vec<String> {
         let is_now = |name: &&String| {
             let intervals = self.named.get(*name).map(Vec::as_slice).unwrap_or_default();
-            intervals.iter().any(|interval| interval.contains(now_ms))
+            intervals.iter().any(|interval| interval.contains(now_ms, &self.local_zone))
         };
         let active = &route.active_time_intervals;
         if !active.is_empty() && !active.iter().any(|name| is_now(&name)) {
@@ -49,10 +50,14 @@ impl TimeIntervals {
 impl TimeInterval {
     /// Whether a time lies in it.
     #[must_use]
-    pub fn contains(&self, ms: TimestampMs) -> bool {
-        let Location(zone) = self.location.unwrap_or(Location(Tz::UTC));
+    pub fn contains(&self, ms: TimestampMs, local_zone: &TimeZone) -> bool {
+        let zone = match &self.location {
+            None => &TimeZone::UTC,
+            Some(Location::Local) => local_zone,
+            Some(Location::Named(zone)) => zone,
+        };
         let Some(time) = DateTime::from_timestamp_millis(ms) else { return false };
-        let time = time.with_timezone(&zone);
+        let time = zone.wall_clock(time);
         let minute = time.hour() * 60 + time.minute();
         let weekday = number(time.weekday().num_days_from_sunday());
         let (day, month_days) = (number(time.day()), i32::from(time.num_days_in_month()));

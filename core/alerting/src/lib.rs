@@ -30,4 +30,6 @@ pub mod route;
 pub mod rule_file;
 pub mod silence;
 pub mod template;
+pub mod template_report;
 pub mod unit_test;
+pub mod zone;

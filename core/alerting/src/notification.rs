@@ -2,6 +2,7 @@
 
 use model::{Labels, TimestampMs};
 
+use crate::annotations::Annotations;
 use crate::posted_alert::PostedAlert;
 
 /// A message to one integration of a receiver, before it has a form.
@@ -50,6 +51,30 @@ impl NotificationReason {
             Self::SomeResolved => "some alerts resolved",
             Self::AllResolved => "all alerts resolved",
             Self::Repeat => "repeat interval elapsed",
+        }
+    }
+}
+
+impl Notification {
+    /// A notification about one alert, for checking templates.
+    pub(crate) fn example(ends_at_ms: Option<TimestampMs>) -> Self {
+        let alert = PostedAlert {
+            labels: Labels::from_pairs([("alertname", "Sample")]),
+            annotations: Annotations::default(),
+            starts_at_ms: 0,
+            ends_at_ms,
+            updated_at_ms: 0,
+            generator_url: String::new(),
+        };
+        Self {
+            receiver: "example".to_owned(),
+            group_key: "{}:{}".to_owned(),
+            group_labels: Labels::default(),
+            route_labels: Labels::default(),
+            alerts: vec![alert],
+            reason: NotificationReason::First,
+            at_ms: 0,
+            number: 0,
         }
     }
 }

@@ -11,6 +11,7 @@ mod discord;
 mod email;
 mod endpoint;
 mod incidentio;
+mod inspection;
 mod jira;
 mod mattermost;
 mod opsgenie;
@@ -32,18 +33,15 @@ mod wechat;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use model::Labels;
 use ring::digest::{SHA256, digest};
 use serde::Serialize;
 use url::form_urlencoded::Serializer;
 
 pub use self::answer::{FailureReason, HttpAnswer, Rejection};
 pub use self::email::{EncodedMail, Mail, SmtpLogin, login, mail};
+pub(crate) use self::inspection::templates_of;
 pub use self::requests::Requests;
-use crate::annotations::Annotations;
-use crate::config::receiver::{Integration, Receiver};
-use crate::notification::{Notification, NotificationReason};
-use crate::posted_alert::PostedAlert;
+use crate::notification::Notification;
 use crate::route::group_hash;
 use crate::template::{TemplateError, TemplateSet};
 
@@ -54,7 +52,7 @@ pub struct PayloadContext<'a> {
     pub templates: &'a TemplateSet,
     /// Where users reach this cluster.
     pub external_url: &'a str,
-    /// What the receiver calls the integration ([`Receiver::integration_key`]).
+    /// What the receiver calls the integration ([`integration_key`](crate::config::receiver::Receiver::integration_key)).
     pub integration: &'a str,
     /// What the integration has kept of its earlier messages about the group.
     pub kept: &'a BTreeMap<String, String>,
@@ -93,58 +91,6 @@ pub enum PayloadError {
     /// The service would not know what to do with it.
     #[error("{0}")]
     Unusable(String),
-}
-
-/// Parses all templates of a receiver, so that a mistake shows when the configuration is read, and not at night.
-///
-/// # Errors
-/// For the first text that is no template.
-pub fn check(receiver: &Receiver, templates: &TemplateSet) -> Result<(), PayloadError> {
-    for (index, integration) in receiver.integrations.iter().enumerate() {
-        let context = PayloadContext {
-            templates,
-            external_url: "",
-            integration: &receiver.integration_key(index),
-            kept: &BTreeMap::new(),
-            access_token: None,
-            read_secret: &|_| Ok("1".to_owned()),
-        };
-        // Some texts are only for alerts that fire, some for those that have ended.
-        for ends_at_ms in [None, Some(0)] {
-            let notification = sample(&receiver.name, ends_at_ms);
-            let made = match integration {
-                Integration::Email(email) => mail(email, &notification, &context).map(drop),
-                _ => Requests::new(integration, &notification, &context).map(drop),
-            };
-            // Anything else may go well with other alerts.
-            if let Err(error @ PayloadError::Template(_)) = made {
-                return Err(error);
-            }
-        }
-    }
-    Ok(())
-}
-
-/// A notification about one alert.
-fn sample(receiver: &str, ends_at_ms: Option<i64>) -> Notification {
-    let alert = PostedAlert {
-        labels: Labels::from_pairs([("alertname", "Sample")]),
-        annotations: Annotations::default(),
-        starts_at_ms: 0,
-        ends_at_ms,
-        updated_at_ms: 0,
-        generator_url: String::new(),
-    };
-    Notification {
-        receiver: receiver.to_owned(),
-        group_key: "{}:{}".to_owned(),
-        group_labels: Labels::default(),
-        route_labels: Labels::default(),
-        alerts: vec![alert],
-        reason: NotificationReason::First,
-        at_ms: 0,
-        number: 0,
-    }
 }
 
 /// What identifies an incident at services: the hash of the group's key, equal to Alertmanager's, so that an incident

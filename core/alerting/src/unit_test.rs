@@ -24,6 +24,7 @@ use promql::parse::ParseOptions;
 
 use crate::group::RuleGroup;
 use crate::rule_file::{RuleFileError, RuleFileOptions, read_document};
+use crate::zone::TimeZone;
 use run::TestRun;
 use test_storage::TestStorage;
 
@@ -53,6 +54,7 @@ pub struct UnitTest {
     expressions: Vec<ExpressionTest>,
     external_labels: Labels,
     external_url: String,
+    local_zone: TimeZone,
 }
 
 /// What all tests of a file have in common.
@@ -126,6 +128,13 @@ impl UnitTestFile {
         options: &RuleFileOptions,
     ) -> Result<Self, Vec<RuleFileError>> {
         reader::read(name, &read_document(name, text)?, options)
+    }
+
+    /// Sets the zone of `.Local` in templates, which is UTC otherwise.
+    #[must_use]
+    pub fn with_local_zone(mut self, zone: &TimeZone) -> Self {
+        self.tests.iter_mut().for_each(|test| test.local_zone = zone.clone());
+        self
     }
 
     /// Runs one of its tests with the rules of `groups`. Differences can be shown instead of what was expected and what

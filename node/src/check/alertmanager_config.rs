@@ -3,10 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use alerting::config::AlertmanagerConfig;
-use alerting::route::RouteTree;
-use alerting::{default_templates, payload};
 use anyhow::{Context, bail};
-use config::matching;
+use ruler::TemplateFiles;
 
 use crate::cli::print;
 
@@ -44,36 +42,16 @@ fn checked(path: &Path) -> (String, bool) {
          - {receivers} receivers\n - {} templates\n",
         config.templates.len()
     );
-    let templates = check_templates(&config);
-    match &templates {
-        Ok(()) if config.templates.is_empty() => {}
-        Ok(()) => text += "  SUCCESS\n",
-        Err(error) => text += &format!("  FAILED: {error:#}\n"),
+    let report = TemplateFiles::read(&config).report;
+    let errors = [report.invalid, report.failing].concat();
+    if errors.is_empty() && !config.templates.is_empty() {
+        text += "  SUCCESS\n";
     }
-    for warning in config.warnings() {
+    for error in &errors {
+        text += &format!("  FAILED: {error}\n");
+    }
+    for warning in config.warnings().iter().chain(&report.warnings) {
         text += &format!("  warning: {warning}\n");
     }
-    (text, templates.is_ok())
-}
-
-/// Reads the files with templates, and looks for mistakes in these and in those of routes and receivers.
-fn check_templates(config: &AlertmanagerConfig) -> anyhow::Result<()> {
-    let mut templates = default_templates::define();
-    let files = config.templates.iter().flat_map(|pattern| matching(Path::new(pattern)));
-    for path in files {
-        let name = path.display().to_string();
-        let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {name}"))?;
-        templates.define(&name, &text)?;
-    }
-    for route in RouteTree::new(&config.route).nodes() {
-        for (label, text) in &route.labels {
-            let parsed = templates.parse(label, text);
-            parsed.with_context(|| format!("label of the route {}", route.key))?;
-        }
-    }
-    for receiver in &config.receivers {
-        let checked = payload::check(receiver, &templates);
-        checked.with_context(|| format!("receiver {:?}", receiver.name))?;
-    }
-    Ok(())
+    (text, errors.is_empty())
 }

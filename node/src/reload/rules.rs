@@ -1,6 +1,6 @@
 //! What the configuration says of rules and alerts, for the ruler of this process.
 
-use std::collections::BTreeMap;
+use std::hash::Hash;
 
 use config::ConfigFile;
 use promql::parse::ParseOptions;
@@ -52,14 +52,15 @@ impl RuleSource {
     }
 
     /// What stands in the files that only flags name, and in their templates; equal as long as nothing has changed.
-    pub(super) fn text(&self) -> Option<(Vec<u8>, BTreeMap<String, String>)> {
+    pub(super) fn text(&self) -> Option<impl Hash + use<>> {
         let path = self
             .config
             .notifications
             .alertmanager_config_file
             .as_ref()
             .filter(|_| self.is_ruler)?;
-        let templates = AlertmanagerFile::read(path).map(|file| file.templates).unwrap_or_default();
+        let templates =
+            AlertmanagerFile::read(path).map(|file| file.templates.texts).unwrap_or_default();
         Some((std::fs::read(path).ok()?, templates))
     }
 }

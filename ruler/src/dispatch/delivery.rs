@@ -7,6 +7,7 @@ use std::sync::Arc;
 use alerting::config::AlertmanagerConfig;
 use alerting::notification::Notification;
 use alerting::template::TemplateSet;
+use alerting::zone::TimeZone;
 use async_trait::async_trait;
 use chassis::Context;
 use tokio::time::Instant;
@@ -45,6 +46,12 @@ pub(crate) trait Connect: Debug + Send + Sync + 'static {
         templates: &TemplateSet,
         source: ConfigSource,
     ) -> Result<Arc<dyn Deliver>, String>;
+
+    /// Where users reach this cluster.
+    fn external_url(&self) -> &str;
+
+    /// The time zone of this process.
+    fn local_zone(&self) -> TimeZone;
 }
 
 /// The services that Alertmanager knows.
@@ -53,17 +60,31 @@ pub(super) struct Services {
     pub(super) context: Context,
     /// Where users reach this cluster.
     pub(super) external_url: String,
+    pub(super) local_zone: TimeZone,
     pub(super) metrics: Arc<SenderMetrics>,
 }
 
 impl Services {
     /// Only checks whether receivers could be reached.
     pub(super) fn unreachable(context: Context) -> Self {
-        Self { context, external_url: String::new(), metrics: Arc::default() }
+        Self {
+            context,
+            external_url: String::new(),
+            local_zone: TimeZone::UTC,
+            metrics: Arc::default(),
+        }
     }
 }
 
 impl Connect for Services {
+    fn external_url(&self) -> &str {
+        &self.external_url
+    }
+
+    fn local_zone(&self) -> TimeZone {
+        self.local_zone.clone()
+    }
+
     fn connect(
         &self,
         config: &AlertmanagerConfig,

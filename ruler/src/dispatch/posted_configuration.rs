@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use alerting::config::AlertmanagerConfig;
+use alerting::template_report::TemplateReport;
 use bytes::Bytes;
 use chassis::Context;
 use model::records::limits::VALUE_BYTES_MAX;
@@ -66,7 +67,12 @@ impl PostedConfiguration {
                  must not reference files"
             ));
         }
-        let record = RoutingRecord::posted(alertmanager_config, template_files, external_labels);
+        // Files that `templates` does not list come first.
+        let mut files = Vec::from_iter(template_files);
+        files.sort_by_cached_key(|(name, _)| {
+            config.templates.iter().rposition(|entry| entry == name)
+        });
+        let record = RoutingRecord::posted(alertmanager_config, files, external_labels);
         let value = pack(&record);
         if value.len() > VALUE_BYTES_MAX {
             let bytes = value.len();
@@ -74,8 +80,10 @@ impl PostedConfiguration {
                 "compressed size of {bytes} bytes exceeds the limit of {VALUE_BYTES_MAX}"
             ));
         }
-        let routing = Routing::new(record, &Services::unreachable(Context::system()))?;
-        routing.template_errors.into_iter().next().map_or(Ok(value), Err)
+        let (templates, mut errors) = record.define_templates();
+        errors.extend(TemplateReport::new(&config, &templates, false).invalid);
+        Routing::new(record, &Services::unreachable(Context::system()))?;
+        errors.into_iter().next().map_or(Ok(value), Err)
     }
 }
 
@@ -133,6 +141,19 @@ mod tests {
         assert_eq!(held, Some(HeldConfiguration { file: String::new(), shown: posted }));
         let unconfigured = Routing::unconfigured_record();
         assert_eq!(HeldConfiguration::read(&unconfigured).unwrap(), None);
+    }
+
+    #[test]
+    fn a_record_has_the_order_of_templates_unless_that_is_alphabetical() {
+        for (entries, expected) in
+            [("a.tmpl, b.tmpl", "null"), ("b.tmpl, a.tmpl", r#"["b.tmpl","a.tmpl"]"#)]
+        {
+            let mut posted = posted(&format!("{CONFIG}templates: [{entries}]\n"));
+            posted.template_files.insert("b.tmpl".to_owned(), String::new());
+            let record: serde_json::Value =
+                unpack(&posted.record(&Labels::empty()).unwrap()).unwrap();
+            assert_eq!(record["templateOrder"].to_string(), expected);
+        }
     }
 
     #[test]

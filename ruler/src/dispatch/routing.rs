@@ -18,10 +18,8 @@ use alerting::interval::TimeIntervals;
 use alerting::notification::Notification;
 use alerting::route::{RouteNode, RouteTree};
 use alerting::template::{NotificationScope, Template, TemplateSet};
-use alerting::{default_templates, payload};
 use bytes::Bytes;
 use chassis::Context;
-use config::matching;
 use model::{Labels, TenantId};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -32,12 +30,13 @@ use crate::node_files::RulerSettings;
 use crate::packed::{pack, unpack};
 use crate::proposal::ProposedFile;
 use crate::send::ConfigSource;
+use crate::templates::{self, TemplateFiles};
 
 /// What holds for a tenant for whom nobody has configured anything: alerts are shown, and people are not told.
 pub(super) const UNCONFIGURED: &str = "route:\n  receiver: nobody\nreceivers:\n  - name: nobody\n";
 
-/// The longest template that is read, in bytes.
-const TEMPLATE_BYTES_MAX: u64 = 1 << 20;
+/// The longest file that is read, in bytes.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The node's `alertmanager.yml` with the templates that it names, read and checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,10 +45,8 @@ pub struct AlertmanagerFile {
     pub path: String,
     /// As it is.
     pub text: String,
-    /// The texts of the files with templates, by their paths.
-    pub templates: BTreeMap<String, String>,
-    /// What is wrong with its templates, a line each. Only the receivers that use them fail.
-    pub template_errors: Vec<String>,
+    /// Its template files, and what is wrong with its templates.
+    pub templates: TemplateFiles,
 }
 
 /// The value of a record `unit/notify/TENANT`.
@@ -62,6 +59,9 @@ pub(super) struct RoutingRecord {
     pub(super) text: String,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) templates: BTreeMap<String, String>,
+    /// The order in which `templates` are loaded, unless it is that of their names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    template_order: Vec<String>,
     /// `global.external_labels` of the node: the alerts of its rules have them, as those have that a Prometheus sends.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     external_labels: BTreeMap<String, String>,
@@ -80,8 +80,8 @@ pub(crate) struct Routing {
     route_labels: Vec<BTreeMap<String, Template>>,
     /// What it is built from.
     pub(super) record: RoutingRecord,
-    /// What is wrong with its templates, a line each.
-    pub(super) template_errors: Vec<String>,
+    /// For the templates of route labels.
+    external_url: String,
 }
 
 impl AlertmanagerFile {
@@ -94,19 +94,19 @@ impl AlertmanagerFile {
         let text = read_text(path)?;
         let config = AlertmanagerConfig::read(&name, &text);
         let config = config.map_err(|mistake| mistake.to_string())?;
-        let patterns = config.templates.iter().map(Path::new);
-        let (mut templates, mut errors) = (BTreeMap::new(), Vec::new());
-        for path in patterns.flat_map(matching) {
-            match read_text(&path) {
-                Ok(text) => drop(templates.insert(path.display().to_string(), text)),
-                Err(error) => errors.push(error),
-            }
-        }
-        let mut file = Self { path: name, text, templates, template_errors: errors };
-        let services = Services::unreachable(Context::system());
-        let routing = Routing::new(file.record(&Labels::empty()), &services)?;
-        file.template_errors.extend(routing.template_errors);
+        let file = Self { path: name, text, templates: TemplateFiles::read(&config) };
+        Routing::new(file.record(&Labels::empty()), &Services::unreachable(Context::system()))?;
         Ok(file)
+    }
+
+    /// Logs the problems of templates that do not fail a reload.
+    pub(crate) fn log_warnings(&self) {
+        for problem in &self.templates.report.failing {
+            warn!(file = self.path, "{problem}; notifications that use this part will fail");
+        }
+        for problem in &self.templates.report.warnings {
+            warn!(file = self.path, "{problem}");
+        }
     }
 
     /// What this process has proposed to hold for a tenant.
@@ -121,34 +121,25 @@ impl AlertmanagerFile {
     }
 
     fn record(&self, external_labels: &Labels) -> RoutingRecord {
-        let (text, templates) = (self.text.clone(), self.templates.clone());
-        let posted = RoutingRecord::posted(text, templates, external_labels);
+        let posted =
+            RoutingRecord::posted(self.text.clone(), self.templates.texts.clone(), external_labels);
         RoutingRecord { path: self.path.clone(), ..posted }
     }
 }
 
-/// The labels of a route. One whose template is invalid is left out, and added to `errors`.
-fn parse_labels(
-    route: &RouteNode,
-    templates: &TemplateSet,
-    file: &str,
-    errors: &mut Vec<String>,
-) -> BTreeMap<String, Template> {
-    let mut labels = BTreeMap::new();
-    for (label, text) in &route.labels {
-        match templates.parse(label, text) {
-            Ok(template) => drop(labels.insert(label.clone(), template)),
-            Err(error) => errors.push(format!("{file}: label of a route: {error}")),
-        }
-    }
+/// The labels of a route, without those whose template is invalid.
+fn parse_labels(route: &RouteNode, templates: &TemplateSet) -> BTreeMap<String, Template> {
+    let labels = route.labels.iter();
     labels
+        .filter_map(|(name, text)| Some((name.clone(), templates.parse(name, text).ok()?)))
+        .collect()
 }
 
 fn read_text(path: &Path) -> Result<String, String> {
     let name = path.display();
     let bytes = fs::metadata(path).map_or(0, |file| file.len());
-    if bytes > TEMPLATE_BYTES_MAX {
-        return Err(format!("{name} has {bytes} bytes, but the limit is {TEMPLATE_BYTES_MAX}"));
+    if bytes > FILE_BYTES_MAX {
+        return Err(format!("{name} has {bytes} bytes, but the limit is {FILE_BYTES_MAX}"));
     }
     fs::read_to_string(path).map_err(|error| format!("cannot read {name}: {error}"))
 }
@@ -178,15 +169,7 @@ impl Routing {
         let name = if record.path.is_empty() { "alertmanager.yml" } else { &record.path };
         let config = AlertmanagerConfig::read(name, &record.text);
         let config = config.map_err(|mistake| mistake.to_string())?;
-        let (mut templates, mut errors) = (default_templates::define(), Vec::new());
-        for (file, text) in &record.templates {
-            errors
-                .extend(templates.define(file, text).err().map(|error| format!("{file}: {error}")));
-        }
-        for receiver in &config.receivers {
-            let error = payload::check(receiver, &templates).err();
-            errors.extend(error.map(|it| format!("{name}: receiver {:?}: {it}", receiver.name)));
-        }
+        let templates = record.define_templates().0.with_local_zone(services.local_zone());
         let source = match record.path.is_empty() {
             true => ConfigSource::Http,
             false => ConfigSource::File,
@@ -194,17 +177,16 @@ impl Routing {
         let deliver = services.connect(&config, &templates, source);
         let routes = RouteTree::new(&config.route);
         let nodes = routes.nodes().iter();
-        let route_labels =
-            nodes.map(|it| parse_labels(it, &templates, name, &mut errors)).collect();
+        let route_labels = nodes.map(|it| parse_labels(it, &templates)).collect();
         Ok(Self {
             route_labels,
-            intervals: TimeIntervals::new(&config.time_intervals),
+            intervals: TimeIntervals::new(&config.time_intervals, services.local_zone()),
             external_labels: Labels::from_pairs(&record.external_labels),
             deliver: deliver.map_err(|error| format!("{name}: {error}"))?,
             config,
             routes,
             record,
-            template_errors: errors,
+            external_url: services.external_url().to_owned(),
         })
     }
 
@@ -224,20 +206,18 @@ impl Routing {
         let Some(labels) = self.route_labels.get(route).filter(|labels| !labels.is_empty()) else {
             return Labels::empty();
         };
-        let data = NotificationScope::new(notification, "");
-        let expand = |(name, template): (&String, &Template)| {
-            let text = template.expand(&data);
-            let text =
-                text.inspect_err(|error| warn!(label = name, %error, "skipping a route label"));
-            Some((name.clone(), text.ok()?))
-        };
-        Labels::from_pairs(labels.iter().filter_map(expand))
+        let data = NotificationScope::new(notification, &self.external_url);
+        let (labels, errors) = Template::expand_route_labels(labels, data);
+        for (label, error) in errors {
+            warn!(label, %error, "skipping a route label");
+        }
+        labels
     }
 }
 
 impl RoutingRecord {
     fn unconfigured() -> Self {
-        Self::posted(UNCONFIGURED.to_owned(), BTreeMap::new(), &Labels::empty())
+        Self::posted(UNCONFIGURED.to_owned(), Vec::new(), &Labels::empty())
     }
 
     /// Whether nobody has configured any receiver.
@@ -248,10 +228,28 @@ impl RoutingRecord {
     /// That of a configuration which is from no file.
     pub(super) fn posted(
         text: String,
-        templates: BTreeMap<String, String>,
+        templates: Vec<(String, String)>,
         external_labels: &Labels,
     ) -> Self {
         let labels = external_labels.iter().map(|(n, v)| (n.to_owned(), v.to_owned()));
-        Self { path: String::new(), text, templates, external_labels: labels.collect() }
+        let order: Vec<_> = templates.iter().map(|(name, _)| name.clone()).collect();
+        Self {
+            path: String::new(),
+            text,
+            templates: templates.into_iter().collect(),
+            // Most records stay equal to those of earlier versions, so an upgrade does not count as a changed file.
+            template_order: if order.is_sorted() { Vec::new() } else { order },
+            external_labels: labels.collect(),
+        }
+    }
+
+    /// Its templates, and the errors of the files that are left out.
+    pub(super) fn define_templates(&self) -> (TemplateSet, Vec<String>) {
+        match self.template_order.as_slice() {
+            [] => templates::define(&self.templates),
+            order => templates::define(
+                order.iter().filter_map(|name| self.templates.get_key_value(name)),
+            ),
+        }
     }
 }

@@ -8,6 +8,7 @@ use alerting::config::AlertmanagerConfig;
 use alerting::notification::Notification;
 use alerting::posted_alert::PostedAlert;
 use alerting::template::TemplateSet;
+use alerting::zone::TimeZone;
 use async_trait::async_trait;
 use chassis::Context;
 use cluster::records::{MemoryRecords, RecordWrite, Records};
@@ -230,6 +231,14 @@ fn shown(alert: &PostedAlert) -> String {
 }
 
 impl Connect for Receiving {
+    fn external_url(&self) -> &str {
+        ""
+    }
+
+    fn local_zone(&self) -> TimeZone {
+        TimeZone::UTC
+    }
+
     fn connect(
         &self,
         _config: &AlertmanagerConfig,

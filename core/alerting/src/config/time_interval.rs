@@ -6,9 +6,10 @@
 use std::fmt;
 use std::str::FromStr;
 
-use chrono_tz::Tz;
 use config::mistake::refused;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::zone::TimeZone;
 
 /// Intervals with the name by which routes know them. They hold together: a time is in one of them, or in none.
 #[derive(Debug, Clone, Default, Deserialize, Serialize)]
@@ -89,8 +90,13 @@ ranges! {
 }
 
 /// A place whose clocks count, such as `Europe/Berlin`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Location(pub Tz);
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Location {
+    /// The zone of the process that sends notifications.
+    Local,
+    /// A zone of the IANA database.
+    Named(TimeZone),
+}
 
 const WEEKDAYS: [&str; 7] =
     ["sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"];
@@ -176,18 +182,20 @@ impl FromStr for Location {
 
     fn from_str(name: &str) -> Result<Self, String> {
         match name {
-            "" => Ok(Self(Tz::UTC)),
-            "Local" => Err("unknown time zone Local; use a location such as Europe/Berlin, because nodes may be in \
-                different zones"
-                .to_owned()),
-            name => name.parse().map(Self).map_err(|_| format!("unknown time zone {name}")),
+            "Local" => Ok(Self::Local),
+            name => TimeZone::named(name)
+                .map(Self::Named)
+                .ok_or_else(|| format!("unknown time zone {name}")),
         }
     }
 }
 
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0.name())
+        f.write_str(match self {
+            Self::Local => "Local",
+            Self::Named(zone) => zone.name(),
+        })
     }
 }
 

@@ -34,6 +34,7 @@ fn evaluated(rule: &str, result: &[(Labels, f64)]) -> Result<StepOutcome, Evalua
     let group = groups(rule).remove(0);
     let Rule::Alerting(rule) = &group.rules[0] else { unreachable!() };
     let step = AlertingStep {
+        local_zone: &TimeZone::UTC,
         rule,
         limit: group.limit,
         known: &BTreeMap::new(),

@@ -95,10 +95,10 @@ fn check(cases: &[(&str, &[&str], &[&str])]) {
     for (text, inside, outside) in cases {
         let intervals = intervals(text).unwrap();
         for time in *inside {
-            assert!(intervals[0].contains(ms(time)), "{time} is in {text}");
+            assert!(intervals[0].contains(ms(time), &TimeZone::UTC), "{time} is in {text}");
         }
         for time in *outside {
-            assert!(!intervals[0].contains(ms(time)), "{time} is not in {text}");
+            assert!(!intervals[0].contains(ms(time), &TimeZone::UTC), "{time} is not in {text}");
         }
         let shown = config::shown::section(&intervals).unwrap();
         let reread: Vec<TimeInterval> = yaml::read(&shown).unwrap();
@@ -139,7 +139,6 @@ fn ranges_that_make_no_sense_are_refused_in_alertmanagers_words() {
         ("months: ['december:january']", "end month january is before start month december"),
         ("years: ['2022:2020']", "end year 2020 is before start year 2022"),
         ("location: Europe/Bonn", "unknown time zone Europe/Bonn"),
-        ("location: Local", "use a location such as Europe/Berlin"),
         ("weekday: [monday]", "did you mean `weekdays`?"),
     ] {
         let error = intervals(&format!("- {text}")).unwrap_err();
@@ -157,7 +156,7 @@ fn a_route_is_mute_in_its_mute_intervals_and_outside_of_its_active_ones() {
 - {name: weekends, time_intervals: [{weekdays: ['saturday'] }, {weekdays: ['sunday']}]}
 ";
     let named: Vec<NamedIntervals> = yaml::read(named).unwrap();
-    let intervals = TimeIntervals::new(&named);
+    let intervals = TimeIntervals::new(&named, TimeZone::UTC);
     let route = |text: &str| {
         let route = yaml::read(text).unwrap();
         crate::route::RouteTree::new(&route).nodes()[0].clone()
@@ -178,5 +177,15 @@ fn a_route_is_mute_in_its_mute_intervals_and_outside_of_its_active_ones() {
         ),
     ] {
         assert_eq!(intervals.muted_by(&route(text), time), expected, "{text}");
+    }
+}
+
+#[test]
+fn only_the_location_local_follows_the_zone_of_the_process() {
+    let zone = TimeZone::local(Some("Asia/Shanghai"), |_| None);
+    for (location, expected) in [("location: Local", true), ("", false)] {
+        let text = format!("times: [{{start_time: '08:00', end_time: '09:00'}}]\n{location}");
+        let interval: TimeInterval = yaml::read(&text).unwrap();
+        assert_eq!(interval.contains(0, &zone), expected);
     }
 }

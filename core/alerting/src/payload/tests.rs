@@ -7,12 +7,16 @@ mod settings;
 use std::iter;
 
 use config::yaml;
+use model::Labels;
 use serde_json::{Value, json};
 
 use super::answer::judge;
 use super::*;
 use crate::config::global::Global;
+use crate::config::receiver::{Integration, Receiver};
 use crate::default_templates;
+use crate::notification::NotificationReason;
+use crate::posted_alert::PostedAlert;
 
 const TEXTS: &str = "Labels:\n - alertname = HighErrors\n - instance = a:9100\n - job = api\n - severity = page\n\
                      Annotations:\n - summary = a <b> & c\nSource: \n\
@@ -415,13 +419,17 @@ fn a_text_that_is_no_template_shows_when_the_configuration_is_read() {
         "pagerduty_configs: [{routing_key: a, details: {b: [{c: '{{ nope }}'}]}}]",
         "email_configs: [{to: a, from: a, smarthost: 'a:25', html: '{{ nope }}'}]",
     ] {
-        let error = check(&receiver(settings), &templates).unwrap_err().to_string();
+        let error = templates_of(&receiver(settings), &templates)
+            .into_iter()
+            .find_map(Result::err)
+            .unwrap()
+            .to_string();
         assert!(error.contains("function \"nope\" not defined"), "{settings}: {error}");
     }
     let fine = receiver(
         "telegram_configs: [{bot_token_file: a, chat_id_file: b}], slack_configs: [{api_url: 'http://a'}]",
     );
-    assert_eq!(check(&fine, &templates), Ok(()));
+    assert!(templates_of(&fine, &templates).iter().all(Result::is_ok));
 }
 
 #[test]

@@ -212,7 +212,12 @@ impl<'a> Reader<'a> {
         let mut templates = BTreeMap::new();
         for (name, (place, text)) in texts {
             match RuleText::parse(alert, text) {
-                Ok(text) => drop(templates.insert((*name).to_owned(), text)),
+                Ok(text) => {
+                    let errors = text.mistakes().into_iter().map(|mistake| mistake.error);
+                    self.warnings
+                        .extend(errors.map(|error| (*place, format!("{kind} {name:?}: {error}"))));
+                    templates.insert((*name).to_owned(), text);
+                }
                 Err(error) => self.note(&[*place], &format!("{kind} {name:?}: {error}")),
             }
         }

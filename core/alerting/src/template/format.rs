@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 pub(super) use float::short_float;
 
-use super::clock::{duration_text, time_text};
+use super::clock::duration_text;
 use super::limits::Sink;
 use super::literal::code_point;
-use super::value::{Field, Pairs, Value};
+use super::value::{Field, ListKind, Pairs, Value};
 
 /// How `printf` writes a value: what stands between `%` and its letter.
 #[derive(Debug, Clone, Copy)]
@@ -91,7 +91,8 @@ impl Verb {
             return self.pad(sink, value.go_type());
         }
         // What has a text of its own shows it, unless a verb wants numbers.
-        let shows_text = matches!(self.letter, 'v' | 's' | 'x' | 'X' | 'q');
+        let shows_text =
+            matches!(self.letter, 'v' | 's' | 'x' | 'X' | 'q') && !self.flags.has(Flag::Source);
         match value {
             Value::Nil if self.letter == 'v' => self.pad(sink, "<nil>"),
             Value::Bool(value) if matches!(self.letter, 't' | 'v') => {
@@ -102,7 +103,20 @@ impl Verb {
             Value::Text(text) | Value::Html(text) | Value::Url(text) => {
                 self.text(sink, text, value);
             }
-            Value::Time(ms, zone) if shows_text => self.text(sink, &time_text(*ms, *zone), value),
+            Value::Time(time) if self.flags.has(Flag::Source) => self.pad(sink, &time.to_source()),
+            Value::Time(time) if shows_text => self.text(sink, &time.to_string(), value),
+            Value::Location(zone) if matches!(self.letter, 'v' | 's' | 'x' | 'X' | 'q') => {
+                self.text(sink, zone.name(), value);
+            }
+            Value::List(list)
+                if list.kind == ListKind::Bytes && shows_text && self.letter != 'v' =>
+            {
+                let bytes = value.to_bytes().unwrap_or_default();
+                match self.letter {
+                    'x' | 'X' => self.hex(sink, &bytes),
+                    _ => self.text(sink, &String::from_utf8_lossy(&bytes), value),
+                }
+            }
             Value::Duration(ns) if shows_text => self.text(sink, &duration_text(*ns), value),
             Value::Duration(ns) => self.int(sink, *ns, value),
             Value::Named(named) if shows_text => self.text(sink, named.name, value),
@@ -111,7 +125,9 @@ impl Verb {
             Value::Pairs(pairs) if shows_text => self.pairs(sink, pairs, value),
             Value::Labels(_) | Value::KeyValues(_) | Value::Map(_) => self.map(sink, value),
             Value::List(_) | Value::Pairs(_) | Value::Record(_) => self.list(sink, value),
-            Value::Nil | Value::Bool(_) | Value::Time(..) => self.refuse(sink, value),
+            Value::Nil | Value::Bool(_) | Value::Time(..) | Value::Location(_) => {
+                self.refuse(sink, value);
+            }
         }
     }
 
@@ -122,11 +138,8 @@ impl Verb {
             Value::Nil => sink.push_str("<nil>"),
             _ => {
                 _ = write!(sink, "{}=", value.go_type());
-                let raw = match value {
-                    Value::Duration(int) => &Value::Int(*int),
-                    _ => value,
-                };
-                Self { letter: 'v', ..self }.write(sink, raw);
+                let number = value.as_int().map(Value::Int);
+                Self { letter: 'v', ..self }.write(sink, number.as_ref().unwrap_or(value));
             }
         }
         sink.push(')');

@@ -13,12 +13,16 @@ mod texts;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) use escape::replaced;
+pub(super) use escape::{escape_html, escape_query};
+pub(super) use json::to_json;
 use model::{GoSearch, Labels, TimestampMs};
+pub(super) use notifications::join;
 
 use super::QueryAnswers;
+use super::clock::Time;
 use super::limits::{Limits, Meter, QUERIES_MAX};
 use super::value::{ListKind, SAMPLE, Value};
+use crate::zone::TimeZone;
 
 /// Which functions there are besides those of Go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,6 +64,8 @@ pub(super) enum Parameter {
     Int,
     Time,
     Duration,
+    Location,
+    Bytes,
     Texts,
     List,
     Samples,
@@ -71,7 +77,7 @@ pub(super) enum Parameter {
 pub(super) enum Problem {
     /// It cannot have one.
     Failure(String),
-    /// It needs the result of this expression.
+    /// It needs the result of this expression, or the value of this route label.
     Query(Arc<str>),
 }
 
@@ -84,8 +90,9 @@ pub(super) struct Environment<'t> {
     /// Those of the route that leads to a receiver.
     pub(super) route_labels: Option<&'t Labels>,
     pub(super) answers: &'t QueryAnswers,
-    /// Whether the output is HTML.
-    pub(super) is_html: bool,
+    /// Route labels that have not been expanded yet.
+    pub(super) pending_labels: &'t [&'t str],
+    pub(super) local_zone: TimeZone,
     pub(super) limits: Limits,
     pub(super) meter: Meter,
     /// The queries so far.
@@ -135,6 +142,8 @@ impl Parameter {
             Self::Int => "int",
             Self::Time => "time.Time",
             Self::Duration => "time.Duration",
+            Self::Location => "*time.Location",
+            Self::Bytes => ListKind::Bytes.go_type(),
             Self::Texts => ListKind::Texts.go_type(),
             Self::List => ListKind::Any.go_type(),
             Self::Samples => ListKind::Samples.go_type(),
@@ -145,7 +154,8 @@ impl Parameter {
     /// What `nil` is as such an argument; `None` if it cannot be one.
     pub(super) fn nil(self) -> Option<Value> {
         let kind = match self {
-            Self::Any | Self::Sample => return Some(Value::Nil),
+            Self::Any | Self::Sample | Self::Location => return Some(Value::Nil),
+            Self::Bytes => ListKind::Bytes,
             Self::Texts => ListKind::Texts,
             Self::List => ListKind::Any,
             Self::Samples => ListKind::Samples,
@@ -162,7 +172,9 @@ impl Parameter {
             Self::Int => matches!(value, Value::Int(_)),
             Self::Time => matches!(value, Value::Time(..)),
             Self::Duration => matches!(value, Value::Duration(_)),
-            Self::Texts => is_list(ListKind::Texts),
+            Self::Texts => is_list(ListKind::Texts) || is_list(ListKind::Strings),
+            Self::Location => matches!(value, Value::Location(_)),
+            Self::Bytes => is_list(ListKind::Bytes),
             Self::List => is_list(ListKind::Any),
             Self::Samples => is_list(ListKind::Samples),
             Self::Sample => {
@@ -191,7 +203,8 @@ impl<'t> Environment<'t> {
             external_url: "",
             route_labels: None,
             answers,
-            is_html: false,
+            pending_labels: &[],
+            local_zone: TimeZone::UTC,
             limits,
             meter: Meter::new(limits),
             queries: Vec::new(),
@@ -224,6 +237,15 @@ impl<'t> Environment<'t> {
 }
 
 /// The text of an argument that is one, as its parameter says.
-fn text(value: &Value) -> &Arc<str> {
+pub(super) fn text(value: &Value) -> &Arc<str> {
     value.as_text().expect("its parameter takes only texts")
+}
+
+/// The same for a time.
+pub(super) fn time(value: &Value) -> &Time {
+    match value {
+        Value::Time(time) => Some(time),
+        _ => None,
+    }
+    .expect("its parameter takes only times")
 }

@@ -43,6 +43,9 @@ impl Limits {
 
     /// A notification must reach people however many alerts it tells of.
     pub(super) const NOTIFICATION: Self = Self { bytes: 16 << 20, steps: 20_000_000 };
+
+    /// For passes over a template that do not execute it.
+    pub(super) const ANALYSIS: Self = Self { bytes: 64 << 10, steps: 500_000 };
 }
 
 impl Sink {

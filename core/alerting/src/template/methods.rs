@@ -1,48 +1,29 @@
 //! What can be asked of a value behind a dot, such as `.Alerts.Firing`, `.Labels.SortedPairs` and `.StartsAt.Unix`. The
 //! value itself is the first argument.
 
+mod time;
+
 use std::sync::Arc;
 
-use chrono::{DateTime, Datelike as _, Months, TimeDelta, TimeZone as _, Timelike as _};
-use chrono_tz::Tz;
-use model::TimestampMs;
-
-use super::clock::{ZERO_TIME_MS, duration_text, format_time, in_zone, time_text};
+use super::clock::duration_text;
 use super::format::in_order;
-use super::functions::{Environment, Function, Parameter, Problem};
+use super::functions::{Environment, Function, Parameter, Problem, join};
 use super::literal::float;
-use super::value::{ListKind, Named, Pairs, Value};
+use super::value::{ListKind, Pairs, Value};
 
 const MS_NS: i64 = 1_000_000;
 const SECOND_NS: i64 = 1_000 * MS_NS;
 
-const MONTHS: [&str; 12] = [
-    "January",
-    "February",
-    "March",
-    "April",
-    "May",
-    "June",
-    "July",
-    "August",
-    "September",
-    "October",
-    "November",
-    "December",
-];
-
-const DAYS: [&str; 7] =
-    ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
-
 /// The method of a value.
 pub(super) fn find(receiver: &Value, name: &str) -> Option<&'static Function> {
     let methods = match receiver {
-        Value::Time(..) => TIME,
+        Value::Time(..) => time::TIME,
         Value::Duration(_) => DURATION,
-        Value::Named(_) => NAMED,
+        Value::Named(_) | Value::Location(_) => NAMED,
         Value::KeyValues(_) => KEY_VALUES,
         Value::Pairs(_) => PAIRS,
         Value::List(list) if list.kind == ListKind::Alerts => ALERTS,
+        Value::List(list) if list.kind == ListKind::Strings => STRINGS,
         _ => return None,
     };
     methods.iter().find(|method| method.name == name)
@@ -66,6 +47,9 @@ static PAIRS: &[Function] = &[
     Function::new("Values", &[], |_, args| Ok(values(pairs(&args[0])))),
     Function::new("String", &[], string),
 ];
+
+static STRINGS: &[Function] =
+    &[Function::new("Join", &[Parameter::Text], |env, args| join(env, &args[0], &args[1]))];
 
 static NAMED: &[Function] = &[Function::new("String", &[], string)];
 
@@ -94,57 +78,11 @@ static DURATION: &[Function] = &[
     Function::new("String", &[], string),
 ];
 
-static TIME: &[Function] = &[
-    Function::new("Format", &[Parameter::Text], |_, args| {
-        let ((ms, zone), layout) = (time(&args[0]), args[1].as_text());
-        Ok(format_time(ms, zone, layout.map_or("", |layout| &**layout)).into())
-    }),
-    Function::new("String", &[], string),
-    Function::new("Unix", &[], |_, args| Ok(Value::Int(time(&args[0]).0.div_euclid(1_000)))),
-    Function::new("UnixMilli", &[], |_, args| Ok(Value::Int(time(&args[0]).0))),
-    Function::new("UTC", &[], |_, args| Ok(Value::Time(time(&args[0]).0, Tz::UTC))),
-    Function::new("Local", &[], |_, args| Ok(Value::Time(time(&args[0]).0, Tz::UTC))),
-    Function::new("IsZero", &[], |_, args| Ok(Value::Bool(time(&args[0]).0 == ZERO_TIME_MS))),
-    Function::new("After", &[Parameter::Time], |_, args| {
-        Ok(Value::Bool(time(&args[0]).0 > time(&args[1]).0))
-    }),
-    Function::new("Before", &[Parameter::Time], |_, args| {
-        Ok(Value::Bool(time(&args[0]).0 < time(&args[1]).0))
-    }),
-    Function::new("Equal", &[Parameter::Time], |_, args| {
-        Ok(Value::Bool(time(&args[0]).0 == time(&args[1]).0))
-    }),
-    Function::new("Sub", &[Parameter::Time], |_, args| {
-        let ms = time(&args[0]).0.saturating_sub(time(&args[1]).0);
-        Ok(Value::Duration(ms.saturating_mul(MS_NS)))
-    }),
-    Function::new("Add", &[Parameter::Duration], |_, args| {
-        let ((ms, zone), duration) = (time(&args[0]), ns(&args[1]));
-        Ok(Value::Time(ms.saturating_add(duration / MS_NS), zone))
-    }),
-    Function::new("AddDate", &[Parameter::Int; 3], add_date),
-    Function::new("Year", &[], |_, args| calendar(&args[0], |time| time.year().into())),
-    Function::new("Month", &[], |_, args| {
-        let (ms, zone) = time(&args[0]);
-        let month = in_zone(ms, zone).month0();
-        Ok(named(month + 1, MONTHS.into_iter().zip(0..).find(|(_, at)| *at == month), "time.Month"))
-    }),
-    Function::new("Weekday", &[], |_, args| {
-        let (ms, zone) = time(&args[0]);
-        let day = in_zone(ms, zone).weekday().num_days_from_sunday();
-        Ok(named(day, DAYS.into_iter().zip(0..).find(|(_, at)| *at == day), "time.Weekday"))
-    }),
-    Function::new("Day", &[], |_, args| calendar(&args[0], |time| time.day().into())),
-    Function::new("YearDay", &[], |_, args| calendar(&args[0], |time| time.ordinal().into())),
-    Function::new("Hour", &[], |_, args| calendar(&args[0], |time| time.hour().into())),
-    Function::new("Minute", &[], |_, args| calendar(&args[0], |time| time.minute().into())),
-    Function::new("Second", &[], |_, args| calendar(&args[0], |time| time.second().into())),
-];
-
 /// What a value prints as.
 fn string(_: &mut Environment<'_>, args: &[Value]) -> Result<Value, Problem> {
     Ok(match &args[0] {
-        Value::Time(ms, zone) => time_text(*ms, *zone).into(),
+        Value::Time(time) => time.to_string().into(),
+        Value::Location(zone) => Value::text(zone.name()),
         Value::Duration(ns) => duration_text(*ns).into(),
         Value::Named(named) => Value::text(named.name),
         other => {
@@ -169,40 +107,6 @@ fn remove(_: &mut Environment<'_>, args: &[Value]) -> Result<Value, Problem> {
     Ok(Value::KeyValues(left.cloned().collect()))
 }
 
-/// A time so many years, months and days later.
-fn add_date(_: &mut Environment<'_>, args: &[Value]) -> Result<Value, Problem> {
-    let (ms, zone) = time(&args[0]);
-    let [years, months, days] = [1, 2, 3].map(|at| match args[at] {
-        Value::Int(int) => int,
-        _ => 0,
-    });
-    let months = years.saturating_mul(12).saturating_add(months);
-    let size = Months::new(u32::try_from(months.unsigned_abs()).map_err(|_| "date out of range")?);
-    let local = in_zone(ms, zone).naive_local();
-    let first = local.with_day(1).and_then(|first| {
-        if months < 0 { first.checked_sub_months(size) } else { first.checked_add_months(size) }
-    });
-    // Days that the month does not have belong to the next one.
-    let days = days.saturating_add(local.day0().into());
-    let moved = first.and_then(|first| first.checked_add_signed(TimeDelta::try_days(days)?));
-    let moved = moved.ok_or("date out of range")?;
-    let found = zone.from_local_datetime(&moved).earliest();
-    // An hour that clocks leave out is taken for one of UTC.
-    Ok(Value::Time(
-        found.map_or(moved.and_utc().timestamp_millis(), |time| time.timestamp_millis()),
-        zone,
-    ))
-}
-
-fn calendar(value: &Value, part: fn(&DateTime<Tz>) -> i64) -> Result<Value, Problem> {
-    let (ms, zone) = time(value);
-    Ok(Value::Int(part(&in_zone(ms, zone))))
-}
-
-fn named(number: u32, name: Option<(&'static str, u32)>, go_type: &'static str) -> Value {
-    Value::Named(Named { number, name: name.map_or("", |(name, _)| name), go_type })
-}
-
 /// Those alerts of a list that have this status.
 fn with_status(alerts: &Value, status: &str) -> Value {
     let Value::List(alerts) = alerts else { return Value::Nil };
@@ -217,11 +121,11 @@ fn with_status(alerts: &Value, status: &str) -> Value {
 }
 
 fn names(pairs: &Pairs) -> Value {
-    Value::texts(pairs.iter().map(|(name, _)| Arc::clone(name)))
+    Value::texts(ListKind::Strings, pairs.iter().map(|(name, _)| Arc::clone(name)))
 }
 
 fn values(pairs: &Pairs) -> Value {
-    Value::texts(pairs.iter().map(|(_, value)| Arc::clone(value)))
+    Value::texts(ListKind::Strings, pairs.iter().map(|(_, value)| Arc::clone(value)))
 }
 
 fn in_units(duration: &Value, unit_ns: i64) -> Value {
@@ -235,14 +139,6 @@ fn pairs(value: &Value) -> &Pairs {
         _ => None,
     }
     .expect("only pairs have these methods")
-}
-
-fn time(value: &Value) -> (TimestampMs, Tz) {
-    match value {
-        Value::Time(ms, zone) => Some((*ms, *zone)),
-        _ => None,
-    }
-    .expect("only times have these methods, and are such arguments")
 }
 
 fn ns(value: &Value) -> i64 {

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chrono_tz::Tz;
 use model::{Labels, TimestampMs};
 
-use super::clock::ZERO_TIME_MS;
+use super::clock::{Time, ZERO_TIME_MS};
 use super::value::{Field, ListKind, Pairs, RecordKind, Value};
 use crate::notification::Notification;
 use crate::posted_alert::PostedAlert;
@@ -77,6 +76,11 @@ impl NotificationScope {
     }
 }
 
+/// A value of the type of an alert.
+pub(super) fn example_alert() -> Value {
+    record(&Notification::example(None).alerts[0], 0)
+}
+
 fn record(alert: &PostedAlert, now_ms: TimestampMs) -> Value {
     let is_resolved = alert.is_resolved_at(now_ms);
     let ends_at_ms = alert.ends_at_ms.filter(|_| is_resolved).unwrap_or(ZERO_TIME_MS);
@@ -84,8 +88,8 @@ fn record(alert: &PostedAlert, now_ms: TimestampMs) -> Value {
         Value::text(status(is_resolved)),
         Value::KeyValues(pairs(&alert.labels)),
         Value::KeyValues(pairs(alert.annotations.iter())),
-        Value::Time(alert.starts_at_ms, Tz::UTC),
-        Value::Time(ends_at_ms, Tz::UTC),
+        Value::Time(Time::from_ms(alert.starts_at_ms)),
+        Value::Time(Time::from_ms(ends_at_ms)),
         Value::text(&alert.generator_url),
         alert.fingerprint().to_string().into(),
     ];

@@ -2,39 +2,42 @@
 
 use super::format::print;
 use super::functions::Problem;
-use super::html::Place;
+use super::html::{Cursor, Escaper};
 use super::limits::{Limits, Sink};
 use super::value::Value;
 
 /// The output of an execution.
 #[derive(Debug)]
-pub(super) struct Output {
+pub(super) struct Output<'t> {
     sink: Sink,
     bytes_max: usize,
     /// Of HTML, where the next value would stand.
-    place: Option<Place>,
+    pub(super) html: Option<Cursor<'t>>,
 }
 
-impl Output {
-    pub(super) fn new(limits: Limits, is_html: bool) -> Self {
-        let place = is_html.then(Place::default);
-        Self { sink: Sink::new(limits), bytes_max: limits.bytes, place }
+impl<'t> Output<'t> {
+    pub(super) fn new(limits: Limits, html: Option<Cursor<'t>>) -> Self {
+        Self { sink: Sink::new(limits), bytes_max: limits.bytes, html }
     }
 
     /// Writes a text of the template.
     pub(super) fn literal(&mut self, text: &str) {
-        match &mut self.place {
-            Some(place) => *place = place.after(text, &mut |_, text| self.sink.push_str(text)),
+        match &mut self.html {
+            Some(html) => html.literal(text, &mut self.sink),
             None => self.sink.push_str(text),
         }
     }
 
-    /// Writes a value.
-    pub(super) fn value(&mut self, value: &Value) -> Result<(), Problem> {
-        match (&self.place, value) {
-            (Some(place), _) => {
+    /// Writes a value. In HTML, its pipeline may have requested an escaper.
+    pub(super) fn value(
+        &mut self,
+        value: &Value,
+        requested: Option<Escaper>,
+    ) -> Result<(), Problem> {
+        match (&self.html, value) {
+            (Some(html), _) => {
                 let limits = Limits { bytes: self.bytes_max, steps: 0 };
-                self.sink.push_str(&place.escaped(value, limits)?);
+                print(&mut self.sink, &[html.escape(value, requested, limits)?]);
             }
             (None, Value::Nil) => self.sink.push_str("<no value>"),
             (None, Value::Text(text)) => self.sink.push_str(text),

@@ -5,6 +5,7 @@ mod invoke;
 use std::sync::Arc;
 
 use super::functions::{Environment, Problem};
+use super::html::{Cursor, Escaper};
 use super::limits::DEPTH_MAX;
 use super::output::Output;
 use super::syntax::{Branch, BranchKind, Call, Command, Definition, Node, Pipeline, Word};
@@ -26,7 +27,7 @@ pub(super) struct Run<'t> {
     /// The template that is being executed.
     pub(super) definition: &'t Definition,
     pub(super) environment: Environment<'t>,
-    pub(super) output: Output,
+    pub(super) output: Output<'t>,
     /// The latest last. Names may repeat.
     pub(super) variables: Vec<(&'t str, Value)>,
     /// How many branches, templates and parentheses are around.
@@ -61,15 +62,22 @@ impl<'t> Run<'t> {
 
     fn node(&mut self, dot: &Value, node: &'t Node) -> Done {
         self.step(0)?;
+        if let Some(html) = &mut self.output.html {
+            html.visit(node);
+        }
         match node {
             Node::Text(text) => self.output.literal(text),
-            Node::Action(pipeline) => {
-                let value = self.pipeline(dot, pipeline)?;
-                if pipeline.variables.is_empty() {
-                    self.spot = Spot::Node(node);
-                    self.output.value(&value).map_err(|problem| self.stop(problem))?;
-                }
+            Node::Action(pipeline) if pipeline.variables.is_empty() => {
+                let last = pipeline.commands.last().filter(|_| self.output.html.is_some());
+                let requested = last.and_then(Escaper::called_by);
+                let value = match requested {
+                    Some(_) => self.escaper_input(dot, &pipeline.commands)?,
+                    None => self.pipeline(dot, pipeline)?,
+                };
+                self.spot = Spot::Node(node);
+                self.output.value(&value, requested).map_err(|problem| self.stop(problem))?;
             }
+            Node::Action(pipeline) => _ = self.pipeline(dot, pipeline)?,
             Node::Branch(branch) => self.branch(dot, branch)?,
             Node::Call(call) => self.call(dot, call)?,
             Node::Break => return Err(Stop::Break),
@@ -167,7 +175,11 @@ impl<'t> Run<'t> {
         };
         let variables = std::mem::replace(&mut self.variables, vec![("$", data.clone())]);
         let caller = std::mem::replace(&mut self.definition, definition);
+        let outer = self.output.html.as_mut().map(Cursor::enter);
         self.deeper(|run| run.nodes(&data, &definition.body))?;
+        if let (Some(html), Some(outer)) = (&mut self.output.html, outer) {
+            html.leave(outer);
+        }
         (self.variables, self.definition) = (variables, caller);
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! Whole templates.
 
+mod differential;
 mod execution;
 mod limits;
 mod notifications;
@@ -14,7 +15,13 @@ const NOW_MS: TimestampMs = 1_435_065_584_128;
 fn expanded(functions: FunctionSet, text: &str, data: &Value) -> Result<String, String> {
     let parsed = parse("t", text, functions).map_err(|error| error.to_string())?;
     let definitions = Arc::new(parsed.definitions);
-    let template = Template { root: parsed.root, definitions, is_html: false };
+    let template = Template {
+        root: parsed.root,
+        definitions,
+        html: None,
+        is_probe: false,
+        local_zone: TimeZone::UTC,
+    };
     let answers = QueryAnswers::default();
     let environment = Environment::new(Limits::RULE, NOW_MS, &answers);
     match template.run(environment, Vec::new(), data).map_err(|error| error.to_string())? {

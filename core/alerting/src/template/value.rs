@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use chrono_tz::Tz;
-use model::{Labels, TimestampMs};
+use model::Labels;
 
+use super::clock::Time;
 use super::format::print;
 use super::functions::Problem;
 use super::limits::{DEPTH_MAX, Limits, Sink};
+use crate::zone::TimeZone;
 
 /// A value.
 #[derive(Debug, Clone)]
@@ -35,8 +36,8 @@ pub(super) enum Value {
     List(List),
     Map(Map),
     Record(Record),
-    /// A time, and the zone that it is shown in.
-    Time(TimestampMs, Tz),
+    Time(Time),
+    Location(TimeZone),
     /// In nanoseconds.
     Duration(i64),
     Named(Named),
@@ -58,6 +59,9 @@ pub(super) struct List {
 pub(super) enum ListKind {
     Any,
     Texts,
+    /// The names or values of labels: texts with a method `Join`.
+    Strings,
+    Bytes,
     /// Of a notification.
     Alerts,
     /// Those that fire, or those that have ended.
@@ -143,9 +147,14 @@ impl Value {
         Ok(Self::Map(Map { entries: Arc::new(entries), depth }))
     }
 
-    pub(super) fn texts(texts: impl Iterator<Item = Arc<str>>) -> Self {
+    pub(super) fn texts(kind: ListKind, texts: impl Iterator<Item = Arc<str>>) -> Self {
         let items = texts.map(Self::Text).collect();
-        Self::List(List { kind: ListKind::Texts, items, depth: 1 })
+        Self::List(List { kind, items, depth: 1 })
+    }
+
+    pub(super) fn bytes(bytes: &[u8]) -> Self {
+        let items = bytes.iter().map(|byte| Self::Int((*byte).into())).collect();
+        Self::List(List { kind: ListKind::Bytes, items, depth: 1 })
     }
 
     /// A list of records, or of what is as deep.
@@ -183,6 +192,7 @@ impl Value {
             Self::Map(_) => "map[string]interface {}",
             Self::Record(record) => record.kind.name,
             Self::Time(..) => "time.Time",
+            Self::Location(_) => "*time.Location",
             Self::Duration(_) => "time.Duration",
             Self::Named(named) => named.go_type,
         }
@@ -195,7 +205,7 @@ impl Value {
             Self::Bool(value) => *value,
             Self::Int(value) | Self::Duration(value) => *value != 0,
             Self::Float(value) => *value != 0.0,
-            Self::Record(_) | Self::Time(..) => true,
+            Self::Record(_) | Self::Time(..) | Self::Location(_) => true,
             Self::Named(named) => named.number != 0,
             _ => self.len().is_some_and(|len| len > 0),
         }
@@ -226,6 +236,21 @@ impl Value {
             Self::Text(text) | Self::Html(text) | Self::Url(text) => Some(text),
             _ => None,
         }
+    }
+
+    /// The number of a value of any integer type.
+    pub(super) fn as_int(&self) -> Option<i64> {
+        match self {
+            Self::Int(int) | Self::Duration(int) => Some(*int),
+            Self::Named(named) => Some(named.number.into()),
+            _ => None,
+        }
+    }
+
+    /// The content of a list of bytes.
+    pub(super) fn to_bytes(&self) -> Option<Vec<u8>> {
+        let Self::List(List { kind: ListKind::Bytes, items, .. }) = self else { return None };
+        items.iter().map(|item| item.as_int()?.try_into().ok()).collect()
     }
 
     /// Looks up a key of a map, as Go does with `missingkey=zero`; `None` if it is no map.
@@ -288,6 +313,8 @@ impl ListKind {
         match self {
             Self::Any => "[]interface {}",
             Self::Texts => "[]string",
+            Self::Strings => "template.Strings",
+            Self::Bytes => "[]uint8",
             Self::Alerts => "template.Alerts",
             Self::SomeAlerts => "[]template.Alert",
             Self::Samples => "template.queryResult",

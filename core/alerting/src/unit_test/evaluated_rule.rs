@@ -102,6 +102,7 @@ impl<'a> EvaluatedRule<'a> {
                 at_ms: scope.at_ms,
                 external_labels: &scope.test.external_labels,
                 external_url: &scope.test.external_url,
+                local_zone: &scope.test.local_zone,
                 answers: &answers,
             }
             .run();

@@ -14,6 +14,7 @@ use crate::alert::ALERT_NAME;
 use crate::rule_file::node::{Document, Node};
 use crate::rule_file::reader::{Fields, Keys, Reader};
 use crate::rule_file::{RuleFileError, RuleFileOptions};
+use crate::zone::TimeZone;
 
 /// How often rules are evaluated unless the file says it.
 const EVALUATION_INTERVAL_MS: i64 = 60_000;
@@ -119,6 +120,7 @@ impl Reader<'_> {
             expressions,
             external_labels: Labels::from_pairs(self.owned_texts(&fields, "external_labels")),
             external_url: self.owned(&fields, "external_url"),
+            local_zone: TimeZone::UTC,
             name,
         })
     }

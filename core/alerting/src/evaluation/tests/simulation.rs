@@ -16,6 +16,7 @@ use crate::group::{AlertingRule, Rule, RuleGroup};
 use crate::posted_alert::Fingerprint;
 use crate::rule_file::{RuleFile, RuleFileOptions};
 use crate::template::{QueryAnswers, QuerySample};
+use crate::zone::TimeZone;
 
 /// What is kept of each rule between evaluations.
 #[derive(Debug, Clone, Default)]
@@ -114,6 +115,7 @@ impl Simulation {
         loop {
             let (external_labels, answers_so_far) = (&external_labels, &answers);
             let step = AlertingStep {
+                local_zone: &TimeZone::UTC,
                 rule,
                 limit,
                 known,

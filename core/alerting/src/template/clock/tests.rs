@@ -19,17 +19,18 @@ fn layouts_are_those_of_go() {
         ("002 -0700 -07", "002 +0000 +00"),
         ("Month of Janitors: 0%", "Month of Janitors: 0%"),
     ] {
-        assert_eq!(format_time(TIME_MS, Tz::UTC, layout), expected, "{layout}");
+        assert_eq!(Time::from_ms(TIME_MS).format(layout), expected, "{layout}");
     }
 }
 
 #[test]
 fn times_are_shown_in_their_zone() {
-    let shown = |zone: &str| time_text(TIME_MS, zone.parse().unwrap());
+    let shown =
+        |zone: &str| Time::from_ms(TIME_MS).in_zone(&TimeZone::named(zone).unwrap()).to_string();
     assert_eq!(shown("Europe/Paris"), "2024-01-02 09:05:30.12 +0100 CET");
     assert_eq!(shown("America/New_York"), "2024-01-02 03:05:30.12 -0500 EST");
-    assert_eq!(time_text(ZERO_TIME_MS, Tz::UTC), "0001-01-01 00:00:00 +0000 UTC");
-    assert!(time_text(i64::MAX, Tz::UTC).starts_with("9999-12-31"));
+    assert_eq!(Time::from_ms(ZERO_TIME_MS).to_string(), "0001-01-01 00:00:00 +0000 UTC");
+    assert!(Time::from_ms(i64::MAX).to_string().starts_with("9999-12-31"));
 }
 
 #[test]
@@ -42,9 +43,13 @@ fn times_are_read_in_a_layout() {
         ("Jan 2006", "Jan 2024", Some(1_704_067_200_000)),
         ("2006-01-02", "yesterday", None),
     ] {
-        assert_eq!(parse_time(layout, text).ok(), expected, "{layout} {text}");
+        assert_eq!(
+            Time::parse(layout, text).ok().map(|it| it.at.timestamp_millis()),
+            expected,
+            "{layout} {text}"
+        );
     }
-    let error = parse_time("2006", "x").unwrap_err();
+    let error = Time::parse("2006", "x").unwrap_err();
     assert_eq!(error, r#"parsing time "x" as "2006": cannot parse"#);
 }
 

@@ -137,7 +137,7 @@ fn floats_are_formatted_as_by_go() {
 #[test]
 fn collections_are_formatted_as_by_go() {
     let labels = Value::Labels(Labels::from_pairs([("b", "2"), ("a", "1")]));
-    let texts = Value::texts(["a", "b"].map(Arc::from).into_iter());
+    let texts = Value::texts(ListKind::Texts, ["a", "b"].map(Arc::from).into_iter());
     let mixed = [Value::Int(1), Value::text("hello"), Value::Float(2.5), Value::Nil].to_vec();
     let list = Value::list(ListKind::Any, mixed).unwrap();
     let pairs: Pairs =

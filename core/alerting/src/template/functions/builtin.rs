@@ -24,19 +24,12 @@ pub(super) static FUNCTIONS: &[Function] = &[
         written(env, |sink| printf(sink, text(&args[0]), &args[1..]))
     })
     .with_rest(Parameter::Any),
-    Function::new("html", &[], |env, args| {
-        let html = escape_html(&joined(env, args)?).into_owned();
-        // What is HTML already is not escaped once more.
-        Ok(if env.is_html { Value::Html(html.into()) } else { html.into() })
-    })
-    .with_rest(Parameter::Any),
+    Function::new("html", &[], |env, args| Ok(escape_html(&joined(env, args)?).into()))
+        .with_rest(Parameter::Any),
     Function::new("js", &[], |env, args| Ok(escape_js(&joined(env, args)?).into()))
         .with_rest(Parameter::Any),
-    Function::new("urlquery", &[], |env, args| {
-        let url = escape_query(&joined(env, args)?);
-        Ok(if env.is_html { Value::Url(url.into()) } else { url.into() })
-    })
-    .with_rest(Parameter::Any),
+    Function::new("urlquery", &[], |env, args| Ok(escape_query(&joined(env, args)?).into()))
+        .with_rest(Parameter::Any),
     Function::new("eq", &[Parameter::Any], |_, args| {
         if args.len() < 2 {
             return Err("missing argument for comparison".into());
@@ -112,7 +105,7 @@ fn index(_: &mut Environment<'_>, args: &[Value]) -> Result<Value, Problem> {
     for key in &args[1..] {
         item = match (&item, key) {
             (Value::Nil, _) => return Err("index of nil pointer".into()),
-            (Value::Text(text), _) => {
+            (Value::Text(text) | Value::Html(text) | Value::Url(text), _) => {
                 let byte = text.as_bytes().get(position(key, text.len())?);
                 Value::Int(i64::from(*byte.ok_or("reflect: string index out of range")?))
             }
@@ -150,7 +143,8 @@ fn slice(_: &mut Environment<'_>, args: &[Value]) -> Result<Value, Problem> {
     let length = match item {
         Value::Nil => return Err("slice of untyped nil".into()),
         Value::Text(_) if indexes.len() == 3 => return Err("cannot 3-index slice a string".into()),
-        Value::Text(text) => text.len(),
+        Value::Text(text) | Value::Html(text) | Value::Url(text) => text.len(),
+        Value::Pairs(pairs) => pairs.len(),
         Value::List(list) => list.items.len(),
         _ => return Err(format!("can't slice item of type {}", item.go_type()).into()),
     };
@@ -167,18 +161,22 @@ fn slice(_: &mut Environment<'_>, args: &[Value]) -> Result<Value, Problem> {
         }
     }
     let range = range[0]..range[1];
+    // It may end within a character.
+    let part = || String::from_utf8_lossy(&text(item).as_bytes()[range.clone()]);
     Ok(match item {
         Value::List(list) => Value::List(list.slice(range)),
-        // It may end within a character.
-        _ => String::from_utf8_lossy(&text(item).as_bytes()[range]).into(),
+        Value::Pairs(pairs) => Value::Pairs(pairs[range].into()),
+        Value::Html(_) => Value::Html(part().into()),
+        Value::Url(_) => Value::Url(part().into()),
+        _ => part().into(),
     })
 }
 
 /// A position in a list of so many values; the one behind the last is fine.
 fn position(index: &Value, length: usize) -> Result<usize, Problem> {
-    let index = match index {
-        Value::Int(index) => *index,
-        Value::Nil => return Err("cannot index slice/array with nil".into()),
+    let index = match (index.as_int(), index) {
+        (Some(index), _) => index,
+        (_, Value::Nil) => return Err("cannot index slice/array with nil".into()),
         _ => return Err(format!("cannot index slice/array with type {}", index.go_type()).into()),
     };
     let position = usize::try_from(index).ok().filter(|position| *position <= length);

@@ -1,7 +1,7 @@
 //! `eq`, `lt` and the like. Values of different types cannot be compared, not even `1` and `1.0`.
 
 use super::Problem;
-use crate::template::value::Value;
+use crate::template::value::{PAIR, Value};
 
 /// What a value is for a comparison.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -49,7 +49,11 @@ fn others_are_equal(a: &Value, b: &Value) -> Result<bool, Problem> {
     match (a, b) {
         (Value::Nil, Value::Nil) => Ok(true),
         (Value::Nil, _) | (_, Value::Nil) => Ok(false),
-        (Value::Time(a, zone), Value::Time(b, other_zone)) => Ok(a == b && zone == other_zone),
+        (Value::Time(a), Value::Time(b)) => Ok(a == b),
+        (Value::Location(a), Value::Location(b)) => Ok(a == b),
+        (Value::Record(a), Value::Record(b)) if [a.kind.name, b.kind.name] == [PAIR.name; 2] => {
+            Ok(a.values.iter().map(Value::as_text).eq(b.values.iter().map(Value::as_text)))
+        }
         _ if a.go_type() == b.go_type() => {
             Err(format!("non-comparable type {}", a.go_type()).into())
         }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::fmt::Write as _;
 
 /// What the builtin `html` makes of a text.
-pub(super) fn escape_html(text: &str) -> Cow<'_, str> {
+pub(in crate::template) fn escape_html(text: &str) -> Cow<'_, str> {
     replaced(text, |c| match c {
         '\0' => Some("\u{fffd}"),
         '"' => Some("&#34;"),
@@ -17,7 +17,7 @@ pub(super) fn escape_html(text: &str) -> Cow<'_, str> {
 }
 
 /// `text` with other texts for some characters.
-pub(in crate::template) fn replaced(
+pub(super) fn replaced(
     text: &str,
     replacement: impl Fn(char) -> Option<&'static str>,
 ) -> Cow<'_, str> {
@@ -52,7 +52,7 @@ pub(super) fn escape_js(text: &str) -> String {
 }
 
 /// A text in the query of a URL.
-pub(super) fn escape_query(text: &str) -> String {
+pub(in crate::template) fn escape_query(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {
         _ = match byte {

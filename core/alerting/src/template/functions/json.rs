@@ -2,17 +2,17 @@
 
 use std::fmt::Write as _;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
 use super::Problem;
 use super::escape::replaced;
-use crate::template::clock::format_time;
+use crate::template::clock::RFC_3339;
 use crate::template::limits::Sink;
-use crate::template::value::Value;
-
-/// How a time is written in JSON.
-const RFC_3339: &str = "2006-01-02T15:04:05.999999999Z07:00";
+use crate::template::value::{ListKind, Value};
 
 /// Writes a value.
-pub(super) fn to_json(sink: &mut Sink, value: &Value) -> Result<(), Problem> {
+pub(in crate::template) fn to_json(sink: &mut Sink, value: &Value) -> Result<(), Problem> {
     if sink.is_full() {
         return Ok(());
     }
@@ -23,7 +23,11 @@ pub(super) fn to_json(sink: &mut Sink, value: &Value) -> Result<(), Problem> {
         Value::Named(named) => _ = write!(sink, "{}", named.number),
         Value::Float(value) => float(sink, *value)?,
         Value::Text(text) | Value::Html(text) | Value::Url(text) => quoted(sink, text),
-        Value::Time(ms, zone) => quoted(sink, &format_time(*ms, *zone, RFC_3339)),
+        Value::Time(time) => quoted(sink, &time.format(RFC_3339)),
+        Value::Location(_) => sink.push_str("{}"),
+        Value::List(list) if list.kind == ListKind::Bytes => {
+            quoted(sink, &STANDARD.encode(value.to_bytes().unwrap_or_default()));
+        }
         Value::Labels(_) | Value::KeyValues(_) | Value::Map(_) => {
             let entries = value.entries().unwrap_or_default();
             let named = entries.iter().filter_map(|(key, value)| Some((&**key.as_text()?, value)));

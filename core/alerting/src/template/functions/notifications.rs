@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE;
-use chrono_tz::Tz;
 
 use super::escape::unescape_query;
 use super::humanize::{humanize_duration, number};
 use super::json::to_json;
 use super::texts::{to_lower, to_title, to_upper};
-use super::{Environment, Function, Parameter, Problem, text};
-use crate::template::clock::{ZERO_TIME_MS, format_time, parse_time};
+use super::{Environment, Function, Parameter, Problem, text, time};
+use crate::template::clock::{Time, ZERO_TIME_MS};
 use crate::template::limits::Sink;
 use crate::template::value::{ListKind, Value};
+use crate::zone::TimeZone;
 
 pub(super) const RE_REPLACE_ALL: Function =
     Function::new("reReplaceAll", &[Parameter::Text; 3], re_replace_all);
@@ -35,7 +35,9 @@ pub(super) static FUNCTIONS: &[Function] = &[
     Function::new("trimSpace", &[Parameter::Text], |_, args| {
         Ok(Value::text(text(&args[0]).trim()))
     }),
-    Function::new("join", &[Parameter::Text, Parameter::Texts], join),
+    Function::new("join", &[Parameter::Text, Parameter::Texts], |env, args| {
+        join(env, &args[1], &args[0])
+    }),
     MATCH,
     SAFE_HTML,
     Function::new("safeUrl", &[Parameter::Text], |_, args| {
@@ -46,42 +48,41 @@ pub(super) static FUNCTIONS: &[Function] = &[
     }),
     RE_REPLACE_ALL,
     Function::new("stringSlice", &[], |_, args| {
-        Ok(Value::texts(args.iter().map(|arg| Arc::clone(text(arg)))))
+        Ok(Value::texts(ListKind::Texts, args.iter().map(|arg| Arc::clone(text(arg)))))
     })
     .with_rest(Parameter::Text),
     Function::new("routeLabels", &[Parameter::Text], |env, args| {
+        if env.pending_labels.contains(&&**text(&args[0])) {
+            return Err(Problem::Query(Arc::clone(text(&args[0]))));
+        }
         let found = env.route_labels.and_then(|labels| labels.get(text(&args[0])));
         Ok(Value::text(found.unwrap_or_default()))
     }),
-    Function::new("date", &[Parameter::Text, Parameter::Time], |_, args| match &args[1] {
-        Value::Time(ms, zone) => Ok(format_time(*ms, *zone, text(&args[0])).into()),
-        _ => Ok(Value::Nil),
+    Function::new("date", &[Parameter::Text, Parameter::Time], |_, args| {
+        Ok(time(&args[1]).format(text(&args[0])).into())
     }),
-    Function::new("tz", &[Parameter::Text, Parameter::Time], |_, args| {
-        let name = text(&args[0]);
-        let zone = if name.is_empty() { Ok(Tz::UTC) } else { name.parse::<Tz>() };
-        let zone = zone.map_err(|_| format!("unknown time zone {name}"))?;
-        match &args[1] {
-            Value::Time(ms, _) => Ok(Value::Time(*ms, zone)),
-            _ => Ok(Value::Nil),
-        }
+    Function::new("tz", &[Parameter::Text, Parameter::Time], |env, args| {
+        let zone = match &**text(&args[0]) {
+            "Local" => env.local_zone.clone(),
+            name => TimeZone::named(name).ok_or_else(|| format!("unknown time zone {name}"))?,
+        };
+        Ok(Value::Time(time(&args[1]).in_zone(&zone)))
     }),
-    Function::new("now", &[], |env, _| Ok(Value::Time(env.now_ms, Tz::UTC))),
-    Function::new("since", &[Parameter::Time], |env, args| match &args[0] {
-        Value::Time(ms, _) => {
-            Ok(Value::Duration(env.now_ms.saturating_sub(*ms).saturating_mul(1_000_000)))
-        }
-        _ => Ok(Value::Nil),
+    Function::new("now", &[], |env, _| {
+        Ok(Value::Time(Time::from_ms(env.now_ms).in_zone(&env.local_zone)))
+    }),
+    Function::new("since", &[Parameter::Time], |env, args| {
+        Ok(Value::Duration(Time::from_ms(env.now_ms).since(time(&args[0]))))
     }),
     Function::new("humanizeDuration", &[Parameter::Any], |_, args| {
         Ok(humanize_duration(number(&args[0])?).into())
     }),
     Function::new("toDate", &[Parameter::Text; 2], |_, args| {
-        let ms = parse_time(text(&args[0]), text(&args[1])).unwrap_or(ZERO_TIME_MS);
-        Ok(Value::Time(ms, Tz::UTC))
+        let parsed = Time::parse(text(&args[0]), text(&args[1]));
+        Ok(Value::Time(parsed.unwrap_or_else(|_| Time::from_ms(ZERO_TIME_MS))))
     }),
     Function::new("mustToDate", &[Parameter::Text; 2], |_, args| {
-        Ok(Value::Time(parse_time(text(&args[0]), text(&args[1]))?, Tz::UTC))
+        Ok(Value::Time(Time::parse(text(&args[0]), text(&args[1]))?))
     }),
     Function::new("toJson", &[Parameter::Any], |env, args| {
         let mut sink = Sink::new(env.limits);
@@ -113,11 +114,15 @@ fn re_replace_all(environment: &mut Environment<'_>, args: &[Value]) -> Result<V
     Ok(replaced.ok_or_else(|| format!("text of more than {bytes_max} bytes"))?.into())
 }
 
-fn join(environment: &mut Environment<'_>, args: &[Value]) -> Result<Value, Problem> {
-    let Value::List(texts) = &args[1] else { return Ok(Value::Nil) };
+pub(in crate::template) fn join(
+    environment: &Environment<'_>,
+    texts: &Value,
+    separator: &Value,
+) -> Result<Value, Problem> {
+    let Value::List(texts) = texts else { return Ok(Value::Nil) };
     let mut sink = Sink::new(environment.limits);
     for (i, item) in texts.items.iter().enumerate() {
-        sink.push_str(if i > 0 { text(&args[0]) } else { "" });
+        sink.push_str(if i > 0 { text(separator) } else { "" });
         sink.push_str(text(item));
     }
     Ok(sink.finish()?.into())

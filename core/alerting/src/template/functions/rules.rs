@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chrono_tz::Tz;
 use model::time::parse_duration_ms;
 
 use super::escape::escape_query;
@@ -13,7 +12,7 @@ use super::humanize::{
 };
 use super::texts::{to_lower, to_title, to_upper};
 use super::{Environment, Function, Parameter, Problem, text};
-use crate::template::clock::time_text;
+use crate::template::clock::Time;
 use crate::template::format::short_float;
 use crate::template::literal::{float, truncated};
 use crate::template::value::{ListKind, Record, SAMPLE, Value};
@@ -86,10 +85,10 @@ pub(super) static FUNCTIONS: &[Function] = &[
         if !seconds.is_finite() {
             return Ok(short_float(seconds).into());
         }
-        Ok(time_text(time_of(seconds)?, Tz::UTC).into())
+        Ok(Time::from_ms(time_of(seconds)?).to_string().into())
     }),
     Function::new("toTime", &[Parameter::Any], |_, args| {
-        Ok(Value::Time(time_of(number(&args[0])?)?, Tz::UTC))
+        Ok(Value::Time(Time::from_ms(time_of(number(&args[0])?)?)))
     }),
     Function::new("toDuration", &[Parameter::Any], |_, args| {
         Ok(Value::Duration(truncated(number(&args[0])? * 1e9)))

@@ -23,13 +23,16 @@ pub(super) fn to_title(text: &str, lowers_rest: bool) -> String {
         // One mark joins two words, several do not.
         is_in_word &= !(after_mark && is_mark);
         after_mark = is_mark;
-        if !c.is_alphabetic() {
-            is_in_word &= is_mark || c == '_' || c.is_numeric() || is_combining(c);
+        if !c.is_lowercase() && !c.is_uppercase() {
+            is_in_word &=
+                is_mark || c == '_' || c.is_alphanumeric() && !is_unspaced(c) || is_combining(c);
             out.push(c);
         } else if is_in_word {
             out.push(if lowers_rest { single(c.to_lowercase(), c) } else { c });
         } else {
-            out.push(single(c.to_uppercase(), c));
+            let mut upper = c.to_uppercase();
+            out.extend(upper.next());
+            out.extend(upper.flat_map(char::to_lowercase));
             is_in_word = true;
         }
     }
@@ -54,6 +57,11 @@ fn joins_words(c: char) -> bool {
             | '\u{ff0e}'
             | '\u{ff1a}'
     )
+}
+
+/// Thai, Lao, kana and Han, which are written without spaces, and so end a word of another script.
+fn is_unspaced(c: char) -> bool {
+    matches!(c, '\u{e00}'..='\u{eff}' | '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}')
 }
 
 fn is_combining(c: char) -> bool {

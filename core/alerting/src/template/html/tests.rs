@@ -81,45 +81,40 @@ fn values_are_escaped_by_their_place() {
     }
 }
 
+/// The expected texts are those of Go 1.26, which has changed since the `amtool` of the differential test was built.
 #[test]
-fn values_are_refused_where_nothing_can_be_escaped() {
-    const SCRIPT: &str = "values cannot be printed into scripts and styles";
-    const TAG: &str = "values cannot be printed into tags, other than as quoted attributes";
-    const QUOTES: &str = "a value used as an attribute must be quoted";
-    const STYLE: &str =
-        "values cannot be printed into styles, event handlers and srcset or srcdoc attributes";
-    for (text, column, problem) in [
-        ("<script>alert({{.C}})</script>", 16, SCRIPT),
-        ("<style>{{.C}}</style>", 9, SCRIPT),
-        ("<{{if .}}script{{end}}>{{.C}}", 0, ""),
-        ("<b {{.C}}>", 5, TAG),
-        ("<b title={{.C}}>", 11, QUOTES),
-        ("<b title{{.C}}=''>", 10, TAG),
-        ("<b style='{{.C}}'>", 12, STYLE),
-        ("<b onclick='{{.C}}'>", 14, STYLE),
-        ("<b on{{if .}}x{{end}}='{{.C}}'>", 25, STYLE),
-        ("<img srcset='{{.C}}'>", 15, STYLE),
-        ("{{if .}}<script>{{end}}{{.C}}", 25, SCRIPT),
-        ("{{range .}}{{.}}<script>{{end}}", 13, SCRIPT),
-        ("{{range .}}<script>{{break}}{{end}}{{.C}}", 37, SCRIPT),
-        (r#"{{define "x"}}{{.C}}{{end}}<script>{{template "x"}}"#, 16, SCRIPT),
+fn values_are_escaped_in_code_and_in_tags() {
+    for (text, expected) in [
         (
-            r#"{{define "x"}}{{if .}}<b title={{template "x"}}{{end}}{{end}}{{template "x"}}{{.}}"#,
-            79,
-            QUOTES,
+            r#"<p style="color: {{"red"}}; top: {{.C}}">"#,
+            r#"<p style="color: red; top: ZgotmplZ">"#,
         ),
+        (r#"<a href={{"/a?b=c d"}} id={{""}}>"#, "<a href=/a?b&#61;c%20d id=ZgotmplZ>"),
+        (
+            r#"<script>`{{"${a}"}}${ {a: {{1}}} }`</script>"#,
+            r"<script>`\u0024\u007ba\u007d${ {a:  1 } }`</script>",
+        ),
+        ("<script>'</script>' <!-- {{.C}}\n</script>", "<script>'\\x3C/script>' \n</script>"),
+        ("<meta content='0; url={{.J}}'>", "<meta content='0; url=#ZgotmplZ'>"),
     ] {
-        let error = parse(text).err();
-        let expected = match problem {
-            "" => None,
-            _ => Some((format!("template: mail:1:{column}: "), format!(": {problem}"))),
-        };
-        match (error, expected) {
-            (None, None) => {}
-            (Some(error), Some((start, end))) => {
-                assert!(error.starts_with(&start) && error.ends_with(&end), "{text}: {error}");
-            }
-            (error, expected) => panic!("{text}: {error:?}, {expected:?}"),
-        }
+        assert_eq!(expanded(text), expected, "{text}");
+    }
+}
+
+#[test]
+fn html_that_go_rejects_is_reported_and_expands_only_outside_of_code() {
+    use crate::template::MistakeKind;
+    assert_eq!(
+        expanded(r#"<a id="a"" href="{{.J}}">{{.C}}"#),
+        r##"<a id="a"" href="#ZgotmplZ">&lt;Cincinnati&gt;"##
+    );
+    for (text, kind, problem) in [
+        (r#"<a id="a"">{{.Status}}"#, MistakeKind::Html, "in the name of an attribute"),
+        ("{{.Status}}<b", MistakeKind::Html, "unclosed tag"),
+        ("{{if .}}<script>{{end}}{{.Status}}", MistakeKind::Failure, "different contexts"),
+        (r"<script>'\{{.Status}}'</script>", MistakeKind::Failure, "unfinished escape"),
+    ] {
+        let mistake = parse(text).unwrap().notification_mistakes().remove(0);
+        assert!(mistake.kind == kind && mistake.error.0.contains(problem), "{text}: {mistake:?}");
     }
 }

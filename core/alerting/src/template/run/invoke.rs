@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Done, Run, Spot};
-use crate::template::functions::{Body, Function, Parameter, Problem};
+use crate::template::functions::{Body, Function, FunctionSet, Parameter, Problem};
 use crate::template::literal::Number;
 use crate::template::methods;
 use crate::template::syntax::{Command, Word, WordKind};
@@ -43,6 +43,20 @@ impl<'t> Run<'t> {
             _ => Spot::Word(word),
         };
         self.word(dot, word, Arguments { words, last, at })
+    }
+
+    /// What the last command, `html` or `urlquery`, would escape.
+    pub(super) fn escaper_input(&mut self, dot: &Value, commands: &'t [Command]) -> Done<Value> {
+        let Some((escaper, earlier)) = commands.split_last() else { return Ok(Value::Nil) };
+        let last =
+            earlier.iter().try_fold(None, |last, it| self.command(dot, it, last).map(Some))?;
+        match (&escaper.words[1..], last) {
+            ([], Some(value)) => Ok(value),
+            (words, last) => {
+                let print = FunctionSet::Notifications.find("print").expect("it is built in");
+                self.invoke(dot, print, None, Arguments { words, last, at: Spot::Command(escaper) })
+            }
+        }
     }
 
     /// What a word and its arguments give.

@@ -54,8 +54,14 @@ fn a_rule_has_ten_queries() {
         queries.collect::<String>() + r#"{{ query "0" | len }}"#
     };
     let none = Labels::empty();
-    let scope =
-        RuleScope { labels: &none, value: 1.0, external_labels: &none, external_url: "", at_ms: 0 };
+    let scope = RuleScope {
+        local_zone: &TimeZone::UTC,
+        labels: &none,
+        value: 1.0,
+        external_labels: &none,
+        external_url: "",
+        at_ms: 0,
+    };
     let mut answers = QueryAnswers::default();
     for i in 0..20 {
         answers.insert(i.to_string(), Ok(Vec::new()));

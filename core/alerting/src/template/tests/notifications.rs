@@ -200,3 +200,34 @@ fn definitions_come_from_files_and_can_be_replaced() {
     assert_eq!(error.to_string(), "template: c.tmpl:2: unclosed action");
     assert_eq!(set.parse("t", text).unwrap().expand(&scope()).unwrap(), "B| rest");
 }
+
+/// The expected texts are those of Go 1.26 with the functions of Alertmanager 0.34.
+#[test]
+fn what_is_newer_than_the_amtool_of_the_differential_test_works() {
+    for (text, expected) in [
+        (r#"{{ .CommonLabels.Values.Join "+" }}"#, "HighErrors+page"),
+        ("{{ now.Compare (index .Alerts 0).StartsAt }}", "1"),
+        (
+            r#"{{ toDate "2006-01-02 15Z07:00" "2024-03-04 05+08:00" }}"#,
+            "2024-03-04 05:00:00 +0800 +0800",
+        ),
+        (r#"{{ toDate "Jan _2 3pm MST" "feb  3 4pm CET" }}"#, "0000-02-03 16:00:00 +0000 CET"),
+    ] {
+        assert_eq!(expand(text).as_deref(), Ok(expected), "{text}");
+    }
+}
+
+#[test]
+fn route_labels_can_use_each_other() {
+    let labels = [
+        ("a", "{{ .Status }}"),
+        ("b", r#"{{ routeLabels "a" }}!"#),
+        ("c", r#"{{ routeLabels "c" }}"#),
+    ];
+    let templates = TemplateSet::notifications();
+    let labels =
+        labels.map(|(name, text)| (name.to_owned(), templates.parse(name, text).unwrap())).into();
+    let (labels, errors) = Template::expand_route_labels(&labels, scope());
+    assert_eq!(labels, Labels::from_pairs([("a", "firing"), ("b", "firing!")]));
+    assert_eq!(Vec::from_iter(errors.into_keys()), ["c"]);
+}

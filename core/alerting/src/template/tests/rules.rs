@@ -10,6 +10,7 @@ fn labels(pairs: &[(&str, &str)]) -> Labels {
 fn expand(text: &str, result: &[QuerySample]) -> Result<String, String> {
     let template = Template::parse_rule("test", text).map_err(|error| error.to_string())?;
     let scope = RuleScope {
+        local_zone: &TimeZone::UTC,
         labels: &labels(&[("__name__", "up"), ("instance", "web:9100"), ("job", "node")]),
         value: 0.959,
         external_labels: &labels(&[("region", "eu")]),
@@ -84,8 +85,14 @@ fn rules_query() {
 fn a_query_that_fails_is_an_error() {
     let template = Template::parse_rule("test", r#"{{ query "up" }}"#).unwrap();
     let none = Labels::empty();
-    let scope =
-        RuleScope { labels: &none, value: 1.0, external_labels: &none, external_url: "", at_ms: 0 };
+    let scope = RuleScope {
+        local_zone: &TimeZone::UTC,
+        labels: &none,
+        value: 1.0,
+        external_labels: &none,
+        external_url: "",
+        at_ms: 0,
+    };
     let mut answers = QueryAnswers::default();
     assert_eq!(template.expand_rule(&scope, &answers), Ok(Expansion::Query("up".to_owned())));
     answers.insert("up".to_owned(), Err("query timed out".to_owned()));
@@ -184,4 +191,13 @@ fn mistakes_are_found_when_a_rule_is_loaded() {
         let error = Template::parse_rule("__alert_X", text).unwrap_err();
         assert_eq!(error.to_string(), expected);
     }
+}
+
+#[test]
+fn an_unknown_field_is_a_warning_of_its_rule_file() {
+    use crate::rule_file::{RuleFile, RuleFileOptions};
+    let text =
+        "groups: [{name: a, rules: [{alert: A, expr: up, labels: {b: '{{ .labels.job }}'}}]}]";
+    let warnings = RuleFile::read("a.yml", text, &RuleFileOptions::default()).unwrap().warnings;
+    assert!(warnings.len() == 1 && warnings[0].contains("field labels"), "{warnings:?}");
 }
