@@ -21,6 +21,7 @@ mod error;
 mod from_files;
 mod http1;
 mod http2;
+pub mod jwt;
 mod oauth2;
 mod pool;
 mod proxy;
@@ -329,6 +330,12 @@ impl ResponseHead {
 }
 
 impl ClientResponse {
+    /// Whether it came over HTTP/2, where concurrent requests share a connection. Call this before reading the body.
+    #[must_use]
+    pub const fn is_multiplexed(&self) -> bool {
+        matches!(self.body.0, UnreadBody::Http2(_))
+    }
+
     /// The status with its words, as the server has them: `404 Not Found`.
     #[must_use]
     pub fn status_text(&self) -> String {
