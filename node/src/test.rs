@@ -13,7 +13,7 @@ use alerting::unit_test::UnitTestFile;
 use anyhow::Context;
 use chassis::SystemClock;
 use clap::{Args, Subcommand};
-use config::matching;
+use config::glob;
 use model::{Clock, GoSearch};
 
 use crate::check::rules::{options, read};
@@ -148,7 +148,9 @@ fn rule_groups(
     let (mut groups, mut mistakes) = (vec![], vec![]);
     for pattern in &file.rule_files {
         let pattern = folder.join(pattern);
-        let files = matching(&pattern).into_iter().filter(|path| path.exists());
+        let found = glob(&pattern);
+        mistakes.extend(found.malformed);
+        let files = found.files.into_iter().filter(|path| path.exists());
         let files: Vec<PathBuf> = files.collect();
         if files.is_empty() {
             writeln!(errors, "  WARNING: no file match pattern {}", pattern.display())?;

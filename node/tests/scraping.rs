@@ -1,5 +1,7 @@
 //! What a user sees of scraping first, with real processes. `cargo xtask scrape` does the same for longer, beside a Prometheus.
 
+#[path = "scraping/discovery.rs"]
+mod discovery;
 #[path = "cluster/earlier.rs"]
 mod earlier;
 #[path = "cluster/varve.rs"]

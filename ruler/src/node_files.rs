@@ -9,7 +9,7 @@ use std::time::UNIX_EPOCH;
 
 use alerting::rule_file::RuleFileOptions;
 use alerting::zone::TimeZone;
-use config::ConfigFile;
+use config::{ConfigFile, GlobMatches};
 use model::Labels;
 use promql::parse::ParseOptions;
 
@@ -60,6 +60,8 @@ pub(crate) struct RuleFolder {
     /// not exist, or cannot be read.
     pub(crate) id: Option<String>,
     pub(crate) has_files: bool,
+    /// Whether a pattern selects its subdirectories.
+    pub(crate) is_ancestor: bool,
 }
 
 /// What [`RulerSettings`] are read from.
@@ -88,9 +90,11 @@ impl RulerSettings {
         let (defaults, tenant) = (GroupDefaults::new(file), config.tenant_of_files());
         let options = RuleFileOptions { promql, ..RuleFileOptions::default() };
         let (mut rule_files, mut mistakes) = (Vec::new(), file.rule_errors().collect::<Vec<_>>());
-        let paths = if reads_files { file.rule_files() } else { Some(vec![]) };
+        let paths = if reads_files { file.rule_files() } else { Some(GlobMatches::default()) };
+        let (is_known, paths) = (paths.is_some(), paths.unwrap_or_default());
+        mistakes.extend(paths.malformed.iter().map(|error| format!("rule_files: {error}")));
         let mut empty_rule_files = BTreeSet::new();
-        for path in paths.iter().flatten() {
+        for path in &paths.files {
             let name = path.display().to_string();
             let proposed = match read_text(path) {
                 // Prometheus passes over it as well.
@@ -111,7 +115,7 @@ impl RulerSettings {
                 Err(errors) => mistakes.extend(errors),
             }
         }
-        let is_complete = mistakes.is_empty() && paths.is_some();
+        let is_complete = mistakes.is_empty() && is_known;
         let path = config.notifications.alertmanager_config_file.as_deref().filter(|_| reads_files);
         let (alertmanager_file, alertmanager_errors) = match path.map(AlertmanagerFile::read) {
             None => (None, vec![]),
@@ -125,7 +129,7 @@ impl RulerSettings {
         let alerting = file.sections().alerting.as_ref();
         let alertmanagers = alerting.and_then(|alerting| alerting.alertmanagers.as_ref());
         let settings = Self {
-            rule_folders: rule_folders(file, &rule_files),
+            rule_folders: rule_folders(&paths, &rule_files),
             rule_patterns: file.sections().rule_files.as_ref().map(Vec::len),
             rule_files,
             empty_rule_files,
@@ -151,17 +155,23 @@ impl RulerSettings {
             .map_or(&[], |file| file.templates.report.invalid.as_slice())
     }
 
-    /// The folder of a rule file, if `rule_files` names it.
+    /// The directory whose listing shows whether a rule file exists: its own, or else the one in which a pattern would find
+    /// that. `None` if `rule_files` searches neither.
     pub(crate) fn folder_of(&self, file: &str) -> Option<&RuleFolder> {
-        self.rule_folders.get(Path::new(file).parent()?)
+        let parent = Path::new(file).parent()?;
+        let mut above = parent.ancestors().filter_map(|path| self.rule_folders.get(path));
+        self.rule_folders.get(parent).or_else(|| above.find(|folder| folder.is_ancestor))
     }
 }
 
-fn rule_folders(file: &ConfigFile, found: &[ProposedFile]) -> BTreeMap<PathBuf, RuleFolder> {
-    let folders = file.rule_folders().map(|folder| {
-        let has_files = found.iter().any(|it| Path::new(&it.name).parent() == Some(folder));
+fn rule_folders(searched: &GlobMatches, found: &[ProposedFile]) -> BTreeMap<PathBuf, RuleFolder> {
+    let folders = searched.directories.union(&searched.ancestors).map(|folder| {
+        let is_ancestor = searched.ancestors.contains(folder);
+        let mut parents = found.iter().filter_map(|file| Path::new(&file.name).parent());
+        let has_files = parents.any(|it| it == folder || (is_ancestor && it.starts_with(folder)));
         // The folder of a relative path may be the empty path.
-        (folder.to_owned(), RuleFolder { id: folder_id(&folder.join(".")), has_files })
+        let id = folder_id(&folder.join(".")).filter(|_| !searched.unreadable.contains_key(folder));
+        (folder.clone(), RuleFolder { id, has_files, is_ancestor })
     });
     folders.collect()
 }

@@ -183,7 +183,7 @@ fn is_removed(settings: &RulerSettings, name: &str, held: &Holding, was_seen: bo
         _ if settings.empty_rule_files.contains(name) => true,
         Some(RuleFolder { id: None, .. }) => false,
         // Another empty folder is what a mount point without its volume looks like.
-        Some(RuleFolder { id, has_files: false }) => was_seen || *id == held.folder,
+        Some(RuleFolder { id, has_files: false, .. }) => was_seen || *id == held.folder,
         _ => was_seen || !settings.rule_files.is_empty() || settings.rule_patterns == Some(0),
     }
 }

@@ -15,6 +15,7 @@ use crate::process::{on_path, succeed};
 
 const MOTO: &str = "5.2.7";
 const AZURITE: &str = "3.35.0";
+const CONSUL: &str = "1.7.3";
 const DELTA_RS: &str = "1.7.0";
 /// The extension is for this version alone.
 const DUCKDB: &str = "1.4.4";
@@ -102,6 +103,14 @@ pub(crate) fn kubernetes() -> Result<[(&'static str, PathBuf); 2]> {
         ("VARVE_ETCD", from_conda_forge("etcd", ETCD, "etcd")?),
         ("VARVE_KUBERNETES", cache::conda_forge("kubernetes-server", KUBERNETES)?.join("bin")),
     ])
+}
+
+/// Consul, whose agent the discovery tests query.
+///
+/// # Errors
+/// When it is not there and cannot be installed.
+pub(crate) fn consul() -> Result<PathBuf> {
+    from_conda_forge("consul", CONSUL, "consul")
 }
 
 /// k6: the system's, or that of conda-forge.

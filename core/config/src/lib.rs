@@ -29,6 +29,7 @@ pub mod aws_error;
 pub mod distinct;
 mod excerpt;
 mod flag;
+mod glob;
 pub mod inline;
 mod jobs;
 pub mod json;
@@ -56,7 +57,7 @@ use sections::{Archive, Sections};
 
 pub use excerpt::without_passwords;
 pub use flag::{parse_bytes, parse_count, parse_duration, parse_ms};
-pub use named::matching;
+pub use glob::{GlobMatches, glob, glob_matches, matching};
 pub use range::{RangeError, check_durations_ms, check_numbers};
 pub use retention::{ArchiveRetention, RetentionOverride, SeriesSetting, TierAges};
 
@@ -229,7 +230,9 @@ impl ConfigFile {
 
     fn add_named_jobs(&mut self) {
         let sections = std::mem::take(&mut self.sections);
-        let paths: Vec<_> = self.named.jobs().collect();
+        let GlobMatches { files: paths, malformed, .. } = self.named.jobs();
+        let mistake = |reason: &String| Mistake::between_lines("scrape_config_files", reason);
+        self.scrape_mistakes.extend(malformed.iter().map(mistake));
         self.add_jobs(&sections, |jobs| paths.iter().for_each(|path| jobs.read_file(path)));
         self.sections = sections;
     }
@@ -297,14 +300,8 @@ impl ConfigFile {
     /// The files with rules that this one names. One that is named without a star may be missing. `None` if a mistake leaves
     /// open which they are, or what their rules inherit.
     #[must_use]
-    pub fn rule_files(&self) -> Option<Vec<PathBuf>> {
-        (self.rule_mistakes.is_empty() && !self.has_wrong_global)
-            .then(|| self.named.rules().collect())
-    }
-
-    /// The folders in which `rule_files` looks for files.
-    pub fn rule_folders(&self) -> impl Iterator<Item = &Path> {
-        self.named.rule_folders()
+    pub fn rule_files(&self) -> Option<GlobMatches> {
+        (self.rule_mistakes.is_empty() && !self.has_wrong_global).then(|| self.named.rules())
     }
 
     /// One line for each mistake because of which rules or Alertmanagers are not taken up.

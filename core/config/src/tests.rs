@@ -338,7 +338,7 @@ fn a_mistake_hides_none_in_other_sections() {
 
 #[test]
 fn rules_are_named_only_if_nothing_about_them_is_wrong() {
-    let rules = |text: &str| parse(text).unwrap().rule_files();
+    let rules = |text: &str| parse(text).unwrap().rule_files().map(|found| found.files);
     assert_eq!(rules("rule_files: [a.yml]"), Some(vec!["a.yml".into()]));
     assert_eq!(rules(""), Some(vec![]));
     for text in [
@@ -467,7 +467,7 @@ fn the_files_that_a_configuration_names_are_checked_with_it() {
     );
     write("good.rules", "groups: [{name: a, rules: [{record: b, expr: c}]}]\n");
     write("jobs.yml", "scrape_configs: [{job_name: b}]\n");
-    assert_eq!(check().unwrap().rule_files().unwrap(), [folder.path().join("good.rules")]);
+    assert_eq!(check().unwrap().rule_files().unwrap().files, [folder.path().join("good.rules")]);
 
     write("jobs.yml", "scrape_configs: [{job_name: a}]\n");
     let error = check().unwrap_err();

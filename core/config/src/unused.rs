@@ -1,11 +1,9 @@
 //! What is valid in a configuration and has no effect in this version, with what to do instead.
 
-use serde_json::Value;
-
 use super::inline::Checked;
 use super::scrape_job::ScrapeJob;
 use super::sections::Sections;
-use super::shown;
+use super::sections::discovery::{Discovery, UNSUPPORTED};
 
 /// Sections that have none at all.
 const SECTIONS: [(&str, &str); 4] = [
@@ -13,18 +11,6 @@ const SECTIONS: [(&str, &str); 4] = [
     ("remote_read", "queries read this node only"),
     ("tracing", "no traces are exported yet"),
     ("otlp", "OTLP is not supported yet"),
-];
-
-/// Where targets are looked for.
-const DISCOVERY: [&str; 8] = [
-    "static_configs",
-    "file_sd_configs",
-    "http_sd_configs",
-    "dns_sd_configs",
-    "kubernetes_sd_configs",
-    "consul_sd_configs",
-    "docker_sd_configs",
-    "ec2_sd_configs",
 ];
 
 /// One line for each of the `present` sections that has no effect, or for what has none in it.
@@ -41,19 +27,20 @@ pub(super) fn sections(present: &[&str], sections: &Sections) -> Vec<String> {
         let line = "storage has no effect except for archive: use the --storage.* flags";
         lines.push(line.to_owned());
     }
+    let alertmanagers = sections.alerting.iter().flat_map(|it| it.alertmanagers.iter().flatten());
+    for (i, entry) in alertmanagers.enumerate() {
+        let owner = format!("entry {} in alerting.alertmanagers", i + 1);
+        lines.extend(unsupported(&entry.inline.discovery, &owner));
+    }
     lines
 }
 
-/// One line for each place where the targets of a job are not looked for.
+/// One line for each unsupported discovery mechanism of a job.
 pub(super) fn discovery(job: &ScrapeJob) -> Vec<String> {
-    let Ok(Value::Object(places)) = shown::value(&job.targets.discovery) else { return vec![] };
-    let unused = places.keys().filter(|place| !DISCOVERY.contains(&place.as_str()));
-    let line = |place| {
-        format!(
-            "{place} of the job {:?} has no effect: this service discovery is not supported yet; serve the \
-             targets over HTTP, and add the URL to http_sd_configs",
-            job.name
-        )
-    };
-    unused.map(line).collect()
+    unsupported(&job.targets.discovery, &format!("the job {:?}", job.name))
+}
+
+fn unsupported(discovery: &Discovery, owner: &str) -> Vec<String> {
+    let keys = discovery.unsupported().map(|(key, _)| key);
+    keys.map(|key| format!("{key} of {owner} has no effect: {UNSUPPORTED}")).collect()
 }

@@ -87,6 +87,10 @@ impl JobGroups {
         self.found.iter().filter_map(|found| found.borrow().failure().map(str::to_owned)).collect()
     }
 
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.found.iter().filter_map(|found| found.borrow().warning().map(str::to_owned)).collect()
+    }
+
     async fn changed(&mut self) {
         if self.found.is_empty() {
             return std::future::pending().await;

@@ -66,8 +66,10 @@ struct Running {
 pub struct FoundOnce {
     /// All groups.
     pub groups: TargetGroups,
-    /// One text for each section that has failed, or has not answered in time.
+    /// One text for each section that has failed, has not answered in time, or is not supported.
     pub failures: Vec<String>,
+    /// Why targets may be missing although discovery has succeeded.
+    pub warnings: Vec<String>,
 }
 
 impl Discovery {
@@ -102,10 +104,11 @@ impl Discovery {
         let mut groups = self.groups(job, targets);
         let in_time = tokio::time::timeout(timeout, groups.known()).await.is_ok();
         let mut failures = groups.failures();
+        failures.extend(targets.discovery.unsupported_errors());
         if !in_time {
             failures.push(format!("service discovery did not complete within {timeout:?}"));
         }
-        FoundOnce { groups: groups.gather(), failures }
+        FoundOnce { groups: groups.gather(), failures, warnings: groups.warnings() }
     }
 
     /// Why targets of a watched job are missing, if one of its sections has failed since it started. A later failure loses

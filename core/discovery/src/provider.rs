@@ -17,11 +17,14 @@ use crate::group::TargetGroup;
 use crate::metrics::ProviderFailures;
 
 pub(crate) mod answer;
+pub(crate) mod azure;
+mod cloud;
 pub(crate) mod consul;
 pub(crate) mod dns;
 pub(crate) mod docker;
 pub(crate) mod ec2;
 pub(crate) mod file;
+pub(crate) mod gce;
 pub(crate) mod http;
 pub(crate) mod kubernetes;
 mod list;
@@ -66,6 +69,7 @@ pub(crate) struct Environment {
     /// The variables of the process, as they were when it started.
     pub variables: Arc<HashMap<String, String>>,
     pub kubernetes: kubernetes::Watches,
+    pub consul: consul::Agents,
 }
 
 /// Takes what a provider finds. That stays until the provider says otherwise: one that cannot reach its server only
@@ -76,6 +80,10 @@ pub(crate) struct GroupSender {
     failures: ProviderFailures,
 }
 
+/// Marks a provider's result as incomplete until it is dropped.
+#[derive(Debug)]
+pub(crate) struct PendingPart(watch::Sender<Found>);
+
 /// What a provider has found.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
@@ -85,6 +93,10 @@ pub(crate) struct Found {
     targets: usize,
     /// Whether the provider has said anything yet.
     is_known: bool,
+    /// How many [`PendingPart`]s exist.
+    pending_parts: usize,
+    /// Why targets may be missing without a failure.
+    warning: Option<&'static str>,
     /// Why the provider could not find out about its targets, or some of them, the last time.
     failure: Option<String>,
     /// When it first answered after its start or its last failure.
@@ -104,7 +116,13 @@ impl Environment {
             context: context.clone(),
             variables: Arc::new(variables.collect()),
             kubernetes: kubernetes::Watches::default(),
+            consul: consul::Agents::default(),
         }
+    }
+
+    /// The value of an environment variable, unless it is empty.
+    pub(crate) fn variable(&self, name: &str) -> Option<&str> {
+        non_empty(self.variables.get(name))
     }
 
     /// The client for a section that has the settings of one.
@@ -138,12 +156,26 @@ impl GroupSender {
         self.change(|_| Ok(false));
     }
 
+    /// Announces a part of the result. While it is pending, the success of another part does not clear a failure.
+    pub(crate) fn expect_part(&self) -> PendingPart {
+        self.found.send_modify(|found| found.pending_parts += 1);
+        PendingPart(self.found.clone())
+    }
+
+    /// Logs once why targets may be missing.
+    pub(crate) fn warn(&self, warning: &'static str) {
+        if self.found.send_if_modified(|found| found.warning.replace(warning).is_none()) {
+            warn!(mechanism = self.failures.mechanism(), job = self.failures.job(), "{warning}");
+        }
+    }
+
     /// Counts that the provider could not find out about its targets, or some of them, and logs the reason if it is
     /// another one than before.
     pub(crate) fn fail(&self, reason: &dyn Display) {
         let reason = reason.to_string();
         self.failures.count();
         self.found.send_if_modified(|found| {
+            let was_known = found.is_known();
             let answered_at = found.answered_at.take();
             found.completed_at =
                 answered_at.filter(|at| at.elapsed() >= ROUND_TIME).or(found.completed_at);
@@ -162,7 +194,8 @@ impl GroupSender {
                 found.is_logged = true;
                 found.logged_at = Some(Instant::now());
             }
-            !std::mem::replace(&mut found.is_known, true)
+            found.is_known = true;
+            !was_known
         });
     }
 
@@ -187,8 +220,10 @@ impl GroupSender {
         let mut refused = None;
         self.found.send_if_modified(|found| match change(found) {
             Ok(has_changed) => {
-                found.failure = None;
-                found.answered_at.get_or_insert_with(Instant::now);
+                if found.pending_parts == 0 {
+                    found.failure = None;
+                    found.answered_at.get_or_insert_with(Instant::now);
+                }
                 !std::mem::replace(&mut found.is_known, true) || has_changed
             }
             Err(reason) => {
@@ -202,14 +237,24 @@ impl GroupSender {
     }
 }
 
+impl Drop for PendingPart {
+    fn drop(&mut self) {
+        self.0.send_modify(|found| found.pending_parts -= 1);
+    }
+}
+
 impl Found {
     pub(crate) fn groups(&self) -> impl Iterator<Item = &Arc<TargetGroup>> {
         self.groups.values()
     }
 
-    /// Whether the provider has said anything yet.
+    /// Whether the provider has a complete result, or has failed.
     pub(crate) fn is_known(&self) -> bool {
-        self.is_known
+        self.is_known && (self.pending_parts == 0 || self.failure.is_some())
+    }
+
+    pub(crate) fn warning(&self) -> Option<&'static str> {
+        self.warning
     }
 
     /// Why the provider could not find out about its targets the last time.
@@ -265,6 +310,11 @@ fn check_targets(targets: usize) -> Result<usize, String> {
              several sections"
         )),
     }
+}
+
+/// An empty setting is an absent one, as in Prometheus.
+fn non_empty(text: Option<&impl AsRef<str>>) -> Option<&str> {
+    text.map(AsRef::as_ref).filter(|text| !text.is_empty())
 }
 
 /// The time that a section gives, or else `default`. Zero is none, as in Prometheus.

@@ -2,16 +2,19 @@
 
 use config::sections::client::Http;
 use config::sections::discovery::aws::Ec2;
+use config::sections::discovery::cloud::{Azure, Gce};
 use config::sections::discovery::docker::Docker;
 use config::sections::discovery::kubernetes::Kubernetes;
 use config::sections::discovery::registry::Consul;
 use config::sections::discovery::{Discovery, lists};
 
+use crate::provider::azure::AzureMachines;
 use crate::provider::consul::ConsulServices;
 use crate::provider::dns::DnsNames;
 use crate::provider::docker::DockerContainers;
 use crate::provider::ec2::Ec2Instances;
 use crate::provider::file::FileLists;
+use crate::provider::gce::GceInstances;
 use crate::provider::http::HttpLists;
 use crate::provider::kubernetes::KubernetesTargets;
 use crate::provider::{Environment, GroupSender, Provider};
@@ -26,6 +29,8 @@ pub(crate) enum Section {
     Docker(Http<Docker>),
     Kubernetes(Http<Kubernetes>),
     Ec2(Http<Ec2>),
+    Azure(Http<Azure>),
+    Gce(Gce),
 }
 
 impl Section {
@@ -41,6 +46,8 @@ impl Section {
             .chain(settings.docker_sd_configs.iter().flatten().cloned().map(Self::Docker))
             .chain(settings.kubernetes_sd_configs.iter().flatten().cloned().map(Self::Kubernetes))
             .chain(settings.ec2_sd_configs.iter().flatten().cloned().map(Self::Ec2))
+            .chain(settings.azure_sd_configs.iter().flatten().cloned().map(Self::Azure))
+            .chain(settings.gce_sd_configs.iter().flatten().cloned().map(Self::Gce))
             .collect()
     }
 
@@ -54,6 +61,8 @@ impl Section {
             Self::Docker(_) => "docker",
             Self::Kubernetes(_) => "kubernetes",
             Self::Ec2(_) => "ec2",
+            Self::Azure(_) => "azure",
+            Self::Gce(_) => "gce",
         }
     }
 
@@ -78,6 +87,8 @@ impl Section {
                 KubernetesTargets::new(settings, environment)?.run(groups).await;
             }
             Self::Ec2(settings) => Ec2Instances::new(settings, environment)?.run(groups).await,
+            Self::Azure(settings) => AzureMachines::new(settings, environment)?.run(groups).await,
+            Self::Gce(settings) => GceInstances::new(settings, environment)?.run(groups).await,
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chassis::Context;
 use config::sections::scrape::Targets;
-use config::{ConfigFile, matching, without_passwords};
+use config::{ConfigFile, glob, without_passwords};
 use discovery::{Discovery, FoundOnce};
 use futures::future::{join, join_all};
 use gateway::{PreviewOutcome, preview_targets};
@@ -58,8 +58,10 @@ impl Listed {
         let mut sections = all.discovery.file_sd_configs.clone().filter(|_| reads_files);
         let mut unmatched = Vec::new();
         for section in sections.iter_mut().flatten() {
-            let matches_none =
-                |pattern: &mut String| !matching(Path::new(pattern)).iter().any(|it| it.exists());
+            let matches_none = |pattern: &mut String| {
+                let found = glob(Path::new(pattern));
+                found.malformed.is_empty() && !found.files.iter().any(|file| file.exists())
+            };
             unmatched.extend(section.0.files.extract_if(.., matches_none));
         }
         let mut listed = Targets::default();

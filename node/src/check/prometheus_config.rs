@@ -114,7 +114,10 @@ impl ConfigCheck {
             clients::check(file, !self.syntax_only, &mut findings)
         })?;
         if !self.syntax_only {
-            for path in file.rule_files().unwrap_or_default() {
+            let found = file.rule_files().unwrap_or_default();
+            findings.errors.extend(found.malformed);
+            findings.warnings.extend(found.unreadable.into_values());
+            for path in found.files {
                 self.check_rules(&path, &mut findings);
             }
             findings.lints.extend(self.long_intervals(file));

@@ -15,7 +15,9 @@ use crate::cli::print;
 
 /// Prints the targets of the job `name`, or of all jobs.
 pub(super) fn check(path: &Path, name: Option<&str>, timeout: Duration) -> anyhow::Result<()> {
-    let jobs = ConfigFile::reload(path)?.scrape_settings(None).jobs;
+    let file = ConfigFile::reload(path)?;
+    let mut n_failures = if name.is_none() { check_alertmanagers(&file)? } else { 0 };
+    let jobs = file.scrape_settings(None).jobs;
     let is_wanted = |job: &str| name.is_none_or(|name| job == name);
     if !jobs.iter().any(|job| is_wanted(&job.name)) {
         let names: Vec<_> = jobs.iter().map(|job| format!("{:?}", job.name)).collect();
@@ -25,11 +27,13 @@ pub(super) fn check(path: &Path, name: Option<&str>, timeout: Duration) -> anyho
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.context("failed to start the async runtime")?.block_on(async {
         let discovery = Discovery::new(&Context::system());
-        let mut n_failures = 0;
         for job in jobs.iter().filter(|job| is_wanted(&job.name)) {
             let found = discovery.find_once(&job.name, &job.targets, timeout).await;
             n_failures += found.failures.len();
             print(&shown(&job.name, &preview_targets(job, &found.groups), &found.failures)?)?;
+            for warning in &found.warnings {
+                print(&format!("  warning: {warning}"))?;
+            }
         }
         anyhow::ensure!(
             n_failures == 0,
@@ -37,6 +41,16 @@ pub(super) fn check(path: &Path, name: Option<&str>, timeout: Duration) -> anyho
         );
         Ok(())
     })
+}
+
+/// Prints the unsupported discovery mechanisms of external Alertmanagers, and returns their number.
+fn check_alertmanagers(file: &ConfigFile) -> anyhow::Result<usize> {
+    let entries = file.sections().alerting.iter().flat_map(|it| it.alertmanagers.iter().flatten());
+    let errors: Vec<_> = entries.flat_map(|it| it.inline.discovery.unsupported_errors()).collect();
+    if !errors.is_empty() {
+        print(&format!("alerting.alertmanagers:\n  failed: {}", errors.join("\n  failed: ")))?;
+    }
+    Ok(errors.len())
 }
 
 fn shown(job: &str, targets: &[TargetPreview], failures: &[String]) -> Result<String, fmt::Error> {

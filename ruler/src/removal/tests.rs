@@ -20,6 +20,8 @@ fn only_a_node_that_could_have_found_a_file_removes_it() {
     }
     fs::write(path("full/a.yml"), GROUP).unwrap();
     fs::write(path("invalid/a.yml"), "groups: 7").unwrap();
+    // A directory that even the superuser cannot list.
+    std::os::unix::fs::symlink("loop", path("loop")).unwrap();
     // Whether it is removed for a process that starts, and for one that had it before a reload.
     for (config, file, expected) in [
         ("rule_files: [full/*.yml]", "full/b.yml", [true, true]),
@@ -32,6 +34,13 @@ fn only_a_node_that_could_have_found_a_file_removes_it() {
         ("rule_files: [full/*.yml, empty/b.yml]", "empty/b.yml", [false, true]),
         ("rule_files: [full/*.yml, missing/*.yml]", "missing/b.yml", [false, false]),
         ("rule_files: [full/*.yml, invalid/*.yml]", "full/b.yml", [false, false]),
+        ("rule_files: ['f?ll/*.yml']", "full/b.yml", [true, true]),
+        ("rule_files: ['f?ll/*.yml']", "fall/b.yml", [true, true]),
+        ("rule_files: ['????/*.yml']", "loop/b.yml", [false, false]),
+        ("rule_files: [full/*.yml, 'loop/?/*.yml']", "loop/a/b.yml", [false, false]),
+        ("rule_files: [full/*.yml, 'missing/?/*.yml']", "missing/a/b.yml", [false, false]),
+        ("rule_files: [full/*.yml, 'empty/?/*.yml']", "empty/a/b.yml", [false, true]),
+        ("rule_files: [full/a.yml, 'full/[b.yml']", "full/b.yml", [false, false]),
     ] {
         fs::write(path("prometheus.yml"), config).unwrap();
         let (settings, _) = read_settings(&ConfigFile::load(&path("prometheus.yml")).unwrap(), 0);

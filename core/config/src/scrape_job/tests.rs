@@ -161,11 +161,11 @@ fn a_job_with_a_mistake_is_left_out_and_the_others_stay() {
 
 #[test]
 fn targets_that_are_not_looked_for_are_told_with_what_to_do() {
-    let text = "scrape_configs: [{job_name: a, azure_sd_configs: [{subscription_id: a, authentication_method: SDK}], static_configs: []}]";
+    let text = "scrape_configs: [{job_name: a, nomad_sd_configs: [{}], static_configs: []}]";
     let warnings = file(text).warnings();
     assert_eq!(warnings.len(), 1, "{warnings:#?}");
     assert!(
-        warnings[0].starts_with("azure_sd_configs of the job \"a\" has no effect"),
+        warnings[0].starts_with("nomad_sd_configs of the job \"a\" has no effect"),
         "{warnings:?}"
     );
     assert!(warnings[0].contains("http_sd_configs"), "{warnings:?}");

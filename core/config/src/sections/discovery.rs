@@ -10,9 +10,30 @@ pub mod registry;
 
 use std::path::Path;
 
+use serde_json::Value;
+
 use super::client::Http;
 use crate::inline::{Checked, inline_settings};
+use crate::shown;
 use crate::values::join_folder;
+
+/// The mechanisms that discover targets.
+const SUPPORTED: [&str; 10] = [
+    "static_configs",
+    "file_sd_configs",
+    "http_sd_configs",
+    "dns_sd_configs",
+    "kubernetes_sd_configs",
+    "consul_sd_configs",
+    "docker_sd_configs",
+    "ec2_sd_configs",
+    "azure_sd_configs",
+    "gce_sd_configs",
+];
+
+/// The cause and the remedy for all others.
+pub(crate) const UNSUPPORTED: &str = "this service discovery is not supported yet; serve the targets over HTTP, and \
+    add the URL to http_sd_configs";
 
 inline_settings! {
     /// All ways in which a Prometheus finds targets.
@@ -63,6 +84,22 @@ impl Discovery {
         self.static_configs.iter().flatten().flat_map(lists::Static::addresses)
     }
 
+    /// The keys of the unsupported mechanisms that are configured, each with its number of entries.
+    pub(crate) fn unsupported(&self) -> impl Iterator<Item = (String, usize)> {
+        let keys = match shown::value(self) {
+            Ok(Value::Object(keys)) => keys,
+            _ => serde_json::Map::new(),
+        };
+        let keys = keys.into_iter().filter(|(key, _)| !SUPPORTED.contains(&key.as_str()));
+        keys.map(|(key, entries)| (key, entries.as_array().map_or(0, Vec::len)))
+    }
+
+    /// An error message for each mechanism whose targets are missing because it is not supported.
+    pub fn unsupported_errors(&self) -> Vec<String> {
+        let used = self.unsupported().filter(|(_, entries)| *entries > 0);
+        used.map(|(key, _)| format!("{key}: {UNSUPPORTED}")).collect()
+    }
+
     /// Has relative paths begin in `folder`, in the kinds that this version looks for targets in.
     pub fn set_folder(&mut self, folder: &Path) {
         let files = self.file_sd_configs.iter_mut().flatten();
@@ -76,6 +113,7 @@ impl Discovery {
         clients.extend(self.consul_sd_configs.iter_mut().flatten().map(|sd| &mut sd.inline));
         clients.extend(self.docker_sd_configs.iter_mut().flatten().map(|sd| &mut sd.inline));
         clients.extend(self.ec2_sd_configs.iter_mut().flatten().map(|sd| &mut sd.inline));
+        clients.extend(self.azure_sd_configs.iter_mut().flatten().map(|sd| &mut sd.inline));
         paths.into_iter().for_each(|path| join_folder(folder, path));
         clients.into_iter().for_each(|client| client.set_folder(folder));
     }

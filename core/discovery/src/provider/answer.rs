@@ -4,13 +4,16 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use client::{ClientRequest, ClientResponse, HttpClient};
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Deserializer};
 use tokio::time::Instant;
+use url::Url;
 
 /// How long an answer, or a file with targets, may be. A pod or a container is described in some kilobytes.
 pub(crate) const ANSWER_BYTES_MAX: usize = 256 << 20;
+
+/// How much of an error response is quoted.
+const EXPLANATION_BYTES_MAX: usize = 512;
 
 /// A GET without anything that is special.
 pub(crate) fn get(url: String) -> ClientRequest {
@@ -38,17 +41,47 @@ pub(crate) async fn ask(
     Ok((std::mem::take(&mut response.headers), body))
 }
 
-/// As [`ask`], for an answer in JSON.
-pub(crate) async fn ask_json<T: DeserializeOwned>(
-    client: &HttpClient,
-    request: ClientRequest,
-    timeout: Duration,
-) -> Result<(HeaderMap, T), String> {
-    let (headers, body) = ask(client, request, timeout).await?;
-    let answer = serde_json::from_slice(&body);
-    answer
-        .map(|answer| (headers, answer))
-        .map_err(|error| format!("cannot read the response: {error}"))
+/// Decodes a response with status 200 as Go does. For any other status, the error quotes the server's explanation.
+pub(crate) async fn read_json<T: DeserializeOwned>(
+    response: &mut ClientResponse,
+) -> Result<T, String> {
+    let body = read_success(response).await?;
+    config::json::read_first(&body).map_err(|error| format!("cannot read the response: {error}"))
+}
+
+/// The body of a response with status 200. For any other status, the error quotes the server's explanation.
+pub(crate) async fn read_success(response: &mut ClientResponse) -> Result<Bytes, String> {
+    let body = read_body(response).await;
+    if response.status == StatusCode::OK {
+        return body;
+    }
+    let mut body = body.unwrap_or_default();
+    body.truncate(EXPLANATION_BYTES_MAX);
+    let text = String::from_utf8_lossy(&body).split_whitespace().collect::<Vec<_>>().join(" ");
+    let separator = if text.is_empty() { "" } else { ": " };
+    Err(format!("server returned HTTP status {}{separator}{text}", response.status_text()))
+}
+
+/// A header value that is never logged.
+pub(crate) fn secret_header(text: &str) -> Result<HeaderValue, String> {
+    let value = HeaderValue::from_str(text);
+    let mut value =
+        value.map_err(|_| "the token contains characters that are invalid in a header")?;
+    value.set_sensitive(true);
+    Ok(value)
+}
+
+/// Appends path segments and query parameters to a URL, and escapes them. Empty parameters are left out.
+pub(crate) fn build_url(base: &str, path: &[&str], query: &[(&str, &str)]) -> Result<Url, String> {
+    let mut url = Url::parse(base).map_err(|error| format!("invalid URL: {error}"))?;
+    if !path.is_empty() {
+        let segments = url.path_segments_mut();
+        segments.map_err(|()| "invalid URL: it has no scheme or host")?.pop_if_empty().extend(path);
+    }
+    for (name, value) in query.iter().filter(|(_, value)| !value.is_empty()) {
+        url.query_pairs_mut().append_pair(name, value);
+    }
+    Ok(url)
 }
 
 /// The whole body. One that is too long is refused as it comes.
@@ -64,13 +97,4 @@ pub(crate) async fn read_body(response: &mut ClientResponse) -> Result<Bytes, St
         body.extend_from_slice(&chunk);
     }
     Ok(body.freeze())
-}
-
-/// Reads `null` as if the field were not there, for servers written in Go: a list or a map without entries often is one.
-pub(crate) fn null_as_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
-where
-    D: Deserializer<'de>,
-    T: Default + Deserialize<'de>,
-{
-    Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }

@@ -7,9 +7,10 @@ use client::HttpClient;
 use config::sections::client::Http;
 use config::sections::discovery::docker::Docker;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 use url::form_urlencoded;
 
-use super::answer::{ask_json, get};
+use super::answer::{get, read_json};
 use super::{Environment, Listing, Refreshed, period};
 use crate::group::TargetGroup;
 
@@ -73,7 +74,8 @@ impl DockerContainers {
     async fn ask<T: DeserializeOwned>(&self, path: &str) -> Result<T, String> {
         let mut request = get(format!("{}{path}", self.server));
         request.unix_socket.clone_from(&self.unix_socket);
-        Ok(ask_json(&self.client, request, self.timeout).await?.1)
+        let sent = self.client.send_by(request, Instant::now() + self.timeout).await;
+        read_json(&mut sent.map_err(|error| error.to_string())?).await
     }
 }
 

@@ -3,12 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::io::ErrorKind;
+use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::blocking;
+use config::GlobMatches;
 use config::sections::discovery::lists::File;
 use notify::event::{AccessKind, AccessMode, EventKind, ModifyKind};
 use notify::{RecommendedWatcher, RecursiveMode, Watcher};
@@ -43,10 +44,10 @@ struct Reader {
 struct Read {
     /// Files that could not be read are not among them.
     lists: BTreeMap<PathBuf, Vec<TargetGroup>>,
-    /// Files that are there, or may be.
+    /// Files and directories that could not be read. Their earlier targets are kept.
     failures: BTreeMap<PathBuf, String>,
-    /// Why folders could not be listed. What was found in them may be there still.
-    unlisted: Vec<String>,
+    /// Errors in the patterns.
+    malformed: Vec<String>,
 }
 
 impl FileLists {
@@ -85,7 +86,7 @@ fn update(groups: &GroupSender, known: &mut BTreeMap<PathBuf, usize>, read: Read
         groups.replace(group);
     }
     for (path, count) in std::mem::take(known) {
-        let may_be_there = !read.unlisted.is_empty() || read.failures.contains_key(&path);
+        let may_be_there = path.ancestors().any(|path| read.failures.contains_key(path));
         let left = now.get(&path).copied();
         if left.is_none() && may_be_there {
             now.insert(path, count);
@@ -97,13 +98,13 @@ fn update(groups: &GroupSender, known: &mut BTreeMap<PathBuf, usize>, read: Read
     }
     *known = now;
     groups.confirm();
-    for reason in read.failures.values().chain(&read.unlisted) {
+    for reason in read.failures.values().chain(&read.malformed) {
         groups.fail(reason);
     }
 }
 
 fn source(path: &Path, i: usize) -> String {
-    format!("{}:{i}", path.display())
+    format!("{}:{i}", cleaned(path))
 }
 
 impl Reader {
@@ -121,28 +122,24 @@ impl Reader {
         Self { patterns, watcher: watcher.ok() }
     }
 
-    fn read(&mut self) -> Read {
-        let mut read = Read::default();
-        let mut files = Vec::new();
-        for pattern in &self.patterns {
-            let (prefix, name) = pattern.split_at(pattern.rfind('/').map_or(0, |slash| slash + 1));
-            let folder = Path::new(if prefix.is_empty() { "." } else { prefix });
-            // First watched, then read, so that no change falls between.
-            if let Some(watcher) = &mut self.watcher
-                && let Err(error) = watcher.watch(folder, RecursiveMode::NonRecursive)
-                && folder.exists()
+    fn watch(&mut self, searched: &GlobMatches) {
+        let Some(watcher) = &mut self.watcher else { return };
+        for directory in searched.directories.union(&searched.ancestors) {
+            // The working directory is the empty path.
+            let directory = Path::new(".").join(directory);
+            if let Err(error) = watcher.watch(&directory, RecursiveMode::NonRecursive)
+                && directory.exists()
             {
-                warn!(%error, "cannot watch {}: falling back to polling every refresh_interval", folder.display());
-            }
-            match matching(folder, name) {
-                Ok(found) => {
-                    files.extend(found.iter().map(|name| PathBuf::from(format!("{prefix}{name}"))));
-                }
-                Err(error) => {
-                    read.unlisted.push(format!("cannot list {}: {error}", folder.display()));
-                }
+                warn!(%error, "cannot watch {}: falling back to polling every refresh_interval", directory.display());
             }
         }
+    }
+
+    fn read(&mut self) -> Read {
+        // The second search finds what was created before its directory was watched.
+        self.watch(&GlobMatches::new(&self.patterns));
+        let GlobMatches { files, unreadable, malformed, .. } = GlobMatches::new(&self.patterns);
+        let mut read = Read { failures: unreadable, malformed, ..Read::default() };
         for path in files {
             match read_file(&path) {
                 Ok(Some(list)) => {
@@ -168,30 +165,19 @@ fn may_change_files(kind: EventKind) -> bool {
     }
 }
 
-/// The names in a folder that a pattern stands for.
-fn matching(folder: &Path, pattern: &str) -> io::Result<Vec<String>> {
-    if !pattern.contains('*') {
-        return Ok(vec![pattern.to_owned()]);
+/// A path as `__meta_filepath` has it: without `.`, `..` and repeated slashes, like Go's `filepath.Clean`.
+fn cleaned(path: &Path) -> String {
+    let mut clean = PathBuf::new();
+    for component in path.components() {
+        match component {
+            Component::CurDir => {}
+            Component::ParentDir if clean.file_name().is_some() || clean.has_root() => {
+                clean.pop();
+            }
+            other => clean.push(other),
+        }
     }
-    let entries = match fs::read_dir(folder) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries?,
-    };
-    let names = entries.map(|entry| Ok(entry?.file_name().into_string().ok()));
-    let names: Vec<_> = names.collect::<io::Result<_>>()?;
-    Ok(names.into_iter().flatten().filter(|name| fits(name, pattern)).collect())
-}
-
-/// Whether a name fits a pattern, in which `*` is any text.
-fn fits(name: &str, pattern: &str) -> bool {
-    let Some((start, rest)) = pattern.split_once('*') else { return name == pattern };
-    let (between, end) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let middle = name.strip_prefix(start).and_then(|name| name.strip_suffix(end));
-    let found = middle.and_then(|middle| {
-        // The first place for each part leaves the most for those behind it.
-        between.split('*').try_fold(middle, |left, part| Some(left.split_once(part)?.1))
-    });
-    found.is_some()
+    clean.display().to_string()
 }
 
 /// The groups of a file; `None` if it is not there.
@@ -210,7 +196,7 @@ fn read_file(path: &Path) -> Result<Option<Vec<TargetGroup>>, String> {
     let bytes = fs::read(path).map_err(|error| error.to_string())?;
     let is_json = path.extension().is_some_and(|end| end.eq_ignore_ascii_case("json"));
     let format = if is_json { ListFormat::Json } else { ListFormat::Yaml };
-    read_list(&bytes, format, "__meta_filepath", &path.display().to_string()).map(Some)
+    read_list(&bytes, format, "__meta_filepath", &cleaned(path)).map(Some)
 }
 
 #[cfg(test)]

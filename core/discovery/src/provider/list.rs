@@ -29,7 +29,7 @@ pub(crate) fn read_list(
 ) -> Result<Vec<TargetGroup>, String> {
     // Nothing but comments is YAML's null. Go takes null for an empty list.
     let lists: Option<Vec<Option<Static>>> = match format {
-        ListFormat::Json => serde_json::from_slice(bytes).map_err(text)?,
+        ListFormat::Json => config::json::read(bytes).map_err(text)?,
         ListFormat::Yaml => {
             serde_saphyr::from_slice_with_options(bytes, yaml_options()).map_err(text)?
         }

@@ -18,6 +18,13 @@ pub(crate) fn started(provider: impl Provider) -> watch::Receiver<Found> {
     found
 }
 
+/// An environment with only these `NAME=value` pairs.
+pub(crate) fn environment(variables: &str) -> Environment {
+    let pairs = variables.split_whitespace().map(|pair| pair.split_once('=').unwrap());
+    let variables = Arc::new(pairs.map(|(name, value)| (name.into(), value.into())).collect());
+    Environment { variables, ..Environment::new(&Context::system()) }
+}
+
 /// Serves routes on this machine, and returns their host and port.
 pub(crate) async fn serve(routes: axum::Router) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -116,4 +123,18 @@ async fn a_failure_is_initial_until_a_whole_round_has_succeeded() {
     tokio::time::advance(ROUND_TIME).await;
     groups.fail(&"cut off");
     assert_eq!(found.borrow().initial_failure(), None);
+}
+
+#[tokio::test]
+async fn the_success_of_one_part_does_not_hide_that_another_is_missing() {
+    let (groups, found) = GroupSender::for_test();
+    let pending = groups.expect_part();
+    groups.replace(group("a", 1));
+    assert!(!found.borrow().is_known());
+    groups.fail(&"b failed");
+    groups.replace(group("a", 2));
+    assert_eq!(found.borrow().initial_failure(), Some("b failed"));
+    drop(pending);
+    groups.replace(group("b", 1));
+    assert_eq!((found.borrow().is_known(), found.borrow().failure()), (true, None));
 }

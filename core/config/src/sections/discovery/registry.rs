@@ -106,13 +106,16 @@ pub struct Uyuni {
 
 impl Check<HttpClient> for Consul {
     fn check(&self, client: &HttpClient) -> Result<(), String> {
-        let has_login = is_given(self.username.as_ref()) || self.password.is_some();
+        if self.server.as_ref().is_some_and(|server| server.0.trim().is_empty()) {
+            return Err("consul SD configuration requires a server address".to_owned());
+        }
+        let has_login = is_given(self.username.as_ref()) || is_given(self.password.as_ref());
         if has_login && client.basic_auth.is_some() {
             let text = "at most one of consul SD configuration username and password and basic auth can \
                         be configured";
             return Err(text.to_owned());
         }
-        let has_other = client.has_token() || client.oauth2.is_some();
+        let has_other = client.authorization.is_some() || client.oauth2.is_some();
         if is_given(self.token.as_ref()) && has_other {
             let text = "at most one of consul SD token, authorization, or oauth2 can be configured";
             return Err(text.to_owned());

@@ -6,7 +6,6 @@ use model::relabel::LabelMap;
 use serde::Deserialize;
 
 use crate::group::{ADDRESS, join_host_port, named_label};
-use crate::provider::answer::null_as_default;
 
 /// The server that answers.
 #[derive(Debug, Deserialize)]
@@ -27,44 +26,36 @@ pub(super) struct AgentConfig {
 pub(super) struct Instance {
     node: Node,
     service: Service,
-    #[serde(default, deserialize_with = "null_as_default")]
+    #[serde(default)]
     checks: Vec<HealthCheck>,
 }
 
 /// The machine on which it runs.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
 struct Node {
     node: String,
     address: String,
-    #[serde(default, deserialize_with = "null_as_default")]
     meta: BTreeMap<String, String>,
-    #[serde(default, deserialize_with = "null_as_default")]
     tagged_addresses: BTreeMap<String, String>,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
 struct Service {
     #[serde(rename = "ID")]
     id: String,
-    #[serde(default, deserialize_with = "null_as_default")]
     tags: Vec<String>,
     /// Empty if it is that of the node.
-    #[serde(default)]
     address: String,
-    #[serde(default)]
     port: i64,
-    #[serde(default, deserialize_with = "null_as_default")]
     meta: BTreeMap<String, String>,
-    #[serde(default)]
     namespace: String,
-    #[serde(default)]
     partition: String,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
 struct HealthCheck {
     #[serde(rename = "CheckID")]
     id: String,

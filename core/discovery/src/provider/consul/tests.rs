@@ -11,7 +11,9 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::provider::Found;
-use crate::provider::tests::{serve, started, targets, wait_for};
+use crate::provider::tests::{environment, serve, started, targets, wait_for};
+
+mod agent;
 
 /// What the registry has: services with their tags, and the instances of each.
 #[derive(Debug, Clone, Default)]
@@ -55,13 +57,19 @@ async fn answer(
     }
     let body = match uri.path() {
         "/consul/v1/agent/self" => json!({"Config": {"Datacenter": "home"}}),
+        "/consul/v1/catalog/services" if value("filter") == Some("db") => json!({"db": null}),
         "/consul/v1/catalog/services" => json!(registry.services),
         path => {
             let name = path.strip_prefix("/consul/v1/health/service/").unwrap();
             json!(registry.instances.get(name).cloned().unwrap_or_default())
         }
     };
-    ([("x-consul-index", registry.index.to_string())], axum::Json(body)).into_response()
+    let is_filtered = value("ns") == Some("restricted");
+    let headers = [
+        ("x-consul-index", registry.index.to_string()),
+        ("x-consul-results-filtered-by-acls", is_filtered.to_string()),
+    ];
+    (headers, axum::Json(body)).into_response()
 }
 
 /// The provider of a section with these settings, and the registry that it asks.
@@ -119,14 +127,17 @@ async fn a_registry_that_fails_removes_nothing() {
 }
 
 #[tokio::test]
-async fn services_are_chosen_by_name_and_all_tags() {
+async fn services_are_chosen_by_name_filter_and_all_tags() {
     for (settings, addresses) in [
         ("services: [db]", vec!["10.0.0.1:5432"]),
+        ("services: [db, web]\nfilter: db", vec!["10.0.0.1:5432"]),
         ("tags: [v1, http]", vec!["10.0.0.2:80", "[fd00::1]:80"]),
         ("services: [db, web]\ntags: [http]", vec!["10.0.0.2:80", "[fd00::1]:80"]),
     ] {
         let (consul, _registry) = consul(settings, two_services()).await;
-        wait_for(&mut started(consul), &addresses).await;
+        let mut found = started(consul);
+        assert_eq!(targets(&found.wait_for(Found::is_known).await.unwrap()).len(), addresses.len());
+        wait_for(&mut found, &addresses).await;
     }
     let (consul, _registry) = consul("tags: [other]", two_services()).await;
     let mut found = started(consul);
@@ -170,7 +181,6 @@ fn settings_are_in_the_question() {
         consul.url(&["health", "service", "a/b c"]).as_str(),
         "https://consul.test:8501/v1/health/service/a%2Fb%20c?node-meta=rack%3A1&dc=dc1&ns=a&partition=b"
     );
-    assert_eq!(consul.server.headers[TOKEN_HEADER], "secret");
 }
 
 #[test]
@@ -187,7 +197,47 @@ fn the_worst_check_is_the_health() {
         let checks = checks.split_whitespace().map(|check| check.split_once('=').unwrap());
         answer["Checks"] =
             checks.map(|(id, status)| json!({"CheckID": id, "Status": status})).collect();
-        let instance: Instance = serde_json::from_value(answer).unwrap();
+        let instance: Instance = config::json::read(answer.to_string().as_bytes()).unwrap();
         assert_eq!(instance.labels(",")["__meta_consul_health"], health);
+    }
+}
+
+fn section(settings: &str, variables: &str) -> ConsulServices {
+    let settings = config::yaml::read(&format!("{{allow_stale: false, {settings}}}")).unwrap();
+    ConsulServices::new(&settings, &environment(variables)).unwrap()
+}
+
+#[test]
+fn the_url_is_that_of_the_go_client() {
+    let variables =
+        "CONSUL_HTTP_ADDR=other CONSUL_HTTP_SSL=true CONSUL_NAMESPACE=n CONSUL_PARTITION=p";
+    for (settings, url) in [
+        ("", "http://localhost:8500/v1?ns=n&partition=p"),
+        ("scheme: '', namespace: a, partition: ''", "https://localhost:8500/v1?ns=a&partition=p"),
+        ("server: 'http://a/b', scheme: https, path_prefix: /c", "https://a/b/v1?ns=n&partition=p"),
+    ] {
+        assert_eq!(section(settings, variables).url(&[]).as_str(), url);
+    }
+}
+
+#[tokio::test]
+async fn a_token_file_overrides_the_variable_but_not_the_setting_and_can_be_rotated() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("token");
+    let variables = format!("CONSUL_HTTP_TOKEN=other CONSUL_HTTP_TOKEN_FILE={}", path.display());
+    assert_eq!(section("token: own", &variables).server.token().await.unwrap().unwrap(), "own");
+    let server = section("", &variables).server;
+    assert!(server.token().await.unwrap_err().starts_with("CONSUL_HTTP_TOKEN_FILE: cannot read"));
+    for (text, token) in [("a\r\n", "a"), ("", "a"), ("b", "b")] {
+        std::fs::write(&path, text).unwrap();
+        assert_eq!(server.token().await.unwrap().unwrap(), token);
+    }
+}
+
+#[tokio::test]
+async fn results_that_acls_have_filtered_cause_a_warning() {
+    for (settings, warning) in [("", None), ("namespace: restricted", Some(ACL_WARNING))] {
+        let (consul, _registry) = consul(settings, two_services()).await;
+        assert_eq!(started(consul).wait_for(Found::is_known).await.unwrap().warning(), warning);
     }
 }

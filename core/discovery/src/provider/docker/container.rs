@@ -6,25 +6,19 @@ use model::relabel::LabelMap;
 use serde::Deserialize;
 
 use crate::group::{ADDRESS, join_host_port, named_label};
-use crate::provider::answer::null_as_default;
 
 /// A container that runs.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Container {
     id: String,
-    #[serde(deserialize_with = "null_as_default")]
     names: Vec<String>,
     image: String,
     #[serde(rename = "ImageID")]
     image_id: String,
-    #[serde(deserialize_with = "null_as_default")]
     ports: Vec<Port>,
-    #[serde(deserialize_with = "null_as_default")]
     labels: BTreeMap<String, String>,
-    #[serde(deserialize_with = "null_as_default")]
     host_config: HostConfig,
-    #[serde(deserialize_with = "null_as_default")]
     network_settings: NetworkSettings,
 }
 
@@ -48,7 +42,6 @@ struct HostConfig {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 struct NetworkSettings {
-    #[serde(deserialize_with = "null_as_default")]
     networks: BTreeMap<String, Option<Endpoint>>,
 }
 
@@ -72,7 +65,6 @@ pub(super) struct Network {
     scope: String,
     internal: bool,
     ingress: bool,
-    #[serde(deserialize_with = "null_as_default")]
     labels: BTreeMap<String, String>,
 }
 

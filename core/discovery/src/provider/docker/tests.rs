@@ -32,9 +32,10 @@ fn network(name: &str) -> Value {
 }
 
 fn targets(containers: Vec<Value>, takes_first_network: bool) -> Vec<BTreeMap<String, String>> {
-    let containers: Vec<Container> = serde_json::from_value(containers.into()).unwrap();
+    let containers: Vec<Container> =
+        config::json::read(json!(containers).to_string().as_bytes()).unwrap();
     let networks: Vec<Network> =
-        serde_json::from_value(json!([network("one"), network("two")])).unwrap();
+        config::json::read(json!([network("one"), network("two")]).to_string().as_bytes()).unwrap();
     let host_networking_host = "localhost".to_owned();
     ContainerTargets { port: 80, host_networking_host, takes_first_network }
         .of(&containers, &networks)

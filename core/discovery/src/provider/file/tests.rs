@@ -133,19 +133,31 @@ fn long_lists_are_read() {
     assert_eq!(groups.len(), 50_000);
 }
 
-#[test]
-fn a_star_stands_for_any_text() {
-    for (name, pattern, does_fit) in [
-        ("a.json", "a.json", true),
-        ("a.json", "*.json", true),
-        (".json", "*.json", true),
-        ("a.json", "b*.json", false),
-        ("node-eu-1.json", "node-*-1.json", true),
-        ("node-eu-1.json", "n*e*u*1.json", true),
-        ("ab.json", "a*b*b.json", false),
-        ("a.json", "a*a.json", false),
-        ("a.json.bak", "*.json", false),
-    ] {
-        assert_eq!(fits(name, pattern), does_fit, "{name} {pattern}");
+#[tokio::test]
+async fn patterns_find_new_directories_and_an_unreadable_one_keeps_its_targets() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut found = watch_files(&folder, "./[a-c]/node?.yml");
+    found.wait_for(Found::is_known).await.unwrap();
+    for name in ["a", "volume"] {
+        fs::create_dir(folder.path().join(name)).unwrap();
+        write(&folder, &format!("{name}/node1.yml"), &format!("- targets: [{name}]"));
     }
+    symlink("volume", folder.path().join("b")).unwrap();
+    wait_for(&mut found, &["a", "volume"]).await;
+    let expected = folder.path().join("a/node1.yml").display().to_string();
+    assert_eq!(targets(&found.borrow())[0]["__meta_filepath"], expected);
+
+    // Unlike permissions, a loop also stops the superuser.
+    symlink("b", folder.path().join("loop")).unwrap();
+    fs::rename(folder.path().join("loop"), folder.path().join("b")).unwrap();
+    fs::remove_dir_all(folder.path().join("a")).unwrap();
+    wait_for(&mut found, &["volume"]).await;
+}
+
+#[test]
+fn json_is_decoded_as_in_go() {
+    let json = b"[{\"Targets\": [\"a\"], \"LABELS\": {\"City\": \"K\xf6ln\", \"none\": null}}]";
+    let group = read_list(json, ListFormat::Json, "origin", "a").unwrap().remove(0);
+    assert_eq!(group.targets.len(), 1);
+    assert_eq!([&group.labels["City"], &group.labels["none"]], ["K\u{fffd}ln", ""]);
 }

@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use url::form_urlencoded::byte_serialize;
 
 use super::login::Login;
-use super::object::Object;
+use super::object::{Object, or_default};
 use super::server::{ApiError, ApiServer};
 use super::store::{Store, check_count};
 
@@ -85,7 +85,7 @@ struct Page<T> {
 struct PageMetadata {
     resource_version: String,
     /// Where the next page begins; empty on the last one.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "or_default")]
     r#continue: String,
 }
 
@@ -100,8 +100,11 @@ struct EventHead {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct ObjectHead {
+    #[serde(deserialize_with = "or_default")]
     metadata: ObjectVersion,
+    #[serde(deserialize_with = "or_default")]
     code: u16,
+    #[serde(deserialize_with = "or_default")]
     message: String,
 }
 
