@@ -9,8 +9,7 @@ use ring::signature::{
     RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512, RSA_PSS_SHA256, RsaEncoding, RsaKeyPair,
 };
 use serde_json::{Value, json};
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 
 /// How long a token is valid.
 const LIFETIME_SECONDS: i64 = 600;
@@ -55,7 +54,7 @@ pub fn certificate_header(pem: &str, includes_chain: bool) -> Result<Value, Stri
     let key =
         read_key(pem).map_err(|why| format!("no unencrypted RSA key in PEM format: {why}"))?;
     let public = key.public().as_ref();
-    let mut chain: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect();
+    let mut chain = x509::certificates(pem.as_bytes());
     let leaf = chain.iter().position(|der| der.windows(public.len()).any(|part| part == public));
     chain[..=leaf.ok_or("no certificate matches the private key")?].rotate_right(1);
     let thumbprint = BASE64_URL_SAFE_NO_PAD.encode(digest(&SHA256, &chain[0]));
@@ -67,8 +66,7 @@ pub fn certificate_header(pem: &str, includes_chain: bool) -> Result<Value, Stri
 }
 
 fn read_key(pem: &str) -> Result<RsaKeyPair, String> {
-    // The parser's errors may quote a line of the key.
-    match PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| "no private key found")? {
+    match x509::private_key(pem.as_bytes())? {
         PrivateKeyDer::Pkcs1(key) => RsaKeyPair::from_der(key.secret_pkcs1_der()),
         PrivateKeyDer::Pkcs8(key) => RsaKeyPair::from_pkcs8(key.secret_pkcs8_der()),
         _ => return Err("wrong key type".to_owned()),
