@@ -71,7 +71,6 @@ fn a_missing_file_is_always_reported_and_fails_where_it_fails_promtool() {
         (job("bearer_token_file: absent"), 1),
         (job(pair), 1),
         (job("tls_config: {cert_file: secret, key_file: absent}"), 1),
-        (job(&format!("kubernetes_sd_configs: [{{{kubernetes}}}]")), 1),
         ("rule_files: [absent]".to_owned(), 1),
         (job("tls_config: {ca_file: absent}"), 0),
         (job("basic_auth: {username: a, password_file: absent}"), 0),
@@ -82,6 +81,8 @@ fn a_missing_file_is_always_reported_and_fails_where_it_fails_promtool() {
         assert!(both("config input", &text, code).contains("absent"), "{text}");
         assert_eq!(both("config --syntax-only input", &text, 0), "input is valid\n");
     }
+    // Debian builds promtool without Kubernetes.
+    varve("config input", &job(&format!("kubernetes_sd_configs: [{{{kubernetes}}}]")), 1);
     assert!(varve("config input", "scrape_config_files: [absent]", 0).contains("absent"));
     let complete = job("bearer_token_file: secret, static_configs: [{labels: {log_file: a}}]");
     assert_eq!(both("config input", &complete, 0), "input is valid\n");
