@@ -2,7 +2,7 @@
 //!
 //! A password never stands among the arguments: everybody on the machine can see these, and shells keep them.
 
-use std::io::{self, IsTerminal, Read, Write};
+use std::io::{self, BufRead, IsTerminal, Read, Write};
 
 use anyhow::Context;
 use chassis::hashed::{PasswordHash, TokenHash, random_token};
@@ -31,18 +31,19 @@ impl HashPassword {
     }
 }
 
-/// What comes on standard input, without the end of the line.
+/// What comes on standard input, without a byte order mark and the end of the line.
 fn read_password() -> anyhow::Result<String> {
-    let mut password = String::new();
+    let mut bytes = Vec::new();
     let input = io::stdin();
     let read = if input.is_terminal() {
         write!(io::stderr(), "Password (you will see it as you type): ")
             .context("cannot prompt for the password")?;
-        input.read_line(&mut password)
+        input.lock().read_until(b'\n', &mut bytes)
     } else {
-        input.lock().take(READ_BYTES_MAX).read_to_string(&mut password)
+        input.lock().take(READ_BYTES_MAX).read_to_end(&mut bytes)
     };
-    read.context("cannot read the password from standard input")?;
+    let read = read.and_then(|_| config::decode_text(&bytes));
+    let mut password = read.context("cannot read the password from standard input")?;
     let length = password.trim_end_matches(['\r', '\n']).len();
     password.truncate(length);
     Ok(password)

@@ -45,13 +45,13 @@ impl Format {
 }
 
 fn from_standard_input() -> anyhow::Result<String> {
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let input = std::io::stdin().lock();
     input
         .take(QUERY_BYTES_MAX)
-        .read_to_string(&mut text)
-        .context("cannot read standard input as text")?;
-    Ok(text)
+        .read_to_end(&mut bytes)
+        .and_then(|_| config::decode_text(&bytes))
+        .context("cannot read standard input as text")
 }
 
 #[cfg(test)]

@@ -69,8 +69,7 @@ impl Routes {
 impl File {
     fn routes(&self) -> anyhow::Result<RouteTree> {
         let name = self.config_file.display().to_string();
-        let text = std::fs::read_to_string(&self.config_file);
-        read_routes(&name, &text.with_context(|| format!("cannot read {name}"))?)
+        read_routes(&name, &config::read_text(&self.config_file)?)
     }
 }
 

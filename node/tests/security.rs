@@ -48,8 +48,10 @@ impl Site {
         let mut site = Self(Terminal::new());
         site.run("openssl req -x509 -newkey rsa:2048 -nodes -days 2 -subj /CN=authority -keyout ca.key -out ca.crt");
         site.renew_certificate("first");
-        let hash =
-            |name: &str| site.run(&format!("printf %s {SECRET}{name} | varve hash-password"));
+        // As saved on Windows: neither the byte order mark nor the line break is part of the password.
+        let hash = |name: &str| {
+            site.run(&format!(r"printf '\357\273\277%s\r\n' {SECRET}{name} | varve hash-password"))
+        };
         let login = |name: &str, rights: &str| {
             format!("- {{name: {name}, password: '{}', rights: [{rights}]}}\n", hash(name).trim())
         };

@@ -186,13 +186,13 @@ fn folder_id(path: &Path) -> Option<String> {
 
 /// Whether a rule file ends before its first group. `groups: []` is explicit, and not empty.
 fn is_empty(text: &str) -> bool {
-    let mut lines = text.lines().map(str::trim);
-    lines.all(|line| matches!(line, "" | "---" | "groups:") || line.starts_with('#'))
+    let mut lines = text.split(['\n', '\r', '\u{85}']).map(str::trim);
+    lines.all(|line| matches!(line, "" | "---" | "groups:" | "-") || line.starts_with('#'))
 }
 
 /// `None` if there is no such file.
 fn read_text(path: &Path) -> Option<Result<String, String>> {
-    match fs::read_to_string(path) {
+    match fs::read(path).and_then(|bytes| config::decode_text(&bytes)) {
         Ok(text) => Some(Ok(text)),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             tracing::warn!(file = %path.display(), "rule_files lists a file that does not exist");

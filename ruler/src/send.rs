@@ -384,7 +384,7 @@ fn read_secret(source: ConfigSource, path: &str) -> Result<String, String> {
             let why = format!("{bytes} bytes exceed the size limit for a secret");
             return Err(std::io::Error::other(why));
         }
-        std::fs::read_to_string(path)
+        std::fs::read(path).and_then(|bytes| config::decode_text(&bytes))
     };
     read().map_err(|error| format!("cannot read {path}: {error}"))
 }

@@ -18,16 +18,17 @@ pub mod global;
 pub mod receiver;
 
 use std::collections::BTreeSet;
+use std::marker::PhantomData;
 use std::path::Path;
 
 use config::inline::Checked;
 use config::mistake::Mistake;
+use config::shown;
 use config::values::join_folder;
-use config::{shown, yaml};
+use config::yaml::{Dialect, Spanned, YamlDocument};
 use model::time::format_duration;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use serde_saphyr::Spanned;
 
 use crate::route::RouteTree;
 use global::Global;
@@ -98,11 +99,19 @@ impl AlertmanagerConfig {
                 "size of {bytes} bytes exceeds the limit of {CONFIG_BYTES_MAX}"
             )));
         }
-        let sections = yaml::read::<Option<Sections>>(text);
+        let document =
+            YamlDocument::parse(text, Dialect::V2).map_err(|error| Mistake::new(name, &error))?;
+        document.with_fallback(|document| Self::decode(name, document))
+    }
+
+    fn decode(name: &str, document: &YamlDocument<'_>) -> Result<Self, Mistake> {
+        let wrong = |reason: &str| Mistake::between_lines(name, reason);
+        let sections = document.decode(document.root(), PhantomData::<Option<Sections>>);
         let sections = sections.map_err(|error| Mistake::new(name, &error))?;
         let sections = sections.ok_or_else(|| wrong("no route provided in config"))?;
         let redacted = shown::section(&sections).map_err(|reason| wrong(&reason))?;
         let mut warnings = sections.unused();
+        warnings.extend(document.check_end().err().map(|error| error.to_string()));
         let checker = Checker { file: name };
         let folder = Path::new(name).parent().unwrap_or_else(|| Path::new(""));
 
@@ -173,8 +182,8 @@ impl Sections {
 }
 
 impl Checker<'_> {
-    fn at<T>(&self, place: &Spanned<T>, reason: &str) -> Mistake {
-        Mistake::at(self.file, place.referenced, reason)
+    fn at<T>(&self, value: &Spanned<T>, reason: &str) -> Mistake {
+        Mistake::at(self.file, value.place, reason)
     }
 
     fn receivers(

@@ -33,3 +33,6 @@ pub mod template;
 pub mod template_report;
 pub mod unit_test;
 pub mod zone;
+
+#[cfg(test)]
+mod yaml_tests;

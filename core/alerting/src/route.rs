@@ -148,7 +148,7 @@ impl RouteTree {
 impl RouteNode {
     fn new(route: &Route, parent: Option<&Self>, place: usize) -> Self {
         let matchers = AlertMatchers::sorted(route.conditions());
-        let names = |names: &Option<Vec<serde_saphyr::Spanned<String>>>| {
+        let names = |names: &Option<Vec<config::yaml::Spanned<String>>>| {
             names.iter().flatten().map(|name| name.value.clone()).collect()
         };
         let own_labels = route.labels.iter().flatten();

@@ -3,15 +3,14 @@
 //! Reading one finds all of its mistakes at once, each with its place and in Prometheus' words, which tools look for.
 //! A file with any mistake is refused whole.
 
-pub(crate) mod node;
 pub(crate) mod reader;
 
 use std::fmt;
 
+use config::yaml::{Dialect, Place, YamlDocument, YamlNode};
 use promql::parse::ParseOptions;
 
 use crate::group::RuleGroup;
-use node::Document;
 use reader::Reader;
 
 /// The longest file that is read. One with ten thousand rules has half of that.
@@ -46,13 +45,12 @@ pub struct RuleFileError {
     pub text: String,
 }
 
-/// A place in a text. Both numbers begin with 1.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
-    /// The line.
-    pub line: u64,
-    /// The character in it.
-    pub column: u64,
+/// The first YAML document of a file.
+pub(crate) struct Document {
+    /// `None` if it is empty.
+    pub(crate) root: Option<YamlNode>,
+    /// Where the next one starts.
+    next: Option<Place>,
 }
 
 impl RuleFile {
@@ -101,9 +99,12 @@ pub(crate) fn read_document(name: &str, text: &str) -> Result<Document, Vec<Rule
         );
         return Err(vec![RuleFileError::whole(name, &why)]);
     }
-    Document::read(text).map_err(|(place, text)| {
-        vec![RuleFileError { file: name.to_owned(), places: place.into_iter().collect(), text }]
-    })
+    let document = YamlDocument::parse(text, Dialect::V3).map_err(|error| {
+        let places = error.place.into_iter().collect();
+        vec![RuleFileError { file: name.to_owned(), places, text: error.reason }]
+    })?;
+    let root = Some(document.root().clone()).filter(|root| !root.is_null());
+    Ok(Document { root, next: document.check_end().err().and_then(|error| error.place) })
 }
 
 impl RuleFileError {
@@ -124,12 +125,6 @@ impl fmt::Display for RuleFileError {
             write!(f, "{place}: ")?;
         }
         f.write_str(&self.text)
-    }
-}
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.line, self.column)
     }
 }
 

@@ -117,7 +117,7 @@ impl Source {
                     let path = path.display();
                     format!("unable to read file {path}: open {path}: {}", system_text(&error))
                 })?;
-                Ok(String::from_utf8_lossy(&text).trim().to_owned())
+                Ok(config::decode_text_lossy(&text).trim().to_owned())
             }
         }
     }

@@ -104,7 +104,7 @@ impl Drop for Site {
 }
 
 fn settings(yaml: &str) -> Settings {
-    let section: Http<OnlyClient> = serde_saphyr::from_str(yaml).unwrap();
+    let section: Http<OnlyClient> = config::yaml::read(yaml).unwrap();
     section.inline
 }
 

@@ -4,27 +4,38 @@
 //! secret may continue on the next line or be in a comment. So an excerpt shows keys, and only those values that are known
 //! to be harmless.
 
+use crate::yaml::Place;
+
+/// The most characters of a line that are shown.
+const WIDTH_MAX: usize = 160;
+
 /// What stands for the rest of a line.
 const OMITTED: &str = "…";
 
-/// The `snippet` that the YAML reader has rendered, with values and comments left out.
-pub(crate) fn masked(snippet: &str) -> String {
-    let lines = snippet.lines().filter_map(|line| match source_of(line) {
-        Some(source) => {
-            let gutter = &line[..line.len() - source.len()];
-            Some(format!("{gutter}{}", masked_source(source)))
+/// Numbered `lines`, with `reason` under the place `at`. `None` if that is not in one of them.
+pub(crate) fn render(
+    name: &str,
+    at: Place,
+    reason: &str,
+    lines: &[(u32, String)],
+) -> Option<String> {
+    let marked = lines.iter().position(|(number, _)| *number == at.line)?;
+    let width = lines.last()?.0.to_string().len();
+    let gutter = " ".repeat(width);
+    let mut shown = vec![format!("{gutter}--> {name}:{at}"), format!("{gutter} |")];
+    for (number, source) in lines {
+        shown.push(format!("{number:>width$} | {source:.WIDTH_MAX$}").trim_end().to_owned());
+        if *number == at.line {
+            let column = usize::try_from(at.column).ok()?.min(WIDTH_MAX);
+            shown.push(format!("{gutter} | {:>column$} {reason}", '^'));
         }
-        None => {
-            let is_frame = ["|", "-->", "..."].iter().any(|it| line.trim_start().starts_with(it));
-            is_frame.then(|| line.to_owned())
-        }
-    });
-    lines.collect::<Vec<_>>().join("\n")
+    }
+    shown.extend((marked + 1 < lines.len()).then(|| format!("{gutter} |")));
+    Some(shown.join("\n"))
 }
 
-/// Whether the `snippet` has `word`, but nowhere as a key. Then it is probably the rest of a value with a comma in it.
-pub(crate) fn is_no_key(snippet: &str, word: &str) -> bool {
-    let sources = snippet.lines().filter_map(source_of);
+/// Whether the lines have `word`, but nowhere as a key. Then it is probably the rest of a value with a comma in it.
+pub(crate) fn is_no_key<'a>(sources: impl Iterator<Item = &'a str>, word: &str) -> bool {
     let mut rests = sources.flat_map(|source| source.split(word).skip(1)).peekable();
     rests.peek().is_some()
         && !rests.any(|rest| rest.trim_start_matches(['"', '\'', ' ']).starts_with(':'))
@@ -49,19 +60,13 @@ pub(crate) fn leading_key(text: &str) -> &str {
     &text[..end.unwrap_or(text.len())]
 }
 
-/// What follows the line number, in a line of a snippet that has one.
-fn source_of(line: &str) -> Option<&str> {
-    let (gutter, source) = line.split_once('|')?;
-    gutter.trim().parse::<u64>().is_ok().then_some(source)
-}
-
-fn masked_source(source: &str) -> String {
+/// A line of a file without its values and comments.
+pub(crate) fn masked(source: &str) -> String {
     let mut entry = source.trim_start();
     while let Some(item) = entry.strip_prefix("- ") {
         entry = item.trim_start();
     }
     let indent = &source[..source.len() - entry.len()];
-    // The renderer begins a line with dots when it cuts its beginning off.
     let key = Some(leading_key(entry)).filter(|key| key.starts_with(char::is_alphabetic));
     let value = key.and_then(|key| entry[key.len()..].strip_prefix(':'));
     match key.zip(value.filter(|value| value.is_empty() || value.starts_with(' '))) {

@@ -104,11 +104,15 @@ impl<'de, D: Deserializer<'de>, I: Inline> Deserializer<'de> for Divided<'_, D, 
 
     fn deserialize_struct<V: Visitor<'de>>(
         self,
-        _name: &'static str,
+        name: &'static str,
         keys: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, D::Error> {
-        self.inner.deserialize_map(Divided { inner: visitor, keys, inline: self.inline })
+        self.inner.deserialize_struct(
+            name,
+            keys,
+            Divided { inner: visitor, keys, inline: self.inline },
+        )
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {

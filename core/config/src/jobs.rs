@@ -1,22 +1,20 @@
 //! Reads jobs one by one: a mistake in one of them leaves the others as they are.
-//!
-//! YAML is read from front to back, and who has met a mistake cannot go on behind it. So the list is read once more for
-//! each, up to a limit, without what has been read already.
 
 use std::collections::HashSet;
+use std::marker::PhantomData;
 use std::path::Path;
 use std::sync::Arc;
 
-use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, SeqAccess, Visitor};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::mistake::{Mistake, refused};
+use super::mistake::Mistake;
 use super::scrape_job::ScrapeJob;
 use super::sections::global::Global;
-use super::sections::read_key;
 use super::sections::scrape::Job;
-use super::{read_text, shown, yaml};
+use super::yaml::{Dialect, NodeValue, YamlDocument};
+use super::{read_text, shown};
 
 /// The most mistakes that are looked for in one file. Jobs behind the last one are left out.
 const MISTAKES_MAX: usize = 20;
@@ -40,23 +38,24 @@ pub(super) struct JobReader<'a> {
     pub(super) mistakes: Vec<Mistake>,
     /// Files that are not there, which Prometheus does not mind.
     pub(super) missing: Vec<Mistake>,
+    /// About text that is not read.
+    pub(super) warnings: Vec<String>,
     names: HashSet<String>,
     global: &'a Global,
-}
-
-/// The rest of a list of jobs, which begins behind the first `next` ones.
-struct Rest<'a, 'g> {
-    reader: &'a mut JobReader<'g>,
-    folder: &'a Path,
-    shown: &'a mut Vec<Value>,
-    next: &'a mut usize,
 }
 
 impl<'g> JobReader<'g> {
     /// Goes on behind the `jobs` that are known.
     pub(super) fn new(global: &'g Global, jobs: Vec<Arc<ScrapeJob>>) -> Self {
         let names = jobs.iter().map(|job| job.name.clone()).collect();
-        Self { jobs, mistakes: Vec::new(), missing: Vec::new(), names, global }
+        Self {
+            jobs,
+            mistakes: Vec::new(),
+            missing: Vec::new(),
+            warnings: Vec::new(),
+            names,
+            global,
+        }
     }
 
     /// Reads a file that has nothing but jobs.
@@ -70,28 +69,56 @@ impl<'g> JobReader<'g> {
                 return;
             }
         };
-        match yaml::read::<Option<JobFile>>(&text) {
-            Ok(Some(JobFile { scrape_configs: Some(_) })) => drop(self.read(&name, &text)),
-            Ok(_) => {}
-            Err(error) => self.mistakes.push(Mistake::new(&name, &error)),
-        }
+        let read = YamlDocument::parse(&text, Dialect::V2).and_then(|document| {
+            if document.read::<JobFile>()?.scrape_configs.is_some() {
+                self.read(&name, &document);
+            }
+            self.warnings
+                .extend(document.check_end().err().map(|it| Mistake::new(&name, &it).line));
+            Ok(())
+        });
+        self.mistakes.extend(read.err().map(|error| Mistake::new(&name, &error)));
     }
 
-    /// Reads `scrape_configs` in the `text` of a file. Relative paths begin in the file's folder.
-    pub(super) fn read(&mut self, name: &str, text: &str) -> ShownJobs {
+    /// Reads `scrape_configs` by Go's rules, or as YAML 1.2 if that makes more jobs valid.
+    pub(super) fn read(&mut self, name: &str, document: &YamlDocument<'_>) -> ShownJobs {
+        let known = self.jobs.len();
+        let (mut shown, mut mistakes) = self.read_list(name, document);
+        if !mistakes.is_empty()
+            && let Some(standard) = document.standard()
+        {
+            let mut other = Self::new(self.global, self.jobs[..known].to_vec());
+            let read = other.read_list(name, standard);
+            if other.jobs.len() > self.jobs.len() {
+                (self.jobs, self.names, (shown, mistakes)) = (other.jobs, other.names, read);
+            }
+        }
+        self.mistakes.extend(mistakes);
+        ShownJobs(shown)
+    }
+
+    /// Adds the valid jobs, and returns them as they are shown. Relative paths start in the file's directory.
+    fn read_list(&mut self, name: &str, document: &YamlDocument<'_>) -> (Vec<Value>, Vec<Mistake>) {
         let folder = Path::new(name).parent().unwrap_or_else(|| Path::new(""));
-        let (mut shown, mut next) = (Vec::new(), 0);
-        for _ in 0..MISTAKES_MAX {
-            let read = next;
-            let rest = Rest { reader: self, folder, shown: &mut shown, next: &mut next };
-            let Err(error) = read_key(text, "scrape_configs", rest) else { break };
-            self.mistakes.push(Mistake::new(name, &error));
-            if next == read {
-                // It is no list.
+        let (mut shown, mut mistakes) = (Vec::new(), Vec::new());
+        let Some(list) = document.root().entry("scrape_configs") else { return (shown, mistakes) };
+        let NodeValue::List(nodes) = &list.node.value else {
+            let error = document.error(list.node.place, "expected a list of jobs");
+            return (shown, vec![Mistake::new(name, &error)]);
+        };
+        for node in nodes.iter() {
+            let added = document.decode(node, PhantomData).and_then(|job| {
+                self.add(job, folder).map_err(|reason| document.error(node.place, &reason))
+            });
+            match added {
+                Ok(job) => shown.push(job),
+                Err(error) => mistakes.push(Mistake::new(name, &error)),
+            }
+            if mistakes.len() == MISTAKES_MAX {
                 break;
             }
         }
-        ShownJobs(shown)
+        (shown, mistakes)
     }
 
     /// Returns the job as it is shown.
@@ -106,47 +133,5 @@ impl<'g> JobReader<'g> {
         self.jobs.push(Arc::new(ScrapeJob::new(job, self.global)?));
         self.names.insert(name);
         Ok(shown)
-    }
-}
-
-impl<'de> DeserializeSeed<'de> for Rest<'_, '_> {
-    type Value = ();
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        deserializer.deserialize_seq(self)
-    }
-}
-
-impl<'de> Visitor<'de> for Rest<'_, '_> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("a list of jobs")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<(), A::Error> {
-        for _ in 0..*self.next {
-            list.next_element::<IgnoredAny>()?;
-        }
-        loop {
-            *self.next += 1;
-            if list.next_element_seed(NextJob(&mut self))?.is_none() {
-                return Ok(());
-            }
-        }
-    }
-}
-
-/// Reads one job. What is wrong between its settings is told here, where its place is still known.
-struct NextJob<'a, 'r, 'g>(&'a mut Rest<'r, 'g>);
-
-impl<'de> DeserializeSeed<'de> for NextJob<'_, '_, '_> {
-    type Value = ();
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        let job = Job::deserialize(deserializer)?;
-        let Rest { reader, folder, shown, .. } = self.0;
-        shown.push(reader.add(job, folder).map_err(|reason| refused(&reason))?);
-        Ok(())
     }
 }

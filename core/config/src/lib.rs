@@ -27,6 +27,7 @@ use model::Labels;
 
 pub mod aws_error;
 pub mod distinct;
+mod encoding;
 mod excerpt;
 mod flag;
 mod glob;
@@ -54,7 +55,9 @@ use outline::Outline;
 use scrape_job::{ScrapeJob, ScrapeSettings};
 use sections::global::Global;
 use sections::{Archive, Sections};
+use yaml::{Dialect, YamlDocument};
 
+pub use encoding::{decode_text, decode_text_lossy};
 pub use excerpt::without_passwords;
 pub use flag::{parse_bytes, parse_count, parse_duration, parse_ms};
 pub use glob::{GlobMatches, glob, glob_matches, matching};
@@ -176,30 +179,28 @@ impl ConfigFile {
     /// When the file cannot be read.
     pub fn digest(path: &Path) -> Result<u64, Error> {
         let text = read_text(path)?;
-        let (sections, _) = Sections::read(
-            &path.display().to_string(),
-            &text,
-            &["rule_files", "scrape_config_files"],
-        );
         let mut hasher = DefaultHasher::new();
         text.hash(&mut hasher);
-        NamedFiles::new(&sections).hash(&mut hasher);
+        if let Ok(document) = YamlDocument::parse(&text, Dialect::V2) {
+            let keys = ["rule_files", "scrape_config_files"];
+            let (sections, _) = Sections::read(&path.display().to_string(), &document, &keys);
+            NamedFiles::new(&sections).hash(&mut hasher);
+        }
         Ok(hasher.finish())
     }
 
     fn parse(name: &str, text: &str, value_of: impl Fn(&str) -> String) -> Result<Self, Mistake> {
-        // A file of nothing but comments is YAML's null.
-        let outline: Option<Outline> =
-            yaml::read(text).map_err(|error| Mistake::new(name, &error))?;
-        let outline = outline.unwrap_or_default();
+        let in_error = |error| Mistake::new(name, &error);
+        let document = YamlDocument::parse(text, Dialect::V2).map_err(in_error)?;
+        let outline: Outline = document.read().map_err(in_error)?;
         let external_labels = Labels::from_pairs(
             outline
                 .external_labels()
                 .map(|(name, value)| (name, variables::expand(value, &value_of))),
         );
-        let archive = sections::read_archive(name, text)?;
+        let archive = sections::read_archive(name, &document)?;
         let present = outline.sections();
-        let (mut sections, mistakes) = Sections::read(name, text, &present);
+        let (mut sections, mistakes) = Sections::read(name, &document, &present);
         let (scrape_mistakes, mistakes): (Vec<_>, Vec<_>) =
             mistakes.into_iter().partition(|(key, _)| SCRAPING.contains(key));
         let (rule_mistakes, mistakes): (Vec<_>, Vec<_>) =
@@ -219,8 +220,10 @@ impl ConfigFile {
             named: NamedFiles::new(&sections),
             ..Self::default()
         };
+        file.unused.extend(document.check_end().err().map(|error| in_error(error).line));
         if present.contains(&"scrape_configs") {
-            sections.scrape_configs = Some(file.add_jobs(&sections, |jobs| jobs.read(name, text)));
+            sections.scrape_configs =
+                Some(file.add_jobs(&sections, |jobs| jobs.read(name, &document)));
         }
         file.shown = shown::yaml(&sections, &file.external_labels)
             .map_err(|reason| Mistake::between_lines(name, &reason))?;
@@ -249,6 +252,7 @@ impl ConfigFile {
         self.jobs = reader.jobs;
         self.scrape_mistakes.extend(reader.mistakes);
         self.missing.extend(reader.missing);
+        self.unused.extend(reader.warnings);
         read
     }
 
@@ -337,27 +341,13 @@ impl Error {
     }
 }
 
-/// Reads a file in UTF-8, or in UTF-16 with a byte order mark.
+/// Reads a file in UTF-8, or in UTF-16 with a byte order mark. The mark is removed.
 ///
 /// # Errors
 /// When it cannot be read or decoded.
 pub fn read_text(path: &Path) -> Result<String, Error> {
     let in_error = |source| Error::Read { path: path.to_owned(), source };
-    std::fs::read(path).and_then(decoded).map_err(in_error)
-}
-
-/// A file's text. Editors on Windows may write UTF-16, which a byte order mark at the beginning tells.
-fn decoded(bytes: Vec<u8>) -> Result<String, std::io::Error> {
-    let invalid = |error| std::io::Error::new(std::io::ErrorKind::InvalidData, error);
-    let units = |unit: fn([u8; 2]) -> u16| -> Vec<u16> {
-        bytes[2..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect()
-    };
-    let units = match bytes.as_slice() {
-        [0xff, 0xfe, ..] => units(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => units(u16::from_be_bytes),
-        _ => return String::from_utf8(bytes).map_err(|error| invalid(error.to_string())),
-    };
-    String::from_utf16(&units).map_err(|error| invalid(error.to_string()))
+    std::fs::read(path).and_then(|bytes| decode_text(&bytes)).map_err(in_error)
 }
 
 /// The value of a variable of the environment; empty when it is not set, which is reported.

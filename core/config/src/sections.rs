@@ -20,10 +20,9 @@ pub mod scrape;
 pub mod storage;
 pub mod tracing;
 
-use std::marker::PhantomData;
 use std::path::Path;
 
-use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde::de::{DeserializeOwned, Deserializer};
 use serde::{Deserialize, Serialize};
 
 use super::distinct::Distinct;
@@ -31,7 +30,7 @@ use super::inline::Checked;
 use super::jobs::ShownJobs;
 use super::mistake::{Mistake, refused};
 use super::values::join_folder;
-use super::yaml;
+use super::yaml::{Dialect, YamlDocument};
 use client::Http;
 
 pub use storage::Archive;
@@ -60,8 +59,8 @@ pub struct PathPattern(pub(super) String);
 
 /// `storage` without what has no effect in it.
 #[derive(Debug, Deserialize)]
-struct ArchiveOf<T> {
-    archive: Option<T>,
+struct ArchiveOf {
+    archive: Option<Archive>,
 }
 
 impl Sections {
@@ -69,10 +68,10 @@ impl Sections {
     /// each of the others, with its key.
     pub(super) fn read(
         name: &str,
-        text: &str,
+        document: &YamlDocument<'_>,
         present: &[&str],
     ) -> (Self, Vec<(&'static str, Mistake)>) {
-        let mut reader = Reader { name, text, present, mistakes: Vec::new() };
+        let mut reader = Reader { name, document, present, mistakes: Vec::new() };
         let mut sections = Self {
             global: reader.section("global"),
             runtime: reader.section("runtime"),
@@ -113,74 +112,35 @@ impl Sections {
 }
 
 /// Reads `storage.archive`. A mistake elsewhere in `storage` is none here: a node has started with it before.
-pub(super) fn read_archive(name: &str, text: &str) -> Result<Option<Archive>, Mistake> {
-    let has_archive = read_section::<ArchiveOf<IgnoredAny>>(text, "storage")
-        .is_ok_and(|storage| storage.is_some_and(|storage| storage.archive.is_some()));
-    if !has_archive {
+pub(super) fn read_archive(
+    name: &str,
+    document: &YamlDocument<'_>,
+) -> Result<Option<Archive>, Mistake> {
+    let storage = document.root().entry("storage");
+    if storage.is_none_or(|storage| storage.node.entry("archive").is_none()) {
         return Ok(None);
     }
-    let storage = read_section::<ArchiveOf<Archive>>(text, "storage");
+    let storage = document.in_dialect(Dialect::Own).read_key::<ArchiveOf>("storage");
     let storage = storage.map_err(|error| Mistake::new(name, &error))?;
     Ok(storage.and_then(|storage| storage.archive))
 }
 
-/// Reads one section by itself, so that a mistake in another hides none in this one.
-pub(super) fn read_section<T: DeserializeOwned>(
-    text: &str,
-    key: &'static str,
-) -> Result<Option<T>, serde_saphyr::Error> {
-    read_key(text, key, PhantomData::<Option<T>>).map(Option::flatten)
-}
-
-/// Has `seed` read what stands at a key of the file; `None` if the key is not there.
-pub(super) fn read_key<'de, S: DeserializeSeed<'de>>(
-    text: &'de str,
-    key: &'static str,
-    seed: S,
-) -> Result<Option<S::Value>, serde_saphyr::Error> {
-    serde_saphyr::with_deserializer_from_str_with_options(text, yaml::limits(), |deserializer| {
-        deserializer.deserialize_map(Only(key, seed))
-    })
-}
-
-struct Reader<'a> {
+struct Reader<'a, 't> {
     name: &'a str,
-    text: &'a str,
+    document: &'a YamlDocument<'t>,
     present: &'a [&'a str],
     mistakes: Vec<(&'static str, Mistake)>,
 }
 
-impl Reader<'_> {
+impl Reader<'_, '_> {
     fn section<T: DeserializeOwned>(&mut self, key: &'static str) -> Option<T> {
         if !self.present.contains(&key) {
             return None;
         }
-        read_section(self.text, key).unwrap_or_else(|error| {
+        self.document.read_key(key).unwrap_or_else(|error| {
             self.mistakes.push((key, Mistake::new(self.name, &error)));
             None
         })
-    }
-}
-
-/// Reads one key of a mapping.
-struct Only<S>(&'static str, S);
-
-impl<'de, S: DeserializeSeed<'de>> Visitor<'de> for Only<S> {
-    type Value = Option<S::Value>;
-
-    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("a mapping")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-        let (wanted, mut seed, mut section) = (self.0, Some(self.1), None);
-        while let Some(key) = map.next_key::<String>()? {
-            match seed.take_if(|_| key == wanted) {
-                Some(seed) => section = Some(map.next_value_seed(seed)?),
-                None => drop(map.next_value::<IgnoredAny>()?),
-            }
-        }
-        Ok(section)
     }
 }
 

@@ -164,7 +164,7 @@ fn a_typing_mistake_is_shown_in_its_place() {
              --> prometheus.yml:1:9
               |
             1 | global: [
-              |         ^ expected mapping start"#]],
+              |         ^ this bracket is not closed"#]],
     );
     check(
         "global: {}\nglobal: {}\n",
@@ -277,7 +277,7 @@ storage:
 #[test]
 fn no_node_starts_with_a_mistake_in_how_long_the_archive_keeps_samples() {
     for (archive, told) in [
-        ("5y", "expected mapping start"),
+        ("5y", "expected a mapping"),
         ("{retentoin: {}}", "did you mean `retention`?"),
         ("{retention: {raw: 15d}}", "unknown key `raw`, expected one of 5m, 1h, 1d"),
         ("{retention: {5m: 60}}", "write 60s for seconds"),
@@ -299,10 +299,10 @@ fn a_node_starts_with_any_other_mistake_in_its_storage_section() {
         ("{archiv: {}}", "did you mean `archive`?"),
         ("{tsdb: {retention: {tiem: 15d}}}", "did you mean `time`?"),
         ("{tsdb: {retention: {percentage: 200}}}", "must be between 0 and 100"),
-        ("{tsdb: 15d}", "expected mapping start"),
-        ("{exemplars: {max_exemplars: many}}", "invalid i64"),
-        ("/var/lib/varve", "expected mapping start"),
-        ("[]", "expected mapping start"),
+        ("{tsdb: 15d}", "expected a mapping"),
+        ("{exemplars: {max_exemplars: many}}", "expected an integer"),
+        ("/var/lib/varve", "expected a mapping"),
+        ("[]", "expected a mapping"),
     ] {
         let seen = mistakes(&format!("storage: {storage}\n"));
         assert_eq!(seen.len(), 1, "{storage}\n{seen:#?}");
@@ -448,10 +448,9 @@ fn a_file_is_read_as_windows_editors_save_it() {
         [0xff, 0xfe].into_iter().chain(little).collect(),
         [0xfe, 0xff].into_iter().chain(big).collect(),
     ] {
-        let file = parse(&decoded(bytes).unwrap()).unwrap();
+        let file = parse(&decode_text(&bytes).unwrap()).unwrap();
         assert_eq!(file.external_labels().to_string(), r#"{city="Köln"}"#);
     }
-    assert!(decoded(b"city: K\xf6ln".to_vec()).is_err());
 }
 
 #[test]

@@ -12,6 +12,7 @@ use model::time::{format_duration, parse_duration_ms};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::mistake::refused;
+use super::yaml::literal;
 
 /// Labels with their values.
 pub type LabelSet = BTreeMap<String, Text>;
@@ -45,7 +46,7 @@ pub struct Size {
     pub bytes: u64,
 }
 
-/// A whole number from 0, also as `1e6`.
+/// A whole number from 0, in any of YAML's spellings, such as `1.5e+06`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 #[serde(transparent)]
 pub struct Count(pub u64);
@@ -173,7 +174,7 @@ impl FromStr for Count {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let count = super::parse_count(&text.replace('_', "")).ok();
+        let count = literal::integer(text);
         let count = count.and_then(|count| u64::try_from(count).ok());
         count.map(Self).ok_or_else(|| format!("not a non-negative integer: {text:?}"))
     }

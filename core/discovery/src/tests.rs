@@ -13,7 +13,7 @@ const MOMENT: Duration = Duration::from_secs(2);
 
 /// How jobs are written in a configuration.
 fn targets(yaml: &str) -> Arc<Targets> {
-    let job: Job = serde_saphyr::from_str(&format!("job_name: test\n{yaml}")).unwrap();
+    let job: Job = config::yaml::read(&format!("job_name: test\n{yaml}")).unwrap();
     Arc::new(job.inline)
 }
 
@@ -112,7 +112,7 @@ async fn changes_are_taken_up_soon_but_at_most_once_a_second() {
         for i in 0..25 {
             groups.replace(job::listed_group(
                 i.to_string(),
-                &serde_saphyr::from_str("targets: [a]").unwrap(),
+                &config::yaml::read("targets: [a]").unwrap(),
             ));
             tokio::time::sleep(Duration::from_millis(100)).await;
         }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use alerting::config::AlertmanagerConfig;
-use anyhow::{Context, bail};
+use anyhow::bail;
 use ruler::TemplateFiles;
 
 use crate::cli::print;
@@ -25,7 +25,7 @@ pub(super) fn check(files: &[PathBuf]) -> anyhow::Result<()> {
 /// Reads the file that rulers would be given.
 fn read(path: &Path) -> anyhow::Result<AlertmanagerConfig> {
     let name = path.display().to_string();
-    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
+    let text = config::read_text(path)?;
     AlertmanagerConfig::read(&name, &text).map_err(|mistake| anyhow::anyhow!(mistake.line))
 }
 

@@ -143,12 +143,16 @@ impl Rules {
     }
 }
 
-/// At most one byte more than a file may have, so that the reader sees that it is too long.
+/// Reads and decodes a file with rules or tests.
 pub(crate) fn read(file: impl Read) -> io::Result<String> {
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let bytes_max = u64::try_from(RULE_FILE_BYTES_MAX).unwrap_or(u64::MAX);
-    file.take(bytes_max.saturating_add(1)).read_to_string(&mut text)?;
-    Ok(text)
+    if file.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)? > RULE_FILE_BYTES_MAX {
+        return Err(io::Error::other(format!(
+            "rule file size exceeds the limit of {bytes_max} bytes"
+        )));
+    }
+    config::decode_text(&bytes)
 }
 
 #[cfg(test)]

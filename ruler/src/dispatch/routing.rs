@@ -141,7 +141,7 @@ fn read_text(path: &Path) -> Result<String, String> {
     if bytes > FILE_BYTES_MAX {
         return Err(format!("{name} has {bytes} bytes, but the limit is {FILE_BYTES_MAX}"));
     }
-    fs::read_to_string(path).map_err(|error| format!("cannot read {name}: {error}"))
+    config::read_text(path).map_err(|error| error.to_string())
 }
 
 impl Routing {

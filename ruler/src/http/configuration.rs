@@ -81,7 +81,7 @@ async fn set(
         let text = format!("a configuration must not exceed {BODY_BYTES_MAX} bytes");
         Failure::new(FailureKind::TooLarge, "err-varve-bad-alertmanager-config", text)
     })?;
-    let posted: PostedConfiguration = yaml::read(&String::from_utf8_lossy(&body))
+    let posted: PostedConfiguration = yaml::read(&config::decode_text_lossy(&body))
         .map_err(|error| invalid(format!("error marshalling YAML Alertmanager config: {error}")))?;
     let external_labels = api.parts.settings.borrow().external_labels.clone();
     let value = posted
@@ -193,7 +193,7 @@ mod tests {
         assert_eq!(site.ask("GET", PATH, "").await, missing);
         assert_eq!(site.ask("POST", PATH, BODY).await, (201, String::new()));
         let (status, shown) = site.ask("GET", PATH, "").await;
-        let read = |text: &str| serde_saphyr::from_str::<serde_json::Value>(text).unwrap();
+        let read = |text: &str| config::yaml::read::<serde_json::Value>(text).unwrap();
         assert_eq!((status, read(&shown)), (200, read(BODY)));
         site.at(2).await;
         let (_, status) = site.ask("GET", "/alerting/alertmanager/api/v2/status", "").await;

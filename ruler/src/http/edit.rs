@@ -95,8 +95,8 @@ async fn set(
         promql: api.parts.evaluator.parse_options(),
         ..RuleFileOptions::default()
     };
-    let text =
-        String::from_utf8(body.into()).map_err(|_| invalid("unable to decode rule group"))?;
+    let text = config::decode_text(&body)
+        .map_err(|error| invalid(format!("unable to decode rule group: {error}")))?;
     let rules = RuleGroup::read(&text, &options).map_err(|errors| {
         let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
         invalid(errors.join(", "))
@@ -229,7 +229,7 @@ impl RulesApi {
         let mut namespaces: BTreeMap<String, Vec<Value>> = BTreeMap::new();
         for (record, GroupRecord { yaml, .. }) in self.records_of(tenant, namespace).await? {
             let id = RuleGroupId::from_unit(&record.key);
-            let group = serde_saphyr::from_str(&yaml);
+            let group = config::yaml::read(&yaml);
             if let (Some(id), Ok(group)) = (id, group) {
                 namespaces.entry(id.namespace).or_default().push(group);
             }

@@ -108,7 +108,7 @@ impl Sender {
 
 fn sender(settings: &str, source: ConfigSource) -> Result<Sender, String> {
     let mut receiver: Receiver =
-        serde_saphyr::from_str(&format!("{{name: team, {settings}}}")).unwrap();
+        config::yaml::read(&format!("{{name: team, {settings}}}")).unwrap();
     receiver.complete(&Global::default()).unwrap();
     let settings = SenderSettings {
         receivers: vec![receiver],

@@ -2,9 +2,9 @@
 
 use config::inline::{Check, Checked};
 use config::values::{LabelSet, Period};
+use config::yaml::Spanned;
 use model::Matcher;
 use serde::{Deserialize, Serialize};
-use serde_saphyr::Spanned;
 
 use super::matchers::{self, MatcherLines, RegexMatchers, ValueMatchers};
 

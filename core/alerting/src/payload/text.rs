@@ -97,7 +97,7 @@ pub(super) fn read_secret(
 /// What a text means in YAML, unless that is a text.
 fn read_value(text: String) -> Value {
     // Most of what is no text is JSON, which is read faster.
-    let value = serde_json::from_str(&text).ok().or_else(|| serde_saphyr::from_str(&text).ok());
+    let value = serde_json::from_str(&text).ok().or_else(|| config::yaml::output_value(&text));
     match value {
         Some(Value::String(_)) | None => Value::String(text),
         Some(value) => value,

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use config::mistake::nearest;
 use config::values::{Count, Period};
+use config::yaml::{NodeValue, Place, YamlEntry as Entry, YamlNode as Node};
 use model::labels::METRIC_NAME;
 use promql::expression::Expression;
 
-use super::node::{Entry, Node, NodeValue};
-use super::{Place, RuleFileError, RuleFileOptions};
+use super::{RuleFileError, RuleFileOptions};
 use crate::group::{AlertingRule, RecordingRule, Rule, RuleGroup, RuleText};
 
 /// The keys of a mapping.
@@ -86,7 +86,9 @@ impl<'a> Reader<'a> {
 
     pub(crate) fn groups(&mut self, root: &Node) -> Vec<RuleGroup> {
         let fields = self.fields(root, &FILE).unwrap_or_default();
-        self.list(&fields, "groups").iter().filter_map(|group| self.group(group)).collect()
+        // Go drops the empty items of a list.
+        let groups = self.list(&fields, "groups").iter().filter(|group| !group.is_null());
+        groups.filter_map(|group| self.group(group)).collect()
     }
 
     /// `None` if there is something else in the place of a group.
@@ -109,7 +111,8 @@ impl<'a> Reader<'a> {
         let labels = self.texts(&fields, "labels");
         self.check_label_names(&labels);
         let mut rules = vec![];
-        for (i, rule) in self.list(&fields, "rules").iter().enumerate() {
+        let written = self.list(&fields, "rules").iter().filter(|rule| !rule.is_null());
+        for (i, rule) in written.enumerate() {
             let rule_name = ["alert", "record"].iter().find_map(|key| rule.text_of(key));
             let rule_name = rule_name.unwrap_or_default();
             self.context = format!("group {name:?}, rule {}, {rule_name:?}: ", i + 1);
@@ -238,17 +241,21 @@ impl Reader<'_> {
             NodeValue::Text(_) => "a string",
             NodeValue::List(_) => "a list",
             NodeValue::Map(_) => "a mapping",
+            NodeValue::Invalid(reason) => return self.note(&[node.place], reason),
         };
         self.note(&[node.place], &format!("{what} must be {expected}, not {found}"));
     }
 
     pub(crate) fn fields<'n>(&mut self, node: &'n Node, keys: &Keys) -> Option<Fields<'n>> {
+        if node.is_null() {
+            return Some(Fields::new());
+        }
         let NodeValue::Map(entries) = &node.value else {
             self.note_kind(node, keys.what, "a mapping");
             return None;
         };
-        for entry in entries {
-            let key = entry.key.as_str();
+        for entry in entries.iter() {
+            let key = &*entry.key;
             if self.options.ignores_unknown_keys || keys.known.contains(&key) {
                 continue;
             }
@@ -257,7 +264,7 @@ impl Reader<'_> {
             let why = format!("field {key} not found in type {}{near}", keys.of);
             self.note(&[entry.place], &why);
         }
-        Some(entries.iter().map(|entry| (entry.key.as_str(), &entry.node)).collect())
+        Some(entries.iter().map(|entry| (&*entry.key, &entry.node)).collect())
     }
 
     pub(crate) fn list<'n>(&mut self, fields: &Fields<'n>, key: &str) -> &'n [Node] {
@@ -281,7 +288,7 @@ impl Reader<'_> {
         match &node.value {
             NodeValue::Null => None,
             NodeValue::Text(text) => Some(text),
-            NodeValue::List(_) | NodeValue::Map(_) => {
+            NodeValue::List(_) | NodeValue::Map(_) | NodeValue::Invalid(_) => {
                 self.note_kind(node, &format!("'{name}'"), "a string");
                 None
             }
@@ -299,7 +306,7 @@ impl Reader<'_> {
         };
         let text = |entry: &'n Entry| {
             let text = self.text_in(&entry.node, &entry.key).unwrap_or_default();
-            (entry.key.as_str(), (entry.place, text))
+            (&*entry.key, (entry.place, text))
         };
         entries.iter().map(text).collect()
     }

@@ -112,8 +112,8 @@ groups:
     check(
         "groups: [\n",
         expect![[r#"
-        r.yml: 1:9: unclosed bracket '['
-    "#]],
+            r.yml: 1:9: this bracket is not closed
+        "#]],
     );
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use chrono::DateTime;
+use config::yaml::{YamlNode as Node, literal};
 use model::time::format_duration;
 use model::{Labels, TimestampMs};
 
@@ -11,9 +12,8 @@ use super::{
     UnitTestFile,
 };
 use crate::alert::ALERT_NAME;
-use crate::rule_file::node::{Document, Node};
 use crate::rule_file::reader::{Fields, Keys, Reader};
-use crate::rule_file::{RuleFileError, RuleFileOptions};
+use crate::rule_file::{Document, RuleFileError, RuleFileOptions};
 use crate::zone::TimeZone;
 
 /// How often rules are evaluated unless the file says it.
@@ -192,22 +192,16 @@ impl Reader<'_> {
 
     fn is_true(&mut self, fields: &Fields<'_>, key: &str) -> bool {
         let Some((place, text)) = self.text(fields, key) else { return false };
-        match text {
-            "true" => true,
-            "false" => false,
-            _ => {
-                self.note(&[place], &format!("'{key}' must be true or false, not {text}"));
-                false
-            }
-        }
+        literal::boolean(text).unwrap_or_else(|| {
+            self.note(&[place], &format!("'{key}' must be true or false, not {text}"));
+            false
+        })
     }
 
     /// Zero if there is none.
     fn number(&mut self, fields: &Fields<'_>, key: &str) -> f64 {
         let Some((place, text)) = self.text(fields, key) else { return 0.0 };
-        // YAML has a point before what is no finite number, in small or large letters.
-        let plain = text.to_lowercase().replacen(".inf", "inf", 1).replacen(".nan", "nan", 1);
-        plain.parse().unwrap_or_else(|_| {
+        literal::float(text).or_else(|| text.parse().ok()).unwrap_or_else(|| {
             self.note(&[place], &format!("'{key}' must be a number, not {text}"));
             0.0
         })

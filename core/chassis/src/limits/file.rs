@@ -15,7 +15,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use config::mistake::{Mistake, refused, unknown_key};
-use config::{Error, read_text, yaml};
+use config::yaml::{Dialect, YamlDocument};
+use config::{Error, read_text};
 use model::TenantId;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
 
@@ -81,11 +82,10 @@ impl LimitsFile {
     /// For the first mistake in it.
     pub fn parse(name: &str, text: &str, default: &Arc<TenantLimits>) -> Result<Self, Mistake> {
         let mut sections = Sections { default, tenants: None, unused: BTreeSet::new() };
-        let read = serde_saphyr::with_deserializer_from_str_with_options(
-            text,
-            yaml::limits(),
-            |document| Mapping(&mut sections).deserialize(document),
-        );
+        let read = YamlDocument::parse(text, Dialect::Own).and_then(|document| {
+            document.check_end()?;
+            document.decode(document.root(), Mapping(&mut sections))
+        });
         read.map_err(|error| Mistake::new(name, &error))?;
         let overrides = sections.tenants.ok_or_else(|| {
             let reason = "overrides is missing; write `overrides: {}` if no tenant has overrides";

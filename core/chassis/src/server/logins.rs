@@ -87,7 +87,7 @@ impl LoginFile {
     /// # Errors
     /// For the first thing in it that has no place there, and if nobody could log in.
     pub fn read(path: &Path) -> Result<Self, WebFileError> {
-        let written: Written = read_file(path)?;
+        let written: Written = read_file(path, config::yaml::Dialect::Own)?;
         let logins = written.logins.map(|Distinct(logins)| logins).unwrap_or_default();
         if logins.is_empty() {
             return Err(WebFileError::new(

@@ -16,8 +16,9 @@ use axum::http::header::{
 use axum::http::{HeaderName, HeaderValue};
 use config::inline::Checked;
 use config::mistake::{Mistake, refused};
+use config::read_text;
 use config::values::{Text, join_folder};
-use config::{read_text, yaml};
+use config::yaml::{Dialect, YamlDocument};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 
@@ -89,7 +90,7 @@ impl WebConfig {
     /// # Errors
     /// For the first thing in it that has no place there.
     pub fn read(path: &Path) -> Result<Self, WebFileError> {
-        let mut config: Self = read_file(path)?;
+        let mut config: Self = read_file(path, Dialect::V3)?;
         if let Some(Checked(tls)) = &mut config.tls_server_config {
             let folder = path.parent().unwrap_or_else(|| Path::new(""));
             tls.files_mut().into_iter().flatten().for_each(|path| join_folder(folder, path));
@@ -106,9 +107,16 @@ impl WebConfig {
 }
 
 /// Reads a file of the web server; an empty one is a `T` without anything.
-pub(super) fn read_file<T: DeserializeOwned + Default>(path: &Path) -> Result<T, WebFileError> {
+pub(super) fn read_file<T: DeserializeOwned + Default>(
+    path: &Path,
+    dialect: Dialect,
+) -> Result<T, WebFileError> {
     let text = read_text(path).map_err(|error| WebFileError(error.to_string()))?;
-    let read: Result<Option<T>, _> = yaml::read(&text);
+    let read = YamlDocument::parse(&text, dialect).and_then(|document| {
+        // Ignoring a second document could leave the server without its passwords.
+        document.check_end()?;
+        document.read::<Option<T>>()
+    });
     let read = read.map_err(|error| {
         // One line, without the lines around the mistake.
         WebFileError(Mistake::new(&path.display().to_string(), &error).line)

@@ -192,7 +192,7 @@ mod tests {
 
     /// Reads a rule from a YAML mapping and compiles it; returns why that fails.
     fn refusal(rule: &str, names: ValidationScheme) -> Option<String> {
-        let rules: Result<Rules, _> = serde_saphyr::from_str(&format!("[{{{rule}}}]"));
+        let rules: Result<Rules, _> = crate::yaml::read(&format!("[{{{rule}}}]"));
         match rules {
             Ok(rules) => compile(Some(&rules), names).err(),
             Err(error) => Some(error.to_string()),
@@ -293,7 +293,7 @@ mod tests {
     #[test]
     fn a_key_without_a_value_is_empty() {
         let compiled = |rule: &str| {
-            let rules: Rules = serde_saphyr::from_str(&format!("[{{{rule}}}]")).unwrap();
+            let rules: Rules = crate::yaml::read(&format!("[{{{rule}}}]")).unwrap();
             compile(Some(&rules), ValidationScheme::Unset).unwrap()[0].settings().clone()
         };
         let default = RuleSettings { target_label: "a".to_owned(), ..RuleSettings::default() };

@@ -3,15 +3,9 @@
 use std::fmt::Display;
 
 use config::sections::discovery::lists::Static;
-use serde_saphyr::{Options, budget, options};
 
 use crate::group::TargetGroup;
 use crate::job::listed_group;
-use crate::provider::answer::ANSWER_BYTES_MAX;
-
-/// How many texts, lists and maps a list in YAML may have: some hundred thousand groups. The reader's own limit is meant
-/// for files that people write.
-const YAML_NODES_MAX: usize = 10_000_000;
 
 /// How a list is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,9 +23,14 @@ pub(crate) fn read_list(
 ) -> Result<Vec<TargetGroup>, String> {
     // Nothing but comments is YAML's null. Go takes null for an empty list.
     let lists: Option<Vec<Option<Static>>> = match format {
+        // UTF-16, which PowerShell writes.
+        ListFormat::Json if matches!(bytes, [0xff | 0xfe, ..]) => {
+            config::json::read(config::decode_text(bytes).map_err(text)?.as_bytes())
+                .map_err(text)?
+        }
         ListFormat::Json => config::json::read(bytes).map_err(text)?,
         ListFormat::Yaml => {
-            serde_saphyr::from_slice_with_options(bytes, yaml_options()).map_err(text)?
+            config::yaml::read(&config::decode_text(bytes).map_err(text)?).map_err(text)?
         }
     };
     let lists = lists.unwrap_or_default().into_iter().enumerate();
@@ -46,18 +45,6 @@ pub(crate) fn read_list(
             Ok(group)
         })
         .collect()
-}
-
-fn yaml_options() -> Options {
-    options! {
-        budget: budget! {
-            max_nodes: YAML_NODES_MAX,
-            max_events: 2 * YAML_NODES_MAX,
-            max_total_scalar_bytes: ANSWER_BYTES_MAX,
-        },
-        // Labels such as `__param_token` are secrets.
-        with_snippet: false,
-    }
 }
 
 fn text(error: impl Display) -> String {

@@ -92,7 +92,8 @@ fn google_login(settings: &GoogleIam) -> Result<Checked<OAuth2>, String> {
          for an identity",
     )?;
     let wrong = |why: &str| format!("google_iam: {file}: {why}");
-    let text = fs::read(file).map_err(|error| wrong(&error.to_string()))?;
+    let text = fs::read(file).map(|bytes| config::decode_text_lossy(&bytes).into_bytes());
+    let text = text.map_err(|error| wrong(&error.to_string()))?;
     let key: Value = serde_json::from_slice(&text).map_err(|error| wrong(&error.to_string()))?;
     if key["type"] != "service_account" {
         return Err(wrong("not a service account key"));

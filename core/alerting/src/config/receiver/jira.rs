@@ -1,14 +1,12 @@
 //! `jira_configs`: issues at Jira, one for each group of alerts.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use config::inline::Check;
 use config::values::{HttpUrl, Period, is_given};
-use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
-use serde::de::{MapAccess, SeqAccess, Visitor};
-use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::{Number, Value};
+use config::yaml::Shorthand;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use url::Url;
 
 use super::Settings;
@@ -46,7 +44,7 @@ pub struct Jira {
 
 /// A text of an issue, and whether later notifications change it.
 #[derive(Debug, Clone, Default, Deserialize, Serialize)]
-#[serde(from = "WrittenText")]
+#[serde(from = "Shorthand<String, TextMapping>")]
 pub struct JiraText {
     /// The default text unless given.
     pub template: Option<String>,
@@ -55,7 +53,8 @@ pub struct JiraText {
 }
 
 /// Labels of an issue, and whether later notifications change them.
-#[derive(Debug, Clone, Default, Serialize)]
+#[derive(Debug, Clone, Default, Deserialize, Serialize)]
+#[serde(from = "Shorthand<Vec<String>, LabelsMapping>")]
 pub struct JiraLabels {
     /// Templates.
     pub values: Option<Vec<String>>,
@@ -63,21 +62,12 @@ pub struct JiraLabels {
     pub enable_update: Option<bool>,
 }
 
-/// The two ways to write a text.
 #[derive(Deserialize)]
-#[serde(
-    untagged,
-    deny_unknown_fields,
-    expecting = "must be a string, or have the keys template and enable_update"
-)]
-enum WrittenText {
-    Plain(String),
-    Number(Number),
-    Mapping { template: Option<String>, enable_update: Option<bool> },
+#[serde(deny_unknown_fields)]
+struct TextMapping {
+    template: Option<String>,
+    enable_update: Option<bool>,
 }
-
-/// Reads a list or a [`LabelsMapping`]. An untagged enum would reject labels that look like numbers.
-struct LabelsVisitor;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -133,36 +123,24 @@ impl Settings for Jira {
     }
 }
 
-impl From<WrittenText> for JiraText {
-    fn from(written: WrittenText) -> Self {
+impl From<Shorthand<String, TextMapping>> for JiraText {
+    fn from(written: Shorthand<String, TextMapping>) -> Self {
         match written {
-            WrittenText::Plain(text) => Self { template: Some(text), enable_update: None },
-            WrittenText::Number(number) => WrittenText::Plain(number.to_string()).into(),
-            WrittenText::Mapping { template, enable_update } => Self { template, enable_update },
+            Shorthand::Short(text) => Self { template: Some(text), enable_update: None },
+            Shorthand::Mapping(TextMapping { template, enable_update }) => {
+                Self { template, enable_update }
+            }
         }
     }
 }
 
-impl<'de> Deserialize<'de> for JiraLabels {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(LabelsVisitor)
-    }
-}
-
-impl<'de> Visitor<'de> for LabelsVisitor {
-    type Value = JiraLabels;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list of strings, or the keys values and enable_update")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<JiraLabels, A::Error> {
-        let values = Vec::deserialize(SeqAccessDeserializer::new(list))?;
-        Ok(JiraLabels { values: Some(values), enable_update: None })
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<JiraLabels, A::Error> {
-        let mapping = LabelsMapping::deserialize(MapAccessDeserializer::new(map))?;
-        Ok(JiraLabels { values: mapping.values, enable_update: mapping.enable_update })
+impl From<Shorthand<Vec<String>, LabelsMapping>> for JiraLabels {
+    fn from(written: Shorthand<Vec<String>, LabelsMapping>) -> Self {
+        match written {
+            Shorthand::Short(values) => Self { values: Some(values), enable_update: None },
+            Shorthand::Mapping(LabelsMapping { values, enable_update }) => {
+                Self { values, enable_update }
+            }
+        }
     }
 }

@@ -119,7 +119,7 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     (
         "jira_configs: [{project: a, issue_type: b, summary: {text: c}}]",
-        "must be a string, or have the keys template and enable_update",
+        "expected one of template, enable_update",
     ),
     ("incidentio_configs: [{}]", "one of url or url_file must be configured"),
     (

@@ -1,7 +1,6 @@
 //! What the files of `--web.config.file` and `--web.logins.file` ask of callers.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -107,7 +106,7 @@ impl WebFile {
                 format!("it {change} the server's certificate; restart the node to apply this");
             return Err(WebFileError::new(path, reason));
         }
-        let asks_for_nothing = || fs::read_to_string(path).is_ok_and(|text| text.trim() == "{}");
+        let asks_for_nothing = || config::read_text(path).is_ok_and(|text| text.trim() == "{}");
         match reading.value.guards.check_kept(&before.guards) {
             Err(reason) if !asks_for_nothing() => Err(WebFileError::new(path, reason)),
             Ok(()) | Err(_) => Ok(reading),

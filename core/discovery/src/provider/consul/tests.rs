@@ -79,7 +79,7 @@ async fn consul(settings: &str, registry: Registry) -> (ConsulServices, Shared) 
     let yaml =
         format!("server: {address}\npath_prefix: consul\nrefresh_interval: 10ms\n{settings}");
     let environment = Environment::new(&chassis::Context::system());
-    let settings = serde_saphyr::from_str(&yaml).unwrap();
+    let settings = config::yaml::read(&yaml).unwrap();
     (ConsulServices::new(&settings, &environment).unwrap(), shared)
 }
 
@@ -176,7 +176,7 @@ fn settings_are_in_the_question() {
     let environment = Environment::new(&chassis::Context::system());
     let yaml = "{server: 'https://consul.test:8501', datacenter: dc1, namespace: a, partition: b, \
                 node_meta: {rack: 1}, allow_stale: false, token: secret}";
-    let consul = ConsulServices::new(&serde_saphyr::from_str(yaml).unwrap(), &environment).unwrap();
+    let consul = ConsulServices::new(&config::yaml::read(yaml).unwrap(), &environment).unwrap();
     assert_eq!(
         consul.url(&["health", "service", "a/b c"]).as_str(),
         "https://consul.test:8501/v1/health/service/a%2Fb%20c?node-meta=rack%3A1&dc=dc1&ns=a&partition=b"

@@ -29,7 +29,7 @@ enum Reply {
 }
 
 fn names(yaml: &str) -> DnsNames {
-    DnsNames::new(&serde_saphyr::from_str(yaml).unwrap())
+    DnsNames::new(&config::yaml::read(yaml).unwrap())
 }
 
 fn name(text: &str) -> Name {

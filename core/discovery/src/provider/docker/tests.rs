@@ -140,7 +140,7 @@ async fn an_engine_is_asked_by_tcp_and_by_its_socket() {
              {{name: status, values: [running]}}]}}"
         );
         let environment = Environment::new(&chassis::Context::system());
-        let settings = serde_saphyr::from_str(&yaml).unwrap();
+        let settings = config::yaml::read(&yaml).unwrap();
         let mut refreshed = DockerContainers::new(&settings, &environment).unwrap();
         let groups = refreshed.listing.list().await.unwrap();
         assert_eq!(groups[0].targets[0]["__address__"], "10.1.0.1:80", "{host}");

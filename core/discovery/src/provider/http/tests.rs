@@ -9,8 +9,7 @@ use crate::provider::tests::serve;
 
 fn listing(url: &str) -> HttpLists {
     let environment = Environment::new(&chassis::Context::system());
-    let settings =
-        serde_saphyr::from_str(&format!("{{url: '{url}', refresh_interval: 90s}}")).unwrap();
+    let settings = config::yaml::read(&format!("{{url: '{url}', refresh_interval: 90s}}")).unwrap();
     HttpLists::new(&settings, &environment).unwrap().listing
 }
 

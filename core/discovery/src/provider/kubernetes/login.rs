@@ -12,6 +12,7 @@ use base64::prelude::BASE64_STANDARD;
 use config::mistake::Mistake;
 use config::sections::client::{Http, HttpClient};
 use config::sections::discovery::kubernetes::Kubernetes;
+use config::yaml::{Dialect, YamlDocument};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -125,8 +126,10 @@ impl Login {
     }
 
     fn of_file(file: &Path) -> Result<Self, String> {
-        let text = std::fs::read_to_string(file).map_err(|error| error.to_string())?;
-        let config: KubeConfig = serde_saphyr::from_str(&text)
+        let text = std::fs::read(file).and_then(|bytes| config::decode_text(&bytes));
+        let text = text.map_err(|error| error.to_string())?;
+        let config: KubeConfig = YamlDocument::parse(&text, Dialect::Lenient)
+            .and_then(|document| document.read())
             .map_err(|error| Mistake::new("kubeconfig", &error).line)?;
         let context = find("context", config.contexts, &config.current_context)?;
         let cluster = find("cluster", config.clusters, &context.cluster)?;
