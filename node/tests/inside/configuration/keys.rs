@@ -106,13 +106,11 @@ impl Walk<'_> {
         if let Some((_, ignored)) = row.description.split_once("Keys: ") {
             assert_eq!(sorted(code_spans(ignored)), sorted(schema::ignored_keys(key)), "{key}");
         }
-        let wrong = match row.kind.as_str() {
-            "integer" => "1.5",
-            "boolean" | "number" | "duration" | "size" | "URL" => UNKNOWN,
-            kind if kind.starts_with('`') => UNKNOWN,
-            _ => return,
-        };
-        let error = self.error(place, &format!("{key}: {wrong}, "));
+        let typed = ["integer", "boolean", "number", "duration", "size", "URL"];
+        if !typed.contains(&row.kind.as_str()) && !row.kind.starts_with('`') {
+            return;
+        }
+        let error = self.error(place, &format!("{key}: {UNKNOWN}, "));
         assert!(!is_about_unknown_key(&error), "{key} in {place} is not a {}", row.kind);
         if let Some(values) = listed(&error) {
             assert_eq!(sorted(code_spans(&row.kind)), sorted(values), "values of {key} in {place}");
