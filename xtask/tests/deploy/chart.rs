@@ -245,7 +245,10 @@ fn the_ingress_sends_documented_paths_to_the_role_that_serves_them() {
             let expected = if item["post"]["tags"][0] == "Ingestion" || path == "/api/v1/status/ha"
             {
                 "varve-gateway"
-            } else if item["get"]["tags"][0] == "Alertmanager" || path.starts_with("/config/") {
+            } else if item["get"]["tags"][0] == "Alertmanager"
+                || path.starts_with("/config/")
+                || path == "/api/v1/status/buildinfo"
+            {
                 "varve-ruler"
             } else {
                 "varve-querier"

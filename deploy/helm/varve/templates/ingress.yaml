@@ -28,7 +28,8 @@ spec:
             pathType: Exact
             backend: {service: {name: {{ $name }}-gateway, port: {name: api}}}
           {{- end }}
-          {{- range list "/api/v2" "/config/v1/rules" "/alerting" "/alertmanager" }}
+          {{- /* Only a ruler's buildinfo enables Grafana's rule editor. */}}
+          {{- range list "/api/v2" "/config/v1/rules" "/alerting" "/alertmanager" "/api/v1/status/buildinfo" }}
           - path: {{ $prefix }}{{ . }}
             pathType: Prefix
             backend: {service: {name: {{ $name }}-ruler, port: {name: api}}}
