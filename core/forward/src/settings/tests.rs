@@ -72,5 +72,5 @@ remote_write:
     ];
     assert_eq!(settings.refused, expected);
     assert_eq!(settings.unused.len(), 1, "{settings:?}");
-    assert_eq!(settings_of(yaml, false).storages.len(), 2);
+    assert_eq!(settings_of(yaml, false).storages.len(), 3);
 }
