@@ -112,7 +112,7 @@ fn mistakes_are_named() {
             r#"[{"targets": ["a"], "labels": {"": "a"}}]"#,
             "group 1 has a label without a name",
         ),
-        ("a.yml", "- targets: 'localhost:9090'", "sequence"),
+        ("a.yml", "- targets: 'localhost:9090'", "expected a list"),
         ("a.json", "", "EOF while parsing"),
     ] {
         write(&folder, name, text);
