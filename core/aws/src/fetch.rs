@@ -54,8 +54,6 @@ enum Proof<'a> {
 struct StsResponse {
     #[serde(rename = "AssumeRoleResult", alias = "AssumeRoleWithWebIdentityResult")]
     result: Option<StsResult>,
-    #[serde(rename = "Error")]
-    error: Option<StsError>,
 }
 
 #[derive(Deserialize)]
@@ -70,6 +68,14 @@ struct StsError {
     code: String,
     #[serde(default)]
     message: String,
+}
+
+impl StsError {
+    /// Compatible servers differ in the elements around it.
+    fn find(body: &[u8]) -> Option<Self> {
+        let text = str::from_utf8(body).ok()?;
+        quick_xml::de::from_str(&text[text.find("<Error>")?..]).ok()
+    }
 }
 
 impl Fetcher {
@@ -171,7 +177,7 @@ impl Fetcher {
             exchange(&*self.transport, AwsRoute::Remote, request, TIMEOUT).await.map_err(failed)?;
         let parsed: StsResponse =
             quick_xml::de::from_reader(&response.body()[..]).unwrap_or_default();
-        if let Some(StsError { code, message }) = parsed.error {
+        if let Some(StsError { code, message }) = StsError::find(response.body()) {
             let message = without_token(&message, proof);
             return Err(ChainError::Rejected { role: role.arn.clone(), code, message });
         }

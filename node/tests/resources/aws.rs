@@ -179,6 +179,7 @@ fn a_profile_does_not_replace_the_identity_that_an_archive_had() {
     let instance = ("VARVE_ARCHIVE_INSTANCE_CREDENTIALS", "true");
     let agent = ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "URL/pod");
     for (variables, expected) in [
+        // Must be first: a version that ignores the metadata endpoint fails here, before it gets the flag.
         (&[agent][..], "base+team"),
         (&[instance, agent], "instance"),
         (&[agent, ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", "TOKEN")], "pod"),

@@ -97,3 +97,11 @@ async fn rotated_keys_are_used_and_a_partly_written_file_is_not() {
         assert_eq!(identity(&chain).await, expected);
     }
 }
+
+#[tokio::test]
+async fn an_error_of_sts_is_found_in_any_envelope() {
+    let (aws, chain) = expiring_in(0).await;
+    let body = "<R><Errors><Error><Code>C</Code><Message>a &amp; b</Message></Error></Errors></R>";
+    aws.fail(&[Fault::Respond(403, body)]);
+    assert_eq!(identity(&chain).await, "cannot assume the role web: C: a & b");
+}
