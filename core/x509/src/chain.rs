@@ -16,10 +16,12 @@ use crate::der::Der;
 use crate::error::{date, malformed, rejected};
 use crate::extensions::Extensions;
 use crate::pem::{self, Block};
-use crate::signature::verify_certificate;
+use crate::signature::{is_slow, verify_certificate};
 
 /// The most issuers and signatures that one verification tries.
 const STEPS_MAX: usize = 100;
+/// What a signature counts for if it takes milliseconds, during which the thread runs no other task.
+const SLOW_SIGNATURE_STEPS: usize = 12;
 
 const ANY_PURPOSE: Der<'_> = Der(&[85, 29, 37, 0]);
 const SERVER_AUTH: Der<'_> = Der(&[43, 6, 1, 5, 5, 7, 3, 1]);
@@ -142,7 +144,7 @@ impl Search<'_> {
         }
         for link in self.intermediates {
             if link.certificate.subject == issuer && !link.is_in(chain) {
-                self.step()?;
+                self.spend(1)?;
                 if self.complete(&[chain, &[link]].concat())? {
                     return Ok(true);
                 }
@@ -151,18 +153,19 @@ impl Search<'_> {
         Ok(false)
     }
 
-    fn step(&mut self) -> Result<(), Error> {
+    fn spend(&mut self, steps: usize) -> Result<(), Error> {
         let exhausted =
             || rejected("too many candidate chains; remove unneeded intermediate certificates");
-        self.steps_left = self.steps_left.checked_sub(1).ok_or_else(exhausted)?;
+        self.steps_left = self.steps_left.checked_sub(steps).ok_or_else(exhausted)?;
         Ok(())
     }
 
     /// Checks a chain whose last certificate is trusted.
     fn check(&mut self, chain: &[&Link<'_>]) -> Result<(), Error> {
         for (below, pair) in chain.windows(2).enumerate().rev() {
-            self.step()?;
-            verify_certificate(&pair[0].certificate, &pair[1].certificate)?;
+            let (certificate, issuer) = (&pair[0].certificate, &pair[1].certificate);
+            self.spend(if is_slow(certificate, issuer) { SLOW_SIGNATURE_STEPS } else { 1 })?;
+            verify_certificate(certificate, issuer)?;
             self.check_issuer(pair[1], below, below + 2 == chain.len())?;
         }
         let purpose = match self.peer {

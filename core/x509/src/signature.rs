@@ -133,6 +133,12 @@ pub(crate) fn verify_certificate(
     }
 }
 
+/// Whether [`verify_certificate`] needs [`ecdsa`], which is much slower than ring.
+pub(crate) fn is_slow(certificate: &Certificate<'_>, issuer: &Certificate<'_>) -> bool {
+    matches!(PublicKey::parse(issuer.key), Some(PublicKey::Ecdsa(Curve::P521, _)))
+        || matches!(Algorithm::parse(certificate.algorithm), Some(Algorithm::Ecdsa(Hash::Sha512)))
+}
+
 impl Hash {
     fn digest(self, message: &[u8]) -> Digest {
         let algorithm = match self {

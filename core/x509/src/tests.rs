@@ -3,6 +3,8 @@
 use std::process::Command;
 
 use num_bigint::BigUint;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType,
     date_time_ymd,
@@ -100,6 +102,57 @@ fn every_change_of_a_certificate_is_rejected() {
         }
     }
     assert_eq!(verify(&roots, &[leaf]), Ok(()));
+}
+
+/// The signature of a trusted certificate is not checked, so its damaged fields reach all later checks.
+#[test]
+fn a_damaged_ca_causes_no_panic_and_makes_no_expired_certificate_valid() {
+    let mut params = named("root");
+    let subtrees = |domain: &str, network: &str| {
+        vec![
+            rcgen::GeneralSubtree::DnsName(domain.to_owned()),
+            rcgen::GeneralSubtree::Rfc822Name(format!("u@{domain}")),
+            rcgen::GeneralSubtree::IpAddress(network.parse().unwrap()),
+        ]
+    };
+    params.name_constraints = Some(rcgen::NameConstraints {
+        permitted_subtrees: subtrees("a", "10.0.0.0/8"),
+        excluded_subtrees: subtrees("b", "::/0"),
+    });
+    params.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign];
+    let root = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    let mut params = named("leaf");
+    params.subject_alt_names.push(SanType::IpAddress([10, 0, 0, 1].into()));
+    params.not_after = date_time_ymd(2001, 1, 1);
+    let (leaf, mut random, mut accepted) = (issue(&params, &root), StdRng::seed_from_u64(1), 0);
+    for _ in 0..3_000 {
+        let mut damaged = root.der().to_vec();
+        for _ in 0..random.random_range(1..4) {
+            damaged[random.random_range(..root.der().len())] = random.random();
+        }
+        drop((CertificateNames::of(&damaged), names::verify_host(&damaged, "b")));
+        let trusted = TrustedAuthorities::of_system(vec![damaged.into()]);
+        let [in_1998, in_2004] = [250_000, 300_000].map(|hours| {
+            let now = UnixTime::since_unix_epoch(std::time::Duration::from_hours(hours));
+            trusted.verify(&leaf, &[], TlsPeer::Server, now).is_ok()
+        });
+        assert!(!in_2004);
+        accepted += u32::from(in_1998);
+    }
+    assert!((1..1_500).contains(&accepted), "{accepted}");
+}
+
+#[test]
+fn few_slow_signatures_are_checked() {
+    let directory = tempfile::tempdir().unwrap();
+    let [root, forged] = ["secp521r1", "prime256v1"].map(|curve| {
+        openssl(&directory, &format!("ecparam -genkey -name {curve} -out key"));
+        String::from_utf8(openssl(&directory, "x509 -new -key key -subj /CN=root")).unwrap()
+    });
+    let mut chain = certificates(forged.repeat(10).as_bytes());
+    chain.insert(0, issue(&named("leaf"), &authority("root")));
+    let error = verify(&root, &chain).unwrap_err();
+    assert!(error.contains("too many candidate chains"), "{error}");
 }
 
 #[test]

@@ -1,5 +1,8 @@
 //! Forms of HTTP/1 responses and of addresses.
 
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
 use super::Verdict::{Down, Up};
 use super::*;
 use crate::tests::encrypted::Authority;
@@ -97,23 +100,45 @@ async fn responses_and_addresses_get_the_verdict_of_prometheus() {
     compare(&targets).await;
 }
 
+/// The body of a response that arrives in pieces of this size.
+async fn receive(response: &[u8], piece_bytes: usize) -> Result<Vec<u8>, String> {
+    let (near, mut far) = tokio::io::duplex(piece_bytes);
+    let served = async move { respond(&mut far, response).await };
+    let received = async {
+        let mut connection = crate::http1::Connection::new(Box::new(near), None, None);
+        connection.send(&Request::default()).await?;
+        let mut body = Vec::new();
+        while let Some(piece) = poll_fn(|cx| connection.poll_body(cx)).await? {
+            body.extend(piece);
+        }
+        Ok(body)
+    };
+    tokio::join!(served, received).1
+}
+
+#[tokio::test]
+async fn a_damaged_response_has_the_same_result_however_it_is_split() {
+    let mut random = StdRng::seed_from_u64(1);
+    for (response, _) in RESPONSES.iter().cycle().take(3_000) {
+        let mut response = expand(response).to_vec();
+        for _ in 0..random.random_range(1..4) {
+            let texts: [&[u8]; 8] =
+                [b"", b"\r", b"\n", b" ", b":", b"0", b"ffffffffffffffff", &[random.random()]];
+            let at = random.random_range(..response.len());
+            let replaced = at..at + random.random_range(0..2);
+            response.splice(replaced, texts[random.random_range(..texts.len())].to_vec());
+        }
+        let split = receive(&response, random.random_range(1..20)).await;
+        assert_eq!(split, receive(&response, 4_096).await, "{}", response.escape_ascii());
+    }
+}
+
 #[tokio::test]
 async fn a_response_may_arrive_in_pieces_of_any_size() {
     for ((response, verdict), piece_bytes) in
         RESPONSES.iter().flat_map(|case| [1, 2, 7].map(|bytes| (case, bytes)))
     {
-        let (near, mut far) = tokio::io::duplex(piece_bytes);
-        let served = async move { respond(&mut far, &expand(response)).await };
-        let received = async {
-            let mut connection = crate::http1::Connection::new(Box::new(near), None, None);
-            connection.send(&Request::default()).await?;
-            let mut body = Vec::new();
-            while let Some(piece) = poll_fn(|cx| connection.poll_body(cx)).await? {
-                body.extend(piece);
-            }
-            Ok::<_, String>(body)
-        };
-        match (verdict, tokio::join!(served, received).1) {
+        match (verdict, receive(&expand(response), piece_bytes).await) {
             (Up, Ok(body)) => assert_eq!(body, PAGE.as_bytes(), "{response}"),
             (Down(text), Err(error)) => assert!(error.contains(text), "{response}: {error}"),
             (_, result) => panic!("{response}: {result:?}"),
