@@ -104,6 +104,11 @@ fn time(times: &mut Der<'_>) -> Option<i64> {
         _ => return None,
     };
     let text = format!("{century}{}", str::from_utf8(text).ok()?.replace('Z', "+0000"));
-    let parsed = |format| DateTime::parse_from_str(&text, format).ok();
+    let parsed = |format| {
+        let time = DateTime::parse_from_str(&text, format).ok()?;
+        // chrono also accepts spaces, missing digits and leap seconds.
+        (time.format(format).to_string() == text && time.timestamp_subsec_nanos() == 0)
+            .then_some(time)
+    };
     Some(parsed("%Y%m%d%H%M%S%z").or_else(|| parsed("%Y%m%d%H%M%z"))?.timestamp())
 }

@@ -59,8 +59,11 @@ impl<'a> Der<'a> {
 
     /// A boolean that defaults to false.
     pub(crate) fn flag(&mut self) -> Option<bool> {
-        match self.optional(BOOLEAN)?.0 {
-            [] | [0] => Some(false),
+        if !self.has(BOOLEAN) {
+            return Some(false);
+        }
+        match self.take(BOOLEAN)?.0 {
+            [0] => Some(false),
             [0xff] => Some(true),
             _ => None,
         }

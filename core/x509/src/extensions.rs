@@ -63,7 +63,11 @@ impl<'a> Extensions<'a> {
     /// Returns whether the whole extension is understood.
     fn read(&mut self, number: u8, mut value: Der<'a>) -> Option<bool> {
         match number {
-            KEY_USAGE => self.key_usage = value.take(BIT_STRING)?.0.get(1..)?,
+            KEY_USAGE => {
+                let (unused, bits) = value.take(BIT_STRING)?.0.split_first()?;
+                let zeros = bits.last().map_or(0, |last| last.trailing_zeros().min(7));
+                self.key_usage = (u32::from(*unused) <= zeros).then_some(bits)?;
+            }
             BASIC_CONSTRAINTS => {
                 let mut fields = value.take(SEQUENCE)?;
                 self.is_authority = Some(fields.flag()?);

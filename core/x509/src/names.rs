@@ -60,7 +60,7 @@ impl<'a> Name<'a> {
 
     pub(crate) fn read_constraint(der: &mut Der<'a>) -> Option<Self> {
         Self::read_any(der).filter(|name| match name {
-            Self::Ip(bytes) => matches!(bytes.len(), 8 | 32),
+            Self::Ip(bytes) => matches!(bytes.len(), 8 | 32) && is_mask(&bytes[bytes.len() / 2..]),
             Self::Email(text) | Self::Dns(text) | Self::Uri(text) => {
                 text.is_empty() || is_domain(text.strip_prefix('.').unwrap_or(text))
             }
@@ -94,6 +94,11 @@ impl fmt::Display for Name<'_> {
 pub(crate) fn address(bytes: &[u8]) -> Option<IpAddr> {
     let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
     v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok().map(|ip| ip.to_canonical())
+}
+
+/// Whether all set bits come first.
+fn is_mask(bytes: &[u8]) -> bool {
+    bytes.iter().flat_map(|byte| (0..8).map(move |bit| byte & (0x80 >> bit) == 0)).is_sorted()
 }
 
 /// Whether all labels are printable and none is empty. Quoting, which would give a name two spellings, is not accepted.

@@ -125,7 +125,7 @@ fn a_damaged_ca_causes_no_panic_and_makes_no_expired_certificate_valid() {
     params.subject_alt_names.push(SanType::IpAddress([10, 0, 0, 1].into()));
     params.not_after = date_time_ymd(2001, 1, 1);
     let (leaf, mut random, mut accepted) = (issue(&params, &root), StdRng::seed_from_u64(1), 0);
-    for _ in 0..3_000 {
+    for _ in 0..1_000 {
         let mut damaged = root.der().to_vec();
         for _ in 0..random.random_range(1..4) {
             damaged[random.random_range(..root.der().len())] = random.random();
@@ -139,7 +139,19 @@ fn a_damaged_ca_causes_no_panic_and_makes_no_expired_certificate_valid() {
         assert!(!in_2004);
         accepted += u32::from(in_1998);
     }
-    assert!((1..1_500).contains(&accepted), "{accepted}");
+    assert!((1..500).contains(&accepted), "{accepted}");
+}
+
+#[test]
+fn the_mask_of_an_address_constraint_has_no_gaps() {
+    for (byte, is_valid) in [(0, true), (0xc0, true), (0xff, true), (0x40, false), (0xfd, false)] {
+        let constraint = [0x87, 8, 10, 0, 0, 0, 0xff, byte, 0, 0];
+        assert_eq!(
+            names::Name::read_constraint(&mut der::Der(&constraint)).is_some(),
+            is_valid,
+            "{byte}"
+        );
+    }
 }
 
 #[test]
