@@ -46,5 +46,11 @@ fn read_password() -> anyhow::Result<String> {
     let mut password = read.context("cannot read the password from standard input")?;
     let length = password.trim_end_matches(['\r', '\n']).len();
     password.truncate(length);
+    if password.trim() != password {
+        writeln!(
+            io::stderr(),
+            "warning: the white space at the start or end is part of the password"
+        )?;
+    }
     Ok(password)
 }

@@ -186,8 +186,9 @@ fn folder_id(path: &Path) -> Option<String> {
 
 /// Whether a rule file ends before its first group. `groups: []` is explicit, and not empty.
 fn is_empty(text: &str) -> bool {
-    let mut lines = text.split(['\n', '\r', '\u{85}']).map(str::trim);
-    lines.all(|line| matches!(line, "" | "---" | "groups:" | "-") || line.starts_with('#'))
+    let lines = text.split(['\n', '\r', '\u{85}']).filter_map(|line| line.split('#').next());
+    let mut words = lines.flat_map(str::split_whitespace);
+    words.all(|word| matches!(word, "---" | "groups:" | "-") || word.starts_with('&'))
 }
 
 /// `None` if there is no such file.

@@ -65,6 +65,13 @@ impl RuleFile {
     ) -> Result<Self, Vec<RuleFileError>> {
         let document = read_document(name, text)?;
         let mut reader = Reader::new(name, options);
+        // With an indented first line, the list is outside of the document. That must not remove the file's rules.
+        let list = document.root.as_ref().and_then(|root| root.entry("groups"));
+        if let Some(next) = document.next
+            && list.is_some_and(|list| list.node.is_null() && list.place.column > next.column)
+        {
+            reader.note(&[next], "this line is indented less than 'groups'");
+        }
         let groups = document.root.map(|root| reader.groups(&root)).unwrap_or_default();
         let mut warnings = std::mem::take(&mut reader.warnings);
         let text = "only the first YAML document of a file is read; another one starts here";

@@ -210,3 +210,10 @@ fn the_deepest_routing_tree_fits_the_stack_of_a_thread() {
     let read = std::thread::spawn(move || AlertmanagerConfig::read("", &text).map(drop));
     assert_eq!(read.join().unwrap(), Ok(()));
 }
+
+#[test]
+fn a_misplaced_list_of_groups_is_not_taken_for_an_empty_one() {
+    let errors =
+        RuleFile::read("", " groups:\n- name: a", &RuleFileOptions::default()).unwrap_err();
+    assert_eq!(errors[0].to_string(), "2:1: this line is indented less than 'groups'");
+}

@@ -116,6 +116,8 @@ pub(super) fn read_archive(
     name: &str,
     document: &YamlDocument<'_>,
 ) -> Result<Option<Archive>, Mistake> {
+    // Ignoring a retention could delete samples.
+    document.check_not_ignored("archive").map_err(|error| Mistake::new(name, &error))?;
     let storage = document.root().entry("storage");
     if storage.is_none_or(|storage| storage.node.entry("archive").is_none()) {
         return Ok(None);

@@ -110,6 +110,15 @@ impl<'a> YamlDocument<'a> {
         self.tree.ignored.map_or(Ok(()), |place| Err(self.error(place, reason)))
     }
 
+    /// As [`Self::check_end`], but fails only if the ignored text seems to have `key`.
+    pub(crate) fn check_not_ignored(&self, key: &str) -> Result<(), YamlError> {
+        let Some(start) = self.tree.ignored else { return Ok(()) };
+        let mut ignored = cursor::lines(self.text).filter(|(number, _)| *number >= start.line);
+        let key = format!("{key}:");
+        let has_key = |line: &str| line.split('#').next().is_some_and(|code| code.contains(&key));
+        if ignored.any(|(_, line)| has_key(line)) { self.check_end() } else { Ok(()) }
+    }
+
     /// Decodes the whole document.
     ///
     /// # Errors

@@ -48,6 +48,14 @@ impl YamlError {
         if self.stray_key.take().is_some_and(|key| excerpt::is_no_key(sources, &key)) {
             self.reason = "unknown key without a value; quote a value that has a comma".into();
         }
+        // Text that is copied from a web page has these, and they look like spaces.
+        let is_misplaced = |it: &str| {
+            it.contains(":\u{a0}") || it.trim_start_matches([' ', '-']).starts_with('\u{a0}')
+        };
+        if let Some((number, _)) = near.iter().find(|(_, source)| is_misplaced(source)) {
+            self.reason =
+                format!("{}; replace the no-break space (U+00A0) in line {number}", self.reason);
+        }
         self.excerpt = near.iter().map(|(number, it)| (*number, excerpt::masked(it))).collect();
         self
     }

@@ -175,13 +175,34 @@ fn a_syntax_error_has_a_position_and_a_remedy() {
 }
 
 #[test]
-fn no_short_text_causes_a_panic_or_a_position_outside_of_it() {
-    let pieces: Vec<_> = "ä \n-:?[]{,'\"\\|&*!%".chars().collect();
-    for number in 0..pieces.len().pow(3) {
-        let piece = |position| pieces[number / pieces.len().pow(position) % pieces.len()];
-        let text: String = (0..3).map(piece).collect();
+fn an_error_names_a_no_break_space_near_it() {
+    let error = error("- a:\u{a0}b\n  c: d");
+    assert!(error.ends_with("replace the no-break space (U+00A0) in line 1"), "{error}");
+}
+
+#[test]
+fn a_retention_after_the_first_document_is_an_error() {
+    let text = "global: {}\n---\nstorage: {archive: {retention: {1d: 9y}}}";
+    let mistake = ConfigFile::parse("p.yml", text, str::to_owned).unwrap_err();
+    assert!(mistake.line.starts_with("p.yml:3:1: only the first YAML document"), "{mistake}");
+}
+
+#[test]
+fn no_generated_text_causes_a_panic_on_a_small_stack() {
+    let pieces: Vec<_> = "ä;a: ; ;\n;\n  ;\r;\u{85};\t;- ;:;? ;[;];{;};,;';\";\\;\\u;|;>9;&a ;*a;!;!!binary ;%;#;---;<<: ".split(';').collect();
+    let check = move |seed: u64| {
+        let random = xxhash_rust::xxh3::xxh3_64(&seed.to_le_bytes()).to_le_bytes().map(usize::from);
+        let picked = random[1..].iter().take(1 + random[0] % 7).map(|it| pieces[it % pieces.len()]);
+        let text =
+            picked.collect::<String>().repeat(if seed.is_multiple_of(10) { 1500 } else { 1 });
         if let Err(error) = read::<Value>(&text) {
-            assert!(error.place.is_some_and(|at| at.line <= 4 && at.column <= 4), "{text:?}");
+            assert!(error.place.is_some(), "{text:?}");
+            assert!(
+                crate::Mistake::new("", &error).to_string().contains(&error.reason),
+                "{text:?}"
+            );
         }
-    }
+    };
+    let thread = std::thread::Builder::new().stack_size(2 << 20);
+    thread.spawn(move || (0..5000).for_each(check)).unwrap().join().unwrap();
 }
