@@ -8,7 +8,7 @@ use alerting::default_templates;
 use alerting::template::TemplateSet;
 use alerting::template_report::TemplateReport;
 use alerting::zone::TimeZone;
-use config::matching;
+use config::{decode_text_lossy, glob};
 
 /// The largest template file or zone file that is read.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -28,7 +28,10 @@ impl TemplateFiles {
     pub fn read(config: &AlertmanagerConfig) -> Self {
         let (mut texts, mut unreadable, mut unmatched) = (Vec::new(), Vec::new(), Vec::new());
         for pattern in &config.templates {
-            let mut paths = matching(Path::new(pattern));
+            let found = glob(Path::new(pattern));
+            unreadable.extend(found.malformed);
+            unmatched.extend(found.unreadable.into_values());
+            let mut paths = found.files;
             paths.retain(|path| path.try_exists().unwrap_or(true));
             if paths.is_empty() {
                 unmatched.push(format!("templates: no file matches {pattern}"));
@@ -37,8 +40,8 @@ impl TemplateFiles {
                 let name = path.display().to_string();
                 // Of a file that several entries match, only the last position has an effect.
                 texts.retain(|(earlier, _)| *earlier != name);
-                match read_template(&path) {
-                    Ok(text) => texts.push((name, text)),
+                match read(&path) {
+                    Ok(bytes) => texts.push((name, decode_text_lossy(&bytes))),
                     Err(error) => unreadable.push(format!("cannot read {name}: {error}")),
                 }
             }
@@ -66,12 +69,6 @@ pub(crate) fn define<'f>(
 pub fn local_zone() -> TimeZone {
     let variable = std::env::var_os("TZ").map(|name| name.to_string_lossy().into_owned());
     TimeZone::local(variable.as_deref(), |path| read(Path::new(path)).ok())
-}
-
-/// Go accepts any bytes, such as a comment in Latin-1.
-fn read_template(path: &Path) -> Result<String, String> {
-    let bytes = read(path)?;
-    Ok(config::read_text(path).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, String> {

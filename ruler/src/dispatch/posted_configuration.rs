@@ -9,6 +9,7 @@ use alerting::config::AlertmanagerConfig;
 use alerting::template_report::TemplateReport;
 use bytes::Bytes;
 use chassis::Context;
+use config::glob_matches;
 use model::records::limits::VALUE_BYTES_MAX;
 use model::{Failure, Labels};
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,9 @@ use crate::packed::{pack, unpack};
 
 /// What stands for a secret in a configuration that was read from here or from a file.
 const COVER: &str = "<secret>";
+
+/// The total length of the globs in `templates`. It bounds the time that matching them takes.
+const GLOBS_BYTES_MAX: usize = 256;
 
 /// A configuration, as it is posted and shown.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
@@ -60,18 +64,7 @@ impl PostedConfiguration {
         }
         let config = AlertmanagerConfig::read("alertmanager.yml", &alertmanager_config);
         let config = config.map_err(|mistake| mistake.to_string())?;
-        let is_missing = |name: &&String| !template_files.contains_key(*name);
-        if let Some(name) = config.templates.iter().find(is_missing) {
-            return Err(format!(
-                "templates lists {name:?}, which is missing from template_files: a configuration uploaded over HTTP \
-                 must not reference files"
-            ));
-        }
-        // Files that `templates` does not list come first.
-        let mut files = Vec::from_iter(template_files);
-        files.sort_by_cached_key(|(name, _)| {
-            config.templates.iter().rposition(|entry| entry == name)
-        });
+        let files = in_order(template_files, &config.templates)?;
         let record = RoutingRecord::posted(alertmanager_config, files, external_labels);
         let value = pack(&record);
         if value.len() > VALUE_BYTES_MAX {
@@ -85,6 +78,37 @@ impl PostedConfiguration {
         Routing::new(record, &Services::unreachable(Context::system()))?;
         errors.into_iter().next().map_or(Ok(value), Err)
     }
+}
+
+/// Sorts files by the last of `entries` that matches them. Those that none matches come first: Grafana does not list all.
+fn in_order(
+    files: BTreeMap<String, String>,
+    entries: &[String],
+) -> Result<Vec<(String, String)>, String> {
+    let (mut positions, mut globs_bytes) = (BTreeMap::new(), 0);
+    for (position, entry) in entries.iter().enumerate() {
+        if files.contains_key(entry) {
+            positions.insert(entry.clone(), position);
+            continue;
+        }
+        globs_bytes += entry.len();
+        if globs_bytes > GLOBS_BYTES_MAX {
+            return Err(format!(
+                "the globs in templates exceed {GLOBS_BYTES_MAX} bytes; list the files by name"
+            ));
+        }
+        let mut names = files.keys().filter(|name| glob_matches(entry, name)).peekable();
+        if names.peek().is_none() {
+            return Err(format!(
+                "templates lists {entry:?}, which is missing from template_files: a configuration uploaded over HTTP \
+                 must not reference files"
+            ));
+        }
+        positions.extend(names.map(|name| (name.clone(), position)));
+    }
+    let mut files = Vec::from_iter(files);
+    files.sort_by_key(|(name, _)| positions.get(name).copied());
+    Ok(files)
 }
 
 impl HeldConfiguration {
@@ -146,7 +170,7 @@ mod tests {
     #[test]
     fn a_record_has_the_order_of_templates_unless_that_is_alphabetical() {
         for (entries, expected) in
-            [("a.tmpl, b.tmpl", "null"), ("b.tmpl, a.tmpl", r#"["b.tmpl","a.tmpl"]"#)]
+            [("a.tmpl, b.tmpl", "null"), ("'*.tmpl', a.tmpl", r#"["b.tmpl","a.tmpl"]"#)]
         {
             let mut posted = posted(&format!("{CONFIG}templates: [{entries}]\n"));
             posted.template_files.insert("b.tmpl".to_owned(), String::new());

@@ -90,8 +90,14 @@ impl AlertmanagerFile {
     /// # Errors
     /// Says with its position what makes the whole file unusable.
     pub fn read(path: &Path) -> Result<Self, String> {
-        let name = path.display().to_string();
-        let text = read_text(path)?;
+        Self::from_text(path.display().to_string(), read_text(path)?)
+    }
+
+    /// The same for a file that has been read already.
+    ///
+    /// # Errors
+    /// As for [`Self::read`].
+    pub fn from_text(name: String, text: String) -> Result<Self, String> {
         let config = AlertmanagerConfig::read(&name, &text);
         let config = config.map_err(|mistake| mistake.to_string())?;
         let file = Self { path: name, text, templates: TemplateFiles::read(&config) };

@@ -82,7 +82,7 @@ impl Time {
                 Part::Field("%Z") => out.push_str(&period.abbreviation),
                 // `chrono` would add a plus sign.
                 Part::Field("%Y") if wall.year() > 9_999 => _ = write!(out, "{}", wall.year()),
-                Part::Field("%y") if wall.year() < 0 => out.push_str("00"),
+                Part::Field("%y") => _ = write!(out, "{:02}", wall.year().abs() % 100),
                 Part::Field(field) => _ = write!(out, "{}", wall.format(field)),
                 Part::Offset => write_offset(&mut out, text, period.offset_s),
                 Part::Fraction => {

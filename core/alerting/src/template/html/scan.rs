@@ -20,6 +20,7 @@ impl Scanner {
     pub(super) fn rewrite(&mut self, mut text: &str, emit: &mut dyn FnMut(&str)) {
         // Searching again in every step would take quadratic time.
         let mut end_tag = None;
+        let whole = text.len();
         while !text.is_empty() {
             let before = self.context;
             let length = match before.delimiter {
@@ -27,7 +28,9 @@ impl Scanner {
                 _ => self.value(text),
             };
             let (piece, rest) = text.split_at(length);
-            emit_piece(before, piece, self.context, emit);
+            if rest.len() < whole {
+                emit_piece(before, piece, self.context, emit);
+            }
             text = rest;
         }
     }
@@ -194,7 +197,6 @@ fn emit_piece(before: Context, piece: &str, after: Context, emit: &mut dyn FnMut
             emit_escaped(piece, "\\x3C", is_tag, emit);
         }
         _ if before.delimiter != Delimiter::None => emit(piece),
-        _ if piece.is_empty() => {}
         State::ScriptBlockComment if piece.contains(LINE_ENDS) => emit("\n"),
         State::ScriptBlockComment | State::CssBlockComment => emit(" "),
         state if state.is_comment() => {}
