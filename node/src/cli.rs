@@ -39,7 +39,7 @@ enum Command {
     /// Run a local cluster for testing. Each node is a process, and is restarted when it exits.
     Dev(dev::Dev),
 
-    /// Check a configuration file or a running node. Exits with 0 on success and 1 on failure.
+    /// Check a configuration file or a running node. Exits with 0 on success, 1 on failure, and 3 for lint problems.
     #[command(subcommand)]
     Check(check::Check),
 

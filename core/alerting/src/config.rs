@@ -134,6 +134,7 @@ impl AlertmanagerConfig {
         route.advice(&mut warnings);
         warnings.extend(inhibit_rules.iter().flat_map(InhibitRule::advice));
         warnings.extend(unexpected_repeats(&route));
+        warnings.extend(receivers.iter().flat_map(mail_warnings));
         Ok(Self {
             global,
             route,
@@ -163,6 +164,14 @@ impl AlertmanagerConfig {
     pub fn receiver(&self, name: &str) -> Option<&Receiver> {
         self.receivers.iter().find(|receiver| receiver.name == name)
     }
+}
+
+fn mail_warnings(receiver: &Receiver) -> impl Iterator<Item = String> {
+    let problems = receiver.integrations.iter().filter_map(|integration| match integration {
+        receiver::Integration::Email(email) => Some(crate::payload::mail_problems(email)),
+        _ => None,
+    });
+    problems.flatten().map(|problem| format!("receiver {:?}: {problem}", receiver.name))
 }
 
 impl Sections {

@@ -38,6 +38,7 @@ use serde::Serialize;
 use url::form_urlencoded::Serializer;
 
 pub use self::answer::{FailureReason, HttpAnswer, Rejection};
+pub(crate) use self::email::mail_problems;
 pub use self::email::{EncodedMail, Mail, SmtpLogin, login, mail};
 pub(crate) use self::inspection::templates_of;
 pub use self::requests::Requests;

@@ -162,6 +162,14 @@ impl HttpClient {
         Self { inner: Arc::new(Inner { credentials, connector, pool, origins, follows_redirects }) }
     }
 
+    /// Parses a URL as a request would.
+    ///
+    /// # Errors
+    /// When no request can be sent to it.
+    pub fn check_url(url: &str) -> Result<(), ClientError> {
+        Address::read(url).map(drop).map_err(ClientError::new)
+    }
+
     /// Loads the certificates and the key, as the first HTTPS request would.
     ///
     /// # Errors

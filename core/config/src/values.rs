@@ -132,12 +132,21 @@ impl Serialize for Parameters {
     }
 }
 
+/// Reads an enum for which upstream takes an empty string as not set.
+pub(crate) fn unless_empty<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    let text = Option::<String>::deserialize(deserializer)?.filter(|text| !text.is_empty());
+    text.map(|text| T::deserialize(serde::de::value::StringDeserializer::new(text))).transpose()
+}
+
 impl FromStr for Period {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let ms = parse_duration_ms(text).map_err(|error| match text.parse::<u64>() {
             Ok(number) => format!("{error}; write {number}s for seconds"),
+            Err(_) if text.contains('.') => format!("{error}; use whole numbers, as in 1m30s"),
             Err(_) => error.to_string(),
         })?;
         Ok(Self { ms })
@@ -236,7 +245,7 @@ impl FromStr for Url {
             Some((_, port)) if !port.is_empty() && port.parse::<u16>().is_err() => {
                 Err(wrong("has an invalid port (expected a number up to 65535)"))
             }
-            _ => Ok(Self(text.to_owned())),
+            _ => Ok(Self(format!("{}://{rest}", scheme.to_ascii_lowercase()))),
         }
     }
 }

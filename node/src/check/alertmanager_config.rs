@@ -37,7 +37,7 @@ fn checked(path: &Path) -> (String, bool) {
     let name = path.display();
     let (config, source) = match read(path) {
         Ok(file) => file,
-        Err(error) => return (format!("Checking '{name}'  FAILED: {error:#}\n"), false),
+        Err(error) => return (format!("Checking '{name}'  FAILED: {error}\n"), false),
     };
     let (rules, receivers) = (config.inhibit_rules.len(), config.receivers.len());
     let mut text = format!(

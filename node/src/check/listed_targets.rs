@@ -11,6 +11,7 @@ use futures::future::{join, join_all};
 use gateway::{PreviewOutcome, preview_targets};
 
 use super::findings::Findings;
+use super::targets::url_error;
 use crate::roles::alertmanagers::AlertmanagerUrls;
 
 /// For reading the target files of a job.
@@ -39,8 +40,10 @@ pub(super) async fn check(file: &ConfigFile, reads_files: bool, findings: &mut F
         .map(|(index, entry)| find(format!("alerting.alertmanagers[{index}]"), &entry.inline));
     let (of_jobs, of_entries) = join(join_all(of_jobs), join_all(of_entries)).await;
     for (job, listed) in jobs.iter().zip(of_jobs) {
-        let targets = preview_targets(job, &listed.found.groups).into_iter();
-        let invalid = targets.filter_map(|target| match target.outcome {
+        let targets = preview_targets(job, &listed.found.groups);
+        let unreachable = targets.iter().filter_map(url_error).take(ERRORS_SHOWN_MAX);
+        findings.warnings.extend(unreachable.map(|error| format!("{}: {error}", listed.name)));
+        let invalid = targets.into_iter().filter_map(|target| match target.outcome {
             PreviewOutcome::Invalid { reason } => Some(reason),
             PreviewOutcome::Scraped { .. } | PreviewOutcome::Dropped { .. } => None,
         });

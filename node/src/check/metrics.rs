@@ -36,6 +36,9 @@ impl MetricsCheck {
         let (mut input, mut page) = (io::stdin().lock().take(INPUT_BYTES_MAX + 1), Vec::new());
         input.read_to_end(&mut page).context("cannot read standard input")?;
         ensure!(input.limit() > 0, "the input exceeds the limit of {INPUT_BYTES_MAX} bytes");
+        let has_mark =
+            matches!(page[..], [0xef, 0xbb, 0xbf, ..] | [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+        ensure!(!has_mark, "the input starts with a byte order mark; write UTF-8 without one");
         let report = gateway::lint_page(&page).map_err(anyhow::Error::msg)?;
         let problems = if lints { report.problems } else { Vec::new() };
         for problem in &problems {

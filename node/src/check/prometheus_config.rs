@@ -129,7 +129,9 @@ impl ConfigCheck {
         let name = path.display().to_string();
         let text = match File::open(path).and_then(rules::read) {
             Ok(text) => text,
-            Err(error) => return findings.errors.push(format!("cannot read {name}: {error}")),
+            Err(error) => {
+                return findings.errors.push(format!("rule_files: cannot read {name:?}: {error}"));
+            }
         };
         match RuleFile::read(&name, &text, &self.rule_syntax.options()) {
             Ok(file) => {

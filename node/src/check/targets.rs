@@ -30,7 +30,13 @@ pub(super) fn check(path: &Path, name: Option<&str>, timeout: Duration) -> anyho
         for job in jobs.iter().filter(|job| is_wanted(&job.name)) {
             let found = discovery.find_once(&job.name, &job.targets, timeout).await;
             n_failures += found.failures.len();
-            print(&shown(&job.name, &preview_targets(job, &found.groups), &found.failures)?)?;
+            let mut targets = preview_targets(job, &found.groups);
+            for target in &mut targets {
+                if let Some(reason) = url_error(target) {
+                    target.outcome = PreviewOutcome::Invalid { reason };
+                }
+            }
+            print(&shown(&job.name, &targets, &found.failures)?)?;
             for warning in &found.warnings {
                 print(&format!("  warning: {warning}"))?;
             }
@@ -51,6 +57,14 @@ fn check_alertmanagers(file: &ConfigFile) -> anyhow::Result<usize> {
         print(&format!("alerting.alertmanagers:\n  failed: {}", errors.join("\n  failed: ")))?;
     }
     Ok(errors.len())
+}
+
+/// Why every scrape of a target will fail, although relabeling accepts it.
+pub(super) fn url_error(target: &TargetPreview) -> Option<String> {
+    let PreviewOutcome::Scraped { url, labels } = &target.outcome else { return None };
+    let error = client::HttpClient::check_url(url).err()?;
+    let instance = labels.get("instance").map_or("", String::as_str);
+    Some(config::without_passwords(&format!("{instance:?} cannot be scraped: {error}")))
 }
 
 fn shown(job: &str, targets: &[TargetPreview], failures: &[String]) -> Result<String, fmt::Error> {

@@ -117,6 +117,23 @@ fn listed_targets_are_checked_after_relabeling() {
 }
 
 #[test]
+fn an_address_that_cannot_be_requested_is_reported() {
+    for address in ["a:1 ", "a:1,b:2", "a:91000"] {
+        let text = job(&format!("static_configs: [{{targets: ['{address}']}}]"));
+        assert!(varve("config input", &text, 0).contains("cannot be scraped"), "{address}");
+        assert!(varve("targets input", &text, 0).contains("0 of 1 targets"), "{address}");
+    }
+}
+
+#[test]
+fn values_that_are_plain_strings_upstream_have_its_spellings() {
+    both("config input", &job("scheme: HTTPS, proxy_url: 'HTTP://a'"), 0);
+    both("config input", "remote_write: [{url: 'HTTP://a'}]", 0);
+    let oauth2 = "oauth2: {client_id: a, token_url: 'http://a', signature_algorithm: ''}";
+    varve("config input", &job(&format!("fallback_scrape_protocol: '', {oauth2}")), 0);
+}
+
+#[test]
 fn an_impossible_queue_fails() {
     for (queue, expected) in [
         ("capacity: 0", "capacity must be positive"),

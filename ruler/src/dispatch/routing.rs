@@ -47,6 +47,8 @@ pub struct AlertmanagerFile {
     pub text: String,
     /// Its template files, and what is wrong with its templates.
     pub templates: TemplateFiles,
+    /// Settings that are valid, but may not work as intended.
+    warnings: Vec<String>,
 }
 
 /// The value of a record `unit/notify/TENANT`.
@@ -100,17 +102,18 @@ impl AlertmanagerFile {
     pub fn from_text(name: String, text: String) -> Result<Self, String> {
         let config = AlertmanagerConfig::read(&name, &text);
         let config = config.map_err(|mistake| mistake.to_string())?;
-        let file = Self { path: name, text, templates: TemplateFiles::read(&config) };
+        let (templates, warnings) = (TemplateFiles::read(&config), config.warnings().to_vec());
+        let file = Self { path: name, text, templates, warnings };
         Routing::new(file.record(&Labels::empty()), &Services::unreachable(Context::system()))?;
         Ok(file)
     }
 
-    /// Logs the problems of templates that do not fail a reload.
+    /// Logs the problems that do not fail a reload.
     pub(crate) fn log_warnings(&self) {
         for problem in &self.templates.report.failing {
             warn!(file = self.path, "{problem}; notifications that use this part will fail");
         }
-        for problem in &self.templates.report.warnings {
+        for problem in self.warnings.iter().chain(&self.templates.report.warnings) {
             warn!(file = self.path, "{problem}");
         }
     }

@@ -152,7 +152,9 @@ impl<'de> Deserialize<'de> for DayTimes {
         let (start, end) = (minute(&start)?, minute(&end)?);
         match start < end {
             true => Ok(Self { start, end }),
-            false => Err(refused("start time cannot be equal or greater than end time")),
+            false => Err(refused(
+                "start time cannot be equal or greater than end time; split a range that spans midnight at 24:00",
+            )),
         }
     }
 }
@@ -183,9 +185,9 @@ impl FromStr for Location {
     fn from_str(name: &str) -> Result<Self, String> {
         match name {
             "Local" => Ok(Self::Local),
-            name => TimeZone::named(name)
-                .map(Self::Named)
-                .ok_or_else(|| format!("unknown time zone {name}")),
+            name => TimeZone::named(name).map(Self::Named).ok_or_else(|| {
+                format!("unknown time zone {name}; names such as Europe/Berlin are case-sensitive")
+            }),
         }
     }
 }
@@ -219,7 +221,7 @@ fn weekdays(text: &str) -> Result<WrittenRange, String> {
     let range = read(text, number)?;
     match range.first <= range.last {
         true => Ok(range),
-        false => Err("start day cannot be before end day".to_owned()),
+        false => Err("start day cannot be before end day; weeks start on Sunday, so list the days separately".to_owned()),
     }
 }
 

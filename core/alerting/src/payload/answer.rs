@@ -143,7 +143,8 @@ fn judge_slack(
     let refused = |text| Rejection { text, is_retryable: false, reason: FailureReason::Client };
     if !answer.is_json() {
         return match answer.body.trim() {
-            "ok" => Ok(BTreeMap::new()),
+            // Services that imitate Slack respond with an empty body.
+            "ok" | "" => Ok(BTreeMap::new()),
             body => Err(refused(format!("received an error response from Slack: {}", shown(body)))),
         };
     }

@@ -5,7 +5,7 @@ mod login;
 mod mime;
 
 use chrono::DateTime;
-use config::values::Text;
+use config::values::{Text, is_given};
 
 pub use self::login::{SmtpLogin, login};
 pub use self::mime::EncodedMail;
@@ -86,6 +86,21 @@ pub fn mail(
         text: text.map(|text| texts.expand("text", text)).transpose()?,
         html: html.map(|html| texts.expand_html("html", html)).transpose()?,
     })
+}
+
+/// Why mail with these settings will fail, as far as that is known without an alert.
+pub(crate) fn mail_problems(email: &Email) -> impl Iterator<Item = String> {
+    let literal = |text: Option<&str>| text.filter(|text| !text.contains("{{")).map(one_line);
+    let from = literal(email.from.as_deref()).and_then(|from| mime::sender(&from).err());
+    let to = literal(email.to.as_deref()).and_then(|to| mime::addresses("to", &to).err());
+    let errors = from.into_iter().chain(to).map(|error| format!("no mail can be sent: {error}"));
+    let has_secret = [&email.auth_password, &email.auth_secret].map(|it| is_given(it.as_ref()));
+    let has_file =
+        [&email.auth_password_file, &email.auth_secret_file].map(|it| is_given(it.as_ref()));
+    let lacks_secret =
+        is_given(email.auth_username.as_ref()) && ![has_secret, has_file].concat().contains(&true);
+    let login = "auth_username without auth_password fails if the server offers authentication";
+    errors.chain(lacks_secret.then(|| login.to_owned()))
 }
 
 /// Labels and annotations may have line breaks, behind which a mail would have other headers.

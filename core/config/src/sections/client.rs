@@ -76,6 +76,7 @@ pub struct OAuth2 {
     pub client_certificate_key_file: Option<String>,
     pub client_certificate_key_ref: Option<String>,
     pub client_certificate_key_id: Option<String>,
+    #[serde(default, deserialize_with = "crate::values::unless_empty")]
     pub signature_algorithm: Option<SignatureAlgorithm>,
     pub iss: Option<String>,
     pub audience: Option<String>,

@@ -32,6 +32,7 @@ pub struct JobSettings {
     pub scrape_interval: Option<Period>,
     pub scrape_timeout: Option<Period>,
     pub scrape_protocols: Option<Vec<ScrapeProtocol>>,
+    #[serde(default, deserialize_with = "crate::values::unless_empty")]
     pub fallback_scrape_protocol: Option<ScrapeProtocol>,
     pub scrape_native_histograms: Option<bool>,
     pub always_scrape_classic_histograms: Option<bool>,
@@ -64,11 +65,22 @@ pub struct JobSettings {
 }
 
 /// `http` unless given.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Scheme {
     Http,
     Https,
+}
+
+impl<'de> Deserialize<'de> for Scheme {
+    /// In any case, as in a URL.
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        match String::deserialize(deserializer)?.to_ascii_lowercase().as_str() {
+            "http" => Ok(Self::Http),
+            "https" => Ok(Self::Https),
+            other => Err(serde::de::Error::unknown_variant(other, &["http", "https"])),
+        }
+    }
 }
 
 impl Targets {
@@ -76,7 +88,9 @@ impl Targets {
     pub fn check_addresses(&self, rules: Option<&Rules>) -> Result<(), String> {
         let has_rules = rules.is_some_and(|rules| !rules.is_empty());
         match self.discovery.addresses().find(|address| !has_rules && address.contains('/')) {
-            Some(address) => Err(format!("{address:?} is not a valid hostname")),
+            Some(address) => Err(format!(
+                "{address:?} is not a valid hostname; write host:port, and set the scheme and the path in their own keys"
+            )),
             None => Ok(()),
         }
     }

@@ -25,7 +25,10 @@ const REFUSED: &[(&str, &str)] = &[
         "webhook_configs: [{url: 'http://a', url_file: b}]",
         "at most one of url & url_file must be configured",
     ),
-    ("webhook_configs: [{url: 'a'}]", "not a URL with a host that begins with http:// or https://"),
+    (
+        "webhook_configs: [{url: 'a'}]",
+        "not a URL with http:// or https://, a host and a valid port",
+    ),
     ("webhook_configs: [{url: 'http://a', uri: b}]", "unknown key `uri`; did you mean `url`?"),
     ("email_configs: [{}]", "missing to address in email config"),
     (

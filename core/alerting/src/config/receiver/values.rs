@@ -142,7 +142,7 @@ impl FromStr for SecretUrl {
         // The reader's own words show the URL.
         match text.parse::<HttpUrl>() {
             Ok(_) => Ok(Self(text.to_owned())),
-            Err(_) => Err("not a URL with a host that begins with http:// or https://".to_owned()),
+            Err(_) => Err("not a URL with http:// or https://, a host and a valid port".to_owned()),
         }
     }
 }

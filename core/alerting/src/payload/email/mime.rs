@@ -45,12 +45,7 @@ impl Mail {
     /// # Errors
     /// When `from` is not one address, or `to` is not a list of addresses.
     pub fn encode(&self) -> Result<EncodedMail, PayloadError> {
-        let [sender] = <[String; 1]>::try_from(addresses("from", &self.from)?).map_err(|all| {
-            PayloadError::Unusable(format!(
-                "must be exactly one 'from' address (got: {})",
-                all.len()
-            ))
-        })?;
+        let sender = sender(&self.from)?;
         let recipients = addresses("to", &self.to)?;
         let headers = self.headers.iter();
         let headers =
@@ -73,7 +68,14 @@ impl Mail {
     }
 }
 
-fn addresses(key: &str, text: &str) -> Result<Vec<String>, PayloadError> {
+pub(super) fn sender(text: &str) -> Result<String, PayloadError> {
+    let [sender] = <[String; 1]>::try_from(addresses("from", text)?).map_err(|all| {
+        PayloadError::Unusable(format!("must be exactly one 'from' address (got: {})", all.len()))
+    })?;
+    Ok(sender)
+}
+
+pub(super) fn addresses(key: &str, text: &str) -> Result<Vec<String>, PayloadError> {
     let invalid = |why| PayloadError::Unusable(format!("parse '{key}' addresses: {why}"));
     match parse_list(text).map_err(invalid)? {
         list if list.is_empty() => Err(invalid("no address")),

@@ -1,6 +1,7 @@
 //! Empty, inherited and unusually written settings, with the results that Alertmanager 0.34's source gives them.
 
 use super::*;
+use crate::config::AlertmanagerConfig;
 
 const JIRA: &str = "project: P, issue_type: B";
 
@@ -111,5 +112,37 @@ fn a_smarthost_may_have_a_named_port_or_no_host() {
             receiver(&format!("email_configs: [{{to: a, from: a, smarthost: '{text}'}}]"));
         let [Integration::Email(email)] = &receiver.integrations[..] else { panic!("one") };
         assert_eq!(email.smarthost.as_ref().unwrap().to_string(), expected);
+    }
+}
+
+#[test]
+fn the_scheme_of_a_url_may_be_upper_case() {
+    let settings = "webhook_configs: [{url: 'HTTP://a/B'}]";
+    assert_eq!(message(settings, false).1["status"], "firing");
+}
+
+#[test]
+fn an_empty_2xx_from_a_slack_webhook_is_a_delivery() {
+    let receiver = receiver("slack_configs: [{api_url: 'http://a'}]");
+    let mut requests = requests_about(&receiver, &notification(false), None).unwrap();
+    requests.next_message().unwrap();
+    assert!(requests.answer(HttpAnswer { status: 204, content_type: "", body: "" }).is_ok());
+}
+
+#[test]
+fn mail_settings_that_cannot_deliver_are_a_warning() {
+    for (settings, expected) in [
+        ("from: a@b, to: 'c@d;e@f'", Some("expected a comma")),
+        ("from: a@b, to: root", Some("'to' addresses")),
+        ("from: 'a@b, c@d', to: c@d", Some("exactly one 'from'")),
+        ("from: a@b, to: c@d, auth_username: u", Some("auth_password")),
+        ("from: a@b, to: '{{ .CommonLabels.to }}', auth_username: u, auth_secret: s", None),
+        ("from: Prod (EU) <a@b>, to: \"c@d,\\n\"", None),
+    ] {
+        let email = format!("email_configs: [{{smarthost: 'a:25', {settings}}}]");
+        let text = format!("route: {{receiver: a}}\nreceivers: [{{name: a, {email}}}]");
+        let warnings = AlertmanagerConfig::read("a.yml", &text).unwrap().warnings().concat();
+        let is_expected = expected.map_or(warnings.is_empty(), |text| warnings.contains(text));
+        assert!(is_expected, "{settings}: {warnings}");
     }
 }
