@@ -55,7 +55,24 @@ fn an_upgrade_hides_the_settings_unless_the_administrator_chose_a_mode() {
 }
 
 #[test]
-fn an_upgrade_warns_once_about_a_storage_path_that_was_ignored() {
-    let warnings = upgrade("echo VARVE_STORAGE_PATH=/srv > etc/default/varve", "");
-    assert_eq!(warnings.matches("now takes effect").count(), 1);
+fn an_upgrade_keeps_the_storage_path_that_was_in_effect() {
+    let set = "printf VARVE_STORAGE_PATH=/srv > etc/default/varve";
+    let drop_in = |line| {
+        format!("d=etc/systemd/system/varve.service.d; mkdir -p $d; echo {line} > $d/a.conf")
+    };
+    for (before, expected, notices) in [
+        (set.to_owned(), "/var/lib/varve", 1),
+        (format!("echo varve:x:500:500::/: > etc/passwd; {set}"), "/var/lib/varve", 1),
+        (drop_in("Environment=VARVE_STORAGE_PATH=/srv"), "/var/lib/varve", 1),
+        (format!("{set}; {}", drop_in("ExecStart=varve run")), "/srv", 0),
+        (format!("{set}; sh \"$0\" configure"), "/srv", 0),
+        ("echo '#VARVE_STORAGE_PATH=/srv' > etc/default/varve".to_owned(), "unset", 0),
+    ] {
+        let output = upgrade(&before, ". etc/default/varve; echo ${VARVE_STORAGE_PATH-unset}");
+        assert_eq!(
+            (output.lines().last(), output.matches("was ignored").count()),
+            (Some(expected), notices),
+            "{before}"
+        );
+    }
 }
