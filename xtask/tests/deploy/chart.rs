@@ -1,10 +1,11 @@
 //! What `helm template` renders from a values file.
 
 use std::fs;
+use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::{helm, list, text, yaml};
+use crate::{CHART, helm, installed, list, text, yaml};
 
 const COMPONENTS: [&str; 4] = ["ingester", "gateway", "querier", "ruler"];
 
@@ -84,6 +85,40 @@ fn values_that_an_earlier_release_lacks_have_their_defaults() {
     let absent = "{ingester: {allowSharedNodes: null, imageTag: null}, web: {client: null}, env: null, \
         podLabels: null, podAnnotations: null, extraVolumes: null, extraVolumeMounts: null}";
     assert_eq!(Release::render(absent).0, Release::render("").0);
+}
+
+#[test]
+fn values_that_cannot_work_are_rejected_with_a_remedy() {
+    for (release, value, expected) in [
+        (&*"a".repeat(38), "env={}", "use a shorter release name"),
+        ("varve", "image.tag=1.10", "put it in quotes"),
+        ("varve", "image.tag=2.0", "put it in quotes"),
+        ("varve", r#"web.scheme="HTTPS""#, "needs web.secret"),
+        ("varve", r#"externalUrl="varve.example""#, "must start with http"),
+        ("varve", r#"extraVolumes=[{"name":"rules"}]"#, "the chart uses the name rules"),
+        ("varve", r#"ingress={"enabled":true,"tls":[{"secretName":"a"}]}"#, "ingress.tlsSecret"),
+    ] {
+        let mut helm = Command::new(installed("VARVE_HELM"));
+        let output = helm.args(["template", release, CHART, "--set-json", value]).output().unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && error.contains(expected), "{value}: {error}");
+    }
+}
+
+#[test]
+fn the_notes_warn_about_exactly_the_keys_that_are_ignored() {
+    let values = "{discovery: {clusterwide: false}, image: {digest: a}, ingress: {hosts: [a]}, querier: {storage: 1Gi}}";
+    let notes = helm(&["install", "--dry-run=client", "--kubeconfig=/dev/null"], values);
+    let keys: Vec<_> =
+        notes.lines().filter_map(|it| it.strip_prefix("WARNING: ")?.split(' ').next()).collect();
+    assert_eq!(keys, ["discovery.clusterwide", "image.digest", "ingress.hosts", "querier.storage"]);
+}
+
+#[test]
+fn a_null_in_env_is_ignored() {
+    let url = "externalUrl: http://a/x";
+    let nulls = "env: {VARVE_LOG_LEVEL: null, VARVE_WEB_ROUTE_PREFIX: null, VARVE_WEB_LISTEN_ADDRESS: null}";
+    assert_eq!(Release::render(&format!("{url}\n{nulls}")).0, Release::render(url).0);
 }
 
 #[test]

@@ -50,6 +50,17 @@ another list, Kubernetes would restart all pods whenever one is added.
 {{- toYaml $strings }}
 {{- end }}
 
+{{/* `env` without its nulls, as JSON, with scalars as text. */}}
+{{- define "varve.ownEnv" -}}
+{{- $env := dict }}
+{{- range $name, $value := .Values.env }}
+{{- if not (kindIs "invalid" $value) }}
+{{- $_ := set $env $name (kindIs "map" $value | ternary $value (include "varve.text" $value)) }}
+{{- end }}
+{{- end }}
+{{- toJson $env }}
+{{- end }}
+
 {{- define "varve.apiPort" -}}
 {{ (.Values.env).VARVE_WEB_LISTEN_ADDRESS | toString | regexFind "[0-9]+$" | default "9009" }}
 {{- end }}
@@ -60,7 +71,7 @@ another list, Kubernetes would restart all pods whenever one is added.
 
 {{/* The route prefix, as Varve derives it: empty, or with a leading and no trailing slash. */}}
 {{- define "varve.prefix" -}}
-{{- $env := .Values.env | default dict }}
+{{- $env := include "varve.ownEnv" . | fromJson }}
 {{- $url := dig "VARVE_WEB_EXTERNAL_URL" .Values.externalUrl $env | include "varve.text" }}
 {{- $path := regexReplaceAll "^https?://[^/]*|[?#].*" $url "" }}
 {{- with dig "VARVE_WEB_ROUTE_PREFIX" $path $env | include "varve.text" | trimAll "/" }}/{{ . }}{{ end }}

@@ -156,7 +156,7 @@ httpGet: {path: /-/{{ .check }}, port: api, scheme: {{ .web.scheme }}}
 
 {{/* Each variable once, with those of `env` last: $(NAME) refers only to earlier variables. */}}
 {{- define "varve.env" -}}
-{{- $own := .root.Values.env | default dict }}
+{{- $own := include "varve.ownEnv" .root | fromJson }}
 {{- $all := include "varve.defaultEnv" . | fromYaml }}
 {{- $names := keys $all | sortAlpha }}
 {{- range $name, $value := $own }}
