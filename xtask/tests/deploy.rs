@@ -14,8 +14,10 @@ mod debian;
 mod kubernetes;
 
 use std::fs::{self, File};
+use std::net::{TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
+use std::sync::Mutex;
 
 use serde_json::Value;
 
@@ -49,6 +51,19 @@ impl Drop for Server {
             );
         }
     }
+}
+
+/// A free port below the ephemeral range, because servers bind it seconds later. As in `loadtest::server::free_address`, the
+/// UDP port of the same number reserves it against other tests.
+fn free_port() -> u16 {
+    static RESERVED: Mutex<Vec<UdpSocket>> = Mutex::new(Vec::new());
+    let reserve = |port| {
+        let reservation = UdpSocket::bind(("127.0.0.1", port)).ok()?;
+        TcpListener::bind(("127.0.0.1", port)).ok()?;
+        RESERVED.lock().unwrap().push(reservation);
+        Some(port)
+    };
+    (20_000..32_000).find_map(reserve).unwrap()
 }
 
 /// The path of a program that `cargo xtask test` installs.

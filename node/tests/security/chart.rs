@@ -3,8 +3,8 @@
 //! The test does the kubelet's work. Mounts become directories, each pod gets free ports, and discovery becomes a static list.
 
 use std::fs;
-use std::net::TcpListener;
 
+use loadtest::server::free_address;
 use serde_json::{Value, json};
 
 use crate::terminal::Terminal;
@@ -15,7 +15,7 @@ const VALUES: &str = "
 ingester: {replicas: 1}
 web: {secret: web, scheme: HTTPS}
 externalUrl: https://metrics.example/varve
-env: {VARVE_LIMITS_SERIES_MAX: 5000000}
+env: {VARVE_LIMITS_SERIES_MAX: 5000000, VARVE_CLUSTER_REPLICATION_FACTOR: 1}
 ";
 
 struct Pod {
@@ -33,9 +33,8 @@ impl Pod {
             .filter(|it| it["metadata"]["name"] == format!("varve-{component}").as_str());
         let mut containers = named.filter_map(|it| it.pointer("/spec/template/spec/containers/0"));
         let container = containers.next().expect("the component has a pod").clone();
-        let listeners = [(); 2].map(|()| TcpListener::bind("[::]:0").expect("IPv6 is enabled"));
         let [api_port, cluster_port] =
-            listeners.map(|it| it.local_addr().expect("it is bound").port());
+            [(); 2].map(|()| free_address().expect("a port is free").port());
         Self { component, container, api_port, cluster_port, terminal: Terminal::new() }
     }
 
@@ -59,7 +58,7 @@ impl Pod {
 
 fn run(terminal: &Terminal, command: &str) -> String {
     let (code, output) = terminal.run(command);
-    assert_eq!(code, Some(0), "{command}: {output}");
+    assert_eq!(code, Some(0), "{output}\n{command}");
     output
 }
 

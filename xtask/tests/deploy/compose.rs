@@ -1,19 +1,15 @@
 //! The commands of the Compose file, with a real SeaweedFS on free ports of loopback.
 
 use std::fs;
-use std::net::TcpListener;
 use std::process::Command;
 
-use crate::{Server, installed, list, output, text, yaml};
+use crate::{Server, free_port, installed, list, output, text, yaml};
 
 #[test]
 fn the_bucket_is_created_while_the_server_starts_and_only_once() {
     let file = yaml(&fs::read_to_string("../deploy/compose/compose.yml").unwrap());
     let (directory, weed) = (tempfile::tempdir().unwrap(), installed("VARVE_WEED"));
-    let free = || TcpListener::bind("127.0.0.1:0").unwrap();
-    let listeners = ["master", "volume", "filer", "s3"].map(|part| (part, [free(), free()]));
-    let ports =
-        listeners.map(|(part, pair)| (part, pair.map(|it| it.local_addr().unwrap().port())));
+    let ports = ["master", "volume", "filer", "s3"].map(|part| (part, [free_port(), free_port()]));
     let (_, [http, grpc]) = ports[0];
     let local = |argument: &str| {
         let argument = argument.replace(":9333", &format!(":{http}.{grpc}"));
@@ -31,8 +27,8 @@ fn the_bucket_is_created_while_the_server_starts_and_only_once() {
     let _sockets = ports.map(|(part, [http, grpc])| {
         server.args([format!("-{part}.port={http}"), format!("-{part}.port.grpc={grpc}")]);
         // SeaweedFS leaves these behind, and has no flag to move them.
-        tempfile::TempPath::try_from_path(format!("/tmp/seaweedfs-{part}-grpc-{grpc}.sock"))
-            .unwrap()
+        let socket = std::env::temp_dir().join(format!("seaweedfs-{part}-grpc-{grpc}.sock"));
+        tempfile::TempPath::try_from_path(socket).unwrap()
     });
     let _server = Server::start(server.current_dir(&directory), &directory.path().join("log"));
 

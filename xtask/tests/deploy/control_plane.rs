@@ -3,14 +3,14 @@
 //! There is no kubelet, so pods are created, admitted and scheduled, but never run.
 
 use std::fs;
-use std::net::TcpListener;
+use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::{Server, helm, installed, output};
+use crate::{Server, free_port, helm, installed, output};
 
 /// The node lifecycle controller is left out, because it would taint nodes without a kubelet.
 const CONTROLLERS: &str = "deployment,replicaset,statefulset,persistentvolume-binder";
@@ -24,8 +24,7 @@ pub(crate) struct ControlPlane {
 
 impl ControlPlane {
     pub(crate) fn start() -> Self {
-        let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let [etcd, peer, api] = listeners.map(|it| it.local_addr().unwrap());
+        let [etcd, peer, api] = [(); 3].map(|()| SocketAddr::from(([127, 0, 0, 1], free_port())));
         let token = output(Command::new("openssl").args(["rand", "-hex", "16"])).trim().to_owned();
         let directory = tempfile::tempdir().unwrap();
         let mut plane =
@@ -47,7 +46,9 @@ impl ControlPlane {
         );
         eventually(true, || plane.curl("/readyz").output().unwrap().status.success());
         let flags = "--kubeconfig=kubeconfig --leader-elect=false --secure-port=0";
-        plane.run("kube-scheduler", flags);
+        // Unless an event requeues a pending pod, the scheduler would retry it only after five minutes.
+        plane
+            .run("kube-scheduler", &format!("{flags} --pod-max-in-unschedulable-pods-duration=1s"));
         plane.run("kube-controller-manager", &format!("{flags} --controllers={CONTROLLERS}"));
         plane
     }
