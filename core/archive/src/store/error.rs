@@ -16,6 +16,9 @@ const WRONG_REGION: &str = "PermanentRedirect";
 /// How `object_store` tells of that redirect, without its code.
 const BARE_REDIRECT: &str = "redirect without LOCATION";
 
+/// How a message begins that comes from STS and not from the store.
+pub(super) const STS_REJECTED: &str = "STS rejected the request for the role";
+
 /// Codes of S3, Azure and Google Cloud Storage that stay until somebody acts, and what that somebody has to do.
 const REFUSALS: &[(&[&str], &str)] = &[
     (
@@ -90,7 +93,6 @@ const REFUSALS: &[(&[&str], &str)] = &[
 const CAUSES: &[(&str, &str)] = &[
     ("Content-MD5", CHECKSUM_REMEDY),
     ("kms:", "allow its credentials kms:GenerateDataKey and kms:Decrypt on the bucket's KMS key"),
-    ("sts:", ROLE_REMEDY),
     (
         "explicit deny",
         "a policy denies the request: allow its credentials to list, read, create and delete objects, and add sse to \
@@ -155,6 +157,18 @@ pub enum Error {
         remedy: &'static str,
         /// The store's own explanation, if it gave one.
         message: Option<String>,
+    },
+    /// STS does not issue credentials for the role, so no request was sent to the store.
+    #[error("no credentials for the archive {archive}: {message} ({code}); {remedy}")]
+    RoleRejected {
+        /// The store.
+        archive: String,
+        /// The error code of STS.
+        code: String,
+        /// What to do.
+        remedy: &'static str,
+        /// The role, and the explanation of STS.
+        message: String,
     },
     /// The store does not answer, or not with sense.
     #[error("the archive {archive} is temporarily unavailable and will be retried: {said}")]
@@ -240,9 +254,12 @@ impl Error {
     pub fn of(archive: &str, error: &object_store::Error) -> Self {
         let (archive, said) = (archive.to_owned(), error.to_string());
         match refusal(&said) {
-            Some((code, remedy)) => {
-                Self::Refused { archive, code: code.to_owned(), remedy, message: message(&said) }
-            }
+            Some((code, remedy)) => match message(&said) {
+                Some(message) if message.starts_with(STS_REJECTED) => {
+                    Self::RoleRejected { archive, code: code.to_owned(), remedy, message }
+                }
+                message => Self::Refused { archive, code: code.to_owned(), remedy, message },
+            },
             None => Self::Away { archive, said: condense(&said) },
         }
     }
@@ -272,7 +289,7 @@ impl Error {
             Self::Credentials { .. } => "err-varve-archive-credentials",
             Self::Authorities { .. } => "err-varve-archive-authorities",
             Self::Folder { .. } => "err-varve-archive-folder",
-            Self::Refused { .. } => "err-varve-archive-refused",
+            Self::Refused { .. } | Self::RoleRejected { .. } => "err-varve-archive-refused",
             Self::Away { .. } => "err-varve-archive-away",
             Self::OtherOwner { .. } => "err-varve-archive-other-owner",
             Self::NotShared { .. } => "err-varve-archive-not-shared",
@@ -318,6 +335,9 @@ fn refusal(said: &str) -> Option<(&str, &'static str)> {
     let code = code(said)?;
     let (_, remedy) = REFUSALS.iter().find(|(codes, _)| codes.contains(&code))?;
     let message = message(said).unwrap_or_default();
+    if code == "AccessDenied" && message.starts_with(STS_REJECTED) {
+        return Some((code, ROLE_REMEDY));
+    }
     let cause = CAUSES.iter().find(|(part, _)| message.contains(part));
     Some((code, cause.map_or(*remedy, |(_, remedy)| *remedy)))
 }
@@ -433,6 +453,7 @@ mod tests {
                 "add checksum=true to --archive.url (store response: Content-MD5 is required)",
             ),
             ("AuthorizationFailure", "No.\nRequestId:1", "delete objects (store response: No.)"),
+            ("AccessDenied", "arn:aws:sts::1", "delete objects (store response: arn:aws:sts::1)"),
             ("SlowDown", "Reduce your rate.", "… SlowDown: Reduce your rate."),
         ] {
             let request = "x".repeat(1_000);
@@ -440,6 +461,19 @@ mod tests {
             let text = of(&said).to_string();
             assert!(text.ends_with(expected), "{text}");
         }
+    }
+
+    #[test]
+    fn a_rejected_role_is_not_blamed_on_the_bucket() {
+        let error = of(&format!(
+            "<Code>AccessDenied</Code><Message>{STS_REJECTED} r: explicit deny</Message>"
+        ));
+        let expected = format!(
+            "no credentials for the archive s3://a: STS rejected the request for the role r: explicit deny \
+             (AccessDenied); {ROLE_REMEDY}"
+        );
+        assert_eq!(error.to_string(), expected);
+        assert!(!error.is_retryable());
     }
 
     #[test]

@@ -253,6 +253,19 @@ fn a_bucket_is_not_opened_without_credentials() {
     }
 }
 
+#[test]
+fn a_profile_that_needs_the_instance_is_named_with_the_flag() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "[profile m]\nrole_arn=r\ncredential_source=Ec2InstanceMetadata\n").unwrap();
+    let config = Config { aws_profile: Some("m".to_owned()), ..Config::default() };
+    let path = file.path().display().to_string();
+    let value_of = move |name: &str| (name == "AWS_CONFIG_FILE").then(|| path.clone());
+    let error = ArchiveStore::open("s3://metrics", &config, value_of).unwrap_err().to_string();
+    let expected = "the AWS profile m needs the credentials of the EC2 instance or ECS task; set both \
+                    --archive.aws-profile and --archive.instance-credentials";
+    assert!(error.contains(expected), "{error}");
+}
+
 #[tokio::test]
 async fn a_bucket_with_checksums_and_encryption_answers_as_memory_does() {
     make("strict").await;

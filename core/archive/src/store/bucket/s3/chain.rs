@@ -23,6 +23,7 @@ use tracing::warn;
 
 use super::REGION;
 use crate::store::bucket::{Access, invalid};
+use crate::store::error::STS_REJECTED;
 use crate::store::location::Bucket;
 use crate::store::{Error, credentials};
 
@@ -119,7 +120,14 @@ impl Access<'_> {
         match error {
             ChainError::Setting(reason) => invalid(reason),
             ChainError::InstanceNotAllowed => {
-                self.lacking("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are not set")
+                let profiles = [self.config.aws_profile.clone(), (self.value_of)(PROFILE)];
+                match profiles.into_iter().flatten().find(|name| !name.is_empty()) {
+                    Some(name) => self.lacking(format!(
+                        "the AWS profile {name} needs the credentials of the EC2 instance or ECS task; set both \
+                         --archive.aws-profile and --archive.instance-credentials"
+                    )),
+                    None => self.lacking("AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are not set"),
+                }
             }
             ChainError::Source(_) | ChainError::Rejected { .. } => self.lacking(error.to_string()),
         }
@@ -135,7 +143,9 @@ impl CredentialProvider for ChainProvider {
             let reason = match error {
                 // In this form, `store::Error` recognizes the code and adds the remedy.
                 ChainError::Rejected { role, code, message } => {
-                    format!("<Code>{code}</Code><Message>cannot assume the role {role}: {message}</Message>")
+                    format!(
+                        "<Code>{code}</Code><Message>{STS_REJECTED} {role}: {message}</Message>"
+                    )
                 }
                 other => other.to_string(),
             };
