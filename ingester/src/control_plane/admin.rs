@@ -195,12 +195,15 @@ fn feature(parameters: &BTreeMap<String, String>) -> Result<ClusterFeature, Fail
 /// # Errors
 /// When some node may not know it, or the meta group has no leader.
 pub(crate) async fn raise(level: u32, now: &Overview, meta: &MetaAccess) -> Result<(), Failure> {
-    if meta.group.machine().table().level >= level {
+    let is_raised = || meta.group.machine().table().level >= level;
+    if is_raised() {
         return Ok(());
     }
     demand(now, level)?;
     let nodes = now.nodes.iter().map(|node| node.node).collect();
-    if propose(meta, &MetaCommand::Raise { level, nodes }).await? == MetaReply::Changed {
+    let reply = propose(meta, &MetaCommand::Raise { level, nodes }).await?;
+    // Several features raise the level at the first start, and only one of them changes it.
+    if reply == MetaReply::Changed || is_raised() {
         return Ok(());
     }
     Err(refused("the cluster was changed concurrently; please retry".to_owned()))
