@@ -19,6 +19,7 @@ mod completions;
 mod manual;
 pub(crate) mod output;
 mod reference;
+pub(crate) mod variables;
 
 /// A Prometheus-compatible metrics store: remote write in, PromQL out, one binary.
 #[derive(Debug, Parser)]

@@ -318,10 +318,11 @@ impl Node {
         self.server.local_address()
     }
 
-    /// The URL at which this machine reaches [`Node::address`].
+    /// The URL at which this machine reaches [`Node::address`], with the route prefix.
     #[must_use]
     pub fn url(&self) -> String {
-        format!("{}://{}", self.server.scheme(), chassis::address::reachable(self.address()))
+        let address = chassis::address::reachable(self.address());
+        format!("{}://{address}{}", self.server.scheme(), self.server.route_prefix())
     }
 
     /// Path and access of every route that the node serves.

@@ -13,6 +13,7 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{debug, info, warn};
 
+use crate::cli::variables;
 use crate::config::Config;
 use crate::reload::Reloader;
 use crate::roles::{Node, TASKS_DEADLINE};
@@ -108,6 +109,7 @@ fn report_slow_build() {
 async fn live(config: Config, context: Context) -> anyhow::Result<()> {
     let storage_path = absolute(&config.storage.storage_path);
     info!(version = VERSION, storage = %storage_path.display(), "starting");
+    variables::report_unknown();
     let readiness = Readiness::new();
     let trim = chassis::allocator::trim(context.memory.clone(), context.tasks.stopping());
     context.tasks.spawn("trim", trim);

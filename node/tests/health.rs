@@ -6,6 +6,8 @@ mod guards;
 mod http;
 #[path = "cluster/load.rs"]
 mod load;
+#[path = "health/startup.rs"]
+mod startup;
 #[path = "cluster/trio.rs"]
 mod trio;
 #[path = "cluster/varve.rs"]

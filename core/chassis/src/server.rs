@@ -303,6 +303,12 @@ impl Server {
         self.listener.local_address()
     }
 
+    /// The path before all routes: empty, or with a leading slash and no trailing one.
+    #[must_use]
+    pub fn route_prefix(&self) -> &str {
+        &self.shared.reach.prefix
+    }
+
     /// How the URLs of this server begin: `https` if connections are encrypted, or else `http`.
     #[must_use]
     pub fn scheme(&self) -> &'static str {

@@ -38,7 +38,7 @@ impl PrefixedNode {
 
     /// The node's URL with the prefix, without a trailing slash.
     pub(super) fn url(&self) -> String {
-        format!("{}/a/b", self.node.url())
+        self.node.url()
     }
 
     /// Sends a request without a body, and follows redirects.

@@ -120,7 +120,11 @@ pub(super) fn ready(routes: Routes, metrics: &HttpMetrics, reach: &Reach) -> Rou
     let below = PROBES
         .into_iter()
         .fold(below, |below, probe| below.route(probe, any_service(routes.clone())));
-    below.route("/", get(redirect)).fallback(not_found)
+    let remedy = format!("this node has the route prefix {prefix}: add it to the node's URL");
+    let outside = move |OriginalUri(uri): OriginalUri, request: Request| async move {
+        no_endpoint(&uri, &request, &remedy)
+    };
+    below.route("/", get(redirect)).fallback(outside)
 }
 
 pub(super) fn management(context: &Context, permissions: &Permissions) -> Routes<Readiness> {
@@ -186,11 +190,15 @@ fn unready(phase: &Phase, text: String) -> Response {
 }
 
 async fn not_found(OriginalUri(uri): OriginalUri, request: Request) -> Response {
-    if let Some(redirect) = redirect_to_clean_path(&uri, &request) {
+    no_endpoint(&uri, &request, "GET / lists the endpoints")
+}
+
+fn no_endpoint(uri: &Uri, request: &Request, remedy: &str) -> Response {
+    if let Some(redirect) = redirect_to_clean_path(uri, request) {
         return redirect;
     }
     let path = uri.path();
-    let message = format!("no endpoint at {path}; GET / lists the endpoints");
+    let message = format!("no endpoint at {path}; {remedy}");
     let failure = Failure::new(FailureKind::NotFound, "err-varve-no-such-path", message);
     if path.contains("/api/") { status::api_error(&failure) } else { status::text(&failure) }
 }
