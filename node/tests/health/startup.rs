@@ -52,16 +52,16 @@ fn the_log_and_commands_name_the_route_prefix() {
     assert!(status == 404 && !text.contains("prefix"), "{status} {text}");
 }
 
-/// Scraping and rules race to raise the feature level at most first starts, but not at all.
+/// Scraping, rules and remote write race to raise the feature level. Not every start has the race.
 #[test]
 fn features_start_together_without_a_conflict() {
-    for _ in 0..4 {
+    let text = "scrape_configs: [{job_name: a}]\nrule_files: [rules.yml]\nremote_write: [{url: 'http://127.0.0.1:1'}]";
+    for _ in 0..6 {
         let directory = tempfile::tempdir().expect("there is room");
         let config = directory.path().join("prometheus.yml");
         let rules = "groups: [{name: a, rules: [{record: a, expr: up}]}]";
         fs::write(directory.path().join("rules.yml"), rules).expect("there is room");
-        fs::write(&config, "scrape_configs: [{job_name: a}]\nrule_files: [rules.yml]")
-            .expect("there is room");
+        fs::write(&config, text).expect("there is room");
         let mut node = Varve::new(directory.path())
             .with_variable("VARVE_CONFIG_FILE", &config.to_string_lossy());
         node.start();
