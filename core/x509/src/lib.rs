@@ -9,7 +9,7 @@
 //! | [`pem`], [`der`], [`certificate`], [`extensions`] | parsing |
 //! | [`chain`], [`names`] | whether a certificate is trusted, and for which names |
 //! | [`signature`] | signatures on certificates and handshakes |
-//! | [`identity`] | our own certificate and key |
+//! | [`identity`](mod@identity) | our own certificate and key |
 //! | [`server`], [`error`] | the verifier of a client, and error messages |
 
 mod certificate;
