@@ -27,7 +27,7 @@ pub enum Column {
     Symbols,
     /// Series: labels, tenant, time of creation.
     Series,
-    /// Sealed chunks. Already compressed.
+    /// Sealed chunks, and the blocks that replace them. Already compressed.
     Chunks,
     /// Open chunks and out-of-order buffers, gathered in pages that checkpoints overwrite.
     Pages,
@@ -137,6 +137,36 @@ pub type Visitor<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 /// As [`Visitor`], over all columns.
 pub type ColumnVisitor<'a> = dyn FnMut(Column, &[u8], &[u8]) -> ControlFlow<()> + 'a;
 
+/// How a read uses the disk and the block cache.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadMode {
+    /// May wait for the disk, and adds what it reads to the cache.
+    Cached,
+    /// May wait for the disk, and adds nothing to the cache. For bulk reads, which would evict everything else.
+    Uncached,
+    /// Reads only what is in memory.
+    AtHand,
+}
+
+/// A position in one consistent view of a column. After a failed read it has no row, and no longer moves.
+pub trait StateCursor {
+    /// Moves forwards or backwards to the first key that is not less than `key`.
+    fn seek(&mut self, key: &[u8]);
+
+    /// Moves to the next row, which may read from disk. Does nothing without a current row.
+    fn advance(&mut self);
+
+    /// The current key and value. `None` before the first seek, at the end, and after a failed read.
+    fn row(&self) -> Option<(&[u8], &[u8])>;
+
+    /// Whether all reads were complete: `false` if [`ReadMode::AtHand`] needed the disk. Must be checked once, before
+    /// the results are used.
+    ///
+    /// # Errors
+    /// When the disk failed or a checksum did not match.
+    fn status(&self) -> Result<bool, StorageError>;
+}
+
 /// Checkpoints and sealed chunks of all replicas of a node. Calls block; readers run beside writers.
 pub trait StateStore: Debug + Send + Sync + 'static {
     /// An empty batch for this store.
@@ -162,6 +192,9 @@ pub trait StateStore: Debug + Send + Sync + 'static {
     /// When the disk fails or a checksum does not match.
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError>;
 
+    /// A view of the keys below `to`, as of this call. It holds no lock, but keeps deleted files on disk while it exists.
+    fn cursor(&self, column: Column, to: &[u8], mode: ReadMode) -> Box<dyn StateCursor + '_>;
+
     /// Visits the keys of `from..to` in order.
     ///
     /// # Errors
@@ -172,10 +205,25 @@ pub trait StateStore: Debug + Send + Sync + 'static {
         from: &[u8],
         to: &[u8],
         visit: &mut Visitor<'_>,
-    ) -> Result<(), StorageError>;
+    ) -> Result<(), StorageError> {
+        visit_ranges(self, column, ReadMode::Cached, std::iter::once(from..to), visit).map(drop)
+    }
 
-    /// As [`StateStore::scan`], of several ranges that ascend and do not overlap. Cheaper than one scan after
-    /// the other, since beginning to read costs more than going on elsewhere. Nothing behind the last one is read.
+    /// As [`StateStore::scan`], with [`ReadMode::Uncached`].
+    ///
+    /// # Errors
+    /// As [`StateStore::scan`].
+    fn scan_uncached(
+        &self,
+        column: Column,
+        from: &[u8],
+        to: &[u8],
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), StorageError> {
+        visit_ranges(self, column, ReadMode::Uncached, std::iter::once(from..to), visit).map(drop)
+    }
+
+    /// As [`StateStore::scan`], with one cursor for several ranges that ascend and do not overlap.
     ///
     /// # Errors
     /// As [`StateStore::scan`].
@@ -184,20 +232,21 @@ pub trait StateStore: Debug + Send + Sync + 'static {
         column: Column,
         ranges: &mut dyn DoubleEndedIterator<Item = Range<Vec<u8>>>,
         visit: &mut Visitor<'_>,
-    ) -> Result<(), StorageError>;
+    ) -> Result<(), StorageError> {
+        visit_ranges(self, column, ReadMode::Cached, ranges, visit).map(drop)
+    }
 
-    /// As [`StateStore::scan_ranges`], for a caller that must not wait for a disk: `false` when something that it
-    /// would have to visit is not in memory. A store that cannot tell has nothing there.
+    /// As [`StateStore::scan_ranges`], with [`ReadMode::AtHand`]: `false` when a row is not in memory.
     ///
     /// # Errors
     /// When what is in memory cannot be read.
     fn scan_ranges_at_hand(
         &self,
-        _column: Column,
-        _ranges: &mut dyn DoubleEndedIterator<Item = Range<Vec<u8>>>,
-        _visit: &mut Visitor<'_>,
+        column: Column,
+        ranges: &mut dyn DoubleEndedIterator<Item = Range<Vec<u8>>>,
+        visit: &mut Visitor<'_>,
     ) -> Result<bool, StorageError> {
-        Ok(false)
+        visit_ranges(self, column, ReadMode::AtHand, ranges, visit)
     }
 
     /// Visits the keys of `from..to` of every column, in the order of [`Column::ALL`], as they stand
@@ -220,6 +269,13 @@ pub trait StateStore: Debug + Send + Sync + 'static {
     /// As [`StateStore::write`] and [`StateStore::flush`].
     fn delete_range(&self, column: Column, from: &[u8], to: &[u8]) -> Result<(), StorageError>;
 
+    /// Frees the space of deleted and overwritten rows in `from..to`, and moves the remaining rows to files that later
+    /// writes elsewhere do not rewrite. Changes no content. May flush.
+    ///
+    /// # Errors
+    /// As [`StateStore::flush`].
+    fn reclaim(&self, column: Column, from: &[u8], to: &[u8]) -> Result<(), StorageError>;
+
     /// Bytes that the column takes on disk, roughly.
     fn size_bytes(&self, column: Column) -> u64;
 
@@ -229,6 +285,34 @@ pub trait StateStore: Debug + Send + Sync + 'static {
 
     /// How many entries were noted since the store was opened.
     fn poisoned_entries(&self) -> u64;
+}
+
+/// Visits ascending ranges. Reads nothing after the last one: that may be another replica's data, and damaged.
+fn visit_ranges<K: AsRef<[u8]>>(
+    store: &(impl StateStore + ?Sized),
+    column: Column,
+    mode: ReadMode,
+    mut ranges: impl DoubleEndedIterator<Item = Range<K>>,
+    visit: &mut Visitor<'_>,
+) -> Result<bool, StorageError> {
+    let Some(last) = ranges.next_back() else { return Ok(true) };
+    let mut cursor = store.cursor(column, last.end.as_ref(), mode);
+    for Range { start, end } in ranges.chain([last]) {
+        // The first key after the previous range may already be in this one.
+        if cursor.row().is_none_or(|(key, _)| key < start.as_ref()) {
+            cursor.seek(start.as_ref());
+        }
+        while let Some((key, value)) = cursor.row().filter(|(key, _)| *key < end.as_ref()) {
+            if visit(key, value).is_break() {
+                return Ok(true);
+            }
+            cursor.advance();
+        }
+        if cursor.row().is_none() {
+            break;
+        }
+    }
+    cursor.status()
 }
 
 /// A log entry that no replica can apply. A leader checks what it proposes, so each is a bug.
@@ -260,6 +344,8 @@ pub trait BatchOps: Send {
     fn put(&mut self, column: Column, key: &[u8], value: &[u8]);
     /// Removes `key`.
     fn delete(&mut self, column: Column, key: &[u8]);
+    /// Removes the keys of `from..to`, which is not empty.
+    fn delete_range(&mut self, column: Column, from: &[u8], to: &[u8]);
     /// Gives the engine its own type back.
     fn into_any(self: Box<Self>) -> Box<dyn std::any::Any>;
 }
@@ -273,13 +359,6 @@ impl Column {
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|column| column.name() == name)
-    }
-
-    /// Whether its rows are written once and never changed. Their values say at which entry of the log that was
-    /// ([`keys::sealed_at`]).
-    #[must_use]
-    pub const fn is_immutable(self) -> bool {
-        matches!(self, Self::Chunks)
     }
 
     /// The column's name on disk.
@@ -327,6 +406,14 @@ impl StateBatch {
     pub fn delete(&mut self, column: Column, key: &[u8]) {
         self.bytes += key.len();
         self.ops.delete(column, key);
+    }
+
+    /// Removes the keys of `from..to`, except those that the batch puts later. [`StateStore::reclaim`] frees their space.
+    pub fn delete_range(&mut self, column: Column, from: &[u8], to: &[u8]) {
+        if from < to {
+            self.bytes += from.len() + to.len();
+            self.ops.delete_range(column, from, to);
+        }
     }
 
     /// Bytes of keys and values that were gathered.

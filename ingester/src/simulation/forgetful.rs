@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use model::storage::memory::MemoryState;
 use model::storage::{
-    BatchOps, Column, ColumnVisitor, PoisonedEntry, StateBatch, StateStore, StorageError, Visitor,
+    BatchOps, Column, ColumnVisitor, PoisonedEntry, ReadMode, StateBatch, StateCursor, StateStore,
+    StorageError,
 };
 
 use crate::planted::{self, Bug};
@@ -48,23 +49,8 @@ impl StateStore for ForgetfulState {
         Ok(value)
     }
 
-    fn scan(
-        &self,
-        column: Column,
-        from: &[u8],
-        to: &[u8],
-        visit: &mut Visitor<'_>,
-    ) -> Result<(), StorageError> {
-        self.0.scan(column, from, to, visit)
-    }
-
-    fn scan_ranges(
-        &self,
-        column: Column,
-        ranges: &mut dyn DoubleEndedIterator<Item = Range<Vec<u8>>>,
-        visit: &mut Visitor<'_>,
-    ) -> Result<(), StorageError> {
-        self.0.scan_ranges(column, ranges, visit)
+    fn cursor(&self, column: Column, to: &[u8], mode: ReadMode) -> Box<dyn StateCursor + '_> {
+        self.0.cursor(column, to, mode)
     }
 
     fn scan_instant(
@@ -84,6 +70,10 @@ impl StateStore for ForgetfulState {
 
     fn delete_range(&self, column: Column, from: &[u8], to: &[u8]) -> Result<(), StorageError> {
         self.0.delete_range(column, from, to)
+    }
+
+    fn reclaim(&self, column: Column, from: &[u8], to: &[u8]) -> Result<(), StorageError> {
+        self.0.reclaim(column, from, to)
     }
 
     fn size_bytes(&self, column: Column) -> u64 {
@@ -110,6 +100,10 @@ impl BatchOps for ForgetfulBatch {
 
     fn delete(&mut self, column: Column, key: &[u8]) {
         self.batch.delete(column, key);
+    }
+
+    fn delete_range(&mut self, column: Column, from: &[u8], to: &[u8]) {
+        self.batch.delete_range(column, from, to);
     }
 
     fn into_any(self: Box<Self>) -> Box<dyn Any> {

@@ -1,12 +1,12 @@
 //! A state store that lets nobody read until it is told to, does not delete all that it should, and has no room: what
 //! takes long shows in no time, and what fails as well.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::storage::{
-    Column, ColumnVisitor, PoisonedEntry, StateBatch, StateStore, StorageError, Visitor,
+    Column, ColumnVisitor, PoisonedEntry, ReadMode, StateBatch, StateCursor, StateStore,
+    StorageError, Visitor,
 };
 use parking_lot::{Condvar, Mutex};
 
@@ -102,13 +102,8 @@ impl StateStore for HeldState {
         self.inner.scan(column, from, to, visit)
     }
 
-    fn scan_ranges(
-        &self,
-        column: Column,
-        ranges: &mut dyn DoubleEndedIterator<Item = Range<Vec<u8>>>,
-        visit: &mut Visitor<'_>,
-    ) -> Result<(), StorageError> {
-        self.inner.scan_ranges(column, ranges, visit)
+    fn cursor(&self, column: Column, to: &[u8], mode: ReadMode) -> Box<dyn StateCursor + '_> {
+        self.inner.cursor(column, to, mode)
     }
 
     fn scan_instant(
@@ -125,6 +120,10 @@ impl StateStore for HeldState {
             *left = left.checked_sub(1).ok_or(StorageError::Closed)?;
         }
         self.inner.delete_range(column, from, to)
+    }
+
+    fn reclaim(&self, column: Column, from: &[u8], to: &[u8]) -> Result<(), StorageError> {
+        self.inner.reclaim(column, from, to)
     }
 
     fn size_bytes(&self, column: Column) -> u64 {

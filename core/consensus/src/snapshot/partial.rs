@@ -95,7 +95,7 @@ impl Checkpoints {
         let (begin, end) = (partial.state_id.to_be_bytes(), (partial.state_id + 1).to_be_bytes());
         for column in Column::ALL {
             // Every checkpoint has the same keys in `meta`, by which a start finds what was left.
-            if !column.is_immutable() && column != Column::Meta {
+            if column != Column::Chunks && column != Column::Meta {
                 self.store.delete_range(column, &begin, &end)?;
             }
         }

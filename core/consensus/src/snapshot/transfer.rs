@@ -137,7 +137,7 @@ impl SnapshotView {
                 }
             } else {
                 let key = key.get(STID_BYTES..).unwrap_or_default();
-                match kept.filter(|_| column.is_immutable()) {
+                match kept.filter(|_| column == Column::Chunks) {
                     Some(kept) if partial::has(kept, key, value) => ControlFlow::Continue(()),
                     _ => packer.add(column, key, value),
                 }
@@ -240,7 +240,7 @@ impl SnapshotReceiver {
             let ((key, _), (value, is_last)) = (part()?, part()?);
             self.batch.put(column, &[&self.state_id.to_be_bytes()[..], &key].concat(), &value);
             self.rows += 1;
-            if column.is_immutable() {
+            if column == Column::Chunks {
                 bytes += STID_BYTES + key.len() + value.len();
                 self.has_immutable(key);
             }

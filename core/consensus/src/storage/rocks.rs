@@ -15,9 +15,10 @@ use std::path::Path;
 
 use chassis::open_files::OpenFileLimit;
 use model::storage::StorageError;
+use rocksdb::properties::PropName;
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, Error,
-    ErrorKind, LogLevel, Options,
+    ErrorKind, LogLevel, LruCacheOptions, Options,
 };
 
 pub(crate) use log::{RocksLog, Tolerance};
@@ -28,11 +29,15 @@ pub(crate) use state::RocksState;
 const WRITE_BUFFER_BYTES: usize = 8 << 20;
 /// What both databases together keep of blocks that were read.
 const BLOCK_CACHE_BYTES: usize = 32 << 20;
+/// 16 shards. With RocksDB's 64, the indexes of a few files would fill one.
+const BLOCK_CACHE_SHARD_BITS: i32 = 4;
 /// Size of a block of the state store; most rows take a few hundred bytes.
 const BLOCK_BYTES: usize = 16 << 10;
 /// The index of a file has the first key of each block, so that a read leaves alone the blocks behind its range. Without
 /// that it reads one of every new file, and if one is damaged it fails, even where that is another replica's.
 const INDEX: &str = "block_based_table_factory={index_type=kBinarySearchWithFirstKey}";
+/// Every flush adds to the manifest. It is rewritten at this size, or at a multiple of its live content if that is more.
+const MANIFEST_BYTES: usize = 1 << 20;
 /// RocksDB's own log files, for people who look for a cause.
 const INFO_LOG_BYTES: usize = 4 << 20;
 /// How many of them are kept.
@@ -47,7 +52,10 @@ pub(crate) struct BlockCache(Cache);
 impl BlockCache {
     /// An empty cache.
     pub(crate) fn new() -> Self {
-        Self(Cache::new_lru_cache(BLOCK_CACHE_BYTES))
+        let mut options = LruCacheOptions::default();
+        options.set_capacity(BLOCK_CACHE_BYTES);
+        options.set_num_shard_bits(BLOCK_CACHE_SHARD_BITS);
+        Self(Cache::new_lru_cache_opts(&options))
     }
 }
 
@@ -68,6 +76,8 @@ fn database_options() -> Options {
     options.set_max_log_file_size(INFO_LOG_BYTES);
     options.set_keep_log_file_num(INFO_LOG_FILES);
     options.set_stats_dump_period_sec(0);
+    options.set_max_manifest_file_size(MANIFEST_BYTES);
+    options.set_manifest_preallocation_size(MANIFEST_BYTES);
     options.set_recycle_log_file_num(0);
     options
 }
@@ -118,6 +128,11 @@ fn io_error(operation: &'static str, database: &DB, error: &Error) -> StorageErr
 
 fn column<'a>(database: &'a DB, name: &str) -> &'a ColumnFamily {
     database.cf_handle(name).expect("every column is created when the database is opened")
+}
+
+/// A numeric property of a column; 0 if RocksDB does not report it.
+fn property(database: &DB, name: &str, property: &PropName) -> u64 {
+    database.property_int_value_cf(column(database, name), property).ok().flatten().unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -4,7 +4,8 @@
 //!  every column    state_id u64 BE │ the machine's own key  → its value
 //!  column `meta`   state_id u64 BE │ 01                     → applied: what a checkpoint covers
 //!                  state_id u64 BE │ 10…FF                  the machine's
-//!  column `chunks` values:     encoding u8 │ last ms i64 │ sealed at u64 │ …      little endian
+//!  column `chunks` state_id u64 BE │ window, 4 bytes │ …
+//!                  values:     encoding u8 │ last ms i64 │ sealed at u64 │ …      little endian
 //! ```
 //!
 //! Big-endian numbers make the byte order of keys the order of their numbers. The formats are described byte by byte in
@@ -12,6 +13,9 @@
 
 /// The last byte of the key under which a replica's `applied` record stands.
 const APPLIED_TAG: u8 = 0x01;
+
+/// Length of the prefix that the keys of one replica's window share in the column `chunks`.
+pub const WINDOW_PREFIX_BYTES: usize = 12;
 
 /// The key of a replica's `applied` record, in the state store's `meta` column.
 #[must_use]

@@ -7,15 +7,16 @@
 //! that a database can leave that flushes when its buffers run full: it does so between two writes, with all columns
 //! at once.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow, Range};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
 use super::{
-    BatchOps, Column, ColumnVisitor, PoisonedEntry, StateBatch, StateStore, StorageError, Visitor,
+    BatchOps, Column, ColumnVisitor, PoisonedEntry, ReadMode, StateBatch, StateCursor, StateStore,
+    StorageError,
 };
 
 /// A state store in memory.
@@ -33,11 +34,20 @@ struct StateInner {
     unflushed: Vec<Vec<StateOp>>,
 }
 
-type StateImage = BTreeMap<(Column, Vec<u8>), Vec<u8>>;
+/// The rows of each column. A write copies a column while a cursor shares it.
+type StateImage = [Arc<Rows>; Column::ALL.len()];
+type Rows = BTreeMap<Shared, Shared>;
+type Shared = Arc<[u8]>;
+
+struct MemoryCursor {
+    rows: Arc<Rows>,
+    to: Vec<u8>,
+    row: Option<(Shared, Shared)>,
+}
 
 #[derive(Debug)]
 enum StateOp {
-    Put(Column, Vec<u8>, Vec<u8>),
+    Put(Column, Shared, Shared),
     Delete(Column, Vec<u8>),
     DeleteRange(Column, Range<Vec<u8>>),
 }
@@ -91,55 +101,12 @@ impl StateStore for MemoryState {
     }
 
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        Ok(self.inner.lock().current.get(&(column, key.to_vec())).cloned())
+        Ok(self.inner.lock().current[column as usize].get(key).map(|value| value.to_vec()))
     }
 
-    fn scan(
-        &self,
-        column: Column,
-        from: &[u8],
-        to: &[u8],
-        visit: &mut Visitor<'_>,
-    ) -> Result<(), StorageError> {
-        if from >= to {
-            return Ok(());
-        }
-        let inner = self.inner.lock();
-        let bounds =
-            (Bound::Included((column, from.to_vec())), Bound::Excluded((column, to.to_vec())));
-        for ((_, key), value) in inner.current.range(bounds) {
-            if visit(key, value) == ControlFlow::Break(()) {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    fn scan_ranges(
-        &self,
-        column: Column,
-        ranges: &mut dyn DoubleEndedIterator<Item = Range<Vec<u8>>>,
-        visit: &mut Visitor<'_>,
-    ) -> Result<(), StorageError> {
-        let has_enough = Cell::new(false);
-        let mut visit = |key: &[u8], value: &[u8]| {
-            let flow = visit(key, value);
-            has_enough.set(flow == ControlFlow::Break(()));
-            flow
-        };
-        for Range { start, end } in ranges.take_while(|_| !has_enough.get()) {
-            self.scan(column, &start, &end, &mut visit)?;
-        }
-        Ok(())
-    }
-
-    fn scan_ranges_at_hand(
-        &self,
-        column: Column,
-        ranges: &mut dyn DoubleEndedIterator<Item = Range<Vec<u8>>>,
-        visit: &mut Visitor<'_>,
-    ) -> Result<bool, StorageError> {
-        self.scan_ranges(column, ranges, visit).map(|()| true)
+    fn cursor(&self, column: Column, to: &[u8], _mode: ReadMode) -> Box<dyn StateCursor + '_> {
+        let rows = Arc::clone(&self.inner.lock().current[column as usize]);
+        Box::new(MemoryCursor { rows, to: to.to_vec(), row: None })
     }
 
     fn scan_instant(
@@ -151,11 +118,8 @@ impl StateStore for MemoryState {
         let image = self.inner.lock().current.clone();
         let in_range = |key: &[u8]| from <= key && key < to;
         for column in Column::ALL {
-            for ((of, key), value) in &image {
-                if *of == column
-                    && in_range(key)
-                    && visit(column, key, value) == ControlFlow::Break(())
-                {
+            for (key, value) in &*image[column as usize] {
+                if in_range(key) && visit(column, key, value) == ControlFlow::Break(()) {
                     return Ok(());
                 }
             }
@@ -168,10 +132,13 @@ impl StateStore for MemoryState {
         Ok(())
     }
 
+    fn reclaim(&self, _column: Column, _from: &[u8], _to: &[u8]) -> Result<(), StorageError> {
+        Ok(())
+    }
+
     fn size_bytes(&self, column: Column) -> u64 {
-        let inner = self.inner.lock();
-        let sizes = inner.current.iter().filter(|((of, _), _)| *of == column);
-        sizes.map(|((_, key), value)| (key.len() + value.len()) as u64).sum()
+        let rows = &self.inner.lock().current[column as usize];
+        rows.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum()
     }
 
     fn keep_poisoned(&self, _entry: &PoisonedEntry<'_>) {
@@ -184,26 +151,57 @@ impl StateStore for MemoryState {
 }
 
 fn apply_state_op(image: &mut StateImage, op: &StateOp) {
+    let (StateOp::Put(column, ..) | StateOp::Delete(column, _) | StateOp::DeleteRange(column, _)) =
+        op;
+    let rows = Arc::make_mut(&mut image[*column as usize]);
     match op {
-        StateOp::Put(column, key, value) => {
-            image.insert((*column, key.clone()), value.clone());
+        StateOp::Put(_, key, value) => drop(rows.insert(Arc::clone(key), Arc::clone(value))),
+        StateOp::Delete(_, key) => drop(rows.remove(&key[..])),
+        StateOp::DeleteRange(_, Range { start, end }) => {
+            rows.retain(|key, _| **key < **start || **key >= **end);
         }
-        StateOp::Delete(column, key) => {
-            image.remove(&(*column, key.clone()));
+    }
+}
+
+impl MemoryCursor {
+    fn move_to(&mut self, from: Bound<&[u8]>) {
+        let next = self.rows.range::<[u8], _>((from, Bound::Unbounded)).next();
+        let next = next.filter(|(key, _)| key[..] < self.to[..]);
+        self.row = next.map(|(key, value)| (Arc::clone(key), Arc::clone(value)));
+    }
+}
+
+impl StateCursor for MemoryCursor {
+    fn seek(&mut self, key: &[u8]) {
+        self.move_to(Bound::Included(key));
+    }
+
+    fn advance(&mut self) {
+        if let Some((key, _)) = self.row.take() {
+            self.move_to(Bound::Excluded(&key));
         }
-        StateOp::DeleteRange(column, range) => {
-            image.retain(|(of, key), _| of != column || !range.contains(key));
-        }
+    }
+
+    fn row(&self) -> Option<(&[u8], &[u8])> {
+        self.row.as_ref().map(|(key, value)| (&**key, &**value))
+    }
+
+    fn status(&self) -> Result<bool, StorageError> {
+        Ok(true)
     }
 }
 
 impl BatchOps for MemoryBatch {
     fn put(&mut self, column: Column, key: &[u8], value: &[u8]) {
-        self.0.push(StateOp::Put(column, key.to_vec(), value.to_vec()));
+        self.0.push(StateOp::Put(column, key.into(), value.into()));
     }
 
     fn delete(&mut self, column: Column, key: &[u8]) {
         self.0.push(StateOp::Delete(column, key.to_vec()));
+    }
+
+    fn delete_range(&mut self, column: Column, from: &[u8], to: &[u8]) {
+        self.0.push(StateOp::DeleteRange(column, from.to_vec()..to.to_vec()));
     }
 
     fn into_any(self: Box<Self>) -> Box<dyn std::any::Any> {

@@ -1,28 +1,51 @@
 //! The state store on RocksDB: no WAL, and a flush that covers all columns at once.
+//!
+//! The column `chunks` holds nearly all data, and is laid out so that finished windows are not rewritten
+//! (`docs/decisions/0051-disk-space.md`):
+//!
+//! ```text
+//!  level 0    flushed files, each with rows of all replicas
+//!  level 1    windows that are being written. From here on, no file has rows of two windows
+//!  level 2…   reclaimed windows, and what does not fit into level 1
+//! ```
 
-use std::ops::{ControlFlow, Range};
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
+use model::storage::keys::WINDOW_PREFIX_BYTES;
 use model::storage::{
-    BatchOps, Column, ColumnVisitor, PoisonedEntry, StateBatch, StateStore, StorageError, Visitor,
+    BatchOps, Column, ColumnVisitor, PoisonedEntry, ReadMode, StateBatch, StateCursor, StateStore,
+    StorageError,
 };
+use parking_lot::Mutex;
+use rocksdb::properties::{TOTAL_SST_FILES_SIZE, num_files_at_level};
 use rocksdb::{
-    ColumnFamilyDescriptor, DB, DBCompressionType, Error, ErrorKind, FlushOptions, ReadOptions,
-    ReadTier, WriteBatch, WriteOptions,
+    ColumnFamilyDescriptor, CompactOptions, DB, DBCompressionType, DBRawIterator, Error, ErrorKind,
+    FlushOptions, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions,
 };
 
 use super::{
     BlockCache, WRITE_BUFFER_BYTES, column, column_options, database_options, io_error, open,
+    property,
 };
 use crate::storage::poison::Poison;
 
 /// Longer than what any key adds to the limit of a range that it lies in.
 const KEY_TAIL_BYTES: usize = 32;
 
-/// Immutable rows come in order of their keys, so a merge rewrites the newest files of each replica only: the
-/// smaller they are, the less of what is already in its place.
-const IMMUTABLE_FILE_BYTES: u64 = 16 << 20;
+/// The size of files in the column `chunks`. A read loads the whole index of a file, and a late chunk rewrites one.
+const CHUNK_FILE_BYTES: u64 = 16 << 20;
+/// Each compaction of level 0 rewrites level 1, so that is kept small.
+const CHUNK_LEVEL1_BYTES: u64 = 64 << 20;
+/// A row of 4 KiB or more shares no block with another such row, so a query reads and verifies only the rows that it
+/// needs. Consecutive rows of a metric are read ahead in large steps.
+const CHUNK_TABLES: &str = "block_based_table_factory={block_size=8192;block_size_deviation=50;\
+                            initial_auto_readahead_size=65536}";
+/// The first level that compactions of level 0 do not rewrite.
+const RECLAIMED_LEVEL: u8 = 2;
+/// RocksDB's number of levels.
+const LEVELS: u8 = 7;
 
 /// Beside the database's folder: what entries had that nobody could apply.
 const POISON_FOLDER: &str = "poison";
@@ -32,6 +55,15 @@ const POISON_FOLDER: &str = "poison";
 pub(crate) struct RocksState {
     database: Arc<DB>,
     poison: Poison,
+    /// A manual compaction that changes levels would cancel a concurrent one.
+    reclaiming: Mutex<()>,
+}
+
+struct RocksCursor<'a> {
+    database: &'a DB,
+    rows: DBRawIterator<'a>,
+    /// The first failure. RocksDB forgets it at the next seek.
+    failure: Option<Error>,
 }
 
 struct RocksBatch {
@@ -48,53 +80,11 @@ impl RocksState {
         let mut options = database_options();
         options.set_atomic_flush(true);
         options.set_db_write_buffer_size(WRITE_BUFFER_BYTES);
-        let columns = Column::ALL.map(|name| {
-            // Machines compress what they write for good by an encoding of their own.
-            let compression = match name.is_immutable() {
-                true => DBCompressionType::None,
-                false => DBCompressionType::Lz4,
-            };
-            let mut options = column_options(cache, compression);
-            if name.is_immutable() {
-                options.set_target_file_size_base(IMMUTABLE_FILE_BYTES);
-            }
-            // These grow slowly and are seldom overwritten.
-            if matches!(name, Column::Symbols | Column::Series | Column::Metadata) {
-                options.set_bottommost_compression_type(DBCompressionType::Zstd);
-            }
-            ColumnFamilyDescriptor::new(name.name(), options)
-        });
+        let columns = Column::ALL
+            .map(|name| ColumnFamilyDescriptor::new(name.name(), options_of(name, cache)));
         let database = Arc::new(open(&options, path, columns.into())?);
-        Ok(Self { database, poison: Poison::kept_in(path.with_file_name(POISON_FOLDER)) })
-    }
-
-    /// Visits `ranges`, which ascend, as far as `options` let it read. What lies behind the last one may be another
-    /// replica's, and damaged, or not at hand: it is left alone.
-    fn visit_ranges(
-        &self,
-        name: Column,
-        mut options: ReadOptions,
-        ranges: &mut dyn DoubleEndedIterator<Item = Range<Vec<u8>>>,
-        visit: &mut Visitor<'_>,
-    ) -> Result<(), Error> {
-        let Some(last) = ranges.next_back() else { return Ok(()) };
-        options.set_iterate_upper_bound(last.end.clone());
-        let handle = column(&self.database, name.name());
-        let mut cursor = self.database.raw_iterator_cf_opt(handle, options);
-        for Range { start, end } in ranges.chain([last]) {
-            // It stands behind the last range, which may be where this one begins.
-            if cursor.key().is_none_or(|key| key < start.as_slice()) {
-                cursor.seek(&start);
-            }
-            while let Some((key, value)) = cursor.item().filter(|(key, _)| *key < end.as_slice()) {
-                if visit(key, value) == ControlFlow::Break(()) {
-                    return Ok(());
-                }
-                cursor.next();
-            }
-            cursor.status()?;
-        }
-        Ok(())
+        let poison = Poison::kept_in(path.with_file_name(POISON_FOLDER));
+        Ok(Self { database, poison, reclaiming: Mutex::default() })
     }
 
     fn write_batch(&self, batch: WriteBatch) -> Result<(), StorageError> {
@@ -103,6 +93,30 @@ impl RocksState {
         self.database
             .write_opt(batch, &options)
             .map_err(|error| io_error("a write", &self.database, &error))
+    }
+}
+
+fn options_of(name: Column, cache: &BlockCache) -> Options {
+    let mut options = column_options(cache, DBCompressionType::Lz4);
+    match name {
+        Column::Meta | Column::Pages => options,
+        // These grow slowly and are seldom overwritten.
+        Column::Symbols | Column::Series | Column::Metadata => {
+            options.set_bottommost_compression_type(DBCompressionType::Zstd);
+            options
+        }
+        Column::Chunks => {
+            options.set_compression_type(DBCompressionType::None);
+            options.set_target_file_size_base(CHUNK_FILE_BYTES);
+            options.set_level_compaction_dynamic_level_bytes(false);
+            options.set_max_bytes_for_level_base(CHUNK_LEVEL1_BYTES);
+            // The library has no setters for these.
+            let text = format!(
+                "{CHUNK_TABLES};sst_partitioner_factory=\
+                 {{id=SstPartitionerFixedPrefixFactory;length={WINDOW_PREFIX_BYTES}}}"
+            );
+            options.get_options_from_string(text).expect("the options are valid")
+        }
     }
 }
 
@@ -132,50 +146,17 @@ impl StateStore for RocksState {
             .map_err(|error| io_error("a read", &self.database, &error))
     }
 
-    fn scan(
-        &self,
-        name: Column,
-        from: &[u8],
-        to: &[u8],
-        visit: &mut Visitor<'_>,
-    ) -> Result<(), StorageError> {
+    fn cursor(&self, name: Column, to: &[u8], mode: ReadMode) -> Box<dyn StateCursor + '_> {
         let mut options = ReadOptions::default();
         options.set_iterate_upper_bound(to);
-        let mut cursor =
-            self.database.raw_iterator_cf_opt(column(&self.database, name.name()), options);
-        cursor.seek(from);
-        while let Some((key, value)) = cursor.item() {
-            if visit(key, value) == ControlFlow::Break(()) {
-                return Ok(());
-            }
-            cursor.next();
+        match mode {
+            ReadMode::Cached => {}
+            ReadMode::Uncached => options.fill_cache(false),
+            ReadMode::AtHand => options.set_read_tier(ReadTier::BlockCache),
         }
-        cursor.status().map_err(|error| io_error("a read", &self.database, &error))
-    }
-
-    fn scan_ranges(
-        &self,
-        name: Column,
-        ranges: &mut dyn DoubleEndedIterator<Item = Range<Vec<u8>>>,
-        visit: &mut Visitor<'_>,
-    ) -> Result<(), StorageError> {
-        let visited = self.visit_ranges(name, ReadOptions::default(), ranges, visit);
-        visited.map_err(|error| io_error("a read", &self.database, &error))
-    }
-
-    fn scan_ranges_at_hand(
-        &self,
-        name: Column,
-        ranges: &mut dyn DoubleEndedIterator<Item = Range<Vec<u8>>>,
-        visit: &mut Visitor<'_>,
-    ) -> Result<bool, StorageError> {
-        let mut options = ReadOptions::default();
-        options.set_read_tier(ReadTier::BlockCache);
-        match self.visit_ranges(name, options, ranges, visit) {
-            Ok(()) => Ok(true),
-            Err(error) if error.kind() == ErrorKind::Incomplete => Ok(false),
-            Err(error) => Err(io_error("a read", &self.database, &error)),
-        }
+        let database = &*self.database;
+        let rows = database.raw_iterator_cf_opt(column(database, name.name()), options);
+        Box::new(RocksCursor { database, rows, failure: None })
     }
 
     fn scan_instant(
@@ -222,12 +203,28 @@ impl StateStore for RocksState {
             .map_err(|error| io_error("a delete", &self.database, &error))
     }
 
-    fn size_bytes(&self, name: Column) -> u64 {
-        let handle = column(&self.database, name.name());
-        let property = |property| {
-            self.database.property_int_value_cf(handle, property).ok().flatten().unwrap_or(0)
+    fn reclaim(&self, name: Column, from: &[u8], to: &[u8]) -> Result<(), StorageError> {
+        let Some(last) = last_before(to).filter(|last| from <= last.as_slice()) else {
+            return Ok(());
         };
-        property(rocksdb::properties::TOTAL_SST_FILES_SIZE)
+        let _reclaiming = self.reclaiming.lock();
+        // The compaction would flush too, but it reports no errors.
+        self.flush()?;
+        let mut options = CompactOptions::default();
+        let files =
+            |level: u8| property(&self.database, name.name(), &num_files_at_level(level.into()));
+        // A manual compaction ends in the last level that has files.
+        if name == Column::Chunks && (RECLAIMED_LEVEL..LEVELS).all(|level| files(level) == 0) {
+            options.set_change_level(true);
+            options.set_target_level(RECLAIMED_LEVEL.into());
+        }
+        let handle = column(&self.database, name.name());
+        self.database.compact_range_cf_opt(handle, Some(from), Some(last), &options);
+        Ok(())
+    }
+
+    fn size_bytes(&self, name: Column) -> u64 {
+        property(&self.database, name.name(), TOTAL_SST_FILES_SIZE)
     }
 
     fn keep_poisoned(&self, entry: &PoisonedEntry<'_>) {
@@ -239,8 +236,44 @@ impl StateStore for RocksState {
     }
 }
 
-/// A limit for unlinking files, close before `to`, because RocksDB unlinks a file that *ends* in the
-/// limit as well. `None` if nothing is before `to`.
+impl RocksCursor<'_> {
+    fn check(&mut self) {
+        if !self.rows.valid() {
+            self.failure = self.rows.status().err();
+        }
+    }
+}
+
+impl StateCursor for RocksCursor<'_> {
+    fn seek(&mut self, key: &[u8]) {
+        if self.failure.is_none() {
+            self.rows.seek(key);
+            self.check();
+        }
+    }
+
+    fn advance(&mut self) {
+        if self.rows.valid() {
+            self.rows.next();
+            self.check();
+        }
+    }
+
+    fn row(&self) -> Option<(&[u8], &[u8])> {
+        self.rows.item()
+    }
+
+    fn status(&self) -> Result<bool, StorageError> {
+        match &self.failure {
+            None => Ok(true),
+            Some(error) if error.kind() == ErrorKind::Incomplete => Ok(false),
+            Some(error) => Err(io_error("a read", self.database, error)),
+        }
+    }
+}
+
+/// A key just before `to`, because RocksDB includes the end of a range when it unlinks or compacts files.
+/// `None` if nothing is before `to`.
 fn last_before(to: &[u8]) -> Option<Vec<u8>> {
     let (last, rest) = to.split_last()?;
     let mut key = rest.to_vec();
@@ -266,6 +299,10 @@ impl BatchOps for RocksBatch {
 
     fn delete(&mut self, name: Column, key: &[u8]) {
         self.batch.delete_cf(column(&self.database, name.name()), key);
+    }
+
+    fn delete_range(&mut self, name: Column, from: &[u8], to: &[u8]) {
+        self.batch.delete_range_cf(column(&self.database, name.name()), from, to);
     }
 
     fn into_any(self: Box<Self>) -> Box<dyn std::any::Any> {

@@ -3,12 +3,15 @@
 //! whole batches after it left: all columns of one instant, never half a batch. The one in memory
 //! leaves exactly as many of them as it is told to.
 
+mod cursors;
+mod reclaiming;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use model::storage::memory::MemoryState;
 use proptest::prelude::*;
-use rocksdb::{CompactOptions, WaitForCompactOptions};
+use rocksdb::WaitForCompactOptions;
 use tempfile::TempDir;
 
 use super::super::BLOCK_BYTES;
@@ -24,12 +27,14 @@ type Value = (u8, usize);
 enum Change {
     Put(Column, Vec<u8>, Value),
     Delete(Column, Vec<u8>),
+    DeleteRange(Column, Range<Vec<u8>>),
 }
 
 #[derive(Debug, Clone)]
 enum Step {
     Write(Vec<Change>),
     DeleteRange(Column, Range<Vec<u8>>),
+    Reclaim(Column, Range<Vec<u8>>),
     /// Visits this many keys, then breaks.
     Scan(Column, Range<Vec<u8>>, usize),
     Flush,
@@ -141,12 +146,14 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let change = prop_oneof![
         6 => (column(), key(), value).prop_map(|(name, key, value)| Change::Put(name, key, value)),
         2 => (column(), key()).prop_map(|(name, key)| Change::Delete(name, key)),
+        1 => (column(), key(), key()).prop_map(|(name, from, to)| Change::DeleteRange(name, from..to)),
     ];
     let step = prop_oneof![
         8 => proptest::collection::vec(change, 0..6).prop_map(Step::Write),
         2 => (column(), ranges()).prop_map(|(name, range)| Step::DeleteRange(name, range)),
         3 => (column(), ranges(), 1..6_usize)
             .prop_map(|(name, range, most)| Step::Scan(name, range, most)),
+        2 => (column(), ranges()).prop_map(|(name, range)| Step::Reclaim(name, range)),
         2 => Just(Step::Flush),
         1 => Just(Step::Settle),
         2 => (0..4_usize).prop_map(|kept| Step::Crash { kept }),
@@ -160,6 +167,7 @@ fn write(store: &dyn StateStore, changes: &[Change]) {
         match change {
             Change::Put(name, key, (byte, count)) => batch.put(*name, key, &vec![*byte; *count]),
             Change::Delete(name, key) => batch.delete(*name, key),
+            Change::DeleteRange(name, range) => batch.delete_range(*name, &range.start, &range.end),
         }
     }
     store.write(batch).unwrap();
@@ -170,6 +178,9 @@ fn apply(model: &mut Model, changes: &[Change]) {
         match change {
             Change::Put(name, key, value) => {
                 model.insert((*name, key.clone()), *value);
+            }
+            Change::DeleteRange(name, range) => {
+                model.retain(|(of, key), _| of != name || !range.contains(key));
             }
             Change::Delete(name, key) => {
                 model.remove(&(*name, key.clone()));
@@ -259,6 +270,10 @@ fn check<S: Subject>(mut subject: S, steps: &[Step]) {
                 let mut left = now;
                 left.retain(|(of, key), _| of != name || !range.contains(key));
                 history.push(left);
+                may_have_flushed = true;
+            }
+            Step::Reclaim(name, range) => {
+                subject.store().reclaim(*name, &range.start, &range.end).unwrap();
                 may_have_flushed = true;
             }
             Step::Scan(name, range, most) => {

@@ -1,0 +1,40 @@
+//! The files that remain when blocks replace the chunks of a window.
+
+use std::collections::BTreeSet;
+
+use super::*;
+
+const ROW_BYTES: usize = 20_000;
+const REPLICAS: [u64; 3] = [1, 2, 3];
+const CHUNKS: u8 = 5;
+
+fn key(state_id: u64, window: u32, row: u8) -> Vec<u8> {
+    [&state_id.to_be_bytes()[..], &window.to_be_bytes(), &[row]].concat()
+}
+
+#[test]
+fn a_reclaimed_window_is_one_file_without_tombstones_that_is_never_rewritten() {
+    let subject = Rocks::open(tempfile::tempdir().unwrap());
+    let (store, mut earlier) = (&subject.store, BTreeSet::new());
+    let put = |key| Change::Put(Column::Chunks, key, (7, ROW_BYTES));
+    for window in 0..3 {
+        for row in 0..CHUNKS {
+            write(store, &REPLICAS.map(|id| put(key(id, window, row))));
+            store.flush().unwrap();
+        }
+        for id in REPLICAS {
+            let (from, block) = (key(id, window, 0), key(id, window, CHUNKS));
+            let chunks = Change::DeleteRange(Column::Chunks, from.clone()..block.clone());
+            write(store, &[chunks, put(block)]);
+            store.reclaim(Column::Chunks, &from, &key(id, window + 1, 0)).unwrap();
+        }
+        let files = store.database.live_files().unwrap();
+        assert_eq!(files.len(), earlier.len() + REPLICAS.len(), "{files:?}");
+        for file in &files {
+            assert!(file.size < 2 * ROW_BYTES && file.start_key == file.end_key, "{file:?}");
+        }
+        let names: BTreeSet<_> = files.into_iter().map(|file| file.name).collect();
+        assert!(names.is_superset(&earlier), "{earlier:?} became {names:?}");
+        earlier = names;
+    }
+}
