@@ -27,8 +27,7 @@ use crate::replicas::{LocalReplica, MessageRefusal, Replicas};
 use crate::snapshot::delete_state;
 use crate::snapshot::transfer::{SnapshotReceiver, TransferError};
 
-/// How long a sender may take to the next piece of a checkpoint: it may have to read past gigabytes that are
-/// here already. One that falls silent would keep others from sending theirs.
+/// How long a sender may take for the next piece of a checkpoint. A silent one would keep others from sending theirs.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Calls of one node that are answered at a time.
 const CALLS_MAX: usize = 1_024;
@@ -115,6 +114,10 @@ impl RaftService {
                 Some(Piece::Rows(rows)) => {
                     self.check_room()?;
                     receiver = self.take(move || receiver.add(&rows).map(|()| receiver)).await?;
+                }
+                Some(Piece::Unchanged(span)) => {
+                    receiver =
+                        self.take(move || receiver.add_unchanged(&span).map(|()| receiver)).await?;
                 }
                 Some(Piece::RowsTotal(sent)) => {
                     break self.take(move || receiver.finish(sent)).await?;
@@ -209,7 +212,7 @@ impl Raft for RaftService {
     async fn kept(&self, request: Request<KeptRequest>) -> Result<Response<KeptAnswer>, Status> {
         let way = request.into_inner().way.unwrap_or_default();
         let replica = self.replicas.find(&way).map_err(|refusal| self.replicas.refuse(&refusal))?;
-        Ok(Response::new(KeptAnswer { kept: replica.checkpoints.kept_of(way.from) }))
+        Ok(Response::new(KeptAnswer { spans: replica.checkpoints.kept_of(way.from) }))
     }
 
     async fn install(

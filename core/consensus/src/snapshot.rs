@@ -17,6 +17,7 @@
 mod outgoing;
 mod partial;
 pub(crate) mod progress;
+mod spans;
 pub(crate) mod transfer;
 
 use std::fmt;

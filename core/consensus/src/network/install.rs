@@ -66,16 +66,17 @@ pub(super) async fn install(
     let mut client = RaftClient::new(link.snapshot.clone());
     // Whoever cannot answer this gets everything, or shows that it cannot be reached.
     let kept = client.kept(KeptRequest { way: Some(way.clone()) }).await;
-    let kept = kept.ok().and_then(|answer| answer.into_inner().kept);
+    let kept = kept.map(|answer| answer.into_inner().spans).unwrap_or_default();
     let (outlet, pieces) = blocking::outlet(PIECES_AHEAD);
     let read = move || {
-        view.read(kept.as_ref(), &mut |piece| {
+        view.read(&kept, &mut |piece| {
             let piece = match piece {
                 Piece::Applied(applied) => {
                     let (way, vote) = (Some(way.clone()), Some(message::put_vote(&vote)));
-                    Content::Head(SnapshotHead { way, vote, applied, resumes: kept.clone() })
+                    Content::Head(SnapshotHead { way, vote, applied, resumes: None })
                 }
                 Piece::Rows(rows) => Content::Rows(rows),
+                Piece::Unchanged(span) => Content::Unchanged(span),
                 Piece::End(rows) => Content::RowsTotal(rows),
             };
             outlet.put(SnapshotPiece { piece: Some(piece) })

@@ -1,27 +1,20 @@
-//! What has come of a checkpoint that broke off on its way, kept for the next attempt to go on from.
+//! The received part of an interrupted checkpoint, kept so that the next attempt can resume.
 //!
-//! Nearly all of a large checkpoint are rows that its machine writes once. Each says at which entry, and is the same
-//! in every later checkpoint: so they are worth keeping, and the leader need not hold on to what it was
-//! sending. The next attempt sends its newest checkpoint, without the immutable rows that are here. Everything else
-//! is overwritten by each checkpoint of the leader, and comes anew as of one instant.
+//! Nearly all of a large checkpoint is in the column `chunks`, and little of that changes between two attempts. So these rows
+//! are kept, and the leader need not hold on to the view that it was sending. The next attempt sends its newest checkpoint,
+//! without the rows that [digests](super::spans) show to be unchanged. All other columns are sent again.
 //!
-//! ```text
-//!  leader    has it anything of mine? ─► follower     rows up to this key, as of this entry
-//!  leader    what covers more, and what is behind the key ─► follower     puts it beside what it has
-//! ```
-//!
-//! Invariant: of the immutable rows up to `last` that were written by the entry `covers`, none is missing. A replica
-//! keeps one such state at a time, for a while. It is never shown, and a start deletes it.
+//! Invariant: a replica keeps one such state at a time, for a limited time. It is never read, and a restart deletes it.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use model::storage::{Column, keys};
-use proto::raft::KeptRows;
+use model::storage::{Column, StorageError};
+use proto::raft::RowSpan;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::transfer::TransferError;
+use super::spans::ReceivedSpans;
 use super::{Checkpoints, delete_state};
 
 /// How long it is kept. A leader that is still one tries again within a second.
@@ -34,19 +27,18 @@ pub(super) struct PartialSnapshot {
     pub(super) state_id: u64,
     /// The replica that sent it.
     pub(super) sender: u64,
-    /// Which immutable rows it has.
-    pub(super) rows: KeptRows,
-    /// How large they are.
-    pub(super) bytes: u64,
+    /// Its rows in the column `chunks`.
+    pub(super) spans: ReceivedSpans,
     /// When it broke off.
     pub(super) since: Instant,
 }
 
 impl Checkpoints {
     /// What is left of the last checkpoint that `sender` began to send.
-    pub(crate) fn kept_of(&self, sender: u64) -> Option<KeptRows> {
+    pub(crate) fn kept_of(&self, sender: u64) -> Vec<RowSpan> {
         let partial = self.partial.lock();
-        partial.as_ref().filter(|partial| partial.sender == sender).map(|kept| kept.rows.clone())
+        let partial = partial.as_ref().filter(|partial| partial.sender == sender);
+        partial.map(|partial| partial.spans.offer()).unwrap_or_default()
     }
 
     /// Keeps a part. What was kept before makes room.
@@ -73,24 +65,15 @@ impl Checkpoints {
         self.discard(kept);
     }
 
-    /// The part that a checkpoint of `sender` goes on from, prepared for it; what it does not go on from is
-    /// deleted. Blocks.
+    /// Takes the part that `sender` has sent, without the columns that are sent again. Deletes another sender's. Blocks.
     ///
     /// # Errors
-    /// When it goes on from what is not here any more, or the store fails.
-    pub(super) fn resume(
-        &self,
-        sender: u64,
-        from: Option<&KeptRows>,
-    ) -> Result<Option<PartialSnapshot>, TransferError> {
-        let kept = self.partial.lock().take();
-        let is_meant = |kept: &PartialSnapshot| kept.sender == sender && Some(&kept.rows) == from;
-        let partial = match kept {
-            Some(kept) if is_meant(&kept) => kept,
-            other => {
-                self.discard(other);
-                return if from.is_none() { Ok(None) } else { Err(TransferError::NotKept) };
-            }
+    /// When the store fails.
+    pub(super) fn resume(&self, sender: u64) -> Result<Option<PartialSnapshot>, StorageError> {
+        let mut kept = self.partial.lock().take();
+        let Some(partial) = kept.take_if(|kept| kept.sender == sender) else {
+            self.discard(kept);
+            return Ok(None);
         };
         let (begin, end) = (partial.state_id.to_be_bytes(), (partial.state_id + 1).to_be_bytes());
         for column in Column::ALL {
@@ -125,11 +108,6 @@ impl PartialSnapshot {
     fn is_old(&self) -> bool {
         self.since.elapsed() >= KEPT_FOR
     }
-}
-
-/// Whether `kept` has the immutable row that stands as `value` at `key`, which is without its state id.
-pub(super) fn has(kept: &KeptRows, key: &[u8], value: &[u8]) -> bool {
-    *key <= *kept.last && keys::sealed_at(value).is_some_and(|sealed_at| sealed_at <= kept.covers)
 }
 
 #[cfg(test)]

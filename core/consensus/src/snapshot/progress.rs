@@ -1,7 +1,7 @@
 //! How much has come of a checkpoint that is on its way here, for whoever watches.
 //!
-//! A leader tells neither rows nor bytes before it has sent everything. But it knows the size of what it has written
-//! once and for all, which is nearly all of a large checkpoint: so that is counted, in the same way as there.
+//! A leader announces no size in advance. But it knows the size of its chunks and blocks, which are nearly all of a large
+//! checkpoint, so those are counted.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ impl Checkpoints {
         InstallProgress(Arc::clone(self))
     }
 
-    /// Bytes of immutable rows that have come, with those that an earlier attempt has left. `None` while no checkpoint is on
+    /// Bytes of chunks and blocks that were received, or confirmed from an earlier attempt. `None` while no checkpoint is on
     /// its way.
     pub(crate) fn received_bytes(&self) -> Option<u64> {
         *self.received_bytes.lock()

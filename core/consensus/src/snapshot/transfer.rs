@@ -20,10 +20,11 @@ use model::codec::CodecError;
 use model::storage::keys::applied_key;
 use model::storage::{Column, StateBatch, StorageError};
 use openraft::Snapshot;
-use proto::raft::{KeptRows, SnapshotHead, SnapshotRows};
+use proto::raft::{RowSpan, SnapshotHead, SnapshotRows};
 use tokio::time::Instant;
 
-use super::partial::{self, PartialSnapshot};
+use super::partial::PartialSnapshot;
+use super::spans::{ReceivedSpans, SpanFilter};
 use super::{Checkpoints, SnapshotView, delete_state, meta};
 use crate::codec::{self, Applied};
 use crate::types::{LeaderId, Member};
@@ -33,7 +34,7 @@ const PIECE_BYTES: usize = 256 << 10;
 /// What is written to the store at a time.
 const BATCH_BYTES: usize = 1 << 20;
 /// Bytes of a state id before each key.
-const STID_BYTES: usize = 8;
+pub(super) const STID_BYTES: usize = 8;
 /// Stands for the key of the `applied` record while it travels.
 const APPLIED: &[u8] = b"applied";
 
@@ -44,6 +45,8 @@ pub(crate) enum Piece {
     Applied(Bytes),
     /// Some rows.
     Rows(SnapshotRows),
+    /// Rows that the receiver already has. Counts as one row.
+    Unchanged(RowSpan),
     /// The end, with how many rows there were.
     End(u64),
 }
@@ -73,8 +76,8 @@ pub(crate) enum TransferError {
     },
 }
 
-/// A checkpoint that is being received. Dropped before [`SnapshotReceiver::finish`], it leaves the immutable rows
-/// that have come for another attempt.
+/// A checkpoint that is being received. Dropped before [`SnapshotReceiver::finish`], it keeps the received chunks
+/// for another attempt.
 #[derive(Debug)]
 pub(crate) struct SnapshotReceiver {
     checkpoints: Arc<Checkpoints>,
@@ -84,15 +87,14 @@ pub(crate) struct SnapshotReceiver {
     applied: Applied,
     batch: StateBatch,
     rows: u64,
-    /// Of immutable rows, with those that were here before.
-    immutable_bytes: u64,
-    /// Those of them that would be kept if it broke off now.
-    kept: Option<KeptRows>,
+    spans: ReceivedSpans,
+    /// Whether `spans` can be trusted in another attempt.
+    is_resumable: bool,
     is_finished: bool,
 }
 
 /// Gathers rows of one column.
-struct RowPacker<'a> {
+pub(super) struct RowPacker<'a> {
     column: Column,
     rows: Vec<u8>,
     total: u64,
@@ -114,13 +116,14 @@ impl SnapshotView {
     /// When the store fails; the last piece never comes then.
     pub(crate) fn read(
         &self,
-        kept: Option<&KeptRows>,
+        kept: &[RowSpan],
         take: &mut dyn FnMut(Piece) -> ControlFlow<()>,
     ) -> Result<(), StorageError> {
         let applied_key = applied_key(self.state_id);
         let (from, to) = (self.state_id.to_be_bytes(), (self.state_id + 1).to_be_bytes());
         let mut packer =
             RowPacker { column: Column::Meta, rows: Vec::new(), total: 0, sent: 0, take };
+        let mut filter = SpanFilter::new(kept);
         let mut failure = None;
         let mut flow = ControlFlow::Continue(());
         self.store.scan_instant(&from, &to, &mut |column, key, value| {
@@ -137,9 +140,10 @@ impl SnapshotView {
                 }
             } else {
                 let key = key.get(STID_BYTES..).unwrap_or_default();
-                match kept.filter(|_| column == Column::Chunks) {
-                    Some(kept) if partial::has(kept, key, value) => ControlFlow::Continue(()),
-                    _ => packer.add(column, key, value),
+                if column == Column::Chunks {
+                    filter.add(key, value, &mut packer)
+                } else {
+                    packer.add(column, key, value)
                 }
             };
             flow
@@ -148,7 +152,10 @@ impl SnapshotView {
             let what = format!("the checkpoint of state {}", self.state_id);
             return Err(StorageError::Damaged { what, reason: error.to_string() });
         }
-        if flow.is_continue() && packer.flush().is_continue() {
+        if flow.is_continue()
+            && filter.end_span(&mut packer).is_continue()
+            && packer.flush().is_continue()
+        {
             // Whoever takes them learns from its absence that something is missing.
             let _ = (packer.take)(Piece::End(packer.total));
         }
@@ -157,7 +164,16 @@ impl SnapshotView {
 }
 
 impl RowPacker<'_> {
-    fn add(&mut self, column: Column, key: &[u8], value: &[u8]) -> ControlFlow<()> {
+    /// Sends a span in place of its rows.
+    pub(super) fn add_unchanged(&mut self, span: RowSpan) -> ControlFlow<()> {
+        self.flush()?;
+        self.total += 1;
+        self.sent = self.total;
+        (self.take)(Piece::Unchanged(span))
+    }
+
+    /// Adds a row to the next piece.
+    pub(super) fn add(&mut self, column: Column, key: &[u8], value: &[u8]) -> ControlFlow<()> {
         if column != self.column || self.rows.len() >= PIECE_BYTES {
             self.flush()?;
             self.column = column;
@@ -193,13 +209,14 @@ impl SnapshotReceiver {
     ) -> Result<Self, TransferError> {
         let applied = codec::decode_applied(APPLIED, &head.applied)?;
         let sender = head.way.as_ref().map_or(0, |way| way.from);
-        let partial = checkpoints.resume(sender, head.resumes.as_ref())?;
-        let (state_id, kept, immutable_bytes) = match partial {
-            Some(PartialSnapshot { state_id, rows, bytes, .. }) => (state_id, Some(rows), bytes),
-            None => (checkpoints.ids.next(), None, 0),
+        if head.resumes.is_some() {
+            return Err(TransferError::NotKept);
+        }
+        let (state_id, spans) = match checkpoints.resume(sender)? {
+            Some(PartialSnapshot { state_id, spans, .. }) => (state_id, spans),
+            None => (checkpoints.ids.next(), ReceivedSpans::default()),
         };
-        checkpoints.count_received(immutable_bytes);
-        let (batch, rows, is_finished) = (checkpoints.store.batch(), 0, false);
+        let (batch, rows, is_resumable, is_finished) = (checkpoints.store.batch(), 0, true, false);
         Ok(Self {
             checkpoints,
             sender,
@@ -207,10 +224,21 @@ impl SnapshotReceiver {
             applied,
             batch,
             rows,
-            immutable_bytes,
-            kept,
+            spans,
+            is_resumable,
             is_finished,
         })
+    }
+
+    /// Keeps rows of an earlier attempt.
+    ///
+    /// # Errors
+    /// When they are no longer here.
+    pub(crate) fn add_unchanged(&mut self, span: &RowSpan) -> Result<(), TransferError> {
+        self.rows += 1;
+        self.spans.confirm(span, self.state_id, &mut self.batch)?;
+        self.checkpoints.count_received(span.size_bytes);
+        Ok(())
     }
 
     /// Takes the next piece. Blocks.
@@ -238,17 +266,16 @@ impl SnapshotReceiver {
         let mut bytes = 0;
         loop {
             let ((key, _), (value, is_last)) = (part()?, part()?);
-            self.batch.put(column, &[&self.state_id.to_be_bytes()[..], &key].concat(), &value);
-            self.rows += 1;
             if column == Column::Chunks {
                 bytes += STID_BYTES + key.len() + value.len();
-                self.has_immutable(key);
+                self.spans.add(&key, &value, self.state_id, &mut self.batch);
             }
+            self.batch.put(column, &[&self.state_id.to_be_bytes()[..], &key].concat(), &value);
+            self.rows += 1;
             if is_last {
                 break;
             }
         }
-        self.immutable_bytes += bytes as u64;
         self.checkpoints.count_received(bytes as u64);
         if self.batch.bytes() >= BATCH_BYTES {
             self.write()?;
@@ -265,10 +292,11 @@ impl SnapshotReceiver {
         sent: u64,
     ) -> Result<Snapshot<LeaderId, u64, Member, SnapshotView>, TransferError> {
         // From here on it is all or nothing.
-        self.kept = None;
+        self.is_resumable = false;
         if self.rows != sent {
             return Err(TransferError::Incomplete { came: self.rows, sent });
         }
+        self.spans.delete_while(|_| true, self.state_id, &mut self.batch);
         self.write()?;
         self.is_finished = true;
         let store = Arc::clone(&self.checkpoints.store);
@@ -276,21 +304,12 @@ impl SnapshotReceiver {
         Ok(Snapshot { meta: meta(&self.applied), snapshot: view })
     }
 
-    /// Notes that an immutable row has come. They come in the order of their keys.
-    fn has_immutable(&mut self, key: Bytes) {
-        // Up to where an earlier attempt came, some that were sealed since may still be missing.
-        if self.kept.as_ref().is_none_or(|kept| key > kept.last) {
-            let covers = self.applied.log_id.map_or(0, |covered| covered.index);
-            self.kept = Some(KeptRows { covers, last: key });
-        }
-    }
-
     fn write(&mut self) -> Result<(), StorageError> {
         let batch = std::mem::replace(&mut self.batch, self.checkpoints.store.batch());
         let written = self.checkpoints.store.write(batch);
         if written.is_err() {
-            // Something of what came before the last key is missing now.
-            self.kept = None;
+            // The spans describe rows that are missing.
+            self.is_resumable = false;
         }
         written
     }
@@ -302,16 +321,12 @@ impl Drop for SnapshotReceiver {
             return;
         }
         let (state_id, sender, since) = (self.state_id, self.sender, Instant::now());
-        let bytes = self.immutable_bytes;
-        match self.kept.take() {
-            Some(rows) if self.write().is_ok() => {
-                self.checkpoints.keep(PartialSnapshot { state_id, sender, rows, bytes, since });
-            }
-            None if self.rows == 0 => {}
-            _ => {
-                // What cannot be deleted now is a stray, and goes at the next start.
-                delete_state(&*self.checkpoints.store, state_id).ok();
-            }
+        let spans = std::mem::take(&mut self.spans).into_unconfirmed();
+        if self.is_resumable && !spans.is_empty() && self.write().is_ok() {
+            self.checkpoints.keep(PartialSnapshot { state_id, sender, spans, since });
+        } else if self.rows > 0 || !spans.is_empty() {
+            // If this fails, the next start deletes the state.
+            delete_state(&*self.checkpoints.store, state_id).ok();
         }
     }
 }

@@ -8,9 +8,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 
-/// A column whose rows are written once.
-const IMMUTABLE: Column = Column::Chunks;
-/// Rows that the leader has there, and how large each is.
+/// Rows that the leader has in the column `chunks`, and how large each is.
 const ROWS: u32 = 96;
 const ROW_BYTES: usize = 64 << 10;
 /// What a connection brings before it breaks: most of them.
@@ -80,8 +78,7 @@ async fn a_checkpoint_whose_connection_breaks_goes_on_where_it_was() {
     let leader = trio.leader().await;
     let (mut batch, state_id) = (leader.disk.state.batch(), leader.state_id());
     for row in 0..ROWS {
-        // Written at entry 0, which every checkpoint covers.
-        batch.put(IMMUTABLE, &row_key(state_id, row), &vec![0; ROW_BYTES]);
+        batch.put(Column::Chunks, &row_key(state_id, row), &vec![0; ROW_BYTES]);
     }
     leader.disk.state.write(batch).unwrap();
     let (wire, follower) =
@@ -96,7 +93,7 @@ async fn a_checkpoint_whose_connection_breaks_goes_on_where_it_was() {
     let follower = &trio.nodes[2];
     let state_id = follower.state_id();
     for row in 0..ROWS {
-        let value = follower.disk.state.get(IMMUTABLE, &row_key(state_id, row)).unwrap();
+        let value = follower.disk.state.get(Column::Chunks, &row_key(state_id, row)).unwrap();
         assert_eq!(value.map(|value| value.len()), Some(ROW_BYTES), "row {row}");
     }
     assert!(wire.breaks.load(Ordering::SeqCst) > 0, "no connection broke");
