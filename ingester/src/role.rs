@@ -117,7 +117,7 @@ impl Ingester {
             );
         }
         lost_writes::start(storage_path, context);
-        ballast.keep(ingester.host.gate().clone(), &context.tasks);
+        ballast.keep(ingester.host.gate().clone(), Arc::downgrade(&ingester.state), &context.tasks);
         Ok(ingester)
     }
 

@@ -10,6 +10,7 @@ mod follower_lag;
 mod health;
 pub(crate) mod members;
 mod progress;
+mod purge;
 mod renewal;
 pub(crate) mod run;
 pub(crate) mod status;
@@ -51,8 +52,6 @@ use run::{LogParts, Run, RunParts};
 
 /// How long a checkpoint may take before it is asked for once more.
 const CHECKPOINT_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// How long a checkpoint waits until the log is cut behind it, which takes as long as a write.
-const PURGE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a read, or a new leader's first write, waits for a majority to confirm the leader.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -421,28 +420,6 @@ impl<M: Machine> Group<M> {
                 return Ok(());
             }
         }
-    }
-
-    /// Purges the log behind a checkpoint that covers `covered`. A group with other replicas keeps what
-    /// the checkpoint before did not cover: a follower that was away for a moment then needs some entries,
-    /// not a whole checkpoint. What is needed behind a checkpoint that is on its way is kept, too.
-    async fn purge(&self, covered: Option<u64>) -> Result<(), GroupError> {
-        let before = std::mem::replace(&mut *self.covered.lock(), covered);
-        let is_alone = self.may_read();
-        let Some(upto) = (if is_alone { covered } else { before }) else { return Ok(()) };
-        let upto = self.checkpoints.purgeable(upto);
-        // openraft purges nothing that it does not know to be in a checkpoint.
-        self.wait_until(|now| now.snapshot.is_some_and(|known| known.index >= upto)).await?;
-        self.raft().trigger().purge_log(upto).await.map_err(|fatal| self.stopped(&fatal))?;
-        if is_alone {
-            let is_purged = |now: &RaftMetrics<TypeConfig>| {
-                now.purged.is_some_and(|purged| purged.index >= upto)
-            };
-            let purged = tokio::time::timeout(PURGE_TIMEOUT, self.wait_until(is_purged)).await;
-            // openraft cuts it later if a replica that only listens is still getting what is there.
-            return purged.unwrap_or(Ok(()));
-        }
-        Ok(())
     }
 
     fn stopped(&self, fatal: &Fatal<TypeConfig>) -> GroupError {

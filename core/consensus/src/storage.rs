@@ -33,7 +33,7 @@ use crate::log_writer::{DiskLatency, LogWriter};
 use crate::metrics::LogMetrics;
 use crate::orphans::delete_orphans;
 use crate::snapshot::StateIds;
-use log::{LogOp, LogRead, LogStore, Mark};
+use log::{LogOp, LogRead, Mark};
 use rocks::{BlockCache, RocksLog, RocksState, Tolerance};
 
 pub use crate::codec::{seal, unseal_version};
@@ -99,7 +99,8 @@ impl Storage {
         let opened = blocking::run(move || open_databases(&folder, lacks_nothing)).await;
         let (log, state) = opened.unwrap_or_else(|_| Err(StorageError::Closed.into()))?;
         let metrics = LogMetrics::register(&mut context.metrics.lock());
-        let (store, on_fatal) = (Arc::clone(&log), LogWriter::abort_process());
+        log.start_reclaiming(&context.tasks);
+        let (store, on_fatal) = (Arc::<RocksLog>::clone(&log), LogWriter::abort_process());
         let writer = LogWriter::start(store, &context.tasks, metrics, on_fatal);
         Ok(Self::written_by(writer.map_err(OpenError::Thread)?, log, state)?)
     }
@@ -219,7 +220,7 @@ impl Storage {
     }
 }
 
-type Databases = (Arc<dyn LogStore>, Arc<dyn StateStore>);
+type Databases = (Arc<RocksLog>, Arc<dyn StateStore>);
 
 fn open_databases(folder: &Path, lacks_nothing: LacksNothing) -> Result<Databases, OpenError> {
     std::fs::create_dir_all(folder)

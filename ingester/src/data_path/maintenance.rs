@@ -134,6 +134,8 @@ impl Checkpointing {
 async fn checkpoint(local: &LocalPartition, due: Due) -> Option<Due> {
     let bytes = local.group.take_logged_bytes();
     if bytes == 0 {
+        // The reconciler reports and restarts a replica that has stopped.
+        local.group.purge_idle().await.ok();
         return None;
     }
     let partition = local.id.0;

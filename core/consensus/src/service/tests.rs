@@ -4,6 +4,7 @@ mod claim;
 mod early_election;
 mod liveness;
 mod lost;
+mod purge;
 mod replicate;
 mod resume;
 mod room;

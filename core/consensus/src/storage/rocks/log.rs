@@ -5,7 +5,9 @@
 //! when the database is opened.
 //!
 //! A flush writes payloads to blob files and only keys to tables: merging tables then moves some bytes
-//! per entry, and a blob file goes as a whole once all of its entries are purged.
+//! per entry, and a blob file goes as a whole once all of its entries are purged ([`reclaim`]).
+
+mod reclaim;
 
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
@@ -13,6 +15,7 @@ use std::path::Path;
 
 use model::machine::GroupId;
 use model::storage::StorageError;
+use parking_lot::Mutex;
 use rocksdb::properties::MIN_LOG_NUMBER_TO_KEEP;
 use rocksdb::{
     ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, Error, ErrorKind, FlushOptions,
@@ -24,11 +27,12 @@ use super::tail::{DamagedWal, TornTail};
 use super::{BlockCache, column, column_options, database_options, io_error, open, open_error};
 use crate::storage::keys;
 use crate::storage::log::{EntryVisitor, LogOp, LogRead, LogStore, Mark};
+use reclaim::LogUsage;
 
 const ENTRIES: &str = "log";
 const MARKS: &str = "marks";
 /// What WALs hold beyond this is flushed, and they are deleted.
-const WAL_BYTES_MAX: u64 = 32 << 20;
+const WAL_BYTES_MAX: u64 = 16 << 20;
 /// Smaller payloads (memberships, blank entries) stay beside their keys.
 const BLOB_BYTES_MIN: u64 = 256;
 /// Merging this many tables finds out which blob files have nothing left that is needed.
@@ -52,6 +56,7 @@ pub(crate) enum Tolerance {
 pub(crate) struct RocksLog {
     database: DB,
     torn: Option<TornTail>,
+    usage: Mutex<LogUsage>,
     /// What it is in, unless that is the node's own folder. Goes after the database.
     _copy: Option<CopiedLog>,
 }
@@ -88,7 +93,7 @@ impl RocksLog {
             }
             (opened, _) => opened?,
         };
-        Ok(Self { database, torn, _copy: None })
+        Ok(Self { database, torn, usage: Mutex::default(), _copy: None })
     }
 
     /// Whether all that is needed of the WALs before the newest one is what was written. RocksDB drops the ends of
@@ -122,7 +127,7 @@ impl RocksLog {
         options.set_track_and_verify_wals_in_manifest(true);
         let database = DB::open_cf_descriptors_read_only(&options, path, columns, false)
             .map_err(|error| open_error(path, &error))?;
-        Ok(Self { database, torn: None, _copy: None })
+        Ok(Self { database, torn: None, usage: Mutex::default(), _copy: None })
     }
 
     /// Opens what is left of a damaged log: it may have holes, and marks may be older than they were. Also tells which groups
@@ -160,6 +165,13 @@ impl RocksLog {
             return StorageError::Damaged { what: format!("an entry of {group}"), reason };
         }
         io_error("a read", &self.database, error)
+    }
+
+    fn flush_memtables(&self) -> Result<(), StorageError> {
+        let columns = [column(&self.database, ENTRIES), column(&self.database, MARKS)];
+        self.database
+            .flush_cfs_opt(&columns, &FlushOptions::default())
+            .map_err(|error| io_error("a flush", &self.database, &error))
     }
 
     fn add(&self, batch: &mut WriteBatch, op: &LogOp, scratch: &mut Vec<u8>) {
@@ -255,7 +267,9 @@ impl LogStore for RocksLog {
         }
         self.database
             .write_opt(batch, &WriteOptions::default())
-            .map_err(|error| io_error("a write", &self.database, &error))
+            .map_err(|error| io_error("a write", &self.database, &error))?;
+        self.usage.lock().record(ops);
+        Ok(())
     }
 
     fn sync(&self) -> Result<(), StorageError> {
@@ -264,10 +278,7 @@ impl LogStore for RocksLog {
 
     fn flush(&self) -> Result<(), StorageError> {
         self.sync()?;
-        let columns = [column(&self.database, ENTRIES), column(&self.database, MARKS)];
-        self.database
-            .flush_cfs_opt(&columns, &FlushOptions::default())
-            .map_err(|error| io_error("a flush", &self.database, &error))
+        self.flush_memtables()
     }
 }
 
