@@ -16,7 +16,7 @@ use rlimit::Resource;
 use tracing::{debug, warn};
 
 /// Files that a database keeps open if the limit allows; more are opened again when they are read.
-const DATABASE_FILES_MAX: u32 = 512;
+const DATABASE_FILES_MAX: u32 = 4_096;
 
 /// Descriptors that are reserved for all other files, if the limit allows.
 const OTHER_FILES_MAX: u32 = 1_024;
@@ -95,7 +95,7 @@ mod tests {
     #[test]
     fn the_shares_follow_from_the_limit() {
         for (limit, expected) in
-            [(256, (32, 160, 80)), (1_024, (128, 640, 320)), (65_536, (512, 63_488, 31_744))]
+            [(256, (32, 160, 80)), (1_024, (128, 640, 320)), (65_536, (4_096, 56_320, 28_160))]
         {
             let limit = OpenFileLimit(limit);
             let shares = (limit.database_files(), limit.sockets(), limit.listener_connections());
