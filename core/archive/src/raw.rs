@@ -4,7 +4,7 @@
 //! ```text
 //!  series, sorted                  a file
 //!  ──► TableWriter ──► row ──► page ──► row group ──► store ──► TableFile ──► series()    whose samples?
-//!      rows, numbers, times    (32 rows)                        (checked)  └► samples()   those of chosen rows
+//!      rows, columns           (32 rows)                        (checked)  └► samples()   those of chosen rows
 //! ```
 //!
 //! In `raw` and `histograms` a row is a series and a day: its labels, a column each, then its samples in lists. Values that
@@ -36,7 +36,6 @@ mod histogram_rollups;
 mod histograms;
 mod labels;
 mod lists;
-mod numbers;
 mod reader;
 mod rollups;
 mod rows;
@@ -44,7 +43,6 @@ mod samples;
 mod series;
 mod source;
 mod table;
-mod times;
 mod verify;
 mod writer;
 
@@ -59,13 +57,13 @@ pub use floats::Floats;
 pub use histogram_rollups::HistogramRollups;
 pub use histograms::Histograms;
 pub use labels::{LABEL_COLUMNS_MAX, LabelColumns, compare_series};
+pub(crate) use model::block::regular::places_in;
 pub use reader::{FetchedSamples, RowSeries, SeriesReader, TableFile};
 pub use rollups::{RollupNumber, Rollups};
 pub use series::FetchedLabels;
 pub(crate) use source::TAIL_KEY;
 pub use source::{CheckedFile, FileBytes};
 pub use table::{RowsBuilder, SampleTable, Table, schema};
-pub(crate) use times::places_in;
 pub use verify::verify;
 pub use writer::{FILE_BYTES, FileContents, TableWriter};
 

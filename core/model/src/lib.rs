@@ -7,6 +7,7 @@
 //!  labels ──► series (key) ──► shard (slot, partition)
 //!  sample, histogram ──► chunk (xor)     time, size, clock     matcher     failure
 //!  sample ──► rollup: what the tiers of the archive keep of old samples
+//!  sample, rollup ──► block: the compact encoding of a series' two-hour window
 //!  frame ──► append: what is written, and what became of it
 //!  relabel: rules that change labels
 //!  records: small things that are replicated beside samples, such as alerts
@@ -14,6 +15,7 @@
 //! ```
 
 pub mod append;
+pub mod block;
 pub mod calendar;
 pub mod cardinality;
 pub mod chunk;

@@ -171,6 +171,16 @@ impl Rollup {
         }
     }
 
+    /// Whether `sum` can replace the compensated sum of the samples: it is finite, and cancellation has cost it at most
+    /// ten bits.
+    #[must_use]
+    #[inline]
+    pub fn has_accurate_sum(&self) -> bool {
+        // At most this much cancels for each sample. It is not positive if all values have the same sign.
+        let cancelled = self.max.min(-self.min);
+        self.sum.is_finite() && cancelled * (self.count as f64 / 512.0) <= self.sum.abs()
+    }
+
     /// Whether both have the same numbers, NaN and zeros bit by bit.
     #[must_use]
     pub fn same_bits(&self, other: &Self) -> bool {

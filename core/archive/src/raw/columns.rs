@@ -12,12 +12,12 @@ use arrow_array::builder::{
 use arrow_array::types::{Int32Type, TimestampMillisecondType};
 use arrow_array::{ArrayRef, Int32Array, RecordBatch, TimestampMillisecondArray};
 use arrow_schema::{ArrowError, DataType, Field, Fields};
+use model::block::regular;
 use model::{Labels, TimeRange, TimestampMs};
 
 use super::labels::{LABELS_REST, LabelColumns};
 use super::lists::{ColumnMissing, Lists, ListsBuilder, list_field, number, numbers, timestamp};
 use super::rows::ROW_NUMBERS_MAX;
-use super::times;
 
 /// Whose samples a row holds.
 pub(super) struct SeriesColumns {
@@ -160,7 +160,7 @@ impl TimeColumns {
     pub(super) fn append(&mut self, row: RowTimes<'_>) {
         let first_ms = row.timestamps_ms.first().or(row.stale_ms.first());
         self.start.append_value(first_ms.copied().unwrap_or_default());
-        let step_ms = times::step_ms(row.timestamps_ms);
+        let step_ms = regular::step_ms(row.timestamps_ms);
         self.step_ms.append_option(step_ms);
         // A row has at most `ROW_NUMBERS_MAX` samples.
         self.n.append_value(i32::try_from(row.timestamps_ms.len()).unwrap_or(i32::MAX));
@@ -215,10 +215,10 @@ impl TimeArrays {
     ) -> Option<Range<usize>> {
         let n = self.samples(row)?;
         if let Some(step_ms) = number(&self.step_ms, row) {
-            return times::put_steps(number(&self.start, row)?, step_ms, n, range, timestamps_ms);
+            return regular::put_steps(number(&self.start, row)?, step_ms, n, range, timestamps_ms);
         }
         let times = self.times.get(row).filter(|times| times.len() == n)?;
-        let places = times::places_in(times, range);
+        let places = regular::places_in(times, range);
         timestamps_ms.extend_from_slice(&times[places.clone()]);
         Some(places)
     }

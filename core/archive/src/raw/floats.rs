@@ -7,10 +7,10 @@ use arrow_array::builder::{Float64Builder, Int64Builder};
 use arrow_array::types::{Float64Type, Int64Type};
 use arrow_array::{ArrayRef, Float64Array, Int64Array, RecordBatch};
 use arrow_schema::{DataType, Field};
+use model::block::scale::Scale;
 use model::sample;
 
 use super::lists::{Lists, ListsBuilder, list_field, number, numbers};
-use super::numbers::Scale;
 use super::table::SampleTable;
 
 /// The table `raw`, and its columns of values while they are built.

@@ -24,9 +24,9 @@ use super::encodings::{ColumnEncodings, LIST_PAGE_ROWS};
 use super::error::FileError;
 use super::histograms::Histograms;
 use super::lists::{Lists, ListsBuilder, list_field};
+use super::places_in;
 use super::rows::ROW_NUMBERS_MAX;
 use super::table::{RowsBuilder, SampleTable, Table};
-use super::times::places_in;
 
 /// The columns that say what the histograms of a row are in their windows.
 const ROLES: [&str; 4] = ["first", "last", "sum", "corr"];

@@ -24,8 +24,8 @@ use super::day::{DayBuffer, DaySamples};
 use super::encodings::ColumnEncodings;
 use super::error::FileError;
 use super::lists::{ColumnMissing, numbers, timestamp};
+use super::places_in;
 use super::table::{RowsBuilder, Table};
-use super::times::places_in;
 
 /// Rows that are encoded and decoded at a time.
 const BATCH_ROWS: usize = 8192;

@@ -11,9 +11,9 @@ use super::columns::{RowTimes, TimeArrays, TimeColumns};
 use super::day::{DayBuffer, DaySamples};
 use super::encodings::{ColumnEncodings, LIST_PAGE_ROWS};
 use super::error::FileError;
+use super::places_in;
 use super::rows::{DividedDay, ROW_NUMBERS_MAX, RowDivider, divide};
 use super::table::{RowsBuilder, SampleTable, Table};
-use super::times::places_in;
 
 /// Builds rows of samples.
 #[derive(Debug)]

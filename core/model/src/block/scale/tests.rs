@@ -1,9 +1,9 @@
 //! Integers and back: examples with their scale, and any bits at all.
 
-use model::sample::{NORMAL_NAN_BITS, STALE_NAN_BITS};
 use proptest::prelude::{Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest};
 
 use super::*;
+use crate::sample::{NORMAL_NAN_BITS, STALE_NAN_BITS};
 
 /// What a row of these values is written as.
 fn split(values: &[f64]) -> Option<(Vec<i64>, i64, f64)> {

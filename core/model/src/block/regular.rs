@@ -4,10 +4,11 @@
 
 use std::ops::Range;
 
-use model::{TimeRange, TimestampMs};
+use crate::time::{TimeRange, TimestampMs};
 
 /// The distance between any two neighbours; `None` when they differ, or do not fit. A single timestamp has distance 0.
-pub(crate) fn step_ms(timestamps_ms: &[TimestampMs]) -> Option<i32> {
+#[must_use]
+pub fn step_ms(timestamps_ms: &[TimestampMs]) -> Option<i32> {
     let [first, second, ..] = timestamps_ms else { return Some(0) };
     let step_ms = i32::try_from(second.checked_sub(*first)?).ok()?;
     let is_next = |pair: &[TimestampMs]| pair[1].wrapping_sub(pair[0]) == i64::from(step_ms);
@@ -16,12 +17,41 @@ pub(crate) fn step_ms(timestamps_ms: &[TimestampMs]) -> Option<i32> {
 
 /// Of the timestamps `start_ms + k · step_ms` for each `k` below `n`, appends those in `range`, and returns which they
 /// are. `None` when they do not ascend, or the last one is beyond the end of time.
-pub(crate) fn put_steps(
+pub fn put_steps(
     start_ms: TimestampMs,
     step_ms: i32,
     n: usize,
     range: TimeRange,
     timestamps_ms: &mut Vec<TimestampMs>,
+) -> Option<Range<usize>> {
+    let positions = step_positions(start_ms, step_ms, n, range)?;
+    put_positions(start_ms, step_ms, positions.clone(), timestamps_ms);
+    Some(positions)
+}
+
+/// Appends `start_ms + k · step_ms` for each `k` in `positions`.
+pub(super) fn put_positions(
+    start_ms: TimestampMs,
+    step_ms: i32,
+    positions: Range<usize>,
+    timestamps_ms: &mut Vec<TimestampMs>,
+) {
+    let step_ms = i64::from(step_ms);
+    // A running sum vectorizes well; SSE2 has no 64-bit multiplication.
+    let mut t = start_ms.wrapping_add(step_ms.wrapping_mul(positions.start as i64 - 1));
+    timestamps_ms.extend(positions.map(move |_| {
+        t = t.wrapping_add(step_ms);
+        t
+    }));
+}
+
+/// What [`put_steps`] returns, without the timestamps.
+#[inline]
+pub(super) fn step_positions(
+    start_ms: TimestampMs,
+    step_ms: i32,
+    n: usize,
+    range: TimeRange,
 ) -> Option<Range<usize>> {
     let (step_ms, all) = (i64::from(step_ms), i64::try_from(n).ok()?);
     if step_ms < i64::from(all > 1) {
@@ -36,12 +66,13 @@ pub(crate) fn put_steps(
     };
     let end = range.end_ms.checked_add(1).map_or(all, before);
     let start = before(range.start_ms).min(end);
-    timestamps_ms.extend((start..end).map(|k| start_ms + k * step_ms));
     Some(usize::try_from(start).ok()?..usize::try_from(end).ok()?)
 }
 
 /// Which of ascending timestamps are in `range`.
-pub(crate) fn places_in(timestamps_ms: &[TimestampMs], range: TimeRange) -> Range<usize> {
+#[must_use]
+#[inline]
+pub fn places_in(timestamps_ms: &[TimestampMs], range: TimeRange) -> Range<usize> {
     let end = timestamps_ms.partition_point(|t| *t <= range.end_ms);
     timestamps_ms[..end].partition_point(|t| *t < range.start_ms)..end
 }

@@ -3,10 +3,10 @@
 //! Most series count something, or are decimal numbers with few digits. Their doubles share hardly a bit with each
 //! other, while the integers that they were before do. `div` is the least power of ten with which all values of a row
 //! are integers again, `mul` their greatest common divisor. A row with one value that is no such number (NaN, ±Inf, −0,
-//! a mantissa that uses all its bits) stays as it is.
+//! a mantissa that uses all its bits) has no [`Scale`]: the archive stores it as doubles, and a block adds corrections.
 
 /// Powers of ten that a value may be divided by. Each is exact, and so is the one rounding of a division by it.
-const POWERS: [f64; 16] =
+pub(super) const POWERS: [f64; 16] =
     [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15];
 
 /// Below this a double holds every integer.
@@ -17,16 +17,16 @@ const UNSURE_FROM: f64 = INTEGER_MAX / 4.0;
 
 /// What turns the integers of a row into its values.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Scale {
+pub struct Scale {
     /// Greatest common divisor of all mantissas.
-    pub(crate) mul: i64,
+    pub mul: i64,
     /// A power of ten, at most 1e15.
-    pub(crate) div: f64,
+    pub div: f64,
 }
 
 impl Scale {
     /// Appends the integers of `values`; `None`, and nothing appended, if some value has none.
-    pub(crate) fn split(values: &[f64], ints: &mut Vec<i64>) -> Option<Self> {
+    pub fn split(values: &[f64], ints: &mut Vec<i64>) -> Option<Self> {
         let start = ints.len();
         let mut power = 0;
         loop {
@@ -48,9 +48,14 @@ impl Scale {
     }
 
     /// Appends the values that `ints` stand for.
-    pub(crate) fn join(self, ints: &[i64], values: &mut Vec<f64>) {
+    pub fn join(self, ints: &[i64], values: &mut Vec<f64>) {
         // A product beyond 64 bits is none of ours; whatever it is, it is not worth a check a value.
-        values.extend(ints.iter().map(|int| as_double(int.wrapping_mul(self.mul)) / self.div));
+        let products = ints.iter().map(|int| as_double(int.wrapping_mul(self.mul)));
+        if self.div == 1.0 {
+            values.extend(products);
+        } else {
+            values.extend(products.map(|product| product / self.div));
+        }
     }
 }
 
@@ -72,7 +77,7 @@ fn put_integers(values: &[f64], power: f64, ints: &mut Vec<i64>) -> Result<i64, 
 
 /// The integer that gives exactly `value` when divided by `power`.
 #[inline]
-fn mantissa(value: f64, power: f64) -> Option<i64> {
+pub(super) fn mantissa(value: f64, power: f64) -> Option<i64> {
     let product = value * power;
     #[expect(
         clippy::cast_possible_truncation,
@@ -115,7 +120,7 @@ const fn as_double(int: i64) -> f64 {
 }
 
 /// Euclid's algorithm; 0 divides nothing and changes nothing.
-const fn common_divisor(mut a: i64, mut b: i64) -> i64 {
+pub(super) const fn common_divisor(mut a: i64, mut b: i64) -> i64 {
     while a != 0 {
         (a, b) = (b % a, a);
     }
