@@ -15,8 +15,10 @@ const WORD_BYTES: usize = 9;
 const SAMPLE_BYTES_MAX: usize = (7 + 4 + 64 + 2 + 11) / 8 + WORD_BYTES;
 /// How a sample begins whose timestamp is where it is expected, and whose value changed within the window.
 const STEADY: u64 = 0b010;
-/// The widest window whose bits lie in one word with [`STEADY`].
-const STEADY_BITS_MAX: u32 = 64 - 3;
+/// The widest window whose bits lie in one [`short_word`] with [`STEADY`].
+const NARROW_BITS_MAX: u32 = 64 - 7 - 3;
+/// So many samples that repeat interval and value, two zero bits each, are decoded at once.
+const REPEATS: usize = 8;
 
 /// How far a body is decoded, and what the next sample is a difference to.
 #[derive(Debug, Clone, Copy)]
@@ -36,8 +38,6 @@ struct Window {
     significant: u32,
     /// Ones at those bits.
     mask: u64,
-    /// [`STEADY`]; if the window is too wide for that, what no three bits are.
-    steady: u64,
 }
 
 /// Decodes a whole chunk and appends its samples to the two columns; returns their number.
@@ -120,32 +120,51 @@ impl DecodePosition {
     ) -> usize {
         // Nothing of it is lent out: it stays in registers.
         let Self { mut at, mut t, mut delta_ms, mut bits, mut window } = *self;
-        let mut done = 0;
-        for (t_out, value_out) in timestamps_ms.iter_mut().zip(values) {
-            if at / 8 + SAMPLE_BYTES_MAX > bytes.len() {
-                break;
+        let (mut done, timestamps_ms) = (0, &mut timestamps_ms[..values.len()]);
+        while done < values.len() && at / 8 + SAMPLE_BYTES_MAX <= bytes.len() {
+            let mut next = short_word(bytes, at);
+            if next >> 61 == STEADY {
+                let (t_out, values_out) = (&mut timestamps_ms[done..], &mut values[done..]);
+                let count = window.steady_run(bytes, at, bits, values_out);
+                for t_out in &mut t_out[..count] {
+                    t = t.wrapping_add_unsigned(delta_ms);
+                    *t_out = t;
+                }
+                bits = values_out[count - 1].to_bits();
+                (at, done) = (at + count * (3 + window.significant as usize), done + count);
+                continue;
             }
-            let mut next = word(bytes, at);
             if next >> 63 == 1 {
-                let (dod, behind) = difference_of_differences(bytes, at);
+                let (dod, behind) = if next >> 62 == 0b10 {
+                    (signed(next << 2, DOD_BITS[0]), at.wrapping_add(2 + DOD_BITS[0] as usize))
+                } else {
+                    difference_of_differences(bytes, at)
+                };
                 delta_ms = delta_ms.wrapping_add_signed(dod);
                 // The rest is read as if the bit before it were the 0 of a timestamp that is where it is expected.
-                at = behind - 1;
-                next = word(bytes, at) & u64::MAX >> 1;
+                at = behind.wrapping_sub(1);
+                next = short_word(bytes, at) & u64::MAX >> 1;
             }
-            let changed;
-            if next >> 61 == window.steady {
-                changed = (next << 3).wrapping_shr(window.leading) & window.mask;
+            if next >> 61 == STEADY && window.significant <= NARROW_BITS_MAX {
+                bits ^= (next << 3).wrapping_shr(window.leading) & window.mask;
                 at = at.wrapping_add(3 + window.significant as usize);
-            } else if next >> 62 == 0 {
-                changed = 0;
-                at += 2;
+            } else if next >> 62 != 0 {
+                let changed;
+                (changed, at, window) = window.changed_bits(bytes, at.wrapping_add(1));
+                bits ^= changed;
+            } else if next >> (64 - 2 * REPEATS) == 0 && values.len() - done >= REPEATS {
+                values[done..][..REPEATS].fill(f64::from_bits(bits));
+                for t_out in &mut timestamps_ms[done..][..REPEATS] {
+                    t = t.wrapping_add_unsigned(delta_ms);
+                    *t_out = t;
+                }
+                (at, done) = (at.wrapping_add(2 * REPEATS), done + REPEATS);
+                continue;
             } else {
-                (changed, at, window) = window.changed_bits(bytes, at + 1);
+                at = at.wrapping_add(2);
             }
-            bits ^= changed;
             t = t.wrapping_add_unsigned(delta_ms);
-            (*t_out, *value_out) = (t, f64::from_bits(bits));
+            (timestamps_ms[done], values[done]) = (t, f64::from_bits(bits));
             done += 1;
         }
         *self = Self { at, t, delta_ms, bits, window };
@@ -158,13 +177,37 @@ impl Window {
     /// any number will do then.
     const fn new(leading: u32, significant: u32) -> Self {
         let mask = u64::MAX << (64 - significant) >> leading;
-        let steady = if significant <= STEADY_BITS_MAX { STEADY } else { u64::MAX };
-        Self { leading, significant, mask, steady }
+        Self { leading, significant, mask }
+    }
+
+    /// Decodes the values of consecutive [`STEADY`] samples from the bit `at` on, and returns their number.
+    #[inline(never)]
+    fn steady_run(self, bytes: &[u8], mut at: usize, mut bits: u64, values: &mut [f64]) -> usize {
+        // One rotation moves the changed bits into the window, and the three bits before them to a known place.
+        let (prefix_mask, prefix) =
+            (0b111_u64.rotate_right(self.leading), STEADY.rotate_right(self.leading));
+        let rotation = 3_u32.wrapping_sub(self.leading);
+        for (done, value) in values.iter_mut().enumerate() {
+            if at / 8 + 1 + WORD_BYTES > bytes.len() {
+                return done;
+            }
+            let in_byte = u32::from(at.to_le_bytes()[0] % 8);
+            let next = short_word(bytes, at / 8 * 8).rotate_left(rotation.wrapping_add(in_byte));
+            if next & prefix_mask != prefix {
+                return done;
+            }
+            let is_narrow = self.significant <= NARROW_BITS_MAX;
+            bits ^= self.mask & if is_narrow { next } else { word(bytes, at + 3) >> self.leading };
+            *value = f64::from_bits(bits);
+            at = at.wrapping_add(3 + self.significant as usize);
+        }
+        values.len()
     }
 
     /// The xor of two consecutive values, the bit behind it, and the window from there on.
+    #[inline(always)]
     fn changed_bits(self, bytes: &[u8], at: usize) -> (u64, usize, Self) {
-        let next = word(bytes, at);
+        let next = short_word(bytes, at);
         if next >> 63 == 0 {
             return (0, at + 1, self);
         }
@@ -180,6 +223,7 @@ impl Window {
 }
 
 /// A difference of differences that is not 0, and the bit behind it.
+#[cold]
 fn difference_of_differences(bytes: &[u8], at: usize) -> (i64, usize) {
     let next = word(bytes, at);
     let ones = next.leading_ones().min(4);
@@ -187,10 +231,21 @@ fn difference_of_differences(bytes: &[u8], at: usize) -> (i64, usize) {
         return (word(bytes, at + 4).cast_signed(), at + 4 + 64);
     };
     let prefix = ones + 1;
-    let payload = ((next << prefix) >> (64 - size)).cast_signed();
-    // The upper half stands for negative numbers; the middle itself is positive.
-    let dod = if payload > 1 << (size - 1) { payload - (1 << size) } else { payload };
-    (dod, at + (prefix + size) as usize)
+    (signed(next << prefix, *size), at + (prefix + size) as usize)
+}
+
+/// The number in the first `size` bits. The upper half stands for negative numbers; the middle itself is positive. It has
+/// no branch, because the sign of jitter is unpredictable.
+#[inline]
+const fn signed(bits: u64, size: u32) -> i64 {
+    (bits.wrapping_sub(1 << (64 - size)).cast_signed() >> (64 - size)) + 1
+}
+
+/// At least 57 bits from the bit `at` on, which takes a single load; 0 if they are not all there.
+#[inline]
+fn short_word(bytes: &[u8], at: usize) -> u64 {
+    let whole = bytes.get(at / 8..at / 8 + 8).and_then(<[u8]>::first_chunk);
+    whole.map_or(0, |whole| u64::from_be_bytes(*whole) << (at % 8))
 }
 
 /// The 64 bits from the bit `at` on; 0 if they are not all there.

@@ -142,8 +142,25 @@ fn value_bits() -> impl Strategy<Value = u64> {
     ]
 }
 
+/// Runs of samples whose interval is regular or jittered, and whose values change in the same bits or not at all.
+fn scraped_samples() -> impl Strategy<Value = Vec<(i64, u64)>> {
+    let mask =
+        (0..64, 0..64).prop_map(|(unused, shift)| u64::MAX >> unused << (shift % (unused + 1)));
+    let noise = prop::collection::vec(any::<u64>(), 1..=SAMPLES_MAX / 4);
+    let run = (noise, prop_oneof![0..1_u64, mask], prop::sample::select(vec![1, 1, 9]));
+    prop::collection::vec(run, 1..=4).prop_map(|runs| {
+        let samples = runs.into_iter().flat_map(|(noise, mask, jitter_ms)| {
+            noise.into_iter().map(move |random| (random.cast_signed() % jitter_ms, random & mask))
+        });
+        samples.zip(0..).map(|((delay_ms, bits), i)| (i * 15_000 + delay_ms, bits)).collect()
+    })
+}
+
 fn samples() -> impl Strategy<Value = Vec<(i64, u64)>> {
-    prop::collection::vec((timestamps(), value_bits()), 0..=SAMPLES_MAX)
+    prop_oneof![
+        prop::collection::vec((timestamps(), value_bits()), 0..=SAMPLES_MAX),
+        scraped_samples()
+    ]
 }
 
 proptest! {
