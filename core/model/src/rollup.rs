@@ -121,6 +121,7 @@ impl Rollup {
 
     /// Of samples in ascending order of time, stale markers among them. There are as many values as timestamps.
     #[must_use]
+    #[inline]
     pub fn of_samples(timestamps_ms: &[TimestampMs], values: &[f64]) -> Self {
         samples::roll_up(timestamps_ms, values)
     }
@@ -196,6 +197,7 @@ impl Rollup {
 impl SampleRollup for Rollup {
     type Sample = f64;
 
+    #[inline]
     fn of_samples(timestamps_ms: &[TimestampMs], values: &[f64]) -> Self {
         Self::of_samples(timestamps_ms, values)
     }

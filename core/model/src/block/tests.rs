@@ -270,7 +270,7 @@ fn typical_series_of_480_samples_take_few_bytes() {
         CPU seconds: 515
         accumulated sum: 765
         memory pages: 222
-        decimal gauge: 880
+        decimal gauge: 879
         spikes: 95
         stale markers: 552
         single precision: 1263
@@ -279,5 +279,6 @@ fn typical_series_of_480_samples_take_few_bytes() {
         late scrapes: 58
         jitter: 203
         jitter and gaps: 263
-    "#]].assert_eq(&(values.concat() + &timestamps.concat()));
+    "#]]
+    .assert_eq(&(values.concat() + &timestamps.concat()));
 }

@@ -40,6 +40,7 @@ impl CutGrid {
         }
     }
 
+    #[inline]
     fn next_end(&self, t: TimestampMs) -> Option<TimestampMs> {
         if t <= self.first_ms {
             return Some(self.first_ms);

@@ -62,6 +62,7 @@ impl<R: SampleRollup> RolledValues<R> {
 }
 
 /// How many of the first timestamps are not after `end_ms`. Samples are mostly regular, so that it is `expected` again.
+#[inline]
 fn count_until(t: &[TimestampMs], end_ms: TimestampMs, expected: usize) -> usize {
     let is_inside = |i: usize| t.get(i).is_some_and(|t| *t <= end_ms);
     let is_right = expected > 0 && is_inside(expected - 1) && !is_inside(expected);

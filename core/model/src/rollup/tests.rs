@@ -186,3 +186,30 @@ fn cuts_stand_at_the_ends_of_time() {
         }
     }
 }
+
+#[test]
+fn a_sum_is_accurate_unless_it_cancels_or_overflows() {
+    for (values, is_accurate) in [
+        (&[][..], true),
+        (&[0.0, 0.0], true),
+        (&[1.0, 1e100], true),
+        (&[-1.0, -1e100], true),
+        (&[3.0, -2.0], true),
+        (&[1.0, 1e100, 1.0, -1e100], false),
+        (&[f64::MAX, f64::MAX], false),
+        (&[1.0, f64::NAN], false),
+    ] {
+        let rollup = Rollup::of_samples(&[1, 2, 3, 4][..values.len()], values);
+        assert_eq!(rollup.has_accurate_sum(), is_accurate, "{values:?}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn ascending_values_have_the_rollup_of_the_definitions(samples in samples(600)) {
+        let mut values: Vec<f64> = samples.iter().map(|it| it.1).filter(|it| it.is_finite()).collect();
+        values.sort_by(|a, b| a.partial_cmp(b).unwrap());
+        let samples: Samples = (0..).zip(values).collect();
+        check_same(&rollup(&samples), &by_definition(&samples))?;
+    }
+}
