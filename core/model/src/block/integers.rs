@@ -140,10 +140,9 @@ impl Integers<'_> {
             if !is_direct {
                 group.decode(index(first)..index(inside[count - 1]) + 1, &mut buffer);
             }
+            let get = |index| if is_direct { group.get(index) } else { buffer[index] };
             for batch in inside.chunks(selected.len()) {
-                for (offset, at) in selected.iter_mut().zip(batch) {
-                    *offset = if is_direct { group.get(index(*at)) } else { buffer[index(*at)] };
-                }
+                selected.iter_mut().zip(batch).for_each(|(offset, at)| *offset = get(index(*at)));
                 consume(&selected[..batch.len()]);
             }
         }

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use super::packing::{self, bit_length, packed_bytes, valid_width};
+use super::packing::{self, bit_length, extremes, packed_bytes, valid_width};
 use crate::chunk::cursor::Cursor;
 use crate::varint::put_varint;
 
@@ -26,7 +26,7 @@ pub(super) struct Line {
 }
 
 impl Line {
-    const fn at(self, index: usize) -> i64 {
+    pub(super) const fn at(self, index: usize) -> i64 {
         self.intercept.wrapping_add(self.slope.wrapping_mul(index as i64))
     }
 
@@ -69,11 +69,10 @@ fn put_exceptions(residuals: &[i64], width: u8, out: &mut Vec<u8>) {
         count = count.wrapping_add(usize::from(residual & high_bits != 0));
     }
     let (indexes, highs) = (&indexes[..count], &mut highs[..count]);
-    let (mut min, mut max) = (i64::MAX, i64::MIN);
     for (high, index) in highs.iter_mut().zip(indexes) {
         *high = residuals[usize::from(*index)] >> width;
-        (min, max) = (min.min(*high), max.max(*high));
     }
+    let (min, max) = extremes(highs);
     highs.iter_mut().for_each(|high| *high = high.wrapping_sub(min));
     let high_width = valid_width(bit_length(max.abs_diff(min)));
     out.extend([count.to_le_bytes()[0], high_width]);
@@ -133,7 +132,7 @@ impl<'a> Group<'a> {
 
     /// Whether [`Self::get`] may be used.
     pub(super) const fn has_random_access(&self) -> bool {
-        !self.layout.has_exceptions && !self.layout.is_delta
+        !self.layout.has_exceptions && (!self.layout.is_delta || self.layout.width == 0)
     }
 
     #[inline]
@@ -144,26 +143,24 @@ impl<'a> Group<'a> {
     /// Writes the offsets at `needed` to the same indexes of `out`. Its other elements become arbitrary.
     pub(super) fn decode(&self, needed: Range<usize>, out: &mut [i64; GROUP_SAMPLES]) {
         let Layout { line, is_delta, width, has_exceptions } = self.layout;
-        let start = if is_delta { 0 } else { needed.start / 8 * 8 };
-        packing::unpack(
-            &self.packed[packed_bytes(start, width)..],
-            width,
-            &mut out[start..needed.end],
-        );
-        if has_exceptions {
+        if is_delta && has_exceptions {
+            // The deltas must be patched before they are added up.
+            let base = Line { intercept: line.slope, slope: 0 };
+            packing::unpack(self.packed, width, base, false, &mut out[..needed.end]);
             self.exceptions.patch(width, out);
-        }
-        let mut sum = line.at(start).wrapping_sub(line.slope);
-        if is_delta {
+            let mut sum = line.intercept.wrapping_sub(line.slope);
             for number in &mut out[..needed.end] {
-                sum = sum.wrapping_add(number.wrapping_add(line.slope));
+                sum = sum.wrapping_add(*number);
                 *number = sum;
             }
-        } else {
-            for number in &mut out[start..needed.end] {
-                sum = sum.wrapping_add(line.slope);
-                *number = number.wrapping_add(sum);
-            }
+            return;
+        }
+        let start = if is_delta { 0 } else { needed.start / 8 * 8 };
+        let packed = &self.packed[packed_bytes(start, width)..];
+        let line = Line { intercept: line.at(start), ..line };
+        packing::unpack(packed, width, line, is_delta, &mut out[start..needed.end]);
+        if has_exceptions {
+            self.exceptions.patch(width, out);
         }
     }
 }
@@ -180,6 +177,7 @@ impl<'a> Exceptions<'a> {
     }
 
     /// Adds the high bits to the residuals.
+    #[inline(never)]
     fn patch(&self, low_width: u8, residuals: &mut [i64; GROUP_SAMPLES]) {
         let mut done = 0_usize;
         let mut patch = |index: usize| {

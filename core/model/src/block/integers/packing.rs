@@ -3,6 +3,10 @@
 //! Eight numbers of `W` bits fill exactly `W` bytes. Each width has its own loop over such units, in which all shifts
 //! and offsets are constants, and nothing branches.
 
+use std::hint::select_unpredictable;
+
+use super::group::Line;
+
 /// A number of up to this width lies within eight bytes, wherever it starts. Wider ones take all 64 bits.
 const UNALIGNED_WIDTH_MAX: u8 = 56;
 
@@ -25,6 +29,13 @@ macro_rules! for_width {
 #[inline]
 pub(super) const fn bit_length(number: u64) -> u8 {
     (u64::BITS - number.leading_zeros()).to_le_bytes()[0]
+}
+
+/// The minimum and the maximum. With `min` and `max`, the compiler emits branches, which noise makes unpredictable.
+pub(super) fn extremes(numbers: &[i64]) -> (i64, i64) {
+    numbers.iter().fold((i64::MAX, i64::MIN), |(min, max), &it| {
+        (select_unpredictable(it < min, it, min), select_unpredictable(it > max, it, max))
+    })
 }
 
 /// The smallest valid width of at least `bits`.
@@ -68,25 +79,52 @@ fn pack_units<const W: usize>(units: &[[i64; 8]], out: &mut Vec<u8>) {
                 words[word + 1] |= number >> (64 - shift);
             }
         }
-        bytes.copy_from_slice(&words.map(u64::to_le_bytes).as_flattened()[..W]);
+        for (bytes, word) in bytes.chunks_mut(8).zip(words) {
+            bytes.copy_from_slice(&word.to_le_bytes()[..bytes.len()]);
+        }
     }
 }
 
-/// Fills `out` with the first numbers in `bytes`, which must hold that many.
+/// Fills `out` with `line` plus the first numbers in `bytes`, or plus their running sum. `bytes` must hold that many.
 #[inline]
-pub(super) fn unpack(bytes: &[u8], width: u8, out: &mut [i64]) {
+pub(super) fn unpack(bytes: &[u8], width: u8, line: Line, accumulates: bool, out: &mut [i64]) {
     if width == 0 {
-        return out.fill(0);
+        let mut next = line.intercept;
+        for number in out {
+            (*number, next) = (next, next.wrapping_add(line.slope));
+        }
+        return;
     }
     let (units, rest) = out.as_chunks_mut();
-    for_width!(width, unpack_units(bytes, units));
+    let mut sum = for_width!(width, unpack_width(bytes, line, accumulates, units));
     for (number, index) in rest.iter_mut().zip(units.len() * 8..) {
-        *number = get(bytes, width, index);
+        sum = get(bytes, width, index).wrapping_add(if accumulates { sum } else { 0 });
+        *number = line.at(index).wrapping_add(sum);
     }
 }
 
 #[inline(never)]
-fn unpack_units<const W: usize>(bytes: &[u8], units: &mut [[i64; 8]]) {
+fn unpack_width<const W: usize>(
+    bytes: &[u8],
+    line: Line,
+    accumulates: bool,
+    units: &mut [[i64; 8]],
+) -> i64 {
+    if accumulates {
+        unpack_units::<W, true>(bytes, line, units)
+    } else {
+        unpack_units::<W, false>(bytes, line, units)
+    }
+}
+
+/// Returns the running sum. It is kept apart from the line, so that each number waits for only one addition.
+#[inline]
+fn unpack_units<const W: usize, const ACCUMULATES: bool>(
+    bytes: &[u8],
+    line: Line,
+    units: &mut [[i64; 8]],
+) -> i64 {
+    let (mut sum, mut predicted) = (0_i64, line.intercept);
     for (bytes, unit) in bytes.as_chunks::<W>().0.iter().zip(units) {
         for (i, number) in unit.iter_mut().enumerate() {
             // The last loads of a unit start early, so that they end within it.
@@ -95,9 +133,13 @@ fn unpack_units<const W: usize>(bytes: &[u8], units: &mut [[i64; 8]]) {
             let mut word = [0; 8];
             word[..size].copy_from_slice(&bytes[start..start + size]);
             let shifted = u64::from_le_bytes(word) >> (i * W - start * 8);
-            *number = (shifted & u64::MAX >> (64 - W)).cast_signed();
+            let unpacked = (shifted & u64::MAX >> (64 - W)).cast_signed();
+            sum = if ACCUMULATES { sum.wrapping_add(unpacked) } else { unpacked };
+            *number = predicted.wrapping_add(sum);
+            predicted = predicted.wrapping_add(line.slope);
         }
     }
+    sum
 }
 
 /// The number at `index`. Missing bytes count as zeros.

@@ -3,8 +3,10 @@
 //! Deltas suit counters and slowly moving gauges. A line suits noise around a level or a trend, such as the jitter of
 //! timestamps. Sizes are estimated from a part of the group: a wrong estimate costs bytes, never correctness.
 
+use std::hint::select_unpredictable;
+
 use super::group::{GROUP_SAMPLES, Layout, Line};
-use super::packing::{bit_length, valid_width};
+use super::packing::{bit_length, extremes, valid_width};
 use crate::varint::zigzag;
 
 /// Line and deltas are compared at least once in so many groups. In between, the winner is kept while it does as well.
@@ -100,9 +102,7 @@ impl Planner {
 impl Fit {
     fn of(numbers: &[i64]) -> Self {
         let count = numbers.len();
-        let (min, max) = numbers
-            .iter()
-            .fold((i64::MAX, i64::MIN), |(min, max), it| (min.min(*it), max.max(*it)));
+        let (min, max) = extremes(numbers);
         let full = bit_length(max.abs_diff(min));
         let width = valid_width(full);
         let mut best =
@@ -114,8 +114,8 @@ impl Fit {
         let center = median(probes(count).map(|index| numbers[index]));
         let mut by_width = [0_u8; 65];
         for number in numbers.iter().step_by(SAMPLING_STRIDE) {
-            let from_min = center.max(*number).wrapping_sub(min).cast_unsigned();
-            let limit = if *number < center { u64::MAX } else { from_min };
+            let from_min = number.wrapping_sub(min).cast_unsigned();
+            let limit = select_unpredictable(*number < center, u64::MAX, from_min);
             by_width[usize::from(bit_length(zigzag(number.wrapping_sub(center)).min(limit)))] += 1;
         }
         let mut outside = count.div_ceil(SAMPLING_STRIDE);
