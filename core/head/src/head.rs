@@ -11,6 +11,7 @@ use model::storage::{Column, PoisonedEntry, StateBatch, StateStore, StorageError
 use model::{Labels, PartitionId, SeriesRef, SlotSet, TenantId, TimestampMs};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use crate::blocks::CompactionLock;
 use crate::checkpoint::restore::HeadError;
 use crate::command;
 use crate::digest::StateDigest;
@@ -30,6 +31,7 @@ pub struct Head {
     state_id: AtomicU64,
     pub(crate) store: Arc<dyn StateStore>,
     pub(crate) state: RwLock<State>,
+    pub(crate) compaction: CompactionLock,
     extent: AtomicExtent,
     /// What the log has last asked for. No part of the state: a restart begins without one.
     digest: Mutex<Option<StateDigest>>,
@@ -54,7 +56,7 @@ pub struct HeadStats {
     pub newest_ms: TimestampMs,
     /// Samples before this are gone.
     pub dropped_before_ms: TimestampMs,
-    /// Bytes of sealed chunks, in memory and in the state store.
+    /// Bytes of sealed chunks and blocks, in memory and in the state store.
     pub sealed_bytes: u64,
 }
 
@@ -73,8 +75,18 @@ impl Head {
         let state = State::restore(partition, &view)?;
         let (extent, digest) = (AtomicExtent::new(&state.counters), Mutex::default());
         let (state_id, state) = (AtomicU64::new(state_id), RwLock::new(state));
-        let failure = OnceLock::new();
-        Ok(Self { partition, state_id, store, state, extent, digest, is_damaged, failure })
+        let (failure, compaction) = (OnceLock::new(), CompactionLock::default());
+        Ok(Self {
+            partition,
+            state_id,
+            store,
+            state,
+            compaction,
+            extent,
+            digest,
+            is_damaged,
+            failure,
+        })
     }
 
     /// Whose head it is.
@@ -171,10 +183,10 @@ impl Head {
         self.read().find_all(tenant, frame)
     }
 
-    /// Bytes of sealed chunks by the first hour of their window.
+    /// Bytes of sealed chunks and blocks by the first hour of their window.
     #[must_use]
     pub fn window_bytes(&self) -> BTreeMap<i32, u64> {
-        self.read().sealed.windows().iter().map(|(hour, window)| (*hour, window.bytes)).collect()
+        self.read().sealed.stored_bytes().collect()
     }
 
     /// Which limit keeps each of a frame's new series out, in the frame's order; `None` when all fit. What is there
@@ -206,7 +218,7 @@ impl Head {
             samples: state.counters.samples,
             newest_ms: state.counters.newest_ms,
             dropped_before_ms: state.counters.dropped_before_ms,
-            sealed_bytes: state.sealed.windows().values().map(|window| window.bytes).sum(),
+            sealed_bytes: state.sealed.stored_bytes().map(|(_, bytes)| bytes).sum(),
         }
     }
 

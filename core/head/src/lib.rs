@@ -15,7 +15,8 @@
 //!
 //! A head is what a partition's Raft group replicates ([`model::machine::Machine`]): each replica applies the same log
 //! and arrives at the same state. Queries read it beside that, and [`checkpoint`] writes what changed, so that the log
-//! can be cut. [`split`] and [`misplaced`] are about series that change their partition.
+//! can be cut. Each replica compacts the chunks of filled windows into [`blocks`].
+//! [`split`] and [`misplaced`] are about series that change their partition.
 //!
 //! **Why it is a crate.** It knows neither Raft nor RocksDB, only the seam to each ([`model::machine`],
 //! [`model::storage`]), so it builds and is tested in no time, and nothing of how it keeps samples leaks into who
@@ -31,6 +32,7 @@
 
 mod append;
 mod applied_frame;
+mod blocks;
 mod changes;
 mod checkpoint;
 mod closed;
@@ -67,6 +69,7 @@ mod unseen_chunks;
 
 pub use append::each_histogram;
 pub use applied_frame::{AppliedFrame, refusal_text, why_refused};
+pub use blocks::{CompactionBacklog, CompactionStep};
 pub use checkpoint::restore::HeadError;
 pub use closed::{ClosedPartition, ClosedSeries, DamagedChunk, ShippedChunks, UnreadableSamples};
 pub use digest::StateDigest;

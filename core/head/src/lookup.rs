@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use model::chunk::histogram::Columns;
 use model::chunk::xor;
-use model::storage::{Column, StorageError};
+use model::storage::{Column, ReadMode, StorageError};
 use model::{Histogram, TimeRange, TimestampMs};
 
+use crate::blocks::{Block, BlockReader, BlockWindow, MetricHashes};
 use crate::closed::left_by;
 use crate::sealed_chunks::{ChunkContent, ChunkKey, SealedChunk, window_hour};
 use crate::start_timestamps::take_runs;
@@ -65,7 +66,17 @@ impl State {
         if is_open && window.is_none_or(|window| window.late_chunks == 0) {
             return Ok(None);
         }
-        self.stored_in_sealed(t, series, store)
+        let mut found = self.stored_in_sealed(t, series, store)?;
+        if found.is_none() && !is_open {
+            let instant = TimeRange::new(t, t);
+            self.each_block(instant, series, store, |block| {
+                let ((timestamps, values), mut value) = (block.parse()?, Vec::new());
+                values.decode(timestamps.positions_in(instant).ok()?, &mut value).ok()?;
+                found = value.first().map(|value| StoredValue::Float(value.to_bits()));
+                Some(())
+            })?;
+        }
+        Ok(found)
     }
 
     /// The histogram at `t` that is not sealed yet.
@@ -127,8 +138,39 @@ impl State {
             }
             ControlFlow::Continue(())
         })?;
+        self.each_block(range, series, store, |block| {
+            let (timestamps, _) = block.parse()?;
+            timestamps.decode(0..timestamps.count(), &mut times).ok()
+        })?;
         times.sort_unstable();
         Ok(times)
+    }
+
+    /// Visits the blocks of a series in memory that overlap `range`, which lies in one window. `visit` returns `None` for
+    /// one that it cannot decode.
+    fn each_block(
+        &self,
+        range: TimeRange,
+        series: u32,
+        store: &StoreView<'_>,
+        visit: impl FnMut(Block<'_>) -> Option<()>,
+    ) -> Result<(), StorageError> {
+        let (hour, state_id) = (window_hour(range.start_ms), store.state_id);
+        if !self.sealed.has_windows(hour, hour) || !self.sealed.blocks.content(hour).has_blocks {
+            return Ok(());
+        }
+        let mut reader = BlockReader::default();
+        reader.begin([(series, MetricHashes::default().of(&self.index, self.pages.pairs(series)))]);
+        let end = ChunkKey::first(hour + 1, 0).encode(state_id);
+        let mut cursor = store.store.cursor(Column::Chunks, &end, ReadMode::Cached);
+        let window = BlockWindow { state_id, hour, range, left_by: left_by(&self.closed, hour) };
+        reader.read(&mut *cursor, window, |_| true);
+        cursor.status()?;
+        let visited = reader.of(0).try_for_each(visit).filter(|()| reader.damaged().is_empty());
+        visited.ok_or_else(|| StorageError::Damaged {
+            what: format!("a block of series {series} in the window at hour {hour}"),
+            reason: "its checksum or encoding is wrong".to_owned(),
+        })
     }
 
     /// Shows `visit` the sealed chunks that a series has in a window and that begin at `until_ms` or earlier.
@@ -143,6 +185,9 @@ impl State {
         store: &StoreView<'_>,
         visit: &mut dyn FnMut(&SealedChunk<'_>) -> ControlFlow<()>,
     ) -> Result<(), StorageError> {
+        if !self.sealed.blocks.content(hour).has_chunks {
+            return Ok(());
+        }
         let from = ChunkKey::first(hour, series);
         let to = ChunkKey { first_ms: until_ms.saturating_add(1), ..from };
         let left_by = left_by(&self.closed, hour);

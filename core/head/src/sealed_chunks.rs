@@ -21,6 +21,7 @@ use std::sync::Arc;
 use model::TimestampMs;
 use model::storage::{Column, StateBatch};
 
+use crate::blocks::BlockWindows;
 use crate::closed::{ClosedWindows, WindowChange};
 
 /// Hours of a window; no chunk crosses the end of one.
@@ -91,7 +92,7 @@ pub(crate) type ChunkMap = BTreeMap<ChunkKey, Arc<[u8]>>;
 /// What a window has in memory and in the store together.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct WindowStats {
-    /// Bytes of sealed chunks.
+    /// Bytes of its chunks as they were sealed, before compaction.
     pub(crate) bytes: u64,
     /// How many of them hold late samples.
     pub(crate) late_chunks: u64,
@@ -107,6 +108,7 @@ pub(crate) struct SealedChunks {
     /// What each window has, by its hour.
     windows: BTreeMap<i32, WindowStats>,
     pub(crate) closed: ClosedWindows,
+    pub(crate) blocks: BlockWindows,
     /// Reused from chunk to chunk.
     scratch: Vec<u8>,
 }
@@ -188,6 +190,11 @@ impl ChunkKey {
 }
 
 impl ChunkOrigin {
+    /// Whether such a chunk can become part of a block.
+    pub(crate) fn is_in_order_floats(self) -> bool {
+        self.kind == ChunkKind::InOrder && self.content != ChunkContent::Histograms
+    }
+
     /// The byte that stands for kind and content.
     const fn encoding(self) -> u8 {
         let late = match self.kind {
@@ -258,6 +265,7 @@ impl SealedChunks {
         let bytes = (KEY_BYTES + value.len()) as u64;
         let reopened_at = self.closed.add(key.hour, origin.sealed_at, bytes);
         let key = ChunkKey { reopened_at, ..key };
+        self.blocks.add(key, origin);
         let window = self.windows.entry(key.hour).or_default();
         window.bytes += bytes;
         window.late_chunks += u64::from(origin.kind == ChunkKind::OutOfOrder);
@@ -294,6 +302,11 @@ impl SealedChunks {
     /// Puts what an earlier write failed to store.
     pub(crate) fn put_unstored(&self, state_id: u64, batch: &mut StateBatch) {
         put_chunks(batch, state_id, &self.pending);
+    }
+
+    /// Whether every chunk has been written to the store.
+    pub(crate) fn is_all_stored(&self) -> bool {
+        self.pending.is_empty() && self.spilling.is_none()
     }
 
     /// The chunks of `from..to` that are still in memory, by key.
@@ -333,6 +346,11 @@ impl SealedChunks {
         &self.windows
     }
 
+    /// The bytes of each window's chunks and blocks, ascending by hour.
+    pub(crate) fn stored_bytes(&self) -> impl Iterator<Item = (i32, u64)> {
+        self.windows.iter().map(|(hour, it)| (*hour, self.blocks.stored_bytes(*hour, it.bytes)))
+    }
+
     /// Whether a window from the hour `first` to the hour `last` has some.
     pub(crate) fn has_windows(&self, first: i32, last: i32) -> bool {
         first <= last && self.windows.range(first..=last).next().is_some()
@@ -346,11 +364,14 @@ impl SealedChunks {
     /// Forgets what has left by the command at `entry`: of each window the chunks that were sealed by the entry that
     /// `left_by` tells. Returns whether there was anything.
     pub(crate) fn leave(&mut self, entry: u64, left_by: impl Fn(i32) -> u64) -> bool {
-        let Self { windows, closed, .. } = self;
+        let Self { windows, closed, blocks, .. } = self;
         let mut has_left = false;
         windows.retain(|hour, window| {
             let left = closed.leave(*hour, left_by(*hour), entry);
-            has_left |= left != WindowChange::None;
+            if left != WindowChange::None {
+                has_left = true;
+                blocks.remove(*hour);
+            }
             if let WindowChange::Part { bytes } = left {
                 window.bytes = bytes.min(window.bytes);
             }
@@ -368,6 +389,7 @@ impl SealedChunks {
     pub(crate) fn drop_before(&mut self, hour: i32) {
         self.windows = self.windows.split_off(&hour);
         self.closed.drop_before(hour);
+        self.blocks.drop_before(hour);
         self.pending = self.pending.split_off(&ChunkKey::first(hour, 0));
         self.pending_bytes = self.pending.values().map(|value| value.len()).sum();
     }

@@ -257,6 +257,9 @@ impl State {
         self.starts.dirty.begin(self.progress.epoch);
         self.exemplars.dirty.begin(self.progress.epoch);
         self.progress.checkpointed_hour = window_hour(self.counters.dropped_before_ms);
+        if self.sealed.is_all_stored() {
+            self.sealed.blocks.checkpointed(ended, self.counters.applied, self.counters.newest_ms);
+        }
         let is_on = self.forwarding.is_on();
         self.forwarding.kept.written(is_on);
         Checkpointed(ended)
@@ -268,6 +271,7 @@ impl State {
         progress.durable = progress.durable.max(epoch);
         self.metadata.persisted(epoch);
         self.records.persisted(epoch);
+        self.sealed.blocks.persisted(epoch);
         let gone = progress.deleted_hour..progress.checkpointed_hour;
         progress.deleted_hour = progress.checkpointed_hour;
         (!gone.is_empty()).then_some(gone)

@@ -18,6 +18,7 @@ use model::{
 use promql::source::{SampleBlock, SampleScan, SampleSource, Selection};
 
 use crate::applied_frame::AppliedFrame;
+use crate::blocks::STEP_BYTES_MAX;
 use crate::closed::ClosedSeries;
 use crate::command::encode_frames;
 use crate::head::Head;
@@ -129,6 +130,17 @@ impl TestHead {
         self.head.checkpoint_done(checkpointed);
     }
 
+    /// Takes a checkpoint and compacts all windows, even those that are not filled. Returns the number of compacted samples.
+    pub fn compact(&self) -> u64 {
+        self.compact_windows(|_| true)
+    }
+
+    /// As [`TestHead::compact`], for the windows whose first hour is chosen.
+    pub fn compact_windows(&self, is_chosen: impl Fn(i32) -> bool) -> u64 {
+        self.checkpoint();
+        compact(&self.head, is_chosen)
+    }
+
     /// Loses what was not flushed, restores, and replays the log behind the checkpoint.
     pub fn crash(&mut self) {
         self.store.crash();
@@ -161,6 +173,16 @@ impl CommandLog for TestLog<'_> {
 pub(crate) fn restore(store: &Arc<MemoryState>) -> Head {
     let store = Arc::clone(store);
     Head::restore(PARTITION, STID, store).expect("what was written restores")
+}
+
+/// Compacts what the last checkpoint covers of the windows whose first hour is chosen, even if they are not filled. Returns
+/// the number of compacted samples.
+///
+/// # Panics
+/// When the store fails.
+pub fn compact(head: &Head, is_chosen: impl Fn(i32) -> bool) -> u64 {
+    let step = || head.compact_step(&|_, hour| is_chosen(hour), STEP_BYTES_MAX, || {});
+    std::iter::from_fn(|| step().expect("the store works")).map(|step| step.samples).sum()
 }
 
 /// The command that applies `frames`.

@@ -2,7 +2,7 @@
 //!
 //! Sealed chunks reach the disk before the checkpoint that covers them, and mostly a replay seals the same ones
 //! again. But where entries are lost for good, others follow under the same indexes, and give the same refs to other
-//! series: these would show the samples of those that are gone.
+//! series: these would show the samples of those that are gone. Blocks are not affected: the checkpoint covers them.
 
 use std::ops::ControlFlow;
 

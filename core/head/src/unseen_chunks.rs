@@ -8,6 +8,7 @@ use std::ops::ControlFlow;
 
 use model::storage::{Column, StorageError, keys};
 
+use crate::blocks::chunks_end;
 use crate::closed::{Departure, left_by};
 use crate::head::Head;
 use crate::sealed_chunks::{ChunkKey, WINDOW_HOURS};
@@ -58,6 +59,7 @@ impl Head {
     /// # Errors
     /// When the store fails; the window is looked at again.
     pub fn delete_unseen_chunks(&self) -> Result<(), StorageError> {
+        let _running = self.compaction.lock();
         let state = self.read();
         let (state_id, left, foreign_hour) =
             (self.state_id(), state.next_left(), state.next_foreign_hour());
@@ -77,6 +79,7 @@ impl Head {
             // What comes for the window now is written behind its odd hour.
             self.store.delete_range(Column::Chunks, &even, &odd)?;
         }
+        // A block row stays until its newest block has left. Readers skip the others.
         let from = if departure.is_whole { odd } else { even };
         let mut batch = self.store.batch();
         self.store.scan(Column::Chunks, &from, &next, &mut |key, value| {
@@ -95,10 +98,12 @@ impl Head {
 
     /// Deletes what a window has of series that are elsewhere.
     fn delete_foreign(&self, state_id: u64, hour: i32) -> Result<(), StorageError> {
-        let [from, to] =
-            [hour, hour + WINDOW_HOURS].map(|hour| ChunkKey::first(hour, 0).encode(state_id));
+        self.delete_foreign_blocks(state_id, hour)?;
+        let mut ranges = [hour, hour + 1].into_iter().map(|hour| {
+            ChunkKey::first(hour, 0).encode(state_id).to_vec()..chunks_end(state_id, hour).to_vec()
+        });
         let mut batch = self.store.batch();
-        self.store.scan(Column::Chunks, &from, &to, &mut |key, _| {
+        self.store.scan_ranges(Column::Chunks, &mut ranges, &mut |key, _| {
             let series = ChunkKey::decode(key).map(|chunk| chunk.series);
             if series.is_some_and(|series| !self.read().has_series(series)) {
                 batch.delete(Column::Chunks, key);

@@ -117,6 +117,7 @@ impl State {
             reason: MISSING,
         })?;
         state.progress.checkpointed_hour = window_hour(state.counters.dropped_before_ms);
+        state.restore_blocks(store);
         state.changes.begin_after(state.counters.applied);
         state.records.begin_after(state.counters.applied);
         Ok(state)
