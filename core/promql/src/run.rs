@@ -109,6 +109,16 @@ impl<'a> BoundFragment<'a> {
         Ok(Self { fragment, rt, scan, roster, group_of, table_bytes })
     }
 
+    /// The most cells that the result can have; `usize::MAX` if that depends on the samples.
+    #[must_use]
+    pub fn result_cells(&self) -> usize {
+        match (&self.fragment.window, &self.fragment.aggregate) {
+            (Window::Stored { .. } | Window::Rollups { .. } | Window::Samples { .. }, _)
+            | (_, Some(PartialAggregate { value_label: Some(_), .. })) => usize::MAX,
+            _ => self.roster.len().saturating_mul(self.fragment.grid.steps),
+        }
+    }
+
     /// Reads the samples, if the fragment does, and sends what becomes of them to `out`.
     ///
     /// # Errors
@@ -428,6 +438,7 @@ fn send_groups(
         if builder.is_full() {
             out.tile(builder.take()?)?;
         }
+        builder.reserve(states.groups() - group);
         states.histograms(group, builder.push_parts(series_index(group), &state));
     }
     if !builder.is_empty() {

@@ -27,6 +27,7 @@ use arrow_schema::{DataType, Field, FieldRef, Schema, SchemaRef};
 use model::FailureKind;
 use smallvec::SmallVec;
 
+use crate::kernel::lanes::may_have_nan;
 use crate::op::OpError;
 use crate::row::{Row, RowMut, StepHistogram};
 use histogram::{HistogramsBuilder, HistogramsView};
@@ -72,11 +73,10 @@ pub fn count_present(row: &[f64]) -> usize {
     row.iter().filter(|cell| !is_absent(**cell)).count()
 }
 
-/// Whether any cell has no value; by chunks, so that it becomes vector code.
+/// Whether any cell has no value.
 #[must_use]
 pub fn has_absent(cells: &[f64]) -> bool {
-    let in_chunk = |chunk: &[f64]| chunk.iter().fold(false, |any, cell| any | is_absent(*cell));
-    cells.chunks(64).any(in_chunk)
+    cells.chunks(256).any(|chunk| may_have_nan(chunk) && chunk.iter().any(|cell| is_absent(*cell)))
 }
 
 /// How many rows a tile with `steps` steps has when it is full.
@@ -173,6 +173,12 @@ impl TileBuilder {
         if !self.last.is_empty() {
             self.histograms.append(self.series.len() - 1, &mut self.last);
         }
+    }
+
+    /// Makes room for `rows` more rows, as far as they fit into this tile.
+    pub(crate) fn reserve(&mut self, rows: usize) {
+        let cells = rows.min(rows_per_tile(self.steps).saturating_sub(self.len())) * self.steps;
+        self.columns.iter_mut().for_each(|column| column.reserve_exact(cells));
     }
 
     /// Takes the last row back.
@@ -338,9 +344,10 @@ fn cells_array(cells: Vec<f64>, steps: usize) -> Result<FixedSizeListArray, OpEr
 
 /// A tile that went through foreign code may have lost what its null slots hold.
 fn check_nulls(cells: &Float64Array) -> Result<(), OpError> {
-    let first_null = cells.nulls().and_then(|nulls| (!nulls.inner()).set_indices().next());
-    match first_null {
-        Some(i) if !is_absent(cells.values()[i]) => {
+    let leading = |nulls: &NullBuffer| nulls.valid_slices().next().filter(|(start, _)| *start == 0);
+    let first_null = cells.nulls().map(|nulls| leading(nulls).map_or(0, |(_, end)| end));
+    match first_null.and_then(|i| cells.values().get(i)) {
+        Some(cell) if !is_absent(*cell) => {
             Err(malformed(&"a null cell does not hold the absent marker"))
         }
         _ => Ok(()),

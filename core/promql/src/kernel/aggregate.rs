@@ -14,9 +14,12 @@
 //! The first part of a step without numbers is absent. Prometheus' average switches to an
 //! incremental mean where the sum would overflow; so does ours, and the sign of the count tells.
 
+use std::ops::Range;
+
 use model::{FailureKind, kahan};
 use smallvec::SmallVec;
 
+use super::lanes::{LANES, add_finite};
 use crate::ast::AggregateOp;
 use crate::op::{OpError, OperatorRuntime};
 use crate::tile::{ABSENT, STATE_PARTS_MAX, has_absent, is_absent};
@@ -25,6 +28,9 @@ use histograms::Totals;
 mod histograms;
 
 pub use histograms::AggregateAnnotations;
+
+/// Steps that the general loop takes where the one for finite sums has stopped.
+const GENERAL_STEPS: usize = 2 * LANES;
 
 /// States of all groups of one aggregation, at all steps.
 #[derive(Debug)]
@@ -42,9 +48,9 @@ pub struct GroupStates {
 enum Filling {
     /// No series yet.
     Empty,
-    /// Some steps may be absent, or some average incremental.
+    /// Some steps may be absent.
     Mixed,
-    /// Every step has a value, and every average is a sum and a count.
+    /// Every step has a value. Not tracked for sums and averages.
     Full,
 }
 
@@ -125,23 +131,24 @@ impl GroupStates {
 
     /// Adds one series to a group.
     pub fn add(&mut self, group: usize, row: &[f64]) {
-        let is_dense = !has_absent(row);
         let cells = group * self.steps..(group + 1) * self.steps;
         let mut parts = self.parts.iter_mut().map(|part| &mut part[cells.clone()]);
         let mut state =
             GroupState { parts: [(); STATE_PARTS_MAX].map(|()| parts.next().unwrap_or_default()) };
         let filling = &mut self.groups[group];
-        if is_dense && *filling == Filling::Full && state.add_dense(self.op, row) {
+        if matches!(self.op, AggregateOp::Sum | AggregateOp::Avg) {
+            match std::mem::replace(filling, Filling::Mixed) {
+                Filling::Mixed if row.len() >= LANES => state.add_to_sums(self.op, row),
+                _ => state.add::<true>(self.op, row),
+            }
             return;
         }
-        state.add_sparse(self.op, row);
-        // An average may have become incremental, except by its first value.
-        let stays_plain = self.op != AggregateOp::Avg || *filling == Filling::Empty;
-        *filling = match *filling {
-            _ if is_dense && stays_plain => Filling::Full,
-            Filling::Full if stays_plain => Filling::Full,
-            _ => Filling::Mixed,
-        };
+        let (is_dense, was_full) = (!has_absent(row), *filling == Filling::Full);
+        if is_dense && was_full {
+            return state.add::<false>(self.op, row);
+        }
+        state.add::<true>(self.op, row);
+        *filling = if is_dense || was_full { Filling::Full } else { Filling::Mixed };
     }
 
     /// Merges the state of a group from another partition.
@@ -166,7 +173,26 @@ impl GroupStates {
             }
             return Ok(());
         }
-        for step in 0..self.steps {
+        let mut step = 0;
+        while step < self.steps {
+            if let (AggregateOp::Sum, [sums, compensations]) = (self.op, &mut self.parts[..]) {
+                let cells = group * self.steps + step..(group + 1) * self.steps;
+                let compensations = &mut compensations[cells.clone()];
+                let done = add_finite(&mut sums[cells], compensations, &state[0][step..]);
+                for (ours, theirs) in compensations[..done].iter_mut().zip(&state[1][step..]) {
+                    *ours += theirs;
+                }
+                step += done;
+            }
+            let end = self.steps.min(step + GENERAL_STEPS);
+            self.merge_steps(group, state, step..end);
+            step = end;
+        }
+        Ok(())
+    }
+
+    fn merge_steps(&mut self, group: usize, state: &[&[f64]], steps: Range<usize>) {
+        for step in steps {
             if is_absent(state[0][step]) {
                 continue;
             }
@@ -181,13 +207,14 @@ impl GroupStates {
                 part[at] = merged;
             }
         }
-        Ok(())
     }
 
     /// Writes the results of a group.
     pub fn finish(&self, group: usize, row: &mut [f64]) {
+        let Some(state) = self.state(group) else { return row.fill(ABSENT) };
+        let state = state.as_slice();
         for (step, cell) in row.iter_mut().enumerate() {
-            let [first, second, third] = cell_of(&self.parts, group * self.steps + step);
+            let [first, second, third] = cell_of(state, step);
             *cell = match self.op {
                 _ if is_absent(first) => ABSENT,
                 AggregateOp::Sum => first + second,
@@ -207,46 +234,50 @@ struct GroupState<'a> {
 }
 
 impl GroupState<'_> {
-    /// A series with a value at every step, onto a group with one at every step. Returns whether
-    /// it was done; nothing was changed when not.
-    fn add_dense(&mut self, op: AggregateOp, row: &[f64]) -> bool {
-        if op == AggregateOp::Avg {
-            let sums = self.parts[0].iter().zip(row);
-            if sums.fold(false, |any, (sum, value)| any | (sum + value).is_infinite()) {
-                return false;
-            }
+    /// Adds a series to sums or averages. Only the steps around a gap or an overflow take the general loop.
+    fn add_to_sums(&mut self, op: AggregateOp, row: &[f64]) {
+        let is_incremental = self.parts[2].iter().fold(false, |any, count| any | (*count < 0.0));
+        if is_incremental {
+            return self.add::<true>(op, row);
         }
-        self.each::<false>(op, row);
-        true
-    }
-
-    /// Any series onto any state.
-    fn add_sparse(&mut self, op: AggregateOp, row: &[f64]) {
-        if op == AggregateOp::Avg {
-            // Sums that may overflow need a decision at each step.
-            let [sums, compensations, counts] = &mut self.parts;
-            let parts = sums.iter_mut().zip(compensations.iter_mut()).zip(counts.iter_mut());
-            for (((sum, compensation), count), value) in parts.zip(row) {
-                if !is_absent(*value) {
-                    [*sum, *compensation, *count] =
-                        add_to_average([*sum, *compensation, *count], *value);
-                }
-            }
-        } else {
-            self.each::<true>(op, row);
+        let mut step = 0;
+        while step < row.len() {
+            let [sums, compensations, counts] = self.since(step).parts;
+            let done = add_finite(sums, compensations, &row[step..]);
+            counts.iter_mut().take(done).for_each(|count| *count += 1.0);
+            let general = step + done..row.len().min(step + done + GENERAL_STEPS);
+            step = general.end;
+            self.since(general.start).add::<true>(op, &row[general]);
         }
     }
 
+    /// The state from `step` on.
+    fn since(&mut self, step: usize) -> GroupState<'_> {
+        let parts = self.parts.each_mut().map(|part| part.get_mut(step..).unwrap_or_default());
+        GroupState { parts }
+    }
+
+    /// Sums that may overflow need a decision at each step.
+    fn add_to_averages(&mut self, row: &[f64]) {
+        let [sums, compensations, counts] = &mut self.parts;
+        let parts = sums.iter_mut().zip(compensations.iter_mut()).zip(counts.iter_mut());
+        for (((sum, compensation), count), value) in parts.zip(row) {
+            if !is_absent(*value) {
+                [*sum, *compensation, *count] =
+                    add_to_average([*sum, *compensation, *count], *value);
+            }
+        }
+    }
+
+    /// Adds a series; unless `SPARSE`, neither it nor the state has an absent step.
+    ///
     /// One loop for each operator, without branches inside, so that it becomes vector code.
-    fn each<const SPARSE: bool>(&mut self, op: AggregateOp, row: &[f64]) {
+    fn add<const SPARSE: bool>(&mut self, op: AggregateOp, row: &[f64]) {
         match op {
             AggregateOp::Sum => self.two::<SPARSE>(row, -0.0, |[sum, compensation], value| {
                 <[f64; 2]>::from(kahan::add(sum, compensation, value))
             }),
-            AggregateOp::Avg => self.three::<SPARSE>(row, |[sum, compensation, count], value| {
-                let (sum, compensation) = kahan::add(sum, compensation, value);
-                [sum, compensation, count + 1.0]
-            }),
+            AggregateOp::Avg => self.add_to_averages(row),
             AggregateOp::Count => self.one::<SPARSE>(row, 0.0, |count, _| count + 1.0),
             AggregateOp::Min => self.one::<SPARSE>(row, f64::NAN, less),
             AggregateOp::Max => self.one::<SPARSE>(row, f64::NAN, more),

@@ -4,9 +4,11 @@
 pub use model::rollup::variance;
 use model::{TimestampMs, kahan};
 
+use super::lanes::{self, WINDOW_LANES};
 use super::select::Scratch;
 use super::window::Windows;
 use crate::source::NumberSamples;
+use crate::tile::ABSENT;
 
 /// `sum_over_time`
 #[must_use]
@@ -40,18 +42,55 @@ pub fn avg(values: &[f64]) -> f64 {
     if is_incremental { sum + compensation } else { sum / count + compensation / count }
 }
 
+/// Fills a row with [`sum`] or, if `is_mean`, with [`avg`]. Each addition has to wait for the one before, and a running
+/// sum would not have Prometheus' bits, so several windows are summed side by side.
+pub(super) fn sums(
+    windows: &Windows,
+    NumberSamples { timestamps_ms, values }: NumberSamples<'_>,
+    row: &mut [f64],
+    is_mean: bool,
+) -> usize {
+    let (mut spans, mut present) = (windows.spans(timestamps_ms), 0);
+    for cells in row.chunks_mut(WINDOW_LANES) {
+        let mut inside: [&[f64]; WINDOW_LANES] = [&[]; WINDOW_LANES];
+        for (inside, span) in inside[..cells.len()].iter_mut().zip(&mut spans) {
+            *inside = span.of(values);
+        }
+        let totals = lanes::sum_windows(inside);
+        for ((cell, inside), (total, compensation)) in cells.iter_mut().zip(inside).zip(totals) {
+            let count = inside.len() as f64;
+            present += usize::from(!inside.is_empty());
+            *cell = match (compensation.is_finite(), is_mean) {
+                _ if inside.is_empty() => ABSENT,
+                (true, true) => total / count + compensation / count,
+                (true, false) => total + compensation,
+                (false, true) => avg(inside),
+                (false, false) => sum(inside),
+            };
+        }
+    }
+    present
+}
+
 /// `min_over_time`; NaN only when there is nothing else.
 #[must_use]
 pub fn min(values: &[f64]) -> f64 {
-    let less = |min: f64, value: &f64| if *value < min || min.is_nan() { *value } else { min };
-    values.iter().fold(f64::NAN, less)
+    first_equal(values, lanes::best(values, f64::INFINITY, |value, min| value < min))
 }
 
 /// `max_over_time`; NaN only when there is nothing else.
 #[must_use]
 pub fn max(values: &[f64]) -> f64 {
-    let more = |max: f64, value: &f64| if *value > max || max.is_nan() { *value } else { max };
-    values.iter().fold(f64::NAN, more)
+    first_equal(values, lanes::best(values, f64::NEG_INFINITY, |value, max| value > max))
+}
+
+/// The first value that equals `best`, which decides the sign of a zero. If there is none, all are NaN.
+#[inline]
+fn first_equal(values: &[f64], best: f64) -> f64 {
+    if best != 0.0 && best.is_finite() {
+        return best;
+    }
+    values.iter().find(|value| **value == best).or(values.last()).copied().unwrap_or(f64::NAN)
 }
 
 /// `ts_of_min_over_time`: when the last of the least values was taken, in seconds. There is at least

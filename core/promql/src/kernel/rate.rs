@@ -1,14 +1,21 @@
 //! `rate`, `increase`, `delta`, `irate`, `idelta` (`extrapolatedRate`, `instantValue`).
 
+use std::ops::Range;
+
 use model::TimestampMs;
 
 use super::extrapolation::{Extrapolation, SamplePositions};
+use super::lanes::is_ascending;
 use super::select::Scratch;
-use super::window::Windows;
+use super::window::{WindowSamples, Windows};
 use crate::fragment::RangeFunction;
 use crate::roster::series_index;
 use crate::source::NumberSamples;
 use crate::tile::ABSENT;
+
+/// Timestamps for each step beyond which comparing them with those of the previous series takes longer than finding
+/// the windows again.
+const COMPARED_PER_STEP_MAX: usize = 64;
 
 /// `rate`, `increase` or `delta`.
 #[derive(Debug, Clone, Copy)]
@@ -46,45 +53,58 @@ impl RateFunction {
             find_resets(v, resets);
         }
         extrapolated.follow(self, windows, timestamps_ms, row.len());
-        let mut next_reset = 0;
-        for (cell, window) in row.iter_mut().zip(&extrapolated.windows) {
-            if window.last == 0 {
-                *cell = ABSENT;
-                continue;
-            }
-            let (first, last) = (v[window.first as usize], v[window.last as usize]);
-            let mut difference = last - first;
-            if !resets.is_empty() {
-                while next_reset < resets.len() && resets[next_reset] <= window.first {
-                    next_reset += 1;
-                }
-                let inside = resets[next_reset..].iter().take_while(|at| **at <= window.last);
-                difference = inside.fold(difference, |sum, at| sum + v[*at as usize - 1]);
-            }
-            let factor = if window.may_reach_zero(difference, first) {
-                self.factor_from_zero(window, difference, first)
-            } else {
-                window.factor
-            };
-            *cell = difference * factor;
+        let (mut filled, mut present) = (0, 0);
+        for steps in &extrapolated.runs {
+            row[filled..steps.start].fill(ABSENT);
+            self.fill(&extrapolated.windows[steps.clone()], v, resets, &mut row[steps.clone()]);
+            // What is computed never has the bits of an absent cell.
+            (filled, present) = (steps.end, present + steps.len());
         }
-        // What is computed never has the bits of an absent cell.
-        extrapolated.present
+        row[filled..].fill(ABSENT);
+        present
+    }
+
+    /// Computes windows that have at least two samples each.
+    fn fill(self, windows: &[WindowExtrapolation], v: &[f64], mut resets: &[u32], row: &mut [f64]) {
+        let mut step = 0;
+        while let Some(window) = windows.get(step) {
+            resets = &resets[resets.iter().take_while(|at| **at <= window.first).count()..];
+            let next_reset = resets.first().copied().unwrap_or(u32::MAX);
+            let rest = &windows[step..];
+            if next_reset > window.last {
+                let plain = &rest[..rest.partition_point(|window| window.last < next_reset)];
+                for (cell, window) in row[step..].iter_mut().zip(plain) {
+                    *cell = self.value(window, v, &[]);
+                }
+                step += plain.len();
+            } else {
+                row[step] = self.value(window, v, resets);
+                step += 1;
+            }
+        }
+    }
+
+    /// The value of one window; `resets` are those after its first sample.
+    #[inline]
+    fn value(&self, window: &WindowExtrapolation, v: &[f64], resets: &[u32]) -> f64 {
+        let (first, last) = (v[window.first as usize], v[window.last as usize]);
+        let inside = resets.iter().take_while(|at| **at <= window.last);
+        let difference = inside.fold(last - first, |sum, at| sum + v[*at as usize - 1]);
+        if may_reach_zero(difference, first) && self.is_counter {
+            return difference * self.factor_from_zero(window, difference, first);
+        }
+        difference * window.factor
     }
 
     fn extrapolate(self, positions: SamplePositions) -> WindowExtrapolation {
         let extrapolation = Extrapolation::new(positions);
         let factor = self.per_window(extrapolation.factor());
-        let reach = extrapolation.to_start / extrapolation.sampled * 1.001;
-        WindowExtrapolation { first: 0, last: 0, reach, factor, extrapolation }
+        WindowExtrapolation { first: 0, last: 0, factor, extrapolation }
     }
 
     /// By what the difference is multiplied where a counter may have been 0 in the window.
     #[cold]
-    fn factor_from_zero(self, of: &WindowExtrapolation, difference: f64, first: f64) -> f64 {
-        if !self.is_counter {
-            return of.factor;
-        }
+    fn factor_from_zero(&self, of: &WindowExtrapolation, difference: f64, first: f64) -> f64 {
         self.per_window(of.extrapolation.starting_at_zero(first, difference).factor())
     }
 
@@ -98,23 +118,17 @@ impl RateFunction {
 struct WindowExtrapolation {
     /// The first sample inside.
     first: u32,
-    /// The last sample inside; 0 when there are fewer than two.
+    /// The last sample inside.
     last: u32,
-    /// As a part of the difference, how far the way to the start goes, and a little more.
-    reach: f64,
     factor: f64,
     extrapolation: Extrapolation,
 }
 
-impl WindowExtrapolation {
-    /// Whether a counter may have been zero on the way to the start. That is rare enough to be ruled out without a
-    /// division.
-    #[inline]
-    fn may_reach_zero(&self, difference: f64, first: f64) -> bool {
-        // Far enough from equality, and from denormal numbers, that no rounding can turn it.
-        let is_far = first > self.reach * difference + 1e-290;
-        (difference > 0.0) & !is_far
-    }
+/// Whether a counter may have been zero on the way to the start of its window. That way is at most 1.1 times as long as
+/// the sampled time, which rules out most windows without a division.
+#[inline]
+fn may_reach_zero(difference: f64, first: f64) -> bool {
+    first < difference + difference
 }
 
 /// The extrapolations of all windows over samples at some timestamps.
@@ -126,41 +140,50 @@ impl WindowExtrapolation {
 pub(super) struct ExtrapolatedWindows {
     timestamps_ms: Vec<TimestampMs>,
     windows: Vec<WindowExtrapolation>,
-    /// How many windows have two samples at least.
-    present: usize,
+    /// The steps whose windows have at least two samples.
+    runs: Vec<Range<usize>>,
 }
 
 impl ExtrapolatedWindows {
     /// Makes these the windows over samples at `t`.
     fn follow(&mut self, of: RateFunction, windows: &Windows, t: &[TimestampMs], steps: usize) {
-        if self.timestamps_ms == t && self.windows.len() == steps {
+        if !t.is_empty() && self.timestamps_ms == t && self.windows.len() == steps {
             return;
         }
         self.timestamps_ms.clear();
-        self.timestamps_ms.extend_from_slice(t);
-        self.windows.clear();
+        if t.len() / COMPARED_PER_STEP_MAX <= steps {
+            self.timestamps_ms.extend_from_slice(t);
+        }
+        self.windows.resize(steps, WindowExtrapolation::default());
+        self.runs.clear();
         // Where samples and steps are regular, one window is like the one before.
         let (mut last, mut extrapolated) =
             (SamplePositions::default(), WindowExtrapolation::default());
-        windows.visit(t, steps, |span| {
-            if span.len() < 2 {
-                self.windows.push(WindowExtrapolation::default());
-                return;
-            }
-            let positions = SamplePositions {
-                to_start_ms: t[span.first] - windows.start_ms(span.end_ms),
-                sampled_ms: t[span.past - 1] - t[span.first],
-                to_end_ms: span.end_ms - t[span.past - 1],
-                intervals: span.len() - 1,
-            };
+        for (step, (window, span)) in self.windows.iter_mut().zip(windows.spans(t)).enumerate() {
+            let Some(positions) = positions(windows, span, t) else { continue };
             if positions != last {
                 (last, extrapolated) = (positions, of.extrapolate(positions));
             }
             let (first, last) = (series_index(span.first), series_index(span.past - 1));
-            self.windows.push(WindowExtrapolation { first, last, ..extrapolated });
-        });
-        self.present = self.windows.iter().filter(|window| window.last > 0).count();
+            *window = WindowExtrapolation { first, last, ..extrapolated };
+            match self.runs.last_mut() {
+                Some(run) if run.end == step => run.end = step + 1,
+                _ => self.runs.push(step..step + 1),
+            }
+        }
     }
+}
+
+/// Where the samples of a window lie, if it has at least two.
+#[inline]
+fn positions(windows: &Windows, span: WindowSamples, t: &[TimestampMs]) -> Option<SamplePositions> {
+    let [first_ms, .., last_ms] = span.of(t) else { return None };
+    Some(SamplePositions {
+        to_start_ms: first_ms - windows.start_ms(span.end_ms),
+        sampled_ms: last_ms - first_ms,
+        to_end_ms: span.end_ms - last_ms,
+        intervals: span.len() - 1,
+    })
 }
 
 /// `irate` and `idelta`: from the last two samples alone.
@@ -183,12 +206,11 @@ pub(super) fn seconds(ms: i64) -> f64 {
 
 /// Positions of samples that are less than their predecessors.
 fn find_resets(v: &[f64], resets: &mut Vec<u32>) {
-    const CHUNK: usize = 64;
+    const CHUNK: usize = 256;
     for (chunk, start) in v.chunks(CHUNK).zip((0..).step_by(CHUNK)) {
         // Together with the last sample of the chunk before.
         let before = start.max(1) - 1;
-        let pairs = v[before..start + chunk.len()].iter().zip(&v[before + 1..start + chunk.len()]);
-        if pairs.fold(false, |any, (prev, curr)| any | (curr < prev)) {
+        if !is_ascending(&v[before..start + chunk.len()]) {
             let at = before + 1..start + chunk.len();
             resets.extend(at.filter(|i| v[*i] < v[i - 1]).map(series_index));
         }
@@ -275,9 +297,9 @@ mod tests {
 
     #[test]
     fn resets_are_found_across_chunks() {
-        for reset in [1, 63, 64, 65, 128, 199] {
+        for reset in [1, 255, 256, 257, 512, 599] {
             let v: Vec<f64> =
-                (0..200).map(|i| if i < reset { 1000.0 + i as f64 } else { i as f64 }).collect();
+                (0..600).map(|i| if i < reset { 1000.0 + i as f64 } else { i as f64 }).collect();
             let mut resets = vec![];
             find_resets(&v, &mut resets);
             assert_eq!(resets, [u32::try_from(reset).unwrap()]);

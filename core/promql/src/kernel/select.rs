@@ -449,8 +449,8 @@ fn run_function(
         }
         RangeFunction::Changes => over_time::changes(windows, samples, row, scratch),
         RangeFunction::Resets => over_time::resets(windows, samples, row, scratch),
-        RangeFunction::SumOverTime => over_time(row, over_time::sum),
-        RangeFunction::AvgOverTime => over_time(row, over_time::avg),
+        RangeFunction::SumOverTime => over_time::sums(windows, samples, row, false),
+        RangeFunction::AvgOverTime => over_time::sums(windows, samples, row, true),
         RangeFunction::CountOverTime => windows.fill(t, row, |span| span.len() as f64),
         RangeFunction::MinOverTime => over_time(row, over_time::min),
         RangeFunction::MaxOverTime => over_time(row, over_time::max),

@@ -101,16 +101,26 @@ impl Windows {
         &self,
         timestamps_ms: &[TimestampMs],
         steps: usize,
-        mut show: impl FnMut(WindowSamples),
+        show: impl FnMut(WindowSamples),
     ) {
+        self.spans(timestamps_ms).take(steps).for_each(show);
+    }
+
+    /// The span of each step, without an end.
+    #[inline]
+    pub(super) fn spans(
+        self,
+        timestamps_ms: &[TimestampMs],
+    ) -> impl Iterator<Item = WindowSamples> {
         let (mut first, mut past) = (Cursor::default(), Cursor::default());
         let mut end_ms = self.first_end_ms;
-        for _ in 0..steps {
+        std::iter::repeat_with(move || {
             past.advance(timestamps_ms, end_ms);
             first.advance(timestamps_ms, self.start_ms(end_ms));
-            show(WindowSamples { first: first.at.min(past.at), past: past.at, end_ms });
+            let span = WindowSamples { first: first.at.min(past.at), past: past.at, end_ms };
             end_ms = self.next_ms(end_ms);
-        }
+            span
+        })
     }
 }
 
@@ -118,25 +128,27 @@ impl Cursor {
     /// Moves on to the first sample after `limit_ms`.
     #[inline]
     pub(super) fn advance(&mut self, timestamps_ms: &[TimestampMs], limit_ms: TimestampMs) {
-        let rest = &timestamps_ms[self.at..];
-        let ends_at = |past: usize| rest.get(past).is_none_or(|t| *t > limit_ms);
-        let starts_before = |past: usize| past == 0 || rest[past - 1] <= limit_ms;
-        let is_right =
-            self.stride <= rest.len() && ends_at(self.stride) && starts_before(self.stride);
-        if !is_right {
-            self.stride = passed_over(rest, limit_ms);
+        // Both are at most the length of a slice.
+        let guess = self.at.wrapping_add(self.stride);
+        match timestamps_ms.get(guess.wrapping_sub(1)..guess.wrapping_add(1)) {
+            Some([before, at]) if *before <= limit_ms && *at > limit_ms => self.at = guess,
+            _ => {
+                self.stride = passed_over(&timestamps_ms[self.at..], limit_ms, self.stride);
+                self.at += self.stride;
+            }
         }
-        self.at += self.stride;
     }
 }
 
-/// How many samples are not after `limit_ms`: a few are counted, many are searched for.
-fn passed_over(timestamps_ms: &[TimestampMs], limit_ms: TimestampMs) -> usize {
-    const FEW: usize = 16;
-    let few = &timestamps_ms[..timestamps_ms.len().min(FEW)];
-    match few.iter().position(|t| *t > limit_ms) {
-        Some(count) => count,
-        None => few.len() + timestamps_ms[few.len()..].partition_point(|t| *t <= limit_ms),
+/// How many samples are not after `limit_ms`. With jitter, or a step that is no multiple of the scrape interval, that is
+/// close to `guess`.
+fn passed_over(timestamps_ms: &[TimestampMs], limit_ms: TimestampMs, guess: usize) -> usize {
+    const NEAR: usize = 3;
+    let start = guess.saturating_sub(NEAR);
+    let count = |near: &[TimestampMs]| near.iter().filter(|t| **t <= limit_ms).count();
+    match timestamps_ms.get(start..start + 2 * NEAR).map(count) {
+        Some(count) if count < 2 * NEAR && (count > 0 || start == 0) => start + count,
+        _ => timestamps_ms.partition_point(|t| *t <= limit_ms),
     }
 }
 

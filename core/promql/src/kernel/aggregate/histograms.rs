@@ -46,6 +46,9 @@ const CONFLICTING: u8 = 1 << 3;
 impl AggregateAnnotations {
     /// Gives the annotations to `rt`; the operand of the aggregation stands at `span`.
     pub fn annotate(&self, op: AggregateOp, span: Span, rt: &dyn OperatorRuntime) {
+        if self.flags == 0 && self.incompatible.is_empty() {
+            return;
+        }
         for (flag, annotation) in [
             (IGNORED, ignored_histogram(span, op.as_str())),
             (MIXED, mixed_group(span)),

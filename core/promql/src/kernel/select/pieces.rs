@@ -38,7 +38,12 @@ impl WindowKernel {
         if all.saturating_mul(steps) <= LOOKS_MAX {
             return self.run_whole(samples, row);
         }
-        let looks = self.looks_per_step(&samples) as f64 * self.share(&samples);
+        let share = self.share(&samples);
+        // Short windows over a long range: there is no need to count resets.
+        if all as f64 * share * steps as f64 <= LOOKS_MAX as f64 {
+            return self.run_whole(samples, row);
+        }
+        let looks = self.looks_per_step(&samples) as f64 * share;
         #[expect(
             clippy::cast_possible_truncation,
             clippy::cast_sign_loss,
