@@ -17,6 +17,7 @@ pub(crate) mod evicted;
 mod exemplars;
 mod groups;
 mod label_cardinality;
+mod label_texts;
 mod labels;
 mod matching;
 mod remaining;
@@ -37,10 +38,10 @@ use scan::HeadScan;
 pub use cardinality::{cardinality, partial_cardinality};
 pub use exemplars::exemplars;
 pub use label_cardinality::label_cardinality;
-pub use labels::{
-    charged_label_values, charged_series, label_names, label_values, label_values_at_once,
-    metadata, series,
+pub use label_texts::{
+    charged_label_values, label_names, label_names_at_once, label_values, label_values_at_once,
 };
+pub use labels::{charged_series, metadata, series, series_at_once};
 pub use remaining::RemainingFragment;
 
 impl Head {

@@ -167,7 +167,23 @@ impl AsRef<Self> for Labels {
 impl Ord for Labels {
     /// Prometheus' order: label by label, name before value; a prefix comes first.
     fn cmp(&self, other: &Self) -> Ordering {
-        self.iter().cmp(other.iter())
+        let words = self.0.as_chunks::<8>().0.iter().zip(other.0.as_chunks::<8>().0);
+        let common = 8 * words.take_while(|(ours, theirs)| ours == theirs).count();
+        // Texts that end within the common bytes are equal.
+        let mut ours = &*self.0;
+        while let Ok((_, rest)) = take_bytes(ours)
+            && self.0.len() - rest.len() <= common
+        {
+            ours = rest;
+        }
+        let mut theirs = &other.0[self.0.len() - ours.len()..];
+        while let (Ok(left), Ok(right)) = (take_bytes(ours), take_bytes(theirs)) {
+            match left.0.cmp(right.0) {
+                Ordering::Equal => (ours, theirs) = (left.1, right.1),
+                order => return order,
+            }
+        }
+        ours.len().cmp(&theirs.len())
     }
 }
 
@@ -259,6 +275,8 @@ impl<'a> Iterator for LabelsIter<'a> {
 pub struct RawLabel<'a> {
     /// The name.
     pub name: &'a [u8],
+    /// The value.
+    pub value: &'a [u8],
     /// Name and value as they are encoded.
     pub encoded: &'a [u8],
 }
@@ -270,13 +288,14 @@ pub struct RawLabels<'a>(&'a [u8]);
 impl<'a> Iterator for RawLabels<'a> {
     type Item = RawLabel<'a>;
 
+    #[inline]
     fn next(&mut self) -> Option<RawLabel<'a>> {
         // As above, an encoding that is not empty has a name and a value.
         let (name, rest) = take_bytes(self.0).ok()?;
-        let (_, rest) = take_bytes(rest).ok()?;
+        let (value, rest) = take_bytes(rest).ok()?;
         let (encoded, _) = self.0.split_at(self.0.len() - rest.len());
         self.0 = rest;
-        Some(RawLabel { name, encoded })
+        Some(RawLabel { name, value, encoded })
     }
 }
 
@@ -285,6 +304,7 @@ fn take_text(bytes: &[u8]) -> Result<(&str, &[u8]), LabelsError> {
     Ok((std::str::from_utf8(text).map_err(|_| LabelsError::NotUtf8)?, rest))
 }
 
+#[inline]
 fn take_bytes(bytes: &[u8]) -> Result<(&[u8], &[u8]), LabelsError> {
     let (len, rest) = match bytes {
         [255, a, b, c, rest @ ..] => {
@@ -297,6 +317,7 @@ fn take_bytes(bytes: &[u8]) -> Result<(&[u8], &[u8]), LabelsError> {
 }
 
 /// Appends one text with its length; texts beyond [`LABEL_BYTES_MAX`] are the caller's to refuse.
+#[inline]
 pub fn put_text(out: &mut Vec<u8>, text: &str) {
     let len = text.len();
     assert!(len <= LABEL_BYTES_MAX, "label text of {len} bytes exceeds {LABEL_BYTES_MAX}");
@@ -403,6 +424,15 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn the_order_is_that_of_the_texts(
+            common in prop::collection::vec(("[a-c]", "x{1,9}|x{254,256}"), 0..3),
+            own in prop::array::uniform2(prop::collection::vec(("[c-d]{1,2}", "x{0,9}[é\0]?"), 0..3)),
+        ) {
+            let [a, b] = own.map(|own| Labels::from_pairs(common.iter().cloned().chain(own)));
+            prop_assert_eq!(a.cmp(&b), a.iter().cmp(b.iter()));
+        }
+
         #[test]
         fn encoding_and_reading_back_is_identity(
             pairs in prop::collection::btree_map("[a-z_é]{0,300}", "[^\u{0}]{1,20}", 0..6)

@@ -111,11 +111,12 @@ impl IngesterNode for Ingester {
     async fn ask(&self, question: IndexQuery, scope: ReadScope) -> Result<IndexAnswer, NodeError> {
         let heads = self.heads_in(&scope).await?;
         self.await_split_end(&heads, &scope).await?;
-        let answer = match fragments::at_once(|| answer_at_once(&heads, &question)) {
+        let bytes_max = self.limits().bytes_max;
+        let answer = match fragments::at_once(|| answer_at_once(&heads, &question, bytes_max)) {
             Some(answer) => answer,
             None => {
                 let lease = self.host().context().memory.lease();
-                answer_on_thread(heads.clone(), question, self.limits().bytes_max, lease).await?
+                answer_on_thread(heads.clone(), question, bytes_max, lease).await?
             }
         };
         reads::check_not_split(&heads, &scope)?;
@@ -127,15 +128,28 @@ impl IngesterNode for Ingester {
     }
 }
 
-/// The answer, if it takes about as long as waking another thread.
-fn answer_at_once(heads: &[Arc<Head>], question: &IndexQuery) -> Option<IndexAnswer> {
+/// The answer, if it is small and in memory.
+fn answer_at_once(
+    heads: &[Arc<Head>],
+    question: &IndexQuery,
+    bytes_max: usize,
+) -> Option<IndexAnswer> {
     // The caller wants only the node's votes.
     if heads.is_empty() {
         return Some(IndexAnswer::default());
     }
-    let IndexQueryKind::LabelValues(name) = &question.subject else { return None };
-    let texts = select::label_values_at_once(heads, name, &question.request)?;
-    Some(IndexAnswer { texts, ..IndexAnswer::default() })
+    let (request, mut answer) = (&question.request, IndexAnswer::default());
+    match &question.subject {
+        IndexQueryKind::Series => {
+            answer.series = select::series_at_once(heads, request, bytes_max)?;
+        }
+        IndexQueryKind::LabelNames => answer.texts = select::label_names_at_once(heads, request)?,
+        IndexQueryKind::LabelValues(name) => {
+            answer.texts = select::label_values_at_once(heads, name, request)?;
+        }
+        _ => return None,
+    }
+    Some(answer)
 }
 
 /// The answer, off the runtime's workers: it may take a walk over every series.

@@ -129,7 +129,11 @@ fn encoded(series: u32) -> Vec<u8> {
 /// The ref that follows on `at`, and the distances behind it.
 #[inline]
 fn next_ref(at: u32, distances: &[u8]) -> Option<(u32, &[u8])> {
-    let (distance, rest) = take_uvarint(distances)?;
+    let (distance, rest) = match distances {
+        [low @ ..0x80, rest @ ..] => (u64::from(*low), rest),
+        [low, high @ ..0x80, rest @ ..] => (u64::from(low & 0x7f) | u64::from(*high) << 7, rest),
+        _ => take_uvarint(distances)?,
+    };
     Some((at + u32::try_from(distance).ok()?, rest))
 }
 

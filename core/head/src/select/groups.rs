@@ -4,8 +4,7 @@
 //! text, but once a pair; labels are written down once a group. The rules are those of
 //! `promql::bind::GroupMap::bind`.
 
-use std::collections::HashMap;
-
+use hashbrown::HashMap;
 use model::Labels;
 use model::labels::METRIC_NAME;
 use promql::ast::Grouping;

@@ -17,8 +17,8 @@ use super::*;
 use crate::misplaced::Release;
 use crate::select::scan::HeadScan;
 use crate::select::{
-    RemainingFragment, cardinality, label_names, label_values, label_values_at_once,
-    partial_cardinality, series,
+    RemainingFragment, cardinality, label_names, label_names_at_once, label_values,
+    label_values_at_once, partial_cardinality, series, series_at_once,
 };
 use crate::testing::{load, loaded_heads};
 
@@ -166,7 +166,7 @@ fn label_questions_are_sorted_deduplicated_and_limited() {
 }
 
 #[test]
-fn few_values_of_living_series_are_told_at_once() {
+fn short_lists_are_returned_at_once() {
     let heads = loaded_heads(2);
     let all = request(Vec::new(), TimeRange::ALL);
     for request in [all.clone(), SeriesRequest { limit: 2, ..all.clone() }] {
@@ -177,12 +177,21 @@ fn few_values_of_living_series_are_told_at_once() {
     }
     let ended = request(Vec::new(), TimeRange::new(BASE_MS + 60_000, i64::MAX));
     let some = request(vec![vec![Matcher::equal("id", "0-1")]], TimeRange::ALL);
+    assert_eq!(series_at_once(&heads, &some, usize::MAX), Some(vec![load(0, 1)]));
     for request in [ended, some] {
-        assert_eq!(label_values_at_once(&heads, "id", &request), None);
+        assert_eq!(
+            label_values_at_once(&heads, "id", &request),
+            label_values(&heads, "id", &request).ok()
+        );
+        assert_eq!(label_names_at_once(&heads, &request), label_names(&heads, &request).ok());
     }
     let mut rig = TestHead::new();
-    rig.write(&(0..1_025).map(|i| (load(0, i), BASE_MS, 0)).collect::<Vec<_>>());
-    assert_eq!(label_values_at_once(&[rig.head], "id", &all), None, "there are too many");
+    rig.write(&(0..3_000).map(|i| (load(0, i), BASE_MS, 0)).collect::<Vec<_>>());
+    let (heads, by_name) = ([rig.head], vec![vec![Matcher::equal("__name__", "load")]]);
+    for request in [all, request(by_name, TimeRange::ALL)] {
+        assert_eq!(label_values_at_once(&heads, "id", &request), None, "there are too many");
+        assert_eq!(series_at_once(&heads, &request, usize::MAX), None);
+    }
 }
 
 #[test]

@@ -1,0 +1,346 @@
+//! Label names and label values, over all heads of a node.
+//!
+//! Most texts are in every head, so each head is searched only for those that the heads before it did not have. Series
+//! are checked by the numbers of their pairs; a text is read once for each pair.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use hashbrown::HashSet;
+use model::series::SeriesRequest;
+use model::{FailureKind, TimeRange};
+use promql::op::OpError;
+
+use crate::head::Head;
+use crate::index::{NameId, PairId, TenantNumber};
+use crate::select::evicted::EvictedSelection;
+use crate::select::labels::{Charge, quick_searches, searches, truncate};
+use crate::select::matching::Search;
+use crate::select::scan::in_range;
+use crate::state::State;
+
+/// Series and texts that may be checked for a list at once, in all heads together. Each takes some 30 ns.
+const LOOKS_AT_ONCE_MAX: u64 = 16_384;
+
+/// Copying and sorting a text takes as long as so many of these.
+const INSERT_LOOKS: u64 = 8;
+
+/// Texts that are gathered before those beyond a request's limit are dropped.
+const GATHERED_MIN: usize = 16_384;
+
+/// Label names or values while they are gathered.
+struct Texts<'a> {
+    request: &'a SeriesRequest,
+    /// The label whose values are wanted; `None` for names.
+    label: Option<&'a str>,
+    found: HashSet<String>,
+    /// What they take in memory.
+    bytes: usize,
+    charge: Option<Charge<'a>>,
+    /// Of a list at once, how much work it may still take.
+    looks_left: Option<u64>,
+    /// What the current head has of the request's range.
+    range: TimeRange,
+    /// Its evicted pages of which only some series are in range, and that may have other texts.
+    unread: BTreeSet<u32>,
+}
+
+/// Label names of the series that a request asks for.
+///
+/// # Errors
+/// When an evicted page cannot be read.
+pub fn label_names(heads: &[Arc<Head>], request: &SeriesRequest) -> Result<Vec<String>, OpError> {
+    Texts::new(request, None).gather(heads)
+}
+
+/// As [`label_names`], if that is quick and needs no disk, so that the caller needs no other thread.
+pub fn label_names_at_once(heads: &[Arc<Head>], request: &SeriesRequest) -> Option<Vec<String>> {
+    Texts::new(request, None).gather_at_once(heads)
+}
+
+/// Values of one label of the series that a request asks for.
+///
+/// # Errors
+/// When an evicted page cannot be read.
+pub fn label_values(
+    heads: &[Arc<Head>],
+    name: &str,
+    request: &SeriesRequest,
+) -> Result<Vec<String>, OpError> {
+    Texts::new(request, Some(name)).gather(heads)
+}
+
+/// As [`label_values`]. `charge` is called with the size of the list in bytes as it grows.
+///
+/// # Errors
+/// As [`label_values`], and those of `charge`.
+pub fn charged_label_values(
+    heads: &[Arc<Head>],
+    name: &str,
+    request: &SeriesRequest,
+    charge: Charge<'_>,
+) -> Result<Vec<String>, OpError> {
+    Texts { charge: Some(charge), ..Texts::new(request, Some(name)) }.gather(heads)
+}
+
+/// As [`label_values`], if that is quick and needs no disk, so that the caller needs no other thread.
+pub fn label_values_at_once(
+    heads: &[Arc<Head>],
+    name: &str,
+    request: &SeriesRequest,
+) -> Option<Vec<String>> {
+    Texts::new(request, Some(name)).gather_at_once(heads)
+}
+
+impl<'a> Texts<'a> {
+    fn new(request: &'a SeriesRequest, label: Option<&'a str>) -> Self {
+        let (found, range, unread) = (HashSet::new(), request.range, BTreeSet::new());
+        Self { request, label, found, bytes: 0, charge: None, looks_left: None, range, unread }
+    }
+
+    fn gather_at_once(self, heads: &[Arc<Head>]) -> Option<Vec<String>> {
+        Self { looks_left: Some(LOOKS_AT_ONCE_MAX), ..self }.gather(heads).ok()
+    }
+
+    /// The texts of all heads: sorted, each once, as many as wanted.
+    fn gather(mut self, heads: &[Arc<Head>]) -> Result<Vec<String>, OpError> {
+        heads.iter().try_for_each(|head| self.add_head(head))?;
+        Ok(self.take_sorted())
+    }
+
+    fn take_sorted(&mut self) -> Vec<String> {
+        let mut texts: Vec<String> = self.found.drain().collect();
+        texts.sort_unstable();
+        truncate(&mut texts, self.request.limit);
+        texts
+    }
+
+    fn add_head(&mut self, head: &Head) -> Result<(), OpError> {
+        let (state, request) = (head.read(), self.request);
+        self.range = state.held(request.range);
+        let tenant = state.index.find_tenant(request.tenant.as_str());
+        let Some(tenant) = tenant.filter(|_| !self.range.is_empty()) else { return Ok(()) };
+        let name = self.label.and_then(|label| state.index.find_name(tenant, label));
+        if self.label.is_some() && name.is_none() {
+            return Ok(());
+        }
+        let evicted = if request.matcher_sets.is_empty() {
+            self.add_indexed(&state, tenant, name)?;
+            let unread = std::mem::take(&mut self.unread);
+            EvictedSelection::of_pages(head, &state, unread, request.range)
+        } else {
+            if name.map_or(Ok(false), |name| self.has_all_values(&state, name))? {
+                return Ok(());
+            }
+            let searches = match self.looks_left {
+                Some(_) => quick_searches(&state, request).ok_or_else(needs_thread)?,
+                None => searches(&state, request),
+            };
+            searches.iter().try_for_each(|search| self.add_matching(&state, search, name))?;
+            EvictedSelection::new(head, &state, &searches, request.range)
+        };
+        drop(state);
+        self.add_evicted(evicted, tenant)
+    }
+
+    /// Without matchers, the index has the texts: all names, or the values of `name`.
+    fn add_indexed(
+        &mut self,
+        state: &State,
+        tenant: TenantNumber,
+        name: Option<NameId>,
+    ) -> Result<(), OpError> {
+        let index = &state.index;
+        let Some(name) = name else {
+            return index.names(tenant).try_for_each(|name| {
+                self.add_if_in_range(state, index.name_text(name), index.pairs_of(name))
+            });
+        };
+        let pairs = index.pairs_of(name);
+        self.found.reserve(pairs.len().min(GATHERED_MIN).saturating_sub(self.found.len()));
+        pairs.iter().try_for_each(|pair| self.add_if_in_range(state, index.value(*pair), &[*pair]))
+    }
+
+    /// Whether a head has no value of `name` that is not found yet.
+    fn has_all_values(&mut self, state: &State, name: NameId) -> Result<bool, OpError> {
+        for pair in state.index.pairs_of(name) {
+            self.look(1)?;
+            if !self.found.contains(state.index.value(*pair)) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Adds the texts of the series in memory that `search` finds: all names, or the values of `name`.
+    fn add_matching(
+        &mut self,
+        state: &State,
+        search: &Search,
+        name: Option<NameId>,
+    ) -> Result<(), OpError> {
+        self.look(search.series_to_check())?;
+        // By pair: it is of another label, or its text has been added.
+        let (index, mut is_done) = (&state.index, Vec::<bool>::new());
+        for series in search.find(state) {
+            // The first pair is the root.
+            for pair in state.pages.pairs(series).get(1..).unwrap_or_default() {
+                let (at, pair) = (*pair as usize, PairId(*pair));
+                if is_done.get(at) == Some(&true) {
+                    continue;
+                }
+                let text = match name {
+                    None => Some(index.name_text(index.name(pair))),
+                    Some(name) => (index.name(pair) == name).then(|| index.value(pair)),
+                };
+                match text.filter(|text| !self.found.contains(*text)) {
+                    Some(text) if has_samples(state, series, self.range) => self.insert(text)?,
+                    Some(_) => break,
+                    None => {}
+                }
+                is_done.resize(is_done.len().max(at + 1), false);
+                is_done[at] = true;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_evicted(
+        &mut self,
+        evicted: EvictedSelection<'_>,
+        tenant: TenantNumber,
+    ) -> Result<(), OpError> {
+        if evicted.is_empty() {
+            return Ok(());
+        }
+        if self.looks_left.is_some() {
+            return Err(needs_thread());
+        }
+        evicted.visit(&|| Ok(()), &mut |state, _, pairs| {
+            // Tenants share pages.
+            if state.index.tenant_of(pairs) != Some(tenant) {
+                return Ok(());
+            }
+            let mut texts = state.index.texts(pairs);
+            let Some(label) = self.label else {
+                return texts.try_for_each(|(name, _)| self.add(name));
+            };
+            texts.find(|(name, _)| *name == label).map_or(Ok(()), |(_, value)| self.add(value))
+        })?;
+        Ok(())
+    }
+
+    /// Counts work, and fails if it is too much for a list at once.
+    fn look(&mut self, looks: u64) -> Result<(), OpError> {
+        if let Some(left) = &mut self.looks_left {
+            *left = left.checked_sub(looks).ok_or_else(needs_thread)?;
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, text: &str) -> Result<(), OpError> {
+        if self.found.contains(text) { Ok(()) } else { self.insert(text) }
+    }
+
+    fn insert(&mut self, text: &str) -> Result<(), OpError> {
+        self.look(INSERT_LOOKS)?;
+        // The set has room for up to twice its entries.
+        let bytes = |text: &str| text.len() + 2 * size_of::<String>();
+        let limit = self.request.limit;
+        if limit > 0 && self.found.len() >= limit.saturating_mul(2).max(GATHERED_MIN) {
+            let first = self.take_sorted();
+            self.bytes = first.iter().map(|text| bytes(text)).sum();
+            self.found.extend(first);
+        }
+        self.bytes += bytes(text);
+        self.charge.as_mut().map_or(Ok(()), |charge| charge(self.bytes))?;
+        self.found.insert(text.to_owned());
+        Ok(())
+    }
+
+    /// Adds a text if a series with one of `pairs` is in range, or notes the pages that have to be read to find out.
+    fn add_if_in_range(
+        &mut self,
+        state: &State,
+        text: &str,
+        pairs: &[PairId],
+    ) -> Result<(), OpError> {
+        self.look(1)?;
+        if self.found.contains(text) {
+            return Ok(());
+        }
+        let range = self.range;
+        for postings in pairs.iter().map(|pair| state.index.postings(*pair)) {
+            self.look(1)?;
+            // The newest series first: the others may have ended long ago.
+            for series in postings.last().into_iter().chain(postings.iter()) {
+                if has_samples(state, series, range) {
+                    return self.insert(text);
+                }
+                self.look(1)?;
+            }
+        }
+        let evicted = pairs.iter().filter(|_| state.evicted.may_overlap(range));
+        let evicted = evicted.flat_map(|pair| state.index.evicted_pages(*pair).iter());
+        let evicted = evicted.filter_map(|number| state.evicted.page(number));
+        for page in evicted.clone() {
+            self.look(1)?;
+            if page.is_all_in(range) {
+                return self.insert(text);
+            }
+        }
+        self.unread.extend(evicted.filter(|it| it.overlaps(range)).map(|it| it.number()));
+        Ok(())
+    }
+}
+
+fn has_samples(state: &State, series: u32, range: TimeRange) -> bool {
+    in_range(state, &[series], range).count() > 0
+}
+
+/// Ends the attempt to make a list at once; no client sees it.
+#[cold]
+fn needs_thread() -> OpError {
+    OpError::new(FailureKind::Internal, "err-varve-internal", "the list needs a worker thread")
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{Matcher, TenantId};
+
+    use super::*;
+    use crate::testing::{BASE_MS, TestHead, load, loaded_heads};
+
+    fn everything() -> SeriesRequest {
+        let (tenant, range) = (TenantId::anonymous(), TimeRange::ALL);
+        SeriesRequest { tenant, matcher_sets: vec![], range, limit: 0 }
+    }
+
+    #[test]
+    fn label_values_are_charged_as_they_are_gathered() {
+        let too_large = || OpError::new(FailureKind::Execution, "err-varve-query-memory", "");
+        let mut charge = |bytes| if bytes > 100 { Err(too_large()) } else { Ok(()) };
+        let listed = charged_label_values(&loaded_heads(1), "instance", &everything(), &mut charge);
+        assert_eq!(listed.unwrap_err().failure.id, "err-varve-query-memory");
+    }
+
+    #[test]
+    fn texts_beyond_the_limit_are_dropped_early() {
+        let request = SeriesRequest { limit: 2, ..everything() };
+        let mut texts = Texts::new(&request, None);
+        (0..2 * GATHERED_MIN).try_for_each(|i| texts.add(&format!("{i:05}"))).unwrap();
+        assert!(texts.found.len() <= GATHERED_MIN);
+        assert_eq!(texts.take_sorted(), ["00000", "00001"]);
+    }
+
+    #[test]
+    fn a_series_out_of_range_neither_adds_nor_hides_a_value() {
+        let (mut rig, later_ms) = (TestHead::new(), BASE_MS + 60_000);
+        // The first and the last one have the same instance.
+        rig.write(&[(load(0, 0), BASE_MS, 0), (load(0, 1), BASE_MS, 0), (load(0, 3), later_ms, 0)]);
+        let matcher_sets = vec![vec![Matcher::equal("__name__", "load")]];
+        let range = TimeRange::new(later_ms, later_ms);
+        let request = SeriesRequest { matcher_sets, range, ..everything() };
+        assert_eq!(label_values(&[rig.head], "instance", &request).unwrap(), ["host-0"]);
+    }
+}
