@@ -7,6 +7,7 @@
 //!  ]},"warnings":["…"]}
 //! ```
 
+mod chunks;
 pub(crate) mod exposition;
 mod ipc;
 pub(crate) mod number;
@@ -16,33 +17,17 @@ pub(crate) mod samples;
 pub(crate) mod text;
 
 use axum::body::Body;
-use bytes::Bytes;
 use model::{Failure, Labels};
 
 use crate::engine::report::{Statistics, Trace};
-use crate::value::{ResultRows, Value};
+use crate::value::Value;
 use number::put_timestamp;
-use points::{GridTimestamps, put_point, put_points};
+use points::put_point;
 use report::{put_statistics, put_trace};
-use text::{put_string, put_strings};
-
-/// Bytes after which a chunk is sent.
-const CHUNK_BYTES: usize = 64 * 1024;
+use text::{put_string, put_strings, put_utf8};
 
 /// The beginning of every answer.
 const HEAD: &str = r#"{"status":"success","data":"#;
-
-/// An answer that is being written.
-#[derive(Debug)]
-struct JsonChunks {
-    rows: ResultRows,
-    /// Whether a row has several values.
-    is_list: bool,
-    stamps: GridTimestamps,
-    next: usize,
-    tail: Vec<u8>,
-    has_ended: bool,
-}
 
 /// What the user gets beside a value.
 #[derive(Debug, Clone, Default)]
@@ -121,18 +106,8 @@ fn value_body(value: Value, details: &AnswerDetails) -> Result<Body, Failure> {
     };
     let mut tail = b"]".to_vec();
     put_details(&mut tail, details);
-    let stamps = rows.grid().map_or_else(GridTimestamps::default, |grid| GridTimestamps::of(&grid));
-    let mut chunks = JsonChunks { rows, is_list, stamps, next: 0, tail, has_ended: false };
-    let mut first = Vec::with_capacity(1024);
-    for part in [HEAD, r#"{"resultType":""#, kind, r#"","result":["#] {
-        first.extend_from_slice(part.as_bytes());
-    }
-    chunks.fill(&mut first)?;
-    if chunks.has_ended {
-        return Ok(Body::from(first));
-    }
-    let first = std::iter::once(Ok(Bytes::from(first)));
-    Ok(Body::from_stream(futures::stream::iter(first.chain(chunks))))
+    let head = [HEAD, r#"{"resultType":""#, kind, r#"","result":["#].concat();
+    chunks::rows_body(head.into_bytes(), rows, is_list, tail)
 }
 
 /// Writes the body of an answer whose data is a list of texts.
@@ -215,45 +190,11 @@ fn put_end(out: &mut Vec<u8>, warnings: &[&str]) {
 /// Writes `{"name":"value"}`.
 pub(crate) fn put_labels(out: &mut Vec<u8>, labels: &Labels) {
     out.push(b'{');
-    for (i, (name, value)) in labels.iter().enumerate() {
+    for (i, label) in labels.raw().enumerate() {
         put_comma(out, i);
-        put_string(out, name);
+        put_utf8(out, label.name);
         out.push(b':');
-        put_string(out, value);
+        put_utf8(out, label.value);
     }
     out.push(b'}');
-}
-
-impl JsonChunks {
-    /// Writes rows until `out` is a chunk, and the tail behind the last row.
-    fn fill(&mut self, out: &mut Vec<u8>) -> Result<(), Failure> {
-        while self.next < self.rows.len() {
-            if out.len() >= CHUNK_BYTES {
-                return Ok(());
-            }
-            put_comma(out, self.next);
-            out.extend_from_slice(br#"{"metric":"#);
-            put_labels(out, self.rows.labels(self.next));
-            put_points(out, &self.rows.row(self.next)?, &self.stamps, self.is_list);
-            out.push(b'}');
-            self.next += 1;
-        }
-        out.extend_from_slice(&self.tail);
-        self.has_ended = true;
-        Ok(())
-    }
-}
-
-impl Iterator for JsonChunks {
-    type Item = Result<Bytes, Failure>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.has_ended {
-            return None;
-        }
-        let mut out = Vec::with_capacity(CHUNK_BYTES + 4096);
-        let filled = self.fill(&mut out);
-        self.has_ended |= filled.is_err();
-        Some(filled.map(|()| Bytes::from(out)))
-    }
 }

@@ -256,9 +256,9 @@ fn sort_by_labels(
     let mut keyed: Vec<([usize; 2], RowLocation)> = Vec::with_capacity(places.len());
     for place in places.iter() {
         let start = keys.len();
-        for (name, value) in &series[place.series as usize] {
-            for text in [name, value] {
-                keys.extend_from_slice(text.as_bytes());
+        for label in series[place.series as usize].raw() {
+            for text in [label.name, label.value] {
+                keys.extend_from_slice(text);
                 keys.push(0);
             }
         }

@@ -55,14 +55,11 @@ fn put_finite(out: &mut Vec<u8>, value: f64) {
         out.push(b'-');
     }
     let value = value.abs();
-    if value < EXACT_MAX && value.trunc() == value {
-        #[expect(
-            clippy::cast_possible_truncation,
-            clippy::cast_sign_loss,
-            reason = "a whole number from 0 to 2^53"
-        )]
-        let whole = value as u64;
-        out.extend_from_slice(itoa::Buffer::new().format(whole).as_bytes());
+    // `trunc` would be a call into the C library.
+    #[expect(clippy::cast_possible_truncation, reason = "used only if nothing is lost")]
+    let whole = value as i64;
+    if value < EXACT_MAX && whole as f64 == value {
+        out.extend_from_slice(itoa::Buffer::new().format(whole.unsigned_abs()).as_bytes());
         return;
     }
     let mut buffer = zmij::Buffer::new();

@@ -18,7 +18,8 @@ pub(super) struct GridTimestamps {
 
 impl GridTimestamps {
     pub(super) fn of(grid: &Grid) -> Self {
-        let mut stamps = Self::default();
+        let texts = Vec::with_capacity(grid.steps * r#""],[1435781430.781,""#.len());
+        let mut stamps = Self { texts, ends: Vec::with_capacity(grid.steps) };
         for step in 0..grid.steps {
             stamps.texts.extend_from_slice(br#""],["#);
             put_timestamp(&mut stamps.texts, grid.at(step));
@@ -74,10 +75,20 @@ fn put_cells<'a>(out: &mut Vec<u8>, key: &[u8], cells: impl Iterator<Item = (&'a
     let Some((first, cell)) = present.next() else { return };
     out.extend_from_slice(key);
     out.extend_from_slice(first.strip_prefix(br#""],"#).unwrap_or(first));
-    put_digits(out, *cell);
+    let put_new = |out: &mut Vec<u8>, cell: f64| {
+        let start = out.len();
+        put_digits(out, cell);
+        (cell.to_bits(), start..out.len())
+    };
+    let (mut bits, mut digits) = put_new(out, *cell);
     for (stamp, cell) in present {
         out.extend_from_slice(stamp);
-        put_digits(out, *cell);
+        // Many series change rarely.
+        if cell.to_bits() == bits {
+            out.extend_from_within(digits.clone());
+        } else {
+            (bits, digits) = put_new(out, *cell);
+        }
     }
     out.extend_from_slice(br#""]"#);
 }

@@ -18,8 +18,22 @@ const ESCAPES: [u8; 256] = {
 
 /// Writes `text` in quotes.
 pub(crate) fn put_string(out: &mut Vec<u8>, text: &str) {
+    put_utf8(out, text.as_bytes());
+}
+
+/// As [`put_string`], for bytes that are known to be UTF-8.
+#[inline]
+pub(super) fn put_utf8(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
-    let bytes = text.as_bytes();
+    if bytes.iter().fold(0, |any, byte| any | ESCAPES[usize::from(*byte)]) == 0 {
+        out.extend_from_slice(bytes);
+    } else {
+        put_escaped(out, bytes);
+    }
+    out.push(b'"');
+}
+
+fn put_escaped(out: &mut Vec<u8>, bytes: &[u8]) {
     let mut written = 0;
     for (at, byte) in bytes.iter().enumerate() {
         let escape = ESCAPES[usize::from(*byte)];
@@ -36,7 +50,6 @@ pub(crate) fn put_string(out: &mut Vec<u8>, text: &str) {
         }
     }
     out.extend_from_slice(&bytes[written..]);
-    out.push(b'"');
 }
 
 /// Writes a list of strings.

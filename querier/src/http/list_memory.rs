@@ -39,9 +39,9 @@ impl QueryApi {
 
 /// The size of `series` in JSON, if nothing has to be escaped.
 pub(super) fn series_json_bytes(series: &[Labels]) -> usize {
-    let pairs = series.iter().flat_map(Labels::iter);
+    let pairs = series.iter().flat_map(Labels::raw);
     let texts: usize =
-        pairs.map(|(name, value)| name.len() + value.len() + r#""":"","#.len()).sum();
+        pairs.map(|label| label.name.len() + label.value.len() + r#""":"","#.len()).sum();
     texts + series.len() * "{}".len()
 }
 

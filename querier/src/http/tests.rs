@@ -161,6 +161,24 @@ async fn expressions_are_formatted_and_described_without_data() {
 }
 
 #[tokio::test]
+async fn a_large_response_has_each_row_once_and_in_order() {
+    // With the long labels, the thread that writes ahead stops before its last row.
+    for (rows, label_bytes) in [(4_001, 4), (1_000, 2_000)] {
+        let id = |i: i32| format!("{i:0label_bytes$}");
+        let series =
+            |i| (labels(&[("__name__", "m"), ("i", &id(i))]), vec![(T0 * 1000, f64::from(i))]);
+        let fixture = Fixture::new(MemoryIngesters::new(2, (0..rows).map(series)));
+        let row = |i| {
+            let metric = format!(r#"{{"__name__":"m","i":"{}"}}"#, id(i));
+            format!("\n{{\"metric\":{metric},\"value\":[{},\"{i}\"]}}", T0 + 60)
+        };
+        let result = (0..rows).map(row).collect::<Vec<_>>().join(",");
+        let expected = format!(r#"{{"resultType":"vector","result":[{result}]}}"#);
+        assert!(fixture.instant("m").await == expected, "{rows} rows");
+    }
+}
+
+#[tokio::test]
 async fn expressions_are_read_with_the_features_of_queries() {
     let features = vec!["promql-experimental-functions".to_owned()];
     let config = Config { features, ..Config::default() };
