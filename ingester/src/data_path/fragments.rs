@@ -4,19 +4,15 @@
 //!  run(fragment) ─► caller, or workers ─► promql::run over the head's RemainingFragment ─► messages ─► stream
 //! ```
 //!
-//! A worker takes its share of the heads and selects their series before it reads samples of any. So
-//! whoever asks learns soon what there is, and can refuse what would be too much.
+//! [`schedule`] decides which thread computes which head.
 //!
 //! Workers block: on locks, on the store, and on a reader that is slower than they are ([`backlog`], [`worker_pool`]).
 //! They learn that the reader is gone from the channel, and stop at the next tile or block.
-//!
-//! What takes less time than waking a worker is answered at once, in the caller's task: the newest samples of
-//! a few series, or their last hours, as far as these are in memory. How much that may be is counted in samples. What takes
-//! long is computed with a low [`priority`].
 
 mod backlog;
 mod bound_head;
 mod job_rt;
+mod schedule;
 mod worker_pool;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -26,47 +22,23 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use chassis::memory::{MemoryGuard, ProcessMemory};
-use chassis::{blocking, priority};
 use cluster::FragmentMessage;
 use cluster::client::{CachedSteps, FragmentStream};
 use futures::StreamExt;
 use head::Head;
-use head::select::RemainingFragment;
 use model::{Failure, FailureKind};
 use promql::fragment::Fragment;
-use promql::op::{OpError, OperatorRuntime};
+use promql::op::OpError;
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::time::Instant;
 
 use crate::config::Config;
 use backlog::Backlog;
-use bound_head::{BoundHead, Selected};
-use job_rt::JobRt;
 use worker_pool::WorkerPool;
 
-/// Cells of one head beyond which a fragment is worth more than one worker: waking another thread
-/// takes longer than computing that many.
-const CELLS_ALONE_MAX: usize = 4096;
-
-/// The same for the time that the windows of these cells span together: some 100,000 samples. An instant query has few cells,
-/// however long its range is.
-const WINDOWS_ALONE_MAX_MS: u64 = 1_500_000_000;
-
-/// Cells, or series, of all heads beyond which a fragment gives way to writes and to smaller ones. Either takes some 5 ms.
-const LARGE_CELLS: usize = 1 << 19;
-const LARGE_SERIES: usize = 1 << 15;
-
-/// Series that may be looked at for an answer at once, in all heads together. Each takes some nanoseconds.
-const CHECKED_AT_ONCE_MAX: usize = 2048;
-
-/// Series that such an answer may have. Each may have its labels to be written, which takes as long as some hundred
-/// samples.
-const LABEL_SETS_AT_ONCE_MAX: usize = 64;
-
-/// Samples that may be looked at for it, each as often as it lies in a window: an hour of one series in steps of 15
-/// seconds, with windows of five minutes, takes half of them. Most functions need a nanosecond for one.
-const LOOKS_AT_ONCE_MAX: usize = 16_384;
+/// Where the threads of a fragment send their results.
+type MessageSender = Sender<Result<FragmentMessage, Failure>>;
 
 /// What one fragment may use on this node.
 #[derive(Debug, Clone)]
@@ -124,12 +96,7 @@ pub(crate) fn run(
     // Only tiles are many and large, and these are bounded by the backlog.
     let (sender, messages) = channel(Semaphore::MAX_PERMITS);
     let reader = MessageStream { job: Arc::clone(&job), messages };
-    if let Some(at_hand) = at_once(|| job.at_hand()) {
-        // A task must not wait; what so few samples come to always has room.
-        job.work(&sender, || job.run_heads(at_hand, &sender));
-        return reader.stream();
-    }
-    blocking::start(move || job.work(&sender, || job.run_share(&sender)));
+    job.work(&sender, || job.run_in_task(&sender));
     reader.stream()
 }
 
@@ -175,34 +142,8 @@ impl Job {
         }
     }
 
-    /// What is selected of each head, if the rest can be done at once.
-    fn at_hand(&self) -> Option<Vec<Selected<'_>>> {
-        let known = self.known.as_deref();
-        let checked_max = (CHECKED_AT_ONCE_MAX / self.heads.len().max(1)) as u64;
-        let (mut at_hand, mut label_sets, mut looks) = (vec![], 0, 0_usize);
-        for head in &self.heads {
-            let started = Instant::now();
-            let remaining = RemainingFragment::at_hand(head, &self.fragment, known, checked_max)?;
-            label_sets += remaining.label_sets();
-            looks = looks.saturating_add(remaining.looks());
-            if label_sets > LABEL_SETS_AT_ONCE_MAX || looks > LOOKS_AT_ONCE_MAX {
-                return None;
-            }
-            at_hand.push(Selected {
-                partition: head.partition(),
-                remaining,
-                took: started.elapsed(),
-            });
-        }
-        Some(at_hand)
-    }
-
     /// Does the `work` of one worker. A failure, or a panic, becomes the last message.
-    fn work(
-        &self,
-        sender: &Sender<Result<FragmentMessage, Failure>>,
-        work: impl FnOnce() -> Result<(), OpError>,
-    ) {
+    fn work(&self, sender: &MessageSender, work: impl FnOnce() -> Result<(), OpError>) {
         let failure = match catch_unwind(AssertUnwindSafe(work)) {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error.failure,
@@ -212,88 +153,6 @@ impl Job {
         self.next.store(self.heads.len(), Ordering::Relaxed);
         // When nobody listens any more, nobody needs to know.
         _ = sender.try_send(Err(failure));
-    }
-
-    /// Starts other workers, as many as there are places for, unless there are some.
-    fn share(self: &Arc<Self>, sender: &Sender<Result<FragmentMessage, Failure>>) {
-        if self.workers.load(Ordering::Relaxed) > 1 {
-            return;
-        }
-        let others = 1..self.limits.workers.min(self.heads.len());
-        let places: Vec<_> = others.map_while(|_| self.limits.pool.worker()).collect();
-        self.workers.store(1 + places.len(), Ordering::Relaxed);
-        for place in places {
-            let (job, sender) = (Arc::clone(self), sender.clone());
-            blocking::start(move || {
-                job.work(&sender, || job.run_share(&sender));
-                drop(place);
-            });
-        }
-    }
-
-    /// The next head for a worker that has taken so many, if there is one.
-    fn take(&self, taken: usize) -> Option<&Head> {
-        if taken >= self.heads.len().div_ceil(self.workers.load(Ordering::Relaxed)) {
-            return None;
-        }
-        self.heads.get(self.next.fetch_add(1, Ordering::Relaxed)).map(|head| &**head)
-    }
-
-    /// Selects in the next head for a worker that has taken so many, if there is one.
-    fn select_next<'a>(
-        self: &'a Arc<Self>,
-        taken: usize,
-        sender: &Sender<Result<FragmentMessage, Failure>>,
-    ) -> Result<Option<Selected<'a>>, OpError> {
-        let Some(head) = self.take(taken) else { return Ok(None) };
-        let (rt, started) = (JobRt::new(self, sender), Instant::now());
-        rt.check()?;
-        let mut remaining = RemainingFragment::new(head, &self.fragment, self.known.as_deref());
-        rt.reserve(remaining.series_bytes())?;
-        let (cells, width_ms) = (remaining.cells(), self.fragment.window.width_ms().unsigned_abs());
-        let is_long = (cells as u64).saturating_mul(width_ms) > WINDOWS_ALONE_MAX_MS;
-        if (cells > CELLS_ALONE_MAX || is_long) && !priority::is_low() {
-            self.share(sender);
-        }
-        Ok(Some(Selected { partition: head.partition(), remaining, took: started.elapsed() }))
-    }
-
-    /// Runs a worker's share of the heads; with a low priority as soon as one of them is large.
-    fn run_share(
-        self: &Arc<Self>,
-        sender: &Sender<Result<FragmentMessage, Failure>>,
-    ) -> Result<(), OpError> {
-        let (mut share, mut is_large) = (vec![], false);
-        while !is_large && let Some(selected) = self.select_next(share.len(), sender)? {
-            is_large = self.is_large(&selected.remaining);
-            share.push(selected);
-        }
-        if !is_large {
-            return self.run_heads(share, sender);
-        }
-        priority::run_low(|| {
-            while let Some(selected) = self.select_next(share.len(), sender)? {
-                share.push(selected);
-            }
-            self.run_heads(share, sender)
-        })
-    }
-
-    /// Whether all heads together will take more than some milliseconds, if the others are like this one.
-    fn is_large(&self, remaining: &RemainingFragment<'_>) -> bool {
-        let of_all = |count: usize| count.saturating_mul(self.heads.len());
-        of_all(remaining.cells()) > LARGE_CELLS || of_all(remaining.label_sets()) > LARGE_SERIES
-    }
-
-    /// Sends the series of all these heads, and then their samples.
-    fn run_heads(
-        &self,
-        mut heads: Vec<Selected<'_>>,
-        sender: &Sender<Result<FragmentMessage, Failure>>,
-    ) -> Result<(), OpError> {
-        let rts: Vec<_> = heads.iter().map(|_| JobRt::new(self, sender)).collect();
-        let bound = heads.iter_mut().zip(&rts).map(|(head, rt)| BoundHead::bind(head, rt));
-        bound.collect::<Result<Vec<_>, _>>()?.into_iter().try_for_each(BoundHead::run)
     }
 
     fn release(&self, bytes: usize) {

@@ -28,6 +28,11 @@ impl Backlog {
         self.state.lock().put(bytes)
     }
 
+    /// Adds a tile of so many bytes even if there is no room.
+    pub(super) fn put_anyway(&self, bytes: usize) {
+        self.state.lock().bytes += bytes;
+    }
+
     /// As [`Backlog::put`], but waits for room on this thread, for as long as `timeout` lasts.
     pub(super) fn put_within(&self, bytes: usize, timeout: Duration) -> bool {
         let mut state = self.state.lock();

@@ -48,6 +48,11 @@ impl<'a> BoundHead<'a> {
         Ok(Self { fragment, sink, took: *took + started.elapsed() })
     }
 
+    /// As [`BoundFragment::result_cells`].
+    pub(super) fn result_cells(&self) -> usize {
+        self.fragment.as_ref().map_or(0, BoundFragment::result_cells)
+    }
+
     /// Sends its samples, and its end.
     pub(super) fn run(self) -> Result<(), OpError> {
         let (Self { fragment, mut sink, took }, started) = (self, Instant::now());

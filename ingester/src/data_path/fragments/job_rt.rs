@@ -6,26 +6,27 @@ use arrow_array::RecordBatch;
 use cluster::FragmentMessage;
 use cluster::client::ResumePoint;
 use head::select::RemainingFragment;
-use model::{Failure, FailureKind, PartitionId, TimeRange};
+use model::{FailureKind, PartitionId, TimeRange};
 use promql::annotation::{Annotation, AnnotationSet};
 use promql::meter::Meter;
 use promql::op::{OpError, OperatorRuntime};
 use promql::roster::SharedRoster;
 use promql::run::FragmentSink;
-use tokio::sync::mpsc::Sender;
 use tokio::time::Instant;
 
-use super::Job;
+use super::{Job, MessageSender};
 
 /// What kernels need from this place.
 #[derive(Debug)]
 pub(super) struct JobRt<'a> {
     job: &'a Job,
-    sender: &'a Sender<Result<FragmentMessage, Failure>>,
+    sender: &'a MessageSender,
     /// Of one head.
     annotations: AnnotationSet,
     /// What the labels of its series were charged, until whoever gets them is charged for them.
     label_bytes: AtomicUsize,
+    /// Whether this thread may wait for the reader.
+    may_block: bool,
 }
 
 /// Sends one head's results.
@@ -39,8 +40,19 @@ pub(super) struct JobSink<'a> {
 }
 
 impl<'a> JobRt<'a> {
-    pub(super) fn new(job: &'a Job, sender: &'a Sender<Result<FragmentMessage, Failure>>) -> Self {
-        Self { job, sender, annotations: AnnotationSet::default(), label_bytes: 0.into() }
+    pub(super) fn new(job: &'a Job, sender: &'a MessageSender) -> Self {
+        Self {
+            job,
+            sender,
+            annotations: AnnotationSet::default(),
+            label_bytes: 0.into(),
+            may_block: true,
+        }
+    }
+
+    /// For the caller's task, which is the reader and so must not wait for it. It computes only small results.
+    pub(super) fn in_task(job: &'a Job, sender: &'a MessageSender) -> Self {
+        Self { may_block: false, ..Self::new(job, sender) }
     }
 
     /// What kernels have had to say so far.
@@ -64,6 +76,10 @@ impl<'a> JobRt<'a> {
     /// Waits until a tile of so many bytes may be sent.
     fn await_room(&self, bytes: usize) -> Result<(), OpError> {
         let Job { backlog, limits, deadline, .. } = self.job;
+        if !self.may_block {
+            backlog.put_anyway(bytes);
+            return Ok(());
+        }
         if backlog.put(bytes) {
             return Ok(());
         }

@@ -20,8 +20,11 @@ use promql::fragment::{
     Fragment, PartialAggregate, RangeFunction, Selector, SeriesPage, StoredPart, Window,
 };
 use promql::grid::Grid;
+use promql::op::OperatorRuntime;
 use promql::source::{SampleBlock, SampleSource, Selection};
 
+use super::job_rt::JobRt;
+use super::schedule::TaskLoad;
 use super::*;
 
 fn fragment(window: Window, aggregate: Option<PartialAggregate>) -> Fragment {
@@ -73,7 +76,7 @@ async fn each_partition_sends_roster_tiles_and_end() {
     assert_eq!(picture, expected);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_newest_samples_of_few_series_are_there_at_once() {
     let heads: Vec<Arc<Head>> = loaded_heads(41).into_iter().cycle().take(10).collect();
     let stream = run(heads, fragment(NEWEST, None), None, limits());
@@ -95,26 +98,26 @@ async fn a_short_range_needs_no_worker_and_a_long_one_does() {
     let five_minutes = || Window::range(RangeFunction::Rate, 300_000);
     for (window, series, steps, expected, why) in [
         (NEWEST, "0-1", 241, true, "an hour of one series"),
-        (NEWEST, "0-1", 20_000, false, "too many steps"),
-        (five_minutes(), "0-1", 241, true, "each sample is in 20 windows"),
-        (Window::range(RangeFunction::Rate, 3_600_000), "0-1", 241, false, "or in 240"),
-        (NEWEST, "", 241, true, "an hour of eight series"),
-        (five_minutes(), "", 241, false, "each sample of eight series is in 20 windows"),
+        (NEWEST, "0-1", 500_000, false, "too many steps"),
+        (five_minutes(), "", 241, true, "rates of eight series"),
+        (NEWEST, "", 70_000, false, "the heads together have too many steps"),
     ] {
         let (mut fragment, by_id) = (fragment(window, None), Matcher::equal("id", series));
         fragment.selector.matchers.extend((!series.is_empty()).then_some(by_id));
         fragment.grid = Grid { start_ms: BASE_MS, step_ms: 15_000, steps };
         let job = Job::new(heads.clone(), fragment, None, limits());
-        assert_eq!(job.at_hand().is_some(), expected, "{why}");
+        let mut load = TaskLoad::default();
+        let is_at_hand = (0..heads.len()).all(|head| job.at_hand(head, &mut load).is_some());
+        assert_eq!(is_at_hand, expected, "{why}");
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_answer_at_once_is_one_of_each_head_however_many_steps_it_has() {
     let by_id = Matcher::equal("id", "0-1");
     let mut fragment = fragment(NEWEST, None);
     fragment.selector.matchers.push(by_id);
-    fragment.grid = Grid { start_ms: BASE_MS, step_ms: 1_000, steps: CELLS_ALONE_MAX + 1 };
+    fragment.grid = Grid { start_ms: BASE_MS, step_ms: 1_000, steps: 11_000 };
     let limits = QueryLimits { workers: 8, ..limits() };
     let stream = run(loaded_heads(41), fragment, None, limits);
     let messages = stream.try_collect::<Vec<_>>().now_or_never().expect("nobody is waited for");
@@ -124,6 +127,35 @@ async fn an_answer_at_once_is_one_of_each_head_however_many_steps_it_has() {
     };
     let rosters: Vec<_> = messages.unwrap().iter().filter_map(series).collect();
     assert_eq!(rosters, [vec![load(0, 1)], vec![]]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_head_is_computed_once_by_task_or_workers() {
+    let heads: Vec<Arc<Head>> = loaded_heads(41).into_iter().cycle().take(71).collect();
+    // The last results are large, and computed with a low priority.
+    for (workers, steps) in [(1, 1), (3, 500), (3, 4_000)] {
+        let grid = Grid { start_ms: BASE_MS, step_ms: 100, steps };
+        let fragment = Fragment { grid, ..fragment(NEWEST, None) };
+        let mut stream = run(heads.clone(), fragment, None, QueryLimits { workers, ..limits() });
+        let (mut series, mut rows, mut ends) = (0, 0, 0);
+        while let Some(message) = stream.try_next().await.unwrap() {
+            match message {
+                FragmentMessage::Roster { roster, .. } => series += roster.len(),
+                FragmentMessage::Tile { tile, .. } => rows += tile.num_rows(),
+                FragmentMessage::End { .. } => ends += 1,
+            }
+        }
+        assert_eq!((series, rows, ends), (4 * 71, 4 * 71, 71), "{workers} workers, {steps} steps");
+    }
+}
+
+#[tokio::test]
+async fn all_series_are_sent_before_any_large_result() {
+    let grid = Grid { start_ms: BASE_MS, step_ms: 1, steps: 40_000 };
+    let fragment = by_worker(Fragment { grid, ..fragment(NEWEST, None) });
+    let stream = run(loaded_heads(41), fragment, None, QueryLimits { workers: 1, ..limits() });
+    let first: Vec<FragmentMessage> = stream.take(2).try_collect().await.unwrap();
+    assert!(matches!(first[..], [FragmentMessage::Roster { .. }, FragmentMessage::Roster { .. }]));
 }
 
 #[test]
