@@ -202,13 +202,16 @@ impl GroupLog {
 
     /// What of `range` has to come from the store, and what the cache has.
     fn split(&self, range: Range<u64>) -> (Range<u64>, Vec<Entry>) {
-        let inner = self.shared.inner.lock();
+        let mut inner = self.shared.inner.lock();
         let start = range.start.max(inner.first);
         let end = range.end.min(inner.last.map_or(0, |last| last.index + 1));
         if start >= end {
             return (0..0, Vec::new());
         }
         let cached_from = inner.cache.first().unwrap_or(end);
+        if start < cached_from {
+            inner.cache.record_miss(start);
+        }
         (start..cached_from.clamp(start, end), inner.cache.range(start..end))
     }
 

@@ -255,6 +255,9 @@ impl Head {
     /// Writes sealed chunks to the store. They stay readable in memory until they are there.
     pub(crate) fn spill(&self, chunks: &ChunkMap) {
         let mut batch = self.store.batch();
+        // Twice the key also covers the engine's framing of a row.
+        batch
+            .reserve(chunks.values().map(|value| value.len() + 2 * sealed_chunks::KEY_BYTES).sum());
         sealed_chunks::put_chunks(&mut batch, self.state_id(), chunks);
         let stored = self.store.write(batch);
         if let Err(error) = &stored {

@@ -1,7 +1,8 @@
 //! The newest entries of a group's log, in memory.
 //!
 //! Invariant: an entry is here until it is durable and applied, so that applying never asks the
-//! store for what was just written. After that it stays for as long as [`CacheBudget`] has room.
+//! store for what was just written. After that it stays for as long as [`CacheBudget`] has room. That room is small
+//! until a slow follower or forwarder shows that more is useful.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -12,6 +13,8 @@ use crate::types::{Entry, Payload};
 
 /// What the caches of all groups of a node keep of entries that nobody has to wait for.
 const CACHE_BYTES: usize = 8 << 20;
+/// The same for a group whose readers have not missed an applied entry since its last purge.
+const CACHE_BYTES_MIN: usize = 1 << 20;
 /// What they keep at most, if a machine applies more slowly than the log grows.
 const CACHE_BYTES_MAX: usize = 64 << 20;
 /// Counted for an entry beside its payload.
@@ -36,6 +39,8 @@ pub(super) struct EntryCache {
     /// The last append that is durable. Entries that were truncated since do not count: their
     /// successors at the same index have a later number.
     durable: u64,
+    /// Applied entries are dropped while the node's caches hold more than this.
+    kept_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -48,7 +53,14 @@ struct Cached {
 impl EntryCache {
     /// An empty cache that shares `budget` with those of other groups.
     pub(super) fn new(budget: Arc<CacheBudget>, applied: AppliedEnd) -> Self {
-        Self { budget, applied, entries: VecDeque::new(), appends: 0, durable: 0 }
+        Self {
+            budget,
+            applied,
+            entries: VecDeque::new(),
+            appends: 0,
+            durable: 0,
+            kept_bytes: CACHE_BYTES_MIN,
+        }
     }
 
     /// Begins an append and returns its number, for [`EntryCache::mark_durable`].
@@ -71,10 +83,17 @@ impl EntryCache {
         while let Some(first) = self.entries.front() {
             let held = self.budget.0.load(Ordering::Relaxed);
             let is_done = first.entry.log_id.index < applied_end || held > CACHE_BYTES_MAX;
-            if held <= CACHE_BYTES || first.append > self.durable || !is_done {
+            if held <= self.kept_bytes || first.append > self.durable || !is_done {
                 break;
             }
             self.pop_front();
+        }
+    }
+
+    /// Records that a reader has to get entry `index` from the store.
+    pub(super) fn record_miss(&mut self, index: u64) {
+        if index < self.applied.get() {
+            self.kept_bytes = CACHE_BYTES;
         }
     }
 
@@ -88,6 +107,7 @@ impl EntryCache {
 
     /// Forgets the entries before `index`.
     pub(super) fn forget_before(&mut self, index: u64) {
+        self.kept_bytes = CACHE_BYTES_MIN;
         while self.entries.front().is_some_and(|first| first.entry.log_id.index < index) {
             self.pop_front();
         }
@@ -192,6 +212,7 @@ mod tests {
         let (budget, applied) = (Arc::default(), AppliedEnd::default());
         applied.set(100);
         let mut cache = EntryCache::new(budget, applied);
+        cache.record_miss(0);
         let first = cache.begin_append();
         (1..=9).for_each(|index| cache.push(entry(index, 1 << 20)));
         assert_eq!(cache.first(), Some(1));
@@ -199,6 +220,26 @@ mod tests {
         assert_eq!(cache.first(), Some(3), "8 MiB and less than an entry's overhead");
         assert_eq!(cache.range(2..5).len(), 2);
         assert_eq!(cache.range(5..5).len(), 0);
+    }
+
+    #[test]
+    fn many_applied_entries_are_kept_only_from_a_miss_until_the_next_purge() {
+        let applied = AppliedEnd::default();
+        applied.set(100);
+        let mut cache = EntryCache::new(Arc::default(), applied);
+        let kept_after = |cache: &mut EntryCache, indexes: Range<u64>| {
+            let append = cache.begin_append();
+            indexes.for_each(|index| cache.push(entry(index, 400 << 10)));
+            cache.mark_durable(append);
+            cache.entries.len()
+        };
+        // A replay reads entries that are not applied yet.
+        cache.record_miss(101);
+        assert_eq!(kept_after(&mut cache, 0..10), 2);
+        cache.record_miss(5);
+        assert_eq!(kept_after(&mut cache, 10..20), 12);
+        cache.forget_before(10);
+        assert_eq!(kept_after(&mut cache, 20..30), 2);
     }
 
     #[test]

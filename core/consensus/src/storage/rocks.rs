@@ -3,7 +3,7 @@
 //! The raft log's writes are ordered through its WAL, which is buffered and synced by hand. The
 //! state store has no WAL: the raft log replays whatever its last atomic flush does not hold.
 //!
-//! Memory: each database fills at most [`WRITE_BUFFER_BYTES`] before it flushes, and both share one
+//! Memory: each database fills a few megabytes before it flushes, and both share one
 //! block cache that also holds index blocks, so neither grows with what is on disk.
 
 mod log;
@@ -24,9 +24,8 @@ use rocksdb::{
 pub(crate) use log::{RocksLog, Tolerance};
 pub(crate) use state::RocksState;
 
-/// What one database gathers in memory before it writes a file. Two of them make the 16 MiB that a
-/// small node spends on write buffers.
-const WRITE_BUFFER_BYTES: usize = 8 << 20;
+/// Write buffers grow in such steps, so a column with a few rows takes little of their limit.
+const ARENA_BLOCK_BYTES: usize = 256 << 10;
 /// What both databases together keep of blocks that were read.
 const BLOCK_CACHE_BYTES: usize = 32 << 20;
 /// 16 shards. With RocksDB's 64, the indexes of a few files would fill one.
@@ -92,7 +91,7 @@ fn column_options(cache: &BlockCache, compression: DBCompressionType) -> Options
     let mut options = Options::default();
     options.set_block_based_table_factory(&table);
     options.set_compression_type(compression);
-    options.set_write_buffer_size(WRITE_BUFFER_BYTES);
+    options.set_arena_block_size(ARENA_BLOCK_BYTES);
     // The library has no other way to name this index.
     options.get_options_from_string(INDEX).expect("RocksDB knows its own index")
 }

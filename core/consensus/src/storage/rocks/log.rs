@@ -33,14 +33,17 @@ const ENTRIES: &str = "log";
 const MARKS: &str = "marks";
 /// What WALs hold beyond this is flushed, and they are deleted.
 const WAL_BYTES_MAX: u64 = 16 << 20;
+/// Entries are seldom read from a write buffer, so it is small. More than two are in use only while the disk is slow.
+const WRITE_BUFFER_BYTES: usize = 4 << 20;
+const WRITE_BUFFERS_MAX: i32 = 5;
 /// Smaller payloads (memberships, blank entries) stay beside their keys.
 const BLOB_BYTES_MIN: u64 = 256;
 /// Merging this many tables finds out which blob files have nothing left that is needed.
-const LEVEL0_FILES_MERGE: i32 = 6;
+const LEVEL0_FILES_MERGE: i32 = 12;
 /// Beyond this many files writes are slowed down.
-const LEVEL0_FILES_SLOW: i32 = 40;
+const LEVEL0_FILES_SLOW: i32 = 80;
 /// Beyond this many files writes wait.
-const LEVEL0_FILES_STOP: i32 = 60;
+const LEVEL0_FILES_STOP: i32 = 120;
 
 /// How much damage of the WAL an open puts up with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -296,6 +299,8 @@ fn prepared(cache: &BlockCache, tolerance: Tolerance) -> (Options, Vec<ColumnFam
     options.set_max_total_wal_size(WAL_BYTES_MAX);
     let columns = [ENTRIES, MARKS].map(|name| {
         let mut options = column_options(cache, DBCompressionType::None);
+        options.set_write_buffer_size(WRITE_BUFFER_BYTES);
+        options.set_max_write_buffer_number(WRITE_BUFFERS_MAX);
         options.set_level_zero_file_num_compaction_trigger(LEVEL0_FILES_MERGE);
         options.set_level_zero_slowdown_writes_trigger(LEVEL0_FILES_SLOW);
         options.set_level_zero_stop_writes_trigger(LEVEL0_FILES_STOP);

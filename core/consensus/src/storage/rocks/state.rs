@@ -25,11 +25,11 @@ use rocksdb::{
     FlushOptions, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions,
 };
 
-use super::{
-    BlockCache, WRITE_BUFFER_BYTES, column, column_options, database_options, io_error, open,
-    property,
-};
+use super::{BlockCache, column, column_options, database_options, io_error, open, property};
 use crate::storage::poison::Poison;
+
+/// What all columns together gather in memory before a flush.
+const WRITE_BUFFER_BYTES: usize = 8 << 20;
 
 /// Longer than what any key adds to the limit of a range that it lies in.
 const KEY_TAIL_BYTES: usize = 32;
@@ -98,6 +98,7 @@ impl RocksState {
 
 fn options_of(name: Column, cache: &BlockCache) -> Options {
     let mut options = column_options(cache, DBCompressionType::Lz4);
+    options.set_write_buffer_size(WRITE_BUFFER_BYTES);
     match name {
         Column::Meta | Column::Pages => options,
         // These grow slowly and are seldom overwritten.

@@ -1,6 +1,6 @@
 //! Frees the disk space of purged entries.
 //!
-//! A purge only writes a range tombstone. RocksDB would drop the entries after six more flushes, which an idle node never
+//! A purge only writes a range tombstone. RocksDB would drop the entries after many more flushes, which an idle node never
 //! makes. So a background task flushes and compacts the log once as much was removed as is left. That rewrites only the keys
 //! and small entries that are left.
 
