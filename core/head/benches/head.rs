@@ -17,9 +17,14 @@ use model::storage::memory::MemoryState;
 use model::storage::{StateBatch, StateStore};
 use model::{Day, Labels, Matcher, PartitionId, SeriesRef, TenantId, TimeRange};
 use promql::ast::Grouping;
+use promql::fragment::{Fragment, Selector, Window};
+use promql::grid::Grid;
 use promql::meter::Meter;
 use promql::op::{OpError, OperatorRuntime};
 use promql::source::{SampleBlock, SampleScan, SampleSource, Selection};
+
+#[path = "head/scan.rs"]
+mod scan;
 
 const BASE_MS: i64 = 1_700_000_000_000;
 const STEP_MS: i64 = 15_000;
@@ -198,7 +203,16 @@ fn select(c: &mut Criterion) {
     let any = Matcher::new("__name__", model::MatchOp::Regex, "node_metric_.+").expect("valid");
     let (all, one, metric) = ([any], [metric.clone(), host], [metric]);
     let selection = |matchers, range| Selection { tenant: &tenant, matchers, range };
-    let newest = |matchers| source.select_newest(&selection(matchers, range(300_000)));
+    let newest = |matchers: &[Matcher]| {
+        let (selector, window) =
+            (Selector::new(matchers.to_vec()), Window::Instant { lookback_ms: 300_000 });
+        source.select_fragment(&Fragment::new(
+            tenant.clone(),
+            Grid::instant(now_ms),
+            selector,
+            window,
+        ))
+    };
     let samples = |matchers, ms| source.select(&selection(matchers, range(ms)));
     let mut group = c.benchmark_group("head/select");
     group.bench_function("instant, 1 series", |b| b.iter(|| drain(newest(&one).expect("selects"))));
@@ -268,5 +282,5 @@ fn each_chunk(
     }
 }
 
-criterion_group!(benches, apply, checkpoint, select, ship);
+criterion_group!(benches, apply, checkpoint, select, scan::day, ship);
 criterion_main!(benches);

@@ -183,9 +183,14 @@ impl ChunkKey {
         })
     }
 
-    /// The key's own part of the checksum: all but the state id, which a move changes, and how it is filed.
-    fn checksum(self) -> u32 {
-        crc32c::crc32c(&self.encode(0)[8..])
+    /// The checksum of a value with this header and chunk. Of the key it covers all but the state id, which a move changes,
+    /// and how it is filed.
+    fn value_checksum(self, header: &[u8], chunk: &[u8]) -> u32 {
+        // A call costs more than these few bytes do.
+        let mut start = [0; KEY_BYTES + VALUE_HEADER_BYTES - 4];
+        start[..KEY_BYTES].copy_from_slice(&self.encode(0));
+        start[KEY_BYTES..].copy_from_slice(&header[..VALUE_HEADER_BYTES - 4]);
+        crc32c::crc32c_append(crc32c::crc32c(&start[8..]), chunk)
     }
 }
 
@@ -229,8 +234,7 @@ impl<'a> SealedChunk<'a> {
         let (last_ms, rest) = rest.split_first_chunk::<8>()?;
         let (sealed_at, rest) = rest.split_first_chunk::<8>()?;
         let stored = u32::from_le_bytes(*rest.first_chunk::<4>()?);
-        let crc = crc32c::crc32c_append(key.checksum(), &header[..VALUE_HEADER_BYTES - 4]);
-        if crc32c::crc32c_append(crc, chunk) != stored {
+        if key.value_checksum(header, chunk) != stored {
             return None;
         }
         let origin = ChunkOrigin::decode(*encoding, u64::from_le_bytes(*sealed_at))?;
@@ -242,8 +246,8 @@ impl<'a> SealedChunk<'a> {
         value.push(self.origin.encoding());
         value.extend_from_slice(&self.last_ms.to_le_bytes());
         value.extend_from_slice(&self.origin.sealed_at.to_le_bytes());
-        let crc = crc32c::crc32c_append(key.checksum(), &value);
-        value.extend_from_slice(&crc32c::crc32c_append(crc, self.chunk).to_le_bytes());
+        let crc = key.value_checksum(&value, self.chunk);
+        value.extend_from_slice(&crc.to_le_bytes());
         value.extend_from_slice(self.chunk);
         Arc::from(value)
     }

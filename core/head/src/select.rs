@@ -1,7 +1,8 @@
 //! Reading heads: the samples of a selection, and what there is of series, labels, metadata and exemplars.
 //!
 //! ```text
-//!  Selection ─► matching (matchers → refs) ─► scan ─► chunks (memory, store) ─► decode ─► SampleBlock
+//!  Fragment ─► plan ──────────────────────────┐
+//!  Selection ─► matching (matchers → refs) ─► scan ─► chunks (and blocks) ─► decode, or summaries ─► SampleBlock
 //!                 └► evicted (pages → series) ──┘└► scan_labels ─► roster, or groups (by the numbers of pairs)
 //! ```
 //!
@@ -20,12 +21,15 @@ mod label_cardinality;
 mod label_texts;
 mod labels;
 mod matching;
+mod pieces;
+pub(crate) mod plan;
 mod remaining;
 pub(crate) mod scan;
 mod scan_labels;
+mod summaries;
 
 use model::TimeRange;
-use promql::fragment::SeriesPage;
+use promql::fragment::{Fragment, SeriesPage};
 use promql::op::OpError;
 use promql::source::{SampleScan, SampleSource, Selection};
 
@@ -33,6 +37,7 @@ use crate::head::Head;
 use crate::state::State;
 use evicted::EvictedSelection;
 use matching::Search;
+use plan::ScanPlan;
 use scan::HeadScan;
 
 pub use cardinality::{cardinality, partial_cardinality};
@@ -46,16 +51,15 @@ pub use remaining::RemainingFragment;
 
 impl Head {
     /// Starts a scan over a selection, or over one page of its series.
-    fn scan(
+    pub(crate) fn scan(
         &self,
         selection: &Selection<'_>,
         page: Option<&SeriesPage>,
-        newest_only: bool,
+        plan: ScanPlan,
     ) -> Result<Box<dyn SampleScan + '_>, OpError> {
         let state = self.read();
         let search = || Search::new(&state, selection.tenant, selection.matchers);
-        let (mut scan, evicted) =
-            self.begin_scan(&state, search, selection.range, page, newest_only);
+        let (mut scan, evicted) = self.begin_scan(&state, search, selection.range, page, plan);
         drop(state);
         scan.add_evicted(evicted, page, None)?;
         Ok(Box::new(scan))
@@ -68,7 +72,7 @@ impl Head {
         search: impl FnOnce() -> Search,
         range: TimeRange,
         page: Option<&SeriesPage>,
-        newest_only: bool,
+        plan: ScanPlan,
     ) -> (HeadScan<'_>, EvictedSelection<'_>) {
         let search = (!state.held(range).is_empty()).then(search);
         let mut refs = search.as_ref().map_or_else(Vec::new, |search| search.find(state));
@@ -76,27 +80,18 @@ impl Head {
             refs.retain(|series| page.contains(state.index.texts(state.pages.pairs(*series))));
         }
         let evicted = EvictedSelection::new(self, state, search.as_slice(), range);
-        (HeadScan::new(self, state, &refs, range, newest_only), evicted)
+        (HeadScan::new(self, state, &refs, range, plan), evicted)
     }
 }
 
 impl SampleSource for Head {
     fn select(&self, selection: &Selection<'_>) -> Result<Box<dyn SampleScan + '_>, OpError> {
-        self.scan(selection, None, false)
+        self.scan(selection, None, ScanPlan::ALL)
     }
 
-    fn select_newest(
-        &self,
-        selection: &Selection<'_>,
-    ) -> Result<Box<dyn SampleScan + '_>, OpError> {
-        self.scan(selection, None, true)
-    }
-
-    fn select_page(
-        &self,
-        selection: &Selection<'_>,
-        page: &SeriesPage,
-    ) -> Result<Box<dyn SampleScan + '_>, OpError> {
-        self.scan(selection, Some(page), false)
+    fn select_fragment(&self, fragment: &Fragment) -> Result<Box<dyn SampleScan + '_>, OpError> {
+        let (tenant, matchers) = (&fragment.tenant, &fragment.selector.matchers);
+        let selection = Selection { tenant, matchers, range: fragment.needs() };
+        self.scan(&selection, fragment.page(), ScanPlan::of(fragment))
     }
 }

@@ -7,6 +7,7 @@ mod evicted;
 mod exemplars;
 mod formats;
 mod forwarding;
+mod fragments;
 mod laws;
 mod limits;
 mod metadata;
@@ -37,10 +38,13 @@ use crate::command::{
 };
 use crate::head::Head;
 use crate::sealed_chunks::ChunkKey;
+use crate::select::plan::ScanPlan;
 use crate::testing::{
     BASE_MS, PARTITION, STID, SamplesBySeries, TestHead, Write, closed_series, digest, drain,
     frames, labels, read, restore,
 };
+
+const NEWEST_ONLY: ScanPlan = ScanPlan { newest_only: true, ..ScanPlan::ALL };
 
 impl TestHead {
     /// Writes sealed chunks to the store, as once there are many.

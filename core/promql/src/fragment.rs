@@ -11,6 +11,7 @@ use crate::roster::NameRemoval;
 
 mod explain;
 mod function;
+mod needed_windows;
 mod range_function;
 mod rollups;
 mod scalar_operand;
@@ -19,6 +20,7 @@ mod stored;
 mod window;
 
 pub use function::MapFunction;
+pub use needed_windows::NeededWindows;
 pub use range_function::RangeFunction;
 pub use rollups::RollupNeeds;
 pub use scalar_operand::ScalarOperand;

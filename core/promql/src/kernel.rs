@@ -27,7 +27,7 @@ pub mod pow;
 pub mod rank;
 pub mod rate;
 pub mod regression;
-mod rollup;
+pub mod rollup;
 pub mod scalar;
 pub mod select;
 pub mod smoothing;

@@ -26,7 +26,8 @@ use crate::op::{OpError, OperatorRuntime};
 use crate::roster::{SharedRoster, series_index};
 use crate::row::{Row, RowMut, RowRef};
 use crate::source::{
-    HistogramColumns, SampleBlock, SampleScan, SampleSource, Selection, SeriesSamples,
+    BufferPool, HistogramColumns, PooledBuffer, SampleBlock, SampleScan, SampleSource,
+    SeriesSamples,
 };
 use crate::tile::{SamplesBuilder, TileBuilder, rows_per_tile};
 
@@ -40,6 +41,8 @@ mod values;
 
 /// About how many samples a block has: 512 KiB of timestamps and as much of values.
 const BLOCK_SAMPLES: usize = 65_536;
+
+static SAMPLE_BLOCKS: BufferPool<SampleBlock> = BufferPool::empty();
 
 /// Where the results of a fragment go.
 pub trait FragmentSink {
@@ -89,7 +92,7 @@ impl<'a> BoundFragment<'a> {
         rt: &'a dyn OperatorRuntime,
         out: &mut dyn FragmentSink,
     ) -> Result<Self, OpError> {
-        let scan = select(fragment, source)?;
+        let scan = source.select_fragment(fragment)?;
         let (mut meter, drops_name) = (Meter::new(rt), fragment.drops_name());
         let GroupMap { groups: roster, of: group_of } = match &fragment.aggregate {
             Some(aggregate) => scan.groups(&aggregate.grouping, drops_name, &mut meter)?,
@@ -134,7 +137,7 @@ impl<'a> BoundFragment<'a> {
         let steps = fragment.grid.steps;
         let row_bytes = rows_per_tile(steps) * steps * size_of::<f64>();
         rt.reserve(row_bytes)?;
-        let block = SampleBlock::default();
+        let block = SAMPLE_BLOCKS.take();
         let (needs, is_downsampled) = (fragment.rolls_up(), !scan.downsampled().is_empty());
         let mut blocks =
             Blocks { scan, block, rt, needs, is_downsampled, samples_read: 0, bytes: 0 };
@@ -178,27 +181,10 @@ pub fn run_fragment(
     BoundFragment::bind(fragment, source, rt, out)?.run(out)
 }
 
-/// Finds the series, and no more of their samples than matter.
-fn select<'a>(
-    fragment: &Fragment,
-    source: &'a dyn SampleSource,
-) -> Result<Box<dyn SampleScan + 'a>, OpError> {
-    let selection = Selection {
-        tenant: &fragment.tenant,
-        matchers: &fragment.selector.matchers,
-        range: fragment.needs(),
-    };
-    match fragment.page() {
-        Some(page) => source.select_page(&selection, page),
-        None if fragment.looks_at_newest_only() => source.select_newest(&selection),
-        None => source.select(&selection),
-    }
-}
-
 /// The scan's blocks, each counted and checked.
 struct Blocks<'a> {
     scan: Box<dyn SampleScan + 'a>,
-    block: SampleBlock,
+    block: PooledBuffer<SampleBlock>,
     rt: &'a dyn OperatorRuntime,
     /// What the fragment can be computed from instead of samples.
     needs: Option<RollupNeeds>,
@@ -215,7 +201,7 @@ impl Blocks<'_> {
         if !self.scan.next(BLOCK_SAMPLES, &mut self.block)? {
             return Ok(false);
         }
-        let SampleBlock { rollups, histogram_rollups, detailed_rollups, .. } = &self.block;
+        let SampleBlock { rollups, histogram_rollups, detailed_rollups, .. } = &*self.block;
         let has_rollups =
             !rollups.all.rollups.is_empty() || !histogram_rollups.all.rollups.is_empty();
         let has_distributions = !detailed_rollups.all.rollups.is_empty();
@@ -226,7 +212,7 @@ impl Blocks<'_> {
             let text = "there are only rollups for a fragment that needs samples";
             return Err(OpError::new(FailureKind::Internal, "err-varve-internal", text));
         }
-        let samples = self.block.len();
+        let samples = self.block.samples_read();
         self.rt.count_samples(samples)?;
         self.samples_read += samples as u64;
         let bytes = self.block.bytes();

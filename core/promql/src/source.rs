@@ -8,11 +8,15 @@ use model::{Histogram, Matcher, TenantId, TimeRange, TimestampMs};
 
 use crate::ast::Grouping;
 use crate::bind::GroupMap;
-use crate::fragment::SeriesPage;
+use crate::fragment::Fragment;
 use crate::meter::Meter;
 use crate::op::OpError;
 use crate::roster::SharedRoster;
 use crate::row::{histogram_bytes, histogram_rollup_bytes};
+
+mod pool;
+
+pub use pool::{BufferPool, PooledBuffer, ReusableBuffer, capacity_bytes};
 
 /// Samples of several whole series, column by column; recycled from call to call.
 ///
@@ -20,10 +24,8 @@ use crate::row::{histogram_bytes, histogram_rollup_bytes};
 /// ascending, stale markers included, and likewise its native histograms. No timestamp is in both.
 /// Series are ascending and come once in a scan.
 ///
-/// A source may have rollups instead, where the fragment allows that ([`Fragment::rolls_up`]): then it has no samples. If the
+/// A source may have rollups instead, where the fragment allows that ([`Fragment::rolls_up`]): then that series has no samples. If the
 /// fragment needs distributions, rollups with these may stand for some of the samples, and others are there as they came.
-///
-/// [`Fragment::rolls_up`]: crate::fragment::Fragment::rolls_up
 #[derive(Debug, Default, Clone)]
 pub struct SampleBlock {
     /// Roster indexes.
@@ -45,6 +47,8 @@ pub struct SampleBlock {
     pub histogram_rollups: RollupColumns<HistogramRollup>,
     /// What stands for numbers at other times than those that are there, with distributions.
     pub detailed_rollups: RollupColumns<DetailedRollup>,
+    /// Whether `rollups` summarize samples that the source has, too. Statistics and limits then count these samples.
+    pub is_summarized: bool,
 }
 
 /// Rollups of the series of a [`SampleBlock`].
@@ -115,6 +119,8 @@ pub struct SeriesSamples<'a> {
     pub histogram_rollups: SeriesRollups<'a, HistogramRollup>,
     /// What stands for numbers at other times, with distributions.
     pub detailed_rollups: SeriesRollups<'a, DetailedRollup>,
+    /// See [`SampleBlock::is_summarized`].
+    pub is_summarized: bool,
 }
 
 /// Times for which a source has only rollups that windows may cut ([`SampleScan::downsampled`]).
@@ -145,29 +151,14 @@ pub trait SampleSource {
     /// When a limit is exceeded or stored bytes are damaged.
     fn select(&self, selection: &Selection<'_>) -> Result<Box<dyn SampleScan + '_>, OpError>;
 
-    /// As [`SampleSource::select`], for an instant vector at one step: of each series only the
-    /// newest sample in the range matters, stale marker or not. A scan may yield older ones too.
+    /// As [`SampleSource::select`], for `fragment`. The scan may leave out series and samples that do not affect the result
+    /// ([`Fragment::page`], [`Fragment::looks_at_newest_only`], [`Fragment::needed_windows`]), and may yield rollups.
     ///
     /// # Errors
     /// As [`SampleSource::select`].
-    fn select_newest(
-        &self,
-        selection: &Selection<'_>,
-    ) -> Result<Box<dyn SampleScan + '_>, OpError> {
-        self.select(selection)
-    }
-
-    /// As [`SampleSource::select`], when only the series of one page matter. A scan may yield others
-    /// too.
-    ///
-    /// # Errors
-    /// As [`SampleSource::select`].
-    fn select_page(
-        &self,
-        selection: &Selection<'_>,
-        _page: &SeriesPage,
-    ) -> Result<Box<dyn SampleScan + '_>, OpError> {
-        self.select(selection)
+    fn select_fragment(&self, fragment: &Fragment) -> Result<Box<dyn SampleScan + '_>, OpError> {
+        let (tenant, matchers) = (&fragment.tenant, &fragment.selector.matchers);
+        self.select(&Selection { tenant, matchers, range: fragment.needs() })
     }
 }
 
@@ -225,6 +216,7 @@ impl SampleBlock {
         self.rollups.clear();
         self.histogram_rollups.clear();
         self.detailed_rollups.clear();
+        self.is_summarized = false;
     }
 
     /// Closes a series whose samples were appended since the last one was closed.
@@ -252,6 +244,13 @@ impl SampleBlock {
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// How many samples count as read.
+    pub(crate) fn samples_read(&self) -> usize {
+        let summaries = if self.is_summarized { &self.rollups.all.rollups[..] } else { &[] };
+        let samples = summaries.iter().map(|it| usize::try_from(it.count).unwrap_or(usize::MAX));
+        samples.fold(self.len() - summaries.len(), usize::saturating_add)
     }
 
     /// About how much memory the samples take, in bytes.
@@ -287,6 +286,7 @@ impl SampleBlock {
             rollups: self.rollups.of(i),
             histogram_rollups: self.histogram_rollups.of(i),
             detailed_rollups: self.detailed_rollups.of(i),
+            is_summarized: self.is_summarized,
         }
     }
 
@@ -307,6 +307,27 @@ impl SampleBlock {
             starts_ms: if all.starts_ms.is_empty() { &[] } else { &all.starts_ms[range.clone()] },
             values: &all.values[range],
         }
+    }
+}
+
+impl ReusableBuffer for SampleBlock {
+    fn recycle(&mut self) -> usize {
+        self.clear();
+        // Their values are allocated one by one anyway.
+        (self.histograms.values, self.histogram_rollups.all, self.detailed_rollups.all) =
+            Default::default();
+        let times = [
+            &self.timestamps_ms,
+            &self.starts_ms,
+            &self.histograms.timestamps_ms,
+            &self.histograms.starts_ms,
+            &self.rollups.all.ends_ms,
+        ];
+        // Six columns have an entry for each series.
+        6 * capacity_bytes(&self.series)
+            + times.into_iter().map(capacity_bytes).sum::<usize>()
+            + capacity_bytes(&self.values)
+            + capacity_bytes(&self.rollups.all.rollups)
     }
 }
 
@@ -380,9 +401,7 @@ impl<'a> SeriesSamples<'a> {
                 starts_ms: of(self.histograms.starts_ms, &histograms),
                 values: &self.histograms.values[histograms],
             },
-            rollups: SeriesRollups::default(),
-            histogram_rollups: SeriesRollups::default(),
-            detailed_rollups: SeriesRollups::default(),
+            ..Self::default()
         }
     }
 }

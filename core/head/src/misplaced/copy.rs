@@ -12,6 +12,7 @@ use promql::source::{SampleBlock, SampleScan, SeriesSamples};
 use crate::head::Head;
 use crate::misplaced::SeriesVersion;
 use crate::select::evicted::unreadable;
+use crate::select::plan::ScanPlan;
 use crate::select::scan::HeadScan;
 use crate::state::State;
 
@@ -81,7 +82,7 @@ impl SeriesCopy {
         let SeriesRef(series) = self.version.series;
         let mut frames = Frames::new(&self.tenant, &self.labels);
         let state = self.head.read_loaded(series).map_err(|error| unreadable(&error))?;
-        let mut scan = HeadScan::new(&self.head, &state, &[series], range, false);
+        let mut scan = HeadScan::new(&self.head, &state, &[series], range, ScanPlan::ALL);
         drop(state);
         let mut block = SampleBlock::default();
         while scan.next(1, &mut block)? {

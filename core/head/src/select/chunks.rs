@@ -1,50 +1,64 @@
-//! The chunks of a batch of series, gathered from memory and store.
+//! The chunks and blocks of a batch of series, gathered from memory and store.
+//!
+//! Memory is copied and the store's cursor is opened under the same lock. So a sample that compaction moves meanwhile is
+//! seen exactly once: in its chunk or in its block.
 
-use std::ops::{ControlFlow, Range};
+use std::cmp::Ordering;
+use std::ops::Range;
 
-use model::chunk::{XorChunk, xor};
-use model::storage::Column;
-use model::{Failure, FailureKind, SeriesRef, TimestampMs};
+use model::chunk::XorChunk;
+use model::storage::{Column, ReadMode, StateCursor};
+use model::{Failure, FailureKind, SeriesRef, TimeRange, TimestampMs};
 use promql::op::OpError;
-use promql::source::SampleBlock;
+use promql::source::capacity_bytes;
 
+use crate::blocks::{BlockReader, BlockWindow, WindowContent};
 use crate::closed::left_by;
 use crate::head::Head;
-use crate::sealed_chunks::{ChunkContent, ChunkKey, ChunkKind, SealedChunk, window_hour};
-use crate::select::decode::{Decoder, EncodedChunk};
+use crate::sealed_chunks::{
+    ChunkContent, ChunkKey, ChunkKind, SealedChunk, WINDOW_HOURS, WINDOW_MS, window_hour,
+};
+use crate::select::decode::EncodedChunk;
 use crate::select::evicted::unreadable;
-use crate::select::scan::{LateOfSeries, ScanSnapshot, SelectedSeries};
+use crate::select::pieces::{self, Piece};
+use crate::select::scan::{ScanSnapshot, SelectedSeries};
 use crate::start_timestamps::put_runs;
 use crate::state::State;
 
 /// Refs this close are read in one go, which passes over those between.
 pub(crate) const GAP_MAX: u32 = 32;
+/// Chunks that a cursor steps over in the time of one seek.
+const SEEK_CHUNKS: u32 = 10;
+/// Chunks and rows of blocks that may be read for an answer at once. Each takes about a microsecond.
+const AT_HAND_READS_MAX: usize = 384;
 
-/// Chunks of the current batch; buffers are kept from batch to batch.
+/// Chunks and blocks of the current batch; buffers are kept from batch to batch.
 #[derive(Debug, Default)]
 pub(crate) struct Chunks {
     bytes: Vec<u8>,
     found: Vec<Chunk>,
     /// Per series of the batch, its chunks in `found`.
     of: Vec<Range<usize>>,
+    blocks: BlockReader,
+    /// The most that `blocks` has held.
+    block_bytes_max: usize,
     /// Series that the open chunk does not answer alone, by place in the batch.
     unanswered: Vec<bool>,
     /// The hours that sealed chunks in the snapshot are filed under by now, with whether some hold late samples.
-    windows: Vec<(i32, bool)>,
-    /// How many more chunks may be looked at.
-    looks_left: usize,
-    /// Whether one more would have been looked at.
-    has_more: bool,
-    decoder: Decoder,
+    filed_hours: Vec<(i32, bool)>,
+    /// Those of them that the batch needs.
+    windows: Vec<FiledWindow>,
+    /// How many more chunks and rows may be read.
+    reads_left: usize,
 }
 
-/// How far chunks are looked for.
+/// What is filed under one hour.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Reach {
-    /// Wherever they are, on the disk, too.
-    Store,
-    /// In memory, and until so many were looked at; a series and a window count as one each.
-    AtHand { chunks_max: usize },
+struct FiledWindow {
+    hour: i32,
+    range: TimeRange,
+    has_late: bool,
+    content: WindowContent,
 }
 
 /// A chunk of a series of the batch.
@@ -52,109 +66,181 @@ pub(crate) enum Reach {
 struct Chunk {
     /// The series' place in the batch.
     place: usize,
-    first_ms: TimestampMs,
+    range: TimeRange,
     kind: ChunkKind,
     content: ChunkContent,
     bytes: Range<usize>,
 }
 
+/// Why gathering ends early.
+#[derive(Debug)]
+enum Interruption {
+    TooManyReads,
+    Damaged(ChunkKey),
+}
+
+impl FiledWindow {
+    fn new(state: &State, hour: i32, has_late: bool) -> Self {
+        let start_ms = i64::from(hour.div_euclid(WINDOW_HOURS)) * WINDOW_MS;
+        // The outermost windows also hold all times beyond them.
+        let is_outermost = hour <= i32::MIN + 1 || hour >= i32::MAX - 1;
+        let range = if is_outermost {
+            TimeRange::ALL
+        } else {
+            TimeRange::new(start_ms, start_ms + WINDOW_MS - 1)
+        };
+        Self { hour, range, has_late, content: state.sealed.blocks.content(hour) }
+    }
+
+    /// Whether it may have samples of a series that the open chunk does not have.
+    const fn may_have(&self, found: &SelectedSeries, is_unanswered: bool) -> bool {
+        (is_unanswered || self.has_late)
+            && found.first_hour <= self.hour
+            && self.range.start_ms <= found.last_ms
+    }
+}
+
 impl Chunks {
-    /// Gathers the chunks that may have samples in the snapshot. `false` when some lie beyond `reach`: what was
-    /// gathered is of no use then.
+    /// Gathers what may have samples in the snapshot, for at least one series. `false` when `mode` is
+    /// [`ReadMode::AtHand`] and that is too much, or not in memory: what was gathered is of no use then.
     pub(crate) fn gather(
         &mut self,
         head: &Head,
         snapshot: &ScanSnapshot,
         batch: &[SelectedSeries],
-        reach: Reach,
+        mode: ReadMode,
     ) -> Result<bool, OpError> {
         self.bytes.clear();
         self.found.clear();
-        self.unanswered.clear();
-        self.of.clear();
-        self.has_more = false;
-        self.looks_left = match reach {
-            Reach::Store => usize::MAX,
-            Reach::AtHand { chunks_max } => chunks_max,
-        };
-        if batch.is_empty() {
-            return Ok(true);
+        self.blocks.begin(batch.iter().map(|found| (found.series, found.metric)));
+        self.reads_left = if mode == ReadMode::AtHand { AT_HAND_READS_MAX } else { usize::MAX };
+        let state = head.read();
+        let store = head.store();
+        let mut outcome = self.take_from_memory(&state, snapshot, batch);
+        let cursor = self.windows.last().filter(|_| outcome.is_ok()).map(|last| {
+            let end = if last.content.has_blocks {
+                ChunkKey::first(last.hour + 1, 0)
+            } else {
+                ChunkKey::first(last.hour, batch[batch.len() - 1].series + 1)
+            };
+            store.store.cursor(Column::Chunks, &end.encode(store.state_id), mode)
+        });
+        drop(state);
+        if let Some(mut cursor) = cursor {
+            outcome = self.take_from_store(&mut *cursor, store.state_id, snapshot, batch);
+            self.block_bytes_max = self.block_bytes_max.max(self.blocks.bytes());
+            let status = cursor.status().inspect_err(|error| store.note(error));
+            if !status.map_err(|error| unreadable(&error))? {
+                return Ok(false);
+            }
         }
-        // Whoever reports damage takes the lock again.
-        let taken = self.take_from_memory(&head.read(), snapshot, batch);
-        taken.map_err(|key| damaged(head, key))?;
-        if self.has_more || !self.take_from_store(head, snapshot, batch, reach)? {
-            return Ok(false);
-        }
-        // A chunk may have moved into the store in between: then both are there, and are the same.
-        self.found.sort_by_key(|chunk| (chunk.place, chunk.first_ms));
-        self.found.dedup_by_key(|chunk| (chunk.place, chunk.first_ms));
-        let mut start = 0;
-        for place in 0..batch.len() {
-            let rest = &self.found[start..];
-            let end = start + rest.partition_point(|chunk| chunk.place <= place);
-            self.of.push(start..end);
-            start = end;
+        match outcome {
+            Ok(()) => self.sort(batch.len()),
+            Err(Interruption::TooManyReads) => return Ok(false),
+            Err(Interruption::Damaged(key)) => return Err(damaged(head, key)),
         }
         Ok(true)
     }
 
-    /// About how many samples the gathered chunks have; `None` when some are histograms, each of which may be large.
-    pub(crate) fn samples(&self) -> Option<usize> {
-        let samples = |chunk: &Chunk| match chunk.content {
-            ChunkContent::Floats => {
-                let number = self.bytes[chunk.bytes.clone()].first_chunk::<{ xor::HEADER_BYTES }>();
-                Some(number.map_or(0, |number| usize::from(u16::from_be_bytes(*number))))
-            }
-            ChunkContent::StartedFloats => Some(xor::SAMPLES_MAX),
-            ChunkContent::Histograms => None,
-        };
-        self.found.iter().map(samples).sum()
-    }
-
-    /// Counts one more chunk that is looked at. `Break` when that is one too many.
-    fn look(&mut self) -> ControlFlow<()> {
-        match self.looks_left.checked_sub(1) {
-            Some(left) => self.looks_left = left,
-            None => self.has_more = true,
+    fn sort(&mut self, series: usize) {
+        // A chunk that is being written to the store may be both there and in memory.
+        self.found.sort_by_key(|chunk| (chunk.place, chunk.range.start_ms));
+        self.found.dedup_by_key(|chunk| (chunk.place, chunk.range.start_ms));
+        self.of.clear();
+        let mut start = 0;
+        for place in 0..series {
+            let end = start + self.found[start..].iter().take_while(|it| it.place == place).count();
+            self.of.push(start..end);
+            start = end;
         }
-        if self.has_more { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
+    /// What was gathered for the series at `place`, ascending by first timestamp.
+    pub(super) fn pieces(&self, place: usize) -> impl Iterator<Item = Piece<'_>> {
+        let chunks = self.found[self.of[place].clone()].iter().map(|found| {
+            let chunk = EncodedChunk {
+                first_ms: found.range.start_ms,
+                is_late: found.kind == ChunkKind::OutOfOrder,
+                content: found.content,
+                bytes: &self.bytes[found.bytes.clone()],
+            };
+            Piece::Chunk { chunk, last_ms: found.range.end_ms }
+        });
+        pieces::merge(chunks, self.blocks.of(place).map(Piece::Block))
+    }
+
+    /// Whether all of that is floats that came in order.
+    pub(super) fn has_only_ordered_floats(&self, place: usize) -> bool {
+        let mut chunks = self.found[self.of[place].clone()].iter();
+        chunks.all(|it| it.kind == ChunkKind::InOrder && it.content != ChunkContent::Histograms)
+    }
+
+    /// About how much memory the buffers take.
+    pub(super) const fn bytes(&self) -> usize {
+        capacity_bytes(&self.bytes) + capacity_bytes(&self.found) + self.block_bytes_max
+    }
+
+    fn count_reads(&mut self, reads: usize) -> Result<(), Interruption> {
+        self.reads_left = self.reads_left.checked_sub(reads).ok_or(Interruption::TooManyReads)?;
+        Ok(())
+    }
+
+    /// Takes the chunks in memory, and notes which windows have to be read from the store.
     fn take_from_memory(
         &mut self,
         state: &State,
         snapshot: &ScanSnapshot,
         batch: &[SelectedSeries],
-    ) -> Result<(), ChunkKey> {
+    ) -> Result<(), Interruption> {
+        self.unanswered.clear();
         for (place, found) in batch.iter().enumerate() {
-            if self.look().is_break() {
-                return Ok(());
-            }
             let first_ms = self.take_open(state, snapshot, place, found);
             self.unanswered
                 .push(first_ms.is_none_or(|first_ms| first_ms > snapshot.range.start_ms));
         }
         let hours = window_hour(snapshot.range.start_ms)..=window_hour(snapshot.range.end_ms);
+        self.filed_hours.clear();
         self.windows.clear();
         if !snapshot.range.is_empty() {
-            state.sealed.put_filed_hours(hours, snapshot.applied, &mut self.windows);
+            state.sealed.put_filed_hours(hours, snapshot.applied, &mut self.filed_hours);
         }
-        let (first, last) = (batch[0].series, batch[batch.len() - 1].series);
-        for i in 0..self.windows.len() {
-            if self.look().is_break() {
-                return Ok(());
+        for i in 0..self.filed_hours.len() {
+            let (hour, has_late) = self.filed_hours[i];
+            let window = FiledWindow::new(state, hour, has_late);
+            if !snapshot.plan.needs(window.range) {
+                continue;
             }
-            let hour = self.windows[i].0;
-            let (from, to) = (ChunkKey::first(hour, first), ChunkKey::first(hour, last + 1));
-            for (key, value) in state.sealed.in_memory(from, to) {
-                if self.look().is_break() {
-                    return Ok(());
-                }
-                if let Ok(place) = batch.binary_search_by_key(&key.series, |found| found.series) {
-                    self.take(snapshot, place, &batch[place], *key, value)?;
+            self.take_unstored(state, hour, snapshot, batch)?;
+            if batch.iter().zip(&self.unanswered).any(|(found, is)| window.may_have(found, *is)) {
+                self.windows.push(window);
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the sealed chunks of a window that are still in memory.
+    fn take_unstored(
+        &mut self,
+        state: &State,
+        hour: i32,
+        snapshot: &ScanSnapshot,
+        batch: &[SelectedSeries],
+    ) -> Result<(), Interruption> {
+        let chunks_of = |run: &[SelectedSeries]| {
+            let (first, last) = (run[0].series, run[run.len() - 1].series);
+            state.sealed.in_memory(ChunkKey::first(hour, first), ChunkKey::first(hour, last + 1))
+        };
+        if chunks_of(batch).next().is_none() {
+            return Ok(());
+        }
+        let mut start = 0;
+        for run in batch.chunk_by(|a, b| b.series - a.series <= GAP_MAX) {
+            for (key, value) in chunks_of(run) {
+                if let Ok(at) = run.binary_search_by_key(&key.series, |found| found.series) {
+                    self.take(snapshot, start + at, &run[at], *key, value)?;
                 }
             }
+            start += run.len();
         }
         Ok(())
     }
@@ -193,79 +279,83 @@ impl Chunks {
         };
         if is_wanted(first_ms) {
             let bytes = start..self.bytes.len();
-            self.found.push(Chunk { place, first_ms, kind: ChunkKind::InOrder, content, bytes });
+            let range = TimeRange::new(first_ms, found.last_ms);
+            self.found.push(Chunk { place, range, kind: ChunkKind::InOrder, content, bytes });
         }
         Some(first_ms)
     }
 
-    /// Reads the windows of the store, passing over what lies between refs that are far from each other. `false` when
-    /// something lies beyond `reach`.
     fn take_from_store(
         &mut self,
-        head: &Head,
+        cursor: &mut dyn StateCursor,
+        state_id: u64,
         snapshot: &ScanSnapshot,
         batch: &[SelectedSeries],
-        reach: Reach,
-    ) -> Result<bool, OpError> {
-        let windows = std::mem::take(&mut self.windows);
-        let all: Vec<usize> = (0..batch.len()).collect();
-        let unanswered: Vec<usize> =
-            all.iter().copied().filter(|place| self.unanswered[*place]).collect();
-        let wanted = |has_late: bool| if has_late { &all[..] } else { &unanswered[..] };
-        let store = head.store();
-        let is_close = |a: &usize, b: &usize| batch[*b].series - batch[*a].series <= GAP_MAX;
-        let key = |hour, series| ChunkKey::first(hour, series).encode(store.state_id).to_vec();
-        let ranges = windows.iter().flat_map(|(hour, has_late)| {
-            wanted(*has_late).chunk_by(is_close).map(move |run| {
-                let (first, last) = (batch[run[0]].series, batch[run[run.len() - 1]].series);
-                key(*hour, first)..key(*hour, last + 1)
-            })
-        });
-        let mut ranges = ranges.peekable();
-        let mut outcome = Ok(());
-        let (mut left, mut places) = (windows.iter(), &[][..]);
-        let mut current = None;
-        let mut visit = |key: &[u8], value: &[u8]| {
-            if self.look().is_break() {
-                return ControlFlow::Break(());
+    ) -> Result<(), Interruption> {
+        for i in 0..self.windows.len() {
+            let window = self.windows[i];
+            if window.content.has_chunks {
+                self.take_stored(cursor, state_id, window, snapshot, batch)?;
             }
-            let Some(key) = ChunkKey::decode(key) else { return ControlFlow::Continue(()) };
-            if current != Some(key.filed_hour()) {
-                current = Some(key.filed_hour());
-                let window = left.find(|(hour, _)| *hour == key.filed_hour());
-                places = window.map_or(&[][..], |(_, has_late)| wanted(*has_late));
+            if window.content.has_blocks {
+                let (hour, left_by) = (window.hour, left_by(&snapshot.closed, window.hour));
+                let blocks = BlockWindow { state_id, hour, range: snapshot.range, left_by };
+                let is_wanted =
+                    |place: usize| self.unanswered[place] && window.may_have(&batch[place], true);
+                let rows = self.blocks.read(cursor, blocks, is_wanted);
+                self.count_reads(rows)?;
             }
-            while let [place, rest @ ..] = places
-                && batch[*place].series < key.series
-            {
-                places = rest;
-            }
-            if let Some(place) = places.first().filter(|at| batch[**at].series == key.series) {
-                outcome = self.take(snapshot, *place, &batch[*place], key, value);
-            }
-            if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        };
-        let scanned = match reach {
-            // To begin a read costs more than all that a series has.
-            _ if ranges.peek().is_none() => Ok(true),
-            Reach::Store => {
-                let scanned = store.store.scan_ranges(Column::Chunks, &mut ranges, &mut visit);
-                scanned.map(|()| true)
-            }
-            Reach::AtHand { .. } => {
-                store.store.scan_ranges_at_hand(Column::Chunks, &mut ranges, &mut visit)
-            }
-        };
-        let is_whole = scanned.map_err(|error| {
-            store.note(&error);
-            unreadable(&error)
-        })?;
-        outcome.map_err(|key| damaged(head, key))?;
-        self.windows = windows;
-        Ok(is_whole && !self.has_more)
+        }
+        self.blocks.damaged().first().map_or(Ok(()), |key| Err(Interruption::Damaged(*key)))
     }
 
-    /// Takes a sealed chunk, if it is in the snapshot. Fails with the key of a damaged one.
+    /// Takes the chunks of a window in the store. Steps over those of other series where that is cheaper than a seek.
+    fn take_stored(
+        &mut self,
+        cursor: &mut dyn StateCursor,
+        state_id: u64,
+        window: FiledWindow,
+        snapshot: &ScanSnapshot,
+        batch: &[SelectedSeries],
+    ) -> Result<(), Interruption> {
+        // Whose chunk the cursor is at, and how many chunks the previous series had.
+        let (mut cursor_series, mut chunks) = (None, 0);
+        for (place, found) in batch.iter().enumerate() {
+            if !window.may_have(found, self.unanswered[place]) || cursor_series > Some(found.series)
+            {
+                continue;
+            }
+            let between = cursor_series.map(|at| (found.series - at).saturating_mul(chunks.max(1)));
+            let first_key = || ChunkKey::first(window.hour, found.series).encode(state_id);
+            if between.is_none_or(|between| between > SEEK_CHUNKS) {
+                cursor.seek(&first_key());
+            }
+            let mut skipped = 0;
+            chunks = 0;
+            cursor_series = loop {
+                let Some((key, value)) = cursor.row() else { return Ok(()) };
+                // Behind the chunks come the window's blocks, or the next window.
+                let key = ChunkKey::decode(key).filter(|key| key.filed_hour() == window.hour);
+                let Some(key) = key else { return Ok(()) };
+                match key.series.cmp(&found.series) {
+                    Ordering::Greater => break Some(key.series),
+                    Ordering::Equal => {
+                        self.take(snapshot, place, found, key, value)?;
+                        chunks += 1;
+                        cursor.advance();
+                    }
+                    Ordering::Less if skipped > SEEK_CHUNKS => cursor.seek(&first_key()),
+                    Ordering::Less => {
+                        skipped += 1;
+                        cursor.advance();
+                    }
+                }
+            };
+        }
+        Ok(())
+    }
+
+    /// Takes a sealed chunk, if it is in the snapshot and needed.
     fn take(
         &mut self,
         snapshot: &ScanSnapshot,
@@ -273,58 +363,42 @@ impl Chunks {
         found: &SelectedSeries,
         key: ChunkKey,
         value: &[u8],
-    ) -> Result<(), ChunkKey> {
+    ) -> Result<(), Interruption> {
+        self.count_reads(1)?;
         if key.first_ms > snapshot.range.end_ms.min(found.last_ms) {
             return Ok(());
         }
-        let sealed = SealedChunk::decode(key, value).ok_or(key)?;
+        let sealed = SealedChunk::decode(key, value).ok_or(Interruption::Damaged(key))?;
         let origin = sealed.origin;
         let is_newer = origin.kind == ChunkKind::OutOfOrder && origin.sealed_at > snapshot.applied;
         let has_left = origin.sealed_at <= left_by(&snapshot.closed, key.hour);
-        if sealed.last_ms >= snapshot.range.start_ms && !is_newer && !has_left {
+        let range = TimeRange::new(key.first_ms, sealed.last_ms);
+        // A late histogram between the windows still affects the reset hint of the next one.
+        let is_needed = origin.content == ChunkContent::Histograms || snapshot.plan.needs(range);
+        if sealed.last_ms >= snapshot.range.start_ms && is_needed && !is_newer && !has_left {
             let start = self.bytes.len();
             self.bytes.extend_from_slice(sealed.chunk);
             let bytes = start..self.bytes.len();
-            let (first_ms, kind, content) = (key.first_ms, origin.kind, origin.content);
-            self.found.push(Chunk { place, first_ms, kind, content, bytes });
+            self.found.push(Chunk {
+                place,
+                range,
+                kind: origin.kind,
+                content: origin.content,
+                bytes,
+            });
         }
-        Ok(())
-    }
-
-    /// Appends the samples in the snapshot of the series at `place`, ascending.
-    pub(crate) fn decode(
-        &mut self,
-        place: usize,
-        found: &SelectedSeries,
-        late: Option<&LateOfSeries>,
-        snapshot: &ScanSnapshot,
-        block: &mut SampleBlock,
-    ) -> Result<(), OpError> {
-        let chunks = &self.found[self.of[place].clone()];
-        let range = snapshot.range.start_ms..=snapshot.range.end_ms.min(found.last_ms);
-        self.decoder.begin(range, block);
-        for chunk in chunks {
-            let part = EncodedChunk {
-                first_ms: chunk.first_ms,
-                is_late: chunk.kind == ChunkKind::OutOfOrder,
-                content: chunk.content,
-                bytes: &self.bytes[chunk.bytes.clone()],
-            };
-            self.decoder.add(&part, block).ok_or_else(|| {
-                let key = ChunkKey::new(found.series, chunk.first_ms);
-                OpError::new(FailureKind::Corrupt, DAMAGED, format!("{key:?} cannot be decoded"))
-            })?;
-        }
-        if let Some(late) = late {
-            self.decoder.add_late(late, block);
-        }
-        self.decoder.finish(block);
         Ok(())
     }
 }
 
 /// The id of damage in stored chunks.
 const DAMAGED: &str = "err-varve-chunk-damaged";
+
+/// The error for a chunk or block that has the right checksum and cannot be decoded.
+pub(super) fn undecodable(series: u32, first_ms: TimestampMs) -> OpError {
+    let key = ChunkKey::new(series, first_ms);
+    OpError::new(FailureKind::Corrupt, DAMAGED, format!("{key:?} cannot be decoded"))
+}
 
 pub(crate) fn damaged(head: &Head, key: ChunkKey) -> OpError {
     head.note_damage();

@@ -1,6 +1,6 @@
-//! From the chunks of one series to its samples in a block: decoded, merged, and cut to the range.
+//! From the chunks and blocks of one series to its samples: decoded, merged, and cut to the range.
 //!
-//! Floats go straight into the block's columns; only late samples have to be brought into order there.
+//! Floats go straight into the columns of the [`SampleBlock`]; only late samples have to be brought into order there.
 //! Histograms are gathered first, since a chunk of them holds several layouts.
 
 use std::ops::RangeInclusive;
@@ -9,13 +9,19 @@ use std::sync::Arc;
 use model::chunk::histogram::Columns;
 use model::chunk::{histogram, xor};
 use model::histogram::ResetHint;
-use model::{Histogram, TimestampMs};
-use promql::source::{HistogramColumns, SampleBlock};
+use model::{Histogram, TimeRange, TimestampMs};
+use promql::source::{HistogramColumns, ReusableBuffer, SampleBlock, capacity_bytes};
 
+use crate::blocks::Block;
 use crate::histograms::HistogramSample;
 use crate::sealed_chunks::ChunkContent;
+use crate::select::pieces::Piece;
+use crate::select::plan::ScanPlan;
 use crate::select::scan::LateOfSeries;
 use crate::start_timestamps::{StartRun, start_at, take_runs};
+use blocks::BlockDecoder;
+
+mod blocks;
 
 /// What [`GatheredHistogram::part`] is for late samples that no chunk holds.
 const NO_PART: u32 = u32::MAX;
@@ -23,6 +29,8 @@ const NO_PART: u32 = u32::MAX;
 /// Decodes series one after the other; buffers are kept.
 #[derive(Debug)]
 pub(crate) struct Decoder {
+    plan: ScanPlan,
+    blocks: BlockDecoder,
     /// Timestamps that are wanted.
     range: RangeInclusive<TimestampMs>,
     /// Where the series begins in the block's floats.
@@ -39,7 +47,7 @@ pub(crate) struct Decoder {
 }
 
 /// A chunk of the series.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct EncodedChunk<'a> {
     pub(crate) first_ms: TimestampMs,
     /// Whether it was an out-of-order buffer.
@@ -58,6 +66,8 @@ struct GatheredHistogram {
 impl Default for Decoder {
     fn default() -> Self {
         Self {
+            plan: ScanPlan::ALL,
+            blocks: BlockDecoder::default(),
             range: 0..=0,
             start: 0,
             parts: 0,
@@ -71,7 +81,19 @@ impl Default for Decoder {
     }
 }
 
+impl ReusableBuffer for Decoder {
+    fn recycle(&mut self) -> usize {
+        (self.merged, self.runs, self.columns, self.histograms) = Default::default();
+        self.blocks.bytes() + 2 * capacity_bytes(&self.early.0)
+    }
+}
+
 impl Decoder {
+    /// From now on, may leave out what `plan` does not need.
+    pub(crate) const fn follow(&mut self, plan: ScanPlan) {
+        self.plan = plan;
+    }
+
     /// Begins a series, of which only what lies in `range` is wanted.
     pub(crate) fn begin(&mut self, range: RangeInclusive<TimestampMs>, block: &SampleBlock) {
         self.range = range;
@@ -79,6 +101,43 @@ impl Decoder {
         self.parts = 0;
         self.has_late = false;
         self.histograms.clear();
+    }
+
+    /// Adds a chunk or a block. Fails with the first timestamp of a damaged one.
+    pub(super) fn add_piece(
+        &mut self,
+        piece: &Piece<'_>,
+        block: &mut SampleBlock,
+    ) -> Result<(), TimestampMs> {
+        let added = match piece {
+            Piece::Chunk { chunk, .. } => self.add(chunk, block),
+            Piece::Block(stored) => self.add_block(stored, block),
+        };
+        added.ok_or(piece.range().start_ms)
+    }
+
+    /// Adds a block; `None` when it is damaged.
+    pub(crate) fn add_block(&mut self, stored: &Block<'_>, block: &mut SampleBlock) -> Option<()> {
+        let (before, range) =
+            (block.values.len(), TimeRange::new(*self.range.start(), *self.range.end()));
+        self.blocks.decode(stored, range, self.plan.windows.as_ref(), block)?;
+        if !stored.start_runs.is_empty() {
+            take_runs(stored.start_runs, &mut self.runs)?;
+            self.add_starts(before, block);
+        }
+        if !block.starts_ms.is_empty() {
+            block.starts_ms.resize(block.values.len(), 0);
+        }
+        Some(())
+    }
+
+    /// Gives the floats from position `from` on their start timestamps.
+    fn add_starts(&self, from: usize, block: &mut SampleBlock) {
+        if self.plan.needs_starts {
+            block.starts_ms.resize(from, 0);
+            let times = block.timestamps_ms[from..].iter();
+            block.starts_ms.extend(times.map(|t| start_at(&self.runs, *t)));
+        }
     }
 
     /// Adds a chunk; `None` when it is damaged.
@@ -91,9 +150,7 @@ impl Decoder {
                 let chunk = take_runs(part.bytes, &mut self.runs)?;
                 let before = block.values.len();
                 self.add_floats(part.first_ms, chunk, block)?;
-                block.starts_ms.resize(before, 0);
-                let times = block.timestamps_ms[before..].iter();
-                block.starts_ms.extend(times.map(|t| start_at(&self.runs, *t)));
+                self.add_starts(before, block);
                 Some(())
             }
             ChunkContent::Histograms => self.add_histograms(part.bytes),
@@ -214,6 +271,10 @@ impl Decoder {
     fn trim(&self, block: &mut SampleBlock) {
         let SampleBlock { timestamps_ms, values, starts_ms, .. } = block;
         let (start, range) = (self.start, &self.range);
+        let is_wanted = |t: Option<&TimestampMs>| t.is_none_or(|t| range.contains(t));
+        if is_wanted(timestamps_ms.get(start)) && is_wanted(timestamps_ms.last()) {
+            return;
+        }
         let after = start + timestamps_ms[start..].partition_point(|t| t <= range.end());
         timestamps_ms.truncate(after);
         values.truncate(after);

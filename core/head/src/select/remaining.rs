@@ -17,12 +17,9 @@ use promql::source::{SampleScan, SampleSource, Selection};
 use crate::head::Head;
 use crate::select::evicted::EvictedSelection;
 use crate::select::matching::{self, Search};
-use crate::select::scan::HeadScan;
+use crate::select::plan::ScanPlan;
+use crate::select::scan::{HeadScan, ScanCost};
 use crate::state::State;
-
-/// Chunks of one head that may be looked at for an answer at once: all of one series in two windows, at a sample every
-/// ten seconds, twice over. Each has up to 120 samples, which take about a microsecond.
-const CHUNKS_AT_HAND_MAX: usize = 32;
 
 /// The rest of a fragment with its selection, which is read once.
 #[derive(Debug)]
@@ -34,8 +31,8 @@ pub struct RemainingFragment<'a> {
     evicted: Option<EvictedSelection<'a>>,
     /// Until then with all series of these pages, which is how much there is to do.
     series: usize,
-    /// About how many samples they have, if they are at hand.
-    samples: usize,
+    /// What is left to do for them, if they are at hand.
+    cost: ScanCost,
     resume_point: Option<ResumePoint>,
     complete: TimeRange,
 }
@@ -65,7 +62,7 @@ impl<'a> RemainingFragment<'a> {
             _ => Some(Cow::Owned(fragment.after(skipped))),
         };
         let begun = fragment.as_ref().map(|rest| {
-            head.begin_scan(state, search, rest.needs(), rest.page(), rest.looks_at_newest_only())
+            head.begin_scan(state, search, rest.needs(), rest.page(), ScanPlan::of(rest))
         });
         let (scan, evicted) = begun.unzip();
         let evicted = evicted.filter(|evicted| !evicted.is_empty());
@@ -82,11 +79,11 @@ impl<'a> RemainingFragment<'a> {
         };
         let complete = TimeRange::new(start_ms, TimeRange::ALL.end_ms);
         let scan = RefCell::new(scan);
-        Self { fragment, scan, evicted, series, samples: 0, resume_point, complete }
+        Self { fragment, scan, evicted, series, cost: ScanCost::default(), resume_point, complete }
     }
 
     /// As [`RemainingFragment::new`], if all that matters is at hand then: the newest sample of each series, or a few
-    /// chunks in memory. `None` also when more than `checked_max` series would have to be looked at to find out.
+    /// chunks and blocks in memory. `None` also when more than `checked_max` series would have to be looked at to find out.
     #[must_use]
     pub fn at_hand(
         head: &'a Head,
@@ -108,7 +105,7 @@ impl<'a> RemainingFragment<'a> {
         // Chunks are gathered under locks of their own.
         drop(state);
         if let Some(scan) = remaining.scan.get_mut() {
-            remaining.samples = scan.gather_at_hand(CHUNKS_AT_HAND_MAX)?;
+            remaining.cost = scan.gather_at_hand()?;
         }
         Some(remaining)
     }
@@ -159,10 +156,12 @@ impl<'a> RemainingFragment<'a> {
         self.fragment().map_or(0, |fragment| self.series.saturating_mul(fragment.grid.steps))
     }
 
-    /// About how many samples are looked at to compute them, if the fragment is at hand.
+    /// About how many nanoseconds it takes to decode the samples and compute these values, if the fragment is at hand.
     #[must_use]
     pub fn looks(&self) -> usize {
-        self.fragment().map_or(0, |fragment| fragment.looks(self.series, self.samples))
+        let ScanCost { samples, decoding_ns } = self.cost;
+        self.fragment()
+            .map_or(0, |rest| rest.looks(self.series, samples).saturating_add(decoding_ns))
     }
 
     /// How many series there are, whose labels may have to be written. For `count_values` each value becomes a label.

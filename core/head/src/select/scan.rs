@@ -1,8 +1,8 @@
-//! The samples of a selection, a few hundred series at a time.
+//! The samples of a selection, gathered for a batch of series at a time, and decoded in parts that fit the CPU's cache.
 //!
 //! When a scan starts it notes each series' newest timestamp. Samples in order only ever come with
 //! newer ones, so that number marks, for as long as the scan lasts, which of them it may see,
-//! wherever they have moved meanwhile: open chunk, sealed and in memory, or in the store. Late
+//! wherever they have moved meanwhile: open chunk, sealed and in memory, in the store, or in a block. Late
 //! samples are copied at the start, and chunks of late samples that were sealed afterwards are
 //! known by their log index. So a scan sees one instant, and holds the lock only to copy.
 
@@ -12,6 +12,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use model::closed_days::ClosedDays;
+use model::storage::ReadMode;
 use model::{FailureKind, Labels, SeriesRef, TimeRange, TimestampMs};
 use promql::ast::Grouping;
 use promql::bind::GroupMap;
@@ -19,22 +20,45 @@ use promql::fragment::SeriesPage;
 use promql::meter::Meter;
 use promql::op::{OpError, OperatorRuntime};
 use promql::roster::{Roster, SharedRoster, labels_bytes};
-use promql::source::{SampleBlock, SampleScan};
+use promql::source::{PooledBuffer, SampleBlock, SampleScan};
+use smallvec::SmallVec;
 
+use crate::blocks::{MetricHash, MetricHashes};
 use crate::head::Head;
 use crate::histograms::HistogramSample;
 use crate::late_samples::LateSample;
 use crate::pages::Page;
 use crate::sealed_chunks::window_hour;
-use crate::select::chunks::{Chunks, GAP_MAX, Reach};
+use crate::select::chunks::{GAP_MAX, undecodable};
 use crate::select::evicted::EvictedSelection;
+use crate::select::plan::ScanPlan;
 use crate::select::scan_labels::ScanLabels;
 use crate::start_timestamps::{StartRun, start_at};
 use crate::state::State;
+use batch::Batch;
 
-/// Series whose chunks are gathered together.
+mod batch;
+
+pub(crate) use batch::ScanCost;
+
+/// Series whose chunks and blocks are gathered together, at most.
 const BATCH_SERIES: usize = 512;
-/// How many floats one histogram stands for where a block's size is limited.
+/// The same at least, so that a row of blocks is not read again for each of its series.
+const BATCH_SERIES_MIN: usize = 32;
+/// Series times windows in a batch, for each metric in it. So many blocks take under a megabyte, and stay in the CPU's cache
+/// until they are decoded. Each batch costs a seek for each window and metric.
+const BATCH_BLOCKS: usize = 1024;
+/// For how many metrics a batch grows.
+const BATCH_METRICS_MAX: usize = 16;
+/// Series times windows beyond which a scan would only displace what smaller ones have in the store's cache.
+const CACHED_BLOCKS_MAX: usize = 16_384;
+/// Series that may be gathered for an answer at once.
+const AT_HAND_SERIES_MAX: usize = 32;
+/// The same for series times windows: a day of a dozen series.
+const AT_HAND_BLOCKS_MAX: usize = 176;
+/// Samples that are decoded before kernels run over them: 64 KiB with their timestamps.
+const DECODED_SAMPLES: usize = 4096;
+/// How many floats one histogram or rollup stands for where a block's size is limited.
 const HISTOGRAM_FLOATS: usize = 16;
 
 /// A running scan over one head.
@@ -42,12 +66,13 @@ const HISTOGRAM_FLOATS: usize = 16;
 pub(crate) struct HeadScan<'a> {
     head: &'a Head,
     snapshot: ScanSnapshot,
-    /// Whether of each series only the newest sample in range matters.
-    newest_only: bool,
+    /// How many windows in its range had sealed samples at the start; at least 1.
+    windows: usize,
     series: Vec<SelectedSeries>,
     next: usize,
     late: BTreeMap<u32, LateOfSeries>,
-    chunks: Chunks,
+    /// Taken on first use: a worker starts the scans of all its heads before it runs one.
+    batch: Option<PooledBuffer<Batch>>,
     /// Where the series begin whose chunks are gathered, and which of them are still to be decoded.
     gathered: (usize, Range<usize>),
     labels: ScanLabels<'a>,
@@ -58,6 +83,10 @@ pub(crate) struct HeadScan<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SelectedSeries {
     pub(crate) series: u32,
+    /// Locates its blocks. Only a scan that may read them sets it.
+    pub(crate) metric: MetricHash,
+    /// It has no samples in earlier windows.
+    pub(crate) first_hour: i32,
     pub(crate) last_ms: TimestampMs,
     /// The newest sample's, if that is a float.
     pub(crate) last_bits: u64,
@@ -86,16 +115,28 @@ pub(crate) struct ScanSnapshot {
     pub(crate) closed: ClosedDays,
     /// The log index of the last command.
     pub(crate) applied: u64,
+    /// Which of them it needs.
+    pub(crate) plan: ScanPlan,
 }
 
 impl ScanSnapshot {
-    fn new(state: &State, range: TimeRange) -> Self {
+    fn new(state: &State, range: TimeRange, plan: ScanPlan) -> Self {
         let range = state.held(range);
         let closed = match window_hour(range.start_ms) < state.sealed.closed.left_before() {
             true => state.closed.clone(),
             false => ClosedDays::default(),
         };
-        Self { range, closed, applied: state.counters.applied }
+        Self { range, closed, applied: state.counters.applied, plan }
+    }
+
+    /// The times at which a series may have samples in the snapshot.
+    pub(crate) fn range_of(&self, found: &SelectedSeries) -> TimeRange {
+        TimeRange::new(self.range.start_ms, self.range.end_ms.min(found.last_ms))
+    }
+
+    /// Whether all that is needed of a series is the newest sample, which is noted in `found`.
+    const fn is_answered(&self, found: &SelectedSeries) -> bool {
+        self.plan.newest_only && found.last_ms <= self.range.end_ms && found.newest_is_float
     }
 }
 
@@ -111,16 +152,11 @@ impl SelectedSeries {
     ) -> Option<Self> {
         let open = page.open(at);
         let (last_ms, last_bits) = (open.last_ms(), open.last_bits());
-        let overlaps =
-            last_ms >= range.start_ms && page.series(at).first_hour() <= window_hour(range.end_ms);
+        let (metric, first_hour) = (MetricHash::default(), page.series(at).first_hour());
+        let overlaps = last_ms >= range.start_ms && first_hour <= window_hour(range.end_ms);
         let may_have_left = last_ms < left_before_ms && open.samples() == 0;
         let newest_is_float = open.newest_is_float() && !may_have_left;
-        overlaps.then_some(Self { series, last_ms, last_bits, newest_is_float })
-    }
-
-    /// Whether its newest sample, which is noted here, is the newest one at `at_ms`.
-    const fn answers(&self, at_ms: TimestampMs) -> bool {
-        self.last_ms <= at_ms && self.newest_is_float
+        overlaps.then_some(Self { series, metric, first_hour, last_ms, last_bits, newest_is_float })
     }
 }
 
@@ -131,19 +167,27 @@ impl<'a> HeadScan<'a> {
         state: &State,
         refs: &[u32],
         range: TimeRange,
-        newest_only: bool,
+        plan: ScanPlan,
     ) -> Self {
-        let snapshot = ScanSnapshot::new(state, range);
-        let series: Vec<SelectedSeries> = in_range(state, refs, snapshot.range).collect();
-        let late = late_of(state, &series);
+        let snapshot = ScanSnapshot::new(state, range, plan);
+        let mut series: Vec<SelectedSeries> = in_range(state, refs, snapshot.range).collect();
+        let mut hashes = MetricHashes::default();
+        for found in series.iter_mut().filter(|found| !snapshot.is_answered(found)) {
+            let of_labels = || hashes.of(&state.index, state.pages.pairs(found.series));
+            found.metric = plan.metric.unwrap_or_else(of_labels);
+        }
+        let late = late_of(state, &series, plan.needs_starts);
+        let hours = state.sealed.windows().range(window_hour(snapshot.range.start_ms)..);
+        let last_hour = window_hour(snapshot.range.end_ms);
+        let windows = hours.take_while(|(hour, _)| **hour <= last_hour).count().max(1);
         Self {
             head,
             snapshot,
-            newest_only,
+            windows,
             series,
             next: 0,
             late,
-            chunks: Chunks::default(),
+            batch: None,
             gathered: (0, 0..0),
             labels: ScanLabels::new(head),
             roster: OnceCell::new(),
@@ -170,7 +214,9 @@ impl<'a> HeadScan<'a> {
             if page.is_some_and(|page| !page.contains(state.index.texts(pairs))) {
                 return Ok(());
             }
-            self.series.push(found);
+            let of_labels = || MetricHashes::default().of(&state.index, pairs);
+            let metric = self.snapshot.plan.metric.unwrap_or_else(of_labels);
+            self.series.push(SelectedSeries { metric, ..found });
             let bytes = size_of_val(&found) + self.labels.keep(found.series, pairs);
             meter.as_mut().map_or(Ok(()), |meter| meter.charge(bytes))
         });
@@ -192,28 +238,53 @@ impl<'a> HeadScan<'a> {
         self.series.len()
     }
 
-    /// About how many samples there are to read, if all of them are at hand: noted here already, or in at most
-    /// `chunks_max` chunks in memory, which are gathered now.
-    pub(crate) fn gather_at_hand(&mut self, chunks_max: usize) -> Option<usize> {
-        let end_ms = self.snapshot.range.end_ms;
-        let answers = |found: &&SelectedSeries| self.newest_only && found.answers(end_ms);
-        let (series, noted) = (self.series.len(), self.series.iter().filter(answers).count());
+    /// What is left to do, if all samples are at hand: noted here already, or in a few chunks and blocks in memory, which
+    /// are gathered now.
+    pub(crate) fn gather_at_hand(&mut self) -> Option<ScanCost> {
+        let series = self.series.len();
+        let noted = self.series.iter().filter(|found| self.snapshot.is_answered(found)).count();
         if noted == series {
-            return Some(noted);
+            return Some(ScanCost { samples: noted, decoding_ns: 0 });
         }
-        let has_histograms = self.late.values().any(|late| !late.histograms.is_empty());
-        if noted > 0 || series > chunks_max || has_histograms {
+        let is_large = series > AT_HAND_SERIES_MAX || series * self.windows > AT_HAND_BLOCKS_MAX;
+        if noted > 0 || is_large || self.late.values().any(|late| !late.histograms.is_empty()) {
             return None;
         }
-        let reach = Reach::AtHand { chunks_max };
-        // Damage is found again, and reported, by whoever reads the chunks then.
-        let gathered = self.chunks.gather(self.head, &self.snapshot, &self.series, reach);
-        if !matches!(gathered, Ok(true)) {
+        // The scan that follows finds damage again, and reports it.
+        if !matches!(self.gather(0..series, ReadMode::AtHand), Ok(true)) {
             return None;
         }
-        (self.next, self.gathered) = (series, (0, 0..series));
-        let late: usize = self.late.values().map(|late| late.floats.len()).sum();
-        self.chunks.samples().map(|samples| samples + late)
+        let mut cost = self.batch.as_ref()?.cost(&self.snapshot, &self.series)?;
+        cost.samples += self.late.values().map(|late| late.floats.len()).sum::<usize>();
+        Some(cost)
+    }
+
+    /// Gathers the series at `places`; `false` if they are not at hand.
+    fn gather(&mut self, places: Range<usize>, mode: ReadMode) -> Result<bool, OpError> {
+        let batch = self.batch.get_or_insert_with(Batch::pooled);
+        let is_whole =
+            batch.gather(self.head, &self.snapshot, &self.series[places.clone()], mode)?;
+        if is_whole {
+            (self.next, self.gathered) = (places.end, (places.start, places));
+        }
+        Ok(is_whole)
+    }
+
+    /// The series to gather next.
+    fn next_batch(&self) -> Range<usize> {
+        let rest = self.series[self.next..].iter().take(BATCH_SERIES);
+        let (mut end, mut metrics) = (self.next, SmallVec::<[_; BATCH_METRICS_MAX]>::new());
+        for found in rest.take_while(|found| !self.snapshot.is_answered(found)) {
+            if metrics.len() < BATCH_METRICS_MAX && !metrics.contains(&found.metric) {
+                metrics.push(found.metric);
+            }
+            end += 1;
+            let series = end - self.next;
+            if series >= BATCH_SERIES_MIN && series * self.windows >= BATCH_BLOCKS * metrics.len() {
+                break;
+            }
+        }
+        self.next..end
     }
 
     /// The series, in the order of the roster.
@@ -221,11 +292,10 @@ impl<'a> HeadScan<'a> {
         self.series.iter().map(|found| SeriesRef(found.series)).collect()
     }
 
-    /// Answers series from their newest sample as far as it lies in the range; returns the others.
-    fn take_newest(&mut self, samples_hint: usize, block: &mut SampleBlock) -> Range<usize> {
-        let end_ms = self.snapshot.range.end_ms;
+    /// Answers series from their newest sample as far as it lies in the range.
+    fn take_newest(&mut self, samples_hint: usize, block: &mut SampleBlock) {
         while let Some(found) = self.series.get(self.next).copied() {
-            if !found.answers(end_ms) || block.values.len() >= samples_hint {
+            if !self.snapshot.is_answered(&found) || block.values.len() >= samples_hint {
                 break;
             }
             let start_ms = self.late.get(&found.series).map_or(0, |late| late.newest_start_ms);
@@ -238,25 +308,22 @@ impl<'a> HeadScan<'a> {
             block.close_series(roster_index(self.next));
             self.next += 1;
         }
-        let rest = &self.series[self.next..];
-        let others =
-            rest.iter().take(BATCH_SERIES).take_while(|found| !found.answers(end_ms)).count();
-        self.next..self.next + others
     }
 
     /// Decodes gathered series until the block has enough.
     fn decode(&mut self, samples_hint: usize, block: &mut SampleBlock) -> Result<(), OpError> {
+        let Some(batch) = &mut self.batch else { return Ok(()) };
         let (start, places) = &mut self.gathered;
         for at in places.by_ref() {
             let found = &self.series[at];
             let late = self.late.get(&found.series);
-            let before = (block.values.len(), block.histograms.values.len());
-            self.chunks.decode(at - *start, found, late, &self.snapshot, block)?;
-            if before != (block.values.len(), block.histograms.values.len()) {
+            let before = block.len();
+            let decoded = batch.decode(at - *start, found, late, &self.snapshot, block);
+            decoded.map_err(|first_ms| undecodable(found.series, first_ms))?;
+            if block.len() > before {
                 block.close_series(roster_index(at));
             }
-            // Floats of a whole batch are few bytes; histograms of one are not.
-            if block.histograms.values.len() * HISTOGRAM_FLOATS >= samples_hint {
+            if is_full(block, samples_hint) {
                 break;
             }
         }
@@ -306,21 +373,18 @@ impl SampleScan for HeadScan<'_> {
             return Err(error.clone());
         }
         block.clear();
-        let is_full = |block: &SampleBlock| {
-            let histograms = block.histograms.values.len() * HISTOGRAM_FLOATS;
-            block.values.len() + histograms >= samples_hint
-        };
-        while self.has_more() && !is_full(block) {
+        let samples_hint = samples_hint.min(DECODED_SAMPLES);
+        let is_large = self.series.len() * self.windows > CACHED_BLOCKS_MAX;
+        let mode = if is_large { ReadMode::Uncached } else { ReadMode::Cached };
+        // Series that yield little take time too, and the caller checks for cancellation.
+        let pause_at = self.next + DECODED_SAMPLES;
+        while self.has_more() && !is_full(block, samples_hint) && self.next < pause_at {
             if self.gathered.1.is_empty() {
-                let batch = if self.newest_only {
-                    self.take_newest(samples_hint, block)
-                } else {
-                    self.next..(self.next + BATCH_SERIES).min(self.series.len())
-                };
-                let series = &self.series[batch.clone()];
-                self.chunks.gather(self.head, &self.snapshot, series, Reach::Store)?;
-                self.next = batch.end;
-                self.gathered = (batch.start, batch);
+                self.take_newest(samples_hint, block);
+                let places = self.next_batch();
+                if !places.is_empty() {
+                    self.gather(places, mode)?;
+                }
             }
             self.decode(samples_hint, block)?;
         }
@@ -331,8 +395,17 @@ impl SampleScan for HeadScan<'_> {
     }
 }
 
+const fn is_full(block: &SampleBlock, samples_hint: usize) -> bool {
+    let floats = block.values.len();
+    floats + (block.len() - floats) * HISTOGRAM_FLOATS >= samples_hint
+}
+
 /// What the selected series have beside their chunks.
-fn late_of(state: &State, series: &[SelectedSeries]) -> BTreeMap<u32, LateOfSeries> {
+fn late_of(
+    state: &State,
+    series: &[SelectedSeries],
+    needs_starts: bool,
+) -> BTreeMap<u32, LateOfSeries> {
     let mut all = BTreeMap::<u32, LateOfSeries>::new();
     // Not all that there are: a query may want one of a million series that have something.
     for run in series.chunk_by(|a, b| b.series - a.series <= GAP_MAX) {
@@ -349,7 +422,7 @@ fn late_of(state: &State, series: &[SelectedSeries]) -> BTreeMap<u32, LateOfSeri
             }
         }
     }
-    if !state.starts.is_empty() {
+    if needs_starts && !state.starts.is_empty() {
         for found in series {
             let Some(starts) = state.starts.of(found.series) else { continue };
             let late = all.entry(found.series).or_default();

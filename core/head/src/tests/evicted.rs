@@ -163,7 +163,7 @@ fn answers(head: &Arc<Head>, Question { tenant, matchers, range }: &Question) ->
     let groups =
         head.select(&selection).unwrap().groups(&by_zone, false, &mut Meter::new(&Unlimited));
     let groups = groups.unwrap();
-    let mut newest = drain_mixed(head.select_newest(&selection).unwrap());
+    let mut newest = drain_mixed(head.scan(&selection, None, NEWEST_ONLY).unwrap());
     newest.values_mut().for_each(|samples| *samples = samples.pop_last().into_iter().collect());
     let mut closed = closed_series(head, Day::of(range.start_ms.max(BASE_MS + 1))).unwrap();
     closed.sort_by_key(|series| series.series);

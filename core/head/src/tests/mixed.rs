@@ -287,7 +287,7 @@ proptest! {
         // Of each series the newest sample is there, too, when only that is asked for.
         let (tenant, source) = (TenantId::anonymous(), &*rig.head);
         let selection = Selection { tenant: &tenant, matchers: &[], range };
-        let newest = drain_mixed(source.select_newest(&selection).unwrap());
+        let newest = drain_mixed(source.scan(&selection, None, NEWEST_ONLY).unwrap());
         let last = |content: &Mixed| -> Vec<_> {
             let of = |(labels, own): (&Labels, &BTreeMap<_, _>)| (labels.clone(), own.clone().pop_last());
             content.iter().map(of).collect()

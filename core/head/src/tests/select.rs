@@ -90,9 +90,9 @@ fn range(start: i64, steps: usize) -> Fragment {
 
 #[test]
 fn more_chunks_than_a_few_are_not_at_hand() {
-    let rig = long_series(6_000, false);
+    let rig = long_series(48_000, false);
     let has = |steps| RemainingFragment::at_hand(&rig.head, &range(0, steps), None, 1).is_some();
-    assert_eq!([240, 960, 4_800, 6_000].map(has), [true, true, false, false]);
+    assert_eq!([240, 5_760, 48_000].map(has), [true, true, false]);
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn a_query_begins_anew_when_a_series_that_it_has_found_moves_before_its_labels_a
     let mut rig = TestHead::new();
     rig.write_known(&[(load(0, 0), BASE_MS, 0), (load(0, 1), BASE_MS, 0)]);
     let head = Arc::clone(&rig.head);
-    let scan = HeadScan::new(&head, &head.read(), &[0, 1], TimeRange::ALL, false);
+    let scan = HeadScan::new(&head, &head.read(), &[0, 1], TimeRange::ALL, ScanPlan::ALL);
     let version = head.read().version(SeriesRef(0)).unwrap();
     let copied_after = head.read().counters.applied;
     rig.apply(encode_release(&Release { copied_after, series: vec![version] }));

@@ -63,8 +63,9 @@ impl WindowCounter {
         let weights = histograms.values.iter().map(|it| if it.is_stale() { 0 } else { weight(it) });
         self.add_windows(&windows, histograms.timestamps_ms, weights);
         let SeriesRollups { ends_ms, rollups } = samples.rollups;
-        // One is read like a sample, of however many it is.
-        self.add_windows(&windows, ends_ms, rollups.iter().map(|it| u64::from(it.count > 0)));
+        // A rollup of the archive is read like one sample.
+        let weight_max = if samples.is_summarized { u64::MAX } else { 1 };
+        self.add_windows(&windows, ends_ms, rollups.iter().map(|it| it.count.min(weight_max)));
         let SeriesRollups { ends_ms, rollups } = samples.detailed_rollups;
         self.add_windows(
             &windows,

@@ -25,6 +25,10 @@ use crate::fragment::RangeFunction;
 use crate::source::SeriesRollups;
 use crate::tile::{ABSENT, is_absent};
 
+mod accuracy;
+
+pub use accuracy::RollupAccuracy;
+
 /// What the rollups in a window come to whose ends only move on. Recycled from series to series.
 #[derive(Debug, Default)]
 pub(super) struct SlidingRollup<R = Rollup> {
@@ -95,6 +99,10 @@ pub(super) fn run(
             RangeFunction::Changes => of.changes as f64,
             RangeFunction::Resets => of.resets as f64,
             RangeFunction::SumOverTime => of.sum,
+            // The average of a constant has no rounding error. Extremes that were not read are 0.
+            RangeFunction::AvgOverTime if of.min == of.max && of.min != 0.0 && !of.sum.is_nan() => {
+                of.min
+            }
             RangeFunction::AvgOverTime => of.sum / count,
             RangeFunction::CountOverTime => count,
             RangeFunction::MinOverTime => of.min,
@@ -122,7 +130,10 @@ fn rate_of(function: RateFunction, windows: &Windows, window: WindowSamples, of:
     });
     let mut difference = of.last - of.first;
     if function.is_counter {
-        difference += of.corrections;
+        // Adding 0 would change a negative zero.
+        if of.corrections != 0.0 {
+            difference += of.corrections;
+        }
         extrapolation = extrapolation.starting_at_zero(of.first, difference);
     }
     difference * function.per_window(extrapolation.factor())

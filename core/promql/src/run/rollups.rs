@@ -4,6 +4,7 @@ use model::FailureKind;
 use model::rollup::{CutGrid, RolledSeries};
 
 use super::{Blocks, FragmentSink};
+use crate::fragment::RollupNeeds;
 use crate::observe::StepCounts;
 use crate::op::OpError;
 use crate::tile::RollupsBuilder;
@@ -14,6 +15,7 @@ pub(super) fn run(
     out: &mut dyn FragmentSink,
 ) -> Result<Option<StepCounts>, OpError> {
     let (mut builder, mut rolled) = (RollupsBuilder::default(), RolledSeries::default());
+    blocks.needs = Some(RollupNeeds { cuts: *cuts, distributions: false });
     while blocks.next()? {
         let block = &blocks.block;
         for (i, series) in block.series.iter().enumerate() {
@@ -23,9 +25,11 @@ pub(super) fn run(
             if builder.is_full() {
                 out.tile(builder.take()?)?;
             }
-            let (timestamps_ms, values) = block.samples(i);
-            rolled.clear();
-            rolled.roll_up(timestamps_ms, values, cuts);
+            // A series has either rollups or samples.
+            let samples = block.series_samples(i);
+            samples.rollups.ends_ms.clone_into(&mut rolled.ends_ms);
+            samples.rollups.rollups.clone_into(&mut rolled.rollups);
+            rolled.roll_up(samples.timestamps_ms, samples.values, cuts);
             builder.push(*series, &rolled);
         }
     }

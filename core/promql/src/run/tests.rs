@@ -7,6 +7,7 @@ use crate::ast::{AggregateOp, BinaryOp};
 use crate::fragment::{MapStep, RangeFunction, ScalarOperand, SeriesPage, StoredPart};
 use crate::grid::Grid;
 use crate::memory::MemorySource;
+use crate::source::Selection;
 use crate::testing::{Ledger, Sent, fragment, labels, partial, run};
 use crate::tile::{ABSENT, RollupsView, SamplesView, TileView};
 

@@ -94,6 +94,7 @@ impl RowNode for WindowNode {
             rollups: SeriesRollups::default(),
             histogram_rollups: SeriesRollups::default(),
             detailed_rollups: SeriesRollups::default(),
+            is_summarized: false,
         };
         row.reset(self.steps);
         let has_value = self.kernel.run_series(samples, row.as_mut(), rt)?;
