@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::blast::join;
 use crate::clock::{Stopwatch, now_ms};
 use crate::fleet::Fleet;
-use crate::query::{QueryClient, seconds};
+use crate::query::{NO_CACHE, QueryClient, seconds};
 
 /// So slow an answer may be without delaying the next question of its thread.
 const ANSWER_MS: u32 = 80;
@@ -76,13 +76,13 @@ fn question(client: &QueryClient, number: u32, hosts: u32) -> anyhow::Result<(u1
     let (start, end) = (seconds(end_ms - 900_000), seconds(end_ms));
     let of_host = format!("{{instance=\"{host}\"}}");
     let range = |query: &str| {
-        let params = [("query", query), ("start", &start), ("end", &end), ("step", "15")];
+        let params = [("query", query), ("start", &start), ("end", &end), ("step", "15"), NO_CACHE];
         client.get("/api/v1/query_range", &params)
     };
     match number % 3 {
         0 => {
             let query = format!("node_cpu_seconds_total{of_host}");
-            client.get("/api/v1/query", &[("query", &query), ("time", &end)])
+            client.get("/api/v1/query", &[("query", &query), ("time", &end), NO_CACHE])
         }
         1 => range(&format!("sum by (mode) (rate(node_cpu_seconds_total{of_host}[5m]))")),
         _ => range(&format!("rate(http_request_duration_seconds_bucket{of_host}[5m])")),

@@ -46,6 +46,8 @@ pub enum Shape {
     Histograms,
     /// Series of one metric, most of which hardly change, as those of a usual fleet.
     Scrapes,
+    /// The series of `node`. Those other than CPU counters, buckets and pressure gauges have the values of `scrapes`.
+    Typical,
 }
 
 /// What a slot on a host's page measures.
@@ -86,6 +88,7 @@ impl Fleet {
     pub fn lane(&self, s: u32) -> Lane {
         match self.slot(s) {
             Slot::Cpu(_) if self.shape == Shape::Scrapes => Lane::Scraped,
+            Slot::Awkward(_) | Slot::Metric(_) if self.shape == Shape::Typical => Lane::Scraped,
             Slot::Cpu(_) => Lane::Centiseconds,
             Slot::Bucket(i) => {
                 Lane::Bucket { i: i % bucket_count(), histogram: s - i % bucket_count() }
@@ -159,7 +162,7 @@ impl Fleet {
         match self.shape {
             Shape::Counters | Shape::Scrapes => return Slot::Cpu(slot),
             Shape::Histograms => return Slot::Native(slot),
-            Shape::Node => {}
+            Shape::Node | Shape::Typical => {}
         }
         let cpu_end = n * 87 / 1000;
         let bucket_end = cpu_end + n * 200 / 1000 / bucket_count() * bucket_count();

@@ -17,6 +17,7 @@
 //!  neighbors: what a noisy tenant costs the others, and a query over everything the writes
 //!  growth: how costs grow with series, churn, partitions and the days of the archive
 //!  peers: the same load, targets and queries for Varve, Prometheus and VictoriaMetrics in one run
+//!  ranges: queries over hours, days and a week, beside VictoriaMetrics
 //!  promqltest, fuzz: the commands of the PromQL oracle (`core/promql/oracle`), which servers are engines to, too
 //! ```
 //!
@@ -56,6 +57,7 @@ pub mod peers;
 pub mod process;
 pub mod promqltest;
 pub mod query;
+pub mod ranges;
 mod report;
 pub mod rollup_archive;
 pub mod scrape;

@@ -25,6 +25,7 @@ use loadtest::neighbors::NeighborsArgs;
 use loadtest::old_graphs::OldGraphsArgs;
 use loadtest::peers::PeersArgs;
 use loadtest::promqltest::SuiteArgs;
+use loadtest::ranges::RangesArgs;
 use loadtest::scrape::ScrapeArgs;
 use loadtest::template::Compression;
 use loadtest::verify::{VerifyReport, verify};
@@ -70,6 +71,8 @@ enum Command {
     Growth(GrowthArgs),
     /// Run the same load and queries against Varve, Prometheus and VictoriaMetrics.
     Peers(PeersArgs),
+    /// Measure queries over hours, days and a week, beside VictoriaMetrics.
+    Ranges(RangesArgs),
     /// Run Prometheus' test scripts through an engine.
     Promqltest(SuiteArgs),
     /// Ask engines random queries over random series, and compare what they say.
@@ -171,6 +174,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Neighbors(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Growth(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Peers(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
+        Command::Ranges(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Promqltest(args) => {
             args.run(&[&["reference"], &engines::LOCAL[..]].concat(), engines::start, &mut out)
         }

@@ -47,12 +47,17 @@ pub struct PeersArgs {
     /// An earlier varve binary, which gets a column of its own.
     #[arg(long)]
     before: Option<PathBuf>,
-    /// Measure the whole product: the loads `new`, `steady` and `steady-v2`, scraping, queries of an hour, a week and a year, and
-    /// rules. The value is the program that writes days into an archive (the example `archive_year` in `node`).
+    /// Measure the whole product: the loads `new`, `steady` and `steady-v2`, scraping, queries of an hour, a week and a year, rules,
+    /// and the command `ranges`. The value is the program that writes days into an archive (the example `archive_year` in `node`).
     #[arg(long, value_name = "WRITER", conflicts_with_all = ["loads", "old_samples", "scraping"])]
     all: Option<PathBuf>,
     /// Only these parts of it.
-    #[arg(long, value_enum, value_delimiter = ',', default_value = "writes,scraping,rules,year")]
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "writes,scraping,rules,year,ranges"
+    )]
     parts: Vec<Part>,
     /// How often everything is measured. The table has the median, and how far the others are from it.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=9))]
@@ -94,7 +99,7 @@ pub struct PeersArgs {
 }
 
 /// A part of the whole product.
-#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Part {
     /// With queries of the last hour, and the dashboard.
     Writes,
@@ -102,6 +107,8 @@ enum Part {
     Rules,
     /// Queries of a week and of a year.
     Year,
+    /// The command `ranges`, without Prometheus.
+    Ranges,
 }
 
 /// Everything measured in one run.
@@ -144,7 +151,14 @@ impl PeersArgs {
         if let Some(path) = &self.json {
             fs::write(path, serde_json::to_string_pretty(&figures)?)?;
         }
-        measured
+        measured?;
+        let mut programs = self.products();
+        programs.retain(|(product, _)| *product != Product::Prometheus);
+        if self.all.is_some() && self.parts.contains(&Part::Ranges) && !programs.is_empty() {
+            writeln!(out)?;
+            crate::ranges::run_all(&programs, &base, self.rounds, out)?;
+        }
+        Ok(())
     }
 
     fn measure(&self, folder: &Path, figures: &mut Figures) -> anyhow::Result<()> {
@@ -174,6 +188,8 @@ impl PeersArgs {
                 )?);
                 Ok(())
             }),
+            // It prints its own tables, after that of the other parts.
+            Part::Ranges => Ok(()),
             Part::Year => {
                 figures.look_back =
                     look_back::run(&self.products(), writer, &folder.join("year"), self.rounds)?;

@@ -14,11 +14,11 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use serde::Serialize;
 
-use crate::clock::{Stopwatch, pause};
+use crate::clock::{Stopwatch, await_some, pause};
 use crate::process;
 use crate::query::QueryClient;
 
-/// Longest wait for a server to become ready.
+/// Longest wait for a server to become ready, or to shut down.
 const START_DEADLINE: Duration = Duration::from_secs(180);
 const POLL_PAUSE: Duration = Duration::from_millis(5);
 /// Samples that one query may read: the wide query reads more than the servers' defaults allow.
@@ -259,6 +259,17 @@ impl ServerProcess {
         let mut child = self.child.take().with_context(|| format!("{} runs", self.product))?;
         child.kill()?;
         child.wait()?;
+        Ok(())
+    }
+
+    /// Shuts it down with SIGTERM, so that it saves what it has in memory.
+    pub(crate) fn stop(&mut self) -> anyhow::Result<()> {
+        let product = self.product;
+        let child = self.child.as_mut().with_context(|| format!("{product} runs"))?;
+        process::signal(child.id(), "-TERM")?;
+        await_some(START_DEADLINE, || child.try_wait())?
+            .with_context(|| format!("{product} has not shut down within {START_DEADLINE:?}"))?;
+        self.child = None;
         Ok(())
     }
 

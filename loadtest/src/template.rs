@@ -119,6 +119,32 @@ impl RequestTemplate {
                 sample[9..].copy_from_slice(timestamp);
             }
         }
+        self.finish()
+    }
+
+    /// The compressed request of a fleet of floats. `sample` returns timestamp and value bits for a series, its lane, and the
+    /// position among its samples in this request.
+    pub(crate) fn with_floats(
+        &mut self,
+        sample: impl Fn(u32, Lane, u32) -> (i64, u64),
+    ) -> anyhow::Result<&[u8]> {
+        let places = self.places.chunks_exact(self.ticks as usize);
+        for ((s, lane), places) in self.series.clone().zip(&self.lanes).zip(places) {
+            for (i, at) in (0..).zip(places) {
+                let (at_ms, bits) = sample(s, *lane, i);
+                anyhow::ensure!(
+                    TIMESTAMP_MS.contains(&at_ms),
+                    "{at_ms} ms is not between 1971 and 2109"
+                );
+                let bytes = &mut self.body[*at..at + SAMPLE_BYTES];
+                bytes[..8].copy_from_slice(&bits.to_le_bytes());
+                bytes[9..].copy_from_slice(&six_byte_varint(at_ms.unsigned_abs()));
+            }
+        }
+        self.finish()
+    }
+
+    fn finish(&mut self) -> anyhow::Result<&[u8]> {
         if self.compression == Compression::Patched {
             return Ok(&self.body);
         }

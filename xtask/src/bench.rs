@@ -26,9 +26,12 @@ pub(crate) struct Bench {
 #[group(multiple = false)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag, and clap admits only one")]
 struct Subject {
-    /// The whole product beside its peers: writes, scraping, queries of an hour, a week and a year, and rules.
+    /// The whole product beside its peers: writes, scraping, queries of an hour, a week and a year, rules, and `--ranges`.
     #[arg(long)]
     all: bool,
+    /// Queries over hours, days and a week; with `--victoria-metrics PROGRAM`, their ratios to that peer.
+    #[arg(long)]
+    ranges: bool,
     /// Clusters of 1, 3, 6 and 12 nodes, idle and under a steady load; with `--saturation`, three at their maximum rate.
     #[arg(long)]
     cluster: bool,
@@ -61,7 +64,9 @@ impl Bench {
         if self.subject.instructions {
             return instructions::count(cargo);
         }
-        machine::provide(&[PEERS])?;
+        if !self.subject.ranges {
+            machine::provide(&[PEERS])?;
+        }
         let before = self.before.map(|commit| before::build(cargo, &commit)).transpose()?;
         let varve = cargo.shipped()?.program("varve")?;
         let mut command = Command::new(cargo.shipped()?.program("varve-loadtest")?);
@@ -73,6 +78,7 @@ impl Bench {
                 let weed = servers::seaweedfs()?;
                 command.args(["peers", "--old-samples", "--weed"]).arg(weed)
             }
+            Subject { ranges: true, .. } => command.arg("ranges"),
             Subject { cluster: true, .. } => command.arg("cluster"),
             Subject { alerts: true, .. } => command.arg("alerts"),
             Subject { access: true, .. } => command.arg("access"),

@@ -27,6 +27,10 @@ struct Row {
     better: Better,
     /// Of all rounds. A round has none where a server has refused or failed.
     values: Vec<(Product, Option<f64>)>,
+    /// A second figure of each round, whose median is shown in parentheses.
+    details: Vec<(Product, f64)>,
+    /// The highest acceptable ratio.
+    target: Option<f64>,
 }
 
 /// What one server's rounds come to.
@@ -43,8 +47,28 @@ impl Table {
         match self.0.iter_mut().find(|row| row.name == name) {
             Some(row) => row.values.push((product, value)),
             None => {
-                self.0.push(Row { name: name.to_owned(), better, values: vec![(product, value)] });
+                self.0.push(Row {
+                    name: name.to_owned(),
+                    better,
+                    values: vec![(product, value)],
+                    details: Vec::new(),
+                    target: None,
+                });
             }
+        }
+    }
+
+    /// Adds a second figure of one round to an existing row.
+    pub(crate) fn add_detail(&mut self, name: &str, product: Product, value: f64) {
+        if let Some(row) = self.0.iter_mut().find(|row| row.name == name) {
+            row.details.push((product, value));
+        }
+    }
+
+    /// Sets the highest acceptable ratio of an existing row.
+    pub(crate) fn set_target(&mut self, name: &str, target: Option<f64>) {
+        if let Some(row) = self.0.iter_mut().find(|row| row.name == name) {
+            row.target = target;
         }
     }
 
@@ -55,8 +79,11 @@ impl Table {
         let names: Vec<String> = products.iter().map(ToString::to_string).collect();
         let has_before = products.contains(&Product::Before);
         let change = if has_before { " Varve / before |" } else { "" };
-        writeln!(out, "| | {} |{change} ratio | noise |", names.join(" | "))?;
-        writeln!(out, "|{}", "---|".repeat(products.len() + usize::from(has_before) + 3))?;
+        let has_targets = self.0.iter().any(|row| row.target.is_some());
+        let targets = if has_targets { " target | met |" } else { "" };
+        writeln!(out, "| | {} |{change} ratio | noise |{targets}", names.join(" | "))?;
+        let optional = usize::from(has_before) + 2 * usize::from(has_targets);
+        writeln!(out, "|{}", "---|".repeat(products.len() + optional + 3))?;
         for row in &self.0 {
             let medians = products.iter().map(|product| row.text(*product));
             let medians = medians.chain(has_before.then(|| digits(row.change())));
@@ -64,8 +91,8 @@ impl Table {
             let noise = ratio.and_then(|ratio| ratio.noise);
             let noise =
                 noise.map_or_else(|| "–".to_owned(), |noise| format!("±{:.0} %", noise * 100.0));
-            let cells: Vec<String> =
-                medians.chain([digits(ratio.map(|it| it.median)), noise]).collect();
+            let cells = medians.chain([digits(ratio.map(|it| it.median)), noise]);
+            let cells: Vec<String> = cells.chain(has_targets.then(|| row.verdict())).collect();
             writeln!(out, "| {} | {} |", row.name, cells.join(" | "))?;
         }
         Ok(())
@@ -84,10 +111,22 @@ impl Row {
     }
 
     fn text(&self, product: Product) -> String {
+        let details = self.details.iter().filter(|(of, _)| *of == product);
+        let details: Vec<f64> = details.map(|(_, value)| *value).collect();
         match (self.better, self.cell(product)) {
             (Better::Neither, Some(cell)) => format!("{:.0}", cell.median),
+            (_, Some(cell)) if !details.is_empty() => {
+                format!("{} ({})", digits(Some(cell.median)), digits(Some(median(&details))))
+            }
             (_, cell) => digits(cell.map(|it| it.median)),
         }
+    }
+
+    /// Two cells: the target, and whether it is met.
+    fn verdict(&self) -> String {
+        let Some(target) = self.target else { return "– | –".to_owned() };
+        let met = self.ratio().map_or("–", |it| if it.median <= target { "yes" } else { "**no**" });
+        format!("≤ {target:.2} | {met}")
     }
 
     /// Varve over its earlier version.
@@ -125,6 +164,29 @@ fn digits(value: Option<f64>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_target_is_met_only_by_a_measured_ratio() {
+        let mut table = Table::default();
+        for (name, peer) in [("fast", Some(4.0)), ("slow", Some(2.0)), ("alone", None)] {
+            table.add(name, Better::Less, Product::VictoriaMetrics, peer);
+            table.add(name, Better::Less, Product::Varve, Some(1.0));
+            table.set_target(name, Some(0.25));
+        }
+        table.add_detail("fast", Product::Varve, 1.9);
+        let mut out = Vec::new();
+        table.print(&mut out).unwrap();
+        assert_eq!(
+            String::from_utf8(out).unwrap().lines().collect::<Vec<_>>(),
+            [
+                "| | VictoriaMetrics | Varve | ratio | noise | target | met |",
+                "|---|---|---|---|---|---|---|",
+                "| fast | 4.00 | 1.00 (1.90) | 0.25 | – | ≤ 0.25 | yes |",
+                "| slow | 2.00 | 1.00 | 0.50 | – | ≤ 0.25 | **no** |",
+                "| alone | – | 1.00 | – | – | ≤ 0.25 | – |",
+            ]
+        );
+    }
 
     #[test]
     fn the_ratio_is_of_medians_to_the_better_peer_and_a_failure_leaves_no_figure() {
