@@ -24,11 +24,15 @@ use crate::year::load::HOUR_MS;
 
 /// Varve writes a checkpoint within a minute of a sample. Block compaction and log truncation follow it.
 const CHECKPOINT_WAIT: Duration = Duration::from_secs(65);
-/// A day is due in the archive so long after its end: `--archive.late`, and one window.
-const ARCHIVE_DELAY_MS: i64 = 14 * HOUR_MS;
+/// A day has left the node so long after its end: `--archive.late`, one window, and the merge of the next day.
+const ARCHIVE_DELAY_MS: i64 = 38 * HOUR_MS;
 /// Gauges of either product that are 0 or absent without background work.
-const PENDING: [&str; 3] =
-    ["varve_ingester_block_compaction_pending_windows", "vm_active_merges", "vm_pending_rows"];
+const PENDING: [&str; 4] = [
+    "varve_ingester_block_compaction_pending_windows",
+    "varve_archive_behind_seconds",
+    "vm_active_merges",
+    "vm_pending_rows",
+];
 /// Counters that increase during background work.
 const PROGRESS: [&str; 3] =
     ["varve_archive_shipments_total", "varve_compactor_samples_total", "vm_merges_total"];
