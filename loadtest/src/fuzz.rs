@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::{Args, ValueEnum};
-use promql_oracle::engines::{LOCAL, StartEngine};
+use promql_oracle::engines::{HEADS, LOCAL, StartEngine};
 use promql_oracle::fuzz::{CaseGenerator, Fuzzer, Language, Mismatch, SeedReport, comparison};
 use promql_oracle::{MetricNameRemoval, ReferenceEngine};
 
@@ -29,10 +29,13 @@ pub struct FuzzArgs {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Who is tried: `local:4`, the product's planner and kernels over four partitions in memory;
-    /// `local:4:whole`, the same without aggregating in them; `reference`, the naive evaluator. Given
-    /// several times, each pair is tried with all of them.
-    #[arg(long = "engine", value_name = "ENGINE", default_values = LOCAL)]
+    /// `local:4:whole`, the same without aggregating in them; `head:chunks`, `head:blocks` and `head:mixed`,
+    /// real heads with that layout; `reference`, the naive evaluator. Given several times, each pair is tried with all of them.
+    #[arg(long = "engine", value_name = "ENGINE", default_values = [&LOCAL[..], &HEADS].concat())]
     engines: Vec<String>,
+    /// Draw eight hours of samples instead of 15 minutes, and long windows and steps.
+    #[arg(long, conflicts_with = "oracle")]
+    hours: bool,
     /// Who is right.
     #[arg(long, value_enum, default_value = "reference")]
     oracle: Oracle,
@@ -59,8 +62,11 @@ impl FuzzArgs {
     /// # Errors
     /// When an engine does not take the data, or a script cannot be written.
     pub fn run(&self, start: StartEngine, out: &mut impl Write) -> anyhow::Result<ExitCode> {
-        let (mut fuzzer, generator) =
-            (self.fuzzer(start)?, CaseGenerator::new(self.oracle.language()));
+        let mut fuzzer = self.fuzzer(start)?;
+        let generator = match self.hours {
+            true => CaseGenerator::of_hours(),
+            false => CaseGenerator::new(self.oracle.language()),
+        };
         let names: Vec<_> = fuzzer.engines.iter().map(|(name, _)| name.as_str()).collect();
         writeln!(out, "{} beside the oracle {:?}", names.join(", "), self.oracle)?;
         let (watch, mut told) = (Stopwatch::start(), Duration::ZERO);
@@ -85,6 +91,9 @@ impl FuzzArgs {
             writeln!(out, "{undecided_pairs} pairs differ where the answer hangs on a last bit")?;
         }
         writeln!(out, "{pairs} pairs agree, {findings} differ")?;
+        for (name, engine) in &fuzzer.engines {
+            engine.proves_something().map_err(|reason| anyhow::anyhow!("{name}: {reason}"))?;
+        }
         Ok(if findings == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 

@@ -175,9 +175,11 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Growth(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Peers(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Ranges(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
-        Command::Promqltest(args) => {
-            args.run(&[&["reference"], &engines::LOCAL[..]].concat(), engines::start, &mut out)
-        }
+        Command::Promqltest(args) => args.run(
+            &[&["reference"], &engines::LOCAL[..], &engines::HEADS].concat(),
+            engines::start,
+            &mut out,
+        ),
         Command::Fuzz(args) => args.run(engines::start, &mut out),
     }
 }

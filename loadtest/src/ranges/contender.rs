@@ -167,7 +167,7 @@ impl Contender {
         table: &mut Table,
     ) -> anyhow::Result<()> {
         let product = self.server.product;
-        // Varve reserves it after 15 minutes, by the size of the volume, and releases it when the volume is full.
+        // Varve reserves it after 15 minutes, and releases it when the volume is full.
         let ballast = fs::metadata(self.folder.join("data/ballast")).map_or(0, |file| file.len());
         let disk_bytes = self.server.disk_bytes()?.saturating_sub(ballast);
         for (name, value, target) in [

@@ -49,7 +49,7 @@ pub(super) fn check<'a>(
             None => first = Some((product, points)),
             Some((other, expected)) => {
                 compare(expected, &points, product.is_peer() || other.is_peer())
-                    .with_context(|| format!("{other} and {product} differ"))?
+                    .with_context(|| format!("{other} and {product} differ"))?;
             }
         }
     }

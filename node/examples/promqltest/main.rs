@@ -38,7 +38,7 @@ enum Command {
 fn main() -> anyhow::Result<ExitCode> {
     let mut out = std::io::stdout().lock();
     match Cli::parse().command {
-        Command::Scripts(args) => args.run(&ALL, start, &mut out),
+        Command::Scripts(args) => args.run(&[&ALL[..], &engines::HEADS].concat(), start, &mut out),
         Command::Fuzz(args) => args.run(start, &mut out),
     }
 }

@@ -11,7 +11,7 @@ use archive::store::{self, ArchiveStore};
 use axum::body::Body;
 use axum::http::{HeaderMap, Request, header};
 use chassis::{Context, Readiness, Routes};
-use cluster::{FrameBuilder, FrameRef, IngesterClient};
+use cluster::{FrameBuilder, IngesterClient};
 use compactor::{Compactor, Retention};
 use ingester::Ingester;
 use loadtest::answer;
@@ -20,9 +20,8 @@ use model::clock::ManualClock;
 use model::shard::slot_of;
 use model::{Labels, PartitionId, TenantId, TimestampMs};
 use promql::plan::Pushdown;
-use promql_oracle::{
-    Engine, MetricNameRemoval, Point, QueryRange, QueryResult, SampleValue, Series,
-};
+use promql_oracle::product::push_series;
+use promql_oracle::{Engine, MetricNameRemoval, Point, QueryRange, QueryResult, Series};
 use querier::Querier;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -126,21 +125,7 @@ impl Whole {
                 frame.start(&self.tenant);
                 frame
             });
-            let new = FrameRef::New(frame.add_series(labels.encoded()));
-            for Point { timestamp_ms, value, start_ms } in *points {
-                match (value, *start_ms) {
-                    (SampleValue::Float(float), 0) => frame.push(new, *timestamp_ms, *float),
-                    (SampleValue::Float(float), start_ms) => {
-                        frame.push_started(new, *timestamp_ms, start_ms, *float);
-                    }
-                    (SampleValue::Histogram(histogram), start_ms) => {
-                        let start_ms = Some(start_ms).filter(|start_ms| *start_ms != 0);
-                        frame
-                            .push_histogram(new, *timestamp_ms, start_ms, &(&**histogram).into())
-                            .map_err(|error| format!("{labels}: {error}"))?;
-                    }
-                }
-            }
+            push_series(frame, &labels, *points)?;
         }
         for (owner, mut frame) in frames {
             let to = routes.destination(&routes.partitions[owner.0 as usize]);

@@ -79,7 +79,7 @@ const ARROWS: &[Row] = &[
         ],
         &["tikv-jemallocator"],
     ),
-    ("promql-oracle", &["model", "promql"], &[]),
+    ("promql-oracle", &["head", "model", "promql"], &[]),
     ("loadtest", &["archive", "model", "promql-oracle"], &[]),
     ("xtask", &[], &[]),
     ("workspace-features", &[], &[]),

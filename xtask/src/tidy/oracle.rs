@@ -9,7 +9,7 @@ const ORACLE: &str = "core/promql/oracle/src/";
 const JUDGED: &str = "core/promql/oracle/src/product";
 
 /// Crates of the product that the oracle can name.
-const PRODUCT: &[&str] = &["model::", "promql::"];
+const PRODUCT: &[&str] = &["head::", "model::", "promql::"];
 
 /// What it may name of them.
 const SHARED: &[&str] = &["promql::ast", "promql::parse"];

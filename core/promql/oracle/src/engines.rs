@@ -1,13 +1,13 @@
 //! Engines by name, for commands that let one choose.
 //!
-//! This crate has two: `reference`, the naive evaluator, and `local:4`, the product's planner and
+//! This crate has `reference`, the naive evaluator; [`HEADS`]; and `local:4`, the product's planner and
 //! kernels over four partitions in memory; `local:4:whole` is the same without aggregating in them.
 //! A program that knows more engines has a [`StartEngine`] of its own, which falls back to [`start`].
 
 use anyhow::{Context, bail};
 
 use crate::engine::{Engine, MetricNameRemoval};
-use crate::product::{LocalEngine, Pushdown};
+use crate::product::{HeadEngine, Layout, LocalEngine, Pushdown};
 use crate::reference::ReferenceEngine;
 
 /// Starts the engine of a name, without series.
@@ -16,6 +16,9 @@ pub type StartEngine = fn(&str, MetricNameRemoval) -> anyhow::Result<Box<dyn Eng
 /// The product over 1, 2 and 4 partitions, with and without aggregating in them.
 pub const LOCAL: [&str; 5] = ["local:1", "local:2", "local:4", "local:1:whole", "local:4:whole"];
 
+/// The product over real heads, with samples in chunks, in blocks, and in a mix that includes out-of-order samples.
+pub const HEADS: [&str; 3] = ["head:chunks", "head:blocks", "head:mixed"];
+
 /// The [`StartEngine`] of this crate's engines.
 ///
 /// # Errors
@@ -23,9 +26,16 @@ pub const LOCAL: [&str; 5] = ["local:1", "local:2", "local:4", "local:1:whole", 
 pub fn start(name: &str, name_removal: MetricNameRemoval) -> anyhow::Result<Box<dyn Engine>> {
     let (partitions, pushdown) = match name.split(':').collect::<Vec<_>>()[..] {
         ["reference"] => return Ok(Box::new(ReferenceEngine::new(name_removal))),
+        ["head", "chunks"] => return Ok(Box::new(HeadEngine::new(Layout::Chunks, name_removal))),
+        ["head", "blocks"] => return Ok(Box::new(HeadEngine::new(Layout::Blocks, name_removal))),
+        ["head", "mixed"] => return Ok(Box::new(HeadEngine::new(Layout::Mixed, name_removal))),
         ["local", partitions] => (partitions, Pushdown::All),
         ["local", partitions, "whole"] => (partitions, Pushdown::Nothing),
-        _ => bail!("no engine is called {name:?}; there are reference, {}", LOCAL.join(", ")),
+        _ => bail!(
+            "no engine is called {name:?}; there are reference, {}, {}",
+            LOCAL.join(", "),
+            HEADS.join(", ")
+        ),
     };
     let partitions = partitions.parse().with_context(|| format!("partitions of {name:?}"))?;
     Ok(Box::new(LocalEngine::new(partitions, pushdown, name_removal)))

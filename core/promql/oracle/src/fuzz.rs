@@ -14,6 +14,7 @@
 pub mod comparison;
 
 mod expression;
+mod hours;
 mod series;
 mod shrink;
 
@@ -29,6 +30,7 @@ use crate::promqltest::script::EvalTime;
 use crate::promqltest::write;
 use crate::reference::ReferenceEngine;
 use comparison::{Comparison, EngineAnswer, ask};
+use series::Period;
 
 /// Queries over the same series: drawing those costs as much as some queries.
 const QUERIES: usize = 30;
@@ -111,11 +113,31 @@ pub struct Mismatch {
     pub difference: String,
 }
 
+impl TimedQuery {
+    /// With so many steps after the first; an instant query without any.
+    const fn with_steps(expr: String, start_ms: i64, steps: i64, step_ms: i64) -> Self {
+        let end_ms = start_ms + steps * step_ms;
+        let time = match steps {
+            0 => EvalTime::Instant(start_ms),
+            _ => EvalTime::Range(QueryRange { start_ms, end_ms, step_ms }),
+        };
+        Self { expr, time }
+    }
+}
+
 impl CaseGenerator {
     /// Cases for engines of that language.
     #[must_use]
     pub fn new(language: Language) -> Self {
-        Self { series: series::all(language), query: query(language) }
+        Self { series: series::all(language, Period::Minutes), query: query(language) }
+    }
+
+    /// Cases of the whole language with eight hours of samples instead of 15 minutes, and with long windows and steps.
+    #[must_use]
+    pub fn of_hours() -> Self {
+        let series = |has_starts| series::all(Language::Whole, Period::Hours { has_starts });
+        let series = prop_oneof![3 => series(false), 1 => series(true)].boxed();
+        Self { series, query: hours::query() }
     }
 
     /// The series and queries of one seed.
@@ -145,12 +167,7 @@ fn query(language: Language) -> BoxedStrategy<TimedQuery> {
     let step_ms = proptest::sample::select(vec![15_000, 30_000, 7_000, 60_000]);
     (expr, expression::at_ms(language), steps, step_ms)
         .prop_map(|(expr, start_ms, steps, step_ms)| {
-            let end_ms = start_ms + steps * step_ms;
-            let time = match steps {
-                0 => EvalTime::Instant(start_ms),
-                _ => EvalTime::Range(QueryRange { start_ms, end_ms, step_ms }),
-            };
-            TimedQuery { expr, time }
+            TimedQuery::with_steps(expr, start_ms, steps, step_ms)
         })
         .boxed()
 }

@@ -28,13 +28,24 @@ use crate::histogram::FloatHistogram;
 use crate::labels::LabelSet;
 
 mod convert;
+mod heads;
+
+pub use heads::push_series;
+pub(crate) use heads::{HeadEngine, Layout};
 
 /// Programs over partitions in memory.
 #[derive(Debug)]
 pub struct LocalEngine {
     partitions: Vec<MemorySource>,
+    evaluator: Evaluator,
+}
+
+/// How queries are planned.
+#[derive(Debug, Clone, Copy)]
+struct Evaluator {
     pushdown: Pushdown,
     name_removal: NameRemoval,
+    uses_starts: bool,
 }
 
 /// One query: what it was told, and nothing else to account for.
@@ -47,16 +58,27 @@ impl LocalEngine {
     /// An engine without series.
     #[must_use]
     pub fn new(partitions: usize, pushdown: Pushdown, name_removal: MetricNameRemoval) -> Self {
+        let partitions = vec![MemorySource::default(); partitions.max(1)];
+        Self { partitions, evaluator: Evaluator::new(pushdown, name_removal) }
+    }
+
+    fn sources(&self) -> Vec<&dyn SampleSource> {
+        self.partitions.iter().map(|partition| partition as &dyn SampleSource).collect()
+    }
+}
+
+impl Evaluator {
+    const fn new(pushdown: Pushdown, name_removal: MetricNameRemoval) -> Self {
         let name_removal = match name_removal {
             MetricNameRemoval::Immediate => NameRemoval::Immediate,
             MetricNameRemoval::Delayed => NameRemoval::Delayed,
         };
-        let partitions = vec![MemorySource::default(); partitions.max(1)];
-        Self { partitions, pushdown, name_removal }
+        Self { pushdown, name_removal, uses_starts: true }
     }
 
     fn evaluate(
-        &self,
+        self,
+        partitions: &[&dyn SampleSource],
         text: &str,
         range: QueryRange,
         is_range: bool,
@@ -76,16 +98,14 @@ impl LocalEngine {
             lookback_ms: 300_000,
             subquery_step_ms: 60_000,
             removal: self.name_removal,
-            uses_starts: true,
+            uses_starts: self.uses_starts,
             counters: CounterSign::Name,
             pushdown: self.pushdown,
             counted: None,
             rt: &query,
         };
         let program = Program::plan(text, &expr, &context).map_err(message)?;
-        let partitions: Vec<&dyn SampleSource> =
-            self.partitions.iter().map(|partition| partition as &dyn SampleSource).collect();
-        let local = Local { partitions: &partitions, rt: &query };
+        let local = Local { partitions, rt: &query };
         let result = local.run(&program).map_err(|error| message(error.failure))?;
         let annotations = query.annotations.take();
         let shown = |(level, text)| ShownAnnotation { is_warning: level == Level::Warning, text };
@@ -104,10 +124,7 @@ impl Engine for LocalEngine {
 
     fn load(&mut self, series: &[Series]) -> Result<(), String> {
         for Series { labels, points } in series {
-            let mut hasher = DefaultHasher::new();
-            labels.hash(&mut hasher);
-            let partitions = self.partitions.len() as u64;
-            let partition = usize::try_from(hasher.finish() % partitions).unwrap_or(0);
+            let partition = partition_of(labels, self.partitions.len());
             let MemorySource(known) = &mut self.partitions[partition];
             let labels = Labels::from(labels);
             let at = match known.binary_search_by(|series| series.labels.cmp(&labels)) {
@@ -123,11 +140,11 @@ impl Engine for LocalEngine {
     }
 
     fn instant(&mut self, query: &str, at_ms: i64) -> Result<QueryResult, String> {
-        self.evaluate(query, QueryRange::instant(at_ms), false)
+        self.evaluator.evaluate(&self.sources(), query, QueryRange::instant(at_ms), false)
     }
 
     fn range(&mut self, query: &str, range: QueryRange) -> Result<QueryResult, String> {
-        self.evaluate(query, range, true)
+        self.evaluator.evaluate(&self.sources(), query, range, true)
     }
 }
 
@@ -149,6 +166,12 @@ impl OperatorRuntime for Unlimited {
     fn annotate(&self, annotation: Annotation) {
         self.annotations.add(annotation);
     }
+}
+
+fn partition_of(labels: &LabelSet, partitions: usize) -> usize {
+    let mut hasher = DefaultHasher::new();
+    labels.hash(&mut hasher);
+    usize::try_from(hasher.finish() % partitions as u64).unwrap_or(0)
 }
 
 fn append(series: &mut MemorySeries, point: &Point) -> Result<(), String> {

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use promql_oracle::compliance::{Demo, queries};
-use promql_oracle::engines::{LOCAL, start};
+use promql_oracle::engines::{HEADS, LOCAL, start};
 use promql_oracle::fuzz::comparison::{self, ask};
 use promql_oracle::fuzz::{
     CaseGenerator, FuzzCase, Fuzzer, Language, SeedReport, TimedQuery, hangs_on_last_bits,
@@ -29,24 +29,35 @@ fn engines(names: &[&str], name_removal: MetricNameRemoval) -> Vec<(String, Box<
 
 #[test]
 fn the_product_agrees_with_the_naive_evaluator() {
+    check(&LOCAL, &CaseGenerator::new(Language::Whole), 100);
+}
+
+#[test]
+fn chunks_blocks_and_a_mix_agree_with_the_naive_evaluator_over_hours() {
+    check(&HEADS, &CaseGenerator::of_hours(), 12);
+}
+
+fn check(names: &[&str], generator: &CaseGenerator, seeds: u64) {
     let name_removal = MetricNameRemoval::Delayed;
     let mut fuzzer = Fuzzer {
         oracle: Box::new(ReferenceEngine::new(name_removal)),
-        engines: engines(&LOCAL, name_removal),
+        engines: engines(names, name_removal),
         name_removal,
         compare: comparison::same,
         shrinks_max: 2_000,
     };
-    let generator = CaseGenerator::new(Language::Whole);
     let mut total = SeedReport::default();
-    for seed in FIRST_SEED..FIRST_SEED + 100 {
-        let report = fuzzer.run(&generator, seed).expect("the engines take any data");
+    for seed in FIRST_SEED..FIRST_SEED + seeds {
+        let report = fuzzer.run(generator, seed).expect("the engines take any data");
         assert!(report.mismatch.is_none(), "{}", report.mismatch.expect("there is one").script());
         total.agreed += report.agreed;
         total.undecided += report.undecided;
     }
     // Were there many, the two would not be compared at all.
     assert!(total.undecided * 100 < total.agreed, "{total:?}");
+    for (name, engine) in &fuzzer.engines {
+        assert_eq!(engine.proves_something(), Ok(()), "{name}");
+    }
 }
 
 /// 1 January 2026, in milliseconds.

@@ -28,12 +28,15 @@ fn weighted(choices: Vec<(u32, BoxedStrategy<String>)>) -> BoxedStrategy<String>
     prop::strategy::Union::new_weighted(choices).boxed()
 }
 
-fn one_of(texts: &'static [&'static str]) -> BoxedStrategy<String> {
+pub(super) fn one_of(texts: &'static [&'static str]) -> BoxedStrategy<String> {
     select(texts).prop_map(str::to_owned).boxed()
 }
 
 /// A text in which `{}` stands for drawn parts, one after the other.
-fn fill(template: &'static str, parts: Vec<BoxedStrategy<String>>) -> BoxedStrategy<String> {
+pub(super) fn fill(
+    template: &'static str,
+    parts: Vec<BoxedStrategy<String>>,
+) -> BoxedStrategy<String> {
     parts
         .prop_map(move |parts| {
             let mut parts = parts.into_iter();

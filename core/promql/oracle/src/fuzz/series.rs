@@ -7,43 +7,53 @@ use std::sync::Arc;
 
 use proptest::prelude::{BoxedStrategy, Just, Strategy, any, prop, prop_oneof};
 
-use super::Language;
+use super::{Language, hours};
 use crate::engine::{Point, SampleValue, Series, stale_marker};
 use crate::histogram::{BucketCounts, CUSTOM_BUCKETS_SCHEMA, CounterResetHint, FloatHistogram};
 use crate::labels::LabelSet;
 
-/// The distance of samples, apart from jitter.
-const INTERVAL_MS: i64 = 15_000;
-/// How many scrapes there are; the first is about time 0.
+/// The time that [`Period::Minutes`] covers.
+const MINUTES_MS: i64 = 15 * 60_000;
+/// How many scrapes there are at least; the first is about time 0.
 const SCRAPES: usize = 60;
 /// Half a second behind whole ones, where the inner times of subqueries are: no sample lies at the
 /// edge of a window, and it does not matter whether windows are closed or open there.
 const PHASE_MS: i64 = 500;
 
+/// How much time the samples cover.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Period {
+    Minutes,
+    Hours {
+        /// Whether series may have start timestamps.
+        has_starts: bool,
+    },
+}
+
 /// Series of all metrics.
-pub(super) fn all(language: Language) -> BoxedStrategy<Vec<Series>> {
+pub(super) fn all(language: Language, period: Period) -> BoxedStrategy<Vec<Series>> {
     let floats = [("c", SeriesKind::Counter), ("d", SeriesKind::Counter), ("g", SeriesKind::Gauge)];
     let mut metrics: Vec<BoxedStrategy<Vec<Series>>> = Vec::new();
     for (name, kind) in floats {
         for (job, instance) in [("a", "0"), ("a", "1"), ("b", "0"), ("b", "2")] {
             let labels = [("__name__", name), ("job", job), ("instance", instance)];
-            metrics.push(series(language, labels.to_vec(), kind));
+            metrics.push(series(language, period, labels.to_vec(), kind));
         }
     }
     for (i, (job, instance)) in [("a", "0"), ("a", "1"), ("b", "0"), ("b", "2")].iter().enumerate()
     {
         let labels = vec![("__name__", "w"), ("job", *job), ("instance", *instance)];
-        metrics.push(series(language, labels, SeriesKind::Distinct(i)));
+        metrics.push(series(language, period, labels, SeriesKind::Distinct(i)));
     }
-    metrics.push(series(language, vec![("__name__", "lone")], SeriesKind::Gauge));
+    metrics.push(series(language, period, vec![("__name__", "lone")], SeriesKind::Gauge));
     for (job, version) in [("a", "1"), ("b", "1"), ("b", "2")] {
         let labels = [("__name__", "target_info"), ("job", job), ("instance", "0"), ("v", version)];
-        metrics.push(series(language, labels.to_vec(), SeriesKind::One));
+        metrics.push(series(language, period, labels.to_vec(), SeriesKind::One));
     }
     for le in ["0.5", "1", "2.5", "+Inf"] {
         for job in ["a", "b"] {
             let labels = [("__name__", "b_bucket"), ("job", job), ("le", le)];
-            metrics.push(series(language, labels.to_vec(), SeriesKind::Counter));
+            metrics.push(series(language, period, labels.to_vec(), SeriesKind::Counter));
         }
     }
     if language == Language::Whole {
@@ -52,7 +62,7 @@ pub(super) fn all(language: Language) -> BoxedStrategy<Vec<Series>> {
         for (name, kind) in kinds {
             for (job, instance) in [("a", "0"), ("a", "1"), ("b", "0")] {
                 let labels = [("__name__", name), ("job", job), ("instance", instance)];
-                metrics.push(series(language, labels.to_vec(), kind));
+                metrics.push(series(language, period, labels.to_vec(), kind));
             }
         }
     }
@@ -74,12 +84,19 @@ enum SeriesKind {
 /// One series, or none.
 fn series(
     language: Language,
+    period: Period,
     labels: Vec<(&'static str, &'static str)>,
     kind: SeriesKind,
 ) -> BoxedStrategy<Vec<Series>> {
-    let samples = prop::collection::vec(sample(language, kind), SCRAPES);
+    let (samples, span_ms, may_start) = match period {
+        Period::Minutes => {
+            let samples = prop::collection::vec(sample(language, kind), SCRAPES);
+            (samples.boxed(), MINUTES_MS, language == Language::Whole)
+        }
+        Period::Hours { has_starts } => (hours_of_scrapes(kind), hours::SPAN_MS, has_starts),
+    };
     let presence = prop_oneof![9 => Just(true), 1 => Just(false)];
-    let starts = prop_oneof![4 => Just(false), 1 => Just(language == Language::Whole)];
+    let starts = prop_oneof![4 => Just(false), 1 => Just(may_start)];
     let phase_ms = match language {
         Language::Whole => prop_oneof![Just(PHASE_MS), Just(0)].boxed(),
         Language::V2_42 => Just(PHASE_MS).boxed(),
@@ -92,7 +109,12 @@ fn series(
                 (_, Language::Whole) => 0.0,
                 (_, Language::V2_42) => 4_096.0,
             };
-            let points = points(kind, origin, &samples, phase_ms, jitter, has_starts);
+            let interval_ms = span_ms / i64::try_from(samples.len()).expect("few");
+            let at_ms = |scrape: usize| {
+                let late_ms = [0, 100, 4_000][(jitter * scrape) % 3];
+                i64::try_from(scrape).expect("few") * interval_ms + phase_ms + late_ms
+            };
+            let points = points(kind, origin, &samples, at_ms, has_starts);
             if is_present && !points.is_empty() {
                 vec![Series { labels, points }]
             } else {
@@ -112,6 +134,30 @@ enum Scrape {
     Reset,
     Stale,
     Gap,
+}
+
+/// Sparse or dense scrapes; the dense ones fill several chunks in a window. Half of the series have no single gaps or stale
+/// markers, so that their timestamps are regular or shared. Some pause for a long time, begin late, or end early.
+fn hours_of_scrapes(kind: SeriesKind) -> BoxedStrategy<Vec<Scrape>> {
+    let scrapes = |count: usize| prop::collection::vec(sample(Language::Whole, kind), count);
+    let scrapes = match kind {
+        SeriesKind::Exponential | SeriesKind::Custom | SeriesKind::Mixed => scrapes(SCRAPES).boxed(),
+        _ => prop_oneof![3 => scrapes(SCRAPES), 4 => scrapes(160), 2 => scrapes(640), 1 => scrapes(1_920)].boxed(),
+    };
+    let pause = prop_oneof![3 => Just((0, 0)), 1 => (0..10_usize, 1..7_usize)];
+    (scrapes, any::<bool>(), pause)
+        .prop_map(|(mut scrapes, is_steady, (from, tenths))| {
+            let (tenth, mut previous) = (scrapes.len() / 10, Scrape::Gap);
+            for scrape in scrapes.iter_mut().filter(|_| is_steady) {
+                match scrape {
+                    Scrape::Gap | Scrape::Stale => *scrape = previous.clone(),
+                    _ => previous = scrape.clone(),
+                }
+            }
+            scrapes[from * tenth..(from + tenths).min(10) * tenth].fill(Scrape::Gap);
+            scrapes
+        })
+        .boxed()
 }
 
 fn sample(language: Language, kind: SeriesKind) -> BoxedStrategy<Scrape> {
@@ -161,17 +207,14 @@ fn points(
     kind: SeriesKind,
     origin: f64,
     events: &[Scrape],
-    phase_ms: i64,
-    jitter: usize,
+    at_ms: impl Fn(usize) -> i64,
     has_starts: bool,
 ) -> Vec<Point> {
     let is_counter = matches!(kind, SeriesKind::Counter | SeriesKind::Mixed);
     let (mut total, mut counts_from) = (origin, -7_000);
     let mut points = Vec::new();
     for (scrape, event) in events.iter().enumerate() {
-        let late_ms = [0, 100, 4_000][(jitter * scrape) % 3];
-        let scraped_ms = i64::try_from(scrape).expect("few") * INTERVAL_MS;
-        let timestamp_ms = scraped_ms + phase_ms + late_ms;
+        let timestamp_ms = at_ms(scrape);
         let value = match event {
             Scrape::Gap => continue,
             Scrape::Stale => SampleValue::Float(stale_marker()),

@@ -3,6 +3,7 @@
 //! `node/tests/inside/scripts/conformance.rs` runs the same ones through whole partitions.
 
 use promql::plan::Pushdown;
+use promql_oracle::engines::{HEADS, start};
 use promql_oracle::product::LocalEngine;
 use promql_oracle::promqltest::suite::{complaints, conformance_folder, run_file, run_mutated};
 use promql_oracle::{Engine, MetricNameRemoval};
@@ -51,6 +52,7 @@ fn check(mut engine: Box<dyn Engine>, exceptions: &[&str]) {
         text += &complaints(name, &report);
     }
     assert!(text.is_empty(), "{text}");
+    assert_eq!(engine.proves_something(), Ok(()));
 }
 
 #[test]
@@ -71,6 +73,13 @@ fn programs_over_several_partitions_pass() {
 #[test]
 fn programs_that_leave_all_but_windows_to_the_last_stage_pass() {
     check(Box::new(LocalEngine::new(3, Pushdown::Nothing, MetricNameRemoval::Delayed)), &[]);
+}
+
+#[test]
+fn heads_with_chunks_blocks_and_a_mix_pass() {
+    for name in HEADS {
+        check(start(name, MetricNameRemoval::Delayed).expect("the engine exists"), &[]);
+    }
 }
 
 #[test]
