@@ -9,7 +9,7 @@ use chassis::problems::{ProblemKind, Problems};
 use chassis::{Context, jitter};
 use model::{Clock, Day, Failure, FailureKind};
 use tokio::sync::watch;
-use tracing::{error, info, warn};
+use tracing::{debug, error, info, warn};
 
 use crate::archive::Archive;
 use crate::backlog::Backlog;
@@ -254,6 +254,21 @@ impl Looker {
         Ok(self.history.follow(merges).await?)
     }
 
+    /// Deletes the merged shipments of a day at once if the archive is in the data directory, where no other compactor reads
+    /// them.
+    async fn delete_local_shipments(&self, day: Day) -> Result<(), Failure> {
+        let Archive { store, inbox, .. } = &self.merger.archive;
+        if store.is_shared() || self.history.set_aside().iter().any(|(_, kept)| *kept == day) {
+            return Ok(());
+        }
+        for object in inbox.list_day(day).await? {
+            if self.history.merge_of(&object).is_some() {
+                inbox.delete(&object).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Makes the next merge, if there is one to be made.
     pub(crate) async fn look(&mut self) -> Result<bool, Failure> {
         self.history.follow(&self.merger.archive.merges).await?;
@@ -280,6 +295,9 @@ impl Looker {
             self.backlog.note(plan.day);
         }
         self.history.add(finished);
+        if let Err(error) = self.delete_local_shipments(plan.day).await {
+            debug!(%error, "failed to delete merged shipments; a later clean-up will");
+        }
         let set_aside = self.history.set_aside().len();
         self.merger.metrics.set_aside.set(i64::try_from(set_aside).unwrap_or(i64::MAX));
         // Whatever stays is forgotten after the next merge.

@@ -311,3 +311,20 @@ async fn merged_shipments_go_after_a_day_and_samples_after_their_retention() {
     clean_up(9, Some(1)).await;
     assert_eq!(read(&store, DAY).await, expected(&samples, DAY));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_archive_in_the_data_directory_keeps_only_shipments_that_are_still_needed() {
+    for (is_set_aside, oldest) in [(false, Day(DAY.0 + 1)), (true, DAY)] {
+        let store = TestStore::default();
+        ship(&mut [Partition::new(0, 1)], &samples(), &store).await;
+        let own = Archive::new(store.open().into_own(), archive(&store).clock);
+        if is_set_aside {
+            let table = own.tables.table::<Floats>(&TenantId::new("other").unwrap());
+            let log = table.path().clone().join("_delta_log");
+            store.put(&log.join("00000000000000000000.json"), "{}").await;
+        }
+        let mut compactor = Looker::new(Merger::new(own.clone()));
+        while compactor.look().await.unwrap() {}
+        assert_eq!(own.inbox.list().await.unwrap()[0].shipment.day, oldest);
+    }
+}

@@ -111,6 +111,8 @@ impl Partition {
         archived: Day,
     ) -> Vec<ShipmentObject> {
         self.head.apply(encode_close(before_ms));
+        // Shipments have both blocks and chunks.
+        self.head.compact_windows(|hour| hour % 6 != 2);
         let closed = self.head.head.closed();
         let sent = inbox.list().await.unwrap();
         let sent: Vec<_> = sent.into_iter().map(|object| object.shipment).collect();
@@ -123,16 +125,21 @@ impl Partition {
                 let by_labels = compare_series(&one.labels, &other.labels);
                 one.tenant.cmp(&other.tenant).then(by_labels)
             });
-            let refs: Vec<_> = series.iter().map(|series| series.series).collect();
-            let mut chunks: Vec<Vec<Vec<u8>>> = vec![Vec::new(); refs.len()];
+            let mut chunks: Vec<Vec<Vec<u8>>> = vec![Vec::new(); series.len()];
             let mut take = |at: usize, chunk: &[u8]| chunks[at].push(chunk.to_vec());
-            self.head.head.closed_chunks(&refs, day, span, &mut take).unwrap();
+            self.head.head.closed_chunks(&series, day, span, &mut take).unwrap();
             let mut writer = inbox.write(shipment).unwrap();
             for (series, chunks) in series.iter().zip(&chunks).filter(|(_, c)| !c.is_empty()) {
                 let chunks: Vec<&[u8]> = chunks.iter().map(Vec::as_slice).collect();
                 let (tenant, labels) = (&series.tenant, &series.labels);
-                let series =
-                    ShippedSeries { tenant, labels, series: series.series, chunks: &chunks };
+                let has_blocks = chunks.iter().any(|chunk| head::ShippedChunks::is_block(chunk));
+                let series = ShippedSeries {
+                    tenant,
+                    labels,
+                    series: series.series,
+                    chunks: &chunks,
+                    has_blocks,
+                };
                 writer.push(series).unwrap();
                 writer.upload().await.unwrap();
             }

@@ -6,8 +6,8 @@
 //!                                                  └► list: who has shipped what, by the names alone
 //! ```
 //!
-//! An object is a Parquet file with a row a series. Chunks are copied as they are stored, since a leader has little
-//! time for this. Each tenant begins a row group, so that several compactors can take a tenant each.
+//! An object is a Parquet file with a row a series. Blocks and chunks are copied as they are stored, since a leader
+//! has little time for this. Each tenant begins a row group, so that several compactors can take a tenant each.
 //!
 //! # Guarantees
 //! - An object is there whole or not at all, and never changes.
@@ -36,6 +36,12 @@ use crate::store::ArchiveStore;
 
 /// Where damaged objects are kept, for people to look at. What is moved back from there counts again.
 const ASIDE: &str = "damaged";
+
+/// The format of an object that has only chunks.
+const CHUNKS_VERSION: u32 = 1;
+/// The format of an object with blocks. Feature levels do not cover compactors: an older one waits when it finds this version,
+/// instead of treating blocks as damage.
+const BLOCKS_VERSION: u32 = 2;
 
 /// The inbox of an archive. Clones are the same.
 #[derive(Debug, Clone)]
@@ -67,6 +73,8 @@ pub struct ShippedSeries<'a> {
     pub series: SeriesRef,
     /// Its chunks. What is in them is for the head to say.
     pub chunks: &'a [&'a [u8]],
+    /// Whether some of them are blocks, which need a newer format.
+    pub has_blocks: bool,
 }
 
 impl Inbox {

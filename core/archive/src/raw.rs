@@ -51,7 +51,7 @@ pub use checksums::{BLOCK_BYTES, FileTail};
 pub use day::{DayBuffer, DaySamples};
 pub use detailed_rollups::DetailedRollups;
 pub use encodings::ColumnEncodings;
-pub(crate) use encodings::{CHECKSUMS_KEY, FORMAT_VERSION, VERSION_KEY, WRITER};
+pub(crate) use encodings::{CHECKSUMS_KEY, VERSION_KEY, WRITER};
 pub use error::FileError;
 pub use floats::Floats;
 pub use histogram_rollups::HistogramRollups;

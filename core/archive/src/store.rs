@@ -220,7 +220,8 @@ impl ArchiveStore {
     }
 
     /// Whether others may write there at the same time.
-    pub(crate) const fn is_shared(&self) -> bool {
+    #[must_use]
+    pub const fn is_shared(&self) -> bool {
         !matches!(self.kind, StoreKind::OwnFolder)
     }
 

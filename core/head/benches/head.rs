@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use head::command::{encode_close, encode_digest, encode_frames};
-use head::{Head, ShippedChunks};
+use head::{ClosedSeries, Head, ShippedChunks};
 use model::closed_days::ClosedSpan;
 use model::frame::{FrameBuilder, FrameRef};
 use model::machine::Machine;
@@ -246,11 +246,7 @@ fn ship(c: &mut Criterion) {
     let (head, closed) = (&head.head, head.head.closed().days);
     let (day, known) = closed.iter().next().expect("there are samples");
     let span = ClosedSpan { from: known.received, to: closed.last() };
-    let series: Vec<SeriesRef> = head::testing::closed_series(head, day)
-        .expect("no page is evicted")
-        .iter()
-        .map(|each| each.series)
-        .collect();
+    let series = head::testing::closed_series(head, day).expect("no page is evicted");
     let mut group = c.benchmark_group("head/ship");
     group.sample_size(10).throughput(Throughput::Elements(u64::from(SERIES * ticks)));
     group.bench_function("chunks", |b| {
@@ -272,12 +268,13 @@ fn ship(c: &mut Criterion) {
 /// Reads the closed chunks of a day, as shipments do.
 fn each_chunk(
     head: &Head,
-    series: &[SeriesRef],
+    series: &[ClosedSeries],
     (day, span): (Day, ClosedSpan),
     mut visit: impl FnMut(SeriesRef, &[u8]),
 ) {
     for part in series.chunks(512) {
-        let read = head.closed_chunks(part, day, span, &mut |at, chunk| visit(part[at], chunk));
+        let read =
+            head.closed_chunks(part, day, span, &mut |at, chunk| visit(part[at].series, chunk));
         read.expect("the bench's chunks are whole");
     }
 }

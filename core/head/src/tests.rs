@@ -18,6 +18,7 @@ mod records;
 mod ref_reuse;
 mod select;
 mod semantics;
+mod shipments;
 mod split;
 
 use std::collections::BTreeMap;

@@ -88,6 +88,9 @@ pub(crate) struct HandOver {
     gaps: ArchiveGaps,
     state: ArchiveState,
     late_ms: i64,
+    /// Whether a day is shipped window by window, which copies samples off the node sooner. An archive in the data directory
+    /// gains nothing by that: it gets each day at once, so that its series are sorted, written and merged only once.
+    ships_partial_days: bool,
     /// Up to where partitions were to close, at the last look at the store.
     close_before_ms: TimestampMs,
     /// Up to where the clock allowed them to close, at the last complete look.
@@ -143,6 +146,7 @@ impl HandOver {
             archive: store.to_string(),
             inbox: Inbox::new(store.clone()),
             gaps: ArchiveGaps::new(store.clone(), Arc::clone(&ingester.host().context().clock)),
+            ships_partial_days: store.is_shared(),
             merges: Merges::new(store),
             state: ArchiveState::default(),
             late_ms: ingester.host().config().archive_late_ms(),
@@ -394,7 +398,8 @@ impl HandOver {
         };
         let inbox = self.state.shipments_of(view.log, closed.days.merge());
         let due = shipments_due(view.log, &closed.days, &slots, self.state.archived(), &inbox);
-        due.into_iter().map(|shipment| (local.clone(), view, shipment)).collect()
+        let is_ready = |it: &Shipment| self.ships_partial_days || it.span.to.is_past(it.day);
+        due.into_iter().filter(is_ready).map(|shipment| (local.clone(), view, shipment)).collect()
     }
 }
 

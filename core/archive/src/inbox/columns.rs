@@ -16,11 +16,10 @@ use bytes::Bytes;
 use model::{Labels, SeriesRef, TenantId};
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::errors::ParquetError;
-use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 
 use super::{ShippedRow, ShippedSeries};
-use crate::raw::{FORMAT_VERSION, VERSION_KEY, WRITER};
+use crate::raw::WRITER;
 
 const TENANT: &str = "tenant";
 pub(super) const LABELS: &str = "labels";
@@ -54,10 +53,8 @@ fn chunk_field() -> Field {
 
 /// How the columns are written.
 pub(super) fn properties() -> Result<WriterProperties, ParquetError> {
-    let version = KeyValue::new(VERSION_KEY.to_owned(), FORMAT_VERSION.to_string());
     Ok(WriterProperties::builder()
         .set_created_by(WRITER.to_owned())
-        .set_key_value_metadata(Some(vec![version]))
         .set_max_row_group_row_count(None)
         .set_compression(Compression::UNCOMPRESSED)
         .set_column_compression(LABELS.into(), Compression::ZSTD(ZstdLevel::try_new(1)?))

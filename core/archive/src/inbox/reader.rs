@@ -15,8 +15,8 @@ use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ArrowReaderOptions};
 use parquet::arrow::{ParquetRecordBatchStreamBuilder, ProjectionMask};
 use parquet::errors::ParquetError;
 
-use super::ShipmentObject;
 use super::columns::{self, CHUNKS, LABELS, Rows, SERIES, TENANTS_KEY};
+use super::{BLOCKS_VERSION, ShipmentObject};
 use crate::day_files::MetricRange;
 use crate::error::ArchiveError;
 use crate::raw::{CheckedFile, FileBytes, FileError};
@@ -68,7 +68,7 @@ impl ShipmentFile {
     ) -> Result<Self, ArchiveError> {
         let path = object.path.clone();
         let bytes = FileBytes::Object(Arc::clone(store.objects()), path.clone());
-        let opened = CheckedFile::open_sealed(bytes, object.bytes).await;
+        let opened = CheckedFile::open_sealed(bytes, object.bytes, BLOCKS_VERSION).await;
         let file = opened.map_err(|error| ArchiveError::of_file(&path, error))?;
         let metadata =
             ArrowReaderMetadata::try_new(Arc::clone(file.metadata()), ArrowReaderOptions::new());

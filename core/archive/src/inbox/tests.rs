@@ -11,7 +11,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::hand_over::PartitionLog;
-use crate::raw::compare_series;
+use crate::raw::{CheckedFile, FileBytes, compare_series};
 
 /// A tenant's series with its chunks.
 pub(crate) type Row = (TenantId, Labels, SeriesRef, Vec<Vec<u8>>);
@@ -44,7 +44,13 @@ pub(crate) async fn write(
     let mut writer = inbox.write(shipment)?;
     for (tenant, labels, series, chunks) in rows {
         let chunks: Vec<&[u8]> = chunks.iter().map(Vec::as_slice).collect();
-        writer.push(ShippedSeries { tenant, labels, series: *series, chunks: &chunks })?;
+        writer.push(ShippedSeries {
+            tenant,
+            labels,
+            series: *series,
+            chunks: &chunks,
+            has_blocks: false,
+        })?;
         writer.upload().await?;
     }
     writer.finish().await
@@ -144,6 +150,27 @@ async fn objects_of_version_1_are_read() {
 }
 
 #[tokio::test]
+async fn a_reader_of_version_1_waits_for_an_upgrade_only_if_an_object_has_blocks() {
+    let (inbox, objects) = inbox();
+    let rows = [row("a", 0, vec![vec![1]]), row("a", 1, vec![vec![2]])];
+    for (blocks, expected) in
+        [([false, false], None), ([true, false], Some("err-varve-archive-newer"))]
+    {
+        let mut writer = inbox.write(shipment(5, 90)).unwrap();
+        for ((tenant, labels, series, chunks), has_blocks) in rows.iter().zip(blocks) {
+            let (series, chunks) = (*series, &[&chunks[0][..]]);
+            writer.push(ShippedSeries { tenant, labels, series, chunks, has_blocks }).unwrap();
+        }
+        let object = writer.finish().await.unwrap();
+        assert_eq!(read(&inbox, &object).await.unwrap(), rows);
+        let bytes = FileBytes::Object(Arc::clone(&objects), object.path.clone());
+        let error = CheckedFile::open_sealed(bytes, object.bytes, CHUNKS_VERSION).await.err();
+        let error = error.map(|error| ArchiveError::of_file(&object.path, error));
+        assert_eq!(error.map(|error| model::Failure::from(error).id), expected);
+    }
+}
+
+#[tokio::test]
 async fn a_day_without_samples_is_an_object_without_tenants() {
     let (inbox, _) = inbox();
     let rows = [row("a", 0, Vec::new())];
@@ -162,7 +189,13 @@ async fn a_large_object_is_sent_in_parts() {
     let mut writer = inbox.write(shipment(5, 90)).unwrap();
     for (tenant, labels, series, chunks) in &rows[..9] {
         writer
-            .push(ShippedSeries { tenant, labels, series: *series, chunks: &[&chunks[0]] })
+            .push(ShippedSeries {
+                tenant,
+                labels,
+                series: *series,
+                chunks: &[&chunks[0]],
+                has_blocks: false,
+            })
             .unwrap();
     }
     writer.upload().await.unwrap();

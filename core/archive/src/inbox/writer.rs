@@ -12,11 +12,11 @@ use parquet::errors::ParquetError;
 use parquet::file::metadata::KeyValue;
 
 use super::columns::{self, RowsBuilder, TENANTS_KEY};
-use super::{ShipmentObject, ShippedSeries};
+use super::{BLOCKS_VERSION, CHUNKS_VERSION, ShipmentObject, ShippedSeries};
 use crate::checksum;
 use crate::error::ArchiveError;
 use crate::hand_over::Shipment;
-use crate::raw::{CHECKSUMS_KEY, SummedWrite, TAIL_KEY, compare_series};
+use crate::raw::{CHECKSUMS_KEY, SummedWrite, TAIL_KEY, VERSION_KEY, compare_series};
 use crate::store::ArchiveStore;
 
 /// Labels and chunks after which a row group ends. Readers hold some of them, for each object that they merge.
@@ -40,6 +40,7 @@ pub struct ShipmentWriter {
     upload: Option<Box<dyn MultipartUpload>>,
     /// Bytes of them.
     sent: usize,
+    has_blocks: bool,
 }
 
 impl ShipmentWriter {
@@ -56,7 +57,18 @@ impl ShipmentWriter {
         let (out, schema) = (SummedWrite::new(Vec::new()), Arc::clone(rows.schema()));
         let file = ArrowWriter::try_new_with_options(out, schema, options).map_err(unfit)?;
         let (last, tenants, upload) = (None, Vec::new(), None);
-        Ok(Self { store, path, shipment, file, rows, last, tenants, upload, sent: 0 })
+        Ok(Self {
+            store,
+            path,
+            shipment,
+            file,
+            rows,
+            last,
+            tenants,
+            upload,
+            sent: 0,
+            has_blocks: false,
+        })
     }
 
     /// Adds a series: by tenant, then in the order of [`compare_series`]. One without chunks is left out.
@@ -83,6 +95,7 @@ impl ShipmentWriter {
             self.tenants.push((series.tenant.clone(), row_group));
         }
         self.last = Some((series.tenant.clone(), series.labels.clone()));
+        self.has_blocks |= series.has_blocks;
         self.rows.append(series);
         if self.rows.bytes() >= ROW_GROUP_BYTES {
             self.end_row_group()?;
@@ -168,7 +181,9 @@ impl ShipmentWriter {
         self.file.sync()?;
         let (data_bytes, sums) = self.file.inner_mut().end_data();
         self.file.write_all(&sums)?;
+        let version = if self.has_blocks { BLOCKS_VERSION } else { CHUNKS_VERSION };
         for (key, value) in [
+            (VERSION_KEY, version.to_string()),
             (CHECKSUMS_KEY, data_bytes.to_string()),
             (TENANTS_KEY, columns::encode_tenants(&self.tenants)),
             (TAIL_KEY, format!("{data_bytes} {}", checksum::UNSEALED)),

@@ -95,14 +95,19 @@ impl CheckedFile {
     /// When it cannot be read, is damaged, or is not as Varve writes it.
     pub async fn open(bytes: FileBytes, tail: FileTail) -> Result<Self, FileError> {
         let read = bytes.read_one(tail.data_bytes()..tail.file_bytes).await?;
-        Self::of_tail(bytes, tail, read)
+        Self::of_tail(bytes, tail, read, FORMAT_VERSION)
     }
 
-    /// Opens a file of which no log tells: its tail has a checksum of its own, behind [`TAIL_KEY`].
+    /// Opens a file of which no log tells: its tail has a checksum of its own, behind [`TAIL_KEY`]. `known` is the
+    /// newest format that the caller reads.
     ///
     /// # Errors
     /// When it cannot be read, is damaged, or is not as Varve writes it.
-    pub(crate) async fn open_sealed(bytes: FileBytes, file_bytes: u64) -> Result<Self, FileError> {
+    pub(crate) async fn open_sealed(
+        bytes: FileBytes,
+        file_bytes: u64,
+        known: u32,
+    ) -> Result<Self, FileError> {
         let file = bytes.name();
         let foreign = |what| FileError::Foreign { file: Arc::clone(&file), what };
         if file_bytes == 0 {
@@ -124,15 +129,20 @@ impl CheckedFile {
         let name = file.rsplit('/').next().unwrap_or_default();
         checksum::verify(name, &tail).map_err(|wrong| foreign(wrong.to_string()))?;
         let (tail_bytes, crc32c) = (tail.len() as u64, crc32c::crc32c(&tail));
-        Self::of_tail(bytes, FileTail { file_bytes, tail_bytes, crc32c }, tail)
+        Self::of_tail(bytes, FileTail { file_bytes, tail_bytes, crc32c }, tail, known)
     }
 
-    fn of_tail(bytes: FileBytes, tail: FileTail, read: Bytes) -> Result<Self, FileError> {
+    fn of_tail(
+        bytes: FileBytes,
+        tail: FileTail,
+        read: Bytes,
+        known: u32,
+    ) -> Result<Self, FileError> {
         let file = bytes.name();
         let range = tail.data_bytes()..tail.file_bytes;
         let sums = BlockSums::open(&file, tail, &read).inspect_err(|_| bytes.forget(&range))?;
         let metadata = metadata(range, read).map_err(|error| FileError::of_reader(&file, error))?;
-        check_version(&file, &metadata, tail)?;
+        check_version(&file, &metadata, tail, known)?;
         Ok(Self { bytes, sums, metadata: Arc::new(metadata) })
     }
 
@@ -241,6 +251,7 @@ fn check_version(
     file: &Arc<str>,
     metadata: &ParquetMetaData,
     tail: FileTail,
+    known: u32,
 ) -> Result<(), FileError> {
     let entries = metadata.file_metadata().key_value_metadata();
     let entry = |key| {
@@ -248,11 +259,11 @@ fn check_version(
         entry.and_then(|entry| entry.value.as_deref()).unwrap_or("none")
     };
     let version = entry(VERSION_KEY);
-    if let Some(found) = version.parse().ok().filter(|found| *found > FORMAT_VERSION) {
-        return Err(FileError::Newer { file: Arc::clone(file), found, known: FORMAT_VERSION });
+    if let Some(found) = version.parse().ok().filter(|found| *found > known) {
+        return Err(FileError::Newer { file: Arc::clone(file), found, known });
     }
     let (place, expected) = (entry(CHECKSUMS_KEY), tail.data_bytes().to_string());
-    if version != FORMAT_VERSION.to_string() || place != expected {
+    if !version.parse().is_ok_and(|found: u32| found > 0) || place != expected {
         let what = format!(
             "its format version is {version}, and its checksums begin at {place}, not {expected}"
         );

@@ -1,18 +1,21 @@
-//! Closed samples as shipments need them: the series of a day, and their chunks as they are stored.
+//! Closed samples as shipments need them: the series of a day, and their blocks and chunks as they are stored.
 
 use std::collections::BTreeMap;
-use std::ops::{ControlFlow, Range, RangeInclusive};
+use std::ops::{Range, RangeInclusive};
 
 use model::closed_days::{ClosedDays, ClosedSpan};
-use model::storage::{Column, StorageError};
+use model::storage::{Column, ReadMode, StateCursor, StorageError};
 use model::{Day, Failure, Labels, SeriesRef, SlotSet, TenantId, TimeRange, TimestampMs};
 
+use crate::blocks::{BlockReader, BlockWindow, MetricHash};
+use crate::closed::shipped_chunks::put_block;
 use crate::closed::{HOUR_MS, left_by};
 use crate::head::Head;
-use crate::sealed_chunks::{ChunkKey, SealedChunk, WINDOW_HOURS, window_hour, window_start_ms};
+use crate::sealed_chunks::{ChunkKey, SealedChunk, WINDOW_HOURS, window_hour};
 use crate::select::chunks::{GAP_MAX, damaged};
 use crate::select::evicted::{EvictedSelection, unreadable, visit_found};
 use crate::select::scan::in_range;
+use crate::state::State;
 
 /// Series that are looked at for one part of a day's: some ten milliseconds.
 const SERIES_AT_A_TIME: u32 = 1 << 14;
@@ -51,12 +54,13 @@ pub struct UnreadableSamples {
     pub failure: Failure,
 }
 
-/// Chunks of some series, in the form in which they are shipped.
+/// Blocks and chunks of some series, in the form in which they are shipped.
 #[derive(Debug, Default)]
 struct FoundChunks {
     bytes: Vec<u8>,
     found: Vec<FoundChunk>,
     damaged: Vec<ChunkKey>,
+    blocks: BlockReader,
 }
 
 /// One of them. They are shown in the order of these fields.
@@ -72,6 +76,7 @@ struct FoundChunk {
 /// A series whose chunks are wanted.
 struct WantedSeries {
     series: u32,
+    metric: MetricHash,
     /// Where it is in the caller's list.
     place: usize,
     /// It has no chunks in other windows.
@@ -141,7 +146,7 @@ impl Head {
         found.map(|()| (all, next_page)).map_err(|error| error.failure)
     }
 
-    /// Shows `visit` the chunks with samples of `day` and `span` that these series have: the place in `series`, and the
+    /// Shows `visit` the blocks and chunks with samples of `day` and `span` that these series have: the place in `series`, and the
     /// chunk as it is shipped, see [`crate::ShippedChunks`]. Series by series, in the order of `series`, and ascending by
     /// time. Blocks, and holds all of these chunks at once: a few hundred series are enough to make it quick.
     ///
@@ -151,31 +156,25 @@ impl Head {
     /// When the store fails.
     pub fn closed_chunks(
         &self,
-        series: &[SeriesRef],
+        series: &[ClosedSeries],
         day: Day,
         span: ClosedSpan,
         visit: &mut dyn FnMut(usize, &[u8]),
     ) -> Result<Vec<UnreadableSamples>, Failure> {
         let (mut chunks, range) = (FoundChunks::default(), range_of(day));
         let state = self.read();
-        let sorted = (0..).zip(series).map(|(place, SeriesRef(series))| WantedSeries {
-            series: *series,
+        let sorted = (0..).zip(series).map(|(place, closed)| WantedSeries {
+            series: closed.series.0,
+            metric: MetricHash::of_name(closed.labels.metric_name()),
             place,
-            hours: state.hours_of(*series),
+            hours: state.hours_of(closed.series.0),
         });
         let mut sorted: Vec<WantedSeries> = sorted.collect();
         sorted.sort_unstable_by_key(|wanted| wanted.series);
-        let (closed, mut hours) = (state.closed.clone(), Vec::new());
-        let wanted = Wanted { series: &sorted, range, span, closed: &closed };
-        let window_hours = window_hour(range.start_ms)..=window_hour(range.end_ms);
-        state.sealed.put_filed_hours(window_hours, state.counters.applied, &mut hours);
-        for run in hours.iter().flat_map(|(hour, _)| wanted.runs(*hour)) {
-            let in_memory = state.sealed.in_memory(run.start, run.end);
-            in_memory.for_each(|(key, value)| chunks.take(&wanted, *key, value));
-        }
-        // Whoever reports damage takes the lock again.
+        let closed = state.closed.clone();
         drop(state);
-        self.take_stored(&wanted, &hours, &mut chunks)
+        let wanted = Wanted { series: &sorted, range, span, closed: &closed };
+        self.read_around_damage(&wanted, &mut chunks)
             .map_err(|error| unreadable(&error).failure)?;
         chunks.show(visit);
         let start_of = |key: &ChunkKey| i64::from(key.hour) * HOUR_MS;
@@ -188,44 +187,83 @@ impl Head {
         Ok(unreadable.collect())
     }
 
-    /// Takes what the store has; where one of its files is damaged, what lies beside that.
-    fn take_stored(
+    /// Reads all that is wanted. If a file is damaged, reads each series and window separately, to get everything else.
+    fn read_around_damage(
         &self,
         wanted: &Wanted<'_>,
-        hours: &[(i32, bool)],
         chunks: &mut FoundChunks,
     ) -> Result<(), StorageError> {
-        let store = self.store();
-        let encode = |key: ChunkKey| key.encode(store.state_id).to_vec();
-        let runs = hours.iter().flat_map(|(hour, _)| wanted.runs(*hour));
-        let mut ranges = runs.map(|run| encode(run.start)..encode(run.end));
-        let visit = &mut |key: &[u8], value: &[u8]| chunks.visit(wanted, key, value);
-        match store.store.scan_ranges(Column::Chunks, &mut ranges, visit) {
-            Err(error) if error.is_damage() => {}
-            scanned => return scanned,
+        let hours = window_hour(wanted.range.start_ms)..=window_hour(wanted.range.end_ms);
+        match self.read_windows(wanted, hours.clone(), chunks) {
+            Err(error) if error.is_damage() => *chunks = FoundChunks::default(),
+            read => return read,
         }
-        for (hour, _) in hours {
-            for WantedSeries { series, .. } in wanted.series {
-                let [from, to] =
-                    [*series, series + 1].map(|series| encode(ChunkKey::first(*hour, series)));
-                let visit = &mut |key: &[u8], value: &[u8]| chunks.visit(wanted, key, value);
-                match store.store.scan(Column::Chunks, &from, &to, visit) {
+        for hour in hours.filter(|hour| hour % WINDOW_HOURS == 0) {
+            for series in wanted.series.chunks(1) {
+                match self.read_windows(&Wanted { series, ..*wanted }, hour..=hour, chunks) {
                     Err(error) if error.is_damage() => {
-                        let start_ms = window_start_ms(i64::from(*hour) * HOUR_MS);
-                        chunks.damaged.push(ChunkKey::new(*series, start_ms));
+                        let start_ms = i64::from(hour) * HOUR_MS;
+                        chunks.damaged.push(ChunkKey::new(series[0].series, start_ms));
                     }
-                    scanned => scanned?,
+                    read => read?,
                 }
             }
         }
         Ok(())
     }
+
+    /// Reads memory and store as of one instant, so that a concurrent compaction neither hides nor repeats samples.
+    fn read_windows(
+        &self,
+        wanted: &Wanted<'_>,
+        hours: RangeInclusive<i32>,
+        chunks: &mut FoundChunks,
+    ) -> Result<(), StorageError> {
+        let (state, mut filed) = (self.read(), Vec::new());
+        state.sealed.put_filed_hours(hours, state.counters.applied, &mut filed);
+        let filed =
+            filed.into_iter().map(|(hour, _)| hour).filter(|hour| wanted.may_have(*hour, &state));
+        let filed: Vec<_> = filed.map(|hour| (hour, state.sealed.blocks.content(hour))).collect();
+        let Some((last, _)) = filed.last() else { return Ok(()) };
+        for run in filed.iter().flat_map(|(hour, _)| wanted.runs(*hour)) {
+            let in_memory = state.sealed.in_memory(run.start, run.end);
+            in_memory.for_each(|(key, value)| chunks.take(wanted, *key, value));
+        }
+        let state_id = self.state_id();
+        let end = ChunkKey::first(last.saturating_add(1), 0).encode(state_id);
+        let mut cursor = self.store.cursor(Column::Chunks, &end, ReadMode::Uncached);
+        drop(state);
+        for (hour, content) in filed {
+            if content.has_chunks {
+                chunks.read_chunks(wanted, &mut *cursor, state_id, hour);
+            }
+            if content.has_blocks {
+                let (range, left_by) = (wanted.range, left_by(wanted.closed, hour));
+                chunks.read_blocks(
+                    wanted,
+                    &mut *cursor,
+                    BlockWindow { state_id, hour, range, left_by },
+                );
+            }
+        }
+        cursor.status().map(drop)
+    }
 }
 
 impl Wanted<'_> {
+    /// Whether the span may have samples that are filed under an hour. A window that was closed before the span began has
+    /// only its late samples in it.
+    fn may_have(&self, hour: i32, state: &State) -> bool {
+        let (window, ClosedSpan { from, to }) = (hour - hour.rem_euclid(WINDOW_HOURS), self.span);
+        let start_ms = i64::from(window) * HOUR_MS;
+        let is_newer = |(late, sealed_at)| late == window && sealed_at > from.entry;
+        start_ms < to.before_ms
+            && (start_ms >= from.before_ms || state.sealed.closed.latecomers().any(is_newer))
+    }
+
     /// The keys of the series that are filed under an hour, passing over what lies between refs that are far from each
     /// other. With churn, most series have nothing in most windows: there they are not looked for.
-    fn runs(&self, hour: i32) -> impl DoubleEndedIterator<Item = Range<ChunkKey>> {
+    fn runs(&self, hour: i32) -> impl Iterator<Item = Range<ChunkKey>> {
         let window = hour - hour.rem_euclid(WINDOW_HOURS);
         let runs = self.series.chunk_by(|one, next| next.series - one.series <= GAP_MAX);
         runs.filter(move |run| run.iter().any(|it| it.hours.contains(&window))).map(move |run| {
@@ -242,12 +280,45 @@ impl Wanted<'_> {
 }
 
 impl FoundChunks {
-    /// Takes what the store has for a key, if it is wanted.
-    fn visit(&mut self, wanted: &Wanted<'_>, key: &[u8], value: &[u8]) -> ControlFlow<()> {
-        if let Some(key) = ChunkKey::decode(key) {
-            self.take(wanted, key, value);
+    fn read_chunks(
+        &mut self,
+        wanted: &Wanted<'_>,
+        cursor: &mut dyn StateCursor,
+        state_id: u64,
+        hour: i32,
+    ) {
+        for (number, run) in wanted.runs(hour).enumerate() {
+            let [from, to] = [run.start, run.end].map(|key| key.encode(state_id));
+            // After compaction few chunks are left, and the cursor is often past this run already.
+            if number == 0 || cursor.row().is_some_and(|(key, _)| *key < from[..]) {
+                cursor.seek(&from);
+            }
+            while let Some((key, value)) = cursor.row().filter(|(key, _)| **key < to[..]) {
+                if let Some(key) = ChunkKey::decode(key) {
+                    self.take(wanted, key, value);
+                }
+                cursor.advance();
+            }
         }
-        ControlFlow::Continue(())
+    }
+
+    fn read_blocks(
+        &mut self,
+        wanted: &Wanted<'_>,
+        cursor: &mut dyn StateCursor,
+        window: BlockWindow,
+    ) {
+        let (Self { bytes, found, damaged, blocks }, hour) = (self, window.hour);
+        blocks.begin(wanted.series.iter().map(|wanted| (wanted.series, wanted.metric)));
+        blocks.read(cursor, window, |at| wanted.series[at].hours.contains(&hour));
+        damaged.extend_from_slice(blocks.damaged());
+        for (at, WantedSeries { series, place, .. }) in wanted.series.iter().enumerate() {
+            for block in blocks.of(at).filter(|it| wanted.span.has(it.sealed_at, it.first_ms)) {
+                let (start, first_ms) = (bytes.len(), block.first_ms);
+                put_block(*series, &block, bytes);
+                found.push(FoundChunk { place: *place, first_ms, start, end: bytes.len() });
+            }
+        }
     }
 
     /// Takes a chunk if it is wanted. A damaged one must not get into the archive.
@@ -272,7 +343,7 @@ impl FoundChunks {
 
     fn show(&mut self, visit: &mut dyn FnMut(usize, &[u8])) {
         self.found.sort_unstable();
-        // One that has moved from memory into the store meanwhile is there twice.
+        // A chunk that is being moved from memory into the store is there twice.
         self.found.dedup_by_key(|chunk| (chunk.place, chunk.first_ms));
         for chunk in &self.found {
             visit(chunk.place, &self.bytes[chunk.start..chunk.end]);

@@ -221,6 +221,11 @@ impl Decoder {
         }
     }
 
+    /// Has [`Decoder::finish`] sort and deduplicate the samples of this series.
+    pub(crate) const fn expect_overlap(&mut self) {
+        self.has_late = true;
+    }
+
     /// Ends the series.
     pub(crate) fn finish(&mut self, block: &mut SampleBlock) {
         if self.has_late {

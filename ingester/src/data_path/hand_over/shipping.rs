@@ -1,4 +1,4 @@
-//! Writes shipments: the chunks of closed samples, as they are stored, into one object of the inbox.
+//! Writes shipments: the blocks and chunks of closed samples, as they are stored, into one object of the inbox.
 //!
 //! It works on a thread of its own, a few hundred series at a time, and rests between them. Writes and queries hardly
 //! notice it, and a day has time enough.
@@ -15,7 +15,7 @@ use archive::hand_over::{PartitionLog, Shipment};
 use archive::inbox::{Inbox, ShipmentObject, ShipmentWriter, ShippedSeries};
 use chassis::blocking;
 use head::command::{encode_keep_window, encode_receipt};
-use head::{ClosedSeries, Head, UnreadableSamples};
+use head::{ClosedSeries, Head, ShippedChunks, UnreadableSamples};
 use model::closed_days::{ClosedSpan, KEPT_SERIES_MAX, Receipt};
 use model::{Day, Failure, SeriesRef, TimestampMs};
 use tokio::time::Instant;
@@ -189,10 +189,9 @@ impl ClosedSamples {
     fn push_next(&mut self, writer: &mut ShipmentWriter) -> Result<bool, HandOverError> {
         let Self { head, day, span, chunks, places, .. } = self;
         let series = self.series.next(head, SERIES_AT_A_TIME)?;
-        let refs: Vec<SeriesRef> = series.iter().map(|series| series.series).collect();
         chunks.clear();
         places.clear();
-        let unreadable = head.closed_chunks(&refs, *day, *span, &mut |at, chunk| {
+        let unreadable = head.closed_chunks(series, *day, *span, &mut |at, chunk| {
             let start = chunks.len();
             chunks.extend_from_slice(chunk);
             places.push((at, start..chunks.len()));
@@ -211,9 +210,16 @@ impl ClosedSamples {
             let bytes: Vec<&[u8]> =
                 of_one.iter().map(|(_, place)| &chunks[place.clone()]).collect();
             let ClosedSeries { tenant, labels, series } = &series[of_one[0].0];
-            writer.push(ShippedSeries { tenant, labels, series: *series, chunks: &bytes })?;
+            let has_blocks = bytes.iter().any(|chunk| ShippedChunks::is_block(chunk));
+            writer.push(ShippedSeries {
+                tenant,
+                labels,
+                series: *series,
+                chunks: &bytes,
+                has_blocks,
+            })?;
         }
-        self.written += refs.len();
+        self.written += series.len();
         Ok(self.series.is_done())
     }
 }
