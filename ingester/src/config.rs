@@ -39,6 +39,7 @@ const DEFAULT_PARTITIONS_MAX: u32 = 2_048;
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args, Deserialize)]
 #[group(id = "ingester")]
 #[serde(default, deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Config {
     /// Number of partitions in a new cluster, at most 10000; 0 for two per node in `--cluster.peers`, at least 4
     /// and at most 2048. Has no effect on an existing cluster: use `varve cluster split`.
@@ -75,6 +76,11 @@ pub struct Config {
     #[arg(long = "ingester.idle-series-timeout", default_value = "30m", value_parser = parse_duration)]
     #[serde(deserialize_with = "duration_field")]
     pub idle_series_timeout: Duration,
+
+    /// Do not rewrite filled two-hour windows into blocks, which are smaller and faster to query. Set it on all nodes to keep
+    /// the option of a downgrade to 0.2.0. Existing blocks stay readable.
+    #[arg(long = "ingester.disable-block-compaction")]
+    pub disable_block_compaction: bool,
 
     /// How long raw samples are kept. An archive stores this setting: without the flag, the stored value applies, and a
     /// shorter value takes effect after 24 hours.
@@ -232,6 +238,7 @@ impl Default for Config {
             series_max: 0,
             memory_limit: 0,
             idle_series_timeout: Duration::from_secs(30 * 60),
+            disable_block_compaction: false,
             retention_time: Duration::from_secs(15 * 24 * 3_600),
             retention_size: 0,
             archive_late: Duration::from_secs(12 * 3_600),

@@ -7,12 +7,14 @@
 //! | [`clock_jump`] | continues series that have a sample from a clock that was ahead |
 //! | [`fragments`], [`read_proof`] | reads: runs query fragments on the heads; makes them linearizable |
 //! | [`maintenance`], [`retention`], [`readmission`], [`idle_series`] | checkpoints, retention, raised retention, and eviction of series that have ended |
+//! | [`block_compaction`] | rewrites the chunks of filled windows into blocks |
 //! | [`ref_reuse`] | reuses the refs of series that are gone |
 //! | [`misplaced`] | moves series to the partition that owns their slot |
 //! | [`hand_over`], [`remote_archive`] | ships samples to the archive; reads an archive in another node's folder |
 //! | [`forwarding`] | sends committed samples to remote storages |
 
 pub(crate) mod append;
+pub(crate) mod block_compaction;
 pub(crate) mod clock_jump;
 pub(crate) mod forwarding;
 pub(crate) mod fragments;

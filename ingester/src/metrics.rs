@@ -3,9 +3,10 @@
 use std::fmt;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use consensus::ElectionTimeout;
-use head::HeadStats;
+use head::{CompactionStep, HeadStats};
 use model::storage::{Column, StateStore};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric};
@@ -14,6 +15,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::{Registry, Unit};
 
+use crate::data_path::block_compaction::pending_windows;
 use crate::data_path::partitions::LocalPartitionsView;
 
 /// Why a message from another node is not taken; each shows before it has happened.
@@ -197,6 +199,59 @@ impl RepairMetrics {
     }
 }
 
+/// The work of block compaction.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct CompactionMetrics {
+    samples: Counter,
+    read: Counter,
+    written: Counter,
+    failures: Counter,
+    duration: Counter<f64, AtomicU64>,
+}
+
+impl CompactionMetrics {
+    /// Registers the metrics.
+    pub(crate) fn register(registry: &mut Registry) -> Self {
+        let metrics = Self::default();
+        let Self { samples, read, written, failures, duration } = metrics.clone();
+        let registry = registry.sub_registry_with_prefix("varve_ingester_block_compaction");
+        registry.register("samples", "Samples rewritten from chunks into blocks", samples);
+        registry.register_with_unit(
+            "read",
+            "Size of the chunks that blocks replaced",
+            Unit::Bytes,
+            read,
+        );
+        registry.register_with_unit("written", "Size of the blocks written", Unit::Bytes, written);
+        registry.register(
+            "failures",
+            "Steps of block compaction that failed or skipped corrupted data",
+            failures,
+        );
+        registry.register_with_unit(
+            "duration",
+            "Time spent on block compaction, without its pauses",
+            Unit::Seconds,
+            duration,
+        );
+        metrics
+    }
+
+    /// Counts a completed step.
+    pub(crate) fn completed(&self, step: &CompactionStep, duration: Duration) {
+        self.samples.inc_by(step.samples);
+        self.read.inc_by(step.chunk_bytes);
+        self.written.inc_by(step.block_bytes);
+        self.failures.inc_by(u64::from(step.damaged > 0));
+        self.duration.inc_by(duration.as_secs_f64());
+    }
+
+    /// Counts a failed step.
+    pub(crate) fn failed(&self) {
+        self.failures.inc();
+    }
+}
+
 /// What the ingester holds, read when it is asked for.
 #[derive(Debug)]
 pub(crate) struct IngesterMetrics {
@@ -219,6 +274,7 @@ impl Collector for IngesterMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let partitions = self.partitions.all();
         let stragglers: usize = partitions.iter().map(|local| local.group.stragglers().len()).sum();
+        let pending_windows = pending_windows(&partitions);
         let partitions = partitions.iter().filter(|local| !local.is_copy());
         let refs_left = partitions.clone().map(|local| local.group.machine().ref_usage().left());
         let refs_left = refs_left.min().unwrap_or(model::SeriesRef::LIMIT);
@@ -250,13 +306,18 @@ impl Collector for IngesterMetrics {
             ),
             (
                 "varve_ingester_sealed_chunk_bytes",
-                "Bytes of sealed chunks, in memory and stored",
+                "Bytes of sealed chunks and blocks, in memory and stored",
                 total(|stats| stats.sealed_bytes),
             ),
             (
                 "varve_ingester_stored_chunk_bytes",
-                "Bytes of stored chunk files",
+                "Bytes of the files with chunks and blocks",
                 i64::try_from(stored).unwrap_or(i64::MAX),
+            ),
+            (
+                "varve_ingester_block_compaction_pending_windows",
+                "Filled two-hour windows that are not yet compacted into blocks, summed over local replicas",
+                i64::try_from(pending_windows).unwrap_or(i64::MAX),
             ),
             (
                 "varve_ingester_stragglers",

@@ -25,7 +25,6 @@ use crate::config::Config;
 use crate::control_plane::admin::AdminCommand;
 use crate::control_plane::cluster_archive::ArchiveUse;
 use crate::control_plane::host::Host;
-use crate::control_plane::lost_writes;
 use crate::control_plane::membership::ClusterMembership;
 use crate::control_plane::meta::MetaReply;
 use crate::control_plane::meta::access::MetaAccess;
@@ -33,6 +32,7 @@ use crate::control_plane::opening::{self, Opened};
 use crate::control_plane::overview::{Overview, Task};
 use crate::control_plane::reconciler::{Reconciler, ReconcilerTasks};
 use crate::control_plane::recover::lacks_nothing;
+use crate::control_plane::{level, lost_writes};
 use crate::coordination::ha_pairs::MetaHaPairs;
 use crate::coordination::records::{self, LocalRecords};
 use crate::coordination::scrapers;
@@ -43,7 +43,9 @@ use crate::data_path::gate::{Ballast, Gate, Measure, System};
 use crate::data_path::hand_over::HandOverTask;
 use crate::data_path::partitions::LocalPartition;
 use crate::data_path::retention::{RawRetention, remembered};
-use crate::data_path::{clock_jump, idle_series, maintenance, misplaced, readmission, ref_reuse};
+use crate::data_path::{
+    block_compaction, clock_jump, idle_series, maintenance, misplaced, readmission, ref_reuse,
+};
 use crate::grpc::archive::{ArchiveService, SharedFolder};
 use crate::metrics::IngesterMetrics;
 
@@ -150,6 +152,7 @@ impl Ingester {
         IngesterMetrics::register(&mut context.metrics.lock(), local.view(), &state);
         let archive = ArchiveUse::new(&config, topology.clone());
         maintenance::start(&host, archive);
+        level::store_when_raised(&meta.group, &context.tasks);
         let reconciler_tasks = membership.as_ref().map(|membership| {
             let latency = host.storage().disk_latency().clone();
             membership.service.accept_nodes(meta.clone(), local.view(), latency);
@@ -190,13 +193,19 @@ impl Ingester {
             membership.serve_reads_and_writes(service, archive, scrapers, records, ha_pairs);
         }
         ingester.meta.gateways.register(&mut context.metrics.lock());
-        misplaced::start(&ingester, &context.tasks);
-        idle_series::start(&ingester, config.idle_series_timeout, &context.tasks);
-        clock_jump::start(&ingester, &context.tasks);
-        readmission::start(&ingester, &context.tasks);
-        ref_reuse::start(&ingester, &context.tasks);
-        scrapers::start(&ingester, &context.tasks);
+        ingester.start_background_tasks();
         Ok(ingester)
+    }
+
+    fn start_background_tasks(self: &Arc<Self>) {
+        let tasks = &self.host.context().tasks;
+        misplaced::start(self, tasks);
+        idle_series::start(self, self.host.config().idle_series_timeout, tasks);
+        clock_jump::start(self, tasks);
+        readmission::start(self, tasks);
+        ref_reuse::start(self, tasks);
+        scrapers::start(self, tasks);
+        block_compaction::start(self, tasks);
     }
 
     /// Keeps and accepts samples by `retention` from now on, in place of `--storage.retention.time`.

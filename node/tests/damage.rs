@@ -3,8 +3,12 @@
 
 #![expect(clippy::print_stdout, reason = "each blow and its end belong into the test's output")]
 
+#[path = "damage/blocks.rs"]
+mod blocks;
 #[path = "cluster/load.rs"]
 mod load;
+#[path = "cluster/trio.rs"]
+mod trio;
 #[path = "cluster/varve.rs"]
 mod varve;
 

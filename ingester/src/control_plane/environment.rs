@@ -8,8 +8,8 @@ use consensus::{Environment, GroupId};
 use model::PartitionId;
 use tracing::error;
 
-use crate::control_plane::lost_writes;
 use crate::control_plane::meta::Meta;
+use crate::control_plane::{level, lost_writes};
 use crate::data_path::gate::Gate;
 use crate::metrics::MessageMetrics;
 use crate::planted::{self, Bug};
@@ -58,6 +58,12 @@ impl Environment for NodeEnvironment {
 
     fn has_snapshot_room(&self) -> bool {
         !self.gate.is_disk_full()
+    }
+
+    fn snapshot_level(&self) -> u32 {
+        let stored = self.meta.get().and_then(Weak::upgrade).map(|meta| meta.stored_level());
+        // Versions with a lower level report none.
+        stored.filter(|stored| *stored >= level::BLOCKS).map_or(0, |_| level::BLOCKS)
     }
 
     fn ends_quiescence(&self) -> bool {

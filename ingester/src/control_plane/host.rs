@@ -204,6 +204,7 @@ impl Host {
             if !self.closing.may_open(replica) || !self.quarantine.may_open(id, Instant::now()) {
                 continue;
             }
+            self.closing.stop_compaction(replica);
             let (opener, partition, meta) = (self.opener.clone(), partition.clone(), meta.clone());
             let open = async move { opener.open_partition(&partition, &meta).await };
             self.openings.begin(id, open, &self.context.tasks);

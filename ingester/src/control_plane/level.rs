@@ -12,6 +12,7 @@
 //! | 8 | HA pairs: which replica of each is elected, in the meta group's table |
 //! | 9 | eviction: `seal pages` in the logs of partitions |
 //! | 10 | readmission: `readmit` and unordered frames in the logs of partitions. Reuse of refs: its steps, frames with their generations, and `RaiseGenerationFrom` |
+//! | 11 | blocks in the state store, and so in snapshots |
 //!
 //! Nodes are upgraded one after the other. A replica that does not know a command skips it, and has another state
 //! than the others from then on. So whatever needs a level is refused until every node has it. Each tells its own
@@ -23,11 +24,17 @@
 //!
 //! Whoever adds a command to a log, or something to a record that other nodes read, adds a level here.
 
-use consensus::GroupError;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chassis::Tasks;
+use consensus::{Group, GroupError};
 use model::Failure;
 use model::codec::{CodecError, FieldReader};
+use tracing::warn;
 
 use crate::control_plane::admin;
+use crate::control_plane::meta::Meta;
 use crate::role::Ingester;
 
 /// Everything that is older than levels.
@@ -52,8 +59,13 @@ pub(crate) const EVICTION: u32 = 9;
 pub(crate) const READMISSION: u32 = 10;
 /// Partitions can reuse series refs.
 pub(crate) const REF_REUSE: u32 = 10;
+/// Replicas can store blocks. An older version would not find their samples.
+pub(crate) const BLOCKS: u32 = 11;
 /// What this version knows.
-pub(crate) const NEWEST: u32 = READMISSION;
+pub(crate) const NEWEST: u32 = BLOCKS;
+
+/// After a failure to store the level.
+const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A node has no place in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -98,4 +110,28 @@ pub(crate) async fn begin(level: u32, ingester: &Ingester) -> Result<(), NotRais
         group.checkpoint().await?;
     }
     Ok(())
+}
+
+/// Stores [`BLOCKS`] on this node's disk as soon as any node has raised it. Until then, this node gets no snapshot that may
+/// contain blocks ([`consensus::Environment::snapshot_level`]).
+pub(crate) fn store_when_raised(meta: &Arc<Group<Meta>>, tasks: &Tasks) {
+    let (mut epoch, meta) = (meta.machine().epoch(), Arc::downgrade(meta));
+    let storing = async move {
+        while let Some(group) = meta.upgrade().filter(|it| it.machine().stored_level() < BLOCKS) {
+            if group.machine().with_table(|table| table.level) < BLOCKS {
+                drop(group);
+                epoch.changed().await.ok();
+                continue;
+            }
+            if let Err(error) = group.checkpoint().await {
+                warn!(%error, "failed to store the feature level; will retry");
+            }
+            drop(group);
+            tokio::time::sleep(STORE_RETRY_INTERVAL).await;
+        }
+    };
+    let stopping = tasks.stopping();
+    tasks.spawn("feature level", async move {
+        futures::future::select(std::pin::pin!(storing), std::pin::pin!(stopping)).await;
+    });
 }

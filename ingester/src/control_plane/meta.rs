@@ -17,7 +17,7 @@ pub(crate) mod scrapers;
 pub(crate) mod table;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use cluster::scrapers::ScraperSchedule;
 use cluster::{
@@ -29,7 +29,7 @@ use model::codec::CodecError;
 use model::machine::{Checkpointed, Machine};
 use model::storage::{Column, PoisonedEntry, StateBatch, StateStore, StorageError};
 use model::{PartitionId, SlotMap};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use crate::control_plane::level::{self, TooOld};
@@ -73,6 +73,10 @@ pub(crate) struct Meta {
     epoch: watch::Sender<u64>,
     /// The epoch of the table on disk.
     stored_epoch: AtomicU64,
+    /// The feature level of the table on disk.
+    stored_level: AtomicU32,
+    /// Epoch and feature level of the last checkpoint, which may not be on disk yet.
+    written: Mutex<(u64, u32)>,
 }
 
 impl Meta {
@@ -90,8 +94,19 @@ impl Meta {
             (RoutingTableWatch::new(routes(&table)), watch::Sender::new(table.epoch));
         topology.update(|topology| update_places(topology, &table));
         let stored_epoch = AtomicU64::new(table.epoch);
+        let (stored_level, written) = (AtomicU32::new(table.level), Mutex::default());
         let (state_id, table) = (AtomicU64::new(state_id), RwLock::new(table));
-        Ok(Self { state_id, store, table, routes, topology, epoch, stored_epoch })
+        Ok(Self {
+            state_id,
+            store,
+            table,
+            routes,
+            topology,
+            epoch,
+            stored_epoch,
+            stored_level,
+            written,
+        })
     }
 
     /// Follows who owns what.
@@ -132,6 +147,11 @@ impl Meta {
     /// The epoch of the table that a restart begins with, until it hears of a newer one.
     pub(crate) fn stored_epoch(&self) -> u64 {
         self.stored_epoch.load(Ordering::Relaxed)
+    }
+
+    /// A version with a lower feature level than this rejects the data directory.
+    pub(crate) fn stored_level(&self) -> u32 {
+        self.stored_level.load(Ordering::Acquire)
     }
 
     /// Whether a replica that answers for its slots only since the routes of `answers_since` may answer by
@@ -199,10 +219,15 @@ impl Machine for Meta {
         let key = table_key(self.state_id.load(Ordering::Relaxed));
         let table = self.table.read();
         batch.put(Column::Meta, &key, &table.encode(&key));
+        *self.written.lock() = (table.epoch, table.level);
         Checkpointed(table.epoch)
     }
 
     fn checkpoint_done(&self, Checkpointed(epoch): Checkpointed) {
+        let (written_epoch, level) = *self.written.lock();
+        if written_epoch == epoch {
+            self.stored_level.fetch_max(level, Ordering::Release);
+        }
         self.stored_epoch.fetch_max(epoch, Ordering::Relaxed);
     }
 
@@ -211,6 +236,7 @@ impl Machine for Meta {
         let mut table = self.table.write();
         self.state_id.store(state_id, Ordering::Relaxed);
         self.stored_epoch.store(new.epoch, Ordering::Relaxed);
+        self.stored_level.store(new.level, Ordering::Release);
         *table = new;
         self.publish(&table, true);
         Ok(())

@@ -45,6 +45,7 @@ impl Ingester {
             }
         }
         for local in &partitions {
+            local.group.machine().stop_compaction();
             local.group.checkpoint().await?;
         }
         self.meta.group.checkpoint().await?;

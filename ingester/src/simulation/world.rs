@@ -180,6 +180,7 @@ impl World<'_> {
         is_over.set(true);
         if self.shape.has_archive {
             self.until("hand over what is closed", Self::has_handed_over)?;
+            self.until("compact all filled windows", Self::has_compacted)?;
         }
         self.until("agree", Self::agrees)?;
         self.audit();

@@ -29,6 +29,9 @@ pub(crate) use self::under_test::program;
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_PAUSE: Duration = Duration::from_millis(10);
 
+pub(crate) const PENDING_WINDOWS: &str = "varve_ingester_block_compaction_pending_windows";
+pub(crate) const COMPACTED_SAMPLES: &str = "varve_ingester_block_compaction_samples_total";
+
 /// A node and where it keeps its data.
 #[derive(Debug)]
 pub(crate) struct Varve {
@@ -99,6 +102,20 @@ impl Varve {
     /// A client for its queries.
     pub(crate) fn client(&self) -> QueryClient {
         QueryClient::new(&self.url())
+    }
+
+    /// The value of one of its own metrics, named with its labels as `/metrics` shows them.
+    pub(crate) fn own_metric(&self, series: &str) -> u64 {
+        let (_, page) = self.client().get("/metrics", &[]).expect("the node responds");
+        let value = page.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok());
+        value.unwrap_or_else(|| panic!("{series} is missing:\n{page}"))
+    }
+
+    /// Waits until all filled windows are blocks. Returns the samples that it has compacted since its start.
+    pub(crate) fn await_blocks(&self) -> u64 {
+        let is_done = || (self.own_metric(PENDING_WINDOWS) == 0).then_some(());
+        assert!(await_for("block compaction", TIMEOUT, is_done).is_some(), "{}", self.log());
+        self.own_metric(COMPACTED_SAMPLES)
     }
 
     /// Starts it and waits until it says that it is ready.

@@ -24,6 +24,7 @@ const EXPIRY_S: i64 = 2_082_758_400;
 pub(crate) fn check(version: &str) {
     let folder = tempfile::tempdir().expect("there is room");
     let node = start(version, folder.path());
+    assert!(node.await_blocks() > 0, "nothing was converted:\n{}", node.log());
     let changed = differences(&read(version, EXPECTED), |question| ask(&node, question));
     assert!(changed.is_empty(), "{changed:#?}\n{}", node.log());
 }

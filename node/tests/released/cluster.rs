@@ -35,6 +35,7 @@ pub(crate) fn check(version: &str) {
     let expected = read(version, EXPECTED);
     for node in &nodes {
         await_health(node);
+        assert!(node.await_blocks() > 0, "nothing was converted:\n{}", node.log());
         let client = node.client();
         let changed = differences(&expected, |question| ask(&client, question));
         assert!(changed.is_empty(), "{changed:#?}\n{}", node.log());

@@ -1,4 +1,4 @@
-//! A single node starts on the data of a released version, and replays its log.
+//! A single node starts on the data of a released version, replays its log, and converts its chunks to blocks.
 
 use crate::answers::{ask, differences, read};
 use crate::earlier::unpack;
@@ -16,4 +16,11 @@ pub(crate) fn check(version: &str) {
     let client = node.client();
     let changed = differences(&read(version, EXPECTED), |question| ask(&client, question));
     assert!(changed.is_empty(), "{changed:#?}\n{}", node.log());
+    assert!(node.await_blocks() > 0, "nothing was converted:\n{}", node.log());
+    // The restart empties the result cache.
+    node.kill();
+    node.start();
+    let client = node.client();
+    let changed = differences(&read(version, EXPECTED), |question| ask(&client, question));
+    assert!(changed.is_empty(), "from blocks: {changed:#?}\n{}", node.log());
 }

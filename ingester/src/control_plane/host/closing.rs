@@ -48,6 +48,13 @@ impl Closing {
         !self.any(replica, Closed::holds_storage)
     }
 
+    /// Ends block compaction in the heads that a replica had, before another head opens its state.
+    pub(crate) fn stop_compaction(&self, replica: u64) {
+        let all = self.0.lock();
+        let closed = all.iter().filter(|closed| closed.replica == replica);
+        closed.filter_map(|closed| closed.head.upgrade()).for_each(|head| head.stop_compaction());
+    }
+
     /// Whether what a replica has may be deleted.
     pub(crate) fn may_delete(&self, replica: u64) -> bool {
         !self.any(replica, Closed::lives)

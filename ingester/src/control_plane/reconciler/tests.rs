@@ -1,5 +1,6 @@
 //! Whole ingesters that form a cluster over real sockets and folders.
 
+mod blocks;
 mod eviction;
 mod founding;
 mod ha_pairs;

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use self::archive::{TestArchive, add, joined};
 use super::*;
 use crate::config::Config;
+use crate::data_path::block_compaction::pending_windows;
 use crate::data_path::gate::{Disk, Measure};
 
 const HOUR_MS: i64 = 3_600_000;
@@ -187,6 +188,27 @@ async fn days_leave_once_the_archive_has_the_next_one_and_latecomers_follow_them
     let node = Node::start(folder.path(), &archive).await;
     assert_eq!(joined(&archive.samples, node.held()), written, "after a restart");
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_archive_in_the_data_directory_gets_only_complete_days() {
+    for (is_own, newest_shipped) in [(true, day(-24)), (false, day(0))] {
+        let (folder, mut archive) = (tempfile::tempdir().unwrap(), TestArchive::new("memory:"));
+        if is_own {
+            archive.store = archive.store.into_own();
+        }
+        let (mut node, mut written) =
+            (Node::start(folder.path(), &archive).await, SamplesBySeries::new());
+        node.write_hours(-50, 0, &mut written).await;
+        until("all windows are blocks", async || pending_windows(&node.ingester.partitions()) == 0)
+            .await;
+        while node.hand_over.turn(&node.ingester).await == Next::Now {}
+        let inbox = Inbox::new(archive.store.clone()).list().await.unwrap();
+        assert_eq!(inbox.last().unwrap().shipment.day, newest_shipped);
+        node.settle(&mut archive, &written).await;
+        assert_eq!(oldest(&node.held()), Some(day(-24)));
+        node.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

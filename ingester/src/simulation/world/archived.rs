@@ -7,6 +7,8 @@ use head::testing::{SamplesBySeries, read};
 use model::{Day, TimeRange, TimestampMs};
 
 use super::World;
+use crate::control_plane::level;
+use crate::data_path::block_compaction::pending_windows;
 use crate::simulation::reader;
 
 impl World<'_> {
@@ -28,6 +30,14 @@ impl World<'_> {
             let mut days = closed.iter().map(|(day, _)| day);
             closed.left() >= left && days.all(|day| day > left || latecomers.contains(&day))
         })
+    }
+
+    /// Whether blocks are in use, and no replica has a filled window left to compact.
+    pub(super) fn has_compacted(&self) -> bool {
+        let table = self.table();
+        let replicas = table.partitions.iter().flat_map(|partition| self.replicas(partition.id));
+        let replicas: Vec<_> = replicas.map(|(_, local)| local).collect();
+        table.level >= level::BLOCKS && pending_windows(&replicas) == 0
     }
 
     /// Everything that the archive has; nothing if there is none.

@@ -1,0 +1,34 @@
+//! Block compaction during a rolling upgrade.
+
+use super::eviction::write_at;
+use super::*;
+use crate::control_plane::level;
+use crate::data_path::block_compaction::{BlockCompaction, pending_windows};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_node_stores_blocks_until_all_have_the_level() {
+    let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    let peers = free_addresses(3);
+    let start = |at: usize| Node::start(folders[at].path(), Node::settings(&peers, &peers[at]));
+    let nodes = futures::future::join_all((0..3).map(start)).await;
+    until("three replicas of everything", || nodes.iter().all(Node::is_whole)).await;
+    // A node always knows its own true level, so each needs another that seems older.
+    nodes.iter().for_each(|node| node.ingester.set_level(level::EVICTION));
+    for hours in [4, 2, 0] {
+        write_at(&nodes[0], 0..10, NOW_MS - hours * 3_600_000).await;
+    }
+    all_agree(&nodes).await;
+    let state = |node: &Node| {
+        let stored = node.ingester.meta().group.machine().stored_level();
+        (stored >= level::BLOCKS, pending_windows(&node.ingester.partitions()))
+    };
+    for node in &nodes {
+        node.ingester.partitions()[0].group.checkpoint().await.unwrap();
+        assert!(!BlockCompaction::default().round(&node.ingester).await);
+        assert_eq!(state(node), (false, 2));
+    }
+    nodes.iter().for_each(|node| node.ingester.set_level(level::NEWEST));
+    until("blocks on all nodes", || nodes.iter().all(|node| state(node) == (true, 0))).await;
+    all_agree(&nodes).await;
+    futures::future::join_all(nodes.into_iter().map(Node::stop)).await;
+}
