@@ -29,6 +29,12 @@ pub trait Environment: Debug + Send + Sync + 'static {
         true
     }
 
+    /// The level of the formats that this node may store for its partitions. It only rises, and does so before a new format is
+    /// written. A partition's snapshot is sent only to a node with at least the sender's level.
+    fn snapshot_level(&self) -> u32 {
+        0
+    }
+
     /// Whether a quiescent follower wakes when its leader's heartbeats stop. Only a bug planted for a simulation says no.
     fn ends_quiescence(&self) -> bool {
         true

@@ -13,6 +13,7 @@ pub(crate) mod install;
 pub(crate) mod shared_stream;
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::jitter;
@@ -137,7 +138,7 @@ impl Peer {
         message::way(self.transport.cluster(), self.group, self.target)
     }
 
-    fn link(&self) -> Result<std::sync::Arc<PeerLink>, Unreachable<TypeConfig>> {
+    fn link(&self) -> Result<Arc<PeerLink>, Unreachable<TypeConfig>> {
         self.transport.to(self.node).map_err(|error| Unreachable::new(&error))
     }
 
@@ -328,6 +329,7 @@ impl NetSnapshot<TypeConfig> for Peer {
             vote,
             snapshot.snapshot,
             self.transport.snapshot_rate(),
+            Arc::clone(self.transport.environment()),
         );
         tokio::select! {
             installed = installed => Ok(SnapshotResponse::new(installed?)),

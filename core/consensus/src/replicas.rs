@@ -164,6 +164,11 @@ impl Replicas {
         *cluster == self.shared.cluster
     }
 
+    /// As [`Environment::snapshot_level`].
+    pub(crate) fn snapshot_level(&self) -> u32 {
+        self.shared.environment.snapshot_level()
+    }
+
     /// As [`Environment::has_left`].
     pub(crate) fn has_left(&self, replica: GroupId) -> bool {
         self.shared.environment.has_left(replica)

@@ -212,7 +212,10 @@ impl Raft for RaftService {
     async fn kept(&self, request: Request<KeptRequest>) -> Result<Response<KeptAnswer>, Status> {
         let way = request.into_inner().way.unwrap_or_default();
         let replica = self.replicas.find(&way).map_err(|refusal| self.replicas.refuse(&refusal))?;
-        Ok(Response::new(KeptAnswer { spans: replica.checkpoints.kept_of(way.from) }))
+        Ok(Response::new(KeptAnswer {
+            spans: replica.checkpoints.kept_of(way.from),
+            snapshot_level: self.replicas.snapshot_level(),
+        }))
     }
 
     async fn install(

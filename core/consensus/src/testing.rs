@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use chassis::Tasks;
 use chassis::grpc::Dialer;
@@ -33,6 +33,9 @@ pub(crate) struct Surroundings {
     pub(crate) addresses: Mutex<BTreeMap<u64, String>>,
     /// Whether the disk has room for small things only.
     pub(crate) is_full: AtomicBool,
+    pub(crate) snapshot_level: AtomicU32,
+    /// How often that level was read.
+    pub(crate) level_reads: AtomicU32,
     refused: Mutex<BTreeMap<&'static str, u64>>,
 }
 
@@ -116,6 +119,11 @@ impl Environment for Surroundings {
 
     fn has_snapshot_room(&self) -> bool {
         !self.is_full.load(Ordering::SeqCst)
+    }
+
+    fn snapshot_level(&self) -> u32 {
+        self.level_reads.fetch_add(1, Ordering::SeqCst);
+        self.snapshot_level.load(Ordering::SeqCst)
     }
 
     fn message_refused(&self, reason: &'static str) {

@@ -58,7 +58,8 @@ fn take_leadership(node: &Varve) -> bool {
 fn a_conversion_that_is_killed_resumes_and_loses_nothing() {
     let folder = tempfile::tempdir().expect("there is room");
     let node = Varve::new(folder.path()).with_variable("VARVE_ARCHIVE_URL", "none");
-    let mut node = node.with_variable("VARVE_INGESTER_PARTITIONS", "1").with_variable(DISABLE, "true");
+    let mut node =
+        node.with_variable("VARVE_INGESTER_PARTITIONS", "1").with_variable(DISABLE, "true");
     node.start();
     let ledger = backfill(&node, 12);
     assert_eq!([PENDING_WINDOWS, COMPACTED_SAMPLES].map(|it| node.own_metric(it)), [12, 0]);

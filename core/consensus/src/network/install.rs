@@ -1,20 +1,23 @@
 //! A checkpoint from a leader to a follower whose next entry is not in the leader's log any more.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::blocking;
 use futures::future::join;
 use futures::stream;
+use model::machine::GroupId;
 use openraft::StorageError as RaftStorageError;
 use openraft::errors::{ErrorSource, StreamingError, Unreachable};
 use openraft::impls::BoxedErrorSource;
 use parking_lot::Mutex;
 use proto::raft::raft_client::RaftClient;
 use proto::raft::snapshot_piece::Piece as Content;
-use proto::raft::{KeptRequest, SnapshotHead, SnapshotPiece, Way};
+use proto::raft::{KeptAnswer, KeptRequest, SnapshotHead, SnapshotPiece, Way};
 use tokio::time::Instant;
 
+use crate::environment::Environment;
 use crate::message;
 use crate::snapshot::SnapshotView;
 use crate::snapshot::transfer::Piece;
@@ -59,6 +62,7 @@ pub(super) async fn install(
     vote: Vote,
     view: SnapshotView,
     rate: SendRate,
+    environment: Arc<dyn Environment>,
 ) -> Result<Vote, StreamingError<TypeConfig>> {
     // Until the follower has answered, the log is kept for it.
     let _sent = view.clone();
@@ -66,11 +70,23 @@ pub(super) async fn install(
     let mut client = RaftClient::new(link.snapshot.clone());
     // Whoever cannot answer this gets everything, or shows that it cannot be reached.
     let kept = client.kept(KeptRequest { way: Some(way.clone()) }).await;
-    let kept = kept.map(|answer| answer.into_inner().spans).unwrap_or_default();
+    let KeptAnswer { spans: kept, snapshot_level } =
+        kept.map(tonic::Response::into_inner).unwrap_or_default();
+    // A node learns its level from the meta group.
+    let is_meta = message::receiver(&way).partition == GroupId::META_PARTITION;
+    let is_too_new = move || !is_meta && environment.snapshot_level() > snapshot_level;
+    if is_too_new() {
+        return Err(Unreachable::from_string(
+            "the node has not confirmed the feature level of the snapshot",
+        )
+        .into());
+    }
     let (outlet, pieces) = blocking::outlet(PIECES_AHEAD);
     let read = move || {
         view.read(&kept, &mut |piece| {
             let piece = match piece {
+                // The level may have risen before the store was read.
+                Piece::Applied(_) if is_too_new() => return ControlFlow::Break(()),
                 Piece::Applied(applied) => {
                     let (way, vote) = (Some(way.clone()), Some(message::put_vote(&vote)));
                     Content::Head(SnapshotHead { way, vote, applied, resumes: None })

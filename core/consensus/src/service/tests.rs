@@ -2,6 +2,7 @@
 
 mod claim;
 mod early_election;
+mod level;
 mod liveness;
 mod lost;
 mod purge;
