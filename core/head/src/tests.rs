@@ -1,5 +1,6 @@
 //! What a head promises: the semantics of samples, and that no restart changes anything.
 
+mod blocks;
 mod closed;
 mod cuts;
 mod digests;
@@ -41,8 +42,8 @@ use crate::head::Head;
 use crate::sealed_chunks::ChunkKey;
 use crate::select::plan::ScanPlan;
 use crate::testing::{
-    BASE_MS, PARTITION, STID, SamplesBySeries, TestHead, Write, closed_series, digest, drain,
-    frames, labels, read, restore,
+    BASE_MS, PARTITION, STID, SamplesBySeries, TestHead, Write, closed_series, compact, digest,
+    drain, frames, labels, read, restore,
 };
 
 const NEWEST_ONLY: ScanPlan = ScanPlan { newest_only: true, ..ScanPlan::ALL };
@@ -53,6 +54,12 @@ impl TestHead {
         let chunks = self.head.state.write().sealed.take_spill(0);
         chunks.into_iter().for_each(|chunks| self.head.spill(&chunks));
     }
+}
+
+/// Compacts what the last checkpoint covers in up to `steps` small steps, and runs `during` inside the last one.
+fn compact_partly(head: &Head, steps: usize, during: impl FnOnce()) {
+    (1..steps).for_each(|_| _ = head.compact_step(&|_, _| true, 200, || {}).unwrap());
+    head.compact_step(&|_, _| true, 200, during).unwrap();
 }
 
 fn metadata_frame(record: &MetadataRecord<'_>) -> Vec<u8> {

@@ -129,12 +129,6 @@ impl BlockReader {
         self.bytes.len()
     }
 
-    /// The number of their samples.
-    pub(crate) fn samples(&self) -> usize {
-        let parsed = self.found.iter().filter_map(|found| self.block(found).parse());
-        parsed.map(|(timestamps, _)| timestamps.count()).sum()
-    }
-
     /// The blocks of a series, ascending by time if the windows were read in that order.
     #[inline]
     pub(crate) fn of(&self, place: usize) -> impl Iterator<Item = Block<'_>> + Clone {

@@ -48,6 +48,11 @@ enum Step {
     /// Whose flush fails.
     FailedCheckpoint,
     Flush,
+    /// A checkpoint, and all windows.
+    Compact,
+    CompactPartly {
+        steps: usize,
+    },
     /// What has left is deleted.
     Clean,
     Crash,
@@ -91,6 +96,8 @@ fn step() -> impl Strategy<Value = Step> {
         2 => Just(Step::Checkpoint),
         1 => Just(Step::FailedCheckpoint),
         1 => Just(Step::Flush),
+        2 => Just(Step::Compact),
+        2 => (1..9_usize).prop_map(|steps| Step::CompactPartly { steps }),
         2 => Just(Step::Clean),
         2 => Just(Step::Crash),
     ]
@@ -172,6 +179,8 @@ impl World {
                 self.rig.head.checkpoint(&mut batch);
                 self.rig.store.write(batch).unwrap();
             }
+            Step::Compact => _ = self.rig.compact(),
+            Step::CompactPartly { steps } => compact_partly(&self.rig.head, *steps, || {}),
             Step::Flush => self.rig.store.flush().unwrap(),
             Step::Clean => self.clean(),
             Step::Crash => {

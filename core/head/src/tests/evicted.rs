@@ -49,6 +49,7 @@ enum Step {
     /// What the ingester does about idle series, and the checkpoint after it.
     Evict,
     Checkpoint,
+    Compact,
     Crash,
     Retention {
         minute: i64,
@@ -116,6 +117,7 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(pod, minute, content, by_ref)| Step::Scrape { pod, minute, content, by_ref }),
         6 => Just(Step::Evict),
         1 => Just(Step::Checkpoint),
+        2 => Just(Step::Compact),
         2 => Just(Step::Crash),
         2 => (0..2_400_i64).prop_map(|minute| Step::Retention { minute }),
         1 => Just(Step::DayLeaves),
@@ -235,6 +237,7 @@ impl Replicas {
                 self.evicting.checkpoint();
             }
             Step::Checkpoint => self.evicting.checkpoint(),
+            Step::Compact => _ = compact(&self.evicting.head, |hour| hour % 6 != 0),
             Step::Crash => self.evicting.crash(),
             Step::Retention { minute } => {
                 self.apply(encode_retention(BASE_MS + minute * MINUTE_MS));

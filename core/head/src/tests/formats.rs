@@ -1,10 +1,12 @@
-//! Bytes on disk are a contract: `docs/formats/head.md` and `docs/formats/chunk.md`.
+//! Bytes on disk are a contract: `docs/formats/head.md`, `chunk.md` and `block_rows.md`.
 
 use model::Day;
 use model::frame::ExemplarRecord;
 use std::fmt::Write as _;
 
+use super::blocks::{scrapes, write_sealed};
 use super::closed::receive_all_of;
+use super::mixed::select;
 use super::*;
 
 /// Written before there were histograms, start timestamps and exemplars.
@@ -14,6 +16,8 @@ const GOLDEN_V2: &str = include_str!("golden_v2.txt");
 const GOLDEN_V2_WIDE: &str = include_str!("golden_v2_wide.txt");
 /// Written when windows were closed, and some had left.
 const GOLDEN_CLOSED: &str = include_str!("golden_closed.txt");
+/// Written when chunks were compacted into blocks.
+const GOLDEN_BLOCKS: &str = include_str!("golden_blocks.txt");
 const COLUMNS: [(&str, Column); 6] = [
     ("meta", Column::Meta),
     ("symbols", Column::Symbols),
@@ -80,6 +84,15 @@ fn closed() -> TestHead {
     rig
 }
 
+/// A head with blocks: with inline and shared timestamps, with start timestamps, and of two passes.
+fn compacted() -> TestHead {
+    let mut rig = example();
+    rig.compact();
+    write_sealed(&mut rig, &scrapes(0..6, 0..20));
+    rig.compact();
+    rig
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut out, byte| {
         _ = write!(out, "{byte:02x}");
@@ -96,6 +109,7 @@ fn unhex(text: &str) -> Vec<u8> {
 fn what_is_written_are_the_golden_bytes() {
     expect_test::expect_file!["golden_v2_wide.txt"].assert_eq(&dump(&example()));
     expect_test::expect_file!["golden_closed.txt"].assert_eq(&dump(&closed()));
+    expect_test::expect_file!["golden_blocks.txt"].assert_eq(&dump(&compacted()));
 }
 
 fn dump(rig: &TestHead) -> String {
@@ -118,6 +132,7 @@ fn golden_bytes_are_read() {
     reads(GOLDEN_V2, &example());
     reads(GOLDEN_V2_WIDE, &example());
     reads(GOLDEN_CLOSED, &closed());
+    reads(GOLDEN_BLOCKS, &compacted());
 }
 
 fn reads(golden: &str, example: &TestHead) {
@@ -132,7 +147,7 @@ fn reads(golden: &str, example: &TestHead) {
     store.write(batch).unwrap();
     let head = restore(&store);
     assert_eq!(digest(&head), digest(&example.head));
-    assert_eq!(read(&head, &[], TimeRange::ALL), example.read(&[], TimeRange::ALL));
+    assert_eq!(select(&head, TimeRange::ALL), select(&example.head, TimeRange::ALL));
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! Apply against a naive model, over any interleaving of writes, late samples, retries, retention,
-//! checkpoints, half checkpoints and crashes.
+//! checkpoints, half checkpoints, compaction and crashes.
 
 use std::collections::BTreeSet;
 
@@ -39,9 +39,23 @@ pub(crate) enum Step {
     /// The store flushes by itself.
     Flush,
     Crash,
+    /// Steps of compaction. Others run between the read and the write of the last one.
+    Compact {
+        steps: usize,
+        during: Vec<Self>,
+    },
 }
 
 pub(crate) fn step() -> impl Strategy<Value = Step> {
+    let compact =
+        (1..12_usize, prop::collection::vec(plain_step(), 0..4)).prop_map(|(steps, mut during)| {
+            during.retain(|step| matches!(step, Step::Run { .. } | Step::One { .. } | Step::Spill));
+            Step::Compact { steps, during }
+        });
+    prop_oneof![4 => plain_step(), 1 => compact]
+}
+
+fn plain_step() -> impl Strategy<Value = Step> {
     let (series, minute) = (0_usize..4, 0_i64..900);
     prop_oneof![
         6 => (series.clone(), minute.clone(), 1_i64..150, any::<bool>()).prop_map(
@@ -154,6 +168,9 @@ pub(crate) fn run(rig: &mut TestHead, naive: &mut Naive, step: &Step) {
             rig.head.checkpoint(&mut batch);
             rig.store.write(batch).unwrap();
         }
+        Step::Compact { steps, during } => compact_partly(&Arc::clone(&rig.head), *steps, || {
+            during.iter().for_each(|step| run(rig, naive, step));
+        }),
         Step::Spill => rig.spill(),
         Step::Flush => rig.store.flush().unwrap(),
         Step::Crash => {

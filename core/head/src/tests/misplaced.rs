@@ -70,6 +70,7 @@ proptest! {
         misplaced_runs in prop::collection::vec(sample_run(), 1..8),
         later in prop::collection::vec(sample_run(), 0..3),
         crashes in any::<[bool; 4]>(),
+        compacted in any::<[bool; 2]>(),
     ) {
         let (mut own, mut other) = (TestHead::new(), TestHead::new());
         own_runs.iter().for_each(|samples| drop(write(&mut own, samples)));
@@ -86,6 +87,9 @@ proptest! {
         // The first time nobody hears that all has come, and more comes for the wrong partition.
         for samples in std::iter::once(&vec![]).chain(&later) {
             write(&mut other, samples);
+            for (rig, _) in [&own, &other].into_iter().zip(compacted).filter(|(_, is)| *is) {
+                rig.compact();
+            }
             expected = union(expected, select(&other.head, TimeRange::ALL));
             for series in misplaced(&other) {
                 merge(&mut own, &copy(&other, series).1);

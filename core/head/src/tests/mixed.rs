@@ -35,10 +35,17 @@ pub(crate) struct Sample {
 #[derive(Debug, Clone)]
 enum Step {
     Write(Vec<Sample>),
-    Retention { minute: i64 },
+    Retention {
+        minute: i64,
+    },
     Checkpoint,
     FailedCheckpoint,
     Flush,
+    /// A checkpoint, and all windows.
+    Compact,
+    CompactPartly {
+        steps: usize,
+    },
     Crash,
 }
 
@@ -115,6 +122,8 @@ fn step() -> impl Strategy<Value = Step> {
         2 => Just(Step::Checkpoint),
         1 => Just(Step::FailedCheckpoint),
         1 => Just(Step::Flush),
+        2 => Just(Step::Compact),
+        2 => (1..9_usize).prop_map(|steps| Step::CompactPartly { steps }),
         2 => Just(Step::Crash),
     ]
 }
@@ -218,6 +227,8 @@ fn run(rig: &mut TestHead, naive: &mut Naive, step: &Step) {
             rig.head.checkpoint(&mut batch);
             rig.store.write(batch).unwrap();
         }
+        Step::Compact => _ = rig.compact(),
+        Step::CompactPartly { steps } => compact_partly(&rig.head, *steps, || {}),
         Step::Flush => rig.store.flush().unwrap(),
         Step::Crash => {
             let before = digest(&rig.head);

@@ -127,7 +127,7 @@ fn churn_goes_through_the_same_refs_many_times_and_leaves_what_a_model_has() {
         }
         rig.apply(encode_seal_pages(&(0..16).collect::<Vec<_>>()));
         if round % 3 != 1 {
-            rig.checkpoint();
+            rig.compact_windows(|_| round % 3 == 0);
         }
         evicted += rig.head.stats().evicted_series;
         if round % 4 == 1 {
@@ -226,10 +226,14 @@ fn reuse_waits_for_remote_storages_and_invalidates_cached_results() {
 
 #[test]
 fn archived_chunks_that_are_still_on_disk_do_not_show_in_a_new_series() {
+    [false, true].into_iter().for_each(reuses_archived_refs);
+}
+
+fn reuses_archived_refs(is_compacted: bool) {
     let (mut rig, mut sender) = (TestHead::new(), Sender::new(PARTITION, 1));
     sender.write(&mut rig, 0..256, BASE_MS + 5);
     rig.apply(encode_close(BASE_MS + 13 * WINDOW_MS));
-    rig.checkpoint();
+    rig.compact_windows(|_| is_compacted);
     receive_all_of(&mut rig, Day::of(BASE_MS + 1));
     sender.fence(&mut rig);
     assert_eq!(reuse(&mut rig), None);

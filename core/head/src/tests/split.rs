@@ -7,6 +7,7 @@ use model::append::RejectReason;
 use model::machine::{GroupId, ReplicaLocation};
 use model::shard::slot_of;
 
+use super::blocks::{scrapes, stored_bytes, write_sealed};
 use super::*;
 use crate::split::{Split, SplitEnd};
 
@@ -157,6 +158,26 @@ fn what_series_have_left_on_disk_is_swept_once_a_checkpoint_says_that_they_are_g
     assert!((all / 4..all).contains(&left.len()), "{} of {all}", left.len());
     assert!(left.iter().all(|series| rig.head.labels(SeriesRef(*series)).is_some()));
     assert_eq!(rig.read(&[], TimeRange::ALL), kept);
+}
+
+#[test]
+fn blocks_of_series_that_have_left_are_swept() {
+    for is_compacted_first in [true, false] {
+        let mut rig = TestHead::new();
+        write_sealed(&mut rig, &scrapes(0..100, 0..50));
+        rig.compact_windows(|_| is_compacted_first);
+        let (kept, before) = (expected(&rig, false), stored_bytes(&rig));
+        rig.apply(keep(&rig, 5, halves().0));
+        rig.apply(encode_forget_foreign(1));
+        rig.compact();
+        while rig.head.unseen_chunks().is_some() {
+            rig.head.delete_unseen_chunks().unwrap();
+        }
+        let (stored, reported) = (stored_bytes(&rig), rig.head.stats().sealed_bytes);
+        assert!(stored < before * 3 / 4, "{stored} of {before}");
+        assert!(reported.abs_diff(stored) < stored / 2, "{reported} for {stored}");
+        assert_eq!(rig.read(&[], TimeRange::ALL), kept);
+    }
 }
 
 #[test]
