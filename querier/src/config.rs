@@ -76,7 +76,7 @@ pub struct Config {
     #[arg(long = "archive.cache-bytes-max", value_parser = parse_bytes::<u64>)]
     pub archive_cache_bytes_max: Option<u64>,
 
-    /// Minimum size of a shard of an archive query, in rollups; a day of a series' raw samples counts as 256.
+    /// Target size of a shard of an archive query, in rollups; a day of a series' raw samples counts as 256.
     /// Shards run in parallel, and on other queriers. 0 turns sharding off.
     #[arg(long = "query.shard-rollups", value_parser = parse_count, default_value_t = 1_000_000)]
     pub shard_rollups: usize,

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 /// What an entry takes beside its value.
-const ENTRY_BYTES: usize = 256;
+pub(crate) const ENTRY_BYTES: usize = 256;
 
 /// Values by key. Those that were not used for longest are evicted first.
 #[derive(Debug)]

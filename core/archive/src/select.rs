@@ -7,6 +7,7 @@
 //!                                              ▼           selection     the same series of several days is one
 //!  reader     rows of some series at a time ─► samples     samples       all files side by side, decoded by all cores
 //!                                       └► rollups         rolled        of several tiers, each for some stretches of time
+//!                                                          row_cache     recently read rows stay in memory
 //!
 //!  complete   whether some days have lost samples          completeness
 //!  within     only a shard of the series                   series_range
@@ -31,6 +32,7 @@ mod completeness;
 mod labels;
 mod lookup;
 mod rolled;
+mod row_cache;
 mod row_groups;
 mod rows;
 mod samples;
@@ -44,7 +46,7 @@ mod version;
 
 pub use lookup::{Presence, SoughtSample, SoughtSeries, SoughtValue};
 pub use rolled::{RolledPage, RolledSelection, RollupReader, Stretch};
-pub use samples::{ArchivedSamples, ReadCost, SampleReader};
+pub use samples::{ArchivedSamples, ReadCost, SamplePage, SampleReader};
 pub use selection::{ArchivedSeries, SelectionLimit};
 pub use series_range::SeriesRange;
 pub use snapshot::{ArchiveReader, ArchiveSnapshot};

@@ -13,6 +13,7 @@ use cluster::client::{
     SelectedCardinality, SeriesExemplars, SeriesRequest, SourceId,
 };
 use cluster::{AppendAck, Destination, FragmentMessage, IngesterClient, RoutingTableWatch};
+use futures::future::try_join;
 use futures::stream::{self, StreamExt};
 use model::labels::METRIC_NAME;
 use model::{Failure, Labels, Matcher, PartitionId, TenantId, Tenants, TimeRange, TimestampMs};
@@ -22,13 +23,16 @@ use promql::op::OperatorRuntime;
 
 use super::completeness::Completeness;
 use super::divided::{DividedFragment, without_names};
-use super::local_run::{LocalRuns, LocalRuntime};
+use super::local_run::{LocalRuns, LocalRuntime, prefetch};
 use super::partition_answers::PartitionAnswers;
 use super::{Archive, Sharding, tiers};
 use crate::engine::read::StoredSelection;
 use crate::exec::remote::cut_off;
 
 pub(crate) use resume::{ArchiveBasis, ResumableAnswer};
+
+/// How much of one side's answer is buffered while the other side is still computing.
+const PREFETCH_BYTES: usize = 1 << 20;
 
 /// Asks the partitions, and the archive for what has left them. Only the partitions have exemplars and metadata.
 #[derive(Debug, Clone)]
@@ -101,17 +105,22 @@ impl ArchiveClient {
     ) -> Result<FragmentStream, Failure> {
         let divided = DividedFragment::new(fragment, complete)?;
         let rt = Arc::new(LocalRuntime::new(fragment.account.clone()));
-        let (older, sent) = match divided.older() {
-            Some(older) => tiers::compute(self, older, Arc::clone(&rt)).await?,
-            None => {
+        let older = Box::pin(async {
+            let Some(older) = divided.older() else {
                 let nothing = PartitionAnswers::empty([SourceId::Archive]).without_series();
-                (nothing, stream::empty().boxed())
-            }
-        };
+                return Ok((nothing, stream::empty().boxed()));
+            };
+            tiers::compute(self, older, Arc::clone(&rt)).await
+        });
         let Some(newer) = divided.newer() else {
+            let (older, sent) = older.await?;
             return begin_with_archive(older, sent).await;
         };
-        let newer = self.run_on_partitions(newer, None).await?;
+        let older = async { prefetch(older.await?.0, PREFETCH_BYTES, &rt).await };
+        let newer = async {
+            prefetch(self.run_on_partitions(newer, None).await?, PREFETCH_BYTES, &rt).await
+        };
+        let (older, newer) = try_join(older, newer).await?;
         if divided.has_groups() {
             let (older, newer) = (divided.pad_older(older, &rt), divided.pad_newer(newer, &rt));
             return begin_with_archive(older, newer).await;

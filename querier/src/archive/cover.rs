@@ -35,6 +35,8 @@ pub(super) struct Demand {
     pub(super) spread: Option<Spread>,
     /// How far a window may begin and end beside a rollup. That is an approximation, too.
     pub(super) tolerance_ms: i64,
+    /// Whether raw samples are read instead of 5m rollups, where a day has both.
+    pub(super) prefers_samples: bool,
 }
 
 /// What a function has to know of how values are spread.
@@ -206,6 +208,14 @@ impl Demand {
         days.any(|day| self.tier(day, &Tier::ALL, true).is_some_and(|(tier, _)| tier != Tier::Raw))
     }
 
+    /// Whether rollups would do, but windows cut those of an hour.
+    pub(super) fn needs_fine_tiers(&self) -> bool {
+        let Some(CutGrid { first_ms, step_ms, width_ms, .. }) = self.cuts else { return false };
+        let hour_ms = Tier::OneHour.resolution_ms().unwrap_or(1);
+        let is_aligned = [first_ms, step_ms, width_ms].iter().all(|ms| ms % hour_ms == 0);
+        !is_aligned && self.spread.is_none() && !self.range.is_empty()
+    }
+
     /// The tier for a day that `tiers` have, and what it lacks, if anything.
     fn tier(
         &self,
@@ -219,7 +229,9 @@ impl Demand {
         let Some(cuts) = cuts else {
             return Some((finest, (finest != Tier::Raw).then_some(Loss::Thinned)));
         };
-        let allowed = tiers.iter().rev().filter(|tier| **tier <= self.coarsest);
+        let skipped = (self.prefers_samples && finest == Tier::Raw).then_some(Tier::FiveMinutes);
+        let allowed =
+            tiers.iter().rev().filter(|tier| **tier <= self.coarsest && Some(**tier) != skipped);
         let mut beside = allowed.map(|tier| (*tier, beside_ms(*tier, day, cuts)));
         let fitting = beside.find(|(_, beside_ms)| *beside_ms <= self.tolerance_ms);
         let (tier, beside_ms) = fitting.unwrap_or_else(|| (finest, beside_ms(finest, day, cuts)));

@@ -6,9 +6,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::vec::IntoIter;
 
-use ::archive::select::{ArchivedSamples, ArchivedSeries, ReadCost, SampleReader, SeriesRange};
+use ::archive::select::{ArchivedSeries, ReadCost, SamplePage, SampleReader, SeriesRange};
 use arrow_array::RecordBatch;
 use chassis::blocking;
 use cluster::FragmentMessage;
@@ -103,7 +102,7 @@ pub(super) fn read_ahead(
     shard: &SeriesRange,
     range: TimeRange,
     rt: &Arc<LocalRuntime>,
-) -> (Vec<Labels>, ArchivePages<SampleReader>, PageReader<IntoIter<ArchivedSamples>>) {
+) -> (Vec<Labels>, ArchivePages<SampleReader>, PageReader<SamplePage>) {
     let (runs, series) = wanted_series(fragment, archived.series(), shard);
     let (pages, archived) = pages(archived.reader(runs), usual_bytes(range), rt);
     (series, pages, archived)
@@ -157,6 +156,32 @@ pub(super) fn pass_on(
         }
     });
     messages.boxed()
+}
+
+/// Receives the first messages, up to about `bytes_max`, and returns all of them. A stream makes progress only while it is
+/// polled, so this lets it run while the caller waits for something else.
+pub(super) async fn prefetch(
+    mut messages: FragmentStream,
+    bytes_max: usize,
+    rt: &Arc<LocalRuntime>,
+) -> Result<FragmentStream, Failure> {
+    let (mut first, mut bytes) = (vec![], 0);
+    while bytes < bytes_max {
+        let Some(message) = messages.next().await.transpose()? else {
+            messages = stream::empty().boxed();
+            break;
+        };
+        match &message {
+            FragmentMessage::Roster { roster, .. } => bytes += roster.bytes(),
+            FragmentMessage::Tile { tile, .. } => {
+                rt.reserve(tile.get_array_memory_size())?;
+                bytes += tile.get_array_memory_size();
+            }
+            FragmentMessage::End { .. } => {}
+        }
+        first.push(Ok(message));
+    }
+    Ok(pass_on(stream::iter(first), Arc::clone(rt)).chain(messages).boxed())
 }
 
 impl LocalRun {

@@ -1,10 +1,9 @@
 //! Series of the archive, read ahead of the computation.
 
 use std::sync::Arc;
-use std::vec::IntoIter;
 
 use ::archive::raw::DetailedRollups;
-use ::archive::select::{ArchivedSamples, ReadCost, RolledPage, RollupReader, SampleReader};
+use ::archive::select::{ReadCost, RolledPage, RollupReader, SamplePage, SampleReader};
 use model::rollup::{DetailedRollup, Rollup};
 use model::{Failure, TimeRange, TimestampMs};
 use promql::op::{OpError, OperatorRuntime};
@@ -163,35 +162,21 @@ impl<P: SeriesPage> PageReader<P> {
 }
 
 impl SeriesReader for SampleReader {
-    type Page = IntoIter<ArchivedSamples>;
+    type Page = SamplePage;
 
     async fn next(&mut self, most: usize, cost: &mut ReadCost) -> Result<Self::Page, Failure> {
-        Ok(Self::next(self, most, cost).await?.into_iter())
+        self.next_page(most, cost).await
     }
 }
 
-impl SeriesPage for IntoIter<ArchivedSamples> {
+impl SeriesPage for SamplePage {
     fn series_left(&self) -> usize {
-        self.len()
+        Self::series_left(self)
     }
 
     fn bytes(&self) -> usize {
-        self.as_slice().iter().map(bytes_of).sum()
+        Self::bytes(self, histogram_bytes)
     }
-}
-
-fn bytes_of(ArchivedSamples { numbers, histograms }: &ArchivedSamples) -> usize {
-    let words = [
-        numbers.timestamps_ms.capacity(),
-        numbers.values.capacity(),
-        numbers.starts_ms.capacity(),
-        histograms.timestamps_ms.capacity(),
-        histograms.starts_ms.capacity(),
-    ];
-    let values = histograms.values.iter().map(|value| histogram_bytes(value));
-    size_of::<ArchivedSamples>()
-        + words.iter().sum::<usize>() * size_of::<f64>()
-        + values.sum::<usize>()
 }
 
 impl SeriesReader for RollupReader {

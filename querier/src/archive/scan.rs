@@ -1,10 +1,11 @@
 //! The joined samples of partitions and archive, as the kernels read them.
 
 use std::cell::RefCell;
+use std::mem::swap;
 use std::sync::Arc;
-use std::vec::IntoIter;
 
-use ::archive::select::{ArchivedSamples, ReadCost};
+use ::archive::raw::DayBuffer;
+use ::archive::select::{ArchivedSamples, ReadCost, SamplePage};
 use arrow_array::RecordBatch;
 use model::{Histogram, Labels, TimestampMs};
 use promql::meter::Meter;
@@ -21,6 +22,9 @@ use super::partition_answers::PartitionAnswers;
 use super::read_ahead::PageReader;
 use super::series_union::SeriesUnion;
 
+/// About how many samples a block has at most, so that they are still in the CPU's cache when the kernel reads them.
+pub(super) const BLOCK_SAMPLES_MAX: usize = 8_192;
+
 /// The samples of one selection, to be scanned once.
 #[derive(Debug)]
 pub(super) struct JoinedSamples {
@@ -30,7 +34,7 @@ pub(super) struct JoinedSamples {
     /// Where the samples of each series are there, in the order of the series.
     rows: Vec<PartitionRow>,
     /// Those of the archive.
-    archived: RefCell<PageReader<IntoIter<ArchivedSamples>>>,
+    archived: RefCell<PageReader<SamplePage>>,
 }
 
 /// The samples that a partition has of a series.
@@ -71,7 +75,7 @@ impl JoinedSamples {
     pub(super) fn new(
         sent: PartitionAnswers,
         series: Vec<Labels>,
-        archived: PageReader<IntoIter<ArchivedSamples>>,
+        archived: PageReader<SamplePage>,
         meter: &mut Meter<'_>,
     ) -> Result<Self, OpError> {
         let union = SeriesUnion::new(series, sent.rosters(), meter)?;
@@ -117,7 +121,8 @@ impl SampleScan for JoinedScan<'_> {
         block.clear();
         let series = self.samples.union.roster.len();
         while self.next < series
-            && block.values.len() + block.histograms.values.len() < samples_hint
+            && block.values.len() + block.histograms.values.len()
+                < samples_hint.min(BLOCK_SAMPLES_MAX)
         {
             self.append(block)?;
             block.close_series(series_index(self.next));
@@ -133,16 +138,17 @@ impl JoinedScan<'_> {
         let JoinedSamples { union, rows, archived, .. } = self.samples;
         let series = series_index(self.next);
         let is_archived = union.archived.get(self.next_archived) == Some(&series);
-        let archived = match is_archived {
-            true => archived.borrow_mut().page()?.next(),
-            false => None,
-        };
+        let (start, mut own) = (block.values.len(), ArchivedSamples::default());
+        if is_archived {
+            let mut pages = archived.borrow_mut();
+            let page = pages.page()?;
+            own.histograms = with_numbers(block, |numbers| page.take(numbers)).unwrap_or_default();
+        }
         self.next_archived += usize::from(is_archived);
         let rows = &rows[self.next_row..];
         let rows = &rows[..rows.iter().take_while(|row| row.series == series).count()];
         self.next_row += rows.len();
-        if let (Some(archived), []) = (&archived, rows) {
-            merge::append(&[samples_of(archived)], block);
+        if rows.is_empty() && own.histograms.values.is_empty() {
             return Ok(());
         }
         let histograms = rows.iter().map(|row| self.histograms(*row));
@@ -159,8 +165,15 @@ impl JoinedScan<'_> {
             let (starts_ms, plain) = (tile.starts(row), SeriesSamples::default());
             SeriesSamples { timestamps_ms, values, starts_ms, histograms, ..plain }
         });
+        // Only the archived floats that the other samples do not follow are taken out again and merged.
+        let has_histograms = !own.histograms.values.is_empty()
+            || histograms.iter().any(|sent| !sent.values.is_empty());
+        let sent_ms = sent.clone().filter_map(|sent| sent.timestamps_ms.first()).min();
+        let stays = |t: &TimestampMs| !has_histograms && sent_ms.is_none_or(|sent_ms| t < sent_ms);
+        let end = start + block.timestamps_ms[start..].partition_point(stays);
+        own.numbers = with_numbers(block, |numbers| numbers.split_off(end));
         // Of two values for one timestamp the archive's counts.
-        let parts: Vec<_> = archived.iter().map(samples_of).chain(sent).collect();
+        let parts: Vec<_> = std::iter::once(samples_of(&own)).chain(sent).collect();
         merge::append(&parts, block);
         Ok(())
     }
@@ -171,6 +184,20 @@ impl JoinedScan<'_> {
             sent.into_iter().map(|(t, value)| (t, Arc::new(value))).unzip();
         Ok(SentHistograms { timestamps_ms, values })
     }
+}
+
+/// Lends the floats of `block` to `change`.
+fn with_numbers<T>(block: &mut SampleBlock, change: impl FnOnce(&mut DayBuffer<f64>) -> T) -> T {
+    let mut exchange = |numbers: &mut DayBuffer<f64>| {
+        swap(&mut numbers.timestamps_ms, &mut block.timestamps_ms);
+        swap(&mut numbers.values, &mut block.values);
+        swap(&mut numbers.starts_ms, &mut block.starts_ms);
+    };
+    let mut numbers = DayBuffer::default();
+    exchange(&mut numbers);
+    let result = change(&mut numbers);
+    exchange(&mut numbers);
+    result
 }
 
 fn samples_of(archived: &ArchivedSamples) -> SeriesSamples<'_> {

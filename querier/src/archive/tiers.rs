@@ -12,6 +12,7 @@
 //! Then partitions and archive give samples; where these have outlived their retention, how they were spread, or the first and
 //! the last one of each rollup.
 
+mod cost;
 mod expired;
 mod scan;
 pub(super) mod shards;
@@ -19,7 +20,6 @@ pub(super) mod shards;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ::archive::raw::RollupNumber;
 use ::archive::select::{
     ArchiveSnapshot, ArchivedSeries, RolledSelection, SeriesRange, Stretch, TierDays,
 };
@@ -27,7 +27,7 @@ use cluster::client::FragmentStream;
 use cluster::client::reads::{ResolutionMode, SourceResolution};
 use futures::future::{BoxFuture, FutureExt, join, try_join};
 use model::rollup::CutGrid;
-use model::{Day, Failure, FailureKind, Rollup, Tier, TimeRange, TimestampMs};
+use model::{Day, Failure, FailureKind, Tier, TimeRange, TimestampMs};
 use promql::annotation::Annotation;
 use promql::fragment::{Fragment, RangeFunction, RollupNeeds, Selector, Window};
 use promql::grid::Grid;
@@ -39,16 +39,16 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::client::{ArchiveClient, stored};
 use super::cover::{Cover, Demand, Spread};
-use super::local_run::{self, ArchivedSource, LocalRuntime, OpenSource, read_ahead, wanted_series};
+use super::local_run::{
+    self, ArchivedSource, LocalRuntime, OpenSource, prefetch, read_ahead, wanted_series,
+};
 use super::partition_answers::PartitionAnswers;
-use super::read_ahead::{bytes_each, pages, usual_bytes};
+use super::read_ahead::pages;
 use super::scan::JoinedSamples;
 use super::widening::Widening;
+use cost::{ReadCosts, may_check_sums, numbers_for, rollup_bytes, wants_rollups};
 use expired::ExpiredSource;
 use scan::{RollupForm, TierParts, TierSource};
-
-/// What the sketch of many values usually takes: those of four orders of magnitude.
-const SKETCH_BYTES: usize = 4 << 10;
 
 /// The values of a fragment, and what it took the partitions to send what these are computed from.
 type Computed = (FragmentStream, FragmentStream);
@@ -114,15 +114,19 @@ pub(super) async fn compute(
 ) -> Result<Computed, Failure> {
     let (since_ms, place) = (client.completeness.since_ms(), Arc::new(client.runs.place()?));
     if let Some(needs @ RollupNeeds { cuts, distributions: false }) = fragment.rolls_up()
-        && demand(client.resolution, &fragment, since_ms, Some(needs)).may_use_tiers()
+        && wants_rollups(&fragment, &demand(client.resolution, &fragment, since_ms, Some(needs)))
     {
         let computed = async {
             let sent = ask_for_rollups(client, &fragment, cuts, since_ms, &rt).await?;
-            let (rt, place) = (Arc::clone(&rt), Arc::clone(&place));
-            join_with_archive(client, fragment.clone(), sent, rt, place).await
+            let (shared, place) = (Arc::clone(&rt), Arc::clone(&place));
+            let (values, sent) =
+                join_with_archive(client, fragment.clone(), sent, shared, place).await?;
+            // No value is passed on before all sums are checked.
+            let bytes_max = if may_check_sums(&fragment) { usize::MAX } else { 0 };
+            Ok::<_, Failure>((prefetch(values, bytes_max, &rt).await?, sent))
         };
         match computed.await {
-            // There are native histograms, or a partition on a node of an older version.
+            // There are native histograms, inaccurate sums, or a partition on a node of an older version.
             Err(failure) if failure.kind == FailureKind::Unsupported => {}
             computed => return computed,
         }
@@ -131,7 +135,7 @@ pub(super) async fn compute(
     // Nothing fails this check. It notes which days have left by now, and so have to be in the archive.
     let stream = client.completeness.check(stream, TimestampMs::MAX);
     let samples = PartitionAnswers::receive(stream, &client.partition_ids(), &*rt).await?;
-    let sent = Sent::new(samples, None, since_ms)?;
+    let sent = Sent::new(samples, None, client.completeness.since_ms())?;
     join_with_archive(client, fragment, sent, rt, place).await
 }
 
@@ -294,7 +298,14 @@ fn demand(
         Window::Range { function: RangeFunction::QuantileOverTime, .. } => Spread::Quantiles,
         _ => Spread::Variance,
     });
-    Demand { range, cuts: needs.map(|needs| needs.cuts), coarsest, spread, tolerance_ms }
+    Demand {
+        range,
+        cuts: needs.map(|needs| needs.cuts),
+        coarsest,
+        spread,
+        tolerance_ms,
+        prefers_samples: false,
+    }
 }
 
 impl Sent {
@@ -320,7 +331,14 @@ impl Sent {
 }
 
 impl ArchivePlan {
-    fn new(demand: &Demand, days: &TierDays, needs: TimeRange, sent: &Sent) -> Self {
+    fn new(
+        demand: &Demand,
+        days: &TierDays,
+        fragment: &Fragment,
+        sent: &Sent,
+        costs: ReadCosts,
+    ) -> Self {
+        let needs = fragment.needs();
         let is_raw = |stretch: &Stretch| stretch.tier == Tier::Raw;
         let Some(cuts) = demand.cuts.filter(|_| demand.spread.is_none()) else {
             let cover = Cover::new(demand, days, &BTreeSet::new());
@@ -332,8 +350,10 @@ impl ArchivePlan {
         // What came late is in no rollup. It is joined with the samples of its day, or added to the rollups if these are all
         // that is left.
         let late = &sent.late_days;
-        let cover = Cover::new(demand, days, late);
-        if sent.rollups.is_none() && cover.stretches.iter().all(is_raw) {
+        let prefers_samples = costs.prefers_samples(demand, sent.rollups.is_some());
+        let cover = Cover::new(&Demand { prefers_samples, ..*demand }, days, late);
+        let is_all_raw = cover.stretches.iter().all(is_raw);
+        if sent.rollups.is_none() && is_all_raw && !costs.rolls_samples_up(fragment, cuts) {
             return Self { cover, samples: needs, rollups: vec![], form: None };
         }
         let added = late_rollups(&cover, late);
@@ -348,9 +368,16 @@ impl ArchivePlan {
         if sent.rollups.is_none() {
             sampled.push(TimeRange::new(sent.since_ms, TimestampMs::MAX));
         }
+        let checks_sums = is_all_raw && may_check_sums(fragment);
         let cut_until_ms = cover.cut_until_ms();
-        let form =
-            Form::Rollups(RollupForm { cuts, cut_until_ms, downsampled: vec![], sampled, added });
+        let form = Form::Rollups(RollupForm {
+            cuts,
+            cut_until_ms,
+            downsampled: vec![],
+            sampled,
+            added,
+            checks_sums,
+        });
         Self { cover, samples, rollups, form: Some(form) }
     }
 
@@ -392,7 +419,8 @@ impl Selected {
     ) -> Result<Self, Failure> {
         let (tenant, matchers) = (&fragment.tenant, &fragment.selector.matchers);
         let days = archive.tier_days(tenant, matchers).await?;
-        let mut plan = ArchivePlan::new(demand, &days, fragment.needs(), sent);
+        let costs = ReadCosts::estimate(archive, fragment, demand).await?;
+        let mut plan = ArchivePlan::new(demand, &days, fragment, sent, costs);
         let widening = Widening::new(mode, fragment, &plan.cover);
         let width_ms = fragment.window.width_ms();
         let adjacent = widening.adjacent(&plan.cover, &days, width_ms, sent.since_ms);
@@ -404,40 +432,4 @@ impl Selected {
         let (spread, archived) = (demand.spread, archive.archived());
         Ok(Self { plan, widening, samples, rollups, spread, archived })
     }
-}
-
-/// What a window needs of rollups beside the first and the last sample.
-fn numbers_for(window: &Window) -> &'static [RollupNumber] {
-    let Window::Range { function, .. } = window else { return &[] };
-    match function {
-        RangeFunction::Rate | RangeFunction::Increase | RangeFunction::Irate => {
-            &[RollupNumber::Corrections]
-        }
-        RangeFunction::Changes => &[RollupNumber::Changes],
-        RangeFunction::Resets => &[RollupNumber::Resets],
-        RangeFunction::SumOverTime | RangeFunction::AvgOverTime => &[RollupNumber::Sum],
-        RangeFunction::MinOverTime => &[RollupNumber::Min],
-        RangeFunction::StddevOverTime | RangeFunction::StdvarOverTime => {
-            &[RollupNumber::Sum, RollupNumber::Min, RollupNumber::Max, RollupNumber::Variance]
-        }
-        RangeFunction::QuantileOverTime => {
-            &[RollupNumber::Min, RollupNumber::Max, RollupNumber::Sketch]
-        }
-        RangeFunction::MaxOverTime => &[RollupNumber::Max],
-        _ => &[],
-    }
-}
-
-/// About how much memory the rollups of a series take.
-fn rollup_bytes(stretches: &[Stretch], spread: Option<Spread>) -> usize {
-    let bytes = |Stretch { tier, range }: &Stretch| {
-        // Samples are rolled up from one end of a stretch to the other.
-        let width_ms = tier.resolution_ms().unwrap_or(i64::MAX);
-        let sketch = match spread {
-            Some(Spread::Quantiles) => usual_bytes(TimeRange::new(0, width_ms)).min(SKETCH_BYTES),
-            _ => 0,
-        };
-        bytes_each(*range, width_ms, size_of::<(TimestampMs, Rollup)>() + sketch)
-    };
-    stretches.iter().map(bytes).fold(0, usize::saturating_add)
 }

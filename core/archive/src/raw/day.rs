@@ -106,6 +106,16 @@ impl<V: Clone> DayBuffer<V> {
         self.put_starts(samples.starts_ms);
     }
 
+    /// Removes the samples from `start` on, and returns them.
+    #[must_use]
+    pub fn split_off(&mut self, start: usize) -> Self {
+        Self {
+            timestamps_ms: self.timestamps_ms.split_off(start),
+            values: self.values.split_off(start),
+            starts_ms: self.starts_ms.split_off(start.min(self.starts_ms.len())),
+        }
+    }
+
     /// Brings samples that several rows gave into the order of time.
     pub fn sort(&mut self) {
         if self.timestamps_ms.is_sorted() {

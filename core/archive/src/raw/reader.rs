@@ -93,7 +93,7 @@ impl TableFile {
     /// Whether a row group can have series of this metric; of none, if it is empty.
     pub(crate) fn may_contain(&self, row_group: usize, metric: &str) -> bool {
         let columns = self.file.metadata().row_group(row_group).columns();
-        let named = columns.iter().find(|column| column.column_path().string() == METRIC_NAME);
+        let named = columns.iter().find(|column| column.column_path().parts() == [METRIC_NAME]);
         let Some(statistics) = named.and_then(|column| column.statistics()) else { return true };
         if metric.is_empty() {
             return statistics.null_count_opt() != Some(0);
@@ -234,6 +234,11 @@ impl<T: Table> SeriesReader<T> {
 }
 
 impl<T: Table> FetchedSamples<T> {
+    /// No rows of `file`.
+    pub(crate) fn empty(file: &TableFile) -> Self {
+        Self { file: Arc::clone(file.name()), batches: None, rows: None, row: 0 }
+    }
+
     /// As [`SeriesReader::next`], but only samples in `range`.
     ///
     /// # Errors

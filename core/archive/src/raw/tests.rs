@@ -4,6 +4,7 @@ mod damage;
 mod golden;
 mod histogram_rollups;
 pub(crate) mod mix;
+mod packed;
 mod rollups;
 mod size;
 
@@ -17,6 +18,7 @@ use model::{Histogram, Labels};
 use proptest::prelude::{Just, Strategy, any, prop, prop_assert_eq, prop_oneof, proptest};
 
 use super::*;
+use packed::read_both;
 
 type Series<V> = (Labels, DayBuffer<V>);
 
@@ -77,7 +79,7 @@ fn bits(series: Vec<Series<f64>>) -> Vec<Series<u64>> {
 fn there_and_back(columns: LabelColumns, series: Vec<Series<f64>>) {
     let (bytes, contents) = write::<Floats>(columns, &series);
     let file = open(bytes, contents.tail).unwrap();
-    assert_eq!(bits(read::<Floats>(&file).unwrap()), bits(series));
+    assert_eq!(read_both(&file), bits(series));
 }
 
 #[test]
@@ -157,7 +159,7 @@ fn a_file_of_many_short_series_has_several_row_groups() {
     let (bytes, contents) = write::<Floats>(columns(&["i"]), &series);
     let file = open(bytes, contents.tail).unwrap();
     assert_eq!(file.row_groups(), 2);
-    assert_eq!(bits(read::<Floats>(&file).unwrap()), bits(series));
+    assert_eq!(read_both(&file), bits(series));
 }
 
 #[test]
@@ -166,7 +168,7 @@ fn a_day_of_more_numbers_than_a_row_may_have_is_one_series() {
     let series = vec![(labels(&[("a", "1")]), day(many)), (labels(&[("a", "2")]), day([(1, 2.0)]))];
     let (bytes, contents) = write::<Floats>(columns(&["a"]), &series);
     assert_eq!((contents.series, contents.rows), (2, 3));
-    assert_eq!(bits(read::<Floats>(&open(bytes, contents.tail).unwrap()).unwrap()), bits(series));
+    assert_eq!(read_both(&open(bytes, contents.tail).unwrap()), bits(series));
 }
 
 #[test]
@@ -287,7 +289,6 @@ proptest! {
         let name = |i: usize| labels(&[("i", &format!("{i:03}"))]);
         let series: Vec<_> = days.into_iter().enumerate().map(|(i, day)| (name(i), day)).collect();
         let (bytes, contents) = write::<Floats>(columns(&["i"]), &series);
-        let back = read::<Floats>(&open(bytes, contents.tail).unwrap()).unwrap();
-        prop_assert_eq!(bits(back), bits(series));
+        prop_assert_eq!(read_both(&open(bytes, contents.tail).unwrap()), bits(series));
     }
 }

@@ -5,6 +5,8 @@
 //!  a series      ▪   ▪▪  ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪   ▪     ▪     ▪     ▪   ▪ ▪  ▪  ▪     in the order of time
 //! ```
 
+mod cached;
+
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::ops::Range;
@@ -16,6 +18,7 @@ use model::rollup::{HistogramRollup, RolledHistograms, RolledValues, SampleRollu
 use model::{Failure, Labels, Matcher, Rollup, TenantId, Tier, TimeRange, TimestampMs};
 
 use super::catalog::TableKind;
+use super::row_cache::CacheShare;
 use super::row_groups::Wanted;
 use super::rows::{Decoder, GroupRows, ReadRows, RowPage, RowPart, RowReader};
 use super::samples::ReadCost;
@@ -25,6 +28,7 @@ use crate::raw::{
     DayBuffer, DetailedRollups, FileError, Floats, HistogramRollups, Histograms, RollupNumber,
     Rollups, Table, places_in,
 };
+use cached::CachedPart;
 
 /// A stretch of time, and the tier that answers for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,31 +47,22 @@ pub struct RolledSelection {
     selected: Arc<SelectedSeries>,
     /// The stretches of each tier.
     cover: Arc<Cover>,
-    /// Columns that nobody needs.
-    left_out: Arc<[&'static str]>,
+    needed: Arc<[RollupNumber]>,
+    cache: CacheShare,
 }
 
 /// What the tiers have of some series, which is taken series by series.
 #[derive(Debug)]
 pub struct RolledPage<R = Rollup> {
     series: std::vec::IntoIter<u32>,
-    parts: Vec<PagePart<R>>,
-}
-
-/// What a row group has of them.
-#[derive(Debug)]
-struct PagePart<R> {
-    /// The series that have any, ascending.
-    series: Vec<u32>,
-    /// The next one.
-    next: usize,
-    rollups: PartRollups<R>,
+    parts: Vec<RowPart<PartRollups<R>>>,
 }
 
 /// Rollups of one series after the other.
 #[derive(Debug)]
 enum PartRollups<R> {
     Numbers(FlatRollups<R>),
+    Cached(CachedPart),
     Histograms(FlatRollups<HistogramRollup>),
 }
 
@@ -87,7 +82,12 @@ pub struct RollupReader<T: Table<Value: SampleRollup<Sample = f64>> = Rollups>(
 );
 
 #[derive(Debug)]
-struct RowsAs<T>(RolledSelection, PhantomData<fn() -> T>);
+struct RowsAs<T> {
+    selection: RolledSelection,
+    /// The tiers whose floats are read through the cache, which has no distributions.
+    cached: &'static [Tier],
+    table: PhantomData<fn() -> T>,
+}
 
 impl ArchiveSnapshot {
     /// The series that satisfy all matchers, and may have samples in the stretches of `cover`, which ascend and do not
@@ -122,7 +122,8 @@ impl ArchiveSnapshot {
             shared: Arc::clone(&self.shared),
             selected: Arc::new(selected),
             cover: Arc::new(stretches),
-            left_out: Arc::default(),
+            needed: RollupNumber::ALL.into(),
+            cache: CacheShare::new(&self.shared.rows),
         })
     }
 }
@@ -150,14 +151,14 @@ impl RolledSelection {
     /// histograms always have all.
     #[must_use]
     pub fn with_numbers(self, needed: &[RollupNumber]) -> Self {
-        let left_out = RollupNumber::ALL.into_iter().filter(|number| !needed.contains(number));
-        Self { left_out: left_out.map(RollupNumber::column).collect(), ..self }
+        Self { needed: needed.into(), ..self }
     }
 
     /// Reads the rollups of some of them, whose ranges ascend and do not overlap.
     #[must_use]
     pub fn reader(&self, wanted: impl IntoIterator<Item = Range<usize>>) -> RollupReader {
-        RollupReader(self.rows(wanted))
+        let is_small = self.cache.takes_rollups_of(&self.selected);
+        RollupReader(self.rows(wanted, if is_small { &Tier::ALL } else { &[Tier::Raw] }))
     }
 
     /// As [`Self::reader`], with the distributions that there are.
@@ -166,14 +167,15 @@ impl RolledSelection {
         &self,
         wanted: impl IntoIterator<Item = Range<usize>>,
     ) -> RollupReader<DetailedRollups> {
-        RollupReader(self.rows(wanted))
+        RollupReader(self.rows(wanted, &[]))
     }
 
     fn rows<T: Table<Value: SampleRollup<Sample = f64>>>(
         &self,
         wanted: impl IntoIterator<Item = Range<usize>>,
+        cached: &'static [Tier],
     ) -> RowReader<RowsAs<T>> {
-        let reader = RowsAs(self.clone(), PhantomData);
+        let reader = RowsAs { selection: self.clone(), cached, table: PhantomData };
         RowReader::new(reader, &self.shared, &self.selected, wanted)
     }
 }
@@ -189,9 +191,7 @@ impl<T: Table<Value: SampleRollup<Sample = f64>>> RollupReader<T> {
         cost: &mut ReadCost,
     ) -> Result<RolledPage<T::Value>, Failure> {
         let RowPage { series, parts } = self.0.next(most, cost).await?;
-        let part = |RowPart { series, found: rollups }| PagePart { series, next: 0, rollups };
-        let page =
-            RolledPage { series: series.into_iter(), parts: parts.into_iter().map(part).collect() };
+        let page = RolledPage { series: series.into_iter(), parts };
         cost.samples += page.rollups() as u64;
         Ok(page)
     }
@@ -205,21 +205,23 @@ impl<T: Table<Value: SampleRollup<Sample = f64>>> ReadRows for RowsAs<T> {
         kind: TableKind,
         rows: GroupRows<'a>,
     ) -> BoxFuture<'a, Result<Decoder<Self::Found>, FileError>> {
-        let Self(selection, _) = self;
+        let selection = &self.selection;
         let (numbers, histograms) = (PartRollups::Numbers, PartRollups::Histograms);
         match kind {
+            TableKind::Numbers(tier) if self.cached.contains(&tier) => {
+                selection.cached(tier, rows).boxed()
+            }
             TableKind::Numbers(Tier::Raw) => {
                 selection.roll_up::<Floats, _, _>(rows, numbers).boxed()
             }
             TableKind::Numbers(tier) => {
-                let left_out = &selection.left_out;
-                selection.decoder::<T, _>(tier, rows, left_out, numbers).boxed()
+                selection.decoder::<T, _>(tier, rows, selection.left_out(), numbers).boxed()
             }
             TableKind::Histograms(Tier::Raw) => {
                 selection.roll_up::<Histograms, _, _>(rows, histograms).boxed()
             }
             TableKind::Histograms(tier) => {
-                selection.decoder::<HistogramRollups, _>(tier, rows, &[], histograms).boxed()
+                selection.decoder::<HistogramRollups, _>(tier, rows, vec![], histograms).boxed()
             }
         }
     }
@@ -230,17 +232,37 @@ impl RolledSelection {
         self.cover.get(&tier).cloned().unwrap_or_default()
     }
 
+    /// The columns that are not needed.
+    fn left_out(&self) -> Vec<&'static str> {
+        let left_out = RollupNumber::ALL.into_iter().filter(|number| !self.needed.contains(number));
+        left_out.map(RollupNumber::column).collect()
+    }
+
+    /// Fetches the samples or rollups of floats that are not cached.
+    async fn cached<R>(
+        &self,
+        tier: Tier,
+        rows: GroupRows<'_>,
+    ) -> Result<Decoder<PartRollups<R>>, FileError> {
+        let decoder = match tier {
+            Tier::Raw => self.cache.samples(rows).await?,
+            _ => self.cache.rollups(rows, &self.left_out()).await?,
+        };
+        let (stretches, needed) = (self.stretches(tier), Arc::clone(&self.needed));
+        Ok(decoder.map(move |rows| PartRollups::Cached(CachedPart::new(rows, &stretches, &needed))))
+    }
+
     /// Fetches rollups, of which some columns may be left out.
     async fn decoder<T: Table, P: 'static>(
         &self,
         tier: Tier,
         rows: GroupRows<'_>,
-        left_out: &[&str],
+        left_out: Vec<&'static str>,
         part: fn(FlatRollups<T::Value>) -> P,
     ) -> Result<Decoder<P>, FileError> {
         let (range, stretches) = (self.selected.range, self.stretches(tier));
-        let mut fetched = rows.fetch::<T>(left_out).await?;
-        Ok(Box::new(move |series, rows| {
+        let mut fetched = rows.fetch::<T>(&left_out).await?;
+        Ok(Decoder::new(move |series, rows| {
             let (mut all, mut ends) = (DayBuffer::default(), Vec::with_capacity(series));
             all.timestamps_ms.reserve_exact(rows);
             all.values.reserve_exact(rows);
@@ -263,7 +285,7 @@ impl RolledSelection {
     ) -> Result<Decoder<P>, FileError> {
         let (range, stretches) = (self.selected.range, self.stretches(Tier::Raw));
         let (mut fetched, mut samples) = (rows.fetch::<T>(&[]).await?, DayBuffer::default());
-        Ok(Box::new(move |series, _| {
+        Ok(Decoder::new(move |series, _| {
             let (mut all, mut ends) = (RolledValues::default(), Vec::with_capacity(series));
             for _ in 0..series {
                 samples.clear();
@@ -283,22 +305,19 @@ impl RolledSelection {
 
 impl<R: SampleRollup> RolledPage<R> {
     /// Appends the rollups of the next series to others, in time order. `false` if no series is left.
-    pub fn take(
-        &mut self,
-        numbers: &mut RolledValues<R>,
-        histograms: &mut RolledHistograms,
-    ) -> bool {
+    pub fn take(&mut self, numbers: &mut RolledValues<R>, histograms: &mut RolledHistograms) -> bool
+    where
+        R: From<Rollup>,
+    {
         let Some(next) = self.series.next() else { return false };
         let starts = (numbers.rollups.len(), histograms.rollups.len());
-        for PagePart { series, next: place, rollups } in &mut self.parts {
-            if series.get(*place) != Some(&next) {
-                continue;
+        for part in &mut self.parts {
+            let Some(place) = part.take(next) else { continue };
+            match &mut part.found {
+                PartRollups::Numbers(rollups) => rollups.append_to(place, numbers, starts.0),
+                PartRollups::Cached(rows) => rows.append_to(place, numbers, starts.0),
+                PartRollups::Histograms(rollups) => rollups.append_to(place, histograms, starts.1),
             }
-            match rollups {
-                PartRollups::Numbers(rollups) => rollups.append_to(*place, numbers, starts.0),
-                PartRollups::Histograms(rollups) => rollups.append_to(*place, histograms, starts.1),
-            }
-            *place += 1;
         }
         sort(numbers, starts.0);
         sort(histograms, starts.1);
@@ -317,10 +336,11 @@ impl<R: SampleRollup> RolledPage<R> {
         of_number: impl Fn(&R) -> usize,
         of_histogram: impl Fn(&HistogramRollup) -> usize,
     ) -> usize {
-        let bytes = |part: &PagePart<R>| match &part.rollups {
+        let bytes = |part: &RowPart<PartRollups<R>>| match &part.found {
             PartRollups::Numbers(FlatRollups { all, .. }) => {
                 all.rollups.iter().map(&of_number).sum::<usize>()
             }
+            PartRollups::Cached(rows) => rows.memory_bytes(),
             PartRollups::Histograms(FlatRollups { all, .. }) => {
                 all.rollups.iter().map(&of_histogram).sum()
             }
@@ -329,8 +349,9 @@ impl<R: SampleRollup> RolledPage<R> {
     }
 
     fn rollups(&self) -> usize {
-        let rollups = |part: &PagePart<R>| match &part.rollups {
+        let rollups = |part: &RowPart<PartRollups<R>>| match &part.found {
             PartRollups::Numbers(rollups) => rollups.all.rollups.len(),
+            PartRollups::Cached(rows) => rows.rollups(),
             PartRollups::Histograms(rollups) => rollups.all.rollups.len(),
         };
         self.parts.iter().map(rollups).sum()

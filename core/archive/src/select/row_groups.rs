@@ -27,6 +27,9 @@ const WHOLE_BYTES_MAX: u64 = 2 << 20;
 /// Row groups whose series are in memory for a query at a time, however many the cache has.
 const INDEXES_AT_ONCE: usize = 16;
 
+/// A selection up to this size is sorted in less time than it takes to wake another thread.
+const INLINE_BYTES_MAX: usize = 64 << 10;
+
 /// A row group of a file.
 #[derive(Debug, Clone)]
 pub(super) struct RowGroup {
@@ -119,6 +122,9 @@ impl Shared {
         let found = self.look_at_series(&groups, found, add).await?;
         // If labels had to be fetched, samples will have to be, too. Other queries may have counted, which does no harm.
         let is_cold = requests() > before;
+        if found.bytes() <= INLINE_BYTES_MAX {
+            return Ok(found.finish(groups, range, is_cold));
+        }
         spawn_blocking(move || found.finish(groups, range, is_cold)).await
     }
 

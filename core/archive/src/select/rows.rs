@@ -54,15 +54,20 @@ pub(super) trait ReadRows: Send + Sync {
     ) -> BoxFuture<'a, Result<Decoder<Self::Found>, FileError>>;
 }
 
-/// Decodes so many series with so many rows, which come next in what was fetched.
-pub(super) type Decoder<F> = Box<dyn FnMut(usize, usize) -> Result<F, FileError> + Send>;
+/// Decodes what was fetched.
+pub(super) struct Decoder<F> {
+    /// Decodes so many series with so many rows, which come next.
+    pub(super) next: Box<dyn FnMut(usize, usize) -> Result<F, FileError> + Send>,
+    /// Whether all series are decoded already, so that it needs no thread.
+    pub(super) is_cached: bool,
+}
 
 /// The rows that selected series have in a row group.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct GroupRows<'a> {
-    file: &'a TableFile,
-    group: usize,
-    rows: &'a [SeriesRows],
+    pub(super) file: &'a TableFile,
+    pub(super) group: usize,
+    pub(super) rows: &'a [SeriesRows],
 }
 
 /// What some series have.
@@ -78,7 +83,8 @@ pub(super) struct RowPage<F> {
 #[derive(Debug)]
 pub(super) struct RowPart<F> {
     /// The numbers of those that have any, ascending.
-    pub(super) series: Vec<u32>,
+    series: Vec<u32>,
+    taken: usize,
     pub(super) found: F,
 }
 
@@ -215,6 +221,9 @@ impl<R: ReadRows> RowReader<R> {
 
     /// What the open pieces have of the series up to `last`.
     async fn decode(&mut self, last: u32) -> Result<Vec<RowPart<R::Found>>, Failure> {
+        if self.open.iter().all(|piece| piece.decoder.is_cached) {
+            return Ok(decode_all(&mut self.open, last)?);
+        }
         let open = std::mem::take(&mut self.open);
         let at_once = open.len().div_ceil(self.shared.threads).max(1);
         let (mut open, mut tasks) = (open.into_iter(), vec![]);
@@ -226,9 +235,7 @@ impl<R: ReadRows> RowReader<R> {
                 let permit = decoders.acquire_owned().await;
                 spawn_blocking(move || {
                     let _permit = permit;
-                    let parts = pieces.iter_mut().map(|piece| piece.decode(last));
-                    let parts = parts.collect::<Result<Vec<_>, FileError>>()?;
-                    pieces.retain(|piece| piece.read < piece.rows.len());
+                    let parts = decode_all(&mut pieces, last)?;
                     Ok::<_, Failure>((pieces, parts))
                 })
                 .await?
@@ -268,15 +275,45 @@ impl<R: ReadRows> PieceFetcher<R> {
     }
 }
 
+impl<F: 'static> Decoder<F> {
+    pub(super) fn new(
+        next: impl FnMut(usize, usize) -> Result<F, FileError> + Send + 'static,
+    ) -> Self {
+        Self { next: Box::new(next), is_cached: false }
+    }
+
+    pub(super) fn map<G>(self, map: impl Fn(F) -> G + Send + 'static) -> Decoder<G> {
+        let Self { mut next, is_cached } = self;
+        Decoder { next: Box::new(move |series, rows| next(series, rows).map(&map)), is_cached }
+    }
+}
+
+/// What `pieces` have of the series up to `last`. Removes the pieces that have no more.
+fn decode_all<F>(pieces: &mut Vec<OpenPiece<F>>, last: u32) -> Result<Vec<RowPart<F>>, FileError> {
+    let parts = pieces.iter_mut().map(|piece| piece.decode(last)).collect();
+    pieces.retain(|piece| piece.read < piece.rows.len());
+    parts
+}
+
+impl<F> RowPart<F> {
+    /// The position of `series` in this part, if it has any rows. Series are taken in ascending order.
+    pub(super) fn take(&mut self, series: u32) -> Option<usize> {
+        (self.series.get(self.taken) == Some(&series)).then(|| {
+            self.taken += 1;
+            self.taken - 1
+        })
+    }
+}
+
 impl<F> OpenPiece<F> {
     /// What it has of the series up to `last`.
     fn decode(&mut self, last: u32) -> Result<RowPart<F>, FileError> {
         let next = &self.rows[self.read..];
         let next = &next[..next.partition_point(|rows| rows.series <= last)];
         let rows = next.iter().map(|rows| rows.rows.len()).sum();
-        let found = (self.decoder)(next.len(), rows)?;
+        let found = (self.decoder.next)(next.len(), rows)?;
         self.read += next.len();
-        Ok(RowPart { series: next.iter().map(|rows| rows.series).collect(), found })
+        Ok(RowPart { series: next.iter().map(|rows| rows.series).collect(), taken: 0, found })
     }
 }
 
@@ -314,7 +351,10 @@ impl GroupRows<'_> {
         self,
         left_out: &[&str],
     ) -> Result<FetchedSamples<T>, FileError> {
-        let rows = self.rows.iter().map(|rows| rows.rows.start as usize..rows.rows.end as usize);
+        if self.rows.is_empty() {
+            return Ok(FetchedSamples::empty(self.file));
+        }
+        let rows = self.rows.iter().map(SeriesRows::range);
         self.file.samples_of::<T>(self.group, rows, left_out)?.fetch().await
     }
 }

@@ -1,15 +1,18 @@
 //! The samples of selected series, in the order of time.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use model::{Failure, TimeRange};
+use model::{Failure, Histogram, TimeRange, TimestampMs};
 
 use super::catalog::TableKind;
+use super::row_cache::CachedRows;
 use super::rows::{Decoder, GroupRows, ReadRows, RowPage, RowPart, RowReader};
 use super::selection::ArchivedSeries;
-use crate::raw::{DayBuffer, FileError, Floats, Histograms, SampleTable, Table};
+use crate::blocking::spawn_blocking;
+use crate::raw::{DayBuffer, FileError, Histograms, SampleTable};
 
 /// The samples of a series, in time order.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -22,7 +25,25 @@ pub struct ArchivedSamples {
 
 /// Reads the samples of selected series in their order.
 #[derive(Debug)]
-pub struct SampleReader(RowReader<ArchivedSeries>);
+pub struct SampleReader {
+    rows: RowReader<ArchivedSeries>,
+    range: TimeRange,
+}
+
+/// The samples of some series, which are taken one at a time. Floats stay packed until then.
+#[derive(Debug)]
+pub struct SamplePage {
+    series: std::vec::IntoIter<u32>,
+    parts: Vec<RowPart<PartSamples>>,
+    range: TimeRange,
+}
+
+/// The samples in a row group, series by series.
+#[derive(Debug)]
+pub(super) enum PartSamples {
+    Numbers(Vec<CachedRows>),
+    Histograms(Vec<DayBuffer<Arc<Histogram>>>),
+}
 
 /// What reading has taken.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -54,7 +75,8 @@ impl ArchivedSeries {
     /// Reads the samples of some of them, whose ranges ascend and do not overlap.
     #[must_use]
     pub fn reader(&self, wanted: impl IntoIterator<Item = Range<usize>>) -> SampleReader {
-        SampleReader(RowReader::new(self.clone(), &self.shared, &self.selected, wanted))
+        let rows = RowReader::new(self.clone(), &self.shared, &self.selected, wanted);
+        SampleReader { rows, range: self.selected.range }
     }
 }
 
@@ -69,68 +91,114 @@ impl SampleReader {
         most: usize,
         cost: &mut ReadCost,
     ) -> Result<Vec<ArchivedSamples>, Failure> {
-        let RowPage { series, parts } = self.0.next(most, cost).await?;
-        let mut all: Vec<ArchivedSamples> = vec![ArchivedSamples::default(); series.len()];
-        for RowPart { series: of_part, found } in parts {
-            let mut place = 0;
-            for (number, ArchivedSamples { numbers, histograms }) in of_part.iter().zip(found) {
-                place += series[place..].partition_point(|series| series < number);
-                append(&mut all[place].numbers, numbers);
-                append(&mut all[place].histograms, histograms);
+        let mut page = self.next_page(most, cost).await?;
+        let next = move || {
+            let mut numbers = DayBuffer::default();
+            let histograms = page.take(&mut numbers)?;
+            Some(ArchivedSamples { numbers, histograms })
+        };
+        spawn_blocking(move || std::iter::from_fn(next).collect()).await
+    }
+
+    /// As [`Self::next`], for a caller that decodes floats into its own buffer.
+    ///
+    /// # Errors
+    /// When a file cannot be read, or is damaged.
+    pub async fn next_page(
+        &mut self,
+        most: usize,
+        cost: &mut ReadCost,
+    ) -> Result<SamplePage, Failure> {
+        let (RowPage { series, parts }, range) = (self.rows.next(most, cost).await?, self.range);
+        for part in &parts {
+            let samples: usize = match &part.found {
+                PartSamples::Numbers(all) => {
+                    all.iter().flat_map(CachedRows::packed).map(|row| row.count_in(range)).sum()
+                }
+                PartSamples::Histograms(all) => all.iter().map(|it| it.values.len()).sum(),
+            };
+            cost.samples += samples as u64;
+        }
+        Ok(SamplePage { series: series.into_iter(), parts, range })
+    }
+}
+
+impl SamplePage {
+    /// Appends the floats of the next series to those of others, and returns its native histograms; both in time order.
+    /// `None` if no series is left.
+    pub fn take(&mut self, numbers: &mut DayBuffer<f64>) -> Option<DayBuffer<Arc<Histogram>>> {
+        let (series, start) = (self.series.next()?, numbers.values.len());
+        let (mut histograms, mut is_sorted) = (DayBuffer::default(), true);
+        for part in &mut self.parts {
+            let Some(position) = part.take(series) else { continue };
+            match &part.found {
+                PartSamples::Numbers(all) => {
+                    for row in all[position].packed() {
+                        let last = numbers.values.len().saturating_sub(1).max(start);
+                        row.append_to(self.range, numbers);
+                        is_sorted &= numbers.timestamps_ms[last..].iter().take(2).is_sorted();
+                    }
+                }
+                PartSamples::Histograms(all) => histograms.append(all[position].samples()),
             }
         }
-        for samples in &mut all {
-            // Nothing to do, unless a day has a series in several files.
-            samples.numbers.sort();
-            samples.histograms.sort();
-            cost.samples += (samples.numbers.values.len() + samples.histograms.values.len()) as u64;
+        // A day may have a series in several rows or files.
+        if !is_sorted {
+            let mut own = numbers.split_off(start);
+            own.sort();
+            numbers.append(own.samples());
         }
-        Ok(all)
+        histograms.sort();
+        Some(histograms)
+    }
+
+    /// How many series are left.
+    #[must_use]
+    pub fn series_left(&self) -> usize {
+        self.series.len()
+    }
+
+    /// About how much memory it takes, given the size of a histogram.
+    pub fn bytes(&self, of_histogram: impl Fn(&Histogram) -> usize) -> usize {
+        let bytes = |part: &RowPart<PartSamples>| match &part.found {
+            PartSamples::Numbers(all) => all.iter().map(CachedRows::memory_bytes).sum::<usize>(),
+            PartSamples::Histograms(all) => {
+                let values = all.iter().flat_map(|series| &series.values);
+                values.map(|value| of_histogram(value) + 2 * size_of::<TimestampMs>()).sum()
+            }
+        };
+        self.parts.iter().map(bytes).sum()
     }
 }
 
 impl ReadRows for ArchivedSeries {
-    /// Series by series.
-    type Found = Vec<ArchivedSamples>;
+    type Found = PartSamples;
 
     fn open<'a>(
         &'a self,
         kind: TableKind,
         rows: GroupRows<'a>,
     ) -> BoxFuture<'a, Result<Decoder<Self::Found>, FileError>> {
-        let range = self.selected.range;
         match kind {
             TableKind::Numbers(_) => {
-                let found = |numbers| ArchivedSamples { numbers, ..Default::default() };
-                decoder::<Floats>(rows, range, found).boxed()
+                async move { Ok(self.cache.samples(rows).await?.map(PartSamples::Numbers)) }.boxed()
             }
-            TableKind::Histograms(_) => {
-                let found = |histograms| ArchivedSamples { histograms, ..Default::default() };
-                decoder::<Histograms>(rows, range, found).boxed()
-            }
+            TableKind::Histograms(_) => histograms(rows, self.selected.range).boxed(),
         }
     }
 }
 
 /// Fetches rows, whose decoder gives what each series has in `range`.
-async fn decoder<T: Table>(
+async fn histograms(
     rows: GroupRows<'_>,
     range: TimeRange,
-    found: fn(DayBuffer<T::Value>) -> ArchivedSamples,
-) -> Result<Decoder<Vec<ArchivedSamples>>, FileError> {
-    let mut fetched = rows.fetch::<T>(&[]).await?;
+) -> Result<Decoder<PartSamples>, FileError> {
+    let mut fetched = rows.fetch::<Histograms>(&[]).await?;
     let mut next = move || {
         let mut samples = DayBuffer::default();
         fetched.append_next(range, &mut samples)?;
-        Ok(found(samples))
+        Ok(samples)
     };
-    Ok(Box::new(move |series, _| (0..series).map(|_| next()).collect()))
-}
-
-fn append<V: Clone>(samples: &mut DayBuffer<V>, later: DayBuffer<V>) {
-    if samples.values.is_empty() {
-        *samples = later;
-    } else {
-        samples.append(later.samples());
-    }
+    let decoder = Decoder::new(move |series, _| (0..series).map(|_| next()).collect());
+    Ok(decoder.map(PartSamples::Histograms))
 }

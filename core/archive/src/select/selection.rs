@@ -8,6 +8,7 @@ use std::sync::Arc;
 use model::{Failure, Labels, SeriesKey, Tier, TimeRange};
 
 use super::catalog::TableKind;
+use super::row_cache::CacheShare;
 use super::row_groups::RowGroup;
 use super::series_index::SeriesIndex;
 use super::snapshot::Shared;
@@ -40,6 +41,7 @@ pub(super) trait Gathered: Send + 'static {
 pub struct ArchivedSeries {
     pub(super) shared: Arc<Shared>,
     pub(super) selected: Arc<SelectedSeries>,
+    pub(super) cache: CacheShare,
 }
 
 /// What was selected.
@@ -77,6 +79,12 @@ pub(super) struct Selection {
     encoded: Vec<u8>,
     /// What all of that takes in memory.
     bytes: usize,
+}
+
+impl SeriesRows {
+    pub(super) const fn range(&self) -> Range<usize> {
+        self.rows.start as usize..self.rows.end as usize
+    }
 }
 
 impl Selection {
@@ -166,6 +174,12 @@ impl SelectedSeries {
         &self.rows[end(series.start)..end(series.end)]
     }
 
+    /// How many rollups each series has in each of its row groups.
+    pub(super) fn rollup_runs(&self) -> impl Iterator<Item = usize> {
+        let is_rolled = |rows: &&SeriesRows| matches!(self.groups[rows.group as usize].kind, TableKind::Numbers(tier) if tier != Tier::Raw);
+        self.rows.iter().filter(is_rolled).map(|rows| rows.rows.len())
+    }
+
     /// As [`ArchivedSeries::bounds`].
     pub(super) fn bounds(&self, shards: usize) -> Vec<Labels> {
         let (mut bounds, mut before) = (vec![], 0);
@@ -191,7 +205,7 @@ fn size_of_rows(rows: &[SeriesRows], groups: &[RowGroup]) -> usize {
 
 impl ArchivedSeries {
     pub(super) fn new(shared: Arc<Shared>, selected: SelectedSeries) -> Self {
-        Self { shared, selected: Arc::new(selected) }
+        Self { cache: CacheShare::new(&shared.rows), shared, selected: Arc::new(selected) }
     }
 
     /// In the order of [`compare_series`], each once.

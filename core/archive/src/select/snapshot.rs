@@ -8,7 +8,8 @@ use model::{Clock, Day, Failure, Matcher, TenantId, Tier, TimeRange};
 use tokio::sync::Semaphore;
 
 use super::catalog::{Archived, Catalog, TableKind};
-use super::row_groups::Wanted;
+use super::row_cache::RowCache;
+use super::row_groups::{RowGroup, Wanted};
 use super::selection::{ArchivedSeries, SelectionLimit};
 use super::series_index::SeriesIndex;
 use super::series_range::SeriesRange;
@@ -32,6 +33,7 @@ pub(super) struct Shared {
     pub(super) files: LoadingCache<Arc<str>, Arc<TableFile>>,
     /// The series of row groups, by the path of their file and their number in it.
     pub(super) indexes: LoadingCache<(Arc<str>, usize), Arc<SeriesIndex>>,
+    pub(super) rows: Arc<RowCache>,
     /// One for each thread that may decode samples. More would only take memory.
     pub(super) decoders: Arc<Semaphore>,
     pub(super) threads: usize,
@@ -56,16 +58,16 @@ impl ArchiveReader {
     }
 
     /// Reads `store`. Of the memory, an eighth is for lists of files, and an eighth for what open files say of
-    /// themselves. The rest is for the labels of series, and for the bytes of remote stores.
+    /// themselves. The rest is for the labels of series, for their rows, and for the bytes of remote stores.
     #[must_use]
     pub fn with_cache(store: ArchiveStore, clock: Arc<dyn Clock>, cache: ReadCache) -> Self {
         let eighth = cache.memory_bytes / 8;
         let threads = available_parallelism().map_or(1, NonZero::get);
-        let (store, object_bytes) = if store.is_remote() {
-            (store.hedged(&cache.metrics), 3 * eighth)
+        let (store, object_bytes, row_bytes) = if store.is_remote() {
+            (store.hedged(&cache.metrics), 5 * eighth / 2, eighth)
         } else {
             // The system keeps the files of a folder in memory.
-            (store, 0)
+            (store, 0, 2 * eighth)
         };
         let selection_limit = cache.selection_limit.clone();
         let objects = ReadCache { memory_bytes: object_bytes, ..cache };
@@ -73,7 +75,8 @@ impl ArchiveReader {
             catalog: Catalog::new(&store, clock, eighth),
             objects: ObjectReader::new(Arc::clone(store.objects()), objects),
             files: LoadingCache::new(eighth),
-            indexes: LoadingCache::new(6 * eighth - object_bytes),
+            indexes: LoadingCache::new(6 * eighth - object_bytes - row_bytes),
+            rows: Arc::new(RowCache::new(row_bytes)),
             decoders: Arc::new(Semaphore::new(threads)),
             threads,
             selection_limit,
@@ -134,11 +137,38 @@ impl ArchiveSnapshot {
         matchers: &[Matcher],
         range: TimeRange,
     ) -> Result<ArchivedSeries, Failure> {
+        let groups = self.raw_groups(tenant, matchers, range).await?;
+        let series = self.shared.select(matchers, &self.series, groups, range).await?;
+        Ok(ArchivedSeries::new(Arc::clone(&self.shared), series))
+    }
+
+    /// Estimates how many raw samples a series has on `day`, from the row groups that may contain the matchers' metrics.
+    /// `None` if there are none, or if some have native histograms. It is the same for all shards.
+    ///
+    /// # Errors
+    /// As [`Self::select`].
+    pub async fn samples_per_day(
+        &self,
+        tenant: &TenantId,
+        matchers: &[Matcher],
+        day: Day,
+    ) -> Result<Option<i64>, Failure> {
+        let range = TimeRange::new(day.end_ms(), day.end_ms());
+        let groups = self.raw_groups(tenant, matchers, range).await?;
+        let are_floats = groups.iter().all(|group| group.kind == TableKind::Numbers(Tier::Raw));
+        let samples = groups.iter().map(|group| group.file.row_samples(group.number));
+        Ok(samples.max().filter(|_| are_floats))
+    }
+
+    async fn raw_groups(
+        &self,
+        tenant: &TenantId,
+        matchers: &[Matcher],
+        range: TimeRange,
+    ) -> Result<Vec<RowGroup>, Failure> {
         let tables = [TableKind::Numbers(Tier::Raw), TableKind::Histograms(Tier::Raw)];
         let tables = &tables.map(|kind| (kind, Arc::from([range])));
         let wanted = Wanted { tenant, matcher_sets: &[matchers], tables };
-        let groups = self.shared.row_groups(&self.archived, wanted).await?;
-        let series = self.shared.select(matchers, &self.series, groups, range).await?;
-        Ok(ArchivedSeries::new(Arc::clone(&self.shared), series))
+        self.shared.row_groups(&self.archived, wanted).await
     }
 }

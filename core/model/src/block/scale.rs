@@ -47,6 +47,13 @@ impl Scale {
         }
     }
 
+    /// The value that `int` stands for.
+    #[must_use]
+    #[inline]
+    pub const fn value(self, int: i64) -> f64 {
+        as_double(int.wrapping_mul(self.mul)) / self.div
+    }
+
     /// Appends the values that `ints` stand for.
     pub fn join(self, ints: &[i64], values: &mut Vec<f64>) {
         // A product beyond 64 bits is none of ours; whatever it is, it is not worth a check a value.

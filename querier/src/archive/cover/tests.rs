@@ -21,7 +21,14 @@ fn demand(cuts: CutGrid) -> Demand {
     let last_ms = cuts.first_ms + cuts.step_ms * (cuts.steps as i64 - 1);
     let range =
         TimeRange::new(cuts.first_ms - cuts.width_ms.max(1) + 1, last_ms.min(at(4 * DAY_MS)));
-    Demand { range, cuts: Some(cuts), coarsest: Tier::OneDay, spread: None, tolerance_ms: 0 }
+    Demand {
+        range,
+        cuts: Some(cuts),
+        coarsest: Tier::OneDay,
+        spread: None,
+        tolerance_ms: 0,
+        prefers_samples: false,
+    }
 }
 
 /// What answers, as `5m 23.5h, 1d 48h`.
@@ -86,6 +93,8 @@ fn a_user_chooses_how_coarse_it_may_be() {
     assert_eq!(tier(exact), ("raw", false));
     assert_eq!(tier(Demand { tolerance_ms: HOUR_MS / 5, ..exact }), ("1h", true));
     assert_eq!(tier(Demand { coarsest: Tier::FiveMinutes, ..demand(aligned) }), ("5m", false));
+    let fine = Demand { coarsest: Tier::FiveMinutes, ..demand(aligned) };
+    assert_eq!(tier(Demand { prefers_samples: true, ..fine }), ("raw", false));
     assert_eq!(tier(Demand { coarsest: Tier::Raw, ..demand(aligned) }), ("raw", false));
 }
 

@@ -2,6 +2,7 @@
 //! answer says so.
 
 mod complete;
+mod floats;
 mod month;
 mod old_graphs;
 mod shards;
@@ -192,7 +193,9 @@ proptest! {
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
-            let history = history(seed);
+            let mut history = history(seed);
+            // Without native histograms, raw samples replace the 5m tier.
+            history.series.retain(|series| seed % 3 > 0 || series.histograms.is_empty());
             let late_day = late_day.and_then(|number| days().nth(usize::try_from(number).unwrap()));
             let sides = archived(&history, |labels, t| {
                 late_day == Some(Day::of(t)) && happens(seed + 3, labels, t, 11)

@@ -6,7 +6,7 @@ use std::ops::Range;
 use ::archive::select::{ReadCost, RolledPage, Stretch};
 use arrow_array::RecordBatch;
 use model::rollup::{CutGrid, HistogramRollup, RolledValues, Rollup};
-use model::{Labels, TimeRange, TimestampMs};
+use model::{FailureKind, Labels, TimeRange, TimestampMs};
 use promql::meter::Meter;
 use promql::op::OpError;
 use promql::roster::{SharedRoster, series_index};
@@ -18,7 +18,7 @@ use promql::tile::RollupsView;
 use super::super::local_run::ArchivedSource;
 use super::super::partition_answers::PartitionAnswers;
 use super::super::read_ahead::PageReader;
-use super::super::scan::JoinedSamples;
+use super::super::scan::{BLOCK_SAMPLES_MAX, JoinedSamples};
 use super::super::series_union::SeriesUnion;
 use super::super::shares::{self, Shares};
 
@@ -62,6 +62,8 @@ pub(super) struct RollupForm {
     pub(super) sampled: Vec<TimeRange>,
     /// When samples are added to the rollups of a tier: some came late, and older ones have expired.
     pub(super) added: Vec<Stretch>,
+    /// Whether the scan fails if the sum of a series cancels or overflows, so that it is computed from samples instead.
+    pub(super) checks_sums: bool,
 }
 
 /// The rollups that a partition has sent of a series.
@@ -173,8 +175,12 @@ impl SampleScan for TierScan<'_> {
             block.rollups.all.rollups.len() + block.histogram_rollups.all.rollups.len()
         };
         let size = |block: &SampleBlock| block.len() + ROLLUP_SAMPLES * rollups(block);
-        while self.next < series && size(block) < samples_hint {
+        while self.next < series && size(block) < samples_hint.min(BLOCK_SAMPLES_MAX) {
+            let start = block.rollups.all.rollups.len();
             self.append(series_index(self.next), block)?;
+            if self.source.form.checks_sums {
+                check_sum(&block.rollups.all.rollups[start..])?;
+            }
             block.close_series(series_index(self.next));
             self.next += 1;
         }
@@ -211,6 +217,13 @@ impl<'a> TierScan<'a> {
             }
             return Ok(());
         }
+        // Rollups that precede all samples stay in place.
+        let start = match samples.timestamps_ms.first() {
+            Some(first_ms) if !is_cut => {
+                start + numbers.ends_ms[start..].partition_point(|end_ms| end_ms < first_ms)
+            }
+            _ => start,
+        };
         let joined = &mut scratch.numbers;
         joined.rolled.clear();
         joined.rolled.ends_ms.extend(numbers.ends_ms.drain(start..));
@@ -219,6 +232,14 @@ impl<'a> TierScan<'a> {
         block.rollups.extend(&joined.all);
         Ok(())
     }
+}
+
+fn check_sum(rollups: &[Rollup]) -> Result<(), OpError> {
+    if rollups.iter().fold(Rollup::EMPTY, |all, rollup| all.then(rollup)).has_accurate_sum() {
+        return Ok(());
+    }
+    let text = "a sum cancels or overflows, and has to be computed from samples";
+    Err(OpError::new(FailureKind::Unsupported, "err-varve-internal", text))
 }
 
 /// The rollups that partitions have sent of a series.

@@ -52,6 +52,12 @@ const SHARDS_MAX: usize = 32;
 /// Fewer shards are not worth a connection to other queriers.
 const SPREAD_SHARDS_MIN: usize = 8;
 
+/// A read that is too small for so many shards of full size still gets up to so many, for the cores of this process.
+const LOCAL_SHARDS: usize = 4;
+
+/// How many times smaller these shards may be. By default, one takes about a millisecond.
+const LOCAL_SHARD_RATIO: usize = 16;
+
 /// Shards of one fragment that run in this process at a time. Each holds some 20 MiB of the query's memory.
 const PARALLEL_MAX: usize = 8;
 
@@ -67,7 +73,7 @@ const MEMORY_FAILURES: [&str; 2] = ["err-varve-query-memory", "err-varve-total-q
 /// How a querier divides and distributes its archive reads.
 #[derive(Debug)]
 pub(crate) struct Sharding {
-    /// The least size of a shard, as [`::archive::select::ArchivedSeries::size`] counts it; 0 for no shards.
+    /// The full size of a shard, as [`::archive::select::ArchivedSeries::size`] counts it; 0 for no shards.
     shard_rollups: usize,
     /// The cores of this process, and at least two, so that one shard computes while another one waits for the store.
     pub(crate) threads: usize,
@@ -138,7 +144,9 @@ impl Sharding {
         if series < 2 || fragment.window.sends_samples() || !(is_reduced || is_small) {
             return 1;
         }
-        let count = (samples.size() + rollups.size()).checked_div(self.shard_rollups).unwrap_or(1);
+        let size = (samples.size() + rollups.size()).saturating_mul(LOCAL_SHARD_RATIO);
+        let small = size.checked_div(self.shard_rollups).unwrap_or(1);
+        let count = (small / LOCAL_SHARD_RATIO).max(small.min(LOCAL_SHARDS));
         1 << count.clamp(1, SHARDS_MAX).ilog2()
     }
 

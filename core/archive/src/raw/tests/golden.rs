@@ -30,7 +30,7 @@ const TAIL_1: FileTail = FileTail { file_bytes: 2732, tail_bytes: 1868, crc32c: 
 #[test]
 fn files_of_version_1_are_read() {
     let file = open(Bytes::from_static(VERSION_1), TAIL_1).unwrap();
-    assert_eq!(bits(read::<Floats>(&file).unwrap()), bits(expected()));
+    assert_eq!(read_both(&file), bits(expected()));
 }
 
 /// The hours before midnight of two series, one of which falls and ends.
