@@ -77,12 +77,16 @@ impl<K: Clone + Eq + Hash + Send + Sync, V: Clone + Send + Sync> LoadingCache<K,
         load: impl Future<Output = Result<(V, usize), E>> + Send,
     ) -> Result<V, E> {
         let cell = self.cell(key);
+        if let Some(value) = cell.get() {
+            return Ok(value.clone());
+        }
         let loaded = cell.get_or_try_init(|| async {
             let (value, bytes) = load.await?;
             self.weigh(key, &cell, bytes);
             Ok(value)
         });
-        loaded.await.cloned()
+        // Boxed, so that a hit does not move the state of a load around.
+        Box::pin(loaded).await.cloned()
     }
 
     fn cell(&self, key: &K) -> Arc<OnceCell<V>> {

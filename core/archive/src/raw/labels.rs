@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use model::Labels;
-use model::labels::METRIC_NAME;
+use model::labels::{METRIC_NAME, RawLabel};
 
 use crate::delta::is_column_name;
 
@@ -124,10 +124,18 @@ impl LabelColumns {
 /// The order of series in files: by metric, then by the labels that queries name most, then by all of them.
 #[must_use]
 pub fn compare_series(a: &Labels, b: &Labels) -> Ordering {
+    // Adjacent series usually differ in none of these, which one pass over each shows.
+    let is_sort_label = |label: &RawLabel<'_>| {
+        label.name == METRIC_NAME.as_bytes()
+            || SORT_LABELS.iter().any(|name| label.name == name.as_bytes())
+    };
+    let [of_a, of_b] =
+        [a, b].map(|labels| labels.raw().filter(is_sort_label).map(|label| label.encoded));
+    if of_a.eq(of_b) {
+        return a.cmp(b);
+    }
     let by = |name: &str| a.get(name).cmp(&b.get(name));
-    let sorted =
-        SORT_LABELS.iter().fold(by(METRIC_NAME), |order, name| order.then_with(|| by(name)));
-    sorted.then_with(|| a.cmp(b))
+    SORT_LABELS.iter().fold(by(METRIC_NAME), |order, name| order.then_with(|| by(name)))
 }
 
 #[cfg(test)]

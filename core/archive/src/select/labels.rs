@@ -87,7 +87,7 @@ impl ArchiveSnapshot {
         let tables = &self.tables(request).await?;
         let wanted = Wanted { tenant, matcher_sets: &sets, tables };
         let groups = self.shared.row_groups(&self.archived, wanted).await?;
-        self.shared.look_at_series(&groups, found, add).await
+        self.shared.look_at_series(&groups, &sets, found, add).await
     }
 
     /// The tables that answer, each with its days.

@@ -30,6 +30,9 @@ const INDEXES_AT_ONCE: usize = 16;
 /// A selection up to this size is sorted in less time than it takes to wake another thread.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
+/// The same for the label values and series that a search examines.
+const INLINE_SEARCH_MAX: usize = 4_096;
+
 /// A row group of a file.
 #[derive(Debug, Clone)]
 pub(super) struct RowGroup {
@@ -113,13 +116,14 @@ impl Shared {
         groups: Vec<RowGroup>,
         range: TimeRange,
     ) -> Result<SelectedSeries, Failure> {
+        let sets = [matchers];
         let (found, matchers, series) = (Selection::default(), matchers.to_vec(), series.clone());
         let add = move |found: &mut Selection, group: usize, index: &SeriesIndex| {
             found.add(group, index, series.narrow(index, &index.find(&matchers))?)
         };
         let requests = || self.objects.requests().count.load(Ordering::Relaxed);
         let before = requests();
-        let found = self.look_at_series(&groups, found, add).await?;
+        let found = self.look_at_series(&groups, &sets, found, add).await?;
         // If labels had to be fetched, samples will have to be, too. Other queries may have counted, which does no harm.
         let is_cold = requests() > before;
         if found.bytes() <= INLINE_BYTES_MAX {
@@ -132,16 +136,22 @@ impl Shared {
     pub(super) async fn look_at_series<T: Gathered>(
         &self,
         groups: &[RowGroup],
+        matcher_sets: &[&[Matcher]],
         mut found: T,
         look: impl Fn(&mut T, usize, &SeriesIndex) -> Result<(), Failure> + Clone + Send + 'static,
     ) -> Result<T, Failure> {
-        let mut place = 0;
+        let (mut place, mut searched) = (0, 0);
+        let matcher_sets = if matcher_sets.is_empty() { &[&[][..]] } else { matcher_sets };
         for groups in groups.chunks(INDEXES_AT_ONCE) {
             let indexes: Vec<_> = groups.iter().map(|group| self.index(group)).collect();
             let indexes = try_join_all(indexes).await?;
             let (first, look, limit) = (place, look.clone(), self.selection_limit.clone());
             place += groups.len();
-            let looked = spawn_blocking(move || {
+            let is_small = indexes.iter().all(|index| {
+                searched += matcher_sets.iter().map(|set| index.search_size(set)).sum::<usize>();
+                searched <= INLINE_SEARCH_MAX
+            });
+            let look_at_all = move || {
                 for (place, index) in (first..).zip(&indexes) {
                     let before = found.bytes();
                     look(&mut found, place, index)?;
@@ -149,8 +159,8 @@ impl Shared {
                     limit.map_or(Ok(()), |limit| limit.check(found.bytes()))?;
                 }
                 Ok::<_, Failure>(found)
-            });
-            found = looked.await??;
+            };
+            found = if is_small { look_at_all()? } else { spawn_blocking(look_at_all).await?? };
         }
         Ok(found)
     }

@@ -112,21 +112,30 @@ impl SeriesIndex {
         if conditions.iter().any(PairCondition::is_never) {
             return Vec::new();
         }
-        // Series are sorted by metric, so those of one stand together.
-        let mut run = 0..place(self.series_ends.len());
-        for (_, metric) in
-            matchers.iter().zip(&conditions).filter(|(it, _)| it.name() == METRIC_NAME)
-        {
-            if let Some((first, last)) = metric.bounds() {
-                let start = self.first_series(run.clone(), |pair| pair >= Some(first));
-                run = start..self.first_series(start..run.end, |pair| pair > Some(last));
-            }
-        }
-        run.filter(|series| {
+        let of_metric = matchers.iter().zip(&conditions).filter(|(it, _)| it.name() == METRIC_NAME);
+        let bounds = of_metric.filter_map(|(_, metric)| metric.bounds());
+        let is_selected = |series: &u32| {
             let pairs = self.pairs_of(*series);
             conditions.iter().all(|condition| condition.is_satisfied(pairs))
+        };
+        self.series_between(bounds).filter(is_selected).collect()
+    }
+
+    /// An upper bound for the label values and series that [`Self::find`] examines.
+    pub(super) fn search_size(&self, matchers: &[Matcher]) -> usize {
+        let values = matchers.iter().map(|matcher| self.pairs_named(matcher.name()).len());
+        let of_metric = matchers.iter().filter(|it| it.name() == METRIC_NAME);
+        let listed = of_metric.filter(|matcher| matcher.listed().is_some());
+        let bounds = listed.filter_map(|metric| PairCondition::new(self, metric).bounds());
+        values.sum::<usize>() + self.series_between(bounds).len()
+    }
+
+    /// The series whose metric is within all `bounds`. They are adjacent, because series are sorted by metric.
+    fn series_between(&self, bounds: impl Iterator<Item = (u32, u32)>) -> Range<u32> {
+        bounds.fold(0..place(self.series_ends.len()), |run, (first, last)| {
+            let start = self.first_series(run.clone(), |pair| pair >= Some(first));
+            start..self.first_series(start..run.end, |pair| pair > Some(last))
         })
-        .collect()
     }
 
     /// The first series of a run whose metric satisfies `is_behind`, as all after it do.
@@ -165,7 +174,11 @@ impl SeriesIndex {
     pub(super) fn values_of(&self, name: &str, series: &[u32]) -> impl Iterator<Item = &str> {
         let pairs = self.pairs_named(name);
         let found = series.iter().flat_map(|series| self.pairs_of(*series));
-        let found: BTreeSet<u32> = found.copied().filter(|pair| pairs.contains(pair)).collect();
+        let mut found: Vec<u32> = found.copied().filter(|pair| pairs.contains(pair)).collect();
+        // Adjacent series often have the same value.
+        found.dedup();
+        found.sort_unstable();
+        found.dedup();
         found.into_iter().map(|pair| self.values.get(pair as usize))
     }
 
