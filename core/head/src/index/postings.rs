@@ -88,10 +88,13 @@ impl Postings {
 
     /// Leaves those of `refs`, which ascend, that are in the list.
     pub(crate) fn intersect(&self, refs: &mut Vec<u32>) {
-        let mut list = self.iter().peekable();
+        let mut list = self.iter();
+        let mut current = list.next();
         refs.retain(|series| {
-            while list.next_if(|other| other < series).is_some() {}
-            list.peek() == Some(series)
+            if current.is_some_and(|other| other < *series) {
+                current = list.find(|other| other >= series);
+            }
+            current == Some(*series)
         });
     }
 

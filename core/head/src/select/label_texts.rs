@@ -1,7 +1,7 @@
 //! Label names and label values, over all heads of a node.
 //!
 //! Most texts are in every head, so each head is searched only for those that the heads before it did not have. Series
-//! are checked by the numbers of their pairs; a text is read once for each pair.
+//! are checked by the numbers of their pairs; a text is read about once for each pair.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,9 +13,8 @@ use promql::op::OpError;
 
 use crate::head::Head;
 use crate::index::{NameId, PairId, TenantNumber};
-use crate::select::evicted::EvictedSelection;
-use crate::select::labels::{Charge, quick_searches, searches, truncate};
-use crate::select::matching::Search;
+use crate::select::evicted::{EvictedSelection, SERIES_UNDER_LOCK, visit_found};
+use crate::select::labels::{Charge, matching_refs, quick_searches, searches, truncate};
 use crate::select::scan::in_range;
 use crate::state::State;
 
@@ -27,6 +26,9 @@ const INSERT_LOOKS: u64 = 8;
 
 /// Texts that are gathered before those beyond a request's limit are dropped.
 const GATHERED_MIN: usize = 16_384;
+
+/// Pairs that are remembered as checked.
+const CHECKED_PAIRS: usize = 1024;
 
 /// Label names or values while they are gathered.
 struct Texts<'a> {
@@ -124,6 +126,7 @@ impl<'a> Texts<'a> {
         if self.label.is_some() && name.is_none() {
             return Ok(());
         }
+        let mut refs = Vec::new();
         let evicted = if request.matcher_sets.is_empty() {
             self.add_indexed(&state, tenant, name)?;
             let unread = std::mem::take(&mut self.unread);
@@ -136,11 +139,20 @@ impl<'a> Texts<'a> {
                 Some(_) => quick_searches(&state, request).ok_or_else(needs_thread)?,
                 None => searches(&state, request),
             };
-            searches.iter().try_for_each(|search| self.add_matching(&state, search, name))?;
+            for search in &searches {
+                self.look(search.series_to_check())?;
+            }
+            refs = matching_refs(&state, &searches);
+            let first = refs.len().min(SERIES_UNDER_LOCK);
+            self.add_matching(&state, refs.drain(..first), name)?;
+            if !refs.is_empty() && self.looks_left.is_some() {
+                return Err(needs_thread());
+            }
+            refs.retain(|series| has_samples(&state, *series, self.range));
             EvictedSelection::new(head, &state, &searches, request.range)
         };
         drop(state);
-        self.add_evicted(evicted, tenant)
+        self.add_rest(head, &refs, evicted, tenant)
     }
 
     /// Without matchers, the index has the texts: all names, or the values of `name`.
@@ -172,21 +184,20 @@ impl<'a> Texts<'a> {
         Ok(true)
     }
 
-    /// Adds the texts of the series in memory that `search` finds: all names, or the values of `name`.
+    /// Adds the texts of those of `refs` that are in range: all names, or the values of `name`.
     fn add_matching(
         &mut self,
         state: &State,
-        search: &Search,
+        refs: impl Iterator<Item = u32>,
         name: Option<NameId>,
     ) -> Result<(), OpError> {
-        self.look(search.series_to_check())?;
-        // By pair: it is of another label, or its text has been added.
-        let (index, mut is_done) = (&state.index, Vec::<bool>::new());
-        for series in search.find(state) {
+        // Pairs that are of another label, or whose text has been added. One that is displaced is checked again.
+        let (index, mut checked) = (&state.index, [u32::MAX; CHECKED_PAIRS]);
+        for series in refs {
             // The first pair is the root.
             for pair in state.pages.pairs(series).get(1..).unwrap_or_default() {
-                let (at, pair) = (*pair as usize, PairId(*pair));
-                if is_done.get(at) == Some(&true) {
+                let (at, pair) = (*pair as usize % CHECKED_PAIRS, PairId(*pair));
+                if checked[at] == pair.0 {
                     continue;
                 }
                 let text = match name {
@@ -198,25 +209,27 @@ impl<'a> Texts<'a> {
                     Some(_) => break,
                     None => {}
                 }
-                is_done.resize(is_done.len().max(at + 1), false);
-                is_done[at] = true;
+                checked[at] = pair.0;
             }
         }
         Ok(())
     }
 
-    fn add_evicted(
+    /// Adds the texts of `refs` and of evicted series, and releases the head's lock in between so that writes continue.
+    fn add_rest(
         &mut self,
+        head: &Head,
+        refs: &[u32],
         evicted: EvictedSelection<'_>,
         tenant: TenantNumber,
     ) -> Result<(), OpError> {
-        if evicted.is_empty() {
+        if refs.is_empty() && evicted.is_empty() {
             return Ok(());
         }
         if self.looks_left.is_some() {
             return Err(needs_thread());
         }
-        evicted.visit(&|| Ok(()), &mut |state, _, pairs| {
+        visit_found(head, refs, evicted, &mut |state, _, pairs| {
             // Tenants share pages.
             if state.index.tenant_of(pairs) != Some(tenant) {
                 return Ok(());
@@ -226,8 +239,7 @@ impl<'a> Texts<'a> {
                 return texts.try_for_each(|(name, _)| self.add(name));
             };
             texts.find(|(name, _)| *name == label).map_or(Ok(()), |(_, value)| self.add(value))
-        })?;
-        Ok(())
+        })
     }
 
     /// Counts work, and fails if it is too much for a list at once.
@@ -331,6 +343,15 @@ mod tests {
         (0..2 * GATHERED_MIN).try_for_each(|i| texts.add(&format!("{i:05}"))).unwrap();
         assert!(texts.found.len() <= GATHERED_MIN);
         assert_eq!(texts.take_sorted(), ["00000", "00001"]);
+    }
+
+    #[test]
+    fn more_series_than_one_lock_covers_are_all_listed() {
+        let (mut rig, series) = (TestHead::new(), SERIES_UNDER_LOCK + 10);
+        rig.write(&(0..series).map(|i| (load(0, i), BASE_MS, 0)).collect::<Vec<_>>());
+        let matcher_sets = vec![vec![Matcher::equal("__name__", "load")]];
+        let request = SeriesRequest { matcher_sets, ..everything() };
+        assert_eq!(label_values(&[rig.head], "id", &request).unwrap().len(), series);
     }
 
     #[test]

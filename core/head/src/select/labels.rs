@@ -137,12 +137,18 @@ pub(super) fn quick_searches(state: &State, request: &SeriesRequest) -> Option<V
 }
 
 fn in_memory(state: &State, searches: &[Search], range: TimeRange) -> Vec<u32> {
+    let refs = matching_refs(state, searches);
+    in_range(state, &refs, state.held(range)).map(|found| found.series).collect()
+}
+
+/// The series in memory that any of `searches` finds, ascending.
+pub(super) fn matching_refs(state: &State, searches: &[Search]) -> Vec<u32> {
     let mut refs: Vec<u32> = searches.iter().flat_map(|search| search.find(state)).collect();
     if searches.len() > 1 {
         refs.sort_unstable();
         refs.dedup();
     }
-    in_range(state, &refs, state.held(range)).map(|found| found.series).collect()
+    refs
 }
 
 fn too_many_series(bytes_max: usize) -> OpError {
