@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use chassis::{blocking, priority};
 use head::select::RemainingFragment;
-use promql::fragment::Fragment;
+use promql::fragment::{Fragment, RangeFunction, Window};
 use promql::op::{OpError, OperatorRuntime};
 use tokio::time::Instant;
 
@@ -48,8 +48,11 @@ const CHECKED_AT_ONCE_MAX: usize = 4096;
 /// Series that it may compute.
 const LABEL_SETS_AT_ONCE_MAX: usize = 256;
 
-/// Samples that it may look at, about a nanosecond each: a day of 20 series.
-const LOOKS_AT_ONCE_MAX: usize = 400_000;
+/// Estimated work that it may take on: about a day of 20 series.
+const AT_ONCE_NS_MAX: usize = 400_000;
+
+/// What a look at one sample takes in functions that sort or divide.
+const SLOW_LOOK_NS: usize = 16;
 
 /// After this time it takes no further head, whatever the estimates say.
 const AT_ONCE_MAX: Duration = Duration::from_micros(600);
@@ -58,7 +61,7 @@ const AT_ONCE_MAX: Duration = Duration::from_micros(600);
 #[derive(Debug, Default)]
 pub(super) struct TaskLoad {
     label_sets: usize,
-    looks: usize,
+    work_ns: usize,
 }
 
 impl Job {
@@ -74,7 +77,8 @@ impl Job {
             };
             // One series says nothing about the other heads.
             if selected.remaining.label_sets() > 1 {
-                self.share(estimate_ns(&selected.remaining), sender);
+                let took_ns = usize::try_from(selected.took.as_nanos()).unwrap_or(usize::MAX);
+                self.share(took_ns.saturating_add(self.remaining_ns(&selected.remaining)), sender);
             }
             BoundHead::bind(&mut selected, &JobRt::in_task(self, sender))?.run()?;
         }
@@ -87,9 +91,34 @@ impl Job {
         let checked_max = (CHECKED_AT_ONCE_MAX / self.heads.len()) as u64;
         let remaining = RemainingFragment::at_hand(head, &self.fragment, known, checked_max)?;
         load.label_sets = load.label_sets.saturating_add(remaining.label_sets());
-        load.looks = load.looks.saturating_add(remaining.looks());
-        (load.label_sets <= LABEL_SETS_AT_ONCE_MAX && load.looks <= LOOKS_AT_ONCE_MAX)
+        load.work_ns = load.work_ns.saturating_add(self.remaining_ns(&remaining));
+        (load.label_sets <= LABEL_SETS_AT_ONCE_MAX && load.work_ns <= AT_ONCE_NS_MAX)
             .then(|| Selected { partition: head.partition(), remaining, took: started.elapsed() })
+    }
+
+    /// About how many nanoseconds a head that is at hand still takes.
+    fn remaining_ns(&self, remaining: &RemainingFragment<'_>) -> usize {
+        use RangeFunction as F;
+        let is_slow = |function| {
+            matches!(
+                function,
+                F::QuantileOverTime
+                    | F::MadOverTime
+                    | F::StddevOverTime
+                    | F::StdvarOverTime
+                    | F::TsOfMinOverTime
+                    | F::TsOfMaxOverTime
+                    | F::Deriv
+                    | F::PredictLinear
+                    | F::DoubleExponentialSmoothing
+            )
+        };
+        let weight = match self.fragment.window {
+            Window::Range { function, .. } if is_slow(function) => SLOW_LOOK_NS,
+            _ => 1,
+        };
+        let cells_ns = remaining.cells().saturating_mul(CELL_NS * (1 + self.fragment.maps.len()));
+        remaining.looks().saturating_mul(weight).saturating_add(cells_ns)
     }
 
     /// Computes the head `next`, and further ones until none is left.

@@ -100,7 +100,8 @@ async fn a_short_range_needs_no_worker_and_a_long_one_does() {
         (NEWEST, "0-1", 241, true, "an hour of one series"),
         (NEWEST, "0-1", 500_000, false, "too many steps"),
         (five_minutes(), "", 241, true, "rates of eight series"),
-        (NEWEST, "", 70_000, false, "the heads together have too many steps"),
+        (Window::range(RangeFunction::Deriv, 300_000), "", 241, false, "a slow function"),
+        (NEWEST, "", 7_000, false, "the heads together have too many steps"),
     ] {
         let (mut fragment, by_id) = (fragment(window, None), Matcher::equal("id", series));
         fragment.selector.matchers.extend((!series.is_empty()).then_some(by_id));
