@@ -1,6 +1,8 @@
 //! The values of one row: numbers under one key, native histograms under another, as
 //! `web/api/v1/json_codec.go` and `util/jsonutil/marshal.go` write them.
 
+use std::ops::Range;
+
 use model::{Histogram, TimestampMs};
 use promql::grid::Grid;
 use promql::tile::is_absent;
@@ -8,6 +10,9 @@ use promql::tile::is_absent;
 use super::number::{put_digits, put_float, put_timestamp};
 use super::put_comma;
 use crate::value::ResultRow;
+
+/// More than the longest text between two values.
+const STAMP_BYTES: usize = 32;
 
 /// The instants of a grid as they stand between two values, `"],[1435781430.781,"`: written once for all series.
 #[derive(Debug, Default)]
@@ -18,7 +23,7 @@ pub(super) struct GridTimestamps {
 
 impl GridTimestamps {
     pub(super) fn of(grid: &Grid) -> Self {
-        let texts = Vec::with_capacity(grid.steps * r#""],[1435781430.781,""#.len());
+        let texts = Vec::with_capacity(grid.steps * r#""],[1435781430.781,""#.len() + STAMP_BYTES);
         let mut stamps = Self { texts, ends: Vec::with_capacity(grid.steps) };
         for step in 0..grid.steps {
             stamps.texts.extend_from_slice(br#""],["#);
@@ -26,12 +31,22 @@ impl GridTimestamps {
             stamps.texts.extend_from_slice(br#",""#);
             stamps.ends.push(stamps.texts.len());
         }
+        stamps.texts.extend_from_slice(&[0; STAMP_BYTES]);
         stamps
     }
 
-    fn iter(&self) -> impl Iterator<Item = &[u8]> {
+    /// Where the text of each step is.
+    fn ranges(&self) -> impl Iterator<Item = Range<usize>> {
         let mut start = 0;
-        self.ends.iter().map(move |end| &self.texts[std::mem::replace(&mut start, *end)..*end])
+        self.ends.iter().map(move |end| std::mem::replace(&mut start, *end)..*end)
+    }
+
+    /// Appends one of them. A copy of a fixed size is four instructions instead of a call.
+    #[inline]
+    fn put(&self, out: &mut Vec<u8>, text: Range<usize>) {
+        let end = out.len() + text.len();
+        out.extend_from_slice(&self.texts[text.start..][..STAMP_BYTES]);
+        out.truncate(end);
     }
 }
 
@@ -60,7 +75,7 @@ pub(super) fn put_points(
                 put_point(out, *at_ms, *value);
             }
         }
-        ResultRow::Cells { cells, .. } => put_cells(out, key, stamps.iter().zip(*cells)),
+        ResultRow::Cells { cells, .. } => put_cells(out, key, stamps, cells),
     }
     if out.len() > before {
         out.extend_from_slice(close);
@@ -70,10 +85,11 @@ pub(super) fn put_points(
 
 /// Writes `key` and the values, if there are any. Most of a large answer is written here, so each value takes only two
 /// copies.
-fn put_cells<'a>(out: &mut Vec<u8>, key: &[u8], cells: impl Iterator<Item = (&'a [u8], &'a f64)>) {
-    let mut present = cells.filter(|(_, cell)| !is_absent(**cell));
+fn put_cells(out: &mut Vec<u8>, key: &[u8], stamps: &GridTimestamps, cells: &[f64]) {
+    let mut present = stamps.ranges().zip(cells).filter(|(_, cell)| !is_absent(**cell));
     let Some((first, cell)) = present.next() else { return };
     out.extend_from_slice(key);
+    let first = &stamps.texts[first];
     out.extend_from_slice(first.strip_prefix(br#""],"#).unwrap_or(first));
     let put_new = |out: &mut Vec<u8>, cell: f64| {
         let start = out.len();
@@ -82,7 +98,7 @@ fn put_cells<'a>(out: &mut Vec<u8>, key: &[u8], cells: impl Iterator<Item = (&'a
     };
     let (mut bits, mut digits) = put_new(out, *cell);
     for (stamp, cell) in present {
-        out.extend_from_slice(stamp);
+        stamps.put(out, stamp);
         // Many series change rarely.
         if cell.to_bits() == bits {
             out.extend_from_within(digits.clone());

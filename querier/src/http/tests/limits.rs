@@ -127,7 +127,13 @@ async fn an_answer_that_nobody_reads_holds_memory_and_no_permit() {
     };
     assert!(!holds_nothing());
     drop(unread);
-    assert!(holds_nothing());
+    // The thread that encodes ahead finishes its chunk first.
+    let released = async {
+        while !holds_nothing() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(30), released).await.unwrap();
 }
 
 #[tokio::test]
