@@ -304,11 +304,12 @@ impl LiveSamples {
     fn keep(&mut self, timestamps_ms: &[TimestampMs], values: &[f64]) {
         self.timestamps_ms.clear();
         self.values.clear();
-        for (t, v) in timestamps_ms.iter().zip(values) {
-            if !model::sample::is_stale(*v) {
-                self.timestamps_ms.push(*t);
-                self.values.push(*v);
-            }
+        // Markers are rare, so the samples between them are copied in one piece.
+        let mut start = 0;
+        for live in values.split(|value| is_absent(*value)) {
+            self.timestamps_ms.extend_from_slice(&timestamps_ms[start..start + live.len()]);
+            self.values.extend_from_slice(live);
+            start += live.len() + 1;
         }
     }
 }
