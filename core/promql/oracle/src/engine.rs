@@ -96,6 +96,12 @@ pub trait Engine: Debug {
         false
     }
 
+    /// Whether it also cuts histogram chunks by time or size. As in Prometheus, the counter reset hint of a chunk's first
+    /// histogram is unknown.
+    fn cuts_chunks(&self) -> bool {
+        false
+    }
+
     /// Evaluates at one time.
     ///
     /// # Errors

@@ -29,7 +29,7 @@ use crate::engine::{Engine, MetricNameRemoval, QueryRange, QueryResult, Series};
 use crate::promqltest::script::EvalTime;
 use crate::promqltest::write;
 use crate::reference::ReferenceEngine;
-use comparison::{Comparison, EngineAnswer, ask};
+use comparison::{Comparison, EngineAnswer, ask, without_chunk_hints};
 use series::Period;
 
 /// Queries over the same series: drawing those costs as much as some queries.
@@ -258,6 +258,9 @@ fn try_out(
         Ok(QueryResult { value, annotations }) if engine.is_remote() => {
             let (value, annotations) = (shown_value(value), annotations.clone());
             compare(&found, &Ok(QueryResult { value, annotations }))
+        }
+        _ if engine.cuts_chunks() => {
+            compare(&without_chunk_hints(found), &without_chunk_hints(wanted.clone()))
         }
         _ => compare(&found, wanted),
     }

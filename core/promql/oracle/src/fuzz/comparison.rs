@@ -1,8 +1,10 @@
 //! Whether two engines say the same.
 
+use std::sync::Arc;
+
 use super::TimedQuery;
 use crate::engine::{Engine, Point, QueryResult, QueryValue, SampleValue, Series, ShownAnnotation};
-use crate::histogram::FloatHistogram;
+use crate::histogram::{CounterResetHint, FloatHistogram};
 use crate::labels::LabelSet;
 use crate::promqltest::script::EvalTime;
 use crate::promqltest::write::is_ordered;
@@ -28,6 +30,27 @@ pub fn ask(engine: &mut dyn Engine, TimedQuery { expr, time }: &TimedQuery) -> E
             true => vector.chunk_by_mut(is_equal).for_each(sort),
             false => sort(vector),
         }
+    }
+    Ok(result)
+}
+
+/// The answer with "unknown" for the hint "no counter reset", which depends on where chunks begin.
+pub(super) fn without_chunk_hints(answer: EngineAnswer) -> EngineAnswer {
+    let clear = |value: &mut SampleValue| {
+        if let SampleValue::Histogram(histogram) = value
+            && histogram.counter_reset_hint == CounterResetHint::NotCounterReset
+        {
+            Arc::make_mut(histogram).counter_reset_hint = CounterResetHint::Unknown;
+        }
+    };
+    let mut result = answer?;
+    match &mut result.value {
+        QueryValue::Vector(vector) => vector.iter_mut().for_each(|(_, value)| clear(value)),
+        QueryValue::Matrix(matrix) => {
+            let points = matrix.iter_mut().flat_map(|series| &mut series.points);
+            points.for_each(|point| clear(&mut point.value));
+        }
+        QueryValue::Scalar(_) | QueryValue::String(_) => {}
     }
     Ok(result)
 }

@@ -16,6 +16,8 @@ use crate::engine::{
 const PARTITIONS: usize = 2;
 /// Series of a page, which is the unit of sealing.
 const PAGE_LEN: u64 = 256;
+/// Samples are at most so late: within what a head accepts, and so that some windows have no late ones.
+const LATE_MS: i64 = 30 * 60_000;
 
 /// Where the samples are when they are queried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,8 +67,9 @@ impl HeadEngine {
                 && partition_of(labels, 3) == 0
                 && points.iter().all(is_float);
             let places = points.len() * tenths.start / 10..points.len() * tenths.end / 10;
-            // Further and further apart, so that some windows have none.
-            let places = places.filter(|i| late == (has_late && i.is_power_of_two()));
+            let Some(newest) = points[places.clone()].last() else { continue };
+            let is_recent = |i: usize| newest.timestamp_ms - points[i].timestamp_ms < LATE_MS;
+            let places = places.filter(|i| late == (has_late && i % 3 == 1 && is_recent(*i)));
             let points: Vec<&Point> = places.map(|i| &points[i]).collect();
             let head = &mut self.heads[partition_of(labels, PARTITIONS)];
             // A frame has its histograms after its floats.
@@ -110,16 +113,21 @@ impl Engine for HeadEngine {
             Layout::Mixed => {
                 self.write(series, 0..4, false)?;
                 self.compact(|_| true);
+                self.write(series, 0..4, true)?;
                 self.write(series, 4..8, false)?;
-                self.write(series, 0..2, true)?;
+                self.write(series, 4..8, true)?;
                 self.compact(|hour| hour.rem_euclid(4) == 2);
                 self.write(series, 8..10, false)?;
-                self.write(series, 2..10, true)?;
+                self.write(series, 8..10, true)?;
                 self.heads[0].checkpoint();
                 self.heads[0].crash();
             }
         }
         Ok(())
+    }
+
+    fn cuts_chunks(&self) -> bool {
+        true
     }
 
     fn instant(&mut self, query: &str, at_ms: i64) -> Result<QueryResult, String> {
