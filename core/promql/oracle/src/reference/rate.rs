@@ -80,7 +80,8 @@ pub(super) fn extrapolated(applied: &WindowCall<'_>, kind: RateKind) -> Option<S
     let line = |first_value, rise| Line { window, times: &times, starts_inside, first_value, rise };
     if window.histograms.is_empty() {
         let first_value = window.floats[0].v;
-        let began_at = if starts_inside { 0.0 } else { first_value };
+        // Prometheus subtracts the first value and adds it again, which is NaN unless it is finite.
+        let began_at = if starts_inside { 0.0 * first_value.abs() } else { first_value };
         let rise = rise_of_floats(&window.floats, is_counter, began_at);
         let line = line(first_value, if is_counter { rise } else { f64::NAN });
         return Some(SampleValue::Float(rise / line.known() * line.drawn() / per_second));

@@ -25,8 +25,9 @@ impl Rounding {
     pub(super) fn moved(&self, result: f64, greatest: f64) -> f64 {
         let Some(seed) = self.seed.filter(|_| result != 0.0) else { return result };
         self.moved.set(self.moved.get() + 1);
-        let bits = mix(mix(seed) ^ self.moved.get()) % 17;
-        let by = (bits as f64 - 8.0) * f64::EPSILON * greatest.abs();
+        // In fractions of a bit: whole multiples of one amount may all leave a remainder unchanged.
+        let hundredths = mix(mix(seed) ^ self.moved.get()) % 1_601;
+        let by = (hundredths as f64 / 100.0 - 8.0) * f64::EPSILON * greatest.abs();
         if by.is_finite() { result + by } else { result }
     }
 }

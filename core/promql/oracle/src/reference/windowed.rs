@@ -112,7 +112,8 @@ impl WindowCall<'_> {
     fn moved(&self, name: &str, value: SampleValue) -> SampleValue {
         let SampleValue::Float(float) = value else { return value };
         let largest = |largest: f64, point: &FloatPoint| largest.max(point.v.abs());
-        let greatest = self.window.floats.iter().fold(float.abs(), largest);
+        let finite = self.window.floats.iter().filter(|point| point.v.is_finite());
+        let greatest = finite.fold(float.abs(), largest);
         let greatest = if name == "stdvar_over_time" { greatest * greatest } else { greatest };
         match COMPUTED.contains(&name) {
             true => SampleValue::Float(self.evaluator.rounding.moved(float, greatest)),
