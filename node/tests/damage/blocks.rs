@@ -91,7 +91,9 @@ fn a_single_node_names_a_corrupted_block() {
     corrupt_blocks(&node.data);
     node.start();
     let error = format!("{:#}", verify(&node.url(), &ledger).expect_err("a block is corrupted"));
-    assert!(error.contains("err-varve-storage"), "{error}");
+    assert!(error.contains("found a damaged file"), "{error}");
+    let (_, metrics) = node.client().get("/metrics", &[]).expect("the node responds");
+    assert!(metrics.contains("err-varve-storage"), "the error is counted by its ID:\n{metrics}");
 }
 
 #[test]
