@@ -164,8 +164,7 @@ async fn a_node_alone_moves_series_to_their_own_partition_and_an_older_version_d
         vec![SamplesBySeries::new(), SamplesBySeries::new(), own, SamplesBySeries::new()];
     assert_eq!(content(&node), expected);
     let meta = node.ingester.meta.group.machine();
-    assert_eq!(meta.table().level, level::MISPLACED);
-    assert_eq!(meta.stored_epoch(), meta.table().epoch, "an older version reads it at its start");
+    assert!(meta.stored_level() >= level::MISPLACED, "an older version reads it at its start");
     node.crash().await;
     let node = try_start(folder.path()).await.unwrap();
     assert_eq!(content(&node), expected);

@@ -33,8 +33,8 @@ pub(crate) fn check(version: &str) {
     // A node needs a quorum to become ready.
     thread::scope(|scope| nodes.iter_mut().for_each(|node| drop(scope.spawn(|| node.start()))));
     let expected = read(version, EXPECTED);
+    nodes.iter().for_each(await_health);
     for node in &nodes {
-        await_health(node);
         assert!(node.await_blocks() > 0, "nothing was converted:\n{}", node.log());
         let client = node.client();
         let changed = differences(&expected, |question| ask(&client, question));

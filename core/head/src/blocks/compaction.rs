@@ -266,6 +266,10 @@ impl Head {
 
     /// Frees the space of the window's deleted chunks, if there are enough, and returns the updated record.
     fn reclaim(&self, StepPlan { keys, record, stored_bytes, .. }: &StepPlan) -> WindowRecord {
+        // A damaged file would fail the store's compaction, and all flushes after it.
+        if self.has_damage() {
+            return *record;
+        }
         if record.garbage_bytes < RECLAIM_BYTES_MIN.max(stored_bytes / RECLAIM_RATIO_MAX) {
             return *record;
         }

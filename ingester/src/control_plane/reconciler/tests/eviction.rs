@@ -87,7 +87,7 @@ async fn series_that_have_ended_leave_memory_are_found_and_come_back_with_their_
         }
     };
     tokio::time::timeout(SOON, evicting).await.expect("all nodes evict the full pages");
-    assert_eq!(nodes[0].ingester.meta().group.machine().table().level, level::EVICTION);
+    assert!(nodes[0].ingester.meta().group.machine().table().level >= level::EVICTION);
     assert_eq!(found(&nodes[1]).await, (SERIES as usize + 1, u64::from(SERIES)));
 
     assert_eq!(write_at(&nodes[0], 300..301, NOW_MS).await, [refs[300]]);

@@ -61,7 +61,9 @@ impl Node {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_archive_gets_all_days_but_what_is_damaged_and_that_is_told() {
     let (folder, mut archive) = (tempfile::tempdir().unwrap(), TestArchive::new("memory:"));
-    let (node, mut written) = (Node::start(folder.path(), &archive).await, SamplesBySeries::new());
+    let config = Config { disable_block_compaction: true, ..Config::default() };
+    let node = Node::start_with(folder.path(), &archive, config).await;
+    let mut written = SamplesBySeries::new();
     // So much that the file has many blocks.
     let times: Vec<TimestampMs> =
         (-118 * 60..=0).map(|minute| NOW_MS + minute * MINUTE_MS).collect();
