@@ -35,6 +35,8 @@ const BLOCK_BYTES: usize = 16 << 10;
 /// The index of a file has the first key of each block, so that a read leaves alone the blocks behind its range. Without
 /// that it reads one of every new file, and if one is damaged it fails, even where that is another replica's.
 const INDEX: &str = "block_based_table_factory={index_type=kBinarySearchWithFirstKey}";
+/// Removes the blocks of deleted files from the cache. Their indexes would fill it even on a node without queries.
+const UNCACHE: &str = "uncache_aggressiveness=300";
 /// Every flush adds to the manifest. It is rewritten at this size, or at a multiple of its live content if that is more.
 const MANIFEST_BYTES: usize = 1 << 20;
 /// RocksDB's own log files, for people who look for a cause.
@@ -92,8 +94,8 @@ fn column_options(cache: &BlockCache, compression: DBCompressionType) -> Options
     options.set_block_based_table_factory(&table);
     options.set_compression_type(compression);
     options.set_arena_block_size(ARENA_BLOCK_BYTES);
-    // The library has no other way to name this index.
-    options.get_options_from_string(INDEX).expect("RocksDB knows its own index")
+    // The library has no setters for these.
+    options.get_options_from_string(format!("{INDEX};{UNCACHE}")).expect("the options are valid")
 }
 
 fn open(

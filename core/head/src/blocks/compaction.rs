@@ -25,8 +25,6 @@ use crate::state::State;
 pub(crate) const STEP_BYTES_MAX: usize = 4 << 20;
 /// Fewer consecutive chunks are deleted one by one: many range deletions slow down all reads.
 const RANGE_CHUNKS_MIN: usize = 64;
-/// Less garbage is not worth a flush.
-const RECLAIM_BYTES_MIN: u64 = 32 << 10;
 /// Reclaiming rewrites a window, so it waits until the window is at most this many times its garbage.
 const RECLAIM_RATIO_MAX: u64 = 4;
 
@@ -114,10 +112,9 @@ impl Head {
         let _running = self.compaction.lock();
         let Some(plan) = self.plan_step(is_chosen) else { return Ok(None) };
         let Some(range) = &plan.range else {
-            let record = self.reclaim(&plan);
             let content = WindowProgress::read(&self.store(), plan.keys.hour).content;
             before_write();
-            return self.end_pass(plan.keys, record, content.has_chunks).map(Some);
+            return self.end_pass_and_reclaim(&plan, content.has_chunks).map(Some);
         };
         let prepared = match self.prepare_step(&plan, range, budget) {
             Err(error) if error.is_damage() => self.skip_segment(plan.keys, range, &error),
@@ -264,21 +261,24 @@ impl Head {
         Ok(step)
     }
 
-    /// Frees the space of the window's deleted chunks, if there are enough, and returns the updated record.
-    fn reclaim(&self, StepPlan { keys, record, stored_bytes, .. }: &StepPlan) -> WindowRecord {
+    /// Also frees the space of the window's deleted chunks, if there are enough. That comes last, because a row that is
+    /// written later gets a file of its own. If it is interrupted, the store's own compactions free the space.
+    fn end_pass_and_reclaim(
+        &self,
+        StepPlan { keys, record, stored_bytes, .. }: &StepPlan,
+        has_stored_chunks: bool,
+    ) -> Result<CompactionStep, StorageError> {
         // A damaged file would fail the store's compaction, and all flushes after it.
-        if self.has_damage() {
-            return *record;
+        if self.has_damage() || record.garbage_bytes <= stored_bytes / RECLAIM_RATIO_MAX {
+            return self.end_pass(*keys, *record, has_stored_chunks);
         }
-        if record.garbage_bytes < RECLAIM_BYTES_MIN.max(stored_bytes / RECLAIM_RATIO_MAX) {
-            return *record;
-        }
+        let record = WindowRecord { garbage_bytes: 0, ..*record };
+        let step = self.end_pass(*keys, record, has_stored_chunks)?;
         if let Err(error) = self.store.reclaim(Column::Chunks, &keys.start(), &keys.end()) {
             let (partition, hour) = (self.partition().0, keys.hour);
             tracing::warn!(partition, hour, %error, "failed to free the space of compacted chunks");
-            return *record;
         }
-        WindowRecord { garbage_bytes: 0, ..*record }
+        Ok(step)
     }
 
     fn end_pass(

@@ -38,6 +38,10 @@ const KEY_TAIL_BYTES: usize = 32;
 const CHUNK_FILE_BYTES: u64 = 16 << 20;
 /// Each compaction of level 0 rewrites level 1, so that is kept small.
 const CHUNK_LEVEL1_BYTES: u64 = 64 << 20;
+/// Late rows and backfills leave a file in level 1 for each window. Above this number, they are moved down.
+const CHUNK_LEVEL1_FILES: u64 = 16;
+/// How many are moved with one reclaimed window.
+const MOVED_FILES_MAX: usize = 128;
 /// A row of 4 KiB or more shares no block with another such row, so a query reads and verifies only the rows that it
 /// needs. Consecutive rows of a metric are read ahead in large steps.
 const CHUNK_TABLES: &str = "block_based_table_factory={block_size=8192;block_size_deviation=50;\
@@ -85,6 +89,24 @@ impl RocksState {
         let database = Arc::new(open(&options, path, columns.into())?);
         let poison = Poison::kept_in(path.with_file_name(POISON_FOLDER));
         Ok(Self { database, poison, reclaiming: Mutex::default() })
+    }
+
+    /// Moves all files but each replica's last out of level 1. One at a time, or RocksDB would rewrite all windows between them.
+    fn move_old_files(&self) -> Result<(), StorageError> {
+        let (database, name) = (&self.database, Column::Chunks.name());
+        let files = database.live_files().map_err(|error| io_error("a read", database, &error))?;
+        let ranges: Vec<(Vec<u8>, Vec<u8>)> = files
+            .into_iter()
+            .filter(|file| file.level == 1 && file.column_family_name == name)
+            .filter_map(|file| file.start_key.zip(file.end_key))
+            .collect();
+        let state_id = |key: &[u8]| key.first_chunk().copied().map(u64::from_be_bytes);
+        let replicas = ranges.chunk_by(|(a, _), (b, _)| state_id(a) == state_id(b));
+        let old = replicas.flat_map(|ranges| &ranges[..ranges.len() - 1]);
+        for (first, last) in old.take(MOVED_FILES_MAX) {
+            database.compact_range_cf(column(database, name), Some(first), Some(last));
+        }
+        Ok(())
     }
 
     fn write_batch(&self, batch: WriteBatch) -> Result<(), StorageError> {
@@ -221,6 +243,9 @@ impl StateStore for RocksState {
         }
         let handle = column(&self.database, name.name());
         self.database.compact_range_cf_opt(handle, Some(from), Some(last), &options);
+        if name == Column::Chunks && files(1) > CHUNK_LEVEL1_FILES {
+            self.move_old_files()?;
+        }
         Ok(())
     }
 

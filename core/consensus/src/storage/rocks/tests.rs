@@ -38,3 +38,19 @@ fn state_survives_only_whole_flushes() {
     assert_eq!(state.get(Column::Chunks, b"b").unwrap(), None);
     assert_eq!(state.get(Column::Meta, b"a").unwrap().as_deref(), Some(&b"1"[..]));
 }
+
+#[test]
+fn deleted_files_leave_the_block_cache() {
+    let (folder, cache) = (tempfile::tempdir().unwrap(), BlockCache::new());
+    let state = RocksState::open(folder.path(), &cache).unwrap();
+    let mut batch = state.batch();
+    batch.put(Column::Chunks, b"b", &vec![7; 100_000]);
+    state.write(batch).unwrap();
+    state.reclaim(Column::Chunks, b"a", b"c").unwrap();
+    state.get(Column::Chunks, b"b").unwrap();
+    assert!(cache.0.get_usage() > 100_000, "{cache:?}");
+    state.delete_range(Column::Chunks, b"a", b"c").unwrap();
+    // Waits for the background threads.
+    drop(state);
+    assert!(cache.0.get_usage() < 100_000, "{cache:?}");
+}

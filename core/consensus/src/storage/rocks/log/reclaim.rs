@@ -120,7 +120,8 @@ impl RocksLog {
         blobs.unwrap_or(0) + size(TOTAL_SST_FILES_SIZE) + size(CUR_SIZE_ALL_MEM_TABLES)
     }
 
-    /// Safe beside the writer: RocksDB syncs a WAL before it flushes its content.
+    /// Safe beside the writer: RocksDB syncs a WAL before it flushes its content. The new WAL stays empty until
+    /// the writer has synced its last batch, and the check for a torn tail ignores empty files.
     fn reclaim(&self) -> Result<(), StorageError> {
         self.flush_memtables()?;
         let all = None::<&[u8]>;

@@ -220,12 +220,13 @@ fn scan(
 /// All keys of a column, if they are in memory.
 fn scan_at_hand(store: &dyn StateStore, name: Column) -> Option<Vec<(Vec<u8>, Value)>> {
     let mut found = Vec::new();
-    let mut ranges = std::iter::once(vec![]..vec![255; 3]);
-    let is_whole = store.scan_ranges_at_hand(name, &mut ranges, &mut |key, value| {
+    let mut cursor = store.cursor(name, &[255; 3], ReadMode::AtHand);
+    cursor.seek(&[]);
+    while let Some((key, value)) = cursor.row() {
         found.push((key.to_vec(), value_of(value)));
-        ControlFlow::Continue(())
-    });
-    is_whole.unwrap().then_some(found)
+        cursor.advance();
+    }
+    cursor.status().unwrap().then_some(found)
 }
 
 /// Everything, read by scans and then key by key.

@@ -38,3 +38,19 @@ fn a_reclaimed_window_is_one_file_without_tombstones_that_is_never_rewritten() {
         earlier = names;
     }
 }
+
+#[test]
+fn late_rows_leave_a_limited_number_of_files_in_level_1() {
+    let subject = Rocks::open(tempfile::tempdir().unwrap());
+    let store = &subject.store;
+    let put = |window| Change::Put(Column::Chunks, key(1, window, 0), (7, 1));
+    let files_after = |window| {
+        write(store, &[put(window)]);
+        store.reclaim(Column::Chunks, &key(1, window, 0), &key(1, window + 1, 0)).unwrap();
+        property(&store.database, Column::Chunks.name(), &num_files_at_level(1))
+    };
+    assert_eq!(files_after(100), 0);
+    write(store, &(0..10).chain(200..210).map(put).collect::<Vec<_>>());
+    assert_eq!(files_after(101), 1);
+    assert_eq!(scan(store, Column::Chunks, &(key(1, 0, 0)..key(2, 0, 0)), usize::MAX).len(), 22);
+}
