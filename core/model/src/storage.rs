@@ -206,21 +206,7 @@ pub trait StateStore: Debug + Send + Sync + 'static {
         to: &[u8],
         visit: &mut Visitor<'_>,
     ) -> Result<(), StorageError> {
-        visit_ranges(self, column, ReadMode::Cached, std::iter::once(from..to), visit).map(drop)
-    }
-
-    /// As [`StateStore::scan`], with [`ReadMode::Uncached`].
-    ///
-    /// # Errors
-    /// As [`StateStore::scan`].
-    fn scan_uncached(
-        &self,
-        column: Column,
-        from: &[u8],
-        to: &[u8],
-        visit: &mut Visitor<'_>,
-    ) -> Result<(), StorageError> {
-        visit_ranges(self, column, ReadMode::Uncached, std::iter::once(from..to), visit).map(drop)
+        visit_ranges(self, column, std::iter::once(from..to), visit)
     }
 
     /// As [`StateStore::scan`], with one cursor for several ranges that ascend and do not overlap.
@@ -233,20 +219,7 @@ pub trait StateStore: Debug + Send + Sync + 'static {
         ranges: &mut dyn DoubleEndedIterator<Item = Range<Vec<u8>>>,
         visit: &mut Visitor<'_>,
     ) -> Result<(), StorageError> {
-        visit_ranges(self, column, ReadMode::Cached, ranges, visit).map(drop)
-    }
-
-    /// As [`StateStore::scan_ranges`], with [`ReadMode::AtHand`]: `false` when a row is not in memory.
-    ///
-    /// # Errors
-    /// When what is in memory cannot be read.
-    fn scan_ranges_at_hand(
-        &self,
-        column: Column,
-        ranges: &mut dyn DoubleEndedIterator<Item = Range<Vec<u8>>>,
-        visit: &mut Visitor<'_>,
-    ) -> Result<bool, StorageError> {
-        visit_ranges(self, column, ReadMode::AtHand, ranges, visit)
+        visit_ranges(self, column, ranges, visit)
     }
 
     /// Visits the keys of `from..to` of every column, in the order of [`Column::ALL`], as they stand
@@ -291,12 +264,11 @@ pub trait StateStore: Debug + Send + Sync + 'static {
 fn visit_ranges<K: AsRef<[u8]>>(
     store: &(impl StateStore + ?Sized),
     column: Column,
-    mode: ReadMode,
     mut ranges: impl DoubleEndedIterator<Item = Range<K>>,
     visit: &mut Visitor<'_>,
-) -> Result<bool, StorageError> {
-    let Some(last) = ranges.next_back() else { return Ok(true) };
-    let mut cursor = store.cursor(column, last.end.as_ref(), mode);
+) -> Result<(), StorageError> {
+    let Some(last) = ranges.next_back() else { return Ok(()) };
+    let mut cursor = store.cursor(column, last.end.as_ref(), ReadMode::Cached);
     for Range { start, end } in ranges.chain([last]) {
         // The first key after the previous range may already be in this one.
         if cursor.row().is_none_or(|(key, _)| key < start.as_ref()) {
@@ -304,7 +276,7 @@ fn visit_ranges<K: AsRef<[u8]>>(
         }
         while let Some((key, value)) = cursor.row().filter(|(key, _)| *key < end.as_ref()) {
             if visit(key, value).is_break() {
-                return Ok(true);
+                return Ok(());
             }
             cursor.advance();
         }
@@ -312,7 +284,7 @@ fn visit_ranges<K: AsRef<[u8]>>(
             break;
         }
     }
-    cursor.status()
+    cursor.status().map(drop)
 }
 
 /// A log entry that no replica can apply. A leader checks what it proposes, so each is a bug.

@@ -5,7 +5,7 @@
 //!  column `meta`   state_id u64 BE │ 01                     → applied: what a checkpoint covers
 //!                  state_id u64 BE │ 10…FF                  the machine's
 //!  column `chunks` state_id u64 BE │ window, 4 bytes │ …
-//!                  values:     encoding u8 │ last ms i64 │ sealed at u64 │ …      little endian
+//!                  values:     encoding u8 │ 8 bytes │ sealed at u64 │ …      little endian
 //! ```
 //!
 //! Big-endian numbers make the byte order of keys the order of their numbers. The formats are described byte by byte in
