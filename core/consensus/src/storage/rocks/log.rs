@@ -32,7 +32,7 @@ use reclaim::LogUsage;
 const ENTRIES: &str = "log";
 const MARKS: &str = "marks";
 /// What WALs hold beyond this is flushed, and they are deleted.
-const WAL_BYTES_MAX: u64 = 16 << 20;
+const WAL_BYTES_MAX: u64 = 32 << 20;
 /// Entries are seldom read from a write buffer, so it is small. More than two are in use only while the disk is slow.
 const WRITE_BUFFER_BYTES: usize = 4 << 20;
 const WRITE_BUFFERS_MAX: i32 = 5;

@@ -4,7 +4,7 @@
 //! of its sectors were never written. These read as zeros, since RocksDB reserves the room beforehand. RocksDB
 //! takes some of such ends for damage. Others it drops without a word, even if whole batches follow. So each
 //! start looks at the files first; afterwards they are gone. That costs next to nothing: RocksDB reads them
-//! right after, and they hold some 16 MiB together.
+//! right after, and they hold some 32 MiB together.
 //!
 //! Invariant: nothing that was synced is taken for torn. A batch is synced before the next one is written
 //! ([`crate::log_writer`]), so only the last one can be torn: whatever begins behind a damage proves that it is

@@ -89,7 +89,9 @@ impl RocksLog {
     pub(crate) fn start_reclaiming(self: &Arc<Self>, tasks: &Tasks) {
         let (log, due) = (Arc::downgrade(self), Arc::clone(&self.usage.lock().due));
         let stopping = tasks.stopping();
-        due.notify_one();
+        if self.size_bytes() >= LOG_BYTES_MIN {
+            due.notify_one();
+        }
         tasks.spawn("log-reclaim", async move {
             let mut stopping = std::pin::pin!(stopping);
             loop {
