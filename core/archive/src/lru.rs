@@ -69,6 +69,11 @@ impl<K: Clone + Eq + Hash + Send + Sync, V: Clone + Send + Sync> LoadingCache<K,
         Self(LruCache::new(bytes_max))
     }
 
+    /// The value of `key`, if it is loaded.
+    pub(crate) fn get(&self, key: &K) -> Option<V> {
+        self.0.entries.lock().touch(key)?.value.get().cloned()
+    }
+
     /// The value of `key`. If there is none, `load` gives it, and how many bytes it takes. A failure is not kept, and
     /// neither is what is left of a caller who gave up: the next one loads it.
     pub(crate) async fn get_or_load<E: Send>(
@@ -77,16 +82,12 @@ impl<K: Clone + Eq + Hash + Send + Sync, V: Clone + Send + Sync> LoadingCache<K,
         load: impl Future<Output = Result<(V, usize), E>> + Send,
     ) -> Result<V, E> {
         let cell = self.cell(key);
-        if let Some(value) = cell.get() {
-            return Ok(value.clone());
-        }
         let loaded = cell.get_or_try_init(|| async {
             let (value, bytes) = load.await?;
             self.weigh(key, &cell, bytes);
             Ok(value)
         });
-        // Boxed, so that a hit does not move the state of a load around.
-        Box::pin(loaded).await.cloned()
+        loaded.await.cloned()
     }
 
     fn cell(&self, key: &K) -> Arc<OnceCell<V>> {

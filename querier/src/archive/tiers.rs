@@ -117,6 +117,8 @@ pub(super) async fn compute(
         && wants_rollups(&fragment, &demand(client.resolution, &fragment, since_ms, Some(needs)))
     {
         let computed = async {
+            // An attempt that fails releases its memory.
+            let rt = Arc::new(LocalRuntime::new(fragment.account.clone()));
             let sent = ask_for_rollups(client, &fragment, cuts, since_ms, &rt).await?;
             let (shared, place) = (Arc::clone(&rt), Arc::clone(&place));
             let (values, sent) =

@@ -178,25 +178,37 @@ impl Catalog {
         if let Some(files) = look.known().filter(is_current) {
             return Ok(files);
         }
+        // Boxed, because every query asks for all tables, and hardly any has to read one.
+        let files = Box::pin(self.read_files(&look, tenant, kind, archived, now_ms)).await?;
+        self.known.put(key, look, files.memory_bytes());
+        Ok(files)
+    }
+
+    async fn read_files(
+        &self,
+        look: &SharedLook<Arc<TableFiles>>,
+        tenant: &TenantId,
+        kind: TableKind,
+        archived: &Archived,
+        now_ms: i64,
+    ) -> Result<Arc<TableFiles>, Failure> {
+        let expected = archived.table_merges(tenant)[kind.place()];
         let table = match kind {
             TableKind::Numbers(tier) => self.tables.tier(tenant, tier),
             TableKind::Histograms(tier) => self.tables.histogram_tier(tenant, tier),
         };
-        let files = look
-            .look(async |known: Option<Arc<TableFiles>>| {
-                let known = known.and_then(|files| files.table.clone());
-                let snapshot = match known {
-                    Some(known) => refresh(&table, &known, expected).await?,
-                    None => table.snapshot().await?,
-                };
-                if snapshot.is_none() {
-                    self.store.check_is_there().await?;
-                }
-                Ok(Arc::new(TableFiles::new(&table, snapshot, archived.merge, now_ms)?))
-            })
-            .await?;
-        self.known.put(key, look, files.memory_bytes());
-        Ok(files)
+        look.look(async |known: Option<Arc<TableFiles>>| {
+            let known = known.and_then(|files| files.table.clone());
+            let snapshot = match known {
+                Some(known) => refresh(&table, &known, expected).await?,
+                None => table.snapshot().await?,
+            };
+            if snapshot.is_none() {
+                self.store.check_is_there().await?;
+            }
+            Ok(Arc::new(TableFiles::new(&table, snapshot, archived.merge, now_ms)?))
+        })
+        .await
     }
 }
 

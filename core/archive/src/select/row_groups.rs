@@ -94,6 +94,14 @@ impl Shared {
     }
 
     async fn open(&self, file: &ArchivedFile) -> Result<Arc<TableFile>, FileError> {
+        match self.files.get(&Arc::from(file.path.as_ref())) {
+            Some(open) => Ok(open),
+            // Boxed, so that the usual future is small.
+            None => Box::pin(self.load_file(file)).await,
+        }
+    }
+
+    async fn load_file(&self, file: &ArchivedFile) -> Result<Arc<TableFile>, FileError> {
         let load = async {
             let all = 0..file.tail.file_bytes;
             if self.objects.has_memory() && all.end <= WHOLE_BYTES_MAX {
@@ -166,6 +174,13 @@ impl Shared {
     }
 
     async fn index(&self, group: &RowGroup) -> Result<Arc<SeriesIndex>, Failure> {
+        match self.indexes.get(&(Arc::clone(group.file.name()), group.number)) {
+            Some(index) => Ok(index),
+            None => Box::pin(self.load_index(group)).await,
+        }
+    }
+
+    async fn load_index(&self, group: &RowGroup) -> Result<Arc<SeriesIndex>, Failure> {
         let load = async {
             let fetched = group.file.fetch_series(group.number).await?;
             let index =

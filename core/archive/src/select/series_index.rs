@@ -3,6 +3,7 @@
 //! Each refresh of a dashboard asks for them. So a series is the numbers of its label pairs, a fourth of what its labels
 //! take, and a matcher looks at each value once, however many series have it.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 
@@ -24,6 +25,8 @@ pub(super) struct SeriesIndex {
     pairs: Vec<u32>,
     /// Where the pairs of each series end.
     series_ends: Vec<u32>,
+    /// The pair of each metric name, and where its series end. `None` stands for the series without one.
+    metric_ends: Vec<(Option<u32>, u32)>,
     /// Where the rows of each series end.
     row_ends: Vec<u32>,
     /// What the labels of each series are known by, whoever has them.
@@ -73,6 +76,7 @@ impl SeriesIndex {
             index.keys.push(SeriesKey::of_encoded(&nobody, labels.encoded()));
         }
         index.sort_pairs(numbers);
+        index.metric_ends = index.find_metric_ends();
         index
     }
 
@@ -101,7 +105,7 @@ impl SeriesIndex {
         let numbers = [&self.name_ends, &self.pairs, &self.series_ends, &self.row_ends];
         let numbers: usize =
             numbers.iter().map(|numbers| numbers.capacity() * size_of::<u32>()).sum();
-        let keys = self.keys.capacity() * size_of::<SeriesKey>();
+        let keys = self.keys.capacity() * size_of::<SeriesKey>() + size_of_val(&*self.metric_ends);
         size_of::<Self>() + numbers + keys + self.names.memory_bytes() + self.values.memory_bytes()
     }
 
@@ -133,21 +137,22 @@ impl SeriesIndex {
     /// The series whose metric is within all `bounds`. They are adjacent, because series are sorted by metric.
     fn series_between(&self, bounds: impl Iterator<Item = (u32, u32)>) -> Range<u32> {
         bounds.fold(0..place(self.series_ends.len()), |run, (first, last)| {
-            let start = self.first_series(run.clone(), |pair| pair >= Some(first));
-            start..self.first_series(start..run.end, |pair| pair > Some(last))
+            let end_before = |pair: u32| {
+                let count = self.metric_ends.partition_point(|(metric, _)| *metric < Some(pair));
+                self.metric_ends[..count].last().map_or(0, |(_, end)| *end)
+            };
+            run.start.max(end_before(first))..run.end.min(end_before(last + 1))
         })
     }
 
-    /// The first series of a run whose metric satisfies `is_behind`, as all after it do.
-    fn first_series(&self, run: Range<u32>, is_behind: impl Fn(Option<u32>) -> bool) -> u32 {
-        let metrics = self.pairs_named(METRIC_NAME);
-        let metric = |series| self.pairs_of(series).iter().copied().find(|it| metrics.contains(it));
-        let Range { start: mut low, end: mut high } = run;
-        while low < high {
-            let middle = low.midpoint(high);
-            if is_behind(metric(middle)) { high = middle } else { low = middle + 1 }
+    fn find_metric_ends(&self) -> Vec<(Option<u32>, u32)> {
+        let (metrics, mut ends) = (self.pairs_named(METRIC_NAME), vec![]);
+        for series in 0..place(self.series_ends.len()) {
+            let metric = self.pairs_of(series).iter().copied().find(|it| metrics.contains(it));
+            ends.pop_if(|(last, _)| *last == metric);
+            ends.push((metric, series + 1));
         }
-        low
+        ends
     }
 
     /// The rows of a series.
@@ -173,8 +178,8 @@ impl SeriesIndex {
     /// The values of a label that some series have, each once.
     pub(super) fn values_of(&self, name: &str, series: &[u32]) -> impl Iterator<Item = &str> {
         let pairs = self.pairs_named(name);
-        let found = series.iter().flat_map(|series| self.pairs_of(*series));
-        let mut found: Vec<u32> = found.copied().filter(|pair| pairs.contains(pair)).collect();
+        let pair = |series: &u32| self.pairs_of(*series).iter().find(|pair| pairs.contains(pair));
+        let mut found: Vec<u32> = series.iter().filter_map(pair).copied().collect();
         // Adjacent series often have the same value.
         found.dedup();
         found.sort_unstable();
@@ -224,6 +229,19 @@ impl Texts {
         &self.text[start..self.ends[at]]
     }
 
+    /// The position of `text` among some that ascend.
+    fn search(&self, mut among: Range<u32>, text: &str) -> Option<u32> {
+        while !among.is_empty() {
+            let middle = among.start.midpoint(among.end);
+            match self.get(middle as usize).cmp(text) {
+                Ordering::Less => among.start = middle + 1,
+                Ordering::Equal => return Some(middle),
+                Ordering::Greater => among.end = middle,
+            }
+        }
+        None
+    }
+
     fn last(&self) -> Option<&str> {
         Some(self.get(self.ends.len().checked_sub(1)?))
     }
@@ -236,7 +254,16 @@ impl Texts {
 impl PairCondition {
     fn new(index: &SeriesIndex, matcher: &Matcher) -> Self {
         let pairs = index.pairs_named(matcher.name());
-        let satisfied = index.values(matcher.name()).map(|value| matcher.matches(value)).collect();
+        let satisfied = match matcher.listed() {
+            Some([value]) if matcher.is_positive() => {
+                let mut satisfied = vec![false; pairs.len()];
+                if let Some(pair) = index.values.search(pairs.clone(), value) {
+                    satisfied[(pair - pairs.start) as usize] = true;
+                }
+                satisfied
+            }
+            _ => index.values(matcher.name()).map(|value| matcher.matches(value)).collect(),
+        };
         Self { pairs, satisfied, matches_absent: matcher.matches_empty() }
     }
 

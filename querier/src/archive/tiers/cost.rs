@@ -38,7 +38,7 @@ impl ReadCosts {
         fragment: &Fragment,
         demand: &Demand,
     ) -> Result<Self, Failure> {
-        if !demand.needs_fine_tiers() {
+        if demand.coarsest == Tier::Raw || !demand.needs_fine_tiers() {
             return Ok(Self { rollup_ms: None });
         }
         let (matchers, day) = (&fragment.selector.matchers, Day::of(demand.range.end_ms));
@@ -69,7 +69,9 @@ impl ReadCosts {
 pub(super) fn wants_rollups(fragment: &Fragment, demand: &Demand) -> bool {
     let sent_ms = fragment.needs().end_ms.saturating_sub(demand.range.end_ms);
     let is_sparse = demand.cuts.is_some_and(|cuts| spacing_ms(cuts) > SENT_SAMPLES_MS_MAX);
-    let is_allowed = fragment.counted.is_none() && (!is_sum(fragment) || may_check_sums(fragment));
+    let is_allowed = demand.coarsest != Tier::Raw
+        && fragment.counted.is_none()
+        && (!is_sum(fragment) || may_check_sums(fragment));
     sent_ms > SENT_SAMPLES_MS_MAX && ((is_sparse && is_allowed) || demand.may_use_tiers())
 }
 

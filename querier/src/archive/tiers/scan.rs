@@ -235,7 +235,10 @@ impl<'a> TierScan<'a> {
 }
 
 fn check_sum(rollups: &[Rollup]) -> Result<(), OpError> {
-    if rollups.iter().fold(Rollup::EMPTY, |all, rollup| all.then(rollup)).has_accurate_sum() {
+    let all = rollups.iter().fold(Rollup::EMPTY, |all, rollup| all.then(rollup));
+    // Without an overflow, only a sample can make the sum NaN, and then it is NaN in any order.
+    let may_overflow = (all.min.abs().max(all.max.abs()) * all.count as f64).is_infinite();
+    if all.has_accurate_sum() || (all.sum.is_nan() && !may_overflow) {
         return Ok(());
     }
     let text = "a sum cancels or overflows, and has to be computed from samples";

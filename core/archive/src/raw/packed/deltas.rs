@@ -172,7 +172,16 @@ impl DeltaCursor<'_> {
     pub(super) fn count_until(&mut self, limit: i64) -> usize {
         // The first segment may start in another list.
         let Some(later) = self.list.segments.get(1..) else { return 0 };
-        let positions = self.list.positions_of(later.partition_point(|it| it.first <= limit));
+        // Limits usually ascend, and are a few segments apart.
+        let is_reached = |it: &Segment| it.first <= limit;
+        let near = self.segment.saturating_sub(1);
+        let segment = match later.get(near..).and_then(<[_]>::first_chunk::<6>) {
+            Some(few @ [first, .., last]) if is_reached(first) && !is_reached(last) => {
+                near + few.iter().filter(|it| is_reached(it)).count()
+            }
+            _ => later.partition_point(is_reached),
+        };
+        let positions = self.list.positions_of(segment);
         let decoded = &self.rest_of_segment(positions.start)[..positions.len()];
         positions.start + decoded.partition_point(|integer| *integer <= limit)
     }
@@ -207,7 +216,8 @@ impl Segment {
     #[inline(always)] // With a constant width, all offsets and shifts are constants.
     fn unpack(&self, width: usize, mut packed: &[u8], integers: &mut [i64]) -> i64 {
         let mask = if width == 0 { 0 } else { u64::MAX >> (64 - width) };
-        let mut next = self.first;
+        // With one sum, each integer would wait for two additions.
+        let (mut line, mut above) = (self.first, 0_i64);
         for eight in integers.as_chunks_mut::<8>().0 {
             let bytes = &packed[..width + PADDING];
             let word =
@@ -216,12 +226,12 @@ impl Segment {
                 let (byte, bit) = (i * width / 8, i * width % 8);
                 let high = if bit + width > 64 { word(byte + 8) << (64 - bit) } else { 0 };
                 let delta = ((word(byte) >> bit | high) & mask).cast_signed();
-                *integer = next;
-                next = next.wrapping_add(delta.wrapping_add(self.min_delta));
+                *integer = line.wrapping_add(above);
+                (line, above) = (line.wrapping_add(self.min_delta), above.wrapping_add(delta));
             }
             packed = &packed[width..];
         }
-        next
+        line.wrapping_add(above)
     }
 }
 

@@ -137,7 +137,7 @@ impl RowRollups {
 }
 
 impl<'a> ValueCursor<'a, '_> {
-    #[inline]
+    #[inline(always)] // The call costs as much as the work.
     fn get(&mut self, position: usize) -> f64 {
         match self {
             Self::Integers(scale, integers) => scale.value(integers.get(position)),

@@ -36,7 +36,7 @@ async fn unaligned_windows_give_the_results_of_samples() {
 
 #[tokio::test]
 async fn sums_of_raw_samples_that_cancel_or_overflow_stay_exact() {
-    for (archived_value, held_value) in [(1e100, -1e100), (f64::MAX, f64::MAX)] {
+    for (archived_value, held_value) in [(1e100, -1e100), (f64::MAX, f64::MAX), (f64::NAN, 1.0)] {
         let samples = [(-900, archived_value), (-600, 3.0), (600, held_value), (900, 5.0)];
         let samples = samples.map(|(t, value)| ((MIDNIGHT + t) * 1000, value)).to_vec();
         let mut history = floats();
