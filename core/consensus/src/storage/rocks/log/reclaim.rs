@@ -89,14 +89,16 @@ impl RocksLog {
     pub(crate) fn start_reclaiming(self: &Arc<Self>, tasks: &Tasks) {
         let (log, due) = (Arc::downgrade(self), Arc::clone(&self.usage.lock().due));
         let stopping = tasks.stopping();
-        if self.size_bytes() >= LOG_BYTES_MIN {
-            due.notify_one();
-        }
+        due.notify_one();
         tasks.spawn("log-reclaim", async move {
             let mut stopping = std::pin::pin!(stopping);
             loop {
                 let next = async {
                     due.notified().await;
+                    // Checked before the delay, because entries that arrive during it are not garbage.
+                    while log.upgrade().is_some_and(|log| log.size_bytes() < LOG_BYTES_MIN) {
+                        due.notified().await;
+                    }
                     tokio::time::sleep(DELAY).await;
                 };
                 tokio::select! {
@@ -105,9 +107,7 @@ impl RocksLog {
                     () = next => {}
                 }
                 let Some(log) = log.upgrade() else { return };
-                if log.size_bytes() >= LOG_BYTES_MIN
-                    && let Ok(Err(error)) = blocking::run(move || log.reclaim()).await
-                {
+                if let Ok(Err(error)) = blocking::run(move || log.reclaim()).await {
                     warn!(%error, "failed to free the disk space of purged log entries");
                 }
             }
