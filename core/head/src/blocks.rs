@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  windows: what is due ─► encoding: chunks to blocks ─► merge: blocks into rows ─► compaction: one batch replaces the chunks
-//!  reader: series ─► rows ─► verified blocks
+//!  reader: series ─► rows ─► verified blocks ─► cache
 //! ```
 //!
 //! A block holds consecutive samples of one series, usually all that it has in a window. A row holds blocks of one metric.
@@ -16,6 +16,7 @@
 //!
 //! See `docs/formats/block_rows.md` and `docs/decisions/0048-blocks.md`.
 
+mod cache;
 mod compaction;
 mod encoding;
 mod keys;
@@ -24,6 +25,7 @@ mod reader;
 mod row;
 mod windows;
 
+pub(crate) use cache::{RECENT_BLOCKS, ReadKey, RowsVersion};
 pub use compaction::CompactionStep;
 pub(crate) use compaction::{CompactionLock, STEP_BYTES_MAX};
 pub(crate) use keys::{MetricHash, MetricHashes, chunks_end};

@@ -112,6 +112,7 @@ impl Head {
         })?;
         self.store.write(batch)?;
         let mut state = self.state.write();
+        state.sealed.blocks.change_version(hour);
         // Another state may have come meanwhile, or other series may have left.
         if self.state_id() == state_id && state.next_foreign_hour() == Some(hour) {
             state.ownership.foreign_from_hour = Some(hour + 1);

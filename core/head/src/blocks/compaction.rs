@@ -143,6 +143,7 @@ impl Head {
             record: sealed.blocks.windows.get(&hour)?.record,
             stored_bytes: sealed.blocks.stored_bytes(hour, sealed.windows().get(&hour)?.bytes),
         };
+        state.sealed.blocks.change_version(hour);
         state.sealed.blocks.pass = Some(pass);
         Some(plan)
     }

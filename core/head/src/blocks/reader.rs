@@ -7,6 +7,7 @@ use std::ops::Range;
 use model::block::{BlockTimestamps, BlockValues};
 use model::storage::StateCursor;
 use model::{TimeRange, TimestampMs};
+use promql::source::capacity_bytes;
 
 use super::keys::{MetricHash, RowKey, WindowKeys};
 use super::row::{Row, RowEncoding, StoredBlock, StoredTimestamps};
@@ -59,7 +60,7 @@ pub(crate) struct BlockReader {
 }
 
 /// A [`Block`] in the reader's buffer.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct FoundBlock {
     /// The next block of its series.
     next: usize,
@@ -124,9 +125,15 @@ impl BlockReader {
         &self.damaged
     }
 
-    /// The size of the blocks that were read.
-    pub(crate) const fn bytes(&self) -> usize {
-        self.bytes.len()
+    /// About how much memory it takes.
+    pub(crate) const fn heap_bytes(&self) -> usize {
+        capacity_bytes(&self.bytes) + capacity_bytes(&self.found) + capacity_bytes(&self.lists)
+    }
+
+    /// A copy of the blocks that were read, without the buffers for reading more.
+    pub(crate) fn copy_blocks(&self) -> Self {
+        let (bytes, found, lists) = (self.bytes.clone(), self.found.clone(), self.lists.clone());
+        Self { bytes, found, lists, ..Self::default() }
     }
 
     /// The blocks of a series, ascending by time if the windows were read in that order.

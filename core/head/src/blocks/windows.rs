@@ -9,6 +9,7 @@ use std::ops::Range;
 use model::TimestampMs;
 use model::storage::{Column, ReadMode, StateBatch};
 
+use super::cache::RowsVersion;
 use super::keys::{SEGMENT_REFS, WindowKeys};
 use super::row::RowEncoding;
 use crate::head::Head;
@@ -61,6 +62,7 @@ struct Coverage {
 pub(super) struct WindowProgress {
     pub(super) content: WindowContent,
     pub(super) record: WindowRecord,
+    version: RowsVersion,
     /// By segment, so that a later pass reads only where chunks were added.
     pub(super) pending: BTreeMap<u32, PendingChunks>,
 }
@@ -130,6 +132,7 @@ impl WindowProgress {
         Self {
             content: WindowContent { has_chunks, has_blocks },
             record: row.and_then(WindowRecord::decode).unwrap_or_default(),
+            version: RowsVersion::default(),
             pending: BTreeMap::new(),
         }
     }
@@ -144,6 +147,18 @@ impl BlockWindows {
     pub(crate) fn content(&self, filed_hour: i32) -> WindowContent {
         let unknown = WindowContent { has_chunks: true, has_blocks: filed_hour % 2 == 0 };
         self.windows.get(&filed_hour).map_or(unknown, |window| window.content)
+    }
+
+    /// The version of a window's rows, for a cursor that is opened under the same guard of the state. `None` while
+    /// compaction may write them, which does not exclude readers.
+    pub(crate) fn version(&self, hour: i32) -> Option<RowsVersion> {
+        let is_written = self.pass.as_ref().is_some_and(|pass| pass.hour == hour);
+        self.windows.get(&hour).filter(|_| !is_written).map(|window| window.version)
+    }
+
+    /// Keeps later queries from using what is cached of a window.
+    pub(crate) fn change_version(&mut self, hour: i32) {
+        self.windows.entry(hour).and_modify(|window| window.version = RowsVersion::default());
     }
 
     /// The current size of a window that has sealed chunks of `sealed_bytes`.

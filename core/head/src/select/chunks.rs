@@ -5,6 +5,7 @@
 
 use std::cmp::Ordering;
 use std::ops::Range;
+use std::sync::Arc;
 
 use model::chunk::XorChunk;
 use model::storage::{Column, ReadMode, StateCursor};
@@ -12,7 +13,7 @@ use model::{Failure, FailureKind, SeriesRef, TimeRange, TimestampMs};
 use promql::op::OpError;
 use promql::source::capacity_bytes;
 
-use crate::blocks::{BlockReader, BlockWindow, WindowContent};
+use crate::blocks::{BlockReader, BlockWindow, RECENT_BLOCKS, ReadKey, RowsVersion, WindowContent};
 use crate::closed::left_by;
 use crate::head::Head;
 use crate::sealed_chunks::{
@@ -39,9 +40,9 @@ pub(crate) struct Chunks {
     found: Vec<Chunk>,
     /// Per series of the batch, its chunks in `found`.
     of: Vec<Range<usize>>,
-    blocks: BlockReader,
-    /// The most that `blocks` has held.
-    block_bytes_max: usize,
+    reader: BlockReader,
+    /// The blocks of one window after the other, also those outside the snapshot's range.
+    blocks: Vec<Arc<BlockReader>>,
     /// Series that the open chunk does not answer alone, by place in the batch.
     unanswered: Vec<bool>,
     /// The hours that sealed chunks in the snapshot are filed under by now, with whether some hold late samples.
@@ -50,6 +51,8 @@ pub(crate) struct Chunks {
     windows: Vec<FiledWindow>,
     /// How many more chunks and rows may be read.
     reads_left: usize,
+    /// Whether the blocks that are read enter the cache.
+    fills_cache: bool,
 }
 
 /// What is filed under one hour.
@@ -59,6 +62,7 @@ struct FiledWindow {
     range: TimeRange,
     has_late: bool,
     content: WindowContent,
+    version: Option<RowsVersion>,
 }
 
 /// A chunk of a series of the batch.
@@ -89,7 +93,8 @@ impl FiledWindow {
         } else {
             TimeRange::new(start_ms, start_ms + WINDOW_MS - 1)
         };
-        Self { hour, range, has_late, content: state.sealed.blocks.content(hour) }
+        let blocks = &state.sealed.blocks;
+        Self { hour, range, has_late, content: blocks.content(hour), version: blocks.version(hour) }
     }
 
     /// Whether it may have samples of a series that the open chunk does not have.
@@ -112,7 +117,8 @@ impl Chunks {
     ) -> Result<bool, OpError> {
         self.bytes.clear();
         self.found.clear();
-        self.blocks.begin(batch.iter().map(|found| (found.series, found.metric)));
+        self.blocks.clear();
+        self.fills_cache = mode != ReadMode::Uncached;
         self.reads_left = if mode == ReadMode::AtHand { AT_HAND_READS_MAX } else { usize::MAX };
         let state = head.read();
         let store = head.store();
@@ -128,7 +134,6 @@ impl Chunks {
         drop(state);
         if let Some(mut cursor) = cursor {
             outcome = self.take_from_store(&mut *cursor, store.state_id, snapshot, batch);
-            self.block_bytes_max = self.block_bytes_max.max(self.blocks.bytes());
             let status = cursor.status().inspect_err(|error| store.note(error));
             if !status.map_err(|error| unreadable(&error))? {
                 return Ok(false);
@@ -166,7 +171,8 @@ impl Chunks {
             };
             Piece::Chunk { chunk, last_ms: found.range.end_ms }
         });
-        pieces::merge(chunks, self.blocks.of(place).map(Piece::Block))
+        let blocks = self.blocks.iter().flat_map(move |window| window.of(place));
+        pieces::merge(chunks, blocks.map(Piece::Block))
     }
 
     /// Whether all of that is floats that came in order.
@@ -175,9 +181,10 @@ impl Chunks {
         chunks.all(|it| it.kind == ChunkKind::InOrder && it.content != ChunkContent::Histograms)
     }
 
-    /// About how much memory the buffers take.
-    pub(super) const fn bytes(&self) -> usize {
-        capacity_bytes(&self.bytes) + capacity_bytes(&self.found) + self.block_bytes_max
+    /// Releases the blocks, and returns about how much memory the buffers take.
+    pub(super) fn recycle(&mut self) -> usize {
+        self.blocks.clear();
+        capacity_bytes(&self.bytes) + capacity_bytes(&self.found) + self.reader.heap_bytes()
     }
 
     fn count_reads(&mut self, reads: usize) -> Result<(), Interruption> {
@@ -298,15 +305,42 @@ impl Chunks {
                 self.take_stored(cursor, state_id, window, snapshot, batch)?;
             }
             if window.content.has_blocks {
-                let (hour, left_by) = (window.hour, left_by(&snapshot.closed, window.hour));
-                let blocks = BlockWindow { state_id, hour, range: snapshot.range, left_by };
-                let is_wanted =
-                    |place: usize| self.unanswered[place] && window.may_have(&batch[place], true);
-                let rows = self.blocks.read(cursor, blocks, is_wanted);
-                self.count_reads(rows)?;
+                self.take_blocks(cursor, state_id, window, snapshot, batch)?;
             }
         }
-        self.blocks.damaged().first().map_or(Ok(()), |key| Err(Interruption::Damaged(*key)))
+        Ok(())
+    }
+
+    /// Takes the blocks of a whole window, so that they also serve later queries with other ranges.
+    fn take_blocks(
+        &mut self,
+        cursor: &mut dyn StateCursor,
+        state_id: u64,
+        window: FiledWindow,
+        snapshot: &ScanSnapshot,
+        batch: &[SelectedSeries],
+    ) -> Result<(), Interruption> {
+        let (hour, left_by) = (window.hour, left_by(&snapshot.closed, window.hour));
+        let is_wanted =
+            |place: usize| self.unanswered[place] && window.may_have(&batch[place], true);
+        let wanted = (0..batch.len()).map(|place| is_wanted(place).then_some(batch[place].series));
+        let key = window.version.map(|version| ReadKey::new(version, left_by, wanted));
+        if let Some(blocks) = key.and_then(|key| RECENT_BLOCKS.get(key)) {
+            self.blocks.push(blocks);
+            return Ok(());
+        }
+        self.reader.begin(batch.iter().map(|found| (found.series, found.metric)));
+        let whole = BlockWindow { state_id, hour, range: window.range, left_by };
+        let rows = self.reader.read(cursor, whole, is_wanted);
+        if let Some(key) = self.reader.damaged().first() {
+            return Err(Interruption::Damaged(*key));
+        }
+        let blocks = Arc::new(self.reader.copy_blocks());
+        if let Some(key) = key.filter(|_| self.fills_cache && matches!(cursor.status(), Ok(true))) {
+            RECENT_BLOCKS.put(key, &blocks);
+        }
+        self.blocks.push(blocks);
+        self.count_reads(rows)
     }
 
     /// Takes the chunks of a window in the store. Steps over those of other series where that is cheaper than a seek.

@@ -45,12 +45,12 @@ pub(crate) use batch::ScanCost;
 const BATCH_SERIES: usize = 512;
 /// The same at least, so that a row of blocks is not read again for each of its series.
 const BATCH_SERIES_MIN: usize = 32;
-/// Series times windows in a batch, for each metric in it. So many blocks take under a megabyte, and stay in the CPU's cache
+/// Series times windows in a batch, for each metric in it. So many blocks take about a megabyte, and stay in the CPU's cache
 /// until they are decoded. Each batch costs a seek for each window and metric.
-const BATCH_BLOCKS: usize = 1024;
+const BATCH_BLOCKS: usize = 2048;
 /// For how many metrics a batch grows.
 const BATCH_METRICS_MAX: usize = 16;
-/// Series times windows beyond which a scan would only displace what smaller ones have in the store's cache.
+/// Series times windows beyond which a scan would only displace what smaller ones have in the caches.
 const CACHED_BLOCKS_MAX: usize = 16_384;
 /// Series that may be gathered for an answer at once.
 const AT_HAND_SERIES_MAX: usize = 32;
@@ -274,13 +274,15 @@ impl<'a> HeadScan<'a> {
     fn next_batch(&self) -> Range<usize> {
         let rest = self.series[self.next..].iter().take(BATCH_SERIES);
         let (mut end, mut metrics) = (self.next, SmallVec::<[_; BATCH_METRICS_MAX]>::new());
+        // Rounded, so that similar ranges have the same batches, whose blocks are cached.
+        let windows = self.windows.next_power_of_two();
         for found in rest.take_while(|found| !self.snapshot.is_answered(found)) {
             if metrics.len() < BATCH_METRICS_MAX && !metrics.contains(&found.metric) {
                 metrics.push(found.metric);
             }
             end += 1;
             let series = end - self.next;
-            if series >= BATCH_SERIES_MIN && series * self.windows >= BATCH_BLOCKS * metrics.len() {
+            if series >= BATCH_SERIES_MIN && series * windows >= BATCH_BLOCKS * metrics.len() {
                 break;
             }
         }

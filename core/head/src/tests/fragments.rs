@@ -313,3 +313,22 @@ fn compaction_between_the_batches_of_a_scan_changes_nothing() {
     }
     assert_eq!((turn, found), (4, expected));
 }
+
+#[test]
+fn cached_blocks_are_not_used_after_another_pass_over_their_window() {
+    let mut rig = TestHead::new();
+    for pass in 1..4 {
+        let sample =
+            |tick: i64| (mixed::labels_of(0), BASE_MS + tick * 1_000, tick.cast_unsigned());
+        rig.write(&((pass - 1) * 300..pass * 300).map(sample).collect::<Vec<_>>());
+        rig.checkpoint();
+        let check = || {
+            let found = rig.read(&[], TimeRange::ALL).into_values().flat_map(BTreeMap::into_values);
+            assert!(found.eq(0..pass.cast_unsigned() * 300), "pass {pass}");
+        };
+        check();
+        while rig.head.compact_step(&|_, _| true, 1 << 20, check).unwrap().is_some() {
+            check();
+        }
+    }
+}

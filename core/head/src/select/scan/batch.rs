@@ -124,6 +124,6 @@ impl Batch {
 
 impl ReusableBuffer for Batch {
     fn recycle(&mut self) -> usize {
-        self.chunks.bytes() + self.decoder.recycle() + self.summarizer.recycle()
+        self.chunks.recycle() + self.decoder.recycle() + self.summarizer.recycle()
     }
 }

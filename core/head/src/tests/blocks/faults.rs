@@ -19,6 +19,9 @@ fn put(rig: &TestHead, key: &[u8], value: &[u8]) {
     let mut batch = rig.store.batch();
     batch.put(Column::Chunks, key, value);
     rig.store.write(batch).unwrap();
+    // Cached blocks would hide the change.
+    let hour = i32::from_be_bytes(key[8..12].try_into().unwrap()) ^ i32::MIN;
+    rig.head.state.write().sealed.blocks.change_version(hour);
 }
 
 fn flip(rig: &TestHead, key: &[u8], bit: usize) {
