@@ -246,7 +246,7 @@ pub trait StateStore: Debug + Send + Sync + 'static {
     /// writes elsewhere do not rewrite. Changes no content. May flush.
     ///
     /// # Errors
-    /// As [`StateStore::flush`].
+    /// As [`StateStore::flush`] and [`StateStore::scan`].
     fn reclaim(&self, column: Column, from: &[u8], to: &[u8]) -> Result<(), StorageError>;
 
     /// Bytes that the column takes on disk, roughly.

@@ -70,8 +70,8 @@ const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// A node has no place in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the cluster has feature level {cluster} and the node has {node}, so it cannot read what the other nodes \
-     write; run the version of Varve that they run"
+    "the cluster has feature level {cluster} and the node has {node}, so it cannot read what a newer version \
+     has written; run the newest version of Varve that this node or its cluster has run"
 )]
 pub(crate) struct TooOld {
     /// The node's level.

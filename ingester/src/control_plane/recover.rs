@@ -11,6 +11,7 @@ mod records;
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ use consensus::storage::log::{LogStore, Mark};
 use consensus::{FIRST_NODE, GroupId, NodeIdentity};
 use head::{Head, HeadError, delete_sealed_after};
 use model::PartitionId;
-use model::storage::{StateStore, StorageError};
+use model::storage::{Column, StateStore, StorageError};
 
 use crate::control_plane::meta::read_table;
 use crate::control_plane::meta::table::{Duty, Node};
@@ -39,6 +40,8 @@ pub struct Recovery {
     cut: bool,
     /// Something is damaged that no cut mends.
     is_beyond: bool,
+    /// A file with samples is damaged, but the node can start.
+    has_unreadable_samples: bool,
     /// If the raft log lacks writes that were damaged: the groups of which there are later ones.
     gone_on: Option<BTreeSet<GroupId>>,
     remedy: Remedy,
@@ -89,6 +92,7 @@ fn look_through(storage_path: &Path, apply: bool, remedy: Remedy) -> Result<Reco
         damaged: 0,
         cut: apply,
         is_beyond: false,
+        has_unreadable_samples: false,
         gone_on: None,
         remedy,
     };
@@ -123,6 +127,7 @@ impl Recovery {
             }
         }
         self.look_for_gone(&*log, &*state)?;
+        self.verify_samples(&*state)?;
         let may_go_on = !self.is_beyond && (self.cut || self.damaged == 0);
         if self.remedy == Remedy::GoAlone && may_go_on {
             self.lines.extend(alone::go_on(&*log, &*state, self.cut)?);
@@ -214,6 +219,18 @@ impl Recovery {
         Ok(())
     }
 
+    /// Reads all chunks and blocks, which a start does not.
+    fn verify_samples(&mut self, state: &dyn StateStore) -> Result<(), StorageError> {
+        match state.scan(Column::Chunks, &[], &[u8::MAX], &mut |_, _| ControlFlow::Continue(())) {
+            Err(error) if is_damage(&error) => {
+                self.has_unreadable_samples = true;
+                self.lines.push(what_is_wrong(&error));
+                Ok(())
+            }
+            scanned => scanned,
+        }
+    }
+
     /// There is a damage that no cut mends.
     fn give_up(&mut self, what: &str) {
         self.damaged += 1;
@@ -244,6 +261,11 @@ impl fmt::Display for Recovery {
             };
         }
         match (self.damaged, self.cut) {
+            (0, _) if self.has_unreadable_samples => write!(
+                f,
+                "the node can be started, but queries of the corrupted samples fail, and --apply cannot repair \
+                 them: restore the folder from a backup, or let a cluster rebuild the node"
+            ),
             (0, _) => write!(f, "nothing is damaged"),
             (_, true) => write!(f, "the damaged data was removed; the node can be started"),
             (_, false) => write!(f, "nothing was changed; --apply removes the damaged data"),

@@ -89,6 +89,8 @@ fn a_single_node_names_a_corrupted_block() {
     assert!(node.await_blocks() > 0);
     node.stop();
     corrupt_blocks(&node.data);
+    let report = trio::varve(&["recover", &format!("--storage.path={}", node.data.display())]);
+    assert!(report.contains("queries of the corrupted samples fail"), "{report}");
     node.start();
     let error = format!("{:#}", verify(&node.url(), &ledger).expect_err("a block is corrupted"));
     assert!(error.contains("found a damaged file"), "{error}");

@@ -45,6 +45,11 @@ pub struct CompactionStep {
     pub ends_window: bool,
 }
 
+/// The start of a window, for the log.
+fn start_time(hour: i32) -> String {
+    model::calendar::rfc3339(i64::from(hour) * 3_600_000)
+}
+
 /// Serializes the background work that rewrites or deletes rows.
 #[derive(Debug, Default)]
 pub(crate) struct CompactionLock {
@@ -214,7 +219,8 @@ impl Head {
         error: &StorageError,
     ) -> PreparedStep {
         let (partition, hour) = (self.partition().0, keys.hour);
-        tracing::error!(partition, hour, %error, "compaction skips chunks that it cannot read");
+        let window = start_time(hour);
+        tracing::error!(partition, %window, %error, "compaction skips chunks that it cannot read");
         let from = (range.start.series + 1).next_multiple_of(SEGMENT_REFS);
         let (_, page) = self.read().next_pages(from / PAGE_LEN, 0);
         let next = page.map(|page| ChunkKey::first(hour, page * PAGE_LEN));
@@ -276,8 +282,8 @@ impl Head {
         let record = WindowRecord { garbage_bytes: 0, ..*record };
         let step = self.end_pass(*keys, record, has_stored_chunks)?;
         if let Err(error) = self.store.reclaim(Column::Chunks, &keys.start(), &keys.end()) {
-            let (partition, hour) = (self.partition().0, keys.hour);
-            tracing::warn!(partition, hour, %error, "failed to free the space of compacted chunks");
+            let (partition, window) = (self.partition().0, start_time(keys.hour));
+            tracing::warn!(partition, %window, %error, "failed to free the space of compacted chunks");
         }
         Ok(step)
     }

@@ -53,10 +53,6 @@ fn check_values(bytes: &[u8], expected: &[f64]) {
     let rollup = Rollup::of_samples(&t, expected);
     assert!(summary.unwrap().same_bits(&rollup), "{summary:?} is not {rollup:?}");
     assert_eq!(block.has_stale_markers(), expected.iter().copied().any(is_stale));
-    assert_eq!(
-        block.is_monotonic(),
-        expected.is_sorted() && !expected[0].is_nan() && !rollup.sum.is_nan()
-    );
 }
 
 fn counts() -> impl Strategy<Value = usize> {

@@ -18,7 +18,6 @@ use crate::varint::{put_uvarint, put_varint};
 const EXPONENT_MASK: u8 = 0x1f;
 const CORRECTIONS: u8 = 0x20;
 const STALE_MARKERS: u8 = 0x40;
-const MONOTONIC: u8 = 0x80;
 
 /// In place of an exponent: the integers are the bits of the doubles.
 const RAW_BITS: u8 = 16;
@@ -66,12 +65,10 @@ impl BlockEncoder {
     fn put_integers(&mut self, exponent: u8, rollup: &Rollup, count: usize, out: &mut Vec<u8>) {
         let has_corrections = !self.corrections.is_empty();
         let has_stale_markers = rollup.count < count as u64;
-        let is_monotonic = !has_stale_markers && rollup.resets == 0 && !rollup.sum.is_nan();
         out.push(
             exponent
                 | (u8::from(has_corrections) * CORRECTIONS)
-                | (u8::from(has_stale_markers) * STALE_MARKERS)
-                | (u8::from(is_monotonic) * MONOTONIC),
+                | (u8::from(has_stale_markers) * STALE_MARKERS),
         );
         let basis = Basis::extract(&mut self.integers);
         put_varint(out, basis.first);
@@ -146,13 +143,6 @@ impl<'a> BlockValues<'a> {
     #[inline]
     pub const fn has_stale_markers(&self) -> bool {
         self.flags & STALE_MARKERS != 0
-    }
-
-    /// If true, no value is NaN, a stale marker, or less than its predecessor.
-    #[must_use]
-    #[inline]
-    pub const fn is_monotonic(&self) -> bool {
-        self.flags & MONOTONIC != 0
     }
 
     /// [`Rollup::of_samples`] of the whole block, bit for bit. Decodes no values, and timestamps only if the block begins or

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use rocksdb::properties::{TOTAL_SST_FILES_SIZE, num_files_at_level};
 use rocksdb::{
     ColumnFamilyDescriptor, CompactOptions, DB, DBCompressionType, DBRawIterator, Error, ErrorKind,
-    FlushOptions, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions,
+    FlushOptions, LiveFile, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions,
 };
 
 use super::{BlockCache, column, column_options, database_options, io_error, open, property};
@@ -59,8 +59,9 @@ const POISON_FOLDER: &str = "poison";
 pub(crate) struct RocksState {
     database: Arc<DB>,
     poison: Poison,
-    /// A manual compaction that changes levels would cancel a concurrent one.
-    reclaiming: Mutex<()>,
+    /// The key from which chunks must be verified before the next reclaim. Locked throughout a reclaim, because a manual
+    /// compaction that changes levels would cancel a concurrent one.
+    unverified_from: Mutex<Option<Vec<u8>>>,
 }
 
 struct RocksCursor<'a> {
@@ -88,7 +89,19 @@ impl RocksState {
             .map(|name| ColumnFamilyDescriptor::new(name.name(), options_of(name, cache)));
         let database = Arc::new(open(&options, path, columns.into())?);
         let poison = Poison::kept_in(path.with_file_name(POISON_FOLDER));
-        Ok(Self { database, poison, reclaiming: Mutex::default() })
+        let unverified_from = Mutex::new(has_shared_files(&database)?.then(Vec::new));
+        Ok(Self { database, poison, unverified_from })
+    }
+
+    /// Reads `from..to`, and advances `from` to the last key that could be read.
+    fn verify(&self, name: Column, from: &mut Vec<u8>, to: &[u8]) -> Result<(), StorageError> {
+        let mut cursor = self.cursor(name, to, ReadMode::Uncached);
+        cursor.seek(from);
+        while let Some((key, _)) = cursor.row() {
+            key.clone_into(from);
+            cursor.advance();
+        }
+        cursor.status().map(drop)
     }
 
     /// Moves all files but each replica's last out of level 1. One at a time, or RocksDB would rewrite all windows between them.
@@ -116,6 +129,18 @@ impl RocksState {
             .write_opt(batch, &options)
             .map_err(|error| io_error("a write", &self.database, &error))
     }
+}
+
+/// Whether reclaiming one window may rewrite old chunks of others, as after an upgrade.
+fn has_shared_files(database: &DB) -> Result<bool, StorageError> {
+    fn window(key: Option<&[u8]>) -> Option<&[u8]> {
+        key?.get(..WINDOW_PREFIX_BYTES)
+    }
+    let mut files = database.live_files().map_err(|error| io_error("a read", database, &error))?;
+    files.retain(|file| file.column_family_name == Column::Chunks.name() && file.level > 0);
+    let is_shared =
+        |file: &LiveFile| window(file.start_key.as_deref()) != window(file.end_key.as_deref());
+    Ok(files.is_empty() || files.iter().any(is_shared))
 }
 
 fn options_of(name: Column, cache: &BlockCache) -> Options {
@@ -230,7 +255,13 @@ impl StateStore for RocksState {
         let Some(last) = last_before(to).filter(|last| from <= last.as_slice()) else {
             return Ok(());
         };
-        let _reclaiming = self.reclaiming.lock();
+        // After a compaction has met a damaged file, RocksDB fails every flush until it is restarted.
+        let mut unverified_from = self.unverified_from.lock();
+        if let Some(from) = &mut *unverified_from {
+            self.verify(Column::Chunks, from, &[u8::MAX; KEY_TAIL_BYTES])?;
+        }
+        *unverified_from = None;
+        self.verify(name, &mut from.to_vec(), to)?;
         // The compaction would flush too, but it reports no errors.
         self.flush()?;
         let mut options = CompactOptions::default();
