@@ -25,7 +25,7 @@ mod reader;
 mod row;
 mod windows;
 
-pub(crate) use cache::{RECENT_BLOCKS, ReadKey, RowsVersion};
+pub(crate) use cache::{RECENT_BLOCKS, ReadKey};
 pub use compaction::CompactionStep;
 pub(crate) use compaction::{CompactionLock, STEP_BYTES_MAX};
 pub(crate) use keys::{MetricHash, MetricHashes, chunks_end};

@@ -53,6 +53,7 @@ mod metadata;
 pub mod misplaced;
 mod new_series;
 mod pages;
+mod read_cache;
 mod record;
 mod records;
 mod ref_reuse;

@@ -118,7 +118,7 @@ impl Pages {
         for run in dead.chunk_by(|a, b| a / PAGE_LEN == b / PAGE_LEN) {
             let Some(slot) = self.pages.get_mut((run[0] / PAGE_LEN) as usize) else { continue };
             let Some(page) = slot else { continue };
-            page.remove(run);
+            page.retain(|slot, _| run.iter().all(|series| series % PAGE_LEN != slot));
             if page.series.is_empty() {
                 *slot = None;
             }
@@ -127,15 +127,7 @@ impl Pages {
 
     /// Bytes on the heap, buffers of open chunks included.
     pub(crate) fn heap_bytes(&self) -> usize {
-        let page_bytes = |page: &Page| {
-            let buffers: usize = page.open.iter().map(XorChunk::buffer_bytes).sum();
-            size_of::<Page>()
-                + page.series.capacity() * size_of::<Series>()
-                + page.open.capacity() * size_of::<XorChunk>()
-                + page.pairs.capacity() * 4
-                + buffers
-        };
-        self.iter().map(|(_, page)| page_bytes(page)).sum::<usize>() + self.pages.capacity() * 8
+        self.iter().map(|(_, page)| page.heap_bytes()).sum::<usize>() + self.pages.capacity() * 8
     }
 }
 
@@ -234,11 +226,21 @@ impl Page {
         }
     }
 
-    fn remove(&mut self, dead: &[u32]) {
+    /// Bytes on the heap, buffers of open chunks included.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        size_of::<Self>()
+            + self.series.capacity() * size_of::<Series>()
+            + self.open.capacity() * size_of::<XorChunk>()
+            + self.pairs.capacity() * 4
+            + self.open.iter().map(XorChunk::buffer_bytes).sum::<usize>()
+    }
+
+    /// Keeps the series whose slot and pairs satisfy `keeps`.
+    pub(crate) fn retain(&mut self, keeps: impl Fn(u32, &[u32]) -> bool) {
         let old = std::mem::take(self);
         self.changed = old.changed;
         for (at, slot) in old.live.slots().enumerate() {
-            if dead.iter().all(|series| series % PAGE_LEN != slot) {
+            if keeps(slot, old.pairs(at)) {
                 self.push(slot, old.series[at], old.pairs(at));
                 if let Some(last) = self.open.last_mut() {
                     last.clone_from(&old.open[at]);

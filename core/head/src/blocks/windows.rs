@@ -9,11 +9,11 @@ use std::ops::Range;
 use model::TimestampMs;
 use model::storage::{Column, ReadMode, StateBatch};
 
-use super::cache::RowsVersion;
 use super::keys::{SEGMENT_REFS, WindowKeys};
 use super::row::RowEncoding;
 use crate::head::Head;
 use crate::pages::REF_LIMIT;
+use crate::read_cache::RowsVersion;
 use crate::sealed_chunks::{ChunkKey, ChunkOrigin, window_hour};
 use crate::state::{State, StoreView};
 

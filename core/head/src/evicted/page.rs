@@ -12,6 +12,7 @@ use crate::digest::hash_page;
 use crate::dirty_pages::PAGE_LEN;
 use crate::live_refs::LiveRefs;
 use crate::pages::Page;
+use crate::read_cache::RowsVersion;
 use crate::record::RecordError;
 use crate::sealed_chunks::window_hour;
 use crate::state::StoreView;
@@ -23,6 +24,7 @@ const FILTER_WORDS: usize = 64;
 #[derive(Debug)]
 pub(crate) struct EvictedPage {
     number: u32,
+    version: RowsVersion,
     live: LiveRefs,
     /// The earliest and the latest of the first hours of its series.
     first_hours: (i32, i32),
@@ -39,6 +41,7 @@ impl EvictedPage {
     pub(super) fn of(number: u32, page: &Page) -> Self {
         let mut evicted = Self {
             number,
+            version: RowsVersion::default(),
             live: page.live(),
             first_hours: (i32::MAX, i32::MIN),
             last_ms: TimeRange::new(TimestampMs::MAX, TimestampMs::MIN),
@@ -60,6 +63,11 @@ impl EvictedPage {
 
     pub(crate) const fn number(&self) -> u32 {
         self.number
+    }
+
+    /// Differs each time a page is evicted.
+    pub(crate) const fn version(&self) -> RowsVersion {
+        self.version
     }
 
     /// How many series it has.

@@ -13,9 +13,10 @@ use model::{Failure, FailureKind, SeriesRef, TimeRange, TimestampMs};
 use promql::op::OpError;
 use promql::source::capacity_bytes;
 
-use crate::blocks::{BlockReader, BlockWindow, RECENT_BLOCKS, ReadKey, RowsVersion, WindowContent};
+use crate::blocks::{BlockReader, BlockWindow, RECENT_BLOCKS, ReadKey, WindowContent};
 use crate::closed::left_by;
 use crate::head::Head;
+use crate::read_cache::RowsVersion;
 use crate::sealed_chunks::{
     ChunkContent, ChunkKey, ChunkKind, SealedChunk, WINDOW_HOURS, WINDOW_MS, window_hour,
 };
@@ -337,7 +338,7 @@ impl Chunks {
         }
         let blocks = Arc::new(self.reader.copy_blocks());
         if let Some(key) = key.filter(|_| self.fills_cache && matches!(cursor.status(), Ok(true))) {
-            RECENT_BLOCKS.put(key, &blocks);
+            RECENT_BLOCKS.put(key, &blocks, blocks.heap_bytes());
         }
         self.blocks.push(blocks);
         self.count_reads(rows)

@@ -3,21 +3,29 @@
 //! Which pages may have something of it is decided under the lock, at the instant of the selection. They are read afterwards,
 //! one by one and without the lock, as they were at that instant: writes do not wait for a query's disk.
 
+use std::hash::Hash as _;
 use std::sync::Arc;
 
 use model::storage::StorageError;
 use model::{FailureKind, SlotSet, TimeRange, TimestampMs};
 use promql::op::OpError;
+use xxhash_rust::xxh3::Xxh3;
 
 use crate::dirty_pages::PAGE_LEN;
 use crate::evicted::{EvictedPage, PairReader};
 use crate::head::Head;
+use crate::pages::Page;
+use crate::read_cache::{ReadCache, RowsVersion};
 use crate::select::matching::{PairFilter, Search};
 use crate::select::scan::{SelectedSeries, has_moved};
 use crate::state::{State, StoreView};
 
 /// Series whose labels are read under one lock.
 pub(crate) const SERIES_UNDER_LOCK: usize = 4096;
+
+/// The series of a page that pass the filters with a given hash. With churn, a selector matches a few series in each of many
+/// pages, and decoding the others takes longer than the rest of the query. Holds about 50,000 series.
+static RECENT_MATCHES: ReadCache<(RowsVersion, u128), Page> = ReadCache::new(8 << 20);
 
 /// Evicted pages that are still to be searched.
 #[derive(Debug)]
@@ -99,15 +107,16 @@ impl<'a> EvictedSelection<'a> {
     ) -> Result<bool, OpError> {
         let store = StoreView { state_id: self.state_id, ..self.head.store() };
         let (mut found, mut is_whole) = (Vec::new(), true);
+        let filters_hash = self.filters_hash();
         for evicted in &self.pages {
             check()?;
-            let (number, read) = (evicted.number(), evicted.read(&store));
+            let (number, read) = (evicted.number(), self.read(evicted, filters_hash, &store));
             found.clear();
             if let Ok(page) = &read {
                 found.extend(page.refs(number).filter_map(|(series, at)| {
                     let series =
                         SelectedSeries::of(series, page, at, self.range, self.left_before_ms);
-                    Some((series?, at)).filter(|_| self.matches(page.pairs(at)))
+                    Some((series?, at))
                 }));
             }
             let state = self.head.read();
@@ -138,6 +147,32 @@ impl<'a> EvictedSelection<'a> {
             }
         }
         Ok(is_whole)
+    }
+
+    fn filters_hash(&self) -> Option<u128> {
+        let filters = self.filters.as_ref().filter(|_| !self.is_empty())?;
+        let mut hasher = Xxh3::new();
+        filters.hash(&mut hasher);
+        Some(hasher.digest128())
+    }
+
+    /// A page with only the series that pass the filters.
+    fn read(
+        &self,
+        evicted: &EvictedPage,
+        filters_hash: Option<u128>,
+        store: &StoreView<'_>,
+    ) -> Result<Arc<Page>, StorageError> {
+        let Some(filters_hash) = filters_hash else { return evicted.read(store).map(Arc::new) };
+        let key = (evicted.version(), filters_hash);
+        if let Some(page) = RECENT_MATCHES.get(key) {
+            return Ok(page);
+        }
+        let mut page = evicted.read(store)?;
+        page.retain(|_, pairs| self.matches(pairs));
+        let page = Arc::new(page);
+        RECENT_MATCHES.put(key, &page, page.heap_bytes());
+        Ok(page)
     }
 
     fn matches(&self, pairs: &[u32]) -> bool {

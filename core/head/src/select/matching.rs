@@ -28,14 +28,14 @@ enum PairCondition {
 }
 
 /// A set of pairs that is quick to ask.
-#[derive(Debug)]
+#[derive(Debug, Hash)]
 enum PairSet {
     One(u32),
     Many(Vec<u64>),
 }
 
 /// Conditions in the form in which they are asked about one series after the other: pairs, and whether one of them is wanted.
-#[derive(Debug)]
+#[derive(Debug, Hash)]
 pub(crate) struct PairFilter(Vec<(PairSet, bool)>);
 
 /// The matchers of one selection, looked up in the index. The default finds nothing.

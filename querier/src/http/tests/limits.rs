@@ -133,7 +133,7 @@ async fn an_answer_that_nobody_reads_holds_memory_and_no_permit() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(std::time::Duration::from_secs(30), released).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(30), released).await.unwrap();
 }
 
 #[tokio::test]

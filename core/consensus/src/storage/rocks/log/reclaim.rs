@@ -175,9 +175,12 @@ mod tests {
             files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum::<u64>() >> 20
         };
         let log = open();
-        for index in 0..10 {
+        for index in 0..9 {
             log.write(&append(index)).unwrap();
         }
+        // A blob file stays as long as any of its entries does.
+        log.flush_memtables().unwrap();
+        log.write(&append(9)).unwrap();
         log.write(&GROUPS.map(|group| LogOp::Remove { group, range: 0..9 })).unwrap();
         log.sync().unwrap();
         assert!(log.size_bytes() >= LOG_BYTES_MIN);
