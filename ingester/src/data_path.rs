@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`node_service`], [`partitions`] | the entry point of reads and writes, and the local replicas that they go to |
 //! | [`append`], [`gate`] | writes: admission, batching, and rejection when disk or memory run short |
-//! | [`clock_jump`] | continues series that have a sample from a clock that was ahead |
+//! | [`out_of_order`] | widens the out-of-order window: by a setting, or after a clock was ahead |
 //! | [`fragments`], [`read_proof`] | reads: runs query fragments on the heads; makes them linearizable |
 //! | [`maintenance`], [`retention`], [`readmission`], [`idle_series`] | checkpoints, retention, raised retention, and eviction of series that have ended |
 //! | [`block_compaction`] | rewrites the chunks of filled windows into blocks |
@@ -15,7 +15,7 @@
 
 pub(crate) mod append;
 pub(crate) mod block_compaction;
-pub(crate) mod clock_jump;
+pub(crate) mod out_of_order;
 pub(crate) mod forwarding;
 pub(crate) mod fragments;
 pub(crate) mod gate;

@@ -44,7 +44,7 @@ use crate::data_path::hand_over::HandOverTask;
 use crate::data_path::partitions::LocalPartition;
 use crate::data_path::retention::{RawRetention, remembered};
 use crate::data_path::{
-    block_compaction, clock_jump, idle_series, maintenance, misplaced, readmission, ref_reuse,
+    block_compaction, out_of_order, idle_series, maintenance, misplaced, readmission, ref_reuse,
 };
 use crate::grpc::archive::{ArchiveService, SharedFolder};
 use crate::metrics::IngesterMetrics;
@@ -201,7 +201,7 @@ impl Ingester {
         let tasks = &self.host.context().tasks;
         misplaced::start(self, tasks);
         idle_series::start(self, self.host.config().idle_series_timeout, tasks);
-        clock_jump::start(self, tasks);
+        out_of_order::start(self, tasks);
         readmission::start(self, tasks);
         ref_reuse::start(self, tasks);
         scrapers::start(self, tasks);

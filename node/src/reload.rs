@@ -139,6 +139,7 @@ impl Reloader {
         metrics.note(&loaded);
         limits.register(context);
         let current_limits = limits.limits().clone();
+        current_limits.set_default_out_of_order_window(loaded.file.out_of_order_window_ms());
         let task = ReloadTask {
             path: config.config_file.clone(),
             external_url,
@@ -321,6 +322,7 @@ impl ReloadTask {
                 "global.external_labels has changed; restart the node to apply it to /federate and remote read"
             );
         }
+        self.limits.limits().set_default_out_of_order_window(file.out_of_order_window_ms());
         let settings = file.scrape_settings(self.external_url.clone());
         info!(jobs = settings.jobs.len(), "configuration reloaded");
         self.scraping.send_replace(Arc::new(settings));

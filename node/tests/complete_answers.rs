@@ -202,3 +202,25 @@ fn a_write_for_a_day_that_has_left_is_answered_by_what_the_archive_has() {
     let counts = ["up", "short", "ended"].map(|name| node.count(name, 0, "auto"));
     assert_eq!(counts, [Ok(24), Ok(25), Ok(26)]);
 }
+
+#[test]
+fn a_wider_out_of_order_window_accepts_samples_for_archived_days() {
+    let mut node = ArchivingNode::start("{}, tsdb: {out_of_order_time_window: 3d}");
+    node.archive_days(&["up"], 0..=3);
+    let late_ms = [0, 2].map(|number| start_ms(number) + 20 * HOUR_MS);
+    let (status, text) = node.write(&["up"], &late_ms);
+    assert!(status == 400 && text.starts_with("1 of 2 samples refused: too old"), "{text}");
+    assert_eq!([0, 2].map(|number| node.count("up", number, "auto")), [Ok(24), Ok(25)]);
+
+    let limits = node.archive.with_file_name("limits.yml");
+    let overrides = "overrides: {anonymous: {out_of_order_time_window: 1y}}";
+    fs::write(&limits, overrides).expect("there is room");
+    node.node = node.node.with_variable("VARVE_LIMITS_FILE", &limits.display().to_string());
+    node.restart_after(|_| {});
+    node.await_that("the tenant's window", || node.write(&["up"], &late_ms).0 == 204);
+    let (status, text) = node.write(&["up"], &[start_ms(-20)]);
+    assert!(status == 400 && text.contains("varve import"), "{text}");
+    node.archive_days(&["up"], 4..=4);
+    node.await_that("the late merges", || [0, 2].map(|it| node.stored(it, "1d")) == [25, 25]);
+    assert_eq!([0, 2].map(|number| node.count("up", number, "0s")), [Ok(25), Ok(25)]);
+}

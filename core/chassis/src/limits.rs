@@ -15,6 +15,7 @@ mod unused;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use arc_swap::ArcSwap;
 use config::mistake::refused;
@@ -30,7 +31,11 @@ pub const HISTOGRAM_BUCKETS_MAX: usize = BUCKETS_MAX / 2;
 
 /// The limits of all tenants. Clones are the same.
 #[derive(Clone, Default)]
-pub struct LimitsWatch(Arc<ArcSwap<LimitsTable>>);
+pub struct LimitsWatch {
+    table: Arc<ArcSwap<LimitsTable>>,
+    /// From the configuration file, which is reloaded separately from the limits.
+    default_window_ms: Arc<AtomicI64>,
+}
 
 /// The limits at one moment.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -106,6 +111,8 @@ tenant_limits! {
     max_global_series_per_user: usize = 0,
     /// Series of one metric in the whole cluster.
     max_global_series_per_metric: usize = 0,
+    /// How much older than the newest sample of its series a sample may be; 0 for the default.
+    out_of_order_time_window: Period = Period { ms: 0 },
     /// Queries that run or wait at the same time, in each querier.
     max_concurrent_queries: usize = 0,
     /// Samples that a query may hold in the querier's memory.
@@ -181,26 +188,40 @@ impl LimitsWatch {
     /// What `tenant` may do. Never waits, and allocates nothing.
     #[must_use]
     pub fn of(&self, tenant: &TenantId) -> Arc<TenantLimits> {
-        let table = self.0.load();
+        let table = self.table.load();
         Arc::clone(table.overrides.get(tenant).unwrap_or(&table.default))
+    }
+
+    /// The out-of-order window that is set for `tenant`, or for all tenants; 0 if there is none.
+    #[must_use]
+    pub fn out_of_order_window_ms(&self, tenant: &TenantId) -> i64 {
+        match self.of(tenant).out_of_order_time_window.ms {
+            0 => self.default_window_ms.load(Ordering::Relaxed),
+            own_ms => own_ms,
+        }
+    }
+
+    /// Sets the out-of-order window of tenants without their own.
+    pub fn set_default_out_of_order_window(&self, window_ms: i64) {
+        self.default_window_ms.store(window_ms, Ordering::Relaxed);
     }
 
     /// Has `table` hold from here on.
     pub fn replace(&self, table: LimitsTable) {
-        self.0.store(Arc::new(table));
+        self.table.store(Arc::new(table));
     }
 }
 
 impl fmt::Debug for LimitsWatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LimitsWatch").field("overrides", &self.0.load().overrides.len()).finish()
+        f.debug_struct("LimitsWatch").field("overrides", &self.table.load().overrides.len()).finish()
     }
 }
 
 impl PartialEq for LimitsWatch {
     /// Whether one is a clone of the other.
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.0, &other.0)
+        Arc::ptr_eq(&self.table, &other.table)
     }
 }
 

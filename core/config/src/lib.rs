@@ -76,6 +76,7 @@ pub struct ConfigFile {
     external_labels: Labels,
     archive_retention: ArchiveRetention,
     lists_archive_overrides: bool,
+    out_of_order_window_ms: i64,
     jobs: Vec<Arc<ScrapeJob>>,
     /// Whether `global` has a mistake, so that nobody knows what the jobs inherit.
     has_wrong_global: bool,
@@ -212,6 +213,7 @@ impl ConfigFile {
             external_labels,
             archive_retention: archive.as_ref().map(Archive::retention).unwrap_or_default(),
             lists_archive_overrides: archive.as_ref().is_some_and(|it| it.overrides.is_some()),
+            out_of_order_window_ms: sections.out_of_order_window_ms().unwrap_or(0),
             scrape_mistakes: scrape_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
             rule_mistakes: rule_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
             forward_mistakes: forward_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
@@ -273,6 +275,12 @@ impl ConfigFile {
     #[must_use]
     pub const fn archive_retention(&self) -> &ArchiveRetention {
         &self.archive_retention
+    }
+
+    /// `storage.tsdb.out_of_order_time_window`; 0 if it is not set.
+    #[must_use]
+    pub const fn out_of_order_window_ms(&self) -> i64 {
+        self.out_of_order_window_ms
     }
 
     /// Whether it has `storage.archive.overrides`, even if as an empty list.

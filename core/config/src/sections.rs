@@ -105,9 +105,10 @@ impl Sections {
         alerting.flatten().for_each(|alertmanager| alertmanager.inline.set_folder(folder));
     }
 
-    /// Whether the file says nothing of storage that has no effect.
-    pub fn is_archive_all_of_storage(&self) -> bool {
-        self.storage.as_ref().is_some_and(|Checked(storage)| storage.is_archive_all())
+    /// `storage.tsdb.out_of_order_time_window`.
+    pub fn out_of_order_window_ms(&self) -> Option<i64> {
+        let Checked(storage) = self.storage.as_ref()?;
+        Some(storage.tsdb.as_ref()?.out_of_order_time_window?.ms)
     }
 }
 

@@ -23,8 +23,8 @@ pub(super) fn sections(present: &[&str], sections: &Sections) -> Vec<String> {
         let line = "global.query_log_file has no effect: --query.log-slower-than logs queries";
         lines.push(line.to_owned());
     }
-    if present.contains(&"storage") && !sections.is_archive_all_of_storage() {
-        let line = "storage has no effect except for archive: use the --storage.* flags";
+    if sections.storage.as_ref().is_some_and(|Checked(storage)| storage.has_unused()) {
+        let line = "storage has no effect except for archive and tsdb.out_of_order_time_window: use the --storage.* flags";
         lines.push(line.to_owned());
     }
     let alertmanagers = sections.alerting.iter().flat_map(|it| it.alertmanagers.iter().flatten());

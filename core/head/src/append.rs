@@ -10,7 +10,7 @@ use model::append::RejectReason;
 use model::chunk::XorChunk;
 use model::chunk::histogram::{Columns, decode};
 use model::chunk::xor::SAMPLES_MAX;
-use model::frame::{FrameRef, FrameView};
+use model::frame::{FrameRef, FrameView, OUT_OF_ORDER_WINDOW_MS};
 use model::{Histogram, SeriesRef, TimestampMs};
 
 use crate::applied_frame::{AppliedFrame, SampleOutcome};
@@ -23,14 +23,6 @@ use crate::sealed_chunks::{
 };
 use crate::start_timestamps::{StartTimestamps, put_runs};
 use crate::state::{State, StoreView};
-
-/// How much older than its series' newest a sample may be.
-pub(crate) const LATE_MS: i64 = 2 * 3_600_000;
-
-/// The same for the samples of `frame`.
-const fn late_ms_of(frame: &FrameView<'_>) -> i64 {
-    if frame.is_unordered() { i64::MAX } else { LATE_MS }
-}
 
 /// A sample on its way to its series.
 #[derive(Debug, Clone)]
@@ -67,7 +59,7 @@ impl State {
     ) -> AppliedFrame {
         let unstored = self.forwarding.is_on().then(Vec::new);
         let mut applied = AppliedFrame { new_refs, unstored, ..AppliedFrame::default() };
-        if frame.starts().len() == 0 && !frame.is_unordered() {
+        if frame.starts().len() == 0 && frame.out_of_order_window_ms() == OUT_OF_ORDER_WINDOW_MS {
             self.append_floats(frame, &mut applied, store);
         } else {
             self.append_started(frame, &mut applied, store);
@@ -104,7 +96,7 @@ impl State {
         }
     }
 
-    /// As [`State::append_floats`], of an unordered frame, or one in which some samples have a start timestamp.
+    /// As [`State::append_floats`], of a frame with its own out-of-order window, or in which some samples have a start timestamp.
     fn append_started(
         &mut self,
         frame: &FrameView<'_>,
@@ -119,7 +111,7 @@ impl State {
                 Some(last_ms) if t <= last_ms => {
                     let value = StoredValue::Float(value.to_bits());
                     let sample = IncomingSample { t, start_ms, value };
-                    self.append_at_or_before(series.0, sample, late_ms_of(frame), store)
+                    self.append_at_or_before(series.0, sample, frame.out_of_order_window_ms(), store)
                 }
                 Some(last_ms) => {
                     let float = IncomingFloat { t, start_ms, value };
@@ -154,7 +146,7 @@ impl State {
     ) {
         each_histogram(frame, |series, sample| {
             let series = applied.series(series);
-            let outcome = self.append_histogram(series.0, &sample, late_ms_of(frame), store);
+            let outcome = self.append_histogram(series.0, &sample, frame.out_of_order_window_ms(), store);
             self.count(applied, outcome, series, sample.t);
         });
     }
@@ -230,7 +222,7 @@ impl State {
         if t <= last_ms {
             let value = StoredValue::Float(value.to_bits());
             let sample = IncomingSample { t, start_ms: 0, value };
-            return self.append_at_or_before(series, sample, LATE_MS, store);
+            return self.append_at_or_before(series, sample, OUT_OF_ORDER_WINDOW_MS, store);
         }
         if t < self.counters.dropped_before_ms {
             return SampleOutcome::Rejected(RejectReason::TooOld);

@@ -19,7 +19,7 @@ use model::{SeriesRef, SlotSet, TimestampMs};
 use promql::op::OpError;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use crate::append::{LATE_MS, seal};
+use crate::append::seal;
 use crate::dirty_pages::PAGE_LEN;
 use crate::head::Head;
 use crate::sealed_chunks::{ChunkKind, SealedChunk, window_hour};
@@ -173,9 +173,7 @@ impl State {
 
     /// Whether late samples of a series were sealed after an entry; also when that cannot be read.
     fn has_late_since(&self, known: &SeriesVersion, entry: u64, store: &StoreView<'_>) -> bool {
-        let newest_ms = known.newest_ms;
-        let hours = window_hour(newest_ms.saturating_sub(LATE_MS))..=window_hour(newest_ms);
-        let windows = self.sealed.windows().range(hours);
+        let windows = self.sealed.windows().range(..=window_hour(known.newest_ms));
         let mut hours = windows.filter(|(_, window)| window.late_chunks > 0).map(|(hour, _)| *hour);
         hours.any(|hour| {
             let mut is_found = false;

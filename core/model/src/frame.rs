@@ -35,7 +35,7 @@
 //!
 //! `mode` is 1 when another partition hands over samples that it has stored, and 0 when a sender sent them. Nodes
 //! below feature level 3 ignore it. It is 2 for a sender's samples to which no out-of-order window applies, which needs
-//! feature level 10.
+//! feature level 10. It is 3 if the frame ends with its out-of-order window, an i64 of milliseconds, which needs level 12.
 //!
 //! Version 2 is written for frames whose sections F, G and H are empty, as nearly all are. A start of 0 is
 //! not known.
@@ -71,6 +71,11 @@ const RUN_BYTES: usize = 12;
 
 /// The mode of a frame whose samples may be any time behind the newest one of their series.
 const UNORDERED: u8 = 2;
+/// The mode of a frame that ends with its out-of-order window.
+const OWN_WINDOW: u8 = 3;
+
+/// How much older than the newest sample of its series a sample may be, unless its frame says otherwise.
+pub const OUT_OF_ORDER_WINDOW_MS: i64 = 2 * 3_600_000;
 
 /// A copy of a sender's frame to whose samples no out-of-order window applies. Needs feature level 10.
 #[must_use]
@@ -78,6 +83,17 @@ pub fn into_unordered(frame: &[u8]) -> Bytes {
     let mut frame = frame.to_vec();
     if let Some(mode @ 0) = frame.get_mut(1) {
         *mode = UNORDERED;
+    }
+    frame.into()
+}
+
+/// A copy of a sender's frame with another out-of-order window than [`OUT_OF_ORDER_WINDOW_MS`]. Needs feature level 12.
+#[must_use]
+pub fn with_out_of_order_window(frame: &[u8], window_ms: i64) -> Bytes {
+    let mut frame = frame.to_vec();
+    if let Some(mode @ 0) = frame.get_mut(1) {
+        *mode = OWN_WINDOW;
+        frame.extend(window_ms.to_le_bytes());
     }
     frame.into()
 }

@@ -27,7 +27,7 @@ use crate::control_plane::meta::table::Table;
 use crate::control_plane::opening::Opener;
 use crate::control_plane::quarantine::Quarantine;
 use crate::data_path::append::{Appender, AppenderParts, ArchiveLookup, Proposer};
-use crate::data_path::clock_jump::UnorderedPermit;
+use crate::data_path::out_of_order::OutOfOrderPermits;
 use crate::data_path::gate::Gate;
 use crate::data_path::hand_over::status::HandOverStatus;
 use crate::data_path::partitions::{LocalPartition, LocalPartitions};
@@ -63,8 +63,8 @@ pub(crate) struct Host {
     pub(crate) retention: CurrentRetention,
     /// Finds samples of days that have left.
     pub(crate) archived: ArchiveLookup,
-    /// Whether frames may be unordered.
-    pub(crate) unordered: UnorderedPermit,
+    /// Whether frames may have a wider out-of-order window.
+    pub(crate) out_of_order: OutOfOrderPermits,
     /// Appends frames to the replicas.
     pub(crate) proposer: Arc<Proposer>,
 }
@@ -89,7 +89,7 @@ impl Host {
             metrics: RepairMetrics::register(&mut registry),
             retention: CurrentRetention::of(config),
             archived: ArchiveLookup::of(config),
-            unordered: UnorderedPermit::default(),
+            out_of_order: OutOfOrderPermits::default(),
             proposer: Proposer::start(&context.tasks),
             partitions,
             routes,
@@ -157,7 +157,7 @@ impl Host {
             refused_series: self.context.problems.refused_series().clone(),
             retention: self.retention.clone(),
             archived: self.archived.clone(),
-            unordered: self.unordered.clone(),
+            out_of_order: self.out_of_order.clone(),
             queue_bytes_max: usize::try_from(self.config.queue_bytes_max).unwrap_or(usize::MAX),
         };
         let appender = Appender::new(parts, &self.context.tasks);

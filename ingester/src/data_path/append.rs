@@ -33,13 +33,13 @@ use cluster::{AppendAck, Destination, RoutingTableWatch};
 use consensus::{COMMAND_BYTES_MAX, Group, GroupError, Proposal};
 use head::command::{encode_frames, encode_frames_of_generations};
 use head::{Extent, Head, HeadReply};
-use model::frame::into_unordered;
+use model::frame::{OUT_OF_ORDER_WINDOW_MS, into_unordered, with_out_of_order_window};
 use model::{Clock, Failure, FailureKind, PartitionId};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::data_path::clock_jump::{self, UnorderedPermit};
+use crate::data_path::out_of_order::{self, OutOfOrderPermits};
 use crate::data_path::gate::Gate;
 use crate::data_path::partitions::LocalPartitionsView;
 use crate::data_path::retention::CurrentRetention;
@@ -74,7 +74,7 @@ pub(crate) struct Appender {
     refused_series: RefusedSeries,
     retention: CurrentRetention,
     archived: ArchiveLookup,
-    unordered: UnorderedPermit,
+    out_of_order: OutOfOrderPermits,
     queue: Queue,
     stop: CancellationToken,
 }
@@ -104,8 +104,8 @@ pub(crate) struct AppenderParts {
     pub(crate) retention: CurrentRetention,
     /// Finds samples of days that have left.
     pub(crate) archived: ArchiveLookup,
-    /// Whether frames may be unordered.
-    pub(crate) unordered: UnorderedPermit,
+    /// Whether frames may have a wider out-of-order window.
+    pub(crate) out_of_order: OutOfOrderPermits,
     /// Bytes that may wait.
     pub(crate) queue_bytes_max: usize,
 }
@@ -153,7 +153,7 @@ impl Appender {
             refused_series: parts.refused_series,
             retention: parts.retention,
             archived: parts.archived,
-            unordered: parts.unordered,
+            out_of_order: parts.out_of_order,
             queue: Queue::new(parts.queue_bytes_max),
             stop: tasks.stop_token(),
         })
@@ -279,7 +279,14 @@ impl Appender {
 impl AdmittedFrame {
     /// Whether admission depends on the archive or the meta group.
     fn needs_lookup(&self) -> bool {
-        self.may_be_archived() || self.is_clock_behind()
+        self.may_be_archived() || self.is_clock_behind() || self.wider_window_ms().is_some()
+    }
+
+    /// The tenant's out-of-order window, if the default one may reject samples that it accepts.
+    fn wider_window_ms(&self) -> Option<i64> {
+        let latest_ms = self.moment.now_ms.saturating_add(FUTURE_MS_MAX);
+        let may_be_late = latest_ms.saturating_sub(self.admitted.oldest_ms) > OUT_OF_ORDER_WINDOW_MS;
+        Some(self.admitted.window_ms).filter(|ms| may_be_late && *ms > OUT_OF_ORDER_WINDOW_MS)
     }
 
     fn may_be_archived(&self) -> bool {
@@ -287,19 +294,23 @@ impl AdmittedFrame {
     }
 
     fn is_clock_behind(&self) -> bool {
-        clock_jump::is_ahead(self.appender.group.machine(), self.moment.now_ms)
+        out_of_order::is_ahead(self.appender.group.machine(), self.moment.now_ms)
     }
 
     /// The steps of admission that wait.
     async fn look_up(&mut self) -> Result<(), Failure> {
+        let window_ms = self.wider_window_ms();
         if self.may_be_archived() {
             let admitted = std::mem::take(&mut self.admitted);
             self.admitted = Box::pin(self.appender.cut_archived(admitted, self.moment)).await?;
         }
-        if self.is_clock_behind()
-            && Box::pin(self.appender.unordered.request(self.appender.timeout / 2)).await?
-        {
+        let (permits, timeout) = (&self.appender.out_of_order, self.appender.timeout / 2);
+        if self.is_clock_behind() && Box::pin(permits.unordered.request(timeout)).await? {
             self.admitted.frame = into_unordered(&self.admitted.frame);
+        } else if let Some(window_ms) = window_ms
+            && Box::pin(permits.own_window.request(timeout)).await?
+        {
+            self.admitted.frame = with_out_of_order_window(&self.admitted.frame, window_ms);
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use head::command::encode_seal_pages;
 use tracing::warn;
 
 use crate::control_plane::level::{self, NotRaised};
-use crate::data_path::clock_jump::is_ahead;
+use crate::data_path::out_of_order::is_ahead;
 use crate::role::Ingester;
 
 /// Between two looks.

@@ -116,7 +116,7 @@ impl fmt::Display for Horizon {
         match age_ms.map(format_duration) {
             Some(age) => write!(
                 f,
-                "--storage.retention.time={age} keeps no samples from before {oldest_ms}; raise it to store older ones"
+                "--storage.retention.time={age} keeps no samples from before {oldest_ms}; raise it to store older ones, or use `varve import`"
             ),
             None => write!(
                 f,

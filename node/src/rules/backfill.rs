@@ -108,7 +108,7 @@ impl Backfill {
         ensure!(
             are_all_stored,
             "some results were rejected: nodes accept only samples within their retention, and at most two hours \
-             older than the newest sample of the series"
+             older than the newest sample of the series unless out_of_order_time_window is set"
         );
         Ok(())
     }

@@ -106,7 +106,6 @@ pub(super) const LIMITS: &[&str] = &[
     "otel_promote_scope_metadata",
     "otel_translation_strategy",
     "out_of_order_blocks_external_label_enabled",
-    "out_of_order_time_window",
     "past_grace_period",
     "prom2_range_compat",
     "promote_otel_resource_attributes",

@@ -98,9 +98,14 @@ pub struct Exemplars {
 }
 
 impl Storage {
-    /// Whether it has nothing but the part that has an effect.
-    pub const fn is_archive_all(&self) -> bool {
-        self.archive.is_some() && self.tsdb.is_none() && self.exemplars.is_none()
+    /// Whether it has keys without effect.
+    pub fn has_unused(&self) -> bool {
+        let has_unused = |tsdb: &Tsdb| {
+            tsdb.retention.is_some()
+                || tsdb.stale_series_compaction_threshold.is_some()
+                || tsdb.chunk_encoding.is_some()
+        };
+        self.exemplars.is_some() || self.tsdb.as_ref().is_some_and(has_unused)
     }
 }
 

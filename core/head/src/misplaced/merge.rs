@@ -7,11 +7,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use model::frame::OUT_OF_ORDER_WINDOW_MS;
 use model::chunk::xor::SAMPLES_MAX;
 use model::frame::{FrameRef, FrameView};
 use model::{SeriesRef, TimeRange, TimestampMs};
 
-use crate::append::{IncomingFloat, IncomingSample, LATE_MS, each_histogram};
+use crate::append::{IncomingFloat, IncomingSample, each_histogram};
 use crate::applied_frame::{AppliedFrame, SampleOutcome};
 use crate::histograms::HistogramSample;
 use crate::late_samples::{self, LateSample};
@@ -128,7 +129,7 @@ impl State {
                 let start_ms = Some(start_ms).filter(|start_ms| *start_ms != 0);
                 let sample = HistogramSample { t, start_ms, value: Arc::clone(value) };
                 if t > last_ms {
-                    return self.append_histogram(series, &sample, LATE_MS, store);
+                    return self.append_histogram(series, &sample, OUT_OF_ORDER_WINDOW_MS, store);
                 }
                 let index = self.counters.applied;
                 self.histograms.add_late(series, &sample, index, &mut self.sealed);

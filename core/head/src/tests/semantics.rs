@@ -3,7 +3,7 @@
 use expect_test::expect;
 use model::append::RejectReason;
 use model::append::RejectReason::{DuplicateTimestamp, SeriesLimit, TooOld, UnknownRef};
-use model::frame::into_unordered;
+use model::frame::{into_unordered, with_out_of_order_window};
 use model::sample::{NORMAL_NAN_BITS, STALE_NAN_BITS};
 use model::{Histogram, MatchOp};
 
@@ -308,4 +308,24 @@ fn an_unordered_frame_continues_a_series_that_has_a_sample_in_the_future() {
     rig.crash();
     let found = rig.read(&[], TimeRange::new(BASE_MS + 1, future_ms - 1));
     assert_eq!(found[&up()].keys().copied().collect::<Vec<_>>(), times);
+}
+
+#[test]
+fn the_window_of_a_frame_applies_to_floats_and_histograms_also_in_a_replay() {
+    let (mut rig, window_ms) = (TestHead::new(), 30 * 60 * MINUTE_MS);
+    rig.write(&[(up(), BASE_MS + window_ms, 1)]);
+    let mut builder = FrameBuilder::default();
+    builder.start(&TenantId::anonymous());
+    let series = FrameRef::Known(rig.refs[&up()]);
+    let histogram: Histogram = "{{schema:0 count:1 sum:1 buckets:[1]}}".parse().unwrap();
+    for (float_ms, histogram_ms) in [(BASE_MS - 1, BASE_MS - 2), (BASE_MS, BASE_MS + 1)] {
+        builder.push(series, float_ms, 2.0);
+        builder.push_histogram(series, histogram_ms, None, &histogram).unwrap();
+    }
+    let frame = with_out_of_order_window(&builder.finish(), window_ms);
+    let mut command = Vec::new();
+    encode_frames([&frame[..]].into_iter(), &mut command);
+    assert_eq!(outcome(&rig.apply(command.clone())[0]), (2, 0, Some(TooOld)));
+    rig.crash();
+    assert_eq!(outcome(&rig.apply(command)[0]), (0, 2, Some(TooOld)));
 }

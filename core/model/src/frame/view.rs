@@ -6,7 +6,7 @@ use super::exemplars::{self, ExemplarRecord};
 use super::histograms::{self, HistogramRun};
 use super::refs::{self, Refs};
 use super::{
-    FLOATS, FrameError, HEADER_3_BYTES, HEADER_BYTES, MetadataRecord, RUN_BYTES, UNORDERED, VERSION,
+    FLOATS, FrameError, HEADER_3_BYTES, HEADER_BYTES, MetadataRecord, RUN_BYTES, OUT_OF_ORDER_WINDOW_MS, OWN_WINDOW, UNORDERED, VERSION,
 };
 
 /// A parsed frame: borrowed sections whose shape has been checked.
@@ -14,6 +14,7 @@ use super::{
 pub struct FrameView<'a> {
     tenant: &'a str,
     mode: u8,
+    window_ms: i64,
     n_series: u32,
     n_samples: usize,
     series: &'a [u8],
@@ -43,9 +44,16 @@ impl<'a> FrameView<'a> {
             version => return Err(FrameError::Version(version)),
         };
         let mode = header[1];
-        if mode > UNORDERED {
-            return Err(malformed("its mode is unknown"));
-        }
+        let window_ms = match mode {
+            0 | 1 => OUT_OF_ORDER_WINDOW_MS,
+            UNORDERED => i64::MAX,
+            OWN_WINDOW => {
+                let (sections, window) = rest.split_last_chunk().ok_or_else(cut)?;
+                rest = sections;
+                i64::from_le_bytes(*window)
+            }
+            _ => return Err(malformed("its mode is unknown")),
+        };
         let tenant_bytes = usize::from(u16::from_le_bytes([header[2], header[3]]));
         let (n_series, n_samples) = (u32_at(header, 4), u32_at(header, 8) as usize);
         let runs_bytes = |n: u32| (n as usize).saturating_mul(RUN_BYTES);
@@ -73,7 +81,7 @@ impl<'a> FrameView<'a> {
         let n_histograms = u32_at(newer, 4);
         let floats =
             Self { tenant, n_series, n_samples, series, refs, runs, values, ..Self::EMPTY };
-        let view = Self { mode, metadata, starts, n_histograms, histograms, exemplars, ..floats };
+        let view = Self { mode, window_ms, metadata, starts, n_histograms, histograms, exemplars, ..floats };
         view.check_sections().map_err(malformed)?;
         Ok(view)
     }
@@ -81,7 +89,7 @@ impl<'a> FrameView<'a> {
     /// A frame without anything.
     const EMPTY: Self = Self {
         tenant: "",
-        mode: 0,
+        mode: 0, window_ms: OUT_OF_ORDER_WINDOW_MS,
         n_series: 0,
         n_samples: 0,
         series: &[],
@@ -144,10 +152,10 @@ impl<'a> FrameView<'a> {
         self.mode == 1
     }
 
-    /// Whether its samples may be any time behind the newest one of their series.
+    /// How much older than the newest sample of their series its samples may be.
     #[must_use]
-    pub const fn is_unordered(&self) -> bool {
-        self.mode == UNORDERED
+    pub const fn out_of_order_window_ms(&self) -> i64 {
+        self.window_ms
     }
 
     /// The number of samples.

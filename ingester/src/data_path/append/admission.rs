@@ -27,6 +27,8 @@ pub(super) struct Admitted {
     pub(super) refused: Vec<Refused>,
     /// No sample that a sender has sent in it is older.
     pub(super) oldest_ms: TimestampMs,
+    /// Its tenant's `out_of_order_time_window`; 0 if that is not set.
+    pub(super) window_ms: i64,
 }
 
 /// What frames are judged by.
@@ -52,7 +54,7 @@ pub(super) fn admit(frame: Bytes, terms: &Terms<'_>) -> Result<Admitted, Failure
     view.check_histograms().map_err(|error| invalid(&error))?;
     if view.is_moved() {
         // It was admitted to another partition, and is neither more nor older than it was there.
-        return Ok(Admitted { frame, refused: Vec::new(), oldest_ms: TimestampMs::MAX });
+        return Ok(Admitted { frame, oldest_ms: TimestampMs::MAX, ..Admitted::default() });
     }
     let mut refused = Vec::new();
     let mut rest = None;
@@ -80,7 +82,8 @@ pub(super) fn admit(frame: Bytes, terms: &Terms<'_>) -> Result<Admitted, Failure
         refused.push(excess);
         kept = Some(fitting);
     }
-    Ok(Admitted { frame: kept.or(rest).unwrap_or(frame), refused, oldest_ms })
+    let window_ms = terms.room.limits.out_of_order_window_ms(&tenant);
+    Ok(Admitted { frame: kept.or(rest).unwrap_or(frame), refused, oldest_ms, window_ms })
 }
 
 pub(super) fn invalid(error: &impl ToString) -> Failure {

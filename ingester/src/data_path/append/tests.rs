@@ -87,7 +87,7 @@ impl Bench {
             }),
             retention: CurrentRetention::of(&Config::default()),
             archived: ArchiveLookup::of(&Config::default()),
-            unordered: UnorderedPermit::default(),
+            out_of_order: OutOfOrderPermits::default(),
             queue_bytes_max: 1 << 20,
         };
         let appender = Appender::new(parts, &tasks);

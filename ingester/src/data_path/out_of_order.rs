@@ -1,8 +1,8 @@
-//! Continues series that have a sample from a clock that was ahead.
+//! Widens the out-of-order window, which is measured from the newest sample of a series.
 //!
-//! The out-of-order window is measured from the newest sample of a series, so it would refuse all true samples until that
-//! time. While a partition has a sample that is ahead of its leader's clock, the leader therefore logs unordered frames
-//! ([`model::frame::into_unordered`]). Older replicas cannot read these, so the feature level is raised on first use.
+//! Apply reads no setting, so the leader puts a tenant's `out_of_order_time_window` into the frame. A sample from a clock that
+//! was ahead would exclude all true samples until its time, so a partition that has one logs unordered frames. Older replicas
+//! can read neither kind, so the feature level is raised on first use.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -24,9 +24,18 @@ const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
 /// Between later ones. During an upgrade, each asks all nodes for their levels.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Whether this node may log unordered frames. Clones are the same.
+/// Which kinds of frames this node may log. Clones are the same.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct UnorderedPermit {
+pub(crate) struct OutOfOrderPermits {
+    /// For [`model::frame::into_unordered`].
+    pub(crate) unordered: FramePermit,
+    /// For [`model::frame::with_out_of_order_window`].
+    pub(crate) own_window: FramePermit,
+}
+
+/// Whether this node may log one kind of frame.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct FramePermit {
     requested: Arc<Notify>,
     /// `None` until that is known.
     is_granted: watch::Sender<Option<bool>>,
@@ -37,7 +46,7 @@ pub(crate) fn is_ahead(head: &Head, now_ms: TimestampMs) -> bool {
     head.extent().newest_ms > now_ms.saturating_add(FUTURE_MS_MAX)
 }
 
-impl UnorderedPermit {
+impl FramePermit {
     /// Whether it may. Not while a node of the cluster is too old.
     ///
     /// # Errors
@@ -47,8 +56,7 @@ impl UnorderedPermit {
         let mut is_granted = self.is_granted.subscribe();
         let known = async { is_granted.wait_for(Option::is_some).await.ok().and_then(|it| *it) };
         tokio::time::timeout(timeout, known).await.ok().flatten().ok_or_else(|| {
-            let text = "the partition has samples from a clock that was ahead, and is waiting for the meta group; \
-                 retry";
+            let text = "the partition is waiting for the meta group to allow out-of-order samples; retry";
             Failure::new(FailureKind::Unavailable, "err-varve-no-leader", text.to_owned())
         })
     }
@@ -56,27 +64,38 @@ impl UnorderedPermit {
 
 /// Starts waiting for the first request.
 pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
-    let granting = grant(ingester.host().unordered.clone(), Arc::downgrade(ingester));
+    let OutOfOrderPermits { unordered, own_window } = ingester.host().out_of_order.clone();
+    let ingester = Arc::downgrade(ingester);
+    let granting = async move {
+        let after_clock_jump = async {
+            unordered.requested.notified().await;
+            warn!(
+                "some samples were stored while a clock was ahead; their partitions accept samples in any order"
+            );
+            grant(&unordered, level::READMISSION, &ingester).await;
+        };
+        let by_setting = async {
+            own_window.requested.notified().await;
+            grant(&own_window, level::REACH, &ingester).await;
+        };
+        futures::future::join(after_clock_jump, by_setting).await;
+    };
     let stopping = tasks.stopping();
-    tasks.spawn("clock-jump", async move {
+    tasks.spawn("out-of-order", async move {
         futures::future::select(std::pin::pin!(granting), std::pin::pin!(stopping)).await;
     });
 }
 
-async fn grant(permit: UnorderedPermit, ingester: Weak<Ingester>) {
-    permit.requested.notified().await;
-    warn!(
-        "some samples were stored while a clock was ahead; their partitions accept samples in any order"
-    );
+async fn grant(permit: &FramePermit, level: u32, ingester: &Weak<Ingester>) {
     for attempt in 1_u32.. {
         let Some(ingester) = ingester.upgrade() else { return };
-        let Err(reason) = level::begin(level::READMISSION, &ingester).await else {
+        let Err(reason) = level::begin(level, &ingester).await else {
             permit.is_granted.send_replace(Some(true));
             return;
         };
         drop(ingester);
         if attempt == ATTEMPTS {
-            warn!(%reason, "series with a sample in the future reject older samples for now");
+            warn!(%reason, "the out-of-order window stays at two hours for now");
             permit.is_granted.send_replace(Some(false));
         }
         tokio::time::sleep(if attempt < ATTEMPTS { ATTEMPT_INTERVAL } else { RETRY_INTERVAL })
