@@ -1,6 +1,6 @@
 //! A running node as commands ask it: over HTTP, by its address.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -13,7 +13,9 @@ use config::sections::client::HttpClient as ClientSettings;
 use config::values::HttpUrl;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use tokio::runtime::Handle;
 use tokio::time::Instant;
+use transfer::endpoint::HttpEndpoint;
 use url::form_urlencoded;
 
 /// An answer that is not there by then will not come.
@@ -69,6 +71,18 @@ impl Server {
     #[cfg(test)]
     pub(crate) fn at(url: &str) -> Self {
         Self { url: url.parse().expect("a test knows its URLs"), http_config_file: None }
+    }
+
+    /// The node as imports and exports use it. `runtime` needs worker threads.
+    ///
+    /// # Errors
+    /// As [`endpoint`].
+    pub(crate) fn endpoint(
+        &self,
+        tenant: Option<&str>,
+        runtime: &Handle,
+    ) -> anyhow::Result<HttpEndpoint> {
+        endpoint(&self.url, self.http_config_file.as_deref(), tenant, runtime)
     }
 
     /// The text at `path`.
@@ -163,6 +177,27 @@ impl Server {
         let runtime = runtime.context("failed to start the async runtime")?;
         runtime.block_on(send(&settings, request, shown, timeout))
     }
+}
+
+/// The server at `url`, with the client settings in `config_file`.
+///
+/// # Errors
+/// When the file or the tenant is invalid.
+pub(crate) fn endpoint(
+    url: &HttpUrl,
+    config_file: Option<&Path>,
+    tenant: Option<&str>,
+    runtime: &Handle,
+) -> anyhow::Result<HttpEndpoint> {
+    let settings = config_file.map(ClientSettings::read_file).transpose()?.unwrap_or_default();
+    let mut headers = HeaderMap::new();
+    if let Some(tenant) = tenant {
+        let value = tenant.parse().with_context(|| format!("invalid tenant {tenant:?}"))?;
+        headers.insert("x-scope-orgid", value);
+    }
+    let _entered = runtime.enter();
+    let client = HttpClient::new(&settings, &chassis::Context::system())?;
+    Ok(HttpEndpoint { url: url.clone(), headers, client, runtime: runtime.clone() })
 }
 
 #[expect(clippy::disallowed_methods, reason = "a command of its own, with nothing else to do")]

@@ -1,0 +1,5 @@
+//! The client side of import and export.
+
+pub mod endpoint;
+pub mod import;
+pub mod source;
