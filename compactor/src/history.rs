@@ -119,7 +119,13 @@ impl History {
             log: object.shipment.log,
             span: object.shipment.span,
         });
-        Some(MergePlan { number: self.next_number(), day, archived, inputs: inputs.collect() })
+        Some(MergePlan {
+            number: self.next_number(),
+            day,
+            archived,
+            inputs: inputs.collect(),
+            ..<_>::default()
+        })
     }
 }
 

@@ -135,6 +135,7 @@ impl Merger {
                     received: inputs.map(|input| (input.log, input.span)).collect(),
                     set_aside,
                     tables: self.tables_after(merge).await?,
+                    ..FinishedMerge::after(merge.history.newest())
                 };
                 return Ok(self.finish(finished).await?);
             }
@@ -343,10 +344,7 @@ impl Merger {
         let finished = FinishedMerge {
             number: merge.plan.number,
             day: merge.plan.day,
-            archived: merge.history.archived(),
-            received: Vec::new(),
-            set_aside: merge.history.set_aside(),
-            tables: merge.history.tables(),
+            ..FinishedMerge::after(merge.history.newest())
         };
         self.finish(finished).await
     }

@@ -9,6 +9,7 @@ mod tenant;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use archive::hand_over::FinishedMerge;
 use model::{Day, Failure, TenantId, Tier};
 use parking_lot::Mutex;
 
@@ -50,7 +51,8 @@ impl Upkeep {
     pub(crate) async fn clean_up(&self) -> Result<Option<Failure>, Failure> {
         let mut history = History::default();
         history.follow(&self.archive.merges).await?;
-        let inventory = Inventory::read(&self.archive, history.archived().min(self.today)).await?;
+        let latest = history.newest().map_or(Day::NONE, FinishedMerge::newest_day);
+        let inventory = Inventory::read(&self.archive, latest.min(self.today)).await?;
         let (archived, first) = (inventory.newest, inventory.first_within(self.config.bytes_max));
         let skipped = Mutex::default();
         let tenants = inventory.tenants().map(|tenant| TenantUpkeep {

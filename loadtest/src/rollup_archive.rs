@@ -143,8 +143,18 @@ fn rollup(series: u32, end_ms: i64) -> Rollup {
 /// New partitions read from this record that all days up to `archived` are in the archive.
 async fn record_merge(store: ArchiveStore, archived: Day) -> anyhow::Result<()> {
     let (merges, number, day) = (Merges::new(store), 1, archived);
-    merges.begin(MergePlan { number, day, archived, inputs: vec![] }).await?;
+    merges.begin(MergePlan { number, day, archived, ..<_>::default() }).await?;
     let (received, set_aside, tables) = (vec![], BTreeSet::new(), <_>::default());
-    merges.finish(FinishedMerge { number, day, archived, received, set_aside, tables }).await?;
+    merges
+        .finish(FinishedMerge {
+            number,
+            day,
+            archived,
+            received,
+            set_aside,
+            tables,
+            ..<_>::default()
+        })
+        .await?;
     Ok(())
 }

@@ -297,7 +297,7 @@ async fn empty_days_before_a_sample_from_a_wrong_clock_expire_nothing() {
     ship(std::slice::from_mut(&mut partition), &samples, &store).await;
     let number = merge_all(&store).await.last().unwrap().number + 1;
     let (merges, day) = (archive(&store).merges, Day(DAY.0 + 30));
-    merges.begin(MergePlan { number, day, archived: day, inputs: Vec::new() }).await.unwrap();
+    merges.begin(MergePlan { number, day, archived: day, ..<_>::default() }).await.unwrap();
     let (received, set_aside) = (Vec::new(), BTreeSet::new());
     merges
         .finish(FinishedMerge {
@@ -307,6 +307,7 @@ async fn empty_days_before_a_sample_from_a_wrong_clock_expire_nothing() {
             received,
             set_aside,
             tables: BTreeMap::new(),
+            ..<_>::default()
         })
         .await
         .unwrap();

@@ -54,8 +54,8 @@ impl Inventory {
 
     /// The same for the archive as it is now.
     pub(crate) async fn current(archive: &Archive) -> Result<Self, Failure> {
-        let archived = archive.merges.newest().await?.map_or(Day::NONE, |merge| merge.archived);
-        Self::read(archive, archived.min(Day::of(archive.clock.now_ms()))).await
+        let latest = archive.merges.newest().await?.map_or(Day::NONE, |merge| merge.newest_day());
+        Self::read(archive, latest.min(Day::of(archive.clock.now_ms()))).await
     }
 
     pub(crate) fn tenants(&self) -> impl Iterator<Item = &TenantId> {

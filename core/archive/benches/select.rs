@@ -66,14 +66,7 @@ async fn archive(clock: &Arc<dyn Clock>) -> ArchiveStore {
         transaction: None,
     };
     table.commit(&change).await.expect("nobody else writes");
-    let merge = FinishedMerge {
-        number: 1,
-        day,
-        archived: day,
-        received: Vec::new(),
-        set_aside: Default::default(),
-        tables: <_>::default(),
-    };
+    let merge = FinishedMerge { number: 1, day, archived: day, ..<_>::default() };
     Merges::new(store.clone()).finish(merge).await.expect("nobody else merges");
     store
 }

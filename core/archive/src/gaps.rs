@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use model::{Clock, Day, Failure, FailureKind, TenantId, Tier};
+use model::{Clock, Day, Failure, FailureKind, TenantId, Tier, TimestampMs};
 use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectStoreExt as _};
 
@@ -55,7 +55,9 @@ pub struct HandedOver {
     pub merge: u64,
     /// The newest day that has left a partition.
     pub left: Day,
-    /// The days that were merged more than once, each with the newest merge.
+    /// The newest imported or restored sample.
+    pub reach_ms: TimestampMs,
+    /// The days that were imported, restored or merged more than once, each with the newest merge.
     pub late_merges: BTreeMap<Day, u64>,
 }
 
@@ -75,7 +77,8 @@ impl HandedOver {
     pub fn gaps(&self, newest: Option<&FinishedMerge>) -> BTreeSet<ArchiveGap> {
         let (number, archived) = position(newest);
         // Newer days are among those that have left, or partitions ship them again as a whole.
-        let late = self.late_merges.range(..=archived).filter(|(_, merge)| **merge > number);
+        let last = archived.max(Day::of_newest(self.reach_ms));
+        let late = self.late_merges.range(..=last).filter(|(_, merge)| **merge > number);
         let late = ArchiveGap::of_days(None, &late.map(|(day, _)| *day).collect());
         late.into_iter().chain(ArchiveGap::between(archived, self.left)).collect()
     }
@@ -133,7 +136,9 @@ impl ArchiveGaps {
         // One more than was lost: running queriers look only for the merge after the newest one that they know.
         let (number, archived) = position(newest.as_ref());
         for _ in number..=number.max(handed_over.merge) {
-            let merge = empty_merge(newest, archived.max(handed_over.left));
+            let mut merge = FinishedMerge::after(newest.as_ref());
+            merge.archived = archived.max(handed_over.left);
+            merge.reach_ms = merge.reach_ms.max(handed_over.reach_ms);
             newest = Some(self.add(merge).await?);
         }
         Ok(gaps)
@@ -193,8 +198,7 @@ impl ArchiveGaps {
         let (mut records, mut lost) = (records.buffered(READS_MAX), BTreeSet::new());
         while let Some(record) = records.try_next().await? {
             let record = record.ok_or_else(|| replaced(tenant))?;
-            // A merge without shipments writes the same samples again.
-            let written = record.tables.get(tenant).filter(|_| !record.received.is_empty());
+            let written = record.tables.get(tenant).filter(|_| record.has_new_samples());
             // An older version did not record whose samples a merge had.
             let is_suspect = record.lacks_tables()
                 && !record.received.is_empty()
@@ -225,11 +229,10 @@ impl ArchiveGaps {
     /// When the store does not answer, a log is damaged, or a merge is under way.
     pub async fn accept(&self) -> Result<BTreeSet<ArchiveGap>, Failure> {
         let (newest, gaps) = (self.newest().await?, self.find().await?);
-        let (_, archived) = position(newest.as_ref());
         // The gaps of an older version's merges are found as long as one of these is the newest.
         let mut is_lowered =
             !gaps.is_empty() && newest.as_ref().is_some_and(FinishedMerge::lacks_tables);
-        let mut merge = empty_merge(newest, archived);
+        let mut merge = FinishedMerge::after(newest.as_ref());
         for (tenant, expected) in &mut merge.tables {
             for (expected, found) in expected.iter_mut().zip(self.table_merges(tenant).await?) {
                 is_lowered |= found < *expected;
@@ -259,7 +262,7 @@ impl ArchiveGaps {
     /// Begins and ends an empty merge. Returns how it has ended, since another process may do the same.
     async fn add(&self, merge: FinishedMerge) -> Result<FinishedMerge, Failure> {
         let FinishedMerge { number, day, archived, .. } = merge;
-        let plan = self.merges.begin(MergePlan { number, day, archived, inputs: vec![] }).await?;
+        let plan = self.merges.begin(MergePlan { number, day, archived, ..<_>::default() }).await?;
         if plan.day != Day::NONE {
             return Err(under_way(number));
         }
@@ -284,14 +287,6 @@ impl ArchiveGaps {
 /// The number of the newest merge, and the newest archived day.
 fn position(newest: Option<&FinishedMerge>) -> (u64, Day) {
     newest.map_or((0, Day::NONE), |merge| (merge.number, merge.archived))
-}
-
-/// The merge after `newest` that takes nothing.
-fn empty_merge(newest: Option<FinishedMerge>, archived: Day) -> FinishedMerge {
-    let (number, set_aside, tables) =
-        newest.map(|merge| (merge.number, merge.set_aside, merge.tables)).unwrap_or_default();
-    let (number, day, received) = (number + 1, Day::NONE, Vec::new());
-    FinishedMerge { number, day, archived, received, set_aside, tables }
 }
 
 fn merges_in(snapshots: &Snapshots) -> TableMerges {

@@ -16,6 +16,9 @@
 //! more, the querier reads the archive as well, and only after all partitions have answered. Whatever one of them had
 //! given up by then, the archive had before.
 //!
+//! **Imports and restores bypass the partitions.** Their merges raise [`FinishedMerge::reach_ms`], and a partition with
+//! that receipt has everything only after the reach (`docs/decisions/0054-reach.md`).
+//!
 //! Here are the decisions, as functions of what is known; who knows it, and who writes, are the ingester and the
 //! compactor. The store itself tells everybody what is closed and merged. What a partition's log itself decides is in [`model::closed_days`], since a head applies it.
 //! `docs/decisions/0021-hand-over.md` tells why, and `hand_over/tests.rs` tries it in random order.
@@ -25,8 +28,8 @@ mod shipment;
 mod time;
 
 pub use merge::{
-    FinishedMerge, MERGE_TRIES_MAX, MergePart, NextMerge, SET_ASIDE_MAX, TableMerges, next_merge,
-    set_aside_after,
+    FinishedMerge, ImportOutcome, MERGE_TRIES_MAX, MergePart, NextMerge, SET_ASIDE_MAX,
+    TableMerges, next_merge, set_aside_after,
 };
 pub use shipment::{PartitionLog, Shipment, shipments_due};
 pub use time::closed_before;

@@ -25,8 +25,8 @@ mod tests;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use model::Day;
 use model::closed_days::ClosedSpan;
+use model::{Day, TenantId};
 use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectStoreExt as _, PutMode};
 
@@ -63,6 +63,19 @@ pub struct MergePlan {
     pub archived: Day,
     /// What it takes, in the order in which values count.
     pub inputs: Vec<MergeInput>,
+    /// The imported days that it takes after these.
+    pub imports: Vec<ImportInput>,
+    /// The objects of a lost cluster that it takes. No partition gets a receipt for them.
+    pub recovered: Vec<Path>,
+}
+
+/// An imported day that a merge takes.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ImportInput {
+    /// Whose samples it has.
+    pub tenant: TenantId,
+    /// Identifies its source and options.
+    pub id: String,
 }
 
 /// An object of the inbox that a merge takes.
@@ -74,6 +87,21 @@ pub struct MergeInput {
     pub log: PartitionLog,
     /// Which samples of the day it has.
     pub span: ClosedSpan,
+}
+
+impl Default for MergePlan {
+    fn default() -> Self {
+        let (inputs, imports, recovered) = Default::default();
+        Self { number: 0, day: Day::NONE, archived: Day::NONE, inputs, imports, recovered }
+    }
+}
+
+impl MergePlan {
+    /// Whether it has any input. Otherwise it rewrites its day.
+    #[must_use]
+    pub fn takes_samples(&self) -> bool {
+        !(self.inputs.is_empty() && self.imports.is_empty() && self.recovered.is_empty())
+    }
 }
 
 impl Merges {

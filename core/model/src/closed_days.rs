@@ -16,6 +16,9 @@
 //! before the newest archived one then leave. Until the archive has all of a day, the partition is asked for that day,
 //! too.
 //!
+//! Imports and restores add samples to the archive that no partition has. Receipts carry the newest of their timestamps,
+//! the *reach*, and the partition is complete only after it.
+//!
 //! This is a part of a head's state: a function of the log's entries. Receipts tell what is a fact for good, so one
 //! that comes late, or twice, does no harm.
 
@@ -61,6 +64,8 @@ pub struct Receipt {
     pub spans: Vec<ClosedSpan>,
     /// Days up to this one leave the partition, as far as the archive has them.
     pub leaves: Day,
+    /// The newest sample that an import or a restore has added to the archive; [`TimestampMs::MIN`] without any.
+    pub reach_ms: TimestampMs,
 }
 
 /// A day of which a partition has closed samples.
@@ -89,6 +94,7 @@ pub struct ClosedDays {
     merge: u64,
     generation: u64,
     left: Day,
+    reach_ms: TimestampMs,
     /// By their first instant.
     kept: BTreeMap<TimestampMs, KeptWindow>,
     days: BTreeMap<Day, ClosedDay>,
@@ -162,6 +168,7 @@ impl ClosedDays {
         self.merge = self.merge.max(receipt.merge);
         self.generation = receipt.generation;
         self.left = self.left.max(receipt.leaves);
+        self.reach_ms = self.reach_ms.max(receipt.reach_ms);
         let left = self.left;
         self.days.retain(|day, closed| *day > left || !closed.is_received(*day));
     }
@@ -248,16 +255,37 @@ impl ClosedDays {
         self.generation
     }
 
-    /// The newest day that has left. For later ones the partition has everything, for this and older ones what the
-    /// archive may lack.
+    /// The newest day that has left. Of this and older ones, the partition has only what the archive may lack.
     #[must_use]
     pub const fn left(&self) -> Day {
         self.left
     }
 
+    /// The highest [`Receipt::reach_ms`].
+    #[must_use]
+    pub const fn reach_ms(&self) -> TimestampMs {
+        self.reach_ms
+    }
+
+    /// From this instant on, the archive has no sample that the partition lacks.
+    #[must_use]
+    pub fn complete_since_ms(&self) -> TimestampMs {
+        match self.left.end_ms().max(self.reach_ms) {
+            TimestampMs::MIN => TimestampMs::MIN,
+            last_ms => last_ms.saturating_add(1),
+        }
+    }
+
     /// The days that it has closed samples of, ascending.
     pub fn iter(&self) -> impl Iterator<Item = (Day, ClosedDay)> {
         self.days.iter().map(|(day, closed)| (*day, *closed))
+    }
+}
+
+impl Default for Receipt {
+    fn default() -> Self {
+        let (day, leaves, reach_ms) = (Day::NONE, Day::NONE, TimestampMs::MIN);
+        Self { merge: 0, generation: 0, day, spans: Vec::new(), leaves, reach_ms }
     }
 }
 
@@ -268,6 +296,7 @@ impl Default for ClosedDays {
             merge: 0,
             generation: 0,
             left: Day::NONE,
+            reach_ms: TimestampMs::MIN,
             kept: BTreeMap::new(),
             days: BTreeMap::new(),
         }

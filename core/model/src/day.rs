@@ -34,6 +34,12 @@ impl Day {
         Self(t.saturating_sub(1).div_euclid(DAY_MS))
     }
 
+    /// As [`Day::of`], where [`TimestampMs::MIN`] stands for no sample.
+    #[must_use]
+    pub const fn of_newest(t: TimestampMs) -> Self {
+        if t == TimestampMs::MIN { Self::NONE } else { Self::of(t) }
+    }
+
     /// Its last instant, which is midnight.
     #[must_use]
     pub const fn end_ms(self) -> TimestampMs {

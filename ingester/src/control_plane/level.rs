@@ -13,6 +13,7 @@
 //! | 9 | eviction: `seal pages` in the logs of partitions |
 //! | 10 | readmission: `readmit` and unordered frames in the logs of partitions. Reuse of refs: its steps, frames with their generations, and `RaiseGenerationFrom` |
 //! | 11 | blocks in the state store, and so in snapshots |
+//! | 12 | imports and restores: receipts with a reach in the logs of partitions, and merge records of format 2 |
 //!
 //! Nodes are upgraded one after the other. A replica that does not know a command skips it, and has another state
 //! than the others from then on. So whatever needs a level is refused until every node has it. Each tells its own
@@ -61,8 +62,10 @@ pub(crate) const READMISSION: u32 = 10;
 pub(crate) const REF_REUSE: u32 = 10;
 /// Replicas can store blocks. An older version would not find their samples.
 pub(crate) const BLOCKS: u32 = 11;
+/// The archive can have samples that no partition has shipped.
+pub(crate) const REACH: u32 = 12;
 /// What this version knows.
-pub(crate) const NEWEST: u32 = BLOCKS;
+pub(crate) const NEWEST: u32 = REACH;
 
 /// After a failure to store the level.
 const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(5);

@@ -225,7 +225,14 @@ mod tests {
         let spans = vec![ClosedSpan { from: Closing::NONE, to: last }];
         for (day, leaves, expected_day) in [(8, 8, 2), (9, 9, 2), (2, 9, 7)] {
             let (day, leaves, spans) = (Day(day), Day(leaves), spans.clone());
-            closed.receive(&Receipt { merge: 1, generation: 1, day, spans, leaves });
+            closed.receive(&Receipt {
+                merge: 1,
+                generation: 1,
+                day,
+                spans,
+                leaves,
+                ..<_>::default()
+            });
             assert_eq!(cut_beside_archive(&closed, limits), expected_day * DAY_MS, "{day:?}");
         }
         closed.note(12, 4 * DAY_MS + 1);

@@ -110,17 +110,10 @@ pub(super) async fn write(
 /// Notes a merge after which the archive has all days up to `archived`.
 async fn record(store: &ArchiveStore, number: u64, archived: Day) -> anyhow::Result<()> {
     let (merges, day) = (Merges::new(store.clone()), archived);
-    merges.begin(MergePlan { number, day, archived, inputs: vec![] }).await?;
+    merges.begin(MergePlan { number, day, archived, ..<_>::default() }).await?;
     let (received, set_aside) = (vec![], BTreeSet::new());
     merges
-        .finish(FinishedMerge {
-            number,
-            day,
-            archived,
-            received,
-            set_aside,
-            tables: <_>::default(),
-        })
+        .finish(FinishedMerge { number, day, archived, received, set_aside, ..<_>::default() })
         .await?;
     Ok(())
 }

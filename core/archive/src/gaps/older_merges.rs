@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use model::{Day, Failure, TenantId, Tier};
 
-use super::{ArchiveGap, ArchiveGaps, Snapshots, empty_merge, merges_in};
+use super::{ArchiveGap, ArchiveGaps, Snapshots, merges_in};
 use crate::hand_over::FinishedMerge;
 use crate::inbox::Inbox;
 use crate::tables::days::days_of;
@@ -29,7 +29,7 @@ impl ArchiveGaps {
         if !gaps.is_empty() {
             self.record(&gaps).await?;
             // Running queriers list the gaps when they see a new merge.
-            self.add(empty_merge(Some(newest.clone()), newest.archived)).await?;
+            self.add(FinishedMerge::after(Some(newest))).await?;
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ async fn archive(days: &[i64]) -> ArchiveGaps {
     let gaps = ArchiveGaps::new(empty_archive(), Arc::new(ManualClock::new(0)));
     let mut newest = None;
     for day in days.iter().copied().map(Day) {
-        let merge = FinishedMerge { day, ..empty_merge(newest, day) };
+        let merge = FinishedMerge { day, archived: day, ..FinishedMerge::after(newest.as_ref()) };
         newest = Some(gaps.merges.finish(merge).await.unwrap());
     }
     gaps
@@ -22,7 +22,7 @@ async fn archive(days: &[i64]) -> ArchiveGaps {
 
 fn handed_over(merge: u64, left: i64, late_merges: &[(i64, u64)]) -> HandedOver {
     let late_merges = late_merges.iter().map(|(day, merge)| (Day(*day), *merge)).collect();
-    HandedOver { merge, left: Day(left), late_merges }
+    HandedOver { merge, left: Day(left), reach_ms: TimestampMs::MIN, late_merges }
 }
 
 #[tokio::test]
@@ -52,7 +52,7 @@ async fn exactly_the_days_of_lost_merges_are_recorded_and_their_numbers_are_not_
 #[tokio::test]
 async fn a_merge_that_is_under_way_ends_first_and_the_gap_is_recorded_meanwhile() {
     let gaps = archive(&[10]).await;
-    let plan = MergePlan { number: 2, day: Day(11), archived: Day(11), inputs: Vec::new() };
+    let plan = MergePlan { number: 2, day: Day(11), archived: Day(11), ..<_>::default() };
     gaps.merges.begin(plan).await.unwrap();
     let failure = gaps.catch_up(&handed_over(5, 13, &[])).await.unwrap_err();
     assert_eq!(failure.id, "err-varve-archive-conflict");

@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::closed_days::{ClosedSpan, Closing, Receipt};
 use model::shard::SLOT_COUNT;
-use model::{Day, SlotSet, TenantId};
+use model::{Day, SlotSet, TenantId, TimestampMs};
+use object_store::path::Path;
 
 use super::shipment::{PartitionLog, Shipment};
 
@@ -48,7 +49,7 @@ pub struct FinishedMerge {
     pub number: u64,
     /// Which day it has merged.
     pub day: Day,
-    /// The newest day that the archive has after it.
+    /// The newest day that partitions have handed over. Imports and restores never change it.
     pub archived: Day,
     /// What the archive has by it; nothing if it had to be given up.
     pub received: Vec<(PartitionLog, ClosedSpan)>,
@@ -58,6 +59,31 @@ pub struct FinishedMerge {
     /// What the tables have after it. A table whose log has less has lost commits. Empty if an older version has ended
     /// the merge.
     pub tables: BTreeMap<TenantId, TableMerges>,
+    /// The newest sample that any import or restore has added; [`TimestampMs::MIN`] without any. It never falls.
+    pub reach_ms: TimestampMs,
+    /// The id of the cluster that has last restored the archive.
+    pub owner: Option<String>,
+    /// Whether a restore has samples left to merge.
+    pub is_restoring: bool,
+    /// The imported days that this merge has taken.
+    pub imported: Vec<ImportOutcome>,
+    /// The objects of a lost cluster that this merge has taken.
+    pub recovered: Vec<Path>,
+}
+
+/// The result of merging an imported day.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImportOutcome {
+    /// Whose samples it has.
+    pub tenant: TenantId,
+    /// As in [`crate::merges::ImportInput`].
+    pub id: String,
+    /// Samples that were added.
+    pub taken: u64,
+    /// Samples that were left out.
+    pub dropped: u64,
+    /// Why it was rejected.
+    pub error: Option<String>,
 }
 
 /// The newest merge in the log of each table of a tenant, 0 without any, in the order of
@@ -158,7 +184,46 @@ impl Shipment {
     }
 }
 
+impl Default for FinishedMerge {
+    /// The state before the first merge.
+    fn default() -> Self {
+        Self {
+            number: 0,
+            day: Day::NONE,
+            archived: Day::NONE,
+            received: Vec::new(),
+            set_aside: BTreeSet::new(),
+            tables: BTreeMap::new(),
+            reach_ms: TimestampMs::MIN,
+            owner: None,
+            is_restoring: false,
+            imported: Vec::new(),
+            recovered: Vec::new(),
+        }
+    }
+}
+
 impl FinishedMerge {
+    /// The merge after `newest` that takes nothing. Every record starts from this, because readers look only at the newest.
+    #[must_use]
+    pub fn after(newest: Option<&Self>) -> Self {
+        let newest = newest.cloned().unwrap_or_default();
+        let (received, imported, recovered) = Default::default();
+        Self { number: newest.number + 1, day: Day::NONE, received, imported, recovered, ..newest }
+    }
+
+    /// The newest day that queries read, and from which retention counts.
+    #[must_use]
+    pub fn newest_day(&self) -> Day {
+        self.archived.max(Day::of_newest(self.reach_ms))
+    }
+
+    /// Whether it may have added samples, instead of only rewriting a day.
+    #[must_use]
+    pub fn has_new_samples(&self) -> bool {
+        !(self.received.is_empty() && self.imported.is_empty() && self.recovered.is_empty())
+    }
+
     /// Whether it has merged a day without recording [`Self::tables`], as older versions do.
     #[must_use]
     pub fn lacks_tables(&self) -> bool {
@@ -175,6 +240,7 @@ impl FinishedMerge {
             day: self.day,
             spans: own.map(|(_, span)| *span).collect(),
             leaves: self.archived.previous(),
+            reach_ms: self.reach_ms,
         }
     }
 }

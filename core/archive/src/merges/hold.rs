@@ -111,14 +111,13 @@ mod tests {
     }
 
     fn plan(number: u64) -> MergePlan {
-        MergePlan { number, day: Day(3), archived: Day(3), inputs: Vec::new() }
+        MergePlan { number, day: Day(3), archived: Day(3), ..<_>::default() }
     }
 
     async fn finish(merges: &Merges, number: u64) {
         let (received, set_aside) = (Vec::new(), <_>::default());
         let (day, archived) = (Day(3), Day(3));
-        let merge =
-            FinishedMerge { number, day, archived, received, set_aside, tables: <_>::default() };
+        let merge = FinishedMerge { number, day, archived, received, set_aside, ..<_>::default() };
         merges.finish(merge).await.unwrap();
     }
 

@@ -8,13 +8,16 @@ use object_store::path::Path;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{MergeInput, MergePlan};
+use super::{ImportInput, MergeInput, MergePlan};
 use crate::error::ArchiveError;
-use crate::hand_over::{FinishedMerge, PartitionLog, TableMerges};
+use crate::hand_over::{FinishedMerge, ImportOutcome, PartitionLog, TableMerges};
 use crate::{checksum, sealed_json};
 
-/// The version of records that is written, and the newest that is read.
-const FORMAT: u32 = 1;
+/// The format of records that all versions read.
+const FIRST_FORMAT: u32 = 1;
+
+/// The newest format, for imports and restores. Older versions would ignore their keys, but reject a newer format.
+const FORMAT: u32 = 2;
 
 /// What a merge leaves in the store.
 pub(super) trait Record: Sized + Send + Sync {
@@ -26,6 +29,8 @@ pub(super) trait Record: Sized + Send + Sync {
 
     fn number(&self) -> u64;
 
+    fn uses_format_2(&self) -> bool;
+
     fn to_json(&self) -> Self::Json;
 
     /// `None` if a value is none of ours.
@@ -36,7 +41,7 @@ pub(super) trait Record: Sized + Send + Sync {
 
     /// The bytes of its object.
     fn encode(&self, path: &Path) -> Result<Vec<u8>, ArchiveError> {
-        encode(path, self.to_json())
+        encode(path, if self.uses_format_2() { FORMAT } else { FIRST_FORMAT }, self.to_json())
     }
 
     fn decode(path: &Path, object: &[u8]) -> Result<Self, ArchiveError> {
@@ -60,14 +65,14 @@ pub(super) struct Hold {
     pub(super) version: u64,
 }
 
-fn encode(path: &Path, merge: impl Serialize) -> Result<Vec<u8>, ArchiveError> {
-    let object = Object { format: FORMAT, merge, checksum: checksum::UNSEALED.to_owned() };
+fn encode(path: &Path, format: u32, merge: impl Serialize) -> Result<Vec<u8>, ArchiveError> {
+    let object = Object { format, merge, checksum: checksum::UNSEALED.to_owned() };
     sealed_json::encode(path, &object)
 }
 
 impl Hold {
     pub(super) fn encode(&self, path: &Path) -> Result<Vec<u8>, ArchiveError> {
-        encode(path, self)
+        encode(path, FIRST_FORMAT, self)
     }
 
     /// `None` if `object` is the record of a merge.
@@ -90,6 +95,26 @@ pub(super) struct PlanJson {
     day: String,
     archived: String,
     inputs: Vec<InputJson>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    imports: Vec<ImportJson>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    recovered: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct ImportJson {
+    tenant: String,
+    id: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct OutcomeJson {
+    tenant: String,
+    id: String,
+    taken: u64,
+    dropped: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -108,6 +133,16 @@ pub(super) struct FinishedJson {
     set_aside: Vec<(String, String)>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     tables: BTreeMap<String, TableMerges>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    reach_ms: Option<TimestampMs>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    owner: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    restoring: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    imported: Vec<OutcomeJson>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    recovered: Vec<String>,
 }
 
 /// Which samples of a partition.
@@ -135,6 +170,32 @@ impl SpanJson {
     }
 }
 
+impl ImportJson {
+    fn new(input: &ImportInput) -> Self {
+        Self { tenant: input.tenant.to_string(), id: input.id.clone() }
+    }
+
+    fn read(self) -> Option<ImportInput> {
+        Some(ImportInput { tenant: TenantId::new(&self.tenant).ok()?, id: self.id })
+    }
+}
+
+impl OutcomeJson {
+    fn new(outcome: &ImportOutcome) -> Self {
+        let ImportOutcome { tenant, id, taken, dropped, error } = outcome.clone();
+        Self { tenant: tenant.to_string(), id, taken, dropped, error }
+    }
+
+    fn read(self) -> Option<ImportOutcome> {
+        let Self { tenant, id, taken, dropped, error } = self;
+        Some(ImportOutcome { tenant: TenantId::new(&tenant).ok()?, id, taken, dropped, error })
+    }
+}
+
+fn read_paths(paths: Vec<String>) -> Option<Vec<Path>> {
+    paths.into_iter().map(|path| Path::parse(path).ok()).collect()
+}
+
 impl Record for MergePlan {
     const EXTENSION: &str = "json";
     type Json = PlanJson;
@@ -147,6 +208,10 @@ impl Record for MergePlan {
         ArchiveError::Moving { to: hold.moves_to }
     }
 
+    fn uses_format_2(&self) -> bool {
+        !self.imports.is_empty() || !self.recovered.is_empty()
+    }
+
     fn to_json(&self) -> PlanJson {
         let input = |input: &MergeInput| InputJson {
             path: input.path.to_string(),
@@ -157,6 +222,8 @@ impl Record for MergePlan {
             day: self.day.to_string(),
             archived: self.archived.to_string(),
             inputs: self.inputs.iter().map(input).collect(),
+            imports: self.imports.iter().map(ImportJson::new).collect(),
+            recovered: self.recovered.iter().map(ToString::to_string).collect(),
         }
     }
 
@@ -170,6 +237,8 @@ impl Record for MergePlan {
             day: Day::parse(&json.day)?,
             archived: Day::parse(&json.archived)?,
             inputs: json.inputs.into_iter().map(input).collect::<Option<_>>()?,
+            imports: json.imports.into_iter().map(ImportJson::read).collect::<Option<_>>()?,
+            recovered: read_paths(json.recovered)?,
         })
     }
 }
@@ -186,6 +255,14 @@ impl Record for FinishedMerge {
         ArchiveError::Moved { to: hold.moves_to }
     }
 
+    fn uses_format_2(&self) -> bool {
+        self.reach_ms > TimestampMs::MIN
+            || self.owner.is_some()
+            || self.is_restoring
+            || !self.imported.is_empty()
+            || !self.recovered.is_empty()
+    }
+
     fn to_json(&self) -> FinishedJson {
         let aside = self.set_aside.iter();
         FinishedJson {
@@ -195,6 +272,11 @@ impl Record for FinishedMerge {
             received: self.received.iter().map(|(log, span)| SpanJson::new(*log, *span)).collect(),
             set_aside: aside.map(|(tenant, day)| (tenant.to_string(), day.to_string())).collect(),
             tables: self.tables.iter().map(|(tenant, of)| (tenant.to_string(), *of)).collect(),
+            reach_ms: (self.reach_ms > TimestampMs::MIN).then_some(self.reach_ms),
+            owner: self.owner.clone(),
+            restoring: self.is_restoring,
+            imported: self.imported.iter().map(OutcomeJson::new).collect(),
+            recovered: self.recovered.iter().map(ToString::to_string).collect(),
         }
     }
 
@@ -211,6 +293,11 @@ impl Record for FinishedMerge {
             received: json.received.into_iter().map(SpanJson::read).collect(),
             set_aside: aside.collect::<Option<BTreeSet<_>>>()?,
             tables: tables.collect::<Option<_>>()?,
+            reach_ms: json.reach_ms.unwrap_or(TimestampMs::MIN),
+            owner: json.owner,
+            is_restoring: json.restoring,
+            imported: json.imported.into_iter().map(OutcomeJson::read).collect::<Option<_>>()?,
+            recovered: read_paths(json.recovered)?,
         })
     }
 }

@@ -29,7 +29,7 @@ fn finished(number: u64) -> FinishedMerge {
         archived: Day(20_779),
         received: vec![span()],
         set_aside: BTreeSet::from([aside]),
-        tables: <_>::default(),
+        ..<_>::default()
     }
 }
 
@@ -37,7 +37,7 @@ fn plan(number: u64) -> MergePlan {
     let (log, span) = span();
     let path = Path::from("inbox/2026-11-22/a.parquet");
     let inputs = vec![MergeInput { path, log, span }];
-    MergePlan { number, day: Day(20_779), archived: Day::NONE, inputs }
+    MergePlan { number, day: Day(20_779), archived: Day::NONE, inputs, ..<_>::default() }
 }
 
 #[tokio::test]
@@ -90,7 +90,7 @@ async fn records_have_the_form_that_the_manual_describes() {
     let id = "00000000-0000-4000-8000-000000000000";
     let input = format!("inbox/{day}/17_1_0_none_90_1795392000000_none_0-32767_{id}.parquet");
     let input = MergeInput { path: Path::from(input), log: first.0, span: first.1 };
-    let plan = MergePlan { number: 7, day, archived: day, inputs: vec![input] };
+    let plan = MergePlan { number: 7, day, archived: day, inputs: vec![input], ..<_>::default() };
     let received = vec![first, second];
     let aside = BTreeSet::from([(TenantId::new("a!-_.*'()").unwrap(), day.previous())]);
     let finished = FinishedMerge {
@@ -99,7 +99,7 @@ async fn records_have_the_form_that_the_manual_describes() {
         archived: day,
         received,
         set_aside: aside,
-        tables: <_>::default(),
+        ..<_>::default()
     };
 
     let (merges, objects) = merges();

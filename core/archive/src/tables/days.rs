@@ -25,6 +25,9 @@ const KEPT_TAG: &str = "varve.kept";
 /// The log's tag for the series of which a file has distributions, as sets of matchers; absent if there are none.
 const DISTRIBUTIONS_TAG: &str = "varve.distributions";
 
+/// The log's tag for the days of which a file has rollups with estimated values; absent if there are none.
+const ESTIMATED_TAG: &str = "varve.estimated";
+
 /// A version of a day's samples.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DayVersion(u32);
@@ -38,6 +41,8 @@ pub struct TableDay {
     pub kept: Option<Vec<Vec<Matcher>>>,
     /// Whoever satisfies all matchers of one of these sets has distributions beside its rollups.
     pub distributions: Vec<Vec<Matcher>>,
+    /// Whether some of its rollups were imported from aggregates, which lack timestamps, changes and resets.
+    pub is_estimated: bool,
 }
 
 /// The days that some files of a table have. Of each day all files have to be among them, ordered by path: the first one has
@@ -83,6 +88,14 @@ pub(crate) fn set_distributions(file: &mut DataFile, series: &[Vec<Matcher>]) {
     }
 }
 
+/// Notes in the log's entry for a file which of its days are [estimated](TableDay::is_estimated).
+pub fn set_estimated(file: &mut DataFile, days: impl IntoIterator<Item = Day>) {
+    let days: Vec<String> = days.into_iter().map(|day| day.to_string()).collect();
+    if !days.is_empty() {
+        file.tags.insert(ESTIMATED_TAG.to_owned(), days.join(" "));
+    }
+}
+
 fn write_matchers(sets: &[Vec<Matcher>]) -> String {
     let matcher = |it: &Matcher| json!([it.name(), it.op().symbol(), it.value()]);
     let sets = sets.iter().map(|set| set.iter().map(matcher).collect::<Vec<_>>());
@@ -125,6 +138,7 @@ impl TableDay {
         let mut versions = files.iter().flat_map(|file| days_of_file(file));
         let version = versions.find_map(|(other, version)| version.filter(|_| other == day));
         let sets = |tag| files.iter().find_map(|file| file.tags.get(tag));
+        let mut estimated = files.iter().filter_map(|file| file.tags.get(ESTIMATED_TAG));
         Self {
             version: version.unwrap_or_else(|| DayVersion::of(files.iter().copied())),
             // Of a text that cannot be read, nobody knows which series there are.
@@ -132,6 +146,7 @@ impl TableDay {
             distributions: sets(DISTRIBUTIONS_TAG)
                 .and_then(|text| read_matchers(text))
                 .unwrap_or_default(),
+            is_estimated: estimated.any(|days| days.contains(&day.to_string())),
         }
     }
 
@@ -215,10 +230,13 @@ mod tests {
         let distributions = vec![vec![matcher("__name__", MatchOp::Regex, "latency.*")]];
         set_distributions(&mut file, &distributions);
         assert_eq!(file.tags[DISTRIBUTIONS_TAG], r#"[[["__name__","=~","latency.*"]]]"#);
+        set_estimated(&mut file, [Day(1)]);
+        assert_eq!(file.tags[ESTIMATED_TAG], "1970-01-02");
         let day = |version| TableDay {
             version,
             kept: Some(kept.clone()),
             distributions: distributions.clone(),
+            is_estimated: version == DayVersion(0xabc),
         };
         let named = |name| [Matcher::equal("__name__", name), Matcher::equal("job", "a")];
         assert!(day(DayVersion(1)).has_distributions(&named("latency_seconds")));

@@ -64,7 +64,14 @@ mod tests {
         let mut rig = TestHead::new();
         for (merge, day, leaves) in [(1, 10, 9), (2, 11, 10), (3, 7, 10), (4, 11, 10), (5, 7, 10)] {
             let (day, leaves, spans) = (Day(day), Day(leaves), Vec::new());
-            rig.apply(encode_receipt(&Receipt { merge, generation: 1, day, spans, leaves }));
+            rig.apply(encode_receipt(&Receipt {
+                merge,
+                generation: 1,
+                day,
+                spans,
+                leaves,
+                ..<_>::default()
+            }));
         }
         let expected = BTreeMap::from([(Day(7), 5), (Day(11), 4)]);
         assert_eq!(rig.head.late_merges(), expected);

@@ -199,7 +199,14 @@ fn a_block_has_no_chunks_from_both_sides_of_a_closing() {
     let before = shipments();
     assert_eq!((rig.compact(), shipments()), (30, before));
     spans.truncate(1);
-    rig.apply(encode_receipt(&Receipt { merge: 1, generation: 1, day, spans, leaves: day }));
+    rig.apply(encode_receipt(&Receipt {
+        merge: 1,
+        generation: 1,
+        day,
+        spans,
+        leaves: day,
+        ..<_>::default()
+    }));
     rig.checkpoint();
     rig.head.delete_unseen_chunks().unwrap();
     assert_eq!(rig.read(&[], TimeRange::ALL), by_series(scrapes([0], 510..530)));

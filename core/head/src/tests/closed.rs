@@ -228,7 +228,14 @@ impl World {
 
     fn receive(&mut self, shipment: Option<(Day, ClosedSpan)>, leaves: Day) {
         let (day, spans) = shipment.map_or((Day::NONE, vec![]), |(day, span)| (day, vec![span]));
-        self.rig.apply(encode_receipt(&Receipt { merge: 1, generation: 1, day, spans, leaves }));
+        self.rig.apply(encode_receipt(&Receipt {
+            merge: 1,
+            generation: 1,
+            day,
+            spans,
+            leaves,
+            ..<_>::default()
+        }));
         let (days, now) = (self.rig.head.closed().days, select(&self.rig.head, TimeRange::ALL));
         self.came.retain(|(labels, t), (entry, closed_by)| {
             let leaving = days.leaving(window_start_ms(*t));
@@ -329,7 +336,14 @@ pub(super) fn receive_all_of(rig: &mut TestHead, leaves: Day) {
     let spans = vec![ClosedSpan { from: Closing::NONE, to: rig.head.closed().days.last() }];
     for day in [leaves.previous(), leaves] {
         let spans = spans.clone();
-        rig.apply(encode_receipt(&Receipt { merge: 1, generation: 2, day, spans, leaves }));
+        rig.apply(encode_receipt(&Receipt {
+            merge: 1,
+            generation: 2,
+            day,
+            spans,
+            leaves,
+            ..<_>::default()
+        }));
     }
 }
 

@@ -4,7 +4,7 @@
 //!  closing        entry u64 │ before_ms i64
 //!  receipt        merge u64 │ generation u64 │ day i64 │ leaves i64 │ { from, to: a closing each } …
 //!  closed days    last closing │ merge u64 │ generation u64 │ left i64 │ windows u32 │ { start i64 │ left │ series } …
-//!                 { day i64 │ changed u64 │ received } …
+//!                 { day i64 │ changed u64 │ received } … │ reach i64, if there is one
 //!  series         count u32 │ { ref u32 } …
 //! ```
 
@@ -12,6 +12,7 @@ use super::{ClosedDay, ClosedDays, ClosedSpan, Closing, KeptWindow, Receipt};
 use crate::codec::{CodecError, FieldReader};
 use crate::day::Day;
 use crate::series::SeriesRef;
+use crate::time::TimestampMs;
 
 impl Closing {
     fn encode(self, out: &mut Vec<u8>) {
@@ -25,7 +26,7 @@ impl Closing {
 }
 
 impl Receipt {
-    /// Appends it to `out`.
+    /// Appends it to `out`, without the reach, for which the log has another command.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.merge.to_le_bytes());
         out.extend_from_slice(&self.generation.to_le_bytes());
@@ -48,7 +49,7 @@ impl Receipt {
         while !fields.0.is_empty() {
             spans.push(ClosedSpan { from: Closing::decode(fields)?, to: Closing::decode(fields)? });
         }
-        Ok(Self { merge, generation, day, spans, leaves })
+        Ok(Self { merge, generation, day, spans, leaves, ..Self::default() })
     }
 }
 
@@ -71,6 +72,9 @@ impl ClosedDays {
             out.extend_from_slice(&changed.to_le_bytes());
             received.encode(out);
         }
+        if self.reach_ms > TimestampMs::MIN {
+            out.extend_from_slice(&self.reach_ms.to_le_bytes());
+        }
     }
 
     /// Reads them back, up to the end of the fields.
@@ -87,10 +91,13 @@ impl ClosedDays {
             let series = series.collect::<Result<_, _>>()?;
             closed.kept.insert(start_ms, KeptWindow { left, series });
         }
-        while !fields.0.is_empty() {
+        while fields.0.len() > size_of::<TimestampMs>() {
             let (day, changed) = (Day(signed(fields)?), fields.u64()?);
             let received = Closing::decode(fields)?;
             closed.days.insert(day, ClosedDay { changed, received });
+        }
+        if !fields.0.is_empty() {
+            closed.reach_ms = signed(fields)?;
         }
         Ok(closed)
     }

@@ -12,7 +12,7 @@ use archive::merges::Merges;
 use archive::store::ArchiveStore;
 use chassis::jitter;
 use chassis::problems::ProblemKind;
-use model::{Day, Failure, FailureKind};
+use model::{Day, Failure, FailureKind, TimestampMs};
 use tokio::time::Instant;
 use tracing::{debug, error, info};
 
@@ -42,12 +42,18 @@ struct Audit<'a> {
 impl Ingester {
     /// What the archive has had, according to the receipts of this node's partitions.
     pub(crate) fn handed_over(&self) -> HandedOver {
-        let mut known = HandedOver { merge: 0, left: Day::NONE, late_merges: <_>::default() };
+        let mut known = HandedOver {
+            merge: 0,
+            left: Day::NONE,
+            reach_ms: TimestampMs::MIN,
+            late_merges: <_>::default(),
+        };
         for local in self.partitions() {
             let head = local.group.machine();
             let closed = head.closed().days;
             known.merge = known.merge.max(closed.merge());
             known.left = known.left.max(closed.left());
+            known.reach_ms = known.reach_ms.max(closed.reach_ms());
             for (day, merge) in head.late_merges() {
                 let newest = known.late_merges.entry(day).or_default();
                 *newest = merge.max(*newest);

@@ -94,7 +94,14 @@ impl ArchiveState {
     /// archive is asked, too.
     pub(super) fn receipt_anew(&self, generation: u64) -> Receipt {
         let merge = self.newest.as_ref().map_or(0, |merge| merge.number);
-        Receipt { merge, generation, day: Day::NONE, spans: Vec::new(), leaves: self.archived() }
+        Receipt {
+            merge,
+            generation,
+            day: Day::NONE,
+            spans: Vec::new(),
+            leaves: self.archived(),
+            ..<_>::default()
+        }
     }
 
     /// What the inbox has from a log that knows the merges up to `merge`, but for what these have taken.
@@ -139,10 +146,9 @@ mod tests {
 
     async fn finish(merges: &Merges, number: u64) {
         let (day, archived) = (Day(0), Day(0));
-        merges.begin(MergePlan { number, day, archived, inputs: Vec::new() }).await.unwrap();
+        merges.begin(MergePlan { number, day, archived, ..<_>::default() }).await.unwrap();
         let (received, set_aside) = (Vec::new(), Default::default());
-        let merge =
-            FinishedMerge { number, day, archived, received, set_aside, tables: <_>::default() };
+        let merge = FinishedMerge { number, day, archived, received, set_aside, ..<_>::default() };
         merges.finish(merge).await.unwrap();
     }
 

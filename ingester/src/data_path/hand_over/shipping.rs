@@ -115,7 +115,8 @@ pub(super) async fn ship(
         let Shipment { log: PartitionLog { generation, .. }, day, span, .. } = object.shipment;
         let closed = local.group.machine().closed().days;
         let (merge, spans, leaves) = (closed.merge(), vec![span], closed.left());
-        let early = encode_receipt(&Receipt { merge, generation, day, spans, leaves });
+        let early =
+            encode_receipt(&Receipt { merge, generation, day, spans, leaves, ..<_>::default() });
         local.group.execute(early.into()).await?;
     }
     Ok(Some(object))

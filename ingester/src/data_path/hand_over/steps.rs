@@ -83,8 +83,7 @@ mod tests {
             day: Day(0),
             archived: Day(0),
             received: vec![(LOG, ClosedSpan { from: Closing::NONE, to })],
-            set_aside: Default::default(),
-            tables: <_>::default(),
+            ..<_>::default()
         }
     }
 
@@ -92,7 +91,7 @@ mod tests {
         let mut closed = ClosedDays::default();
         closed.close(Closing { entry: 10, before_ms: hour * HOUR_MS }, []);
         let (day, spans, leaves) = (Day::NONE, Vec::new(), Day::NONE);
-        closed.receive(&Receipt { merge, generation, day, spans, leaves });
+        closed.receive(&Receipt { merge, generation, day, spans, leaves, ..<_>::default() });
         closed
     }
 
@@ -112,8 +111,14 @@ mod tests {
             }
             .next()
         };
-        let anew =
-            Receipt { merge: 2, generation: 2, day: Day::NONE, spans: Vec::new(), leaves: Day(0) };
+        let anew = Receipt {
+            merge: 2,
+            generation: 2,
+            day: Day::NONE,
+            spans: Vec::new(),
+            leaves: Day(0),
+            ..<_>::default()
+        };
         let receipt = |number| HandOverStep::Receive(merge(number, 10).receipt(LOG));
         for (closed, is_splitting, expected) in [
             (closed(1, 2, 26), true, HandOverStep::Receive(anew)),
@@ -144,7 +149,7 @@ mod tests {
         };
         assert_eq!(next(TimestampMs::MIN), HandOverStep::Done);
         let (day, spans, leaves) = (Day::NONE, Vec::new(), Day::NONE);
-        let first = Receipt { merge: 0, generation: 2, day, spans, leaves };
+        let first = Receipt { merge: 0, generation: 2, day, spans, leaves, ..<_>::default() };
         assert_eq!(next(0), HandOverStep::Receive(first));
     }
 

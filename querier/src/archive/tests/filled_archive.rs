@@ -64,9 +64,8 @@ impl FilledArchive {
             number: self.merges,
             day,
             archived: self.archived,
-            received: vec![],
             set_aside: BTreeSet::new(),
-            tables: <_>::default(),
+            ..<_>::default()
         };
         Merges::new(self.store.clone()).finish(finished).await.unwrap();
     }

@@ -17,14 +17,7 @@ fn all_slots() -> SlotSet {
 
 fn merged(number: u64, day: Day, archived: Day, shipments: &[Shipment]) -> FinishedMerge {
     let received = shipments.iter().map(|shipment| (shipment.log, shipment.span)).collect();
-    FinishedMerge {
-        number,
-        day,
-        archived,
-        received,
-        set_aside: Default::default(),
-        tables: <_>::default(),
-    }
+    FinishedMerge { number, day, archived, received, ..<_>::default() }
 }
 
 #[test]

@@ -196,7 +196,10 @@ impl Partition {
     /// For all days that the archive has, it is asked from now on.
     pub(super) fn begin_anew(&mut self, merge: u64, archived: Day) {
         let (generation, day, spans) = (self.log.generation, Day::NONE, Vec::new());
-        self.head.receive(&Receipt { merge, generation, day, spans, leaves: archived }, None);
+        self.head.receive(
+            &Receipt { merge, generation, day, spans, leaves: archived, ..<_>::default() },
+            None,
+        );
         self.past.clear();
     }
 }

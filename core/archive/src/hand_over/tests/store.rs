@@ -160,9 +160,8 @@ impl Store {
             number: merge.number,
             day,
             archived,
-            received: Vec::new(),
             set_aside: self.set_aside(),
-            tables: <_>::default(),
+            ..<_>::default()
         });
     }
 
@@ -192,14 +191,7 @@ impl Store {
             parcel.merge.get_or_insert(number);
         }
         let (day, archived) = (next.day, next.archived);
-        self.end(FinishedMerge {
-            number,
-            day,
-            archived,
-            received,
-            set_aside,
-            tables: <_>::default(),
-        });
+        self.end(FinishedMerge { number, day, archived, received, set_aside, ..<_>::default() });
     }
 
     fn end(&mut self, merge: FinishedMerge) {

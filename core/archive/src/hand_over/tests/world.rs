@@ -205,6 +205,7 @@ impl World {
             day: shipment.day,
             spans: vec![shipment.span],
             leaves: partition.head.days.left(),
+            ..<_>::default()
         };
         partition.head.receive(&early, None);
     }

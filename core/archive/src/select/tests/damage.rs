@@ -22,8 +22,7 @@ async fn world() -> World {
     let mut world = World::new(2);
     let inbox = Inbox::new(world.store().clone());
     for merge in 1..=MERGES {
-        let plan =
-            MergePlan { number: merge, day: Day(5), archived: Day::NONE, inputs: Vec::new() };
+        let plan = MergePlan { number: merge, day: Day(5), archived: Day::NONE, ..<_>::default() };
         Merges::new(world.store().clone()).begin(plan).await.unwrap();
         let sample = |at: i64| {
             let labels = labels(&[("job", "a"), ("at", &(at % 4).to_string())]);

@@ -160,14 +160,7 @@ impl World {
         self.merge += 1;
         self.archived = self.archived.max(day);
         let (number, archived) = (self.merge, self.archived);
-        let merge = FinishedMerge {
-            number,
-            day,
-            archived,
-            received: Vec::new(),
-            set_aside,
-            tables: <_>::default(),
-        };
+        let merge = FinishedMerge { number, day, archived, set_aside, ..<_>::default() };
         self.merges.finish(merge).await.unwrap();
     }
 

@@ -120,17 +120,11 @@ async fn all_nodes_agree_on_a_merge() {
             let (day, archived) = (Day(node), Day::NONE);
             let mut believed = Vec::new();
             for number in 1..=4 {
-                let plan = MergePlan { number, day, archived, inputs: Vec::new() };
+                let plan = MergePlan { number, day, archived, ..<_>::default() };
                 let plan = persist(async || merges.begin(plan.clone()).await).await;
                 let (received, set_aside) = <_>::default();
-                let end = FinishedMerge {
-                    number,
-                    day,
-                    archived,
-                    received,
-                    set_aside,
-                    tables: <_>::default(),
-                };
+                let end =
+                    FinishedMerge { number, day, archived, received, set_aside, ..<_>::default() };
                 let end = persist(async || merges.finish(end.clone()).await).await;
                 believed.push((plan, end));
             }

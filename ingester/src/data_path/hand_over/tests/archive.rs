@@ -43,19 +43,12 @@ impl TestArchive {
         };
         let (number, day, archived) = (before + 1, next.day, next.archived);
         let inputs = objects.iter().map(input).collect();
-        merges.begin(MergePlan { number, day, archived, inputs }).await.unwrap();
+        merges.begin(MergePlan { number, day, archived, inputs, ..<_>::default() }).await.unwrap();
         for object in &objects {
             self.take(&inbox, object).await;
         }
         let received = objects.iter().map(|it| (it.shipment.log, it.shipment.span)).collect();
-        let merge = FinishedMerge {
-            number,
-            day,
-            archived,
-            received,
-            set_aside: <_>::default(),
-            tables: <_>::default(),
-        };
+        let merge = FinishedMerge { number, day, archived, received, ..<_>::default() };
         let merge = merges.finish(merge).await.unwrap();
         for object in &objects {
             inbox.delete(object).await.unwrap();
