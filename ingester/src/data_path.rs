@@ -15,7 +15,6 @@
 
 pub(crate) mod append;
 pub(crate) mod block_compaction;
-pub(crate) mod out_of_order;
 pub(crate) mod forwarding;
 pub(crate) mod fragments;
 pub(crate) mod gate;
@@ -24,6 +23,7 @@ pub(crate) mod idle_series;
 pub(crate) mod maintenance;
 pub(crate) mod misplaced;
 pub(crate) mod node_service;
+pub(crate) mod out_of_order;
 pub(crate) mod partitions;
 mod read_proof;
 pub(crate) mod readmission;

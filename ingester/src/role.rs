@@ -44,7 +44,7 @@ use crate::data_path::hand_over::HandOverTask;
 use crate::data_path::partitions::LocalPartition;
 use crate::data_path::retention::{RawRetention, remembered};
 use crate::data_path::{
-    block_compaction, out_of_order, idle_series, maintenance, misplaced, readmission, ref_reuse,
+    block_compaction, idle_series, maintenance, misplaced, out_of_order, readmission, ref_reuse,
 };
 use crate::grpc::archive::{ArchiveService, SharedFolder};
 use crate::metrics::IngesterMetrics;

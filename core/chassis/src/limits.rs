@@ -214,7 +214,9 @@ impl LimitsWatch {
 
 impl fmt::Debug for LimitsWatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LimitsWatch").field("overrides", &self.table.load().overrides.len()).finish()
+        f.debug_struct("LimitsWatch")
+            .field("overrides", &self.table.load().overrides.len())
+            .finish()
     }
 }
 

@@ -111,7 +111,12 @@ impl State {
                 Some(last_ms) if t <= last_ms => {
                     let value = StoredValue::Float(value.to_bits());
                     let sample = IncomingSample { t, start_ms, value };
-                    self.append_at_or_before(series.0, sample, frame.out_of_order_window_ms(), store)
+                    self.append_at_or_before(
+                        series.0,
+                        sample,
+                        frame.out_of_order_window_ms(),
+                        store,
+                    )
                 }
                 Some(last_ms) => {
                     let float = IncomingFloat { t, start_ms, value };
@@ -146,7 +151,8 @@ impl State {
     ) {
         each_histogram(frame, |series, sample| {
             let series = applied.series(series);
-            let outcome = self.append_histogram(series.0, &sample, frame.out_of_order_window_ms(), store);
+            let outcome =
+                self.append_histogram(series.0, &sample, frame.out_of_order_window_ms(), store);
             self.count(applied, outcome, series, sample.t);
         });
     }

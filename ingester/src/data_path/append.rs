@@ -39,8 +39,8 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::data_path::out_of_order::{self, OutOfOrderPermits};
 use crate::data_path::gate::Gate;
+use crate::data_path::out_of_order::{self, OutOfOrderPermits};
 use crate::data_path::partitions::LocalPartitionsView;
 use crate::data_path::retention::CurrentRetention;
 use crate::planted::{self, Bug};
@@ -285,7 +285,8 @@ impl AdmittedFrame {
     /// The tenant's out-of-order window, if the default one may reject samples that it accepts.
     fn wider_window_ms(&self) -> Option<i64> {
         let latest_ms = self.moment.now_ms.saturating_add(FUTURE_MS_MAX);
-        let may_be_late = latest_ms.saturating_sub(self.admitted.oldest_ms) > OUT_OF_ORDER_WINDOW_MS;
+        let may_be_late =
+            latest_ms.saturating_sub(self.admitted.oldest_ms) > OUT_OF_ORDER_WINDOW_MS;
         Some(self.admitted.window_ms).filter(|ms| may_be_late && *ms > OUT_OF_ORDER_WINDOW_MS)
     }
 

@@ -56,7 +56,8 @@ impl FramePermit {
         let mut is_granted = self.is_granted.subscribe();
         let known = async { is_granted.wait_for(Option::is_some).await.ok().and_then(|it| *it) };
         tokio::time::timeout(timeout, known).await.ok().flatten().ok_or_else(|| {
-            let text = "the partition is waiting for the meta group to allow out-of-order samples; retry";
+            let text =
+                "the partition is waiting for the meta group to allow out-of-order samples; retry";
             Failure::new(FailureKind::Unavailable, "err-varve-no-leader", text.to_owned())
         })
     }

@@ -230,6 +230,15 @@ impl FinishedMerge {
         self.tables.is_empty() && self.day != Day::NONE
     }
 
+    /// The first receipt of a generation. Its partition does not know what it lacks, so the archive is asked for all
+    /// archived days.
+    #[must_use]
+    pub fn first_receipt(newest: Option<&Self>, generation: u64) -> Receipt {
+        let none = Self::default();
+        let Self { number: merge, archived: leaves, reach_ms, .. } = *newest.unwrap_or(&none);
+        Receipt { merge, generation, leaves, reach_ms, ..Receipt::default() }
+    }
+
     /// What it tells the partition with this log.
     #[must_use]
     pub fn receipt(&self, log: PartitionLog) -> Receipt {

@@ -3,12 +3,15 @@
 //! A small [`World`] takes random steps: writes up to 300 hours late, closes, shipments, merges, receipts, splits, logs
 //! that are cut; folders that are old, leaders and compactors that are behind. Queries begin at every moment, and other
 //! things happen while they last. When it settles, the archive has all that it should have, and the partitions no more than they need.
+//! Half of the orders also have imports, recovery copies, backups, and restores after the loss of all nodes.
 //!
 //! `PROPTEST_CASES=100000` tries more orders, another `PROPTEST_RNG_SEED` other ones.
 
 mod examples;
+mod imports;
 mod partition;
 mod query;
+mod recovery;
 mod store;
 mod world;
 
@@ -49,6 +52,20 @@ enum Bug {
     ArchiveBeforePartitions,
     /// A partition says that it has everything of the newest day that has left.
     CompleteForADayThatLeft,
+    /// The merge of an imported day does not raise the reach.
+    ImportWithoutReach,
+    /// A partition says that it has everything of days that have not left, although some were imported.
+    CompleteBeforeReach,
+    /// A merge replaces all files that have its day, with the other days of a joined month.
+    JoinedMonthReplaced,
+    /// A restored cluster begins with the generations of the lost one.
+    GenerationUsedAgain,
+    /// A backup has tables with merges whose records it lacks.
+    BackupWithTablesAhead,
+    /// Shipments of half the slots count for a copy from before the split.
+    CopyDeletedAfterSplit,
+    /// A log that has gone back continues after the last entry that was copied before.
+    CopiesContinueOnOldFolder,
 }
 
 /// Numbers that follow from one.
@@ -103,17 +120,35 @@ fn step(world: &mut World, word: u64) {
     world.query_any(dice);
 }
 
+/// What else may happen after a step.
+fn transfer_step(world: &mut World, word: u64) {
+    let dice = &mut Dice(!word);
+    match dice.below(400) {
+        0..=3 => world.import(dice),
+        4..=7 => world.store.join_month(dice),
+        8..=27 => world.copy_samples(dice),
+        28..=47 => world.delete_copies(),
+        48..=53 => world.back_up(),
+        54..=55 => world.restore(dice),
+        _ => {}
+    }
+    world.end_commands();
+}
+
 /// Takes all steps, and looks at everything at the end.
-fn run(words: &[u64], bug: Option<Bug>) -> Result<World, String> {
+fn run(words: &[u64], has_transfers: bool, bug: Option<Bug>) -> Result<World, String> {
     let mut world = World::new(bug);
     for (at, word) in words.iter().enumerate() {
         step(&mut world, *word);
+        if has_transfers {
+            transfer_step(&mut world, *word);
+        }
         if let Some(wrong) = world.wrong.take() {
             return Err(format!("step {at}: {wrong}"));
         }
     }
     world.query_all(&mut Dice(0));
-    if bug.is_none() && world.wrong.is_none() {
+    if (bug.is_none() || has_transfers) && world.wrong.is_none() {
         world.settle();
         world.query_all(&mut Dice(0));
         world.check_settled();
@@ -128,8 +163,8 @@ fn order(seed: u64) -> Vec<u64> {
 
 proptest! {
     #[test]
-    fn every_answer_has_each_sample_once(words in vec(any::<u64>(), 0..2 * STEPS)) {
-        prop_assert_eq!(run(&words, None).err(), None);
+    fn every_answer_has_each_sample_once(words in vec(any::<u64>(), 0..2 * STEPS), has_transfers in any::<bool>()) {
+        prop_assert_eq!(run(&words, has_transfers, None).err(), None);
     }
 }
 
@@ -146,26 +181,53 @@ fn planted_bugs_are_found() {
         Bug::ArchiveBeforePartitions,
         Bug::CompleteForADayThatLeft,
     ] {
-        let is_found = (0..ORDERS_MAX).any(|seed| run(&order(seed), Some(bug)).is_err());
+        let is_found = (0..ORDERS_MAX).any(|seed| run(&order(seed), false, Some(bug)).is_err());
         assert!(is_found, "{bug:?} is not found in {ORDERS_MAX} orders");
     }
 }
 
 #[test]
+fn planted_bugs_of_imports_and_restores_are_found() {
+    for bug in [
+        Bug::ImportWithoutReach,
+        Bug::CompleteBeforeReach,
+        Bug::JoinedMonthReplaced,
+        Bug::GenerationUsedAgain,
+        Bug::BackupWithTablesAhead,
+        Bug::CopyDeletedAfterSplit,
+        Bug::CopiesContinueOnOldFolder,
+    ] {
+        let seed = (0..ORDERS_MAX).find(|seed| run(&order(*seed), true, Some(bug)).is_err());
+        let seed = seed.unwrap_or_else(|| panic!("{bug:?} is not found in {ORDERS_MAX} orders"));
+        assert_eq!(run(&order(seed), true, None).err(), None, "the same order without {bug:?}");
+    }
+}
+
+#[test]
 fn orders_lead_everywhere() {
-    let worlds: Vec<World> = (0..100).map(|seed| run(&order(seed), None).unwrap()).collect();
+    let worlds: Vec<World> =
+        (0..100).map(|seed| run(&order(seed), seed % 2 == 0, None).unwrap()).collect();
     let merges = || worlds.iter().flat_map(|world| world.store.finished.iter());
     let events: BTreeSet<&str> = worlds.iter().flat_map(|world| world.events.clone()).collect();
     let expected = [
         "a merge ends during a query",
         "a node notices that its folder is old",
+        "a backup is restored",
+        "an import or a restore ends",
         "partitions answer alone",
+        "shipments cover a copy",
+        "the store is restored",
         "the archive is read, too",
     ];
     assert_eq!(events, BTreeSet::from(expected));
     for (what, is_there) in [
         ("a day is merged again", merges().any(|merge| merge.day < merge.archived)),
-        ("a merge is given up", merges().any(|merge| merge.received.is_empty())),
+        (
+            "a merge is given up",
+            merges().any(|merge| {
+                merge.received.is_empty() && merge.reach_ms == i64::MIN && merge.day != Day::NONE
+            }),
+        ),
         ("a tenant's day is set aside", merges().any(|merge| !merge.set_aside.is_empty())),
         ("a partition is split twice", worlds.iter().any(|world| world.partitions.len() > 3)),
     ] {

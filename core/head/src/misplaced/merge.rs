@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::frame::OUT_OF_ORDER_WINDOW_MS;
 use model::chunk::xor::SAMPLES_MAX;
+use model::frame::OUT_OF_ORDER_WINDOW_MS;
 use model::frame::{FrameRef, FrameView};
 use model::{SeriesRef, TimeRange, TimestampMs};
 

@@ -6,7 +6,8 @@ use super::exemplars::{self, ExemplarRecord};
 use super::histograms::{self, HistogramRun};
 use super::refs::{self, Refs};
 use super::{
-    FLOATS, FrameError, HEADER_3_BYTES, HEADER_BYTES, MetadataRecord, RUN_BYTES, OUT_OF_ORDER_WINDOW_MS, OWN_WINDOW, UNORDERED, VERSION,
+    FLOATS, FrameError, HEADER_3_BYTES, HEADER_BYTES, MetadataRecord, OUT_OF_ORDER_WINDOW_MS,
+    OWN_WINDOW, RUN_BYTES, UNORDERED, VERSION,
 };
 
 /// A parsed frame: borrowed sections whose shape has been checked.
@@ -81,7 +82,16 @@ impl<'a> FrameView<'a> {
         let n_histograms = u32_at(newer, 4);
         let floats =
             Self { tenant, n_series, n_samples, series, refs, runs, values, ..Self::EMPTY };
-        let view = Self { mode, window_ms, metadata, starts, n_histograms, histograms, exemplars, ..floats };
+        let view = Self {
+            mode,
+            window_ms,
+            metadata,
+            starts,
+            n_histograms,
+            histograms,
+            exemplars,
+            ..floats
+        };
         view.check_sections().map_err(malformed)?;
         Ok(view)
     }
@@ -89,7 +99,8 @@ impl<'a> FrameView<'a> {
     /// A frame without anything.
     const EMPTY: Self = Self {
         tenant: "",
-        mode: 0, window_ms: OUT_OF_ORDER_WINDOW_MS,
+        mode: 0,
+        window_ms: OUT_OF_ORDER_WINDOW_MS,
         n_series: 0,
         n_samples: 0,
         series: &[],

@@ -7,7 +7,7 @@ use model::closed_days::{ClosedDays, Closing, Receipt};
 use model::{Day, Slot, SlotSet, TimeRange, TimestampMs};
 
 use super::{Bug, HOUR_MS};
-use crate::hand_over::{PartitionLog, Shipment};
+use crate::hand_over::{FinishedMerge, PartitionLog, Shipment};
 
 /// How many series there are.
 pub(super) const SERIES: u16 = 12;
@@ -57,6 +57,8 @@ pub(super) struct Partition {
     /// Newest last. The number says how many splits there had been.
     past: VecDeque<(u32, Head)>,
     splits: u32,
+    /// How often its log has gone back.
+    pub(super) cuts: u32,
     /// Whether the table gives it slots.
     pub(super) is_owner: bool,
     pub(super) history: History,
@@ -158,7 +160,7 @@ impl Head {
 impl Partition {
     pub(super) fn new(log: PartitionLog, head: Head) -> Self {
         let past = VecDeque::new();
-        Self { log, head, past, splits: 0, is_owner: true, history: History::Whole }
+        Self { log, head, past, splits: 0, cuts: 0, is_owner: true, history: History::Whole }
     }
 
     /// Keeps the state as it is, for leaders that fall behind.
@@ -189,17 +191,14 @@ impl Partition {
         };
         let lost = std::mem::replace(&mut self.head, head);
         self.past.clear();
+        self.cuts += 1;
         self.history = History::Unsure;
         lost
     }
 
     /// For all days that the archive has, it is asked from now on.
-    pub(super) fn begin_anew(&mut self, merge: u64, archived: Day) {
-        let (generation, day, spans) = (self.log.generation, Day::NONE, Vec::new());
-        self.head.receive(
-            &Receipt { merge, generation, day, spans, leaves: archived, ..<_>::default() },
-            None,
-        );
+    pub(super) fn begin_anew(&mut self, newest: Option<&FinishedMerge>) {
+        self.head.receive(&FinishedMerge::first_receipt(newest, self.log.generation), None);
         self.past.clear();
     }
 }

@@ -8,6 +8,7 @@ use super::partition::{History, Key};
 use super::store::{Files, tenant_of};
 use super::world::World;
 use super::{Bug, Dice};
+use crate::hand_over::FinishedMerge;
 
 /// How far back a long query looks.
 const LONG_MS: i64 = 14 * super::DAY_MS;
@@ -102,10 +103,13 @@ impl World {
     fn ask_next(&mut self, query: &mut OpenQuery) {
         let partition = &self.partitions[query.answered];
         query.answered += 1;
-        let (first, left) = (Day::of(query.range.start_ms), partition.head.days.left());
+        let (start_ms, days) = (query.range.start_ms, &partition.head.days);
         query.is_complete &= match self.bug {
-            Some(Bug::CompleteForADayThatLeft) => first >= left,
-            _ => first > left,
+            Some(Bug::CompleteForADayThatLeft) => {
+                Day::of(start_ms) >= days.left() && start_ms > days.reach_ms()
+            }
+            Some(Bug::CompleteBeforeReach) => Day::of(start_ms) > days.left(),
+            _ => start_ms >= days.complete_since_ms(),
         };
         if partition.history == History::Unsure {
             query.unsure.push(partition.head.slots.clone());
@@ -125,7 +129,8 @@ impl World {
     fn view_archive(&self, dice: &mut Dice) -> ArchiveView {
         let newest = self.store.snapshots.last().filter(|_| dice.below(2) == 0);
         let files = newest.unwrap_or(&self.store.files).clone();
-        ArchiveView { files, archived: self.store.archived(), set_aside: self.store.set_aside() }
+        let archived = self.store.finished.last().map_or(Day::NONE, FinishedMerge::newest_day);
+        ArchiveView { files, archived, set_aside: self.store.set_aside() }
     }
 
     fn end_query(&mut self, mut query: OpenQuery, dice: &mut Dice) {
@@ -198,6 +203,9 @@ impl World {
     /// Once everything has settled, the archive has all that is closed, and the partitions have no more than the newest
     /// archived day and what came later.
     pub(super) fn check_settled(&mut self) {
+        if !self.commands.is_empty() {
+            self.wrong.get_or_insert_with(|| "an import or a restore never ends".to_owned());
+        }
         let archived = self.store.archived();
         let keys = self.partitions.iter().flat_map(|partition| partition.head.samples.keys());
         if let Some(key) = keys.copied().find(|key| Day::of(key.t + 1) < archived) {

@@ -5,10 +5,13 @@ use std::sync::Arc;
 
 use model::{Day, TenantId};
 
-use super::Dice;
+use super::imports::Piece;
 use super::partition::Key;
+use super::recovery::RecoveryCopy;
+use super::{Bug, Dice};
 use crate::hand_over::{
-    FinishedMerge, MergePart, NextMerge, PartitionLog, Shipment, next_merge, set_aside_after,
+    FinishedMerge, MERGE_TRIES_MAX, MergePart, NextMerge, PartitionLog, Shipment, next_merge,
+    set_aside_after,
 };
 
 /// An object of the inbox.
@@ -39,11 +42,13 @@ pub(super) struct OpenMerge {
     next: NextMerge,
     /// In the order in which values count.
     inputs: Vec<Parcel>,
+    pieces: Vec<Piece>,
     tries: BTreeMap<TenantId, u32>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Store {
+    pub(super) bug: Option<Bug>,
     pub(super) inbox: Vec<Parcel>,
     pub(super) files: Files,
     pub(super) open: Option<OpenMerge>,
@@ -54,7 +59,15 @@ pub(super) struct Store {
     pub(super) snapshots: Vec<Files>,
     /// What fails whenever it is merged.
     pub(super) bad: BTreeSet<(TenantId, Day)>,
-    next_id: u64,
+    /// The samples of all shipments that were damaged.
+    pub(super) damaged: BTreeSet<Key>,
+    pub(super) pieces: Vec<Piece>,
+    /// The months whose days share files.
+    pub(super) joined: BTreeSet<(TenantId, i64)>,
+    pub(super) copies: Vec<RecoveryCopy>,
+    /// Up to where each log is copied, by the number of times that it has gone back.
+    pub(super) copied_entries: BTreeMap<(PartitionLog, u32), u64>,
+    pub(super) next_id: u64,
 }
 
 pub(super) fn tenant_of(key: Key) -> TenantId {
@@ -98,15 +111,22 @@ impl Store {
         let new = self.inbox.iter().filter(|parcel| parcel.merge.is_none());
         let new: Vec<Shipment> = new.map(|parcel| parcel.shipment.clone()).collect();
         let again = again.map(|day| NextMerge { day, archived: self.archived() });
-        let Some(next) = again.or_else(|| next_merge(self.archived(), &new)) else { return };
+        let regular = again.or_else(|| next_merge(self.archived(), &new));
+        let waiting = self.pieces.iter().map(|piece| piece.day).max();
+        let waiting = waiting.map(|day| NextMerge { day, archived: self.archived() });
+        let Some(next) = regular.or(waiting) else { return };
+        let pieces = self.pieces.iter().filter(|piece| regular.is_none() && piece.day == next.day);
+        let pieces = pieces.cloned().collect();
         // Of days with tenants that are set aside, the inbox still has everything, and all of it is taken again.
         let is_kept = self.set_aside().iter().any(|(_, day)| *day == next.day);
         let inputs = self.inbox.iter().filter(|parcel| parcel.shipment.day == next.day);
-        let inputs = inputs.filter(|parcel| is_kept || parcel.merge.is_none());
+        // New shipments wait for a regular merge, which needs them to see that the day is whole.
+        let inputs =
+            inputs.filter(|parcel| is_kept || (regular.is_some() && parcel.merge.is_none()));
         let mut inputs: Vec<Parcel> = inputs.cloned().collect();
         inputs.sort_by_key(|parcel| parcel.shipment.rank(parcel.merge));
         let number = self.finished.len() as u64 + 1;
-        self.open = Some(OpenMerge { number, next, inputs, tries: BTreeMap::new() });
+        self.open = Some(OpenMerge { number, next, inputs, pieces, tries: BTreeMap::new() });
     }
 
     /// A compactor makes a tenant's part of the open merge, or of the one that it has not noticed to be over.
@@ -126,26 +146,32 @@ impl Store {
             tries.into_iter().for_each(|tries| *tries += 1);
             return;
         }
-        let mut samples = match self.files.get(&at) {
-            // The log of this table has the number already, or a later one.
-            Some(files) if files.merge >= merge.number => return,
-            Some(files) => files.samples.clone(),
-            None => BTreeMap::new(),
-        };
-        for parcel in &merge.inputs {
-            for (key, value) in parcel.samples.iter().filter(|(key, _)| tenant_of(**key) == *tenant)
-            {
-                samples.entry(*key).or_insert(*value);
-            }
+        if self.is_committed(tenant, merge.number) || self.split_month(&at) {
+            return;
+        }
+        let mut samples =
+            self.files.get(&at).map(|files| files.samples.clone()).unwrap_or_default();
+        let shipped = merge.inputs.iter().flat_map(|parcel| parcel.samples.iter());
+        let new = shipped.chain(merge.pieces.iter().flat_map(|piece| piece.samples.iter()));
+        for (key, value) in new.filter(|(key, _)| tenant_of(**key) == *tenant) {
+            samples.entry(*key).or_insert(*value);
         }
         self.files.insert(at, Arc::new(DayFiles { merge: merge.number, samples }));
+    }
+
+    /// Whether the log of the tenant's table has this number, or a later one.
+    fn is_committed(&self, tenant: &TenantId, number: u64) -> bool {
+        self.files.iter().any(|((own, _), files)| files.merge >= number && own == tenant)
     }
 
     /// Damages an object before anybody has merged it.
     pub(super) fn damage(&mut self, dice: &mut Dice) {
         let at = dice.index(self.inbox.len());
         let parcel = self.inbox.iter_mut().skip(at).find(|parcel| parcel.merge.is_none());
-        parcel.into_iter().for_each(|parcel| parcel.is_damaged = true);
+        if let Some(parcel) = parcel {
+            parcel.is_damaged = true;
+            self.damaged.extend(parcel.samples.keys());
+        }
     }
 
     fn is_damaged(&self, merge: &OpenMerge) -> bool {
@@ -155,13 +181,9 @@ impl Store {
 
     fn give_up(&mut self, merge: &OpenMerge) {
         self.inbox.retain(|parcel| !parcel.is_damaged);
-        let (day, archived) = (merge.next.day, self.archived());
         self.end(FinishedMerge {
-            number: merge.number,
-            day,
-            archived,
-            set_aside: self.set_aside(),
-            ..<_>::default()
+            day: merge.next.day,
+            ..FinishedMerge::after(self.finished.last())
         });
     }
 
@@ -171,14 +193,20 @@ impl Store {
         let (number, next) = (merge.number, merge.next);
         let keys = merge.inputs.iter().flat_map(|parcel| parcel.samples.keys());
         let part = |tenant: &TenantId| {
-            let files = self.files.get(&(tenant.clone(), next.day));
             let tries = merge.tries.get(tenant).copied().unwrap_or_default();
-            MergePart { is_committed: files.is_some_and(|files| files.merge >= number), tries }
+            MergePart { is_committed: self.is_committed(tenant, number), tries }
         };
         let tenants = keys.map(|key| tenant_of(*key));
         let parts: BTreeMap<TenantId, MergePart> =
             tenants.map(|tenant| (tenant.clone(), part(&tenant))).collect();
         let Some(set_aside) = set_aside_after(&self.set_aside(), next.day, &parts) else { return };
+        // A piece that fails sets nothing aside. It stays for another merge.
+        let keys = merge.pieces.iter().flat_map(|piece| piece.samples.keys());
+        let open = keys.map(|key| part(&tenant_of(*key))).filter(|part| !part.is_committed);
+        let tries = open.map(|part| part.tries).min();
+        if tries.is_some_and(|tries| tries < MERGE_TRIES_MAX) {
+            return;
+        }
         // What is set aside has no other copy soon, so it is read whole before.
         if parts.values().any(|part| !part.is_committed) && self.is_damaged(merge) {
             self.give_up(&merge.clone());
@@ -190,11 +218,19 @@ impl Store {
         for parcel in self.inbox.iter_mut().filter(|parcel| ids.contains(&parcel.id)) {
             parcel.merge.get_or_insert(number);
         }
+        if tries.is_none() {
+            self.pieces.retain(|piece| merge.pieces.iter().all(|taken| taken.id != piece.id));
+        }
+        let mut after = FinishedMerge::after(self.finished.last());
+        if self.bug != Some(Bug::ImportWithoutReach) {
+            after.reach_ms =
+                merge.pieces.iter().map(Piece::newest_ms).fold(after.reach_ms, i64::max);
+        }
         let (day, archived) = (next.day, next.archived);
-        self.end(FinishedMerge { number, day, archived, received, set_aside, ..<_>::default() });
+        self.end(FinishedMerge { day, archived, received, set_aside, ..after });
     }
 
-    fn end(&mut self, merge: FinishedMerge) {
+    pub(super) fn end(&mut self, merge: FinishedMerge) {
         self.finished.push(merge);
         self.snapshots.push(self.files.clone());
         self.stalled = self.open.take();

@@ -6,8 +6,10 @@ use model::closed_days::Receipt;
 use model::shard::SLOT_COUNT;
 use model::{Day, PartitionId, SlotSet, TenantId, TimestampMs};
 
+use super::imports::Command;
 use super::partition::{Head, History, Key, Outcome, Partition, SERIES};
 use super::query::OpenQuery;
+use super::recovery::Recovery;
 use super::store::{Store, tenant_of};
 use super::{Bug, DAY_MS, Dice, HOUR_MS, LATE_MS};
 use crate::hand_over::{PartitionLog, Shipment, closed_before, shipments_due};
@@ -24,7 +26,7 @@ pub(super) struct Expected {
     pub(super) values: Vec<u8>,
     /// It was acknowledged, and no log has lost it.
     pub(super) is_required: bool,
-    is_doubtful: bool,
+    pub(super) is_doubtful: bool,
     /// All that senders have tried.
     sent: Vec<u8>,
 }
@@ -48,6 +50,10 @@ pub(super) struct World {
     /// A leader of the generation before, which nobody has told that there is a new one.
     ghost: Option<(PartitionLog, Head)>,
     pub(super) store: Store,
+    /// That of new partitions.
+    pub(super) first_generation: u64,
+    pub(super) commands: Vec<Command>,
+    pub(super) recovery: Recovery,
     pub(super) expected: BTreeMap<Key, Expected>,
     pub(super) query: Option<OpenQuery>,
     /// Steps of splits. Each changes the routes.
@@ -71,13 +77,31 @@ impl World {
             partitions: vec![Partition::new(log, head)],
             copy: None,
             ghost: None,
-            store: Store::default(),
+            store: Store { bug, ..Store::default() },
+            first_generation: 1,
+            commands: Vec::new(),
+            recovery: Recovery::default(),
             expected: BTreeMap::new(),
             query: None,
             splits: 0,
             events: BTreeSet::new(),
             wrong: None,
         }
+    }
+
+    /// Starts an empty cluster on `store`.
+    pub(super) fn replace_cluster(&mut self, store: Store, first_generation: u64) {
+        let new = Self { store, first_generation, ..Self::new(self.bug) };
+        let lost = std::mem::replace(self, new);
+        (self.newest_ms, self.expected) = (lost.newest_ms, lost.expected);
+        (self.events, self.wrong) = (lost.events, lost.wrong);
+        self.partitions[0].log.generation = first_generation;
+        self.look();
+        self.compare_with_store(0);
+    }
+
+    pub(super) fn is_splitting(&self) -> bool {
+        self.copy.is_some() || self.partitions.iter().any(|partition| !partition.is_owner)
     }
 
     /// Some partition; more often than not the one that is being split.
@@ -269,7 +293,7 @@ impl World {
         }
         origin.turn();
         origin.head.entry += 1;
-        let log = PartitionLog { partition: PartitionId(id), generation: 1 };
+        let log = PartitionLog { partition: PartitionId(id), generation: self.first_generation };
         let mut partition = Partition::new(log, origin.head.clone());
         (partition.is_owner, partition.history) = (false, origin.history);
         origin.head.leaving = Some(origin.head.slots.halves().1);
@@ -280,7 +304,7 @@ impl World {
     /// copy of its folder does not know it.
     pub(super) fn cut(&mut self, dice: &mut Dice) {
         let at = dice.index(self.partitions.len());
-        if self.copy.is_some() || self.partitions.iter().any(|partition| !partition.is_owner) {
+        if self.is_splitting() {
             return;
         }
         let partition = &mut self.partitions[at];
@@ -301,8 +325,7 @@ impl World {
 
     /// What a leader does first. Its log may have gone back, however often the node has started since: then the store
     /// names a `close` that the log does not have.
-    fn compare_with_store(&mut self, at: usize) {
-        let archived = self.store.archived();
+    pub(super) fn compare_with_store(&mut self, at: usize) {
         let partition = &mut self.partitions[at];
         let is_unsure = partition.history == History::Unsure;
         if self.store.newest_entry(partition.log) > partition.head.days.last().entry {
@@ -310,7 +333,7 @@ impl World {
             partition.log.generation += u64::from(self.bug != Some(Bug::OldFolder));
         }
         if partition.head.days.generation() != partition.log.generation {
-            partition.begin_anew(self.store.finished.len() as u64, archived);
+            partition.begin_anew(self.store.finished.last());
         }
         if is_unsure {
             partition.history = History::Cut;
@@ -342,11 +365,12 @@ impl World {
             for (key, held) in seen.filter(|(_, held)| !held.is_latecomer) {
                 let (day, tenant) = (Day::of(key.t), tenant_of(*key));
                 let at = (tenant, day);
-                let files = self.store.files.get(&at);
+                let value = self.store.files.get(&at).and_then(|files| files.samples.get(key));
+                let is_right = |value: &u8| *value == held.value || self.expected[key].is_doubtful;
                 if before < day
                     && day <= after
                     && !set_aside.contains(&at)
-                    && files.and_then(|files| files.samples.get(key)) != Some(&held.value)
+                    && !value.is_some_and(is_right)
                 {
                     missing = Some(*key);
                 }
@@ -360,7 +384,7 @@ impl World {
     /// Nothing is broken any more, nothing is written, and everybody goes on with what there is to do.
     pub(super) fn settle(&mut self) {
         let dice = &mut Dice(1);
-        while self.copy.is_some() || self.partitions.iter().any(|partition| !partition.is_owner) {
+        while self.is_splitting() {
             self.split(dice);
         }
         self.store.bad.clear();
@@ -380,10 +404,12 @@ impl World {
             }
             let again = self.store.set_aside().first().map(|(_, day)| *day);
             self.store.begin(again);
-            for tenant in ["a", "b"] {
+            // The first attempt may only split a month.
+            for tenant in ["a", "b", "a", "b"] {
                 self.store.commit(&TenantId::new(tenant).unwrap(), false);
             }
             self.finish();
+            self.end_commands();
             let entries = self.partitions.iter().map(|partition| partition.head.entry).sum();
             let now = (self.store.finished.len(), self.store.inbox.len(), entries);
             if std::mem::replace(&mut before, now) == now {
