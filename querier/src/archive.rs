@@ -13,6 +13,9 @@
 //! least. Of two values for one timestamp the archive's counts. No boundary is agreed on, and none can be too old: each
 //! roster says from when on its partition has every sample, and this is compared whenever a roster passes.
 //!
+//! After an import or a restore, partitions have every sample only after the newest one that it has added. What they have up
+//! to the end of that day is joined like late samples, so no rollup counts a sample twice.
+//!
 //! An archive that lacks days which have left the partitions fails the queries of these days ([`::archive::gaps`]).
 //!
 //! A fragment is divided: its last steps, for which partitions have everything, run there, and their results are joined

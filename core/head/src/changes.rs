@@ -87,7 +87,7 @@ impl Changes {
         self.tenants.clear();
     }
 
-    /// The command at `entry` has deleted the samples that are older than `before_ms`.
+    /// The command at `entry` has deleted the samples that are older than `before_ms`, or made imported ones visible.
     pub(crate) fn drop_before(&mut self, entry: u64, before_ms: TimestampMs) {
         self.dropped = (entry, before_ms.max(self.dropped.1));
     }

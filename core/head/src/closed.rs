@@ -64,6 +64,10 @@ impl State {
         store: &StoreView<'_>,
     ) -> Result<(), StorageError> {
         self.late_merges.note(receipt, &self.closed);
+        if receipt.reach_ms > self.closed.reach_ms() {
+            // Cached steps up to here may lack samples that the archive had already, so its version does not show it.
+            self.changes.drop_before(self.counters.applied, receipt.reach_ms.saturating_add(1));
+        }
         self.closed.receive(receipt);
         self.sealed.closed.follow(&self.closed);
         let (entry, closed) = (self.counters.applied, &self.closed);

@@ -19,6 +19,7 @@
 //!  kind 20, readmit         from_ms i64
 //!  kind 22, reuse refs      step u8 │ its fields, see `ref_reuse.rs`
 //!  kind 23, frames          partition u32 │ n_frames u16 │ { generation u64 │ len u32 │ frame } …
+//!  kind 24, receipt         reach_ms i64 │ as kind 15
 //! ```
 //!
 //! Integers are little endian. A frame's own bytes are described in [`model::frame`].
@@ -58,6 +59,7 @@ const SEAL_PAGES: u8 = 19;
 const READMIT: u8 = 20;
 const REUSE_REFS: u8 = 22;
 const FRAMES_OF_GENERATIONS: u8 = 23;
+const RECEIPT_WITH_REACH: u8 = 24;
 
 /// A command that has been read.
 #[derive(Debug, Clone)]
@@ -212,7 +214,14 @@ pub(crate) fn is_long(payload: &[u8]) -> bool {
     asks_for_digest(payload)
         || matches!(
             kind,
-            RETENTION | FORGET_FOREIGN | RELEASE | CLOSE | RECEIPT | SEAL_PAGES | REUSE_REFS
+            RETENTION
+                | FORGET_FOREIGN
+                | RELEASE
+                | CLOSE
+                | RECEIPT
+                | RECEIPT_WITH_REACH
+                | SEAL_PAGES
+                | REUSE_REFS
         )
 }
 
@@ -256,10 +265,15 @@ pub fn encode_close(before_ms: TimestampMs) -> Vec<u8> {
     out
 }
 
-/// The command that tells what the archive has. Needs feature level 4.
+/// The command that tells what the archive has. Needs feature level 4, or 12 with a reach.
 #[must_use]
 pub fn encode_receipt(receipt: &Receipt) -> Vec<u8> {
-    let mut out = vec![VERSION, RECEIPT];
+    let mut out = match receipt.reach_ms {
+        TimestampMs::MIN => vec![VERSION, RECEIPT],
+        reach_ms => {
+            [VERSION, RECEIPT_WITH_REACH].into_iter().chain(reach_ms.to_le_bytes()).collect()
+        }
+    };
     receipt.encode(&mut out);
     out
 }
@@ -372,6 +386,11 @@ impl<'a> Command<'a> {
             [VERSION, WRITE_RECORDS, fields @ ..] => {
                 let write = RecordWrite::decode(&mut FieldReader(fields));
                 Ok(Self::WriteRecords(write.map_err(|_| malformed())?))
+            }
+            [VERSION, RECEIPT_WITH_REACH, fields @ ..] => {
+                let (reach_ms, fields) = fields.split_first_chunk().ok_or_else(malformed)?;
+                let receipt = Receipt::decode(&mut FieldReader(fields)).map_err(|_| malformed())?;
+                Ok(Self::Receipt(Receipt { reach_ms: i64::from_le_bytes(*reach_ms), ..receipt }))
             }
             [VERSION, FORWARDED, fields @ ..] => {
                 ForwardPositions::decode(fields).map(Self::Forwarded).ok_or_else(malformed)

@@ -37,6 +37,7 @@ use crate::coordination::records::EnlistedRulers;
 use crate::coordination::scrapers::EnlistedGateways;
 use crate::data_path::forwarding::progress::ForwardingProgress;
 use crate::data_path::gate::Gate;
+use crate::data_path::hand_over::announcement::AnnouncedMerge;
 use crate::metrics::MessageMetrics;
 use crate::planted::{self, Bug};
 use crate::role::Error;
@@ -118,6 +119,7 @@ pub(crate) async fn open(
         transport,
         clock,
         archive_move: MoveStatus::default(),
+        announced_merge: AnnouncedMerge::default(),
         gateways: EnlistedGateways::default(),
         rulers: EnlistedRulers::default(),
         forwarding: ForwardingProgress::default(),

@@ -19,6 +19,7 @@
 //! Limits: one shipment at a time, the chunks of a few hundred series in memory, and a rest after each of them that is three
 //! times as long as the work ([`shipping`]).
 
+pub(crate) mod announcement;
 mod archive_state;
 mod damage;
 mod lag;
@@ -162,9 +163,10 @@ impl HandOver {
         loop {
             jitter::sleep(LOOK_INTERVAL).await;
             let Some(ingester) = self.ingester.upgrade() else { return };
-            let has_new_window =
-                !self.obstacle.is_there() && self.newest_closed(&ingester) > self.close_before_ms;
-            if Instant::now() < due && !has_new_window {
+            let has_news = !self.obstacle.is_there()
+                && (ingester.meta().announced_merge.take()
+                    || self.newest_closed(&ingester) > self.close_before_ms);
+            if Instant::now() < due && !has_news {
                 continue;
             }
             let next = self.turn(&ingester).await;
@@ -360,7 +362,7 @@ impl HandOver {
                     encode_close(*before_ms)
                 }
             };
-            level::begin(level::ARCHIVE, ingester).await?;
+            level::begin(step.level(), ingester).await?;
             let told = tokio::time::timeout(COMMAND_TIMEOUT, local.group.execute(command.into()));
             told.await.map_err(|_| HandOverError::NoMajority { partition: local.id })??;
             last = Some(step);

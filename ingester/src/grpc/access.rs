@@ -35,7 +35,7 @@ const UNREADABLE: [Code; 4] =
     [Code::OutOfRange, Code::ResourceExhausted, Code::Internal, Code::Unimplemented];
 
 /// Every method, and the roles that have a use for it.
-const TABLE: [(&str, &[&str]); 30] = [
+const TABLE: [(&str, &[&str]); 31] = [
     ("/varve.raft.v1.Raft/Control", &["ingester"]),
     ("/varve.raft.v1.Raft/Append", &["ingester"]),
     ("/varve.raft.v1.Raft/Replicate", &["ingester"]),
@@ -46,6 +46,7 @@ const TABLE: [(&str, &[&str]); 30] = [
     ("/varve.meta.v1.Meta/Execute", &["ingester"]),
     ("/varve.meta.v1.Meta/Report", &["ingester"]),
     ("/varve.meta.v1.Meta/Overview", &["gateway", "querier", "ruler", "compactor", "ingester"]),
+    ("/varve.meta.v1.Meta/AnnounceMerge", &["compactor", "ingester"]),
     ("/varve.ingester.v1.Ingester/Append", &["gateway", "ruler", "ingester"]),
     (APPEND_STREAM, &["gateway", "ruler", "ingester"]),
     ("/varve.ingester.v1.Ingester/Run", &["querier", "ruler", "ingester"]),

@@ -12,8 +12,9 @@ use consensus::{DiskLatency, NodeIdentity};
 use model::{Failure, FailureKind};
 use proto::meta::meta_server::{Meta, MetaServer};
 use proto::meta::{
-    ExecuteAnswer, ExecuteRequest, HelloAnswer, HelloRequest, JoinAnswer, JoinRequest,
-    OverviewAnswer, OverviewRequest, ReportAnswer, ReportRequest,
+    AnnounceMergeAnswer, AnnounceMergeRequest, ExecuteAnswer, ExecuteRequest, HelloAnswer,
+    HelloRequest, JoinAnswer, JoinRequest, OverviewAnswer, OverviewRequest, ReportAnswer,
+    ReportRequest,
 };
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
@@ -24,6 +25,7 @@ use crate::control_plane::membership::peers::hello;
 use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::{MetaCommand, MetaReply};
 use crate::control_plane::overview::{self, Overview, archive};
+use crate::data_path::hand_over::announcement::announce_to_all;
 use crate::data_path::partitions::LocalPartitionsView;
 
 /// The largest message; addresses and zones are short.
@@ -229,6 +231,23 @@ impl Meta for MembershipService {
         let overview = Overview::gather(meta, *node, &partitions.all()).await;
         let json = serde_json::to_vec(&overview).expect("numbers and texts are always JSON");
         Ok(Response::new(OverviewAnswer { json: json.into() }))
+    }
+
+    async fn announce_merge(
+        &self,
+        request: Request<AnnounceMergeRequest>,
+    ) -> Result<Response<AnnounceMergeAnswer>, Status> {
+        let AnnounceMergeRequest { cluster, merge, is_relayed } = request.into_inner();
+        let Membership { meta, partitions, .. } = self.membership_in(&cluster)?;
+        let (NodeIdentity { node, .. }, _) = self.membership()?;
+        let (here, mut answer) = (partitions.all(), AnnounceMergeAnswer::default());
+        if is_relayed {
+            answer.partitions = meta.announced_merge.announce(merge, &here);
+        } else {
+            let announced = announce_to_all(merge, meta, *node, &here).await;
+            answer.is_received = announced.map_err(|failure| grpc::status(&failure))?;
+        }
+        Ok(Response::new(answer))
     }
 }
 

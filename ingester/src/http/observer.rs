@@ -12,13 +12,13 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use bytes::Bytes;
 use chassis::access::Right;
-use chassis::grpc::Dialer;
+use chassis::grpc::{self, Dialer};
 use chassis::problems::Problems;
 use chassis::{Routes, status};
 use cluster::{Topology, TopologyWatch};
 use model::{Failure, FailureKind};
-use proto::meta::OverviewRequest;
 use proto::meta::meta_client::MetaClient;
+use proto::meta::{AnnounceMergeRequest, OverviewRequest};
 
 use crate::control_plane::health::reported;
 use crate::control_plane::level;
@@ -78,6 +78,36 @@ impl Observer {
     /// When no node tells.
     pub async fn tasks(&self) -> Result<Vec<Task>, Failure> {
         Ok(self.gather().await?.tasks())
+    }
+
+    /// As [`crate::Ingester::announce_merge`], through the first node that responds.
+    ///
+    /// # Errors
+    /// The same, and when no node responds.
+    pub async fn announce_merge(&self, merge: u64) -> Result<bool, Failure> {
+        let (topology, mut reasons) = (self.topology.current(), Vec::new());
+        for (node, address) in candidates(&topology) {
+            let Ok(mut client) = self.dialer.channel(address).map(MetaClient::new) else {
+                continue;
+            };
+            let cluster = Bytes::copy_from_slice(&topology.cluster);
+            let call =
+                client.announce_merge(AnnounceMergeRequest { cluster, merge, is_relayed: false });
+            let reason = match tokio::time::timeout(ANSWER_TIMEOUT, call).await {
+                Ok(Ok(response)) => return Ok(response.into_inner().is_received),
+                Ok(Err(status)) if status.code() == tonic::Code::Unimplemented => {
+                    "it runs an older version; upgrade it first".to_owned()
+                }
+                Ok(Err(status)) => match grpc::failure(&status) {
+                    Some(failure) => return Err(failure),
+                    None => status.message().to_owned(),
+                },
+                Err(_) => format!("no response within {ANSWER_TIMEOUT:?}"),
+            };
+            reasons.push(format!("node {node} at {address}: {reason}"));
+        }
+        let text = format!("no node could be notified of the import ({})", reasons.join("; "));
+        Err(Failure::new(FailureKind::Unavailable, "err-varve-node-unreachable", text))
     }
 
     /// Why this process should not start yet, if ingesters are to be upgraded before it. Nodes that are down do not count:

@@ -185,6 +185,17 @@ impl Ingesters {
         }
     }
 
+    /// See [`Ingester::announce_merge`].
+    ///
+    /// # Errors
+    /// When a node may be too old for imports, or none responds.
+    pub(crate) async fn announce_merge(&self, number: u64) -> Result<bool, Failure> {
+        match self {
+            Self::Here(ingester) => ingester.announce_merge(number).await,
+            Self::Elsewhere { observer, .. } => observer.announce_merge(number).await,
+        }
+    }
+
     /// What takes a while in the cluster.
     ///
     /// # Errors

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use cluster::FragmentMessage;
 use cluster::client::FragmentStream;
 use futures::stream::StreamExt;
-use model::{Failure, FailureKind, TimeRange, TimestampMs};
+use model::{Day, Failure, FailureKind, TimeRange, TimestampMs};
 
 /// The error of a fragment that looked at days which have left a partition. Sent again, it asks the archive, too.
 pub(crate) const SAMPLES_ARCHIVED: &str = "err-varve-samples-archived";
 
-/// Since when all partitions have every sample. Days only ever leave, so this only grows; all clones are the same.
+/// Since when all partitions have every sample. Days only leave and the reach only rises, so this only grows; all clones are the same.
 #[derive(Debug, Clone)]
 pub(super) struct Completeness(Arc<Observed>);
 
@@ -32,6 +32,12 @@ impl Default for Completeness {
 impl Completeness {
     pub(super) fn since_ms(&self) -> TimestampMs {
         self.0.since_ms.load(Ordering::Relaxed)
+    }
+
+    /// The first instant of the first day that the partitions have whole. An import can end within a day, whose rollups
+    /// in the archive may include later samples of the partitions. So all of that day is joined sample by sample.
+    pub(super) fn whole_days_since_ms(&self) -> TimestampMs {
+        Day::of(self.since_ms().saturating_sub(1)).end_ms().saturating_add(1)
     }
 
     /// Whether any partition has answered yet.

@@ -57,6 +57,8 @@ pub(super) struct Cover {
     pub(super) approximate_days: Vec<Stretch>,
     /// `None` if everything is exact.
     approximation: Option<Approximation>,
+    /// The newest day whose rollups are read and have estimated values.
+    estimated: Option<Day>,
 }
 
 /// What is said of results that are not exact.
@@ -103,6 +105,9 @@ impl Cover {
             if let Some(loss) = loss {
                 cover.note(Approximation { tier, until: *day, loss });
             }
+            if tier != Tier::Raw && days.is_estimated(*day) {
+                cover.estimated = Some(*day);
+            }
             cover.add(demand, *day, tier);
         }
         cover
@@ -136,7 +141,17 @@ impl Cover {
         Some(Annotation::info(span, text))
     }
 
-    /// The same in as few parts as possible.
+    /// The info about imported rollups for the selector at `span`, if some are read.
+    pub(super) fn estimate_annotation(&self, span: Span) -> Option<Annotation> {
+        let until = self.estimated?;
+        let text = format!(
+            "Some data up to {until} was imported from downsampled blocks, so its timestamps, individual values, \
+             changes and resets are estimates."
+        );
+        Some(Annotation::info(span, text))
+    }
+
+    /// The stretches in as few parts as possible.
     pub(super) fn parts(&self) -> Vec<Stretch> {
         let mut parts: Vec<Stretch> = vec![];
         for stretch in &self.stretches {

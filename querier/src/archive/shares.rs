@@ -94,7 +94,11 @@ impl Shares for Rollup {
         let Self { last_ms, first, last, .. } = *self;
         let share = Share::before(cut_ms, self.times_ms());
         let count = share.of_samples(self.count);
-        let growth = (last - first + self.corrections) * share.0;
+        let whole = last - first + self.corrections;
+        // An imported rollup has negative corrections where its estimated first value looks like a reset. They stay with
+        // that value, so that no later share of the counter falls.
+        let is_estimate = whole < 0.0 && first >= 0.0 && last >= 0.0;
+        let growth = if is_estimate { whole } else { whole * share.0 };
         let sum = self.sum * (count as f64 / self.count as f64);
         let (resets, changes) = (share.of(self.resets), share.of(self.changes));
         let before = Self {

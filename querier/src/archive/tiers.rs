@@ -112,7 +112,8 @@ pub(super) async fn compute(
     fragment: Fragment,
     rt: Arc<LocalRuntime>,
 ) -> Result<Computed, Failure> {
-    let (since_ms, place) = (client.completeness.since_ms(), Arc::new(client.runs.place()?));
+    let (since_ms, place) =
+        (client.completeness.whole_days_since_ms(), Arc::new(client.runs.place()?));
     if let Some(needs @ RollupNeeds { cuts, distributions: false }) = fragment.rolls_up()
         && wants_rollups(&fragment, &demand(client.resolution, &fragment, since_ms, Some(needs)))
     {
@@ -137,7 +138,7 @@ pub(super) async fn compute(
     // Nothing fails this check. It notes which days have left by now, and so have to be in the archive.
     let stream = client.completeness.check(stream, TimestampMs::MAX);
     let samples = PartitionAnswers::receive(stream, &client.partition_ids(), &*rt).await?;
-    let sent = Sent::new(samples, None, client.completeness.since_ms())?;
+    let sent = Sent::new(samples, None, client.completeness.whole_days_since_ms())?;
     join_with_archive(client, fragment, sent, rt, place).await
 }
 
@@ -260,8 +261,12 @@ pub(super) async fn annotations(
     archive: &ArchiveSnapshot,
     fragment: &Fragment,
 ) -> Result<Vec<Annotation>, Failure> {
-    let demand =
-        demand(client.resolution, fragment, client.completeness.since_ms(), fragment.rolls_up());
+    let demand = demand(
+        client.resolution,
+        fragment,
+        client.completeness.whole_days_since_ms(),
+        fragment.rolls_up(),
+    );
     let days = archive.tier_days(&fragment.tenant, &fragment.selector.matchers).await?;
     let cover = Cover::new(&demand, &days, &BTreeSet::new());
     Ok(Widening::new(client.resolution.mode, fragment, &cover).annotations(fragment, &cover))

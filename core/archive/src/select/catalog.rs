@@ -46,8 +46,10 @@ pub(super) struct Catalog {
 #[derive(Debug, Clone)]
 pub(super) struct Archived {
     pub(super) merge: u64,
-    /// The newest day.
+    /// As [`FinishedMerge::newest_day`].
     pub(super) day: Day,
+    /// The newest day with imported or restored samples.
+    pub(super) reach: Day,
     pub(super) set_aside: Arc<BTreeSet<(TenantId, Day)>>,
     /// As [`FinishedMerge::tables`].
     tables: Arc<BTreeMap<TenantId, TableMerges>>,
@@ -146,7 +148,8 @@ impl Catalog {
     async fn after(&self, merge: FinishedMerge) -> Result<Archived, Failure> {
         Ok(Archived {
             merge: merge.number,
-            day: merge.archived,
+            day: merge.newest_day(),
+            reach: Day::of_newest(merge.reach_ms),
             set_aside: Arc::new(merge.set_aside),
             tables: Arc::new(merge.tables),
             gaps: Arc::new(self.gaps.recorded().await?),
@@ -265,7 +268,15 @@ impl Archived {
 impl Default for Archived {
     fn default() -> Self {
         let (set_aside, tables, gaps) = Default::default();
-        Self { merge: 0, day: Day::NONE, set_aside, tables, gaps, table_age_ms_max: TABLE_MS }
+        Self {
+            merge: 0,
+            day: Day::NONE,
+            reach: Day::NONE,
+            set_aside,
+            tables,
+            gaps,
+            table_age_ms_max: TABLE_MS,
+        }
     }
 }
 

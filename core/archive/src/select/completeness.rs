@@ -31,7 +31,7 @@ impl ArchiveSnapshot {
         let days = Day::of(range.start_ms)..=Day::of(range.end_ms).min(left);
         archived.check(tenant, std::slice::from_ref(&days))?;
         let mut gaps = BTreeSet::new();
-        // Any other instant is where retention has cut partitions that no longer hand samples over.
+        // Any other instant is the reach, or where retention has cut partitions that no longer hand samples over.
         if left.end_ms() == since_ms - 1 {
             gaps.extend(ArchiveGap::between(archived.day, left));
         }

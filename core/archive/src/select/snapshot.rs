@@ -115,7 +115,7 @@ impl ArchiveReader {
 }
 
 impl ArchiveSnapshot {
-    /// The newest day that it has; [`Day::NONE`] without any.
+    /// The newest day that it has, which may be an imported or restored one; [`Day::NONE`] without any.
     #[must_use]
     pub const fn archived(&self) -> Day {
         self.archived.day

@@ -15,6 +15,7 @@ pub struct TierDays {
     tiers: BTreeMap<Day, [bool; Tier::ALL.len()]>,
     /// Days with rollups that have no distributions of some of the series.
     without_distributions: BTreeSet<Day>,
+    estimated: BTreeSet<Day>,
 }
 
 impl ArchiveSnapshot {
@@ -55,6 +56,7 @@ impl ArchiveSnapshot {
             for (day, of) in days.filter(|(day, of)| is_current(day, of)) {
                 let found = if of.has_all(matchers) { &mut whole } else { &mut partial };
                 found.add(*day, tier);
+                whole.estimated.extend(of.is_estimated.then_some(*day));
                 if tier != Tier::Raw && !of.has_distributions(matchers) {
                     without_distributions.insert(*day);
                 }
@@ -82,6 +84,12 @@ impl TierDays {
     #[must_use]
     pub fn has_distributions(&self, day: Day) -> bool {
         !self.without_distributions.contains(&day)
+    }
+
+    /// As [`TableDay::is_estimated`], in any tier.
+    #[must_use]
+    pub fn is_estimated(&self, day: Day) -> bool {
+        self.estimated.contains(&day)
     }
 
     /// Days with anything, ascending.

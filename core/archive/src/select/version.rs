@@ -19,6 +19,8 @@ pub struct ArchiveVersion {
     first: Day,
     /// The newest archived day.
     archived: Day,
+    /// The newest day with imported or restored samples.
+    reach: Day,
     /// The days with samples of each kind, with the version of the finest tier and the series of the coarsest one.
     days: BTreeMap<(Day, TableKind), TableDay>,
 }
@@ -47,17 +49,19 @@ impl ArchiveSnapshot {
                 }
             }
         }
-        Ok(ArchiveVersion { first, archived, days: found })
+        Ok(ArchiveVersion { first, archived, reach: self.archived.reach, days: found })
     }
 }
 
 impl ArchiveVersion {
     /// Before which instant the archive has what it had at an `earlier` moment, as far as this version reaches back. Days
-    /// that it has got since do not count: until then the partitions had all of their samples, and told whoever asked.
+    /// that it has got since count only up to the reach: all samples of later ones came through the partitions, which
+    /// report their own changes.
     #[must_use]
     pub fn unchanged_before(&self, earlier: &Self) -> TimestampMs {
-        let was_there = |of: &&(Day, TableKind)| (self.first..=earlier.archived).contains(&of.0);
-        let days = self.days.keys().chain(earlier.days.keys()).filter(was_there);
+        let counted = self.first..=earlier.archived.max(self.reach);
+        let days =
+            self.days.keys().chain(earlier.days.keys()).filter(|(day, _)| counted.contains(day));
         let changed = days.filter(|of| self.days.get(of) != earlier.days.get(of));
         let first = changed.map(|(day, _)| *day).min();
         first.map_or(TimestampMs::MAX, |day| day.previous().end_ms().saturating_add(1))

@@ -1,4 +1,4 @@
-//! The merges that added late samples to days which were archived before.
+//! The merges that added late samples to days which were archived before, or that imported or restored a day.
 //!
 //! If the archive is restored from an older backup, this is the only evidence of which older days have lost samples. No
 //! command depends on it, and replicas of older versions lack it, so it is not part of the digest.

@@ -71,11 +71,11 @@ impl<'a> RemainingFragment<'a> {
         let resume_point = known.map(|_| ResumePoint { version, skipped, refs: Vec::new() });
         let series = scan.as_ref().map_or(0, HeadScan::series)
             + evicted.as_ref().map_or(0, EvictedSelection::series_max);
-        let left = state.closed.left();
-        let start_ms = match left > Day::NONE {
-            true => left.end_ms().saturating_add(1).max(state.counters.dropped_before_ms),
+        let since_ms = state.closed.complete_since_ms();
+        let start_ms = match state.closed.left() > Day::NONE {
+            true => since_ms.max(state.counters.dropped_before_ms),
             // What retention has deleted is nowhere else either.
-            false => TimeRange::ALL.start_ms,
+            false => since_ms,
         };
         let complete = TimeRange::new(start_ms, TimeRange::ALL.end_ms);
         let scan = RefCell::new(scan);
@@ -174,7 +174,7 @@ impl<'a> RemainingFragment<'a> {
     }
 
     /// The times of which it has all samples that there are: not those of days that have left for the archive, of which it
-    /// may still have some.
+    /// may still have some, nor those up to the newest imported or restored sample.
     #[must_use]
     pub const fn complete(&self) -> TimeRange {
         self.complete

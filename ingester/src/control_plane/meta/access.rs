@@ -16,6 +16,7 @@ use crate::coordination::ha_pairs::HeardHaPairs;
 use crate::coordination::records::EnlistedRulers;
 use crate::coordination::scrapers::EnlistedGateways;
 use crate::data_path::forwarding::progress::ForwardingProgress;
+use crate::data_path::hand_over::announcement::AnnouncedMerge;
 
 /// How long the leader may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,6 +32,8 @@ pub(crate) struct MetaAccess {
     pub(crate) clock: OwnClock,
     /// How far the archive's move is that this node does.
     pub(crate) archive_move: MoveStatus,
+    /// Whether the hand-over should read the store now.
+    pub(crate) announced_merge: AnnouncedMerge,
     /// The gateways that scrape, if this node leads.
     pub(crate) gateways: EnlistedGateways,
     /// The rulers, if this node leads the partition of the records.

@@ -1,4 +1,4 @@
-//! Compares samples of days that have left the partition with the archive, which the head cannot do.
+//! Compares samples of days that have left the partition, or were imported, with the archive, which the head cannot do.
 //!
 //! | the archive has | the sample |
 //! |---|---|
@@ -95,7 +95,10 @@ impl Appender {
         mut admitted: Admitted,
         moment: Moment,
     ) -> Result<Admitted, Failure> {
-        let left_ms = self.group.machine().closed().days.left().end_ms();
+        let closed = self.group.machine().closed().days;
+        // Recent samples must not wait for the store, however far an import reaches.
+        let reach_ms = closed.reach_ms().min(moment.now_ms.saturating_sub(AGE_MS_MIN));
+        let left_ms = closed.left().end_ms().max(reach_ms);
         if admitted.oldest_ms > left_ms {
             return Ok(admitted);
         }

@@ -6,7 +6,7 @@ use archive::ArchiveError;
 use archive::hand_over::{FinishedMerge, PartitionLog, Shipment};
 use archive::inbox::Inbox;
 use archive::merges::{FINISHED_MAX, Merges};
-use model::closed_days::{ClosedSpan, Receipt};
+use model::closed_days::ClosedSpan;
 use model::{Day, TimestampMs};
 
 /// The archive at the last look.
@@ -88,20 +88,6 @@ impl ArchiveState {
     /// The merge that a partition hears of next, when it knows those up to `number`.
     pub(super) fn finished_after(&self, number: u64) -> Option<&FinishedMerge> {
         self.finished.iter().find(|merge| merge.number > number)
-    }
-
-    /// What a partition of a new generation hears first. It does not know what it lacks, so for all archived days the
-    /// archive is asked, too.
-    pub(super) fn receipt_anew(&self, generation: u64) -> Receipt {
-        let merge = self.newest.as_ref().map_or(0, |merge| merge.number);
-        Receipt {
-            merge,
-            generation,
-            day: Day::NONE,
-            spans: Vec::new(),
-            leaves: self.archived(),
-            ..<_>::default()
-        }
     }
 
     /// What the inbox has from a log that knows the merges up to `merge`, but for what these have taken.

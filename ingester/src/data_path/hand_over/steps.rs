@@ -1,10 +1,11 @@
 //! What a leader has to tell its partition's log: a function of what the log and the store say.
 
-use archive::hand_over::PartitionLog;
+use archive::hand_over::{FinishedMerge, PartitionLog};
 use model::TimestampMs;
 use model::closed_days::{ClosedDays, Receipt};
 
 use super::archive_state::ArchiveState;
+use crate::control_plane::level;
 
 /// The next thing that is missing.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +37,16 @@ pub(super) struct PartitionInputs<'a> {
     pub(super) is_splitting: bool,
 }
 
+impl HandOverStep {
+    /// The feature level that its command needs.
+    pub(super) const fn level(&self) -> u32 {
+        match self {
+            Self::Receive(receipt) if receipt.reach_ms > TimestampMs::MIN => level::REACH,
+            _ => level::ARCHIVE,
+        }
+    }
+}
+
 impl PartitionInputs<'_> {
     pub(super) fn next(&self) -> HandOverStep {
         let Self { log, closed, archive, .. } = self;
@@ -45,7 +56,7 @@ impl PartitionInputs<'_> {
         }
         let can_close = closed.last().before_ms < self.close_before_ms && !self.is_splitting;
         if closed.generation() != log.generation {
-            return match archive.receipt_anew(log.generation) {
+            return match FinishedMerge::first_receipt(archive.newest(), log.generation) {
                 // Before there is anything to hand over, the log is left alone.
                 receipt if receipt.merge > 0 || can_close => HandOverStep::Receive(receipt),
                 _ => HandOverStep::Done,
@@ -67,7 +78,6 @@ impl PartitionInputs<'_> {
 
 #[cfg(test)]
 mod tests {
-    use archive::hand_over::FinishedMerge;
     use model::closed_days::{ClosedSpan, Closing};
     use model::{Day, PartitionId};
 

@@ -94,6 +94,9 @@ async fn call(channel: Channel, method: &str) -> Status {
         "Meta/Execute" => meta.execute(proto::meta::ExecuteRequest::default()).await.err(),
         "Meta/Report" => meta.report(proto::meta::ReportRequest::default()).await.err(),
         "Meta/Overview" => meta.overview(proto::meta::OverviewRequest::default()).await.err(),
+        "Meta/AnnounceMerge" => {
+            meta.announce_merge(proto::meta::AnnounceMergeRequest::default()).await.err()
+        }
         "Ingester/Append" => ingester.append(proto::ingester::AppendRequest::default()).await.err(),
         "Ingester/AppendStream" => ingester.append_stream(stream::empty()).await.err(),
         "Ingester/Run" => ingester.run(proto::ingester::RunRequest::default()).await.err(),
@@ -165,7 +168,10 @@ async fn each_role_may_call_what_it_has_a_use_for_and_nothing_else() {
         }
     }
     assert_eq!(guarded.reached.load(Ordering::Relaxed), reached);
-    assert_eq!((guarded.metrics.count("role"), reached + denied), (denied, 180));
+    assert_eq!(
+        (guarded.metrics.count("role"), reached + denied),
+        (denied, (ROLES.len() * TABLE.len()) as u64)
+    );
     guarded.stop().await;
 }
 

@@ -138,3 +138,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_imported_counter_does_not_fall_where_its_corrections_are_negative() {
+    let mut series =
+        rolled(&[(1, 90.0), (5 * MINUTE_MS, 100.0), (6 * MINUTE_MS, 60.0), (10 * MINUTE_MS, 60.0)]);
+    // The counter has grown by 20, but the mean of 60 looks like a reset and a growth of 60.
+    series.rollups[1].corrections = -40.0;
+    let cut_ms = 8 * MINUTE_MS;
+    let cut =
+        shares(&series, &CutGrid { first_ms: cut_ms, step_ms: cut_ms, steps: 2, width_ms: 0 });
+    let growths = [(0, cut_ms), (cut_ms, 2 * cut_ms), (0, 2 * cut_ms)]
+        .map(|(start_ms, end_ms)| growth(&total(&cut, start_ms, end_ms)));
+    assert_eq!(growths.to_vec(), vec![30.0, 0.0, 30.0]);
+}
