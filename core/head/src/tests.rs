@@ -15,6 +15,7 @@ mod metadata;
 mod misplaced;
 mod mixed;
 mod months;
+mod reach;
 mod records;
 mod ref_reuse;
 mod select;

@@ -28,7 +28,7 @@ use cluster::client::reads::{ResolutionMode, SourceResolution};
 use futures::future::{BoxFuture, FutureExt, join, try_join};
 use model::rollup::CutGrid;
 use model::{Day, Failure, FailureKind, Tier, TimeRange, TimestampMs};
-use promql::annotation::Annotation;
+use promql::annotation::{Annotation, Level};
 use promql::fragment::{Fragment, RangeFunction, RollupNeeds, Selector, Window};
 use promql::grid::Grid;
 use promql::meter::Meter;
@@ -96,6 +96,7 @@ struct Selected {
     spread: Option<Spread>,
     /// The newest day of the snapshot.
     archived: Day,
+    warning: Option<Annotation>,
 }
 
 /// A fragment with everything that it is computed from.
@@ -213,6 +214,7 @@ impl PreparedRun {
         place: Arc<OwnedSemaphorePermit>,
     ) -> FragmentStream {
         let Self { fragment, sent, selected } = self;
+        selected.warning.iter().for_each(|it| rt.annotate(it.clone()));
         let Selected { plan, widening, samples: archived, rollups: rolled, spread, .. } = selected;
         let ArchivePlan { cover, samples, rollups, form } = plan;
         let Some(form) = form else {
@@ -269,7 +271,20 @@ pub(super) async fn annotations(
     );
     let days = archive.tier_days(&fragment.tenant, &fragment.selector.matchers).await?;
     let cover = Cover::new(&demand, &days, &BTreeSet::new());
-    Ok(Widening::new(client.resolution.mode, fragment, &cover).annotations(fragment, &cover))
+    let infos =
+        Widening::new(client.resolution.mode, fragment, &cover).annotations(fragment, &cover);
+    Ok(infos.into_iter().chain(restore_warning(archive)).collect())
+}
+
+fn restore_warning(archive: &ArchiveSnapshot) -> Option<Annotation> {
+    let text =
+        "a restore from object storage is in progress, so older samples may still be missing";
+    // Without a position, it appears once for all selectors.
+    archive.is_restoring().then(|| Annotation {
+        level: Level::Warning,
+        text: text.into(),
+        span: None,
+    })
 }
 
 /// Tells whoever wants to know what is read for `fragment`.
@@ -437,6 +452,14 @@ impl Selected {
         let (samples, rollups) = try_join(samples, rollups).await?;
         let rollups = rollups.with_numbers(numbers_for(&fragment.window));
         let (spread, archived) = (demand.spread, archive.archived());
-        Ok(Self { plan, widening, samples, rollups, spread, archived })
+        Ok(Self {
+            plan,
+            widening,
+            samples,
+            rollups,
+            spread,
+            archived,
+            warning: restore_warning(archive),
+        })
     }
 }

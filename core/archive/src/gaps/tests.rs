@@ -87,3 +87,12 @@ async fn names_are_those_of_the_manual() {
         assert_eq!(gaps.recorded().await.unwrap(), written);
     }
 }
+
+#[tokio::test]
+async fn a_lost_import_of_days_that_were_never_handed_over_is_a_gap() {
+    let (gaps, reach_ms) = (archive(&[10]).await, Day(12).end_ms() - 1);
+    let known = HandedOver { reach_ms, ..handed_over(3, 9, &[(12, 2), (11, 3)]) };
+    assert_eq!(gaps.catch_up(&known).await.unwrap(), BTreeSet::from([gap(11, 12)]));
+    let newest = gaps.merges.newest().await.unwrap().unwrap();
+    assert_eq!((newest.archived, newest.reach_ms), (Day(10), reach_ms));
+}

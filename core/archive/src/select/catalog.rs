@@ -50,6 +50,7 @@ pub(super) struct Archived {
     pub(super) day: Day,
     /// The newest day with imported or restored samples.
     pub(super) reach: Day,
+    pub(super) is_restoring: bool,
     pub(super) set_aside: Arc<BTreeSet<(TenantId, Day)>>,
     /// As [`FinishedMerge::tables`].
     tables: Arc<BTreeMap<TenantId, TableMerges>>,
@@ -150,6 +151,7 @@ impl Catalog {
             merge: merge.number,
             day: merge.newest_day(),
             reach: Day::of_newest(merge.reach_ms),
+            is_restoring: merge.is_restoring,
             set_aside: Arc::new(merge.set_aside),
             tables: Arc::new(merge.tables),
             gaps: Arc::new(self.gaps.recorded().await?),
@@ -272,6 +274,7 @@ impl Default for Archived {
             merge: 0,
             day: Day::NONE,
             reach: Day::NONE,
+            is_restoring: false,
             set_aside,
             tables,
             gaps,

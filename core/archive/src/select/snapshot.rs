@@ -121,6 +121,12 @@ impl ArchiveSnapshot {
         self.archived.day
     }
 
+    /// Whether a restore has samples left to merge.
+    #[must_use]
+    pub const fn is_restoring(&self) -> bool {
+        self.archived.is_restoring
+    }
+
     /// The same, of which samples and rollups are selected only for `series`.
     #[must_use]
     pub fn within(self, series: SeriesRange) -> Self {

@@ -21,6 +21,8 @@ pub struct ArchiveVersion {
     archived: Day,
     /// The newest day with imported or restored samples.
     reach: Day,
+    /// Answers carry a warning meanwhile, which must not stay in a cache.
+    is_restoring: bool,
     /// The days with samples of each kind, with the version of the finest tier and the series of the coarsest one.
     days: BTreeMap<(Day, TableKind), TableDay>,
 }
@@ -49,7 +51,8 @@ impl ArchiveSnapshot {
                 }
             }
         }
-        Ok(ArchiveVersion { first, archived, reach: self.archived.reach, days: found })
+        let (reach, is_restoring) = (self.archived.reach, self.archived.is_restoring);
+        Ok(ArchiveVersion { first, archived, reach, is_restoring, days: found })
     }
 }
 
@@ -59,6 +62,9 @@ impl ArchiveVersion {
     /// report their own changes.
     #[must_use]
     pub fn unchanged_before(&self, earlier: &Self) -> TimestampMs {
+        if self.is_restoring != earlier.is_restoring {
+            return TimestampMs::MIN;
+        }
         let counted = self.first..=earlier.archived.max(self.reach);
         let days =
             self.days.keys().chain(earlier.days.keys()).filter(|(day, _)| counted.contains(day));

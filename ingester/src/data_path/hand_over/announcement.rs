@@ -42,7 +42,7 @@ impl AnnouncedMerge {
     }
 
     /// Whether a merge was found missing since the last call.
-    pub(super) fn take(&self) -> bool {
+    pub(crate) fn take(&self) -> bool {
         self.0.swap(false, Ordering::Relaxed)
     }
 }

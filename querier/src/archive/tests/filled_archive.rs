@@ -1,6 +1,6 @@
 //! An archive in memory with some samples, as merges leave it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ::archive::Path;
@@ -13,7 +13,7 @@ use ::archive::raw::{
     Table, TableWriter, schema,
 };
 use ::archive::store::ArchiveStore;
-use ::archive::tables::days::DayVersion;
+use ::archive::tables::days::{DayVersion, set_estimated};
 use ::archive::tables::{DAY_COLUMN, Partition, SampleTables, data_file, day_of};
 use ::archive::testing::empty_archive;
 use arrow_schema::{DataType, Field, Schema};
@@ -33,6 +33,11 @@ pub(super) struct FilledArchive {
     merges: u64,
     /// The newest day.
     pub(super) archived: Day,
+    /// Days up to this instant are imported, and do not count as archived.
+    pub(super) reach_ms: TimestampMs,
+    pub(super) is_restoring: bool,
+    /// Whether new rollups are marked as estimated.
+    pub(super) is_estimated: bool,
     /// All that were ever written.
     files: Vec<Path>,
 }
@@ -40,14 +45,25 @@ pub(super) struct FilledArchive {
 impl FilledArchive {
     pub(super) fn new(clock: Arc<dyn Clock>) -> Self {
         let (store, archived) = (empty_archive(), Day::NONE);
-        Self { store, clock, merges: 0, archived, files: vec![] }
+        Self {
+            store,
+            clock,
+            merges: 0,
+            archived,
+            reach_ms: TimestampMs::MIN,
+            is_restoring: false,
+            is_estimated: false,
+            files: vec![],
+        }
     }
 
     /// Merges the samples that `series` have of `day`, in the place of those that it has. They are in the order of the
     /// archive.
     pub(super) async fn merge(&mut self, day: Day, series: &[MemorySeries]) {
         self.merges += 1;
-        self.archived = self.archived.max(day);
+        if day > Day::of_newest(self.reach_ms) {
+            self.archived = self.archived.max(day);
+        }
         let start_of = |of: &MemorySeries, t| of.starts_ms.get(&t).copied().unwrap_or(0);
         let numbers = series.iter().map(|of| {
             let samples = of.numbers.iter().map(|(t, value)| (*t, *value, start_of(of, *t)));
@@ -64,7 +80,8 @@ impl FilledArchive {
             number: self.merges,
             day,
             archived: self.archived,
-            set_aside: BTreeSet::new(),
+            reach_ms: self.reach_ms,
+            is_restoring: self.is_restoring,
             ..<_>::default()
         };
         Merges::new(self.store.clone()).finish(finished).await.unwrap();
@@ -132,7 +149,10 @@ impl FilledArchive {
             }
             let files = writer.finish().await.unwrap();
             let distributed = vec![vec![Matcher::equal("__name__", DISTRIBUTED)]];
-            let files = mark_distributions(&files, &distributed);
+            let mut files = mark_distributions(&files, &distributed);
+            for file in &mut files {
+                set_estimated(Arc::make_mut(file), self.is_estimated.then_some(day));
+            }
             let change = replace_rollups::<T>(*tier, &label_columns(), &days, &[], &files);
             table.commit(&change).await.unwrap();
         }

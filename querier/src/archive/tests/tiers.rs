@@ -3,6 +3,7 @@
 
 mod complete;
 mod floats;
+mod imported;
 mod month;
 mod old_graphs;
 mod shards;

@@ -1,6 +1,8 @@
 //! The partitions of a cluster hand their samples over to an archive, whoever leads them, and while one is split; but not
 //! while a node is too old for it.
 
+use archive::hand_over::FinishedMerge;
+use archive::merges::Merges;
 use head::testing::SamplesBySeries;
 use model::{Day, TimestampMs};
 
@@ -179,5 +181,35 @@ async fn nothing_is_closed_before_the_last_node_is_upgraded() {
         }
     };
     tokio::time::timeout(SOON, closed_all).await.expect("all nodes are new");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_cluster_confirms_an_import_once_all_nodes_are_upgraded_and_have_its_receipt() {
+    let mut cluster = Cluster::form().await;
+    let first = Arc::clone(&cluster.nodes[0].ingester);
+    cluster.nodes[2].ingester.set_level(level::BLOCKS);
+    let failure = first.announce_merge(0).await.unwrap_err().to_string();
+    assert!(failure.contains("upgrade and start them first"), "{failure}");
+    cluster.nodes[2].ingester.set_level(level::NEWEST);
+    let merge = FinishedMerge { reach_ms: NOW_MS, ..FinishedMerge::after(None) };
+    Merges::new(cluster.archive.store.clone()).finish(merge).await.unwrap();
+    assert_ne!(first.announce_merge(1).await, Ok(true));
+    let confirmed = async {
+        while first.announce_merge(1).await != Ok(true) {
+            for (node, hand_over) in cluster.nodes.iter().zip(&mut cluster.hand_overs) {
+                if node.ingester.meta().announced_merge.take() {
+                    hand_over.turn(&node.ingester).await;
+                }
+            }
+        }
+    };
+    tokio::time::timeout(SOON, confirmed).await.expect("announcements wake all leaders");
+    until("the reach on all replicas", || {
+        let mut locals = cluster.nodes.iter().flat_map(|node| node.ingester.partitions());
+        locals.all(|local| local.group.machine().closed().days.reach_ms() == NOW_MS)
+    })
+    .await;
+    drop(first);
     cluster.stop().await;
 }

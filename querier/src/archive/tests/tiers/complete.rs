@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn reopen(sides: &Sides) {
+pub(super) fn reopen(sides: &Sides) {
     let clock = Arc::new(ManualClock::new((MIDNIGHT + HELD) * 1000));
     sides.opened.set(ArchiveReader::new(sides.archive.store.clone(), clock, 1 << 20));
 }
