@@ -18,7 +18,12 @@ pub(super) fn overview(overview: &ArchiveOverview) -> String {
     } = overview;
     let mut lines = vec![match archived {
         Some(day) => format!("archive {archive} of cluster {cluster} has all days up to {day}"),
-        None => format!("archive {archive} of cluster {cluster} has no days yet"),
+        None if days.is_empty() && rollups.is_empty() => {
+            format!("archive {archive} of cluster {cluster} has no days yet")
+        }
+        None => {
+            format!("archive {archive} of cluster {cluster} has only imported or restored days")
+        }
     }];
     lines.extend(merging.as_ref().map(|merge| {
         let (number, day, shipments) = (merge.number, merge.day, merge.shipments);

@@ -7,7 +7,7 @@ use promql::grid::Grid;
 
 use super::closed::first_day_leaves;
 use super::*;
-use crate::select::remaining::RemainingFragment;
+use crate::select::RemainingFragment;
 use crate::split::{Split, SplitEnd};
 
 const REACH_MS: TimestampMs = BASE_MS + 1_000;
