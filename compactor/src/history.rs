@@ -24,6 +24,8 @@ pub(crate) struct History {
     newest: Option<FinishedMerge>,
     /// What they have taken, and which one it was. The same samples may come in several objects.
     taken: BTreeMap<ShippedSpan, u64>,
+    /// The recovery copies that the restore in progress has merged.
+    recovered: BTreeSet<Path>,
 }
 
 impl History {
@@ -50,6 +52,10 @@ impl History {
     }
 
     pub(crate) fn add(&mut self, merge: FinishedMerge) {
+        match merge.is_restoring {
+            true => self.recovered.extend(merge.recovered.iter().cloned()),
+            false => self.recovered.clear(),
+        }
         for (log, span) in &merge.received {
             self.taken.entry((*log, merge.day, *span)).or_insert(merge.number);
         }
@@ -97,6 +103,11 @@ impl History {
     /// The finished merge that has taken an object.
     pub(crate) fn merge_of(&self, object: &ShipmentObject) -> Option<u64> {
         self.taken.get(&span_of(object)).copied()
+    }
+
+    /// Whether the restore in progress has merged a recovery copy.
+    pub(crate) fn has_recovered(&self, copy: &Path) -> bool {
+        self.recovered.contains(copy)
     }
 
     /// What is to be merged next. `again` has that day merged once more.

@@ -40,6 +40,7 @@ mod new_files;
 mod next_series;
 mod part;
 mod progress;
+mod restore;
 mod retention;
 mod role;
 mod store_failure;

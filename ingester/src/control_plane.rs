@@ -9,6 +9,7 @@
 //! | [`opening`], [`host`], [`environment`] | the life cycle of this node's replicas, and what Raft needs from the node |
 //! | [`quarantine`], [`recover`], [`lost_writes`] | damaged replicas, and the report of lost writes |
 //! | [`cluster_archive`] | where the cluster's archive is: following that location, and moving the archive |
+//! | [`restore`] | the first start of a cluster that is restored from an archive |
 //! | [`overview`], [`health`], [`admin`] | the cluster's status, the readiness and problems that follow from it, and admin commands |
 
 pub(crate) mod admin;
@@ -28,4 +29,5 @@ pub(crate) mod placement;
 pub(crate) mod quarantine;
 pub(crate) mod reconciler;
 pub(crate) mod recover;
+pub(crate) mod restore;
 pub(crate) mod split;

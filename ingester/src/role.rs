@@ -32,6 +32,7 @@ use crate::control_plane::opening::{self, Opened};
 use crate::control_plane::overview::{Overview, Task};
 use crate::control_plane::reconciler::{Reconciler, ReconcilerTasks};
 use crate::control_plane::recover::lacks_nothing;
+use crate::control_plane::restore::{self, PreparedRestore};
 use crate::control_plane::{level, lost_writes};
 use crate::coordination::ha_pairs::MetaHaPairs;
 use crate::coordination::records::{self, LocalRecords};
@@ -108,7 +109,8 @@ impl Ingester {
         let started = async {
             let storage = Storage::open(storage_path, context, lacks_nothing).await?;
             remembered::apply(&mut config, storage_path);
-            Self::start_on(storage, config, context, measure, progress).await
+            let restore = PreparedRestore::load(storage_path)?;
+            Self::start_on(storage, restore, config, context, measure, progress).await
         };
         let ingester = started.await.map_err(|error| error.at(storage_path, has_others))?;
         let partitions = ingester.routes.current().partitions.len();
@@ -126,6 +128,7 @@ impl Ingester {
     /// As [`Ingester::start`], on `storage` that is open.
     pub(crate) async fn start_on(
         storage: Storage,
+        restore: Option<PreparedRestore>,
         config: Config,
         context: &Context,
         measure: Box<dyn Measure>,
@@ -137,7 +140,7 @@ impl Ingester {
             gate.set_relief(relief.to_owned());
         }
         gate.watch(&context.tasks);
-        let opened = opening::open(&config, context, storage, &gate, &progress).await?;
+        let opened = opening::open(&config, context, storage, restore, &gate, &progress).await?;
         let Opened { opener, meta, partitions, membership } = opened;
         let routes = meta.group.machine().routes();
         let state = Arc::clone(opener.raft.storage().state());
@@ -199,6 +202,7 @@ impl Ingester {
 
     fn start_background_tasks(self: &Arc<Self>) {
         let tasks = &self.host.context().tasks;
+        restore::report(&self.topology, self.host.context());
         misplaced::start(self, tasks);
         idle_series::start(self, self.host.config().idle_series_timeout, tasks);
         out_of_order::start(self, tasks);

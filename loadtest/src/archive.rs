@@ -7,7 +7,7 @@
 //!                    └ ledgers ─► verify, when the first days have left the partitions
 //! ```
 
-pub(crate) mod object_store;
+pub mod object_store;
 mod one_node;
 mod stores;
 mod three_nodes;

@@ -1,13 +1,16 @@
 //! `varve archive …`: what is in an archive, and whether it is as it was written. Reads the store itself, with the flags
 //! of a node. Some commands request a change, and running nodes do the work: `retry` a merge, `retention --apply` a shorter
 //! retention, `take-over` a transfer of leases, and `move` another store. `accept-loss` forgets which days have lost samples.
+//! `restore` transfers the archive to a new cluster.
 
 mod contents;
+mod restore;
 mod retention;
 mod show;
 mod take_over;
 mod verify;
 
+use ::archive::restore::RestoreLosses;
 use ::archive::store::{ArchiveStore, Config, open_store};
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
@@ -64,6 +67,9 @@ pub(crate) enum Archive {
     /// Let running nodes that were restored from a backup write to the archive. Fails while the original nodes are
     /// running. Takes 20 seconds.
     TakeOver(ArchiveArgs),
+    /// Create a new cluster from the archive of a lost one, or from a backup. Shows what would be restored, unless --apply
+    /// is given.
+    Restore(restore::RestoreArgs),
     /// Copy the archive to another store and switch to it, without downtime. Waits for completion; if interrupted, the
     /// move continues in the background.
     Move(MoveArgs),
@@ -113,6 +119,7 @@ impl Archive {
                 })
             }
             Self::Retention { apply, args } => retention::run(&args, apply).await,
+            Self::Restore(args) => Box::pin(args.run()).await,
             Self::TakeOver(args) => take_over::run(&args).await,
             Self::Show { day, args } => {
                 let files = args.open().await?.files(&[day]).await?;
@@ -129,8 +136,11 @@ impl Archive {
                 verify::verify(&contents, &days, args.output).await
             }
             Self::AcceptLoss(args) => {
-                let accepted = args.open().await?.gaps().accept().await?;
-                let days: Vec<String> = accepted.iter().map(ToString::to_string).collect();
+                let contents = args.open().await?;
+                let accepted = contents.gaps().accept().await?;
+                let mut days: Vec<String> = accepted.iter().map(ToString::to_string).collect();
+                let unrestored = RestoreLosses::new(contents.store.clone()).accept().await?;
+                days.extend(unrestored.iter().map(ToString::to_string));
                 print(&match args.output {
                     Output::Text if days.is_empty() => "no day has lost samples".to_owned(),
                     Output::Text => {

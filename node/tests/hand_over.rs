@@ -10,6 +10,8 @@ mod bucket;
 mod earlier;
 #[path = "hand_over/found.rs"]
 mod found;
+#[path = "cluster/load.rs"]
+mod load;
 #[path = "hand_over/moved.rs"]
 mod moved;
 #[path = "hand_over/outside.rs"]
@@ -18,8 +20,12 @@ mod outside;
 mod program;
 #[path = "hand_over/released.rs"]
 mod released;
+#[path = "hand_over/restored.rs"]
+mod restored;
 #[path = "hand_over/sent.rs"]
 mod sent;
+#[path = "cluster/trio.rs"]
+mod trio;
 #[path = "cluster/varve.rs"]
 mod varve;
 

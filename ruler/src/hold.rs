@@ -11,6 +11,8 @@
 //!
 //! Samples may also be incomplete without an outage: targets are not scraped, or a tenant's new series are refused. That can
 //! last, so it only keeps alerts from resolving ([`AlertHold::lacks_samples`]).
+//!
+//! During a restore, history is missing, so the catch-up lasts until that is complete.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -127,7 +129,15 @@ impl AlertHold {
     /// Why alerts are held whose rules read the samples at `sample_ms`; `None` if they are not.
     pub(crate) fn at(&self, sample_ms: TimestampMs) -> Option<Hold> {
         let Some(heartbeat) = self.current() else { return Some(Hold::Outage) };
-        heartbeat.outage?.hold(sample_ms)
+        let hold = heartbeat.outage.and_then(|outage| outage.hold(sample_ms));
+        if self.is_restoring() && !hold.is_some_and(Hold::covers_all_rules) {
+            return Some(Hold::CatchUp { is_after_long_outage: false });
+        }
+        hold
+    }
+
+    fn is_restoring(&self) -> bool {
+        self.problems.has(ProblemKind::RestoreInProgress)
     }
 
     /// The same for the present.
@@ -162,7 +172,9 @@ impl AlertHold {
         }
         let now_ms = self.clock.now_ms();
         let stops_scrapes = [ProblemKind::ScrapeJobsLost, ProblemKind::DiscoveryFailing];
-        let is_unscraped = stops_scrapes.into_iter().any(|kind| self.problems.is_in_cluster(kind));
+        // After a restore, recording rules have yet to replace what they computed without history.
+        let is_unscraped = self.is_restoring()
+            || stops_scrapes.into_iter().any(|kind| self.problems.is_in_cluster(kind));
         let mut last = self.last.lock();
         let known = [*last, recorded].into_iter().flatten().reduce(Heartbeat::merge);
         let first = Heartbeat { at_ms: now_ms, outage: None, unscraped_ms: None };

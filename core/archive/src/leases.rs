@@ -54,6 +54,7 @@ pub enum LeaseRole {
 #[derive(Debug, Clone)]
 pub struct NodeLease {
     store: ArchiveStore,
+    /// The upper half is the lineage: a restored cluster numbers its nodes from 1 again.
     node: u64,
 }
 
@@ -83,6 +84,16 @@ impl NodeLease {
         Self { store, node }
     }
 
+    /// The lease of the same node number in a restored cluster.
+    #[must_use]
+    pub fn in_lineage(self, lineage: u32) -> Self {
+        Self { node: (u64::from(lineage) << u32::BITS) | self.node, ..self }
+    }
+
+    pub(crate) fn lineage(&self) -> u32 {
+        crate::copies::lineage(self.node)
+    }
+
     /// The leases of all nodes that have had one, by node.
     ///
     /// # Errors
@@ -92,15 +103,21 @@ impl NodeLease {
         let objects = objects.await.map_err(|error| store.explain(&error))?;
         let node_of = |path: &Path| path.parts().nth(1)?.as_ref().parse::<u64>().ok();
         let nodes: BTreeSet<_> = objects.iter().filter_map(|it| node_of(&it.location)).collect();
-        Ok(nodes.into_iter().map(|node| (node, Self::new(store.clone(), node))).collect())
+        Ok(nodes
+            .into_iter()
+            .map(|node| (node % (1 << u32::BITS), Self::new(store.clone(), node)))
+            .collect())
     }
 
-    /// Whether any other node has had a lease in this archive.
+    /// Whether any other node of the cluster has had a lease in this archive.
     ///
     /// # Errors
     /// When the store does not answer.
     pub async fn has_peers(&self) -> Result<bool, Error> {
-        Ok(Self::all(&self.store).await?.iter().any(|(node, _)| *node != self.node))
+        Ok(Self::all(&self.store)
+            .await?
+            .iter()
+            .any(|(_, it)| it.node != self.node && it.lineage() == self.lineage()))
     }
 
     /// The last write in `role`. A damaged object belongs to no process.
@@ -163,6 +180,21 @@ impl NodeLease {
         let serial = holder.map_or(0, |holder| holder.serial).saturating_add(2);
         self.write(LeaseRole::Holder, &Lease::new(serial, last.run, last.process.clone())).await?;
         Ok(LeaseTransfer::Granted(last.process))
+    }
+
+    /// Contends as `process`, and returns the holder if it responds.
+    pub(crate) async fn running_holder(&self, process: &str) -> Result<Option<String>, Error> {
+        let (before, run) = (self.read(LeaseRole::Holder).await?, crate::random_id::random_id());
+        for serial in 0..5 * RESPONSE_POLLS {
+            let contender = Lease::new(serial.into(), run.to_string(), process.to_owned());
+            self.write(LeaseRole::Contender, &contender).await?;
+            tokio::time::sleep(POLL_INTERVAL / 5).await;
+            let holder = self.read(LeaseRole::Holder).await?;
+            if holder != before {
+                return Ok(holder.map(|holder| holder.process));
+            }
+        }
+        Ok(None)
     }
 
     fn path(&self, role: LeaseRole) -> Path {

@@ -15,6 +15,7 @@
 //!  raw         what a file has: samples to the bit, or their rollups        │
 //!  store       where they are: a folder, S3, Azure or Google Cloud Storage  ┘
 //!  copy        brings all of it to another store
+//!  restore     transfers it to a new cluster
 //! ```
 //!
 //! A partition writes the samples that it has closed into the [`inbox`], as shipments. A merge takes those of one
@@ -49,6 +50,7 @@ mod lru;
 pub mod merges;
 mod random_id;
 pub mod raw;
+pub mod restore;
 pub mod retention;
 mod sealed_json;
 pub mod select;

@@ -49,6 +49,8 @@ pub enum ProblemKind {
     RulesUnevaluated,
     /// The cluster is a copy of another one, and sends no notifications.
     ClusterCopied,
+    /// Recent samples of a lost cluster are not restored yet.
+    RestoreInProgress,
 }
 
 /// The current problems of one node, shared by its clones.
@@ -77,6 +79,7 @@ impl ProblemKind {
         Self::DiscoveryFailing,
         Self::RulesUnevaluated,
         Self::ClusterCopied,
+        Self::RestoreInProgress,
     ];
 
     /// Its name in the metric and in the cluster status.
@@ -97,6 +100,7 @@ impl ProblemKind {
             Self::DiscoveryFailing => "discovery_failing",
             Self::RulesUnevaluated => "rules_unevaluated",
             Self::ClusterCopied => "cluster_copied",
+            Self::RestoreInProgress => "restore_in_progress",
         }
     }
 }

@@ -41,6 +41,8 @@ pub struct ClusterArchive {
     pub moves_to: Option<String>,
     /// Ids that the cluster had before it was recovered from one node, oldest first. The store may still name one.
     pub former_clusters: Vec<[u8; 16]>,
+    /// Whether samples of a lost cluster are still being merged into it.
+    pub is_restoring: bool,
 }
 
 /// Where an archive is.

@@ -4,8 +4,10 @@
 //! store. [`process_archive`] starts the tasks that call these, [`follower`] and [`mover`], and [`status`] reports their state.
 //! [`audit`] reports what the archive has lost.
 //! [`lease`] keeps a started copy of the data folder from writing to the archive.
+//! [`fence`] does the same for a cluster that a restore has replaced.
 
 mod audit;
+mod fence;
 mod follower;
 mod lease;
 mod mover;

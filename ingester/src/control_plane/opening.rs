@@ -32,6 +32,7 @@ use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::table::{META_REPLICA, Partition, Table};
 use crate::control_plane::meta::{Meta, MetaCommand};
 use crate::control_plane::quarantine::{RepairPlan, repair_plan};
+use crate::control_plane::restore::PreparedRestore;
 use crate::coordination::ha_pairs::HeardHaPairs;
 use crate::coordination::records::EnlistedRulers;
 use crate::coordination::scrapers::EnlistedGateways;
@@ -70,6 +71,24 @@ pub(crate) struct Opener {
 /// # Errors
 /// When something cannot be read, or something acknowledged is missing.
 pub(crate) async fn open(
+    config: &Config,
+    context: &Context,
+    storage: Storage,
+    restore: Option<PreparedRestore>,
+    gate: &Gate,
+    progress: &Readiness,
+) -> Result<Opened, Error> {
+    if let Some(restore) = &restore {
+        restore.set_identity(&storage).await?;
+    }
+    let opened = open_groups(config, context, storage, gate, progress).await?;
+    if let Some(restore) = restore {
+        restore.apply(&opened).await?;
+    }
+    Ok(opened)
+}
+
+async fn open_groups(
     config: &Config,
     context: &Context,
     storage: Storage,

@@ -35,6 +35,17 @@ pub enum Error {
         /// The directory.
         path: PathBuf,
     },
+    /// The file of `varve archive restore` cannot be used.
+    #[error(
+        "cannot start from {}: {reason}; run `varve archive restore` again, as this user and with an empty directory",
+        path.display()
+    )]
+    Restore {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong.
+        reason: String,
+    },
     /// There is nothing to recover.
     #[error("{} contains no node storage; specify the node's folder with --storage.path", path.display())]
     NoStorage {

@@ -177,7 +177,8 @@ impl Site {
         let readiness = Readiness::new();
         let server = Server::bind(&web(), &context, &readiness).await?;
         let config = self.config.clone();
-        let started = Ingester::start_on(storage, config, &context, measure, readiness.clone());
+        let started =
+            Ingester::start_on(storage, None, config, &context, measure, readiness.clone());
         let ingester = started.await?;
         let settings = gateway::Config::default();
         server.install(Gateway::new(settings, &context, ingester.client())?.router());

@@ -31,15 +31,18 @@ const SEAWEEDFS_PORTS: [&str; 9] = [
 
 /// Whose program it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum StoreProduct {
+pub enum StoreProduct {
+    /// `weed server`.
     SeaweedFs,
+    /// `minio server`.
     Minio,
+    /// `garage server`.
     Garage,
 }
 
 /// One server that plays all roles of its product.
 #[derive(Debug)]
-pub(crate) struct ObjectStore {
+pub struct ObjectStore {
     product: StoreProduct,
     program: PathBuf,
     folder: PathBuf,
@@ -50,11 +53,10 @@ pub(crate) struct ObjectStore {
 
 impl ObjectStore {
     /// One that does not run yet, and keeps its data in `folder`.
-    pub(crate) fn new(
-        product: StoreProduct,
-        program: &Path,
-        folder: &Path,
-    ) -> anyhow::Result<Self> {
+    ///
+    /// # Errors
+    /// When the folder is not writable, or no port is free.
+    pub fn new(product: StoreProduct, program: &Path, folder: &Path) -> anyhow::Result<Self> {
         let data = folder.join("data");
         // To MinIO, a folder is a bucket.
         let is_bucket = product == StoreProduct::Minio;
@@ -72,7 +74,8 @@ impl ObjectStore {
     }
 
     /// What a node needs to use it.
-    pub(crate) fn flags(&self) -> [String; 2] {
+    #[must_use]
+    pub fn flags(&self) -> [String; 2] {
         let credentials = self.folder.join("credentials");
         [
             format!("--archive.url=s3://{BUCKET}?endpoint={}", self.url()),
@@ -150,7 +153,10 @@ impl ObjectStore {
     }
 
     /// Starts it, and waits until the bucket is there.
-    pub(crate) fn start(&mut self) -> anyhow::Result<()> {
+    ///
+    /// # Errors
+    /// When it does not start, or does not respond.
+    pub fn start(&mut self) -> anyhow::Result<()> {
         let log = File::options().append(true).create(true).open(self.folder.join("log"))?;
         let mut server = self.command();
         server.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);

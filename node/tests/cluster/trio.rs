@@ -31,7 +31,7 @@ pub(crate) fn form(folder: &Path, variables: &[(&str, &str)]) -> Vec<Varve> {
     assert!(made.starts_with("copy ca.pem, node.pem and node.key"), "{made}");
     let node = |(at, address): (usize, &String)| {
         let folder = folder.join(at.to_string());
-        std::fs::create_dir(&folder).expect("there is room");
+        std::fs::create_dir_all(&folder).expect("there is room");
         let node = Varve::new(&folder)
             .with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", address)
             .with_variable("VARVE_CLUSTER_PEERS", &peers.join(","))

@@ -63,6 +63,8 @@ pub struct FinishedMerge {
     pub reach_ms: TimestampMs,
     /// The id of the cluster that has last restored the archive.
     pub owner: Option<String>,
+    /// The lineage of that cluster's generations; 0 without a restore.
+    pub lineage: u32,
     /// Whether a restore has samples left to merge.
     pub is_restoring: bool,
     /// The imported days that this merge has taken.
@@ -196,6 +198,7 @@ impl Default for FinishedMerge {
             tables: BTreeMap::new(),
             reach_ms: TimestampMs::MIN,
             owner: None,
+            lineage: 0,
             is_restoring: false,
             imported: Vec::new(),
             recovered: Vec::new(),

@@ -137,6 +137,8 @@ pub(super) struct FinishedJson {
     reach_ms: Option<TimestampMs>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     owner: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    lineage: Option<u32>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     restoring: bool,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -274,6 +276,7 @@ impl Record for FinishedMerge {
             tables: self.tables.iter().map(|(tenant, of)| (tenant.to_string(), *of)).collect(),
             reach_ms: (self.reach_ms > TimestampMs::MIN).then_some(self.reach_ms),
             owner: self.owner.clone(),
+            lineage: (self.lineage > 0).then_some(self.lineage),
             restoring: self.is_restoring,
             imported: self.imported.iter().map(OutcomeJson::new).collect(),
             recovered: self.recovered.iter().map(ToString::to_string).collect(),
@@ -295,6 +298,7 @@ impl Record for FinishedMerge {
             tables: tables.collect::<Option<_>>()?,
             reach_ms: json.reach_ms.unwrap_or(TimestampMs::MIN),
             owner: json.owner,
+            lineage: json.lineage.unwrap_or_default(),
             is_restoring: json.restoring,
             imported: json.imported.into_iter().map(OutcomeJson::read).collect::<Option<_>>()?,
             recovered: read_paths(json.recovered)?,

@@ -181,7 +181,7 @@ pub enum Error {
     /// Another cluster, or another node, keeps its samples there.
     #[error(
         "the archive {archive} belongs to {found}, but this is {expected}; give --archive.url a bucket, prefix or \
-         folder of its own"
+         folder of its own, or, if that cluster is lost, run `varve archive restore` with an empty data directory"
     )]
     OtherOwner {
         /// The store.

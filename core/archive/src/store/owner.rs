@@ -22,6 +22,9 @@ struct Owner {
     format: u32,
     /// An id in this version; a newer one may have anything here.
     owner: Value,
+    /// Written by a restore, to fence the clusters of lower lineages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    lineage: Option<u32>,
 }
 
 impl ArchiveStore {
@@ -44,11 +47,28 @@ impl ArchiveStore {
     pub(super) async fn claim_after(&self, former: &[Uuid], owner: Uuid) -> Result<(), Error> {
         let found = if former.is_empty() { None } else { self.owner().await? };
         if found.is_some_and(|found| found != owner && former.contains(&found)) {
-            let text = self.encode(owner)?;
-            let put = self.objects().put(&ObjectPath::from(PATH), text.into()).await;
-            put.map_err(|error| self.explain(&error))?;
+            self.replace_owner(owner, 0).await?;
         }
         self.claim(owner).await
+    }
+
+    /// Overwrites the owner. Running clusters of a lower `lineage` then stop using the store.
+    pub(crate) async fn replace_owner(&self, owner: Uuid, lineage: u32) -> Result<(), Error> {
+        let text = self.encode(owner, lineage)?;
+        let put = self.objects().put(&ObjectPath::from(PATH), text.into()).await;
+        put.map(drop).map_err(|error| self.explain(&error))
+    }
+
+    /// The new owner, if a restore has taken the store from a cluster of this lineage.
+    ///
+    /// # Errors
+    /// As [`ArchiveStore::owner`].
+    pub async fn restored_after(&self, lineage: u32) -> Result<Option<Uuid>, Error> {
+        let is_later = |text: &Bytes| {
+            serde_json::from_slice::<Owner>(text).is_ok_and(|it| it.lineage > Some(lineage))
+        };
+        let text = self.read_if_there(&ObjectPath::from(PATH)).await?;
+        text.filter(is_later).map(|text| self.read(&text)).transpose()
     }
 
     /// Whose store it is, if it is anybody's.
@@ -87,7 +107,7 @@ impl ArchiveStore {
 
     /// Says whose it is, and returns whose it is then.
     async fn create_owner(&self, owner: Uuid) -> Result<Uuid, Error> {
-        let text = self.encode(owner)?;
+        let text = self.encode(owner, 0)?;
         let path = ObjectPath::from(PATH);
         let created = self.objects().put_opts(&path, text.into(), PutMode::Create.into()).await;
         // Whatever the answer was, what is there now counts.
@@ -101,8 +121,12 @@ impl ArchiveStore {
         }
     }
 
-    fn encode(&self, owner: Uuid) -> Result<Vec<u8>, Error> {
-        let object = Owner { format: FORMAT, owner: owner.to_string().into() };
+    fn encode(&self, owner: Uuid, lineage: u32) -> Result<Vec<u8>, Error> {
+        let object = Owner {
+            format: FORMAT,
+            owner: owner.to_string().into(),
+            lineage: (lineage > 0).then_some(lineage),
+        };
         serde_json::to_vec(&object).map_err(|error| self.damaged(&error))
     }
 

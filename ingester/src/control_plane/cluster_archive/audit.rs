@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use archive::gaps::{ArchiveGap, ArchiveGaps, HandedOver};
 use archive::merges::Merges;
+use archive::restore::RestoreLosses;
 use archive::store::ArchiveStore;
 use chassis::jitter;
 use chassis::problems::ProblemKind;
@@ -20,6 +21,9 @@ use crate::role::Ingester;
 
 /// Between two lists of the recorded gaps.
 const LIST_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The same while the end of a restore is awaited.
+const RESTORE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The pause after reading all tables is this many times as long as that took, and at least [`LIST_INTERVAL`].
 const TABLES_PAUSE_FACTOR: u32 = 1_000;
@@ -96,7 +100,13 @@ pub(super) async fn run(
             // A store that does not answer is no evidence either way, and hand-over reports it.
             Err(error) => debug!(%error, "failed to check the archive for missing days"),
         }
-        jitter::sleep(LIST_INTERVAL).await;
+        if ingester.awaits_restore()
+            && let Err(error) = Box::pin(ingester.end_restore(&audit.store)).await
+        {
+            debug!(%error, "failed to check whether the restore is complete");
+        }
+        jitter::sleep(if ingester.awaits_restore() { RESTORE_INTERVAL } else { LIST_INTERVAL })
+            .await;
     }
 }
 
@@ -121,7 +131,11 @@ impl Audit<'_> {
             self.tables_due = Instant::now() + longest.min(began.elapsed() * TABLES_PAUSE_FACTOR);
         }
         let of_recorded = || ArchiveGap::failure(&self.recorded).map(|it| it.to_string());
-        Ok(self.of_tables.clone().or_else(of_recorded))
+        let problem = self.of_tables.clone().or_else(of_recorded);
+        if problem.is_some() || self.ingester.lineage() == 0 {
+            return Ok(problem);
+        }
+        Ok(RestoreLosses::new(self.store.clone()).problem().await?)
     }
 
     async fn check_tables(&self) -> Result<Option<String>, Failure> {

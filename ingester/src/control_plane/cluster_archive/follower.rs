@@ -93,8 +93,10 @@ impl Follower {
             let (id, text) = (failure.id, failure.message.clone());
             let archive = self.name(now);
             if is_final || id == "err-varve-archive-not-shared" {
-                // A move is the way out of a store that cannot be used.
-                self.archive.may_move.store(true, Ordering::Relaxed);
+                // A move is the way out of a store that cannot be used. It must not stop another cluster's merges.
+                self.archive
+                    .may_move
+                    .store(id != "err-varve-archive-other-owner", Ordering::Relaxed);
             }
             // What was read until now has queries wait for the new place. Not for ever.
             if (now.location.is_some() || self.has_handed_over()) && (!tries.is_empty() || is_final)
@@ -211,10 +213,16 @@ impl Follower {
         is_recovered: bool,
     ) -> Result<(), Refusal> {
         let (archive, folder) = (store.to_string(), self.own_folder());
-        let lease = NodeLease::new(store.clone(), ingester.node());
+        let lease = NodeLease::new(store.clone(), ingester.node()).in_lineage(ingester.lineage());
         let mut keeper = LeaseKeeper::open(lease, folder.parent().unwrap_or(&folder)).await;
         let mut last: Option<Standing> = None;
         loop {
+            if let Ok(Some(owner)) = store.restored_after(ingester.lineage()).await {
+                return Err(Refusal {
+                    failure: self.fence(ingester, &archive, owner),
+                    is_final: true,
+                });
+            }
             let holds = matches!(last, Some(Standing::Holds { .. }));
             let cluster = async { ingester.overview().await.leases() }.boxed();
             let polled = keeper.poll(cluster).await;

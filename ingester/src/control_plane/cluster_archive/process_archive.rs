@@ -31,6 +31,7 @@ use model::Failure;
 use super::follower::Follower;
 use super::mover::Mover;
 use super::status::{ArchiveState, ArchiveStatus};
+use crate::control_plane::restore;
 use crate::http::observer::Observer;
 use crate::role::Ingester;
 
@@ -128,6 +129,7 @@ impl ProcessArchive {
         users: Box<dyn ArchiveUsers>,
         context: &Context,
     ) {
+        restore::report(observer.topology(), context);
         Follower { archive: self, ingester: None, observer, users }.start(&context.tasks);
     }
 }

@@ -31,7 +31,7 @@ async fn ingester_on(
     let storage = Storage::for_test(log, Arc::new(state.clone()), &context.tasks);
     let config = Config { partitions: 4, ..Config::default() };
     let measure = Box::new(System::new(std::env::temp_dir()));
-    Ingester::start_on(storage, config, context, measure, Readiness::new()).await.unwrap()
+    Ingester::start_on(storage, None, config, context, measure, Readiness::new()).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,7 @@
 //! steps: the table has the new place from the beginning, so any node can go on with the copy, and the archive is there
 //! from the second one on.
 
+use archive::restore::first_generation;
 use cluster::{ArchiveLocation, ClusterArchive};
 use model::codec::{CodecError, FieldReader};
 
@@ -69,6 +70,26 @@ impl Table {
         self.archive.version += 1;
     }
 
+    /// Moves all generations into `lineage`, so that no receipt of the lost cluster counts for this one.
+    pub(super) fn begin_restore(&mut self, lineage: u32) -> Change {
+        let first = first_generation(lineage);
+        if self.level < level::REACH || self.partitions.iter().any(|it| it.generation >= first) {
+            return Change::None;
+        }
+        self.partitions.iter_mut().for_each(|partition| partition.generation = first);
+        self.archive.is_restoring = true;
+        self.archive.version += 1;
+        Change::RoutingTable
+    }
+
+    pub(super) fn end_restore(&mut self) -> Change {
+        if std::mem::take(&mut self.archive.is_restoring) {
+            self.change_archive()
+        } else {
+            Change::None
+        }
+    }
+
     const fn change_archive(&mut self) -> Change {
         self.archive.version += 1;
         Change::Topology
@@ -92,6 +113,7 @@ pub(super) fn take_archive(fields: &mut FieldReader<'_>) -> Result<ClusterArchiv
         location: take_location(fields)?,
         moves_to: take_url(fields)?,
         former_clusters: (0..fields.u16()?).map(|_| fields.take()).collect::<Result<_, _>>()?,
+        is_restoring: false,
     })
 }
 
@@ -171,6 +193,22 @@ mod tests {
         let version = table.archive.version;
         assert!(told(&mut table, &MetaCommand::GiveUpArchive { version }));
         assert!(told(&mut table, &found(url("s3://a"))));
+    }
+
+    #[test]
+    fn a_restored_cluster_uses_no_generation_again_even_after_a_split() {
+        let (mut table, level) = (Table::default(), level::REACH);
+        told(
+            &mut table,
+            &MetaCommand::Bootstrap { cluster: [1; 16], placement: vec![vec![1]], level },
+        );
+        told(&mut table, &MetaCommand::Raise { level, nodes: vec![1] });
+        assert!(told(&mut table, &MetaCommand::BeginRestore { lineage: 2 }));
+        assert!(told(&mut table, &MetaCommand::EndRestore));
+        assert!(!told(&mut table, &MetaCommand::BeginRestore { lineage: 2 }));
+        told(&mut table, &MetaCommand::Split { partition: model::PartitionId(0), nodes: vec![1] });
+        let generations: Vec<_> = table.partitions.iter().map(|it| it.generation).collect();
+        assert_eq!(generations, [0x2_0000_0001; 2]);
     }
 
     #[test]

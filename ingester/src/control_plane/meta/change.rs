@@ -58,6 +58,8 @@ pub(crate) fn change(table: &mut Table, command: MetaCommand) -> MetaReply {
         MetaCommand::MoveArchive { url } => table.move_archive(url),
         MetaCommand::SwitchArchive { version } => table.switch_archive(version),
         MetaCommand::GiveUpArchive { version } => table.give_up_archive(version),
+        MetaCommand::BeginRestore { lineage } => table.begin_restore(lineage),
+        MetaCommand::EndRestore => table.end_restore(),
         MetaCommand::Enable { feature } => table.enable(feature),
         MetaCommand::ScheduleScrapers { lists } => table.schedule_scrapers(lists),
         MetaCommand::ElectHaReplicas { elections, forgotten } => {

@@ -36,6 +36,8 @@ const ENABLE: u8 = 18;
 const SCHEDULE_SCRAPERS: u8 = 19;
 const ELECT_HA_REPLICAS: u8 = 20;
 const RAISE_GENERATION_FROM: u8 = 21;
+const BEGIN_RESTORE: u8 = 22;
+const END_RESTORE: u8 = 23;
 
 /// A change of the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -166,6 +168,13 @@ pub(crate) enum MetaCommand {
         /// The archive's version.
         version: u64,
     },
+    /// The cluster replaces a lost one. Without effect if its generations are in this lineage already.
+    BeginRestore {
+        /// Higher than any that the archive names.
+        lineage: u32,
+    },
+    /// The archive has all samples of the lost cluster.
+    EndRestore,
     /// The cluster does by itself from now on what belongs to a feature.
     Enable {
         /// Which one.
@@ -240,6 +249,8 @@ impl MetaCommand {
             Self::SwitchArchive { version } | Self::GiveUpArchive { version } => {
                 out.extend_from_slice(&version.to_le_bytes());
             }
+            Self::BeginRestore { lineage } => out.extend_from_slice(&lineage.to_le_bytes()),
+            Self::EndRestore => {}
             Self::Enable { feature } => put_text(&mut out, feature.name()),
             Self::ScheduleScrapers { lists } => put_lists(&mut out, lists),
             Self::ElectHaReplicas { elections, forgotten } => {
@@ -270,6 +281,8 @@ impl MetaCommand {
             Self::MoveArchive { .. } => MOVE_ARCHIVE,
             Self::SwitchArchive { .. } => SWITCH_ARCHIVE,
             Self::GiveUpArchive { .. } => GIVE_UP_ARCHIVE,
+            Self::BeginRestore { .. } => BEGIN_RESTORE,
+            Self::EndRestore => END_RESTORE,
             Self::Enable { .. } => ENABLE,
             Self::ScheduleScrapers { .. } => SCHEDULE_SCRAPERS,
             Self::ElectHaReplicas { .. } => ELECT_HA_REPLICAS,
@@ -333,6 +346,8 @@ impl MetaCommand {
             MOVE_ARCHIVE => Self::MoveArchive { url: take_url(&mut fields)? },
             SWITCH_ARCHIVE => Self::SwitchArchive { version: fields.u64()? },
             GIVE_UP_ARCHIVE => Self::GiveUpArchive { version: fields.u64()? },
+            BEGIN_RESTORE => Self::BeginRestore { lineage: fields.u32()? },
+            END_RESTORE => Self::EndRestore,
             ENABLE => Self::Enable { feature: take_feature(&mut fields)? },
             SCHEDULE_SCRAPERS => Self::ScheduleScrapers { lists: take_lists(&mut fields)? },
             ELECT_HA_REPLICAS => Self::ElectHaReplicas {

@@ -160,6 +160,9 @@ impl Table {
         if self.level >= level::HA_PAIRS {
             put_elections(&mut out, self.ha_elections.iter());
         }
+        if self.level >= level::REACH {
+            out.push(u8::from(self.archive.is_restoring));
+        }
         // At the end, where older versions do not look.
         if self.founder_level > level::FIRST {
             out.extend_from_slice(&self.founder_level.to_le_bytes());
@@ -224,6 +227,9 @@ impl Table {
         }
         if level >= level::HA_PAIRS {
             table.ha_elections = Arc::new(take_elections(&mut fields)?.into_iter().collect());
+        }
+        if level >= level::REACH {
+            table.archive.is_restoring = fields.take::<1>()? != [0];
         }
         table.founder_level = level::take(&mut fields)?;
         Ok(table)
@@ -335,13 +341,13 @@ fn version_of(level: u32) -> u8 {
 }
 
 /// A text behind its length.
-pub(super) fn put_text(out: &mut Vec<u8>, text: &str) {
+pub(crate) fn put_text(out: &mut Vec<u8>, text: &str) {
     let text = text.get(..text.len().min(usize::from(u16::MAX))).unwrap_or_default();
     out.extend_from_slice(&super::count16(text.len()));
     out.extend_from_slice(text.as_bytes());
 }
 
-pub(super) fn take_text(fields: &mut FieldReader<'_>) -> Result<String, CodecError> {
+pub(crate) fn take_text(fields: &mut FieldReader<'_>) -> Result<String, CodecError> {
     let len = usize::from(fields.u16()?);
     let (text, rest) = fields.0.split_at_checked(len).ok_or(CodecError::Cut)?;
     fields.0 = rest;

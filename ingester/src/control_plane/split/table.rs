@@ -8,6 +8,8 @@
 
 use std::collections::BTreeMap;
 
+use archive::copies::lineage;
+use archive::restore::first_generation;
 use model::codec::{CodecError, FieldReader};
 use model::{PartitionId, SlotSet};
 
@@ -86,7 +88,9 @@ impl Table {
         self.level = self.level.max(level::SPLITS);
         let replicas = nodes.iter().map(|node| self.replica_on(*node)).collect();
         let (new, leaving) = (PartitionId(last + 1), Vec::new());
-        self.partitions.push(Partition { id: new, generation: 1, replicas, leaving });
+        let generation =
+            self.partitions.first().map_or(1, |it| first_generation(lineage(it.generation)));
+        self.partitions.push(Partition { id: new, generation, replicas, leaving });
         // Newer than whatever the partition that it copies has let go before.
         let origin = Some(SplitOrigin { partition: id, is_copied: false });
         self.splits.insert(new, SplitState { epoch: self.epoch + 1, origin });

@@ -150,3 +150,15 @@ groups:
     site.at(1900).await;
     assert_eq!(active(&site).await, ["Errors a"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn during_a_restore_missing_history_neither_resolves_nor_raises_an_alert() {
+    let site = before_the_outage().await;
+    site.set_problem(ProblemKind::RestoreInProgress, true);
+    site.samples.add("up b", 600, 1000, 0.0);
+    site.at(1500).await;
+    assert_eq!(active(&site).await, ["Down a", "Down b"]);
+    site.set_problem(ProblemKind::RestoreInProgress, false);
+    site.at(1900).await;
+    assert_eq!(active(&site).await, ["Absent", "RecordedAbsent"]);
+}

@@ -183,7 +183,7 @@ async fn a_store_belongs_to_one_owner() {
         assert_eq!(store.owner().await.unwrap(), Some(mine));
         let expected = format!(
             "the archive {store} belongs to {mine}, but this is {yours}; give --archive.url a bucket, prefix or folder \
-             of its own"
+             of its own, or, if that cluster is lost, run `varve archive restore` with an empty data directory"
         );
         assert_eq!(store.claim(yours).await.unwrap_err().to_string(), expected);
     }

@@ -1,0 +1,138 @@
+//! Merges what a restored cluster has inherited ([`archive::restore`]): one merge for each day, newest day first, before
+//! any other merge.
+//!
+//! Inherited shipments are ordinary inputs, and recovery copies follow them. The merge records say which are done, so any
+//! compactor continues after a crash, and so does the cluster of another restore.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use archive::copies::{CopyObject, RecoveryCopies, lineage};
+use archive::hand_over::{FinishedMerge, PartitionLog};
+use archive::inbox::ShipmentObject;
+use archive::merges::MergePlan;
+use archive::restore::{RestoreLosses, samples_of};
+use model::{Day, Failure, TimestampMs};
+use tracing::{error, info};
+
+use crate::archive::Archive;
+use crate::history::History;
+
+/// The shipments and recovery copies of lost clusters.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Inherited<'a> {
+    pub(crate) archive: &'a Archive,
+    pub(crate) history: &'a History,
+}
+
+impl Inherited<'_> {
+    /// Whether a restore is in progress.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.history.newest().is_some_and(|newest| newest.is_restoring)
+    }
+
+    /// Whether a log is one of a lost cluster.
+    pub(crate) fn has(&self, log: PartitionLog) -> bool {
+        lineage(log.generation) < self.own_lineage()
+    }
+
+    fn own_lineage(&self) -> u32 {
+        self.history.newest().map_or(0, |newest| newest.lineage)
+    }
+
+    /// The recovery copies, in the order in which values count.
+    pub(crate) async fn copies(&self) -> Result<Vec<ShipmentObject>, Failure> {
+        if self.own_lineage() == 0 {
+            return Ok(Vec::new());
+        }
+        let mut objects =
+            RecoveryCopies::new(self.archive.store.clone()).inventory().await?.objects;
+        objects.retain(|it| self.has(it.copy.log));
+        objects.sort_by_key(|it| Reverse(it.copy.log.generation));
+        Ok(objects.iter().map(CopyObject::as_shipment).collect())
+    }
+
+    /// Begins the merge of the newest day that is left, or ends the restore.
+    pub(crate) async fn advance(&self) -> Result<(), Failure> {
+        let Self { archive, history } = self;
+        // Copies first: a cluster that is not fenced yet deletes them after it has shipped their samples.
+        let mut copies = self.copies().await?;
+        copies.retain(|it| !history.has_recovered(&it.path));
+        let mut inbox = archive.inbox.list().await?;
+        inbox.retain(|it| self.has(it.shipment.log));
+        let shipments = inbox.iter().filter(|it| history.merge_of(it).is_none());
+        let day = shipments.chain(&copies).map(|it| it.shipment.day).max();
+        let Some(mut plan) = day.and_then(|day| history.plan(&inbox, Some(day))) else {
+            return self.end().await;
+        };
+        take_copies(&mut plan, copies);
+        archive.merges.begin(self.with_kept_copies(plan).await?).await?;
+        Ok(())
+    }
+
+    async fn end(&self) -> Result<(), Failure> {
+        let end =
+            FinishedMerge { is_restoring: false, ..FinishedMerge::after(self.history.newest()) };
+        let plan = MergePlan { number: end.number, archived: end.archived, ..MergePlan::default() };
+        let merges = &self.archive.merges;
+        if merges.begin(plan.clone()).await? == plan && !merges.finish(end).await?.is_restoring {
+            info!("the restore is complete");
+        }
+        Ok(())
+    }
+
+    /// A merge of a day that is set aside takes all of its inputs again, so also its copies.
+    pub(crate) async fn with_kept_copies(&self, mut plan: MergePlan) -> Result<MergePlan, Failure> {
+        if self.is_set_aside(plan.day) {
+            take_copies(&mut plan, self.copies().await?);
+        }
+        Ok(plan)
+    }
+
+    fn is_set_aside(&self, day: Day) -> bool {
+        self.history.newest().is_some_and(|it| it.set_aside.iter().any(|(_, kept)| *kept == day))
+    }
+
+    /// The newest inherited sample among the inputs of a merge. A cluster may write for some seconds until it is fenced.
+    pub(crate) fn reach_ms(&self, objects: &[ShipmentObject]) -> TimestampMs {
+        let inherited = objects.iter().filter(|it| self.has(it.shipment.log));
+        inherited.map(|it| samples_of(it).end_ms).max().unwrap_or(TimestampMs::MIN)
+    }
+
+    /// Records that an inherited object cannot be read. No partition can ship its samples again.
+    pub(crate) async fn record_loss(
+        &self,
+        object: &ShipmentObject,
+        why: &Failure,
+    ) -> Result<(), Failure> {
+        let losses = RestoreLosses::new(self.archive.store.clone());
+        if let Some(samples) = losses.record_damaged(object).await? {
+            error!(
+                object = %object.path, %samples, error = %why,
+                "an object of the lost cluster is damaged; the restore continues without its samples"
+            );
+        }
+        Ok(())
+    }
+
+    /// Deletes the recovery copies once the tables have all of them.
+    pub(crate) async fn delete_copies(&self) -> Result<(), Failure> {
+        if self.is_pending() {
+            return Ok(());
+        }
+        let copies = self.copies().await?;
+        if copies.iter().any(|it| self.is_set_aside(it.shipment.day)) {
+            return Ok(());
+        }
+        let lineages = copies.iter().map(|it| lineage(it.shipment.log.generation));
+        for lineage in lineages.collect::<BTreeSet<_>>() {
+            RecoveryCopies::new(self.archive.store.clone()).delete_lineage(lineage).await?;
+        }
+        Ok(())
+    }
+}
+
+fn take_copies(plan: &mut MergePlan, copies: Vec<ShipmentObject>) {
+    let of_day = copies.into_iter().filter(|it| it.shipment.day == plan.day);
+    plan.recovered = of_day.map(|it| it.path).collect();
+}

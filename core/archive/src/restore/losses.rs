@@ -1,0 +1,153 @@
+//! The samples that a restore could not recover, by slots and time.
+//!
+//! Unlike [`crate::gaps`], these fail no query: they are mostly of the current day, which alerts and dashboards need. The
+//! cluster reports them as a problem until an operator accepts them.
+
+use std::collections::BTreeMap;
+
+use futures::TryStreamExt as _;
+use model::closed_days::{ClosedSpan, Closing};
+use model::{SlotSet, TimestampMs};
+use object_store::path::Path;
+use object_store::{Error as StoreError, ObjectStoreExt as _};
+
+use crate::copies::{CopiedDay, CopyGap};
+use crate::error::ArchiveError;
+use crate::hand_over::Shipment;
+use crate::inbox::ShipmentObject;
+use crate::store::ArchiveStore;
+
+const FOLDER: &str = "unrestored";
+
+/// Losses that a message names.
+const NAMED_MAX: usize = 5;
+
+/// The recorded losses of an archive.
+#[derive(Debug, Clone)]
+pub struct RestoreLosses {
+    store: ArchiveStore,
+}
+
+impl RestoreLosses {
+    /// Those of the archive in `store`.
+    #[must_use]
+    pub const fn new(store: ArchiveStore) -> Self {
+        Self { store }
+    }
+
+    /// Records losses. Recording one again changes nothing.
+    pub(super) async fn record(&self, losses: &[CopyGap]) -> Result<(), ArchiveError> {
+        for path in losses.iter().map(path_of) {
+            let written = self.store.objects().put(&path, "{}".into()).await;
+            written.map_err(ArchiveError::store("write", &path))?;
+        }
+        Ok(())
+    }
+
+    /// Records and returns the samples of an object that cannot be read. `None` if it no longer exists: it was merged,
+    /// replaced, or recorded by another compactor.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub async fn record_damaged(
+        &self,
+        object: &ShipmentObject,
+    ) -> Result<Option<CopyGap>, ArchiveError> {
+        match self.store.objects().head(&object.path).await {
+            Ok(_) => self.record(&[samples_of(object)]).await.map(|()| Some(samples_of(object))),
+            Err(StoreError::NotFound { .. }) => Ok(None),
+            Err(error) => Err(ArchiveError::store("find", &object.path)(error)),
+        }
+    }
+
+    /// All of them, oldest first.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub async fn recorded(&self) -> Result<Vec<CopyGap>, ArchiveError> {
+        let folder = Path::from(FOLDER);
+        let paths = self.store.objects().list(Some(&folder)).map_ok(|it| it.location);
+        let mut paths: Vec<Path> =
+            paths.try_collect().await.map_err(ArchiveError::store("list", &folder))?;
+        paths.sort_unstable();
+        Ok(paths.iter().filter_map(loss_of).collect())
+    }
+
+    /// What an operator has to know about them, if there are any.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub async fn problem(&self) -> Result<Option<String>, ArchiveError> {
+        let losses = self.recorded().await?;
+        let mut named: Vec<_> = losses.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+        if losses.len() > NAMED_MAX {
+            named.push(format!("and {} more", losses.len() - NAMED_MAX));
+        }
+        Ok((!losses.is_empty()).then(|| {
+            format!(
+                "the restore found damaged or missing objects, so samples may be missing: {}; import them if another \
+                 system has them, then run `varve archive accept-loss`",
+                named.join(", ")
+            )
+        }))
+    }
+
+    /// Deletes the records, and returns them.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub async fn accept(&self) -> Result<Vec<CopyGap>, ArchiveError> {
+        let losses = self.recorded().await?;
+        for path in losses.iter().map(path_of) {
+            match self.store.objects().delete(&path).await {
+                Ok(()) | Err(StoreError::NotFound { .. }) => {}
+                Err(error) => return Err(ArchiveError::store("delete", &path)(error)),
+            }
+        }
+        Ok(losses)
+    }
+}
+
+/// The slots and times of a shipment or a recovery copy. A shipment may also have late samples from earlier in its day.
+#[must_use]
+pub fn samples_of(object: &ShipmentObject) -> CopyGap {
+    match CopiedDay::of(&object.path) {
+        Some(copy) => copy.gap(),
+        None => within(&object.shipment, object.shipment.span),
+    }
+}
+
+/// The holes between shipments of days that are not archived, which each log ships from their beginning.
+pub(super) fn missing_shipments(objects: &[ShipmentObject]) -> Vec<CopyGap> {
+    let mut shipments: Vec<&Shipment> = objects.iter().map(|it| &it.shipment).collect();
+    shipments.sort_by_key(|it| it.span);
+    let (mut reached, mut missing) = (BTreeMap::new(), Vec::new());
+    for shipment in shipments {
+        let has = reached.entry((shipment.log, shipment.day)).or_insert(Closing::NONE);
+        if shipment.span.from > *has {
+            missing.push(within(shipment, ClosedSpan { from: *has, to: shipment.span.from }));
+        }
+        *has = shipment.span.to.max(*has);
+    }
+    missing
+}
+
+fn within(shipment: &Shipment, span: ClosedSpan) -> CopyGap {
+    let first_ms = shipment.day.previous().end_ms().saturating_add(1);
+    let end_ms = shipment.day.end_ms().min(span.to.before_ms.saturating_sub(1));
+    let from_ms = span.from.before_ms;
+    // Without a newly closed window, it has only late samples.
+    let start_ms = if from_ms <= end_ms { from_ms.max(first_ms) } else { first_ms };
+    CopyGap { slots: shipment.slots.clone(), start_ms, end_ms }
+}
+
+fn path_of(CopyGap { slots, start_ms, end_ms }: &CopyGap) -> Path {
+    Path::from_iter([FOLDER, &format!("v1_{start_ms}_{end_ms}_{slots}")])
+}
+
+fn loss_of(path: &Path) -> Option<CopyGap> {
+    let mut fields = path.filename()?.strip_prefix("v1_")?.split('_');
+    let mut time = || fields.next()?.parse::<TimestampMs>().ok();
+    let (start_ms, end_ms) = (time()?, time()?);
+    Some(CopyGap { slots: SlotSet::parse(fields.next()?)?, start_ms, end_ms })
+}

@@ -1,0 +1,100 @@
+//! Ownership and losses. The compactor's tests have the samples.
+
+use model::clock::ManualClock;
+use model::closed_days::{ClosedSpan, Closing};
+use model::{PartitionId, SlotSet};
+
+use super::*;
+use crate::hand_over::{PartitionLog, Shipment};
+use crate::leases::{Lease, LeaseRole, POLL_INTERVAL};
+use crate::testing::empty_archive;
+
+const HOUR_MS: i64 = 3_600_000;
+
+async fn survey(store: &ArchiveStore) -> RestoreSurvey {
+    RestoreSurvey::read(store).await.unwrap()
+}
+
+async fn transfer(survey: &RestoreSurvey, cluster: u128) -> Result<FinishedMerge, Failure> {
+    survey.transfer(Uuid::from_u128(cluster), Arc::new(ManualClock::new(0))).await
+}
+
+/// Writes a shipment without series, between two hours of the first day.
+async fn ship(store: &ArchiveStore, generation: u64, hours: [i64; 2]) {
+    let [from, to] = hours.map(|hour| match hour {
+        0 => Closing::NONE,
+        _ => Closing { entry: hour.unsigned_abs(), before_ms: hour * HOUR_MS },
+    });
+    let shipment = Shipment {
+        log: PartitionLog { partition: PartitionId(0), generation },
+        day: Day(0),
+        span: ClosedSpan { from, to },
+        nothing_since: Day::NONE,
+        slots: SlotSet::parse("0-99").unwrap(),
+    };
+    Inbox::new(store.clone()).write(shipment).unwrap().finish().await.unwrap();
+}
+
+#[tokio::test]
+async fn each_restore_begins_above_all_generations_and_only_one_of_two_concurrent_ones_wins() {
+    let store = empty_archive();
+    ship(&store, first_generation(3) + 7, [0, 2]).await;
+    let (one, other) = (survey(&store).await, survey(&store).await);
+    let merge = transfer(&one, 1).await.unwrap();
+    assert_eq!((merge.lineage, merge.reach_ms, merge.archived), (4, 2 * HOUR_MS - 1, Day::NONE));
+    assert_eq!(transfer(&other, 2).await.unwrap_err().id, CONFLICT);
+    assert_eq!(store.owner().await.unwrap(), Some(Uuid::from_u128(1)));
+    assert_eq!(transfer(&survey(&store).await, 2).await.unwrap().lineage, 5);
+    let owner = store.read_if_there(&Path::from("varve.json")).await.unwrap().unwrap();
+    assert_eq!(owner, r#"{"format":1,"owner":"00000000-0000-0000-0000-000000000002","lineage":5}"#);
+    assert_eq!(store.restored_after(4).await.unwrap(), Some(Uuid::from_u128(2)));
+    assert_eq!(store.restored_after(5).await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn an_unfinished_move_is_canceled_and_a_finished_one_names_the_new_location() {
+    let store = empty_archive();
+    let merges = Merges::new(store.clone());
+    merges.hold("s3://new", 1).await.unwrap();
+    assert_eq!(transfer(&survey(&store).await, 1).await.unwrap().number, 1);
+    merges.leave(2, "s3://new", 2).await.unwrap();
+    let failure = RestoreSurvey::read(&store).await.unwrap_err();
+    assert!(failure.message.contains("has moved to s3://new"), "{failure}");
+}
+
+#[tokio::test]
+async fn a_missing_shipment_is_reported_by_slots_and_time_until_it_is_accepted() {
+    let store = empty_archive();
+    for hours in [[0, 2], [4, 6], [6, 8]] {
+        ship(&store, 1, hours).await;
+    }
+    transfer(&survey(&store).await, 1).await.unwrap();
+    let name = Path::from("unrestored/v1_7200000_14399999_0-99");
+    assert!(store.read_if_there(&name).await.unwrap().is_some());
+    let losses = RestoreLosses::new(store);
+    assert!(losses.problem().await.unwrap().unwrap().contains("0-99"));
+    assert_eq!(losses.accept().await.unwrap().len(), 1);
+    assert_eq!(losses.problem().await.unwrap(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_owner_runs_if_it_renews_its_lease_or_has_none_and_wrote_recently() {
+    let store = empty_archive();
+    ship(&store, 1, [0, 2]).await;
+    let survey = survey(&store).await;
+    let activity =
+        async |age_ms| survey.activity(survey.written_ms.unwrap() + age_ms).await.unwrap();
+    assert_eq!(activity(HOUR_MS).await, Some(OwnerActivity::WroteRecently(HOUR_MS)));
+    assert_eq!(activity(2 * HOUR_MS).await, None);
+    let renew = async |serial| {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let lease = Lease::new(serial, "run".to_owned(), "host:/data".to_owned());
+        NodeLease::new(store.clone(), 1).write(LeaseRole::Holder, &lease).await.unwrap();
+    };
+    renew(1).await;
+    assert_eq!(activity(0).await, None);
+    let (seen, ()) = futures::future::join(activity(2 * HOUR_MS), renew(2)).await;
+    assert_eq!(seen, Some(OwnerActivity::Responds(vec!["host:/data".to_owned()])));
+    let restored = NodeLease::new(store.clone(), 2).in_lineage(1);
+    assert!(!restored.has_peers().await.unwrap());
+}

@@ -1,0 +1,33 @@
+//! Stops a running node from using an archive that `varve archive restore` has transferred to another cluster.
+//!
+//! The node notices that within one poll of its lease. What it writes until then is in its own lineage, or a merge that
+//! follows the same rules as those of the new cluster.
+
+use std::sync::atomic::Ordering;
+
+use chassis::problems::ProblemKind;
+use model::{Failure, FailureKind};
+use uuid::Uuid;
+
+use super::follower::Follower;
+use crate::control_plane::overview::archive::LeaseState;
+use crate::role::Ingester;
+
+impl Follower {
+    /// Stops all writers of this node, and returns the reason.
+    pub(super) fn fence(&self, ingester: &Ingester, archive: &str, owner: Uuid) -> Failure {
+        ingester.keep_samples();
+        self.users.compact(None);
+        let health = &ingester.meta().health;
+        // Notifications continue, since the new cluster may not have started.
+        health.is_original_silent.store(true, Ordering::Relaxed);
+        // Standalone compactors follow this.
+        *health.lease.lock() = LeaseState::Refused;
+        let text = format!(
+            "`varve archive restore` has transferred the archive {archive} to cluster {owner}, so this cluster no longer \
+             uses it; send samples to the new cluster, and stop this one"
+        );
+        self.archive.problems.set(ProblemKind::ArchiveContested, Some(text.clone()));
+        Failure::new(FailureKind::Unavailable, "err-varve-archive-other-owner", text)
+    }
+}

@@ -1,0 +1,162 @@
+//! The first start of a restored cluster, and whether its restore is still in progress.
+//!
+//! `varve archive restore` leaves a [`PreparedRestore`] in an empty data directory. The node founds the cluster with its own
+//! settings, and applies that file before it serves a request or admits another node. Every step can be repeated, and the
+//! file is deleted last.
+//!
+//! The meta group's table says that the restore is in progress, so rulers know it without access to the store.
+
+mod prepared;
+
+use std::pin::pin;
+
+use archive::copies::lineage;
+use archive::merges::Merges;
+use archive::restore::first_generation;
+use archive::store::ArchiveStore;
+use bytes::Bytes;
+use chassis::Context;
+use chassis::problems::ProblemKind;
+use cluster::client::records::RECORDS_PARTITION;
+use cluster::{ArchiveLocation, TopologyWatch};
+use consensus::{FIRST_NODE, NodeIdentity, Storage};
+use head::command::{encode_receipt, encode_record_write};
+use model::Failure;
+use model::closed_days::Receipt;
+use model::records::RecordWrite;
+use model::records::limits::WRITE_BYTES_MAX;
+use tracing::info;
+
+pub use self::prepared::PreparedRestore;
+use crate::control_plane::meta::MetaCommand;
+use crate::control_plane::meta::scrapers::ClusterFeature;
+use crate::control_plane::opening::{Opened, run_blocking};
+use crate::control_plane::{admin, level};
+use crate::role::{Error, Ingester};
+
+const IN_PROGRESS: &str = "a restore is in progress: until a compactor has merged the lost cluster's recent samples, \
+                           queries may lack them and no alert resolves";
+
+impl PreparedRestore {
+    /// Gives an empty node the id that the archive expects.
+    pub(crate) async fn set_identity(&self, storage: &Storage) -> Result<(), Error> {
+        match storage.identity()? {
+            None => {
+                storage.bootstrap(NodeIdentity { cluster: self.cluster, node: FIRST_NODE }).await?
+            }
+            Some(known) if known.cluster == self.cluster => {}
+            Some(known) => {
+                return Err(
+                    self.error(format!("the directory has data of cluster {}", known.cluster))
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes everything into the logs, of which this node is still the only voter.
+    pub(crate) async fn apply(self, Opened { meta, partitions, .. }: &Opened) -> Result<(), Error> {
+        let location =
+            self.url.clone().map_or(ArchiveLocation::Node(FIRST_NODE), ArchiveLocation::Url);
+        let mut commands = vec![
+            MetaCommand::Raise { level: level::REACH, nodes: vec![FIRST_NODE] },
+            MetaCommand::BeginRestore { lineage: self.lineage },
+            MetaCommand::FoundArchive { location },
+        ];
+        let features = self.features.iter().filter_map(|name| ClusterFeature::named(name));
+        commands.extend(features.map(|feature| MetaCommand::Enable { feature }));
+        for command in commands {
+            meta.group.execute(command.encode()).await?;
+        }
+        meta.group.checkpoint().await?;
+        // Without it, an empty partition would claim to have all samples.
+        let receipt = Receipt {
+            merge: self.merge,
+            generation: first_generation(self.lineage),
+            leaves: self.archived,
+            reach_ms: self.reach_ms,
+            ..Receipt::default()
+        };
+        for (id, group) in partitions {
+            group.execute(encode_receipt(&receipt).into()).await?;
+            if *id == RECORDS_PARTITION {
+                for write in writes_of(&self.records) {
+                    group.execute(encode_record_write(&write).into()).await?;
+                }
+            }
+        }
+        info!(cluster = %self.cluster, records = self.records.len(), "started a restored cluster");
+        run_blocking(move || self.remove()).await
+    }
+}
+
+/// Divides records into log entries of the usual size.
+fn writes_of(records: &[(String, Bytes)]) -> Vec<RecordWrite> {
+    let (mut writes, mut room) = (Vec::<RecordWrite>::new(), 0);
+    for record in records {
+        let bytes = record.0.len() + record.1.len();
+        if bytes >= room {
+            writes.push(RecordWrite::default());
+            room = WRITE_BYTES_MAX / 2;
+        }
+        room = room.saturating_sub(bytes);
+        if let Some(write) = writes.last_mut() {
+            write.puts.push(record.clone());
+        }
+    }
+    writes
+}
+
+/// Keeps [`ProblemKind::RestoreInProgress`] equal to the table, from this call on.
+pub(crate) fn report(topology: &TopologyWatch, context: &Context) {
+    let (mut topology, problems) = (topology.subscribe(), context.problems.clone());
+    let set = move |is_restoring: bool| {
+        problems.set(ProblemKind::RestoreInProgress, is_restoring.then(|| IN_PROGRESS.to_owned()));
+    };
+    set(topology.borrow_and_update().archive.is_restoring);
+    let following = async move {
+        while topology.changed().await.is_ok() {
+            set(topology.borrow_and_update().archive.is_restoring);
+        }
+    };
+    let stopping = context.tasks.stopping();
+    context.tasks.spawn("report-restore", async move {
+        futures::future::select(pin!(following), pin!(stopping)).await;
+    });
+}
+
+impl Ingester {
+    /// The lineage of all generations of this cluster; 0 unless it was restored.
+    pub(crate) fn lineage(&self) -> u32 {
+        self.routes().current().partitions.first().map_or(0, |route| lineage(route.generation))
+    }
+
+    /// Whether this node is the one to notice the end of a restore.
+    pub(crate) fn awaits_restore(&self) -> bool {
+        self.topology.current().archive.is_restoring && self.meta().group.leads()
+    }
+
+    /// Ends the restore in the table if `store` says that everything is merged.
+    pub(crate) async fn end_restore(&self, store: &ArchiveStore) -> Result<(), Failure> {
+        let newest = Merges::new(store.clone()).newest().await?;
+        if newest.is_some_and(|merge| !merge.is_restoring && merge.lineage == self.lineage()) {
+            admin::propose(self.meta(), &MetaCommand::EndRestore).await?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_records_are_written_in_entries_within_the_limit() {
+        let value = Bytes::from(vec![0; 60_000]);
+        let records: Vec<_> =
+            (0..100).map(|at| (format!("silence/a/{at}"), value.clone())).collect();
+        let writes = writes_of(&records);
+        assert!(writes.iter().all(|write| write.check_size().is_ok()));
+        assert_eq!(writes.into_iter().flat_map(|write| write.puts).collect::<Vec<_>>(), records);
+    }
+}

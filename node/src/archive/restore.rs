@@ -1,0 +1,228 @@
+//! `varve archive restore`: prepares the first node of a new cluster from an archive or a backup.
+//!
+//! Everything that can be checked is checked before the first write. The data directory is written last, so an interrupted
+//! command is simply repeated.
+
+mod report;
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use anyhow::{Context as _, bail, ensure};
+use archive::backup::Backup;
+use archive::copies::{RecoveryCopies, SecretsKey, StoredState};
+use archive::restore::{OwnerActivity, RestoreSurvey};
+use archive::store::{ArchiveStore, Config, is_nested_place, is_same_place, open_store};
+use chassis::Context;
+use clap::Args;
+use ingester::PreparedRestore;
+use uuid::Uuid;
+
+use self::report::RestoreReport;
+use super::{ArchiveArgs, nothing_there};
+use crate::cli::Storage;
+
+/// Where a single node has its archive, in its data directory.
+const OWN_ARCHIVE: &str = "archive";
+
+/// What to restore, and where.
+#[derive(Debug, Args)]
+pub(crate) struct RestoreArgs {
+    /// Restore this backup, in the format of --archive.url. It is only read, and copied to --archive.url, which must be
+    /// empty and defaults to the directory `archive` in --storage.path.
+    #[arg(long, value_name = "URL")]
+    from: Option<String>,
+    /// Transfer the archive to a new cluster and prepare --storage.path. Without this flag, nothing is changed.
+    #[arg(long)]
+    apply: bool,
+    /// Do not check whether the old cluster is running. If it is, it loses the use of the archive.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    state: StateArgs,
+    #[command(flatten)]
+    storage: Storage,
+    #[command(flatten)]
+    archive: ArchiveArgs,
+}
+
+/// What to restore besides samples.
+#[derive(Debug, Args)]
+struct StateArgs {
+    /// Leave out rules, alerts, silences and Alertmanager configurations, so that a drill sends no notifications.
+    #[arg(long)]
+    samples_only: bool,
+    /// Leave out the encrypted Alertmanager configurations, if their key is lost.
+    #[arg(long)]
+    skip_secrets: bool,
+    /// File with the key with which the old cluster encrypted its Alertmanager configurations.
+    #[arg(long = "archive.secrets-key-file", value_name = "FILE")]
+    secrets_key_file: Option<PathBuf>,
+}
+
+impl RestoreArgs {
+    pub(super) async fn run(&self) -> anyhow::Result<()> {
+        let directory = std::path::absolute(&self.storage.storage_path)?;
+        let own = directory.join(OWN_ARCHIVE).display().to_string();
+        let url = self.archive.config.place().unwrap_or(&own);
+        let is_own = is_same_place(url, &own);
+        ensure!(
+            !self.archive.config.is_off(),
+            "a restored cluster needs an archive; remove --archive.url=none"
+        );
+        check_empty(&directory, is_own)?;
+        let (source, backup) = self.source(url, is_own).await?;
+        let survey = RestoreSurvey::read(&source).await?;
+        let state = self.state.read(&source).await?;
+        let report = RestoreReport::read(&source, &survey, state.as_ref()).await?;
+        if !self.apply {
+            return report.print(self.archive.output);
+        }
+        let unwritable =
+            || format!("cannot write to {}; check --storage.path", directory.display());
+        fs::create_dir_all(&directory).with_context(unwritable)?;
+        tempfile::tempfile_in(&directory).with_context(unwritable)?;
+        let survey = match backup {
+            Some(backup) => copy(&backup, &survey, &self.open(url)?).await?,
+            None => survey,
+        };
+        let (cluster, clock) = (Uuid::new_v4(), Context::system().clock);
+        if !self.force {
+            self.check_stopped(&survey, clock.now_ms()).await?;
+        }
+        let merge = Box::pin(survey.transfer(cluster, clock)).await?;
+        let (features, records) =
+            state.map(|it| (it.state.features, it.state.records)).unwrap_or_default();
+        let prepared = PreparedRestore {
+            directory: directory.clone(),
+            cluster,
+            lineage: merge.lineage,
+            merge: merge.number,
+            archived: merge.archived,
+            reach_ms: merge.reach_ms,
+            url: (!is_own).then(|| url.to_owned()),
+            features,
+            records,
+        };
+        prepared.save().with_context(unwritable)?;
+        report.applied(cluster).print(self.archive.output)
+    }
+
+    fn open(&self, url: &str) -> anyhow::Result<ArchiveStore> {
+        let config = Config { url: Some(url.to_owned()), ..self.archive.config.clone() };
+        open_store(&config)?.with_context(|| format!("{url:?} is neither a bucket nor a directory"))
+    }
+
+    /// Opening a directory would create it.
+    fn open_existing(&self, url: &str) -> anyhow::Result<ArchiveStore> {
+        ensure!(
+            !url.starts_with('/') || Path::new(url).exists(),
+            "the directory {url} does not exist"
+        );
+        self.open(url)
+    }
+
+    /// The archive to be restored, and the backup that it is in.
+    async fn source(
+        &self,
+        url: &str,
+        is_own: bool,
+    ) -> anyhow::Result<(ArchiveStore, Option<Backup>)> {
+        if let Some(from) = &self.from {
+            ensure!(
+                !is_nested_place(from, url),
+                "--from overlaps the new archive; a backup is never changed, so set --archive.url to an empty location"
+            );
+            let store = self.open_existing(from)?;
+            let backup = Backup::open(&store).await?.with_context(|| {
+                format!("there is no backup at {store}; to restore the archive of a lost cluster, use --archive.url without --from")
+            })?;
+            return Ok((backup.archive(), Some(backup)));
+        }
+        ensure!(
+            !is_own || Path::new(url).exists(),
+            "set --archive.url to the archive of the lost cluster, or --from to a backup"
+        );
+        let store = self.open_existing(url)?;
+        ensure!(
+            Backup::open(&store).await?.is_none(),
+            "{store} is a backup, which a running cluster would change; restore it with --from"
+        );
+        store.owner().await?.with_context(|| nothing_there(&store))?;
+        Ok((store, None))
+    }
+
+    async fn check_stopped(&self, survey: &RestoreSurvey, now_ms: i64) -> anyhow::Result<()> {
+        let cluster = survey.owner;
+        match survey.activity(now_ms).await? {
+            Some(OwnerActivity::Responds(processes)) => bail!(
+                "cluster {cluster} is still running at {}; stop it, or add --force to take its archive anyway",
+                processes.join(" and ")
+            ),
+            // The objects of a backup were just copied.
+            Some(OwnerActivity::WroteRecently(age_ms)) if self.from.is_none() => bail!(
+                "cluster {cluster} wrote to the archive {} minutes ago and may still be running; if it is stopped, add --force",
+                age_ms / 60_000
+            ),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl StateArgs {
+    /// The newest state, with the decrypted secrets among its records. `secret_keys` are those that are left out.
+    async fn read(&self, store: &ArchiveStore) -> anyhow::Result<Option<StoredState>> {
+        if self.samples_only {
+            return Ok(None);
+        }
+        let stored = RecoveryCopies::new(store.clone()).newest_state().await;
+        let stored = stored
+            .context("cannot read the rules and silences; --samples-only restores without them")?;
+        let Some(mut stored) = stored else { return Ok(None) };
+        if stored.has_secrets() && !self.skip_secrets {
+            let file = self.secrets_key_file.as_deref().context(
+                "the Alertmanager configurations are encrypted; set --archive.secrets-key-file, or add --skip-secrets to \
+                 restore without them",
+            )?;
+            let secrets = stored.secrets(&SecretsKey::read(file)?)?;
+            stored.state.records.extend(secrets);
+            stored.secret_keys.clear();
+        }
+        Ok(Some(stored))
+    }
+}
+
+/// Copies a backup, unless an earlier run has copied and transferred it, and surveys the copy.
+async fn copy(
+    backup: &Backup,
+    original: &RestoreSurvey,
+    to: &ArchiveStore,
+) -> anyhow::Result<RestoreSurvey> {
+    if to.owner().await?.is_some() && Backup::open(to).await?.is_none() {
+        let found = RestoreSurvey::read(to).await?;
+        let contents = |it: &RestoreSurvey| (it.newest.archived, it.reach_ms, it.unmerged_bytes);
+        if found.is_only_prepared() && contents(&found) == contents(original) {
+            return Ok(found);
+        }
+    }
+    backup.copy_to(to).await?;
+    Ok(RestoreSurvey::read(to).await?)
+}
+
+fn check_empty(directory: &Path, has_archive: bool) -> anyhow::Result<()> {
+    let entries = match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries.with_context(|| format!("cannot read {}", directory.display()))?,
+    };
+    for entry in entries {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        ensure!(
+            PreparedRestore::FILES.contains(&name.as_str())
+                || name == "lost+found"
+                || (has_archive && name == OWN_ARCHIVE),
+            "{} is not empty: it contains {name}; set --storage.path to an empty directory",
+            directory.display()
+        );
+    }
+    Ok(())
+}

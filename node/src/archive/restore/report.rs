@@ -1,0 +1,127 @@
+//! What `varve archive restore` prints.
+
+use archive::copies::StoredState;
+use archive::restore::RestoreSurvey;
+use archive::store::ArchiveStore;
+use chassis::Context;
+use compactor::RetentionSummary;
+use model::calendar::rfc3339;
+use model::size::format_size;
+use model::{Day, TimestampMs};
+use serde::Serialize;
+use uuid::Uuid;
+
+use crate::cli::output::Output;
+use crate::cli::print;
+
+/// What is restored, and what is not.
+#[derive(Debug, Serialize)]
+pub(super) struct RestoreReport {
+    old_cluster: String,
+    /// `None` in a dry run.
+    new_cluster: Option<String>,
+    last_write_ms: Option<TimestampMs>,
+    archived_through: Option<String>,
+    copied_until_ms: Option<TimestampMs>,
+    unmerged_bytes: u64,
+    rule_groups: usize,
+    alerts: usize,
+    silences: usize,
+    alertmanager_configurations: usize,
+    retention: Option<String>,
+    warnings: Vec<String>,
+}
+
+impl RestoreReport {
+    pub(super) async fn read(
+        store: &ArchiveStore,
+        survey: &RestoreSurvey,
+        stored: Option<&StoredState>,
+    ) -> anyhow::Result<Self> {
+        let records = stored.map_or(&[][..], |it| &it.state.records[..]);
+        let count =
+            |prefix: &str| records.iter().filter(|(key, _)| key.starts_with(prefix)).count();
+        let retention = RetentionSummary::read(store, Context::system().clock).await?;
+        let archived = survey.newest.archived;
+        Ok(Self {
+            old_cluster: survey.owner.to_string(),
+            new_cluster: None,
+            last_write_ms: survey.written_ms,
+            archived_through: (archived != Day::NONE).then(|| archived.to_string()),
+            copied_until_ms: survey.copied_until_ms,
+            unmerged_bytes: survey.unmerged_bytes,
+            rule_groups: count("unit/rules/"),
+            alerts: count("alert/") + count("posted/"),
+            silences: count("silence/"),
+            alertmanager_configurations: count("unit/notify/"),
+            retention: retention.map(|it| it.current.to_string().replace('\n', "; ")),
+            warnings: warnings(survey, stored),
+        })
+    }
+
+    pub(super) fn applied(self, cluster: Uuid) -> Self {
+        Self { new_cluster: Some(cluster.to_string()), ..self }
+    }
+
+    pub(super) fn print(&self, output: Output) -> anyhow::Result<()> {
+        print(&match output {
+            Output::Text => self.lines().join("\n"),
+            Output::Json => serde_json::to_string(self)?,
+        })
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let time = |at_ms: Option<TimestampMs>| at_ms.map_or_else(|| "-".to_owned(), rfc3339);
+        let unstored = "not stored; tiers with more than the new settings would keep do not expire";
+        let rows = [
+            ("cluster", self.old_cluster.clone()),
+            ("last write", time(self.last_write_ms)),
+            ("archived through", self.archived_through.as_deref().unwrap_or("-").to_owned()),
+            ("all slots copied up to", time(self.copied_until_ms)),
+            ("samples to merge", format_size(self.unmerged_bytes)),
+            ("rule groups", self.rule_groups.to_string()),
+            ("alerts", self.alerts.to_string()),
+            ("silences", self.silences.to_string()),
+            ("Alertmanager configs", self.alertmanager_configurations.to_string()),
+            ("retention", self.retention.as_deref().unwrap_or(unstored).to_owned()),
+        ];
+        let mut lines = Vec::from(rows.map(|(name, value)| format!("{name:<24}{value}")));
+        lines.extend(self.warnings.iter().map(|warning| format!("warning: {warning}")));
+        lines.push(match &self.new_cluster {
+            None => "nothing was changed; add --apply to restore".to_owned(),
+            Some(cluster) => format!(
+                "the archive now belongs to cluster {cluster}; start a node with this --storage.path, and any others with \
+                 empty directories"
+            ),
+        });
+        lines
+    }
+}
+
+fn warnings(survey: &RestoreSurvey, stored: Option<&StoredState>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if survey.copied_until_ms.is_none() {
+        let text = "some or all slots have no recovery copy: their samples are restored only as far as they were \
+                    uploaded for archiving, which leaves out at least the last 12 hours";
+        warnings.push(text.to_owned());
+    }
+    if survey.newest.is_restoring {
+        warnings.push(
+            "an earlier restore is not complete; this one replaces and continues it".to_owned(),
+        );
+    }
+    warnings.extend(survey.missing.iter().map(|gap| format!("an object is missing: {gap}")));
+    let damaged = survey.damaged.iter().chain(stored.into_iter().flat_map(|it| &it.damaged));
+    warnings.extend(
+        damaged
+            .map(|path| format!("{path} is damaged; an earlier version is used if there is one")),
+    );
+    for key in stored.into_iter().flat_map(|it| &it.secret_keys) {
+        let tenant = key.strip_prefix("unit/notify/").unwrap_or(key);
+        warnings.push(format!(
+            "the Alertmanager configuration of tenant {tenant} is not restored; load its file or post it again, or no \
+             notifications are sent"
+        ));
+    }
+    warnings
+}

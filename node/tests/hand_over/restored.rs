@@ -1,0 +1,182 @@
+//! `varve archive restore`, with real processes.
+
+use std::fs;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use loadtest::archive::object_store::{ObjectStore, StoreProduct};
+use loadtest::blast::Blast;
+use loadtest::clock::now_ms;
+use loadtest::query::seconds;
+use serde_json::{Value as Json, json};
+
+use crate::answers::END_S;
+use crate::earlier::{V0_2_0, unpack};
+use crate::load::{assert_all_there, blast};
+use crate::trio::{ask, form, varve};
+use crate::varve::{Varve, await_for};
+
+const TIMEOUT: Duration = Duration::from_secs(180);
+
+/// The alert depends on samples that only the lost cluster has received.
+const RULES: &str = "name: g\ninterval: 1s\nrules:\n- {alert: Old, for: 1d, expr: 'count(last_over_time(node_metric_0[2h])) > 0'}\n";
+const ROUTES: &str = "alertmanager_config: |\n  route: {receiver: a}\n  receivers: [{name: a, webhook_configs: [{url: 'http://127.0.0.1:1/s3cret'}]}]\n";
+
+fn restore(data: &Path, flags: &[&str]) -> Result<Json, String> {
+    let path = format!("--storage.path={}", data.display());
+    let printed = ask(&[&["archive", "restore", "-o", "json", &path], flags].concat())?;
+    Ok(serde_json::from_str(&printed).expect("it is JSON"))
+}
+
+fn wait(what: &str, node: &Varve, mut is_so: impl FnMut() -> bool) {
+    assert!(await_for(what, TIMEOUT, || is_so().then_some(())).is_some(), "{}", node.log());
+}
+
+fn await_restored(node: &Varve) {
+    wait("the end of the restore", node, || {
+        node.own_metric(r#"varve_problem{kind="restore_in_progress"}"#) == 0
+    });
+}
+
+fn get(node: &Varve, path: &str) -> String {
+    node.client().get(path, &[]).expect("the node responds").1
+}
+
+/// Stores a rule group, an Alertmanager configuration and a silence.
+fn configure_alerting(node: &Varve) {
+    for (path, body) in [("/config/v1/rules/team", RULES), ("/alerting/api/v1/alerts", ROUTES)] {
+        wait(path, node, || ureq::post(format!("{}{path}", node.url())).send(body).is_ok());
+    }
+    let silence = json!({
+        "matchers": [{"name": "job", "value": "db", "isRegex": false}],
+        "startsAt": "2020-01-01T00:00:00Z", "endsAt": "2200-01-01T00:00:00Z", "createdBy": "a", "comment": "maintenance",
+    });
+    let (status, text) =
+        node.client().post_json("/api/v2/silences", &silence).expect("the node responds");
+    assert_eq!(status, 200, "{text}");
+}
+
+/// Rules, routes, silences, and since when the alert is pending.
+fn alerting_state(node: &Varve) -> Vec<String> {
+    let mut since = None;
+    wait("a pending alert", node, || {
+        let alerts: Json = node.client().data("/api/v1/alerts", &[]).unwrap_or_default();
+        let mut alerts = alerts["alerts"].as_array().into_iter().flatten();
+        since = alerts.find(|it| it["state"] == "pending").map(|it| it["activeAt"].to_string());
+        since.is_some()
+    });
+    let paths = ["/config/v1/rules", "/alerting/api/v1/alerts", "/api/v2/silences"];
+    paths.iter().map(|path| get(node, path)).chain(since).collect()
+}
+
+/// A request without an outcome may be stored or not.
+fn forget_acks_after(ledger: &Path, until_ms: i64) {
+    let text = fs::read_to_string(ledger).expect("it was written");
+    let acked_ms = |line: &str| line.strip_prefix("acked ")?.split(' ').nth(1)?.parse::<i64>().ok();
+    let lines = text.split_inclusive('\n').filter(|line| acked_ms(line.trim()) < Some(until_ms));
+    fs::write(ledger, lines.collect::<String>()).expect("there is room");
+}
+
+fn steady_load(node: &Varve, ledger: &Path) -> Blast {
+    let mut load = blast(&node.url(), 1, 3_000, ledger);
+    (load.pace.rate, load.pace.has_late) = (Some(4_000.0), true);
+    load.pace.patience = Duration::from_secs(20);
+    load
+}
+
+#[test]
+fn three_nodes_that_are_destroyed_under_load_are_restored_from_the_bucket() {
+    let folders = [(); 3].map(|()| tempfile::tempdir().expect("there is room"));
+    let [outside, old, new] = [0, 1, 2].map(|at| folders[at].path());
+    let weed = std::env::var("VARVE_WEED").expect("`cargo xtask test` installs SeaweedFS");
+    let mut bucket = ObjectStore::new(StoreProduct::SeaweedFs, Path::new(&weed), outside)
+        .expect("there is room");
+    bucket.start().expect("it starts");
+    let (ledger, key, data) = (outside.join("ledger"), outside.join("key"), new.join("0/data"));
+    fs::write(&key, "0123456789abcdef".repeat(4)).expect("there is room");
+    let ([url, credentials], key) =
+        (bucket.flags(), format!("--archive.secrets-key-file={}", key.display()));
+    let flags = [&*url, &*credentials, &*key];
+    let values = flags.map(|flag| flag.split_once('=').expect("it has a value").1);
+    let variables = |partitions| {
+        [
+            ("VARVE_ARCHIVE_URL", values[0]),
+            ("VARVE_ARCHIVE_CREDENTIALS_FILE", values[1]),
+            ("VARVE_ARCHIVE_SECRETS_KEY_FILE", values[2]),
+            ("VARVE_ARCHIVE_COPY_INTERVAL", "2s"),
+            ("VARVE_INGESTER_PARTITIONS", partitions),
+        ]
+    };
+    let mut nodes = form(old, &variables("4"));
+    let (load, stop) =
+        (steady_load(&nodes[0], &ledger), std::sync::Arc::new(AtomicBool::new(false)));
+    let stopped = std::sync::Arc::clone(&stop);
+    let sender = thread::spawn(move || load.run(&stopped));
+    configure_alerting(&nodes[1]);
+    let (before, since_ms) = (alerting_state(&nodes[1]), now_ms());
+    wait("recovery copies", &nodes[0], || {
+        let report = restore(&data, &flags).unwrap_or_default();
+        let has_state = report["alerts"] == 1 && report["silences"] == 1;
+        has_state && report["copied_until_ms"].as_i64() > Some(since_ms)
+    });
+    let rejected = restore(&data, &[&flags[..], &["--apply"]].concat()).expect_err("it runs");
+    assert!(rejected.contains("is still running at"), "{rejected}");
+    nodes.iter_mut().for_each(Varve::kill);
+    stop.store(true, Ordering::Relaxed);
+    fs::remove_dir_all(old).expect("it is ours");
+
+    let rejected = restore(&data, &flags[..2]).expect_err("the key is missing");
+    assert!(rejected.contains("--archive.secrets-key-file"), "{rejected}");
+    let report = restore(&data, &[&flags[..], &["--apply", "--force"]].concat()).expect("it works");
+    assert_eq!(report["warnings"], json!([]));
+    let nodes = form(new, &variables("3"));
+    nodes.iter().for_each(await_restored);
+    // Its last requests have failed.
+    drop(sender.join().expect("it does not panic"));
+    forget_acks_after(&ledger, report["copied_until_ms"].as_i64().expect("all slots have copies"));
+    assert_all_there(&nodes[2].url(), &ledger);
+    assert_eq!(alerting_state(&nodes[1]), before);
+}
+
+/// Its last days are only in the inbox. The first restore is replaced by a second one while its node runs.
+#[test]
+fn an_archive_of_0_2_0_is_restored_twice_and_the_replaced_node_is_fenced() {
+    let folders = [(); 3].map(|()| tempfile::tempdir().expect("there is room"));
+    let [mut original, first, mut second] =
+        [0, 1, 2].map(|at| crate::node(folders[at].path(), None));
+    let archive = unpack(V0_2_0, "archive.tar.zst", &second.folder).join("archive");
+    let url = format!("--archive.url={}", archive.display());
+    let flags = [&*url, "--apply", "--force"];
+    let query = |node: &Varve| -> Json {
+        let query = r#"sum(count_over_time({__name__="temperature"}[10d]))"#;
+        let params = [("query", query), ("time", &*seconds((END_S - 14 * 3_600 - 1) * 1_000))];
+        let response = node.client().of_tenant("team-a").get("/api/v1/query", &params);
+        serde_json::from_str(&response.expect("the node responds").1).expect("it is JSON")
+    };
+    original.data = unpack(V0_2_0, "archive.tar.zst", &original.folder);
+    original.start();
+    let expected = query(&original);
+    original.kill();
+    let rejected = restore(&original.data, &flags).expect_err("it has data");
+    assert!(rejected.contains("is not empty"), "{rejected}");
+
+    restore(&first.data, &flags).expect("it works");
+    let mut first = first.with_variable("VARVE_TARGET", "gateway,ingester,querier");
+    first.start();
+    let partial = query(&first);
+    assert!(partial["warnings"].to_string().contains("restore"), "{partial}");
+    assert_ne!(partial["data"], expected["data"]);
+
+    restore(&second.data, &flags).expect("it works");
+    second.start();
+    second.kill();
+    second.start();
+    await_restored(&second);
+    assert_eq!(query(&second), expected);
+    wait("the fence", &first, || {
+        get(&first, "/api/v1/status/archive").contains("has transferred the archive")
+    });
+    varve(&["archive", "verify", &url]);
+}
