@@ -27,6 +27,7 @@ use crate::history::History;
 use crate::metrics::CompactorMetrics;
 use crate::part::{Part, RANGE_BYTES};
 use crate::progress::Progress;
+use crate::restore::Inherited;
 use crate::retention::Distributions;
 use crate::workers::Workers;
 
@@ -85,8 +86,12 @@ impl Merger {
         for object in self.archive.inbox.list_day(plan.day).await? {
             objects.insert(object.path.clone(), object);
         }
-        let found: Vec<_> =
-            plan.inputs.iter().filter_map(|input| objects.remove(&input.path)).collect();
+        let inherited = Inherited { archive: &self.archive, history };
+        if !plan.recovered.is_empty() {
+            objects.extend(inherited.copies().await?.into_iter().map(|it| (it.path.clone(), it)));
+        }
+        let paths = plan.inputs.iter().map(|input| &input.path).chain(&plan.recovered);
+        let found: Vec<_> = paths.filter_map(|path| objects.remove(path)).collect();
         let mut merge = OpenMerge {
             plan,
             history,
@@ -96,7 +101,7 @@ impl Merger {
             is_stuck: false,
             assisted: BTreeSet::new(),
         };
-        if merge.objects.len() < plan.inputs.len() {
+        if merge.objects.len() < plan.inputs.len() + plan.recovered.len() {
             // Somebody has put one aside, and got no further; or all is over, and the inbox was cleaned.
             return match self.ended(plan).await? {
                 Some(finished) => Ok(finished),
@@ -107,7 +112,12 @@ impl Merger {
             Ok(finished) => Ok(finished),
             Err(MergeError::Other(failure)) => Err(failure),
             Err(MergeError::Input(at, failure)) => {
-                self.put_aside(&merge.objects[at], &failure).await?;
+                match &merge.objects[at] {
+                    object if inherited.has(object.shipment.log) => {
+                        inherited.put_aside(object, &failure).await?
+                    }
+                    object => self.put_aside(object, &failure).await?,
+                }
                 self.give_up(&merge).await
             }
         }
@@ -119,7 +129,7 @@ impl Merger {
             self.make_parts(merge).await?;
             let (before, day) = (merge.history.set_aside(), merge.plan.day);
             if let Some(mut set_aside) = set_aside_after(&before, day, &merge.parts) {
-                if merge.plan.inputs.is_empty() {
+                if merge.objects.is_empty() {
                     // What could not be made anew is as it was.
                     set_aside.retain(|part| before.contains(part));
                 }
@@ -128,6 +138,7 @@ impl Merger {
                     Box::pin(self.part(merge, tenant).read_whole()).await?;
                 }
                 let inputs = merge.plan.inputs.iter();
+                let inherited = Inherited { archive: &self.archive, history: merge.history };
                 let finished = FinishedMerge {
                     number: merge.plan.number,
                     day,
@@ -135,6 +146,8 @@ impl Merger {
                     received: inputs.map(|input| (input.log, input.span)).collect(),
                     set_aside,
                     tables: self.tables_after(merge).await?,
+                    recovered: merge.plan.recovered.clone(),
+                    reach_ms: inherited.reach_ms(&merge.objects),
                     ..FinishedMerge::after(merge.history.newest())
                 };
                 return Ok(self.finish(finished).await?);
@@ -184,7 +197,7 @@ impl Merger {
 
     /// Finds out who has samples in the merge.
     async fn look(&self, merge: &mut OpenMerge<'_>) -> Result<(), MergeError> {
-        if merge.plan.inputs.is_empty() {
+        if merge.objects.is_empty() {
             return self.look_at_tables(merge).await;
         }
         let inbox = &self.archive.inbox;
@@ -293,7 +306,7 @@ impl Merger {
         self.metrics.failures.inc();
         let tries = claim.fail().await?;
         if tries == MERGE_TRIES_MAX {
-            let follows = match merge.plan.inputs.is_empty() {
+            let follows = match merge.objects.is_empty() {
                 true => "it is left unchanged, without rollups",
                 false => "it is set aside, and queries of it fail",
             };

@@ -93,14 +93,15 @@ impl Inherited<'_> {
         self.history.newest().is_some_and(|it| it.set_aside.iter().any(|(_, kept)| *kept == day))
     }
 
-    /// The newest inherited sample among the inputs of a merge. A cluster may write for some seconds until it is fenced.
+    /// The reach after a merge of these objects. A cluster may write for some seconds until it is fenced.
     pub(crate) fn reach_ms(&self, objects: &[ShipmentObject]) -> TimestampMs {
         let inherited = objects.iter().filter(|it| self.has(it.shipment.log));
-        inherited.map(|it| samples_of(it).end_ms).max().unwrap_or(TimestampMs::MIN)
+        let before_ms = self.history.newest().map_or(TimestampMs::MIN, |it| it.reach_ms);
+        inherited.map(|it| samples_of(it).end_ms).fold(before_ms, i64::max)
     }
 
-    /// Records that an inherited object cannot be read. No partition can ship its samples again.
-    pub(crate) async fn record_loss(
+    /// Records that an inherited object cannot be read, and moves it away. No partition can ship its samples again.
+    pub(crate) async fn put_aside(
         &self,
         object: &ShipmentObject,
         why: &Failure,
@@ -111,6 +112,7 @@ impl Inherited<'_> {
                 object = %object.path, %samples, error = %why,
                 "an object of the lost cluster is damaged; the restore continues without its samples"
             );
+            self.archive.inbox.put_aside(object).await?;
         }
         Ok(())
     }

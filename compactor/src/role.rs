@@ -17,6 +17,7 @@ use crate::history::History;
 use crate::merge::Merger;
 use crate::metrics::CompactorMetrics;
 use crate::progress::{MergeProgress, Progress};
+use crate::restore::Inherited;
 use crate::retention::{Retention, StoredRetention};
 use crate::store_failure::StoreFailure;
 use crate::upkeep::schedule::Schedule;
@@ -151,7 +152,12 @@ impl Compactor {
         let mut history = History::default();
         history.follow(&archive.merges).await?;
         let number = history.next_number();
-        let plan = history.plan(&archive.inbox.list().await?, Some(day));
+        let plan = match history.plan(&archive.inbox.list().await?, Some(day)) {
+            Some(plan) => Some(
+                Inherited { archive: &archive, history: &history }.with_kept_copies(plan).await?,
+            ),
+            None => None,
+        };
         if let Some(plan) = plan
             && archive.merges.open(number).await?.is_none()
             && archive.merges.begin(plan.clone()).await? == plan
@@ -269,6 +275,10 @@ impl Looker {
         Ok(())
     }
 
+    const fn inherited(&self) -> Inherited<'_> {
+        Inherited { archive: &self.merger.archive, history: &self.history }
+    }
+
     /// Makes the next merge, if there is one to be made.
     pub(crate) async fn look(&mut self) -> Result<bool, Failure> {
         self.history.follow(&self.merger.archive.merges).await?;
@@ -277,6 +287,9 @@ impl Looker {
         let number = self.history.next_number();
         let plan = match merges.open(number).await? {
             Some(plan) => plan,
+            None if self.inherited().is_pending() => {
+                return Box::pin(self.inherited().advance()).await.map(|()| true);
+            }
             None => {
                 let objects = inbox.list().await?;
                 self.history.retain(&objects);
@@ -287,11 +300,11 @@ impl Looker {
                     plan = self.history.plan(&objects, Some(day));
                 }
                 let Some(plan) = plan else { return Ok(false) };
-                merges.begin(plan).await?
+                merges.begin(self.inherited().with_kept_copies(plan).await?).await?
             }
         };
         let finished = self.merger.merge(&plan, &self.history).await?;
-        if plan.inputs.is_empty() {
+        if !plan.takes_samples() {
             self.backlog.note(plan.day);
         }
         self.history.add(finished);

@@ -18,6 +18,7 @@ use self::tenant::TenantUpkeep;
 use crate::archive::Archive;
 use crate::history::History;
 use crate::metrics::CompactorMetrics;
+use crate::restore::Inherited;
 use crate::role::Config;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -69,6 +70,7 @@ impl Upkeep {
             tenant.delete_days().await?;
         }
         self.delete_shipments(&history, archived, first).await?;
+        Inherited { archive: &self.archive, history: &history }.delete_copies().await?;
         for tenant in &tenants {
             tenant.rewrite().await?;
         }

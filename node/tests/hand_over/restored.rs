@@ -21,7 +21,7 @@ use crate::varve::{Varve, await_for};
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The alert depends on samples that only the lost cluster has received.
-const RULES: &str = "name: g\ninterval: 1s\nrules:\n- {alert: Old, for: 1d, expr: 'count(last_over_time(node_metric_0[2h])) > 0'}\n";
+const RULES: &str = "name: g\ninterval: 1s\nrules:\n- {alert: Old, for: 1d, expr: 'count(last_over_time({job=~\".+\"}[2h])) > 0'}\n";
 const ROUTES: &str = "alertmanager_config: |\n  route: {receiver: a}\n  receivers: [{name: a, webhook_configs: [{url: 'http://127.0.0.1:1/s3cret'}]}]\n";
 
 fn restore(data: &Path, flags: &[&str]) -> Result<Json, String> {

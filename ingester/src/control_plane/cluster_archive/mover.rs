@@ -143,7 +143,7 @@ impl Mover {
             }
         };
         tokio::select! {
-            copied = wanted.copy(&copy) => copied?,
+            copied = wanted.copy(&copy, self.ingester.lineage()) => copied?,
             () = reporting => {}
         }
         if self.ingester.switch_archive(version).await? {
@@ -231,7 +231,7 @@ impl Move {
     }
 
     /// Returns when the new store has everything, and the old one says so.
-    async fn copy(&self, copy: &ArchiveCopy) -> Result<(), Failure> {
+    async fn copy(&self, copy: &ArchiveCopy, lineage: u32) -> Result<(), Failure> {
         let merges = Merges::new(self.from.clone());
         for _ in 0..ROUNDS_MAX {
             if copy.copy_new().await? <= REST_BYTES {
@@ -239,6 +239,11 @@ impl Move {
             }
         }
         let HeldMerge { number, is_left } = loop {
+            if let Some(owner) = self.from.restored_after(lineage).await? {
+                return Err(refusal(format!(
+                    "a restore has transferred the archive to cluster {owner}"
+                )));
+            }
             match merges.hold(&self.url, self.version).await? {
                 Some(held) => break held,
                 // One is under way.
