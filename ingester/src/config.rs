@@ -2,6 +2,7 @@
 
 mod cluster;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use chassis::limits::{LimitsWatch, TenantLimits};
@@ -97,6 +98,17 @@ pub struct Config {
     #[arg(long = "archive.late", default_value = "12h", value_parser = parse_duration)]
     #[serde(deserialize_with = "duration_field")]
     pub archive_late: Duration,
+
+    /// Time between two recovery copies of recent samples to the archive; 0 disables recovery copies. An archive in the
+    /// data directory gets none.
+    #[arg(long = "archive.copy-interval", default_value = "5m", value_parser = parse_duration)]
+    #[serde(deserialize_with = "duration_field")]
+    pub archive_copy_interval: Duration,
+
+    /// File with at least 32 random bytes that encrypt Alertmanager configurations in recovery copies and backups. Without
+    /// it, they are left out.
+    #[arg(long = "archive.secrets-key-file", value_name = "FILE")]
+    pub archive_secrets_key_file: Option<PathBuf>,
 
     /// Whether samples are to leave for an archive, even if the cluster does not know of one yet. Then none is deleted
     /// before. Set by the node.
@@ -214,6 +226,7 @@ impl Config {
         ])?;
         let retention_ms = ms(self.retention_time);
         let idle_ms = Some(ms(self.idle_series_timeout)).filter(|idle_ms| *idle_ms != 0);
+        let copy_ms = Some(ms(self.archive_copy_interval)).filter(|copy_ms| *copy_ms != 0);
         check_durations_ms([
             (
                 "ingester.idle-series-timeout",
@@ -223,6 +236,7 @@ impl Config {
             ),
             ("storage.retention.time", retention_ms, RETENTION_MS_MIN, RETENTION_MS_MAX),
             ("archive.late", ms(self.archive_late), 0, ARCHIVE_LATE_MS_MAX),
+            ("archive.copy-interval", copy_ms.unwrap_or(1_000), 1_000, 24 * 3_600_000),
         ])
     }
 }
@@ -242,6 +256,8 @@ impl Default for Config {
             retention_time: Duration::from_secs(15 * 24 * 3_600),
             retention_size: 0,
             archive_late: Duration::from_secs(12 * 3_600),
+            archive_copy_interval: Duration::from_secs(5 * 60),
+            archive_secrets_key_file: None,
             has_archive: false,
             awaits_stored_retention: false,
             is_retention_given: None,

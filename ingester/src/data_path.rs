@@ -11,10 +11,12 @@
 //! | [`ref_reuse`] | reuses the refs of series that are gone |
 //! | [`misplaced`] | moves series to the partition that owns their slot |
 //! | [`hand_over`], [`remote_archive`] | ships samples to the archive; reads an archive in another node's folder |
+//! | [`copies`] | copies recent samples, rules and silences to the archive, for a restore |
 //! | [`forwarding`] | sends committed samples to remote storages |
 
 pub(crate) mod append;
 pub(crate) mod block_compaction;
+pub(crate) mod copies;
 pub(crate) mod forwarding;
 pub(crate) mod fragments;
 pub(crate) mod gate;

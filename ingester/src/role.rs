@@ -7,6 +7,7 @@ mod shutdown;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
+use archive::copies::SecretsKey;
 use archive::select::ArchiveReader;
 use chassis::{Context, Readiness, Routes};
 use cluster::client::{HaPairsClient, RecordsClient, ScrapersClient};
@@ -134,6 +135,8 @@ impl Ingester {
         measure: Box<dyn Measure>,
         progress: Readiness,
     ) -> Result<Arc<Self>, Error> {
+        let secrets_key =
+            config.archive_secrets_key_file.as_deref().map(SecretsKey::read).transpose()?;
         let gate = Gate::new(measure, config.memory_limit_bytes());
         if config.has_archive {
             let relief = "samples are kept until they are in the archive, which is not open yet";
@@ -145,7 +148,8 @@ impl Ingester {
         let routes = meta.group.machine().routes();
         let state = Arc::clone(opener.raft.storage().state());
         let topology = opener.topology.clone();
-        let host = Host::new(opener, routes.clone(), gate, &config, context, progress.clone());
+        let mut host = Host::new(opener, routes.clone(), gate, &config, context, progress.clone());
+        host.copies.secrets_key = secrets_key;
         let host = Arc::new(host);
         for (id, group) in partitions {
             host.publish(id, group);

@@ -206,6 +206,7 @@ impl Stage {
         }
         Some(match first.as_ref() {
             "merges" => Self::Merges,
+            "copies" if path.extension() == Some("json") => Self::Logs,
             _ if path.parts().any(|part| part.as_ref() == "_delta_log") => Self::Logs,
             _ => Self::Files,
         })

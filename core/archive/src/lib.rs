@@ -4,6 +4,7 @@
 //!  hand_over   when samples leave the ingesters, and who answers for them   rules alone, without a store
 //!  select      reads samples for queries
 //!  inbox       what partitions have shipped                                 ┐
+//!  copies      recent samples and alerting state, for a restore             │
 //!  merges      which shipments are in the tables                            │
 //!  gaps        which days have lost samples                                 │
 //!  claims      who merges what at the moment, with shared_ranges            │
@@ -37,6 +38,7 @@
 mod blocking;
 mod checksum;
 pub mod claims;
+pub mod copies;
 pub mod copy;
 pub mod day_files;
 pub mod delta;

@@ -111,6 +111,14 @@ impl Changes {
         self.tenants[number].note(entry, touched_ms);
     }
 
+    /// No sample that was stored after `entry` is older than this, whatever its tenant.
+    pub(crate) fn oldest_since(&self, entry: u64) -> TimestampMs {
+        if entry < self.begins_after {
+            return TimestampMs::MIN;
+        }
+        self.tenants.iter().map(|it| it.unchanged_before(entry)).min().unwrap_or(TimestampMs::MAX)
+    }
+
     /// Before which instant no sample of `tenant` from `start_ms` on has changed since the command at
     /// `entry`.
     pub(crate) fn unchanged_before(

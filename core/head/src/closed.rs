@@ -9,6 +9,7 @@
 //! A sealed chunk is in a closing if its entry is, and its window. None is partly in one: samples that come for a closed
 //! window begin another chunk. What that means for the archive is told in [`model::closed_days`].
 
+mod changed;
 mod late_merges;
 mod reading;
 mod shipped_chunks;
@@ -21,6 +22,7 @@ use model::{Day, TimeRange, TimestampMs};
 use crate::sealed_chunks::{WINDOW_MS, window_hour, window_start_ms};
 use crate::state::{State, StoreView};
 
+pub use changed::ChangedSamples;
 pub(crate) use late_merges::LateMerges;
 pub use reading::{ClosedPartition, ClosedSeries, UnreadableSamples};
 pub use shipped_chunks::{DamagedChunk, ShippedChunks};

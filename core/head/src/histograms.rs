@@ -116,20 +116,7 @@ impl SeriesHistograms {
     ) {
         let older = self.late.partition_point(|sample| sample.t < before_ms);
         let late: Vec<HistogramSample> = self.late.drain(..older).collect();
-        for window in late.chunk_by(|a, b| window_hour(a.t) == window_hour(b.t)) {
-            let (first_ms, last_ms) = (window[0].t, window[window.len() - 1].t);
-            let mut chunk = HistogramChunk::default();
-            for sample in window {
-                if let Err(error) = chunk.append(sample.t, sample.start_ms, Some(&sample.value)) {
-                    // It was checked when it came.
-                    tracing::error!(series, t = sample.t, %error, "dropped a late histogram");
-                }
-            }
-            let key = ChunkKey::new(series, first_ms);
-            let kind = ChunkKind::OutOfOrder;
-            let origin = ChunkOrigin { kind, content: ChunkContent::Histograms, sealed_at: index };
-            sealed.add(key, origin, last_ms, |out| out.extend_from_slice(chunk.bytes()));
-        }
+        seal_late(series, &late, index, sealed);
     }
 
     fn is_empty(&self) -> bool {
@@ -288,6 +275,29 @@ impl Histograms {
     pub(crate) fn heap_bytes(&self) -> usize {
         let one = |own: &SeriesHistograms| 256 + own.open.bytes().len() * 2 + own.late.len() * 256;
         self.series.values().map(one).sum()
+    }
+}
+
+/// Seals sorted late samples, one chunk per window.
+pub(crate) fn seal_late(
+    series: u32,
+    late: &[HistogramSample],
+    index: u64,
+    sealed: &mut SealedChunks,
+) {
+    for window in late.chunk_by(|a, b| window_hour(a.t) == window_hour(b.t)) {
+        let (first_ms, last_ms) = (window[0].t, window[window.len() - 1].t);
+        let mut chunk = HistogramChunk::default();
+        for sample in window {
+            if let Err(error) = chunk.append(sample.t, sample.start_ms, Some(&sample.value)) {
+                // It was checked when it came.
+                tracing::error!(series, t = sample.t, %error, "dropped a late histogram");
+            }
+        }
+        let key = ChunkKey::new(series, first_ms);
+        let kind = ChunkKind::OutOfOrder;
+        let origin = ChunkOrigin { kind, content: ChunkContent::Histograms, sealed_at: index };
+        sealed.add(key, origin, last_ms, |out| out.extend_from_slice(chunk.bytes()));
     }
 }
 

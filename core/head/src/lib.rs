@@ -72,7 +72,9 @@ pub use append::each_histogram;
 pub use applied_frame::{AppliedFrame, refusal_text, why_refused};
 pub use blocks::{CompactionBacklog, CompactionStep};
 pub use checkpoint::restore::HeadError;
-pub use closed::{ClosedPartition, ClosedSeries, DamagedChunk, ShippedChunks, UnreadableSamples};
+pub use closed::{
+    ChangedSamples, ClosedPartition, ClosedSeries, DamagedChunk, ShippedChunks, UnreadableSamples,
+};
 pub use digest::StateDigest;
 pub use evicted::IDLE_MS_MIN;
 pub use extent::Extent;

@@ -98,6 +98,13 @@ pub(crate) struct WindowStats {
     pub(crate) late_chunks: u64,
 }
 
+/// No chunk of a window was sealed after these entries.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LastSeals {
+    pub(crate) any: u64,
+    pub(crate) late: u64,
+}
+
 /// What is sealed and not yet in the store, and how much each window has in all.
 #[derive(Debug, Default)]
 pub(crate) struct SealedChunks {
@@ -107,6 +114,9 @@ pub(crate) struct SealedChunks {
     spilling: Option<Arc<ChunkMap>>,
     /// What each window has, by its hour.
     windows: BTreeMap<i32, WindowStats>,
+    /// Of the windows that have changed since `restored_at`, the entry of the checkpoint that the head began with.
+    last_seals: BTreeMap<i32, LastSeals>,
+    pub(crate) restored_at: u64,
     pub(crate) closed: ClosedWindows,
     pub(crate) blocks: BlockWindows,
     /// Reused from chunk to chunk.
@@ -243,13 +253,19 @@ impl<'a> SealedChunk<'a> {
 
     fn encode(&self, key: ChunkKey) -> Arc<[u8]> {
         let mut value = Vec::with_capacity(VALUE_HEADER_BYTES + self.chunk.len());
+        self.put(key, &mut value);
+        Arc::from(value)
+    }
+
+    /// Appends the value that is stored for it.
+    pub(crate) fn put(&self, key: ChunkKey, value: &mut Vec<u8>) {
+        let start = value.len();
         value.push(self.origin.encoding());
         value.extend_from_slice(&self.last_ms.to_le_bytes());
         value.extend_from_slice(&self.origin.sealed_at.to_le_bytes());
-        let crc = key.value_checksum(&value, self.chunk);
+        let crc = key.value_checksum(&value[start..], self.chunk);
         value.extend_from_slice(&crc.to_le_bytes());
         value.extend_from_slice(self.chunk);
-        Arc::from(value)
     }
 }
 
@@ -270,11 +286,23 @@ impl SealedChunks {
         let reopened_at = self.closed.add(key.hour, origin.sealed_at, bytes);
         let key = ChunkKey { reopened_at, ..key };
         self.blocks.add(key, origin);
+        let unchanged = LastSeals { any: self.restored_at, late: self.restored_at };
+        let last = self.last_seals.entry(key.hour).or_insert(unchanged);
+        last.any = origin.sealed_at;
+        if origin.kind == ChunkKind::OutOfOrder {
+            last.late = origin.sealed_at;
+        }
         let window = self.windows.entry(key.hour).or_default();
         window.bytes += bytes;
         window.late_chunks += u64::from(origin.kind == ChunkKind::OutOfOrder);
         self.pending_bytes += value.len();
         self.pending.insert(key, value);
+    }
+
+    /// When chunks of a window were last sealed.
+    pub(crate) fn last_seals(&self, hour: i32) -> LastSeals {
+        let unchanged = LastSeals { any: self.restored_at, late: self.restored_at };
+        self.last_seals.get(&hour).copied().unwrap_or(unchanged)
     }
 
     /// Takes what has gathered, if it is worth a write, and keeps it readable until
@@ -392,6 +420,7 @@ impl SealedChunks {
     /// Forgets the windows before `hour`.
     pub(crate) fn drop_before(&mut self, hour: i32) {
         self.windows = self.windows.split_off(&hour);
+        self.last_seals = self.last_seals.split_off(&hour);
         self.closed.drop_before(hour);
         self.blocks.drop_before(hour);
         self.pending = self.pending.split_off(&ChunkKey::first(hour, 0));

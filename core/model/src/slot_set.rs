@@ -64,6 +64,30 @@ impl SlotSet {
         Self(joined)
     }
 
+    /// All slots.
+    #[must_use]
+    pub fn all() -> Self {
+        Self(vec![Run { first: 0, last: u16::MAX }])
+    }
+
+    /// Its slots that `other` does not have.
+    #[must_use]
+    pub fn without(&self, other: &Self) -> Self {
+        self.complement().union(other).complement()
+    }
+
+    fn complement(&self) -> Self {
+        let firsts =
+            std::iter::once(Some(0)).chain(self.0.iter().map(|run| run.last.checked_add(1)));
+        let lasts = self.0.iter().map(|run| run.first.checked_sub(1)).chain([Some(u16::MAX)]);
+        Self(
+            firsts
+                .zip(lasts)
+                .filter_map(|(first, last)| Some(Run { first: first?, last: last? }))
+                .collect(),
+        )
+    }
+
     /// The lower half and the upper one; the lower one has the odd slot.
     #[must_use]
     pub fn halves(&self) -> (Self, Self) {

@@ -27,9 +27,9 @@ use crate::config::Config;
 use crate::control_plane::admin;
 use crate::control_plane::level::{self, NotRaised};
 use crate::control_plane::meta::{MetaCommand, MetaReply};
-use crate::data_path::hand_over;
 use crate::data_path::hand_over::ShipmentProgress;
 use crate::data_path::partitions::LocalPartition;
+use crate::data_path::{copies, hand_over};
 use crate::role::Ingester;
 
 pub use process_archive::{ArchiveUsers, ProcessArchive};
@@ -120,11 +120,13 @@ impl Ingester {
 
     /// From now on samples leave for `store`, which is the cluster's, and for no other.
     pub fn hand_over(self: &Arc<Self>, store: ArchiveStore) {
+        copies::start(self, store.clone());
         *self.leaving.lock() = Some(hand_over::start(self, store));
     }
 
     /// From now on no samples leave.
     pub(crate) fn keep_samples(&self) {
+        self.host().copies.stop();
         *self.leaving.lock() = None;
     }
 

@@ -27,6 +27,7 @@ use crate::control_plane::meta::table::Table;
 use crate::control_plane::opening::Opener;
 use crate::control_plane::quarantine::Quarantine;
 use crate::data_path::append::{Appender, AppenderParts, ArchiveLookup, Proposer};
+use crate::data_path::copies::NodeCopies;
 use crate::data_path::gate::Gate;
 use crate::data_path::hand_over::status::HandOverStatus;
 use crate::data_path::out_of_order::OutOfOrderPermits;
@@ -59,6 +60,8 @@ pub(crate) struct Host {
     pub(crate) metrics: RepairMetrics,
     /// What has left for the archive.
     pub(crate) hand_over: HandOverStatus,
+    /// What is copied there for a restore.
+    pub(crate) copies: NodeCopies,
     /// How long samples are kept.
     pub(crate) retention: CurrentRetention,
     /// Finds samples of days that have left.
@@ -86,6 +89,7 @@ impl Host {
         Self {
             opener,
             hand_over: HandOverStatus::register(&mut registry, partitions.view(), archive, late_ms),
+            copies: NodeCopies::register(&mut registry, context),
             metrics: RepairMetrics::register(&mut registry),
             retention: CurrentRetention::of(config),
             archived: ArchiveLookup::of(config),

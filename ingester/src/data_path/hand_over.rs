@@ -56,11 +56,12 @@ use crate::planted::{self, Bug};
 use crate::role::Ingester;
 use archive_state::ArchiveState;
 use obstacle::{HandOverError, Obstacle};
-use shipping::{LeaderView, ship};
+use shipping::ship;
 use status::HandOverStatus;
 use steps::{HandOverStep, PartitionInputs};
 
 pub(crate) use damage::DamagedWindow;
+pub(crate) use shipping::{LeaderView, is_replaceable};
 pub use status::ShipmentProgress;
 
 /// Between two looks at the partitions of this node.

@@ -16,6 +16,9 @@ pub enum Error {
     /// A setting is out of its range.
     #[error(transparent)]
     Config(#[from] RangeError),
+    /// The key for secrets cannot be used.
+    #[error(transparent)]
+    SecretsKey(#[from] archive::copies::SecretsError),
     /// The storage folder cannot be created.
     #[error("cannot create the folder {}; choose another with --storage.path", path.display())]
     Folder {

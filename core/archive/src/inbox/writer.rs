@@ -44,7 +44,7 @@ pub struct ShipmentWriter {
 }
 
 impl ShipmentWriter {
-    pub(super) fn new(
+    pub(crate) fn new(
         store: ArchiveStore,
         path: Path,
         shipment: Shipment,
@@ -163,8 +163,9 @@ impl ShipmentWriter {
             (Arc::clone(self.store.objects()), ArchiveError::store("write", &self.path));
         if self.upload.is_none() && end.len() <= PART_BYTES {
             objects.put(&self.path, end.into()).await.map_err(&failed)?;
-        } else {
-            self.send(end).await?;
+        } else if let Err(error) = self.send(end).await {
+            self.abandon().await;
+            return Err(error);
         }
         if let Some(upload) = &mut self.upload {
             upload.complete().await.map_err(&failed)?;

@@ -118,6 +118,7 @@ impl State {
         })?;
         state.progress.checkpointed_hour = window_hour(state.counters.dropped_before_ms);
         state.restore_blocks(store);
+        state.sealed.restored_at = state.counters.applied;
         state.changes.begin_after(state.counters.applied);
         state.records.begin_after(state.counters.applied);
         Ok(state)

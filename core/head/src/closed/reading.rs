@@ -56,7 +56,7 @@ pub struct UnreadableSamples {
 
 /// Blocks and chunks of some series, in the form in which they are shipped.
 #[derive(Debug, Default)]
-struct FoundChunks {
+pub(super) struct FoundChunks {
     bytes: Vec<u8>,
     found: Vec<FoundChunk>,
     damaged: Vec<ChunkKey>,
@@ -74,8 +74,8 @@ struct FoundChunk {
 }
 
 /// A series whose chunks are wanted.
-struct WantedSeries {
-    series: u32,
+pub(super) struct WantedSeries {
+    pub(super) series: u32,
     metric: MetricHash,
     /// Where it is in the caller's list.
     place: usize,
@@ -84,13 +84,15 @@ struct WantedSeries {
 }
 
 /// What is wanted of the series.
-struct Wanted<'a> {
+pub(super) struct Wanted<'a> {
     /// Ascending by ref.
-    series: &'a [WantedSeries],
-    range: TimeRange,
-    span: ClosedSpan,
+    pub(super) series: &'a [WantedSeries],
+    pub(super) range: TimeRange,
+    pub(super) span: ClosedSpan,
+    /// What was sealed by this entry is skipped.
+    pub(super) sealed_after: u64,
     /// By this it is known what has left.
-    closed: &'a ClosedDays,
+    pub(super) closed: &'a ClosedDays,
 }
 
 impl Head {
@@ -121,12 +123,24 @@ impl Head {
         day: Day,
         from_page: u32,
     ) -> Result<(Vec<ClosedSeries>, Option<u32>), Failure> {
+        self.series_in(range_of(day), from_page)
+    }
+
+    /// As [`Head::closed_series`], for any time range.
+    ///
+    /// # Errors
+    /// When an evicted page cannot be read.
+    pub fn series_in(
+        &self,
+        range: TimeRange,
+        from_page: u32,
+    ) -> Result<(Vec<ClosedSeries>, Option<u32>), Failure> {
         let state = self.read();
         let (numbers, next_page) = state.next_pages(from_page, SERIES_AT_A_TIME);
         let pages =
             numbers.iter().filter_map(|number| Some(state.pages.page(*number)?.refs(*number)));
         let mut refs: Vec<u32> = pages.flatten().map(|(series, _)| series).collect();
-        let range = state.held(range_of(day));
+        let range = state.held(range);
         refs = in_range(&state, &refs, range).map(|found| found.series).collect();
         state.retain_own(&mut refs);
         let evicted = EvictedSelection::of_pages(self, &state, numbers, range);
@@ -163,20 +177,24 @@ impl Head {
     ) -> Result<Vec<UnreadableSamples>, Failure> {
         let (mut chunks, range) = (FoundChunks::default(), range_of(day));
         let state = self.read();
-        let sorted = (0..).zip(series).map(|(place, closed)| WantedSeries {
-            series: closed.series.0,
-            metric: MetricHash::of_name(closed.labels.metric_name()),
-            place,
-            hours: state.hours_of(closed.series.0),
-        });
+        let sorted =
+            (0..).zip(series).map(|(place, closed)| WantedSeries::new(&state, place, closed));
         let mut sorted: Vec<WantedSeries> = sorted.collect();
         sorted.sort_unstable_by_key(|wanted| wanted.series);
         let closed = state.closed.clone();
         drop(state);
-        let wanted = Wanted { series: &sorted, range, span, closed: &closed };
+        let wanted = Wanted { series: &sorted, range, span, sealed_after: 0, closed: &closed };
         self.read_around_damage(&wanted, &mut chunks)
             .map_err(|error| unreadable(&error).failure)?;
         chunks.show(visit);
+        Ok(self.unreadable_samples(chunks, &closed))
+    }
+
+    pub(super) fn unreadable_samples(
+        &self,
+        chunks: FoundChunks,
+        closed: &ClosedDays,
+    ) -> Vec<UnreadableSamples> {
         let start_of = |key: &ChunkKey| i64::from(key.hour) * HOUR_MS;
         let damaged_keys = chunks.damaged.into_iter().filter(|key| !closed.is_kept(start_of(key)));
         let unreadable = damaged_keys.map(|key| UnreadableSamples {
@@ -184,18 +202,22 @@ impl Head {
             start_ms: start_of(&key),
             failure: damaged(self, key).failure,
         });
-        Ok(unreadable.collect())
+        unreadable.collect()
     }
 
     /// Reads all that is wanted. If a file is damaged, reads each series and window separately, to get everything else.
-    fn read_around_damage(
+    pub(super) fn read_around_damage(
         &self,
         wanted: &Wanted<'_>,
         chunks: &mut FoundChunks,
     ) -> Result<(), StorageError> {
         let hours = window_hour(wanted.range.start_ms)..=window_hour(wanted.range.end_ms);
+        let (found, damaged) = (chunks.found.len(), chunks.damaged.len());
         match self.read_windows(wanted, hours.clone(), chunks) {
-            Err(error) if error.is_damage() => *chunks = FoundChunks::default(),
+            Err(error) if error.is_damage() => {
+                chunks.found.truncate(found);
+                chunks.damaged.truncate(damaged);
+            }
             read => return read,
         }
         for hour in hours.filter(|hour| hour % WINDOW_HOURS == 0) {
@@ -238,7 +260,7 @@ impl Head {
                 chunks.read_chunks(wanted, &mut *cursor, state_id, hour);
             }
             if content.has_blocks {
-                let (range, left_by) = (wanted.range, left_by(wanted.closed, hour));
+                let (range, left_by) = (wanted.range, wanted.skipped_by(hour));
                 chunks.read_blocks(
                     wanted,
                     &mut *cursor,
@@ -250,7 +272,23 @@ impl Head {
     }
 }
 
+impl WantedSeries {
+    pub(super) fn new(state: &State, place: usize, closed: &ClosedSeries) -> Self {
+        Self {
+            series: closed.series.0,
+            metric: MetricHash::of_name(closed.labels.metric_name()),
+            place,
+            hours: state.hours_of(closed.series.0),
+        }
+    }
+}
+
 impl Wanted<'_> {
+    /// The entry up to which a window's chunks and blocks are skipped.
+    fn skipped_by(&self, hour: i32) -> u64 {
+        left_by(self.closed, hour).max(self.sealed_after)
+    }
+
     /// Whether the span may have samples that are filed under an hour. A window that was closed before the span began has
     /// only its late samples in it.
     fn may_have(&self, hour: i32, state: &State) -> bool {
@@ -331,20 +369,25 @@ impl FoundChunks {
         let entry = sealed.origin.sealed_at;
         let is_wanted = sealed.last_ms >= wanted.range.start_ms
             && wanted.span.has(entry, key.first_ms)
-            && entry > left_by(wanted.closed, key.hour);
+            && entry > wanted.skipped_by(key.hour);
         if is_wanted {
-            let start = self.bytes.len();
-            self.bytes.extend_from_slice(&key.first_ms.to_le_bytes());
-            self.bytes.extend_from_slice(value);
-            let (first_ms, end) = (key.first_ms, self.bytes.len());
-            self.found.push(FoundChunk { place, first_ms, start, end });
+            self.push(place, key.first_ms, |out| out.extend_from_slice(value));
         }
     }
 
-    fn show(&mut self, visit: &mut dyn FnMut(usize, &[u8])) {
+    /// Adds a chunk, whose stored value `write` appends.
+    pub(super) fn push(&mut self, place: usize, first_ms: i64, write: impl FnOnce(&mut Vec<u8>)) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(&first_ms.to_le_bytes());
+        write(&mut self.bytes);
+        self.found.push(FoundChunk { place, first_ms, start, end: self.bytes.len() });
+    }
+
+    pub(super) fn show(&mut self, visit: &mut dyn FnMut(usize, &[u8])) {
+        let bytes = &self.bytes;
         self.found.sort_unstable();
         // A chunk that is being moved from memory into the store is there twice.
-        self.found.dedup_by_key(|chunk| (chunk.place, chunk.first_ms));
+        self.found.dedup_by_key(|chunk| (chunk.place, &bytes[chunk.start..chunk.end]));
         for chunk in &self.found {
             visit(chunk.place, &self.bytes[chunk.start..chunk.end]);
         }

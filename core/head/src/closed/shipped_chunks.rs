@@ -14,7 +14,7 @@ use promql::source::SampleBlock;
 
 use crate::blocks::Block;
 use crate::record::take_uvarint;
-use crate::sealed_chunks::{ChunkKey, ChunkKind, SealedChunk, window_start_ms};
+use crate::sealed_chunks::{ChunkKey, ChunkKind, SealedChunk, WINDOW_MS, window_start_ms};
 use crate::select::decode::{Decoder, EncodedChunk};
 
 /// Marks a block, at the position of a chunk's encoding.
@@ -41,6 +41,13 @@ impl ShippedChunks {
     #[must_use]
     pub fn is_block(chunk: &[u8]) -> bool {
         chunk.get(size_of::<TimestampMs>()) == Some(&BLOCK)
+    }
+
+    /// From the first timestamp of a shipped chunk to the end of its window.
+    #[must_use]
+    pub fn bounds(chunk: &[u8]) -> TimeRange {
+        let first_ms = chunk.first_chunk().copied().map_or(0, i64::from_le_bytes);
+        TimeRange::new(first_ms, window_start_ms(first_ms).saturating_add(WINDOW_MS - 1))
     }
 
     /// Appends the samples in `range` of one series to `block`, ascending, each timestamp once. Does not close the

@@ -17,6 +17,7 @@ use prometheus_client::registry::Registry;
 use serde::Serialize;
 use tokio::time::timeout;
 
+use crate::data_path::copies::status::CopyReport;
 use crate::data_path::hand_over::DamagedWindow;
 use crate::role::Ingester;
 
@@ -43,6 +44,8 @@ struct Answer {
     shown: Shown,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     damaged: Vec<DamagedWindow>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    copies: Option<CopyReport>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -95,7 +98,8 @@ impl ArchiveStatus {
         let shown = Arc::clone(&self.shown);
         let show = async move || -> Response {
             let damaged = ingester.as_deref().map(Ingester::damaged_windows).unwrap_or_default();
-            status::api(Ok(Answer { shown: shown.lock().clone(), damaged }))
+            let copies = ingester.as_ref().and_then(|it| it.host().copies.status.report());
+            status::api(Ok(Answer { shown: shown.lock().clone(), damaged, copies }))
         };
         Routes::new().route("/api/v1/status/archive", Right::Cluster, get(show))
     }

@@ -36,9 +36,9 @@ const PAUSE_FACTOR: u32 = 3;
 
 /// What a leader has to be sure of. If any of it changes while a shipment is written, samples may be missing in that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct LeaderView {
+pub(crate) struct LeaderView {
     /// The partition's log.
-    pub(super) log: PartitionLog,
+    pub(crate) log: PartitionLog,
     /// In which term the leader was elected.
     pub(super) term: u64,
     /// Since when the partition has its slots.
@@ -47,7 +47,7 @@ pub(super) struct LeaderView {
 
 impl LeaderView {
     /// How it is at this moment; `None` if another node leads.
-    pub(super) fn of(ingester: &Ingester, local: &LocalPartition) -> Option<Self> {
+    pub(crate) fn of(ingester: &Ingester, local: &LocalPartition) -> Option<Self> {
         if !local.group.leads() {
             return None;
         }
@@ -140,6 +140,15 @@ async fn keep_unreadable(
     Ok(())
 }
 
+/// Whether another replica takes the place of this one if it is damaged.
+pub(crate) fn is_replaceable(ingester: &Ingester, local: &LocalPartition) -> bool {
+    let table = ingester.meta().group.machine().table();
+    let partition = table.partitions.iter().find(|partition| partition.id == local.id);
+    let plan = partition
+        .map(|partition| repair_plan(&table, partition, local.group.id(), &local.group.members()));
+    plan == Some(RepairPlan::Replace)
+}
+
 /// What cannot be read of a window.
 struct UnreadableWindow {
     /// The first series that this is about.
@@ -168,14 +177,9 @@ struct ClosedSamples {
 impl ClosedSamples {
     fn new(ingester: &Ingester, local: &LocalPartition, shipment: &Shipment) -> Self {
         let Shipment { day, span, .. } = *shipment;
-        let table = ingester.meta().group.machine().table();
-        let partition = table.partitions.iter().find(|partition| partition.id == local.id);
-        let plan = partition.map(|partition| {
-            repair_plan(&table, partition, local.group.id(), &local.group.members())
-        });
         Self {
             head: Arc::clone(local.group.machine()),
-            is_replaceable: plan == Some(RepairPlan::Replace),
+            is_replaceable: is_replaceable(ingester, local),
             unreadable: BTreeMap::new(),
             day,
             span,

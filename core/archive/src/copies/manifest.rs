@@ -1,0 +1,127 @@
+//! The manifest of a copy, and its encoding.
+
+use std::collections::BTreeSet;
+
+use model::{PartitionId, SlotSet, TimestampMs};
+use object_store::path::Path;
+use serde::{Deserialize, Serialize};
+
+use super::name::{self, CopiedDay};
+use crate::error::ArchiveError;
+use crate::hand_over::PartitionLog;
+use crate::{checksum, sealed_json};
+
+const FORMAT: u32 = 1;
+
+/// How far a partition is copied, and by which objects.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CopyManifest {
+    /// The partition's log.
+    pub log: PartitionLog,
+    /// Increases with each copy of the partition.
+    pub number: u64,
+    /// The samples up to this entry are copied.
+    pub entry: u64,
+    /// They include all that were acknowledged by this time.
+    pub taken_ms: i64,
+    /// The configured time between two copies.
+    pub interval_ms: u64,
+    /// The slots for which that holds.
+    pub slots: SlotSet,
+    /// The partition's newest timestamp at the entry.
+    pub newest_ms: TimestampMs,
+    /// The first and last instant of each window in which the leader could not read some samples.
+    pub unreadable: BTreeSet<(TimestampMs, TimestampMs)>,
+    /// Number and entry of the last copy that began at entry 0. The entries of older copies may be those of another log.
+    pub(super) base: (u64, u64),
+    pub(super) objects: Vec<(Path, CopiedDay)>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Object {
+    format: u32,
+    partition: u32,
+    generation: u64,
+    entry: u64,
+    taken_ms: i64,
+    interval_ms: u64,
+    slots: String,
+    newest_ms: i64,
+    unreadable: BTreeSet<(i64, i64)>,
+    base: (u64, u64),
+    objects: Vec<String>,
+    checksum: String,
+}
+
+impl CopyManifest {
+    /// Covers nothing.
+    pub(super) fn empty(log: PartitionLog) -> Self {
+        Self {
+            log,
+            number: 0,
+            entry: 0,
+            taken_ms: 0,
+            interval_ms: 0,
+            slots: SlotSet::default(),
+            newest_ms: TimestampMs::MIN,
+            unreadable: BTreeSet::new(),
+            base: (0, 0),
+            objects: Vec::new(),
+        }
+    }
+
+    /// Lists an object of this copy, once it is stored.
+    pub fn add(&mut self, path: Path) {
+        self.objects.extend(CopiedDay::of(&path).map(|copy| (path, copy)));
+    }
+
+    pub(super) fn path(&self) -> Path {
+        name::numbered(name::directory_of(self.log), self.number)
+    }
+
+    pub(super) fn encode(&self) -> Result<Vec<u8>, ArchiveError> {
+        let names = self.objects.iter().filter_map(|(path, _)| path.filename());
+        let object = Object {
+            format: FORMAT,
+            partition: self.log.partition.0,
+            generation: self.log.generation,
+            entry: self.entry,
+            taken_ms: self.taken_ms,
+            interval_ms: self.interval_ms,
+            slots: self.slots.to_string(),
+            newest_ms: self.newest_ms,
+            unreadable: self.unreadable.clone(),
+            base: self.base,
+            objects: names.map(str::to_owned).collect(),
+            checksum: checksum::UNSEALED.to_owned(),
+        };
+        sealed_json::encode(&self.path(), &object)
+    }
+
+    pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Self, ArchiveError> {
+        let damaged = |reason: String| ArchiveError::Damaged { object: path.clone(), reason };
+        sealed_json::verify(path, bytes, FORMAT, damaged)?;
+        let object = serde_json::from_slice(bytes).map_err(|error| damaged(error.to_string()))?;
+        let manifest = Self::of(path, object).filter(|manifest| manifest.path() == *path);
+        manifest.ok_or_else(|| damaged("it does not describe its directory".to_owned()))
+    }
+
+    fn of(path: &Path, object: Object) -> Option<Self> {
+        let partition = PartitionId(object.partition);
+        let log = PartitionLog { partition, generation: object.generation };
+        let paths = object.objects.into_iter().map(|file| name::directory_of(log).join(file));
+        let objects = paths.map(|path| CopiedDay::of(&path).map(|copy| (path, copy)));
+        Some(Self {
+            log,
+            number: name::number_of(path)?,
+            entry: object.entry,
+            taken_ms: object.taken_ms,
+            interval_ms: object.interval_ms,
+            slots: SlotSet::parse(&object.slots)?,
+            newest_ms: object.newest_ms,
+            unreadable: object.unreadable,
+            base: object.base,
+            objects: objects.collect::<Option<_>>()?,
+        })
+    }
+}

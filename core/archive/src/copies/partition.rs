@@ -1,0 +1,242 @@
+//! The copies of one partition: where the next one begins, and which objects are no longer needed.
+//!
+//! Each copy is planned from the store's content. So a new leader needs nothing from the previous one, and an object that is
+//! missing, for example after the archive has moved, is copied again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::closed_days::{ClosedDays, Closing};
+use model::{Day, PartitionId, SlotSet, TimestampMs};
+use object_store::ObjectMeta;
+use object_store::path::Path;
+
+use super::{CopiedDay, CopyManifest, CopyObject, RecoveryCopies, name};
+use crate::error::ArchiveError;
+use crate::hand_over::{PartitionLog, Shipment};
+
+/// A full copy replaces this many incremental objects. They only accumulate while nothing is shipped.
+pub(super) const INCREMENTS_MAX: usize = 5_000;
+
+/// The older manifest is the fallback if the newer one is damaged.
+const MANIFESTS_KEPT: u64 = 2;
+
+/// The content of a partition's directory.
+#[derive(Debug, Default)]
+pub struct CopyDirectory {
+    /// The newest readable one.
+    pub(super) manifest: Option<CopyManifest>,
+    /// Newer ones.
+    pub(super) damaged: Vec<Path>,
+    /// By name.
+    pub(super) objects: Vec<CopyObject>,
+    /// By number.
+    manifests: BTreeMap<u64, Path>,
+}
+
+/// Which samples of a partition need no copy.
+#[derive(Debug, Clone)]
+pub struct ArchivedClosings {
+    last: Closing,
+    /// The days of which the archive lacks closed samples.
+    behind: BTreeMap<Day, Closing>,
+    /// Days whose shipments lack damaged chunks, which older copies may have.
+    damaged: BTreeSet<Day>,
+    dropped_before_ms: TimestampMs,
+}
+
+/// A copy that is being written.
+#[derive(Debug, Clone)]
+pub struct CopyPlan {
+    /// It must have the samples of all entries after this one.
+    pub from: u64,
+    /// Its manifest. Entry and times are those of the previous copy until the writer sets them.
+    pub manifest: CopyManifest,
+}
+
+impl ArchivedClosings {
+    /// What the receipts in `closed` and the shipments in `inbox` prove. Retention has deleted all before `dropped_before_ms`.
+    #[must_use]
+    pub fn new(
+        log: PartitionLog,
+        closed: &ClosedDays,
+        inbox: &[Shipment],
+        dropped_before_ms: TimestampMs,
+    ) -> Self {
+        let last = closed.last();
+        let behind = closed.iter().filter_map(|(day, held)| {
+            let own =
+                inbox.iter().filter(|it| it.log == log && it.day == day && it.span.to <= last);
+            let has = held.received.joined(own.map(|shipment| shipment.span));
+            (has.entry < held.changed).then_some((day, has))
+        });
+        let damaged = closed.kept().flat_map(|(start_ms, _)| [start_ms, start_ms + 1].map(Day::of));
+        Self { last, behind: behind.collect(), damaged: damaged.collect(), dropped_before_ms }
+    }
+
+    /// The samples of `day` that are in the inbox or the tables.
+    #[must_use]
+    pub fn of(&self, day: Day) -> Closing {
+        self.behind.get(&day).copied().unwrap_or(self.last)
+    }
+
+    /// Whether that includes all samples up to `entry`, from the beginning of a day to `newest_ms`.
+    fn covers(&self, entry: u64, newest_ms: TimestampMs) -> bool {
+        let day = Day::of(newest_ms);
+        newest_ms < self.dropped_before_ms
+            || self.of(day).has(entry, newest_ms) && !self.damaged.contains(&day)
+    }
+}
+
+impl CopyDirectory {
+    /// When the last complete copy began.
+    #[must_use]
+    pub fn taken_ms(&self) -> Option<i64> {
+        self.manifest.as_ref().filter(|it| it.slots.count() > 0).map(|it| it.taken_ms)
+    }
+
+    /// The slots of the objects that are still needed, including slots that were split off since.
+    #[must_use]
+    pub fn slots(&self) -> SlotSet {
+        let objects = self.manifest.iter().flat_map(|manifest| &manifest.objects);
+        objects.fold(SlotSet::default(), |all, (_, copy)| all.union(&copy.slots))
+    }
+
+    /// Plans the next copy of a partition that has applied the entry `applied` and has `slots`. The partitions that were
+    /// split off it have their own copies of the slots `split_off`.
+    #[must_use]
+    pub fn plan(
+        self,
+        log: PartitionLog,
+        applied: u64,
+        slots: SlotSet,
+        split_off: &SlotSet,
+        archived: &ArchivedClosings,
+    ) -> CopyPlan {
+        let mut manifest = self.manifest.unwrap_or_else(|| CopyManifest::empty(log));
+        let continues = manifest.log == log && (1..=applied).contains(&manifest.entry);
+        let (base_number, base_entry) = manifest.base;
+        let increments = manifest.objects.iter().filter(|(_, copy)| copy.number > base_number);
+        let replaces_all = increments.count() >= INCREMENTS_MAX;
+        let mut from = if continues && !replaces_all { manifest.entry } else { 0 };
+        let accounted = slots.union(split_off);
+        manifest.objects.retain(|(path, copy)| {
+            let has_other_slots = copy.slots.without(&accounted).count() > 0;
+            let (first, last) =
+                if copy.number < base_number { (0, base_entry) } else { (copy.from, copy.to) };
+            if replaces_all || continues && archived.covers(last, copy.newest_ms) {
+                return has_other_slots;
+            }
+            let is_present = self.objects.binary_search_by(|it| it.path.cmp(path)).is_ok();
+            if !is_present {
+                from = from.min(first);
+            }
+            is_present || has_other_slots
+        });
+        manifest.unreadable.retain(|(_, end_ms)| !archived.covers(0, *end_ms));
+        CopyPlan {
+            from,
+            manifest: CopyManifest { log, slots, number: manifest.number + 1, ..manifest },
+        }
+    }
+
+    /// A manifest that supersedes an interrupted copy or a damaged manifest, if there is one. It covers no new entry.
+    fn repaired(&self, log: PartitionLog) -> Option<CopyManifest> {
+        let readable = self.manifest.as_ref().map_or(0, |manifest| manifest.number);
+        let created = self.manifests.last_key_value().map_or(0, |(number, _)| *number);
+        let begun = self.objects.last().map_or(0, |object| object.copy.number);
+        if created.max(begun) <= readable {
+            return None;
+        }
+        let mut manifest = self.manifest.clone().unwrap_or_else(|| CopyManifest::empty(log));
+        manifest.number = begun.max(created + 1);
+        // The manifests that cannot be read may have listed these.
+        let numbers = readable + 1..manifest.number;
+        let adopted = self.objects.iter().filter(|it| numbers.contains(&it.copy.number));
+        manifest.objects.extend(adopted.map(|it| (it.path.clone(), it.copy.clone())));
+        Some(manifest)
+    }
+
+    /// What no future manifest can list.
+    fn obsolete(&self) -> Vec<Path> {
+        let Some(manifest) = &self.manifest else { return Vec::new() };
+        let listed: BTreeSet<&Path> = manifest.objects.iter().map(|(path, _)| path).collect();
+        let objects = self.objects.iter().filter(|it| it.copy.number <= manifest.number);
+        let objects = objects.map(|it| &it.path).filter(|path| !listed.contains(path));
+        let manifests = self.manifests.range(..=manifest.number.saturating_sub(MANIFESTS_KEPT));
+        manifests.map(|(_, path)| path).chain(objects).cloned().collect()
+    }
+}
+
+impl RecoveryCopies {
+    /// Reads a partition's directory before a copy, and deletes what is obsolete in it.
+    ///
+    /// # Errors
+    /// When the store fails, or a manifest has a newer format.
+    pub async fn prepare(&self, log: PartitionLog) -> Result<CopyDirectory, ArchiveError> {
+        let mut directory = self.directory(log).await?;
+        if let Some(manifest) = directory.repaired(log) {
+            self.create(&manifest.path(), manifest.encode()?).await?;
+            directory = self.directory(log).await?;
+        }
+        self.try_delete(directory.obsolete()).await;
+        Ok(directory)
+    }
+
+    /// The slots that other partitions in the lineage of `log` have copied.
+    ///
+    /// # Errors
+    /// When the store fails, or a manifest has a newer format.
+    pub async fn slots_copied_by(
+        &self,
+        partitions: BTreeSet<PartitionId>,
+        log: PartitionLog,
+    ) -> Result<SlotSet, ArchiveError> {
+        let mut slots = SlotSet::default();
+        for partition in partitions {
+            let directory = self.directory(PartitionLog { partition, ..log }).await?;
+            slots = slots.union(&directory.manifest.map(|it| it.slots).unwrap_or_default());
+        }
+        Ok(slots)
+    }
+
+    /// Completes a copy. Returns `false` if another leader has taken its number.
+    ///
+    /// # Errors
+    /// When the store fails. The copy may be complete nevertheless.
+    pub async fn commit(&self, plan: CopyPlan) -> Result<bool, ArchiveError> {
+        let CopyPlan { from, mut manifest } = plan;
+        if from == 0 {
+            manifest.base = (manifest.number, manifest.entry);
+        }
+        self.create(&manifest.path(), manifest.encode()?).await
+    }
+
+    async fn directory(&self, log: PartitionLog) -> Result<CopyDirectory, ArchiveError> {
+        self.read_directory(self.list(&name::directory_of(log)).await?).await
+    }
+
+    pub(super) async fn read_directory(
+        &self,
+        listed: Vec<ObjectMeta>,
+    ) -> Result<CopyDirectory, ArchiveError> {
+        let mut directory = CopyDirectory::default();
+        for ObjectMeta { location: path, size: bytes, last_modified, .. } in listed {
+            if let Some(number) = name::number_of(&path) {
+                directory.manifests.insert(number, path);
+            } else if let Some(copy) = CopiedDay::of(&path) {
+                let written_ms = last_modified.timestamp_millis();
+                directory.objects.push(CopyObject { path, bytes, written_ms, copy });
+            }
+        }
+        for path in directory.manifests.values().rev() {
+            match CopyManifest::decode(path, &self.read(path).await?) {
+                Err(error) if error.is_damage() => directory.damaged.push(path.clone()),
+                decoded => {
+                    directory.manifest = Some(decoded?);
+                    break;
+                }
+            }
+        }
+        Ok(directory)
+    }
+}

@@ -1,0 +1,214 @@
+//! Copies of the cluster's state: rule groups, alerts, silences, notifications and enabled features. Each is complete.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use model::Failure;
+use object_store::path::Path;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::{RecoveryCopies, SecretsError, SecretsKey, name};
+use crate::blocking::spawn_blocking;
+use crate::error::ArchiveError;
+use crate::{checksum, sealed_json};
+
+/// Begins the keys of the records that are never stored in plain text: Alertmanager configurations.
+pub const SECRET_PREFIX: &str = "unit/notify/";
+
+const STATE: &str = "copies/state/";
+const FORMAT: u32 = 1;
+
+/// Older copies that are kept, in case the newest one is damaged.
+const FALLBACKS: usize = 2;
+
+/// What a cluster stores besides samples and retention.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ClusterState {
+    /// Keys and values of all records except owners.
+    pub records: Vec<(String, Bytes)>,
+    /// The names of the enabled features.
+    pub features: Vec<String>,
+    /// When it was read, by the leader's clock.
+    pub taken_ms: i64,
+}
+
+/// A copy of the state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredState {
+    /// Where it is.
+    pub path: Path,
+    /// The state, without secret records.
+    pub state: ClusterState,
+    /// The keys of the secret records, whether they were encrypted or left out.
+    pub secret_keys: Vec<String>,
+    /// Newer copies, which are damaged.
+    pub damaged: Vec<Path>,
+    secrets: Option<Bytes>,
+}
+
+/// The name of the next copy. The state must be read after this was chosen, so that a higher number has a newer state.
+#[derive(Debug)]
+pub struct StateVersion {
+    path: Path,
+    /// Ascending.
+    older: Vec<Path>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Object {
+    format: u32,
+    taken_ms: i64,
+    features: Vec<String>,
+    records: Vec<(String, Base64)>,
+    secret_keys: Vec<String>,
+    secrets: Option<Base64>,
+    checksum: String,
+}
+
+struct Base64(Bytes);
+
+impl RecoveryCopies {
+    /// The newest readable copy of the state, if there is any copy.
+    ///
+    /// # Errors
+    /// When the store fails, a copy has a newer format, or all are damaged.
+    pub async fn newest_state(&self) -> Result<Option<StoredState>, ArchiveError> {
+        let (mut damaged, mut first_error) = (Vec::new(), None);
+        let mut states = self.states(&Path::from(STATE)).await?;
+        while let Some(path) = states.pop() {
+            match StoredState::decode(&path, &self.read(&path).await?) {
+                Err(error) if error.is_damage() => {
+                    damaged.push(path);
+                    first_error.get_or_insert(error);
+                }
+                decoded => return Ok(Some(StoredState { damaged, ..decoded? })),
+            }
+        }
+        first_error.map_or(Ok(None), Err)
+    }
+
+    /// Chooses the name of a lineage's next copy.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub async fn next_state(&self, lineage: u32) -> Result<StateVersion, ArchiveError> {
+        let directory = Path::from(format!("{STATE}{lineage}"));
+        let older = self.states(&directory).await?;
+        let number = older.last().and_then(name::number_of).unwrap_or_default();
+        Ok(StateVersion { path: name::numbered(directory, number.saturating_add(1)), older })
+    }
+
+    /// Stores a copy and deletes older ones. Without `key`, secret records are left out. Returns its size, or `None` if
+    /// another leader has taken the name.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub async fn write_state(
+        &self,
+        version: StateVersion,
+        state: ClusterState,
+        key: Option<SecretsKey>,
+    ) -> Result<Option<u64>, Failure> {
+        let StateVersion { path, mut older } = version;
+        let name = path.clone();
+        let object = spawn_blocking(move || state.encode(&name, key.as_ref())).await??;
+        let bytes = object.len() as u64;
+        if !self.create(&path, object).await? {
+            return Ok(None);
+        }
+        older.truncate(older.len().saturating_sub(FALLBACKS));
+        self.try_delete(older).await;
+        Ok(Some(bytes))
+    }
+
+    /// Ascending by lineage and number.
+    async fn states(&self, directory: &Path) -> Result<Vec<Path>, ArchiveError> {
+        let rank = |path: &Path| {
+            let (lineage, _) = path.as_ref().strip_prefix(STATE)?.split_once('/')?;
+            Some((lineage.parse::<u32>().ok()?, name::number_of(path)?))
+        };
+        let listed = self.list(directory).await?.into_iter().map(|meta| meta.location);
+        let mut paths: Vec<Path> = listed.filter(|path| rank(path).is_some()).collect();
+        paths.sort_by_key(rank);
+        Ok(paths)
+    }
+}
+
+impl ClusterState {
+    pub(super) fn encode(
+        self,
+        path: &Path,
+        key: Option<&SecretsKey>,
+    ) -> Result<Vec<u8>, ArchiveError> {
+        let Self { records, features, taken_ms } = self;
+        let records = records.into_iter().map(|(key, value)| (key, Base64(value)));
+        let (secret, records): (Vec<_>, Vec<_>) =
+            records.partition(|(key, _)| key.starts_with(SECRET_PREFIX));
+        let secrets = key.filter(|_| !secret.is_empty()).map(|key| {
+            let encrypted = serde_json::to_vec(&secret).ok().and_then(|text| key.encrypt(text));
+            encrypted.map(|bytes| Base64(bytes.into())).ok_or_else(|| ArchiveError::Unfit {
+                object: path.clone(),
+                what: "its secrets cannot be encrypted".to_owned(),
+            })
+        });
+        let object = Object {
+            format: FORMAT,
+            taken_ms,
+            features,
+            records,
+            secret_keys: secret.into_iter().map(|(key, _)| key).collect(),
+            secrets: secrets.transpose()?,
+            checksum: checksum::UNSEALED.to_owned(),
+        };
+        sealed_json::encode(path, &object)
+    }
+}
+
+impl StoredState {
+    /// Whether it has encrypted records.
+    #[must_use]
+    pub const fn has_secrets(&self) -> bool {
+        self.secrets.is_some()
+    }
+
+    /// Decrypts the secret records; there are none if they were left out.
+    ///
+    /// # Errors
+    /// When they were encrypted with another key.
+    pub fn secrets(&self, key: &SecretsKey) -> Result<Vec<(String, Bytes)>, SecretsError> {
+        let Some(encrypted) = &self.secrets else { return Ok(Vec::new()) };
+        let records = key.decrypt(encrypted).and_then(|text| serde_json::from_slice(&text).ok());
+        records.map(unwrapped).ok_or(SecretsError::WrongKey)
+    }
+
+    pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Self, ArchiveError> {
+        let damaged = |reason: String| ArchiveError::Damaged { object: path.clone(), reason };
+        sealed_json::verify(path, bytes, FORMAT, damaged)?;
+        let Object { taken_ms, features, records, secret_keys, secrets, .. } =
+            serde_json::from_slice(bytes).map_err(|error| damaged(error.to_string()))?;
+        Ok(Self {
+            path: path.clone(),
+            state: ClusterState { records: unwrapped(records), features, taken_ms },
+            secret_keys,
+            damaged: Vec::new(),
+            secrets: secrets.map(|Base64(bytes)| bytes),
+        })
+    }
+}
+
+fn unwrapped(records: Vec<(String, Base64)>) -> Vec<(String, Bytes)> {
+    records.into_iter().map(|(key, Base64(value))| (key, value)).collect()
+}
+
+impl Serialize for Base64 {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&STANDARD.encode(&self.0))
+    }
+}
+
+impl<'de> Deserialize<'de> for Base64 {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let decoded = STANDARD.decode(String::deserialize(deserializer)?);
+        decoded.map(|bytes| Self(bytes.into())).map_err(serde::de::Error::custom)
+    }
+}

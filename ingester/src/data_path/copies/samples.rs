@@ -1,0 +1,206 @@
+//! One copy of a partition's samples: a single pass over its series in the order of their refs, on a blocking thread.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use archive::copies::{ArchivedClosings, CopyBuffer, CopyPlan, RecoveryCopies, SeriesOrder};
+use archive::hand_over::Shipment;
+use archive::inbox::{ShipmentWriter, ShippedSeries};
+use chassis::blocking;
+use head::{ChangedSamples, ClosedSeries, Head, ShippedChunks, WINDOW_HOURS};
+use model::{Failure, FailureKind, Slot, SlotSet, TimeRange};
+
+use super::Copier;
+use super::status::Subject;
+use crate::data_path::hand_over::{LeaderView, is_replaceable};
+use crate::data_path::partitions::LocalPartition;
+use crate::role::Ingester;
+
+/// Series that are read under one lock of the head.
+const SERIES_AT_A_TIME: usize = 256;
+const WINDOW_MS: i64 = WINDOW_HOURS as i64 * 3_600_000;
+
+/// What a leader remembers of its previous copy.
+#[derive(Debug)]
+pub(super) struct LastCopy {
+    view: LeaderView,
+    number: u64,
+    order: SeriesOrder,
+}
+
+/// A copy in progress.
+struct Pass {
+    head: Arc<Head>,
+    copies: RecoveryCopies,
+    plan: CopyPlan,
+    changed: ChangedSamples,
+    archived: ArchivedClosings,
+    /// Whether damage fails the copy, because an intact replica will take over.
+    is_replaceable: bool,
+    series: Vec<ClosedSeries>,
+    /// How many of them are in the buffer.
+    read: usize,
+    next_page: Option<u32>,
+    buffer: CopyBuffer,
+    /// Set by the last step.
+    order: Option<SeriesOrder>,
+}
+
+impl Copier {
+    /// Returns `false` if the partition's leader, generation or slots have changed meanwhile.
+    pub(super) async fn copy_samples(
+        &self,
+        ingester: &Ingester,
+        local: &LocalPartition,
+        inbox: &[Shipment],
+    ) -> Result<bool, Failure> {
+        let mut last = self.last.lock().await;
+        let Some(view) = LeaderView::of(ingester, local) else { return Ok(false) };
+        let Some((plan, archived)) = self.plan(ingester, local, view, inbox).await? else {
+            return Ok(false);
+        };
+        let (number, taken_ms) = (plan.manifest.number, plan.manifest.taken_ms);
+        let previous =
+            last.remove(&local.id).filter(|it| (it.view, it.number + 1) == (view, number));
+        let mut pass = self.begin_pass(ingester, local, plan, archived, previous);
+        let order = loop {
+            let stepped = blocking::run(move || pass.step().map(|writers| (pass, writers))).await;
+            let writers;
+            (pass, writers) = stepped.map_err(|error| {
+                Failure::new(FailureKind::Unavailable, "err-varve-archive-copy", error.to_string())
+            })??;
+            if LeaderView::of(ingester, local) != Some(view) {
+                return Ok(false);
+            }
+            for writer in writers {
+                let object = writer.finish().await?;
+                self.status.add_bytes(object.bytes);
+                pass.plan.manifest.add(object.path);
+            }
+            if let Some(order) = pass.order.take() {
+                break order;
+            }
+        };
+        let is_committed = self.copies.commit(pass.plan).await?;
+        if is_committed {
+            last.insert(local.id, LastCopy { view, number, order });
+            self.status.set_copied(Subject::Samples(local.id), taken_ms);
+        }
+        Ok(is_committed)
+    }
+
+    async fn plan(
+        &self,
+        ingester: &Ingester,
+        local: &LocalPartition,
+        view: LeaderView,
+        inbox: &[Shipment],
+    ) -> Result<Option<(CopyPlan, ArchivedClosings)>, Failure> {
+        let (host, head) = (ingester.host(), local.group.machine());
+        let directory = self.copies.prepare(view.log).await?;
+        if let Some(taken_ms) = directory.taken_ms() {
+            self.status.set_copied(Subject::Samples(local.id), taken_ms);
+        }
+        let taken_ms = host.context().clock.now_ms();
+        // After this, the head has all that was acknowledged by `taken_ms`, and all that the directory names.
+        if local.group.ensure_linearizable().await.is_err() {
+            return Ok(None);
+        }
+        let (routes, ownership) = (ingester.routes().current(), head.ownership());
+        let routed = SlotSet::owned(routes.slots.owners(), local.id);
+        if routed.count() == 0 {
+            // It is being split off, which can still be canceled.
+            return Ok(None);
+        }
+        let leaving = ownership.split.map(|current| current.split.slots).unwrap_or_default();
+        let slots = ownership.slots.unwrap_or(routed).without(&leaving);
+        let (former, mut heirs) = (directory.slots().without(&slots), BTreeSet::new());
+        if former.count() > 0 {
+            let former = (0..=u16::MAX).map(Slot).filter(|slot| former.contains(*slot));
+            heirs.extend(former.map(|slot| routes.slots.owner(slot)).filter(|id| *id != local.id));
+        }
+        let split_off = self.copies.slots_copied_by(heirs, view.log).await?;
+        let now = head.changed_samples(0);
+        let archived =
+            ArchivedClosings::new(view.log, &head.closed().days, inbox, now.dropped_before_ms);
+        let mut plan = directory.plan(view.log, now.to, slots, &split_off, &archived);
+        plan.manifest.taken_ms = taken_ms;
+        let interval_ms = host.config().archive_copy_interval.as_millis();
+        plan.manifest.interval_ms = u64::try_from(interval_ms).unwrap_or(u64::MAX);
+        Ok(Some((plan, archived)))
+    }
+
+    fn begin_pass(
+        &self,
+        ingester: &Ingester,
+        local: &LocalPartition,
+        mut plan: CopyPlan,
+        archived: ArchivedClosings,
+        previous: Option<LastCopy>,
+    ) -> Pass {
+        let head = Arc::clone(local.group.machine());
+        let mut changed = head.changed_samples(plan.from);
+        if previous.is_none() && plan.from > 0 {
+            // On an older copy of the data directory, new samples get entries that count as copied.
+            changed = changed.and_newer_than(plan.manifest.newest_ms);
+        }
+        (plan.manifest.entry, plan.manifest.newest_ms) = (changed.to, changed.newest_ms);
+        Pass {
+            head,
+            copies: self.copies.clone(),
+            plan,
+            changed,
+            archived,
+            is_replaceable: is_replaceable(ingester, local),
+            series: Vec::new(),
+            read: 0,
+            next_page: (!changed.range().is_empty()).then_some(0),
+            buffer: CopyBuffer::new(previous.map(|previous| previous.order).unwrap_or_default()),
+            order: None,
+        }
+    }
+}
+
+impl Pass {
+    /// Reads up to some thousand series. Returns objects to upload if the buffer is full, or these were the last ones.
+    fn step(&mut self) -> Result<Vec<ShipmentWriter>, Failure> {
+        let range = self.changed.range();
+        if let Some(page) = self.next_page.filter(|_| self.read == self.series.len()) {
+            (self.series, self.next_page) = self.head.series_in(range, page)?;
+            self.read = 0;
+        }
+        while self.read < self.series.len() && !self.buffer.is_full() {
+            self.read_next()?;
+        }
+        let is_last = self.next_page.is_none() && self.read == self.series.len();
+        if !is_last && !self.buffer.is_full() {
+            return Ok(Vec::new());
+        }
+        // Open chunks have grown since the copy began.
+        let newest_ms = self.head.changed_samples(self.changed.to).newest_ms;
+        let bounds = TimeRange::new(range.start_ms, newest_ms);
+        let writers = self.buffer.encode(&self.copies, &self.plan, bounds)?;
+        self.order = is_last.then(|| self.buffer.take_order());
+        Ok(writers)
+    }
+
+    fn read_next(&mut self) -> Result<(), Failure> {
+        let batch = &self.series[self.read..self.series.len().min(self.read + SERIES_AT_A_TIME)];
+        self.read += batch.len();
+        let mut push = |at: usize, chunk: &[u8]| {
+            let ClosedSeries { tenant, labels, series } = &batch[at];
+            let (series, has_blocks) = (*series, ShippedChunks::is_block(chunk));
+            let shipped = ShippedSeries { tenant, labels, series, chunks: &[chunk], has_blocks };
+            self.buffer.push(shipped, ShippedChunks::bounds(chunk));
+        };
+        let archived = |day| self.archived.of(day);
+        for unreadable in self.head.changed_chunks(batch, &self.changed, &archived, &mut push)? {
+            if self.is_replaceable {
+                return Err(unreadable.failure);
+            }
+            let window = (unreadable.start_ms, unreadable.start_ms + WINDOW_MS - 1);
+            self.plan.manifest.unreadable.insert(window);
+        }
+        Ok(())
+    }
+}
