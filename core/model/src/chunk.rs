@@ -1,6 +1,6 @@
 //! Chunks: up to 120 consecutive samples of one series, compressed.
 
-pub(crate) mod cursor;
+pub mod cursor;
 pub mod histogram;
 pub mod prometheus;
 pub mod xor;

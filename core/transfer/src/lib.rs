@@ -1,5 +1,6 @@
 //! The client side of import and export.
 
+pub mod blocks;
 pub mod endpoint;
 pub mod import;
 pub mod source;

@@ -1,5 +1,5 @@
 //! A series as chunks in Prometheus' own encodings (`tsdb/chunkenc`), for those who read chunks from
-//! us: [`encode_series`].
+//! us: [`encode_series`]. Imports read them with [`decode_histograms`] and [`decode_xor2`].
 //!
 //! Floats need no code of their own, because [`super::xor`] is Prometheus' encoding. Histograms do:
 //! [`super::histogram`] is how Varve keeps them, and nobody else reads that. A histogram chunk says of
@@ -16,8 +16,14 @@
 //!  floats      dod    xor     xor          xor   xor
 //! ```
 
+mod bit_reader;
 mod bits;
+mod decode;
 mod layout;
+mod xor2;
+
+pub use decode::{ChunkDecodeError, decode_histograms};
+pub use xor2::decode_xor2;
 
 use crate::histogram::{Histogram, IntegerHistogram, ResetHint};
 use crate::time::TimestampMs;

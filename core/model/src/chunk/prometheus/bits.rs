@@ -2,7 +2,7 @@
 //! histograms are few.
 
 /// Bits of an integer after the prefixes `10`, `110`, … `11111110`; after eight ones it has 64.
-const VARBIT_SIZES: [u32; 7] = [3, 6, 9, 12, 18, 25, 56];
+pub(super) const VARBIT_SIZES: [u32; 7] = [3, 6, 9, 12, 18, 25, 56];
 
 /// The most leading zeros that the encoding can tell.
 const LEADING_MAX: u32 = 31;
