@@ -1,0 +1,236 @@
+//! Joins the records of one series and day.
+//!
+//! The records of one replica are a union by timestamp. Further replicas are added by [`Overlap`], in the order of their
+//! labels. What remains after the same rule against Varve's own samples is imported. Rollups fill what samples leave empty.
+
+use std::io;
+use std::sync::Arc;
+
+use archive::imports::Overlap;
+use archive::raw::{DayBuffer, DaySamples};
+use model::rollup::{CutGrid, RolledValues, SampleRollup};
+use model::sample::is_stale;
+use model::{Day, Histogram, Labels, Rollup, Tier, TimeRange, TimestampMs};
+
+use super::plan::range_of;
+use super::record::{LIVE, RecordKind, SpillRecord};
+use super::sink::within;
+use super::spill::{RunMerge, SpilledDay};
+
+/// Reads a spilled day, series by series.
+#[derive(Debug)]
+pub(super) struct DayJoin {
+    merge: RunMerge,
+    range: TimeRange,
+    overlap: Overlap,
+    joined: MixedSamples,
+    other: MixedSamples,
+    rollups: DayBuffer<Rollup>,
+    /// Samples that were dropped because Varve has that time.
+    pub(super) existing: u64,
+}
+
+/// What is imported of a series.
+#[derive(Debug)]
+pub(super) struct JoinedSeries<'a> {
+    pub(super) labels: Labels,
+    pub(super) floats: DaySamples<'a, f64>,
+    pub(super) histograms: DaySamples<'a, Arc<Histogram>>,
+    /// If the source has rollups of the series: these and its floats, of which there are none then.
+    pub(super) rollups: DaySamples<'a, Rollup>,
+}
+
+/// Ascending samples of both kinds, each timestamp once.
+#[derive(Debug, Default)]
+struct MixedSamples {
+    floats: DayBuffer<f64>,
+    histograms: DayBuffer<Arc<Histogram>>,
+}
+
+impl DayJoin {
+    pub(super) fn new(day: Day, spilled: SpilledDay, overlap: Overlap) -> io::Result<Self> {
+        let (joined, other, rollups) = Default::default();
+        let (merge, range) = (spilled.merge()?, range_of(day));
+        Ok(Self { merge, range, overlap, joined, other, rollups, existing: 0 })
+    }
+
+    /// The next series that has anything to import.
+    pub(super) fn next_series(&mut self) -> io::Result<Option<JoinedSeries<'_>>> {
+        loop {
+            let records = self.merge.next_series()?;
+            let Some(first) = records.first() else { return Ok(None) };
+            let labels = first.series.labels.clone();
+            let (live, mut source): (Vec<_>, Vec<_>) =
+                records.into_iter().partition(|record| record.origin == LIVE);
+            if source.is_empty() {
+                continue;
+            }
+            source.sort_by(|a, b| (&a.series.replica, a.origin).cmp(&(&b.series.replica, b.origin)));
+            self.join(&source, &live)?;
+            let JoinedSeries { labels, floats, histograms, rollups } = self.current(labels);
+            if floats.values.len() + histograms.values.len() + rollups.values.len() > 0 {
+                return Ok(Some(self.current(labels)));
+            }
+        }
+    }
+
+    fn current(&self, labels: Labels) -> JoinedSeries<'_> {
+        JoinedSeries {
+            labels,
+            floats: within(self.joined.floats.samples(), self.range),
+            histograms: within(self.joined.histograms.samples(), self.range),
+            rollups: within(self.rollups.samples(), self.range),
+        }
+    }
+
+    fn join(&mut self, source: &[SpillRecord], live: &[SpillRecord]) -> io::Result<()> {
+        let mut replicas = source.chunk_by(|a, b| a.series.replica == b.series.replica);
+        self.joined.read(replicas.next().unwrap_or_default())?;
+        for replica in replicas {
+            self.other.read(replica)?;
+            self.other.yield_to(&self.joined.times_ms(), self.overlap);
+            self.joined.add(&self.other);
+        }
+        self.other.read(live)?;
+        let live_ms = self.other.times_ms();
+        if !live_ms.is_empty() {
+            let before = self.joined.count(self.range);
+            self.joined.yield_to(&live_ms, self.overlap);
+            self.existing += before - self.joined.count(self.range);
+        }
+        self.rollups.clear();
+        for &tier in &Tier::ALL[1..] {
+            for record in source.iter().filter(|it| it.kind == RecordKind::Floats(tier)) {
+                self.add_rollups(record, tier, &live_ms)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_rollups(
+        &mut self,
+        record: &SpillRecord,
+        tier: Tier,
+        live_ms: &[TimestampMs],
+    ) -> io::Result<()> {
+        let floats = std::mem::take(&mut self.joined.floats);
+        self.rollups = match floats.values.is_empty() {
+            true => coarsen(self.rollups.samples(), tier),
+            false => roll_up(floats.samples(), tier),
+        };
+        let mut more = DayBuffer::<Rollup>::default();
+        record.decode(&mut more)?;
+        sort_and_deduplicate(&mut more);
+        // Queries would add Varve's samples to a rollup that contains them already.
+        let is_free = |at: &usize| {
+            let end_ms = more.timestamps_ms[*at];
+            let next = live_ms.partition_point(|t| *t <= end_ms - width_ms(tier));
+            live_ms.get(next).is_none_or(|t| *t > end_ms)
+        };
+        let free: Vec<usize> = (0..more.values.len()).filter(is_free).collect();
+        keep(&mut more, &free);
+        self.overlap.add_rollups(&mut self.rollups, more.samples());
+        Ok(())
+    }
+}
+
+impl MixedSamples {
+    /// Replaces the samples with the union of those in `records`.
+    fn read(&mut self, records: &[SpillRecord]) -> io::Result<()> {
+        self.floats.clear();
+        self.histograms.clear();
+        for record in records {
+            match record.kind {
+                RecordKind::Floats(Tier::Raw) => record.decode(&mut self.floats)?,
+                RecordKind::Histograms => record.decode(&mut self.histograms)?,
+                RecordKind::Floats(_) => {}
+            }
+        }
+        sort_and_deduplicate(&mut self.floats);
+        sort_and_deduplicate(&mut self.histograms);
+        select(&mut self.histograms, &self.floats.timestamps_ms, Overlap::Union);
+        Ok(())
+    }
+
+    fn times_ms(&self) -> Vec<TimestampMs> {
+        let mut times_ms = [&*self.floats.timestamps_ms, &*self.histograms.timestamps_ms].concat();
+        times_ms.sort_unstable();
+        times_ms
+    }
+
+    fn yield_to(&mut self, preferred_ms: &[TimestampMs], overlap: Overlap) {
+        select(&mut self.floats, preferred_ms, overlap);
+        select(&mut self.histograms, preferred_ms, overlap);
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.floats.append(other.floats.samples());
+        self.floats.sort();
+        self.histograms.append(other.histograms.samples());
+        self.histograms.sort();
+    }
+
+    /// The samples in `range`, without staleness markers.
+    fn count(&self, range: TimeRange) -> u64 {
+        let floats = within(self.floats.samples(), range).values.iter();
+        let histograms = within(self.histograms.samples(), range).values.iter();
+        let floats = floats.filter(|value| !is_stale(**value)).count();
+        (floats + histograms.filter(|value| !value.is_stale()).count()) as u64
+    }
+}
+
+fn select<V>(samples: &mut DayBuffer<V>, preferred_ms: &[TimestampMs], overlap: Overlap) {
+    if !samples.values.is_empty() {
+        let mut taken = Vec::new();
+        overlap.select(preferred_ms, &samples.timestamps_ms, &mut taken);
+        keep(samples, &taken);
+    }
+}
+
+/// Of equal timestamps, the first one stays.
+fn sort_and_deduplicate<V: Clone>(samples: &mut DayBuffer<V>) {
+    if samples.timestamps_ms.is_sorted_by(|a, b| a < b) {
+        return;
+    }
+    samples.sort();
+    let mut positions: Vec<usize> = (0..samples.values.len()).collect();
+    positions.dedup_by_key(|at| samples.timestamps_ms[*at]);
+    keep(samples, &positions);
+}
+
+/// Keeps the samples at ascending `positions`.
+fn keep<V>(samples: &mut DayBuffer<V>, positions: &[usize]) {
+    fn of_column<T>(column: &mut Vec<T>, positions: &[usize]) {
+        if column.len() > positions.len() {
+            positions.iter().enumerate().for_each(|(to, from)| column.swap(to, *from));
+            column.truncate(positions.len());
+        }
+    }
+    of_column(&mut samples.timestamps_ms, positions);
+    of_column(&mut samples.values, positions);
+    of_column(&mut samples.starts_ms, positions);
+}
+
+fn width_ms(tier: Tier) -> i64 {
+    tier.resolution_ms().unwrap_or(1)
+}
+
+/// The rollups of samples in the windows of `tier`.
+pub(super) fn roll_up<R: SampleRollup>(
+    samples: DaySamples<'_, R::Sample>,
+    tier: Tier,
+) -> DayBuffer<R> {
+    let cuts = CutGrid { first_ms: 0, step_ms: width_ms(tier), steps: usize::MAX, width_ms: 0 };
+    let mut rolled = RolledValues::<R>::default();
+    rolled.roll_up(samples.timestamps_ms, samples.values, &cuts);
+    DayBuffer { timestamps_ms: rolled.ends_ms, values: rolled.rollups, starts_ms: Vec::new() }
+}
+
+/// Joins rollups that are in the same window of `tier`.
+pub(super) fn coarsen(rollups: DaySamples<'_, Rollup>, tier: Tier) -> DayBuffer<Rollup> {
+    let mut rolled = RolledValues::default();
+    for (end_ms, rollup) in rollups.timestamps_ms.iter().zip(rollups.values) {
+        rolled.push(end_ms + (-end_ms).rem_euclid(width_ms(tier)), rollup);
+    }
+    DayBuffer { timestamps_ms: rolled.ends_ms, values: rolled.rollups, starts_ms: Vec::new() }
+}

@@ -1,0 +1,272 @@
+//! The plan: which units each day is made of, in which tier it is stored, and whether that has happened already.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
+
+use archive::imports::{ImportTarget, PieceId};
+use model::size::format_size;
+use model::{Day, Tier, TimeRange, TimestampMs};
+use serde::Serialize;
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::continuity::SeriesContinuity;
+use super::error::ImportFailure;
+use super::{Importer, schedule};
+use crate::source::{SourceListing, SourceUnit};
+
+/// 2000-01-01. Earlier timestamps are almost always in the wrong unit.
+pub(super) const FIRST_DAY: Day = Day(10_957);
+
+/// A day is spilled with this much of its neighbors, so that midnight does not look like a gap that a replica has to fill.
+pub(super) const MARGIN_MS: i64 = 5 * 60_000;
+
+/// How far the source's clock may be ahead of the cluster's.
+const CLOCK_SKEW_MS: i64 = 60_000;
+
+/// What an import would do.
+#[derive(Debug)]
+pub struct ImportPlan {
+    /// What the source has.
+    pub summary: String,
+    /// What the user should know first.
+    pub warnings: Vec<String>,
+    /// `None` if the source or Varve has no series to compare.
+    pub continuity: Option<SeriesContinuity>,
+    pub(super) units: Vec<SourceUnit>,
+    /// Newest first.
+    pub(super) days: Vec<PlannedDay>,
+    pub(super) target: ImportTarget,
+}
+
+/// What happens to a day.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum DayAction {
+    /// It is read and uploaded.
+    Import,
+    /// It has been uploaded already.
+    Done,
+    /// No tier keeps it.
+    Expired,
+    /// The source has only rollups, and Varve has the day at a finer resolution.
+    Reject,
+}
+
+/// Consecutive days that are treated alike.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PlannedDays {
+    /// The oldest one.
+    pub first: Day,
+    /// The newest one.
+    pub last: Day,
+    /// The coarsest resolution that is read.
+    pub source: Tier,
+    /// The finest tier that gets them.
+    pub stored: Tier,
+    /// What happens to them.
+    pub action: DayAction,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct PlannedDay {
+    pub(super) day: Day,
+    pub(super) id: PieceId,
+    pub(super) source: Tier,
+    pub(super) stored: Tier,
+    pub(super) action: DayAction,
+    /// The units with a time range that it needs, including those of its margins.
+    pub(super) units: Vec<usize>,
+}
+
+impl ImportPlan {
+    /// The days, newest first.
+    #[must_use]
+    pub fn rows(&self) -> Vec<PlannedDays> {
+        let kind = |day: &PlannedDay| (day.source, day.stored, day.action);
+        let rows = self.days.chunk_by(|a, b| kind(a) == kind(b) && a.day.previous() == b.day);
+        rows.map(|days| {
+            let (source, stored, action) = kind(&days[0]);
+            PlannedDays { first: days[days.len() - 1].day, last: days[0].day, source, stored, action }
+        })
+        .collect()
+    }
+}
+
+impl PlannedDay {
+    pub(super) fn rejection(&self) -> String {
+        format!(
+            "{} was not imported: the source has it only at {} resolution, and Varve has a finer one; import it \
+             from raw samples, or exclude it with --start and --end",
+            self.day,
+            self.source.name()
+        )
+    }
+
+    /// The day without damaged units, if it needs only their edge. It then has another id, so that it is imported again after
+    /// a repair.
+    pub(super) fn without(
+        &self,
+        damaged: &BTreeSet<usize>,
+        units: &[SourceUnit],
+    ) -> Result<Self, String> {
+        let (mut rest, day) = (self.clone(), self.day);
+        // A block that starts at midnight has the last millisecond of the previous day.
+        let inside = TimeRange { end_ms: day.end_ms() - 1, ..range_of(day) };
+        for unit in self.units.iter().filter(|it| damaged.contains(it)).map(|it| &units[*it]) {
+            if unit.range.is_some_and(|range| range.overlaps(inside)) {
+                return Err(format!("{day} was not imported: {} is damaged", unit.name));
+            }
+            rest.id = PieceId(!self.id.0);
+        }
+        Ok(rest)
+    }
+}
+
+impl Importer<'_> {
+    /// The plan without the comparison of series.
+    pub(super) fn plan_days(&self) -> Result<ImportPlan, ImportFailure> {
+        let SourceListing { summary, mut warnings, damaged, units } = self.source.list()?;
+        damaged.into_iter().try_for_each(|error| self.skip_damaged(error))?;
+        let hashes = self.preread(&units)?;
+        let range = intersection(self.options.range, valid_range(self.now_ms));
+        let mut by_day = units_by_day(&units, range);
+        for day in hashes.keys() {
+            by_day.entry(*day).or_default();
+        }
+        let target = self.api.target(by_day.keys().next_back().copied().unwrap_or(FIRST_DAY))?;
+        let fingerprint = self.options.fingerprint();
+        let days = by_day.into_iter().rev().map(|(day, numbers)| {
+            let range = intersection(range, range_of(day));
+            let chosen = || numbers.iter().map(|number| &units[*number]);
+            let id = piece_id(&format!("{fingerprint} {:?}", hashes.get(&day)), chosen(), range);
+            let source = chosen().map(|unit| unit.tier).max().unwrap_or(Tier::Raw);
+            let stored = target.tier(day).unwrap_or(Tier::OneDay).max(source);
+            let action = self.action(&target, day, id, stored);
+            PlannedDay { day, id, source, stored, action, units: numbers }
+        });
+        let days = days.collect();
+        warnings.extend(self.time_warnings(&units));
+        warnings.extend(self.report.lock().errors.iter().cloned());
+        warnings.extend(target.bytes_max.map(|bytes| {
+            let size = format_size(bytes);
+            format!("--storage.retention.size limits the archive to {size}; beyond that, the oldest data is deleted")
+        }));
+        Ok(ImportPlan { summary, warnings, continuity: None, units, days, target })
+    }
+
+    fn action(&self, target: &ImportTarget, day: Day, id: PieceId, stored: Tier) -> DayAction {
+        let is_there = target.is_imported(day, id) || target.is_waiting(day, id);
+        let is_own = self.uploaded.lock().contains(&(day, id));
+        if target.tier(day).is_none() {
+            DayAction::Expired
+        } else if is_there && (is_own || !self.options.repeats) {
+            DayAction::Done
+        } else if target.stored_tier(day).is_some_and(|finest| finest < stored) {
+            DayAction::Reject
+        } else {
+            DayAction::Import
+        }
+    }
+
+    /// Spills the units without a time range. Returns the hash of each of their days.
+    fn preread(&self, units: &[SourceUnit]) -> Result<BTreeMap<Day, u64>, ImportFailure> {
+        let is_new = |it: &SourceUnit| it.range.is_none() && !self.preread.lock().contains_key(&it.id);
+        let numbers: Vec<usize> = (0..units.len()).filter(|it| is_new(&units[*it])).collect();
+        let read = |number: usize, stop: &AtomicBool| {
+            let spilled = self.read_unit(&units[number], number, None, stop)?;
+            self.preread.lock().insert(units[number].id.clone(), spilled.unwrap_or_default());
+            Ok(())
+        };
+        schedule::run(&self.api.varve.runtime, &[&numbers], read, |_, _| Ok(()))?;
+        let mut hashes = BTreeMap::<Day, u64>::new();
+        for (day, hash) in self.preread.lock().values().flat_map(|unit| &unit.hashes) {
+            let sum = hashes.entry(*day).or_default();
+            *sum = sum.wrapping_add(*hash);
+        }
+        Ok(hashes)
+    }
+
+    /// Days at invalid times are not read, so their samples would not be counted.
+    fn time_warnings(&self, units: &[SourceUnit]) -> impl Iterator<Item = String> {
+        let before = TimeRange::new(i64::MIN, FIRST_DAY.previous().end_ms());
+        let after = TimeRange::new(Day::of(self.now_ms).end_ms() + MARGIN_MS, i64::MAX);
+        [(before, "before 2000"), (after, "in the future")].into_iter().filter_map(|(range, when)| {
+            let range = intersection(range, self.options.range);
+            let name = &units.iter().find(|unit| part_of(unit, range).is_some())?.name;
+            Some(format!("{name} has times {when}, which are skipped; check the unit of its timestamps"))
+        })
+    }
+}
+
+/// The units to read for each day in `range`.
+pub(super) fn units_by_day(units: &[SourceUnit], range: TimeRange) -> BTreeMap<Day, Vec<usize>> {
+    let mut by_day = BTreeMap::<Day, Vec<usize>>::new();
+    for (number, unit) in units.iter().enumerate() {
+        let Some(part) = part_of(unit, range).map(with_margin) else { continue };
+        for day in Day::of(part.start_ms).0..=Day::of(part.end_ms).0 {
+            by_day.entry(Day(day)).or_default().push(number);
+        }
+    }
+    by_day.retain(|day, numbers| {
+        let range = intersection(range, range_of(*day));
+        let all: Vec<&SourceUnit> = numbers.iter().map(|number| &units[*number]).collect();
+        numbers.retain(|number| is_needed(&units[*number], &all, range));
+        numbers.iter().any(|number| part_of(&units[*number], range).is_some())
+    });
+    by_day
+}
+
+/// Raw samples are always read. Rollups are read if the finer units with the same external labels leave a whole window of
+/// their part of `range` uncovered.
+fn is_needed(unit: &SourceUnit, all: &[&SourceUnit], range: TimeRange) -> bool {
+    let Some(width_ms) = unit.tier.resolution_ms() else { return true };
+    let Some(own) = part_of(unit, range) else { return false };
+    let finer = all.iter().filter(|other| other.tier < unit.tier && other.labels == unit.labels);
+    let mut covered: Vec<TimeRange> = finer.filter_map(|other| part_of(other, own)).collect();
+    covered.sort_by_key(|part| part.start_ms);
+    let mut end_ms = own.start_ms - 1;
+    for part in &covered {
+        if part.start_ms - end_ms > width_ms {
+            return true;
+        }
+        end_ms = end_ms.max(part.end_ms);
+    }
+    covered.is_empty() || own.end_ms - end_ms > width_ms
+}
+
+/// Depends only on what is imported into the day, so that a run with another time range resumes too.
+pub(super) fn piece_id<'a>(
+    fingerprint: &str,
+    units: impl Iterator<Item = &'a SourceUnit>,
+    range: TimeRange,
+) -> PieceId {
+    let parts: BTreeSet<String> = units
+        .filter_map(|unit| {
+            let TimeRange { start_ms, end_ms } = part_of(unit, range)?;
+            Some(format!("{} {} {start_ms} {end_ms}", unit.id, unit.labels))
+        })
+        .collect();
+    PieceId(xxh3_128(format!("{fingerprint} {parts:?}").as_bytes()))
+}
+
+/// The times of `unit` that are in `range`, if there are any.
+pub(super) fn part_of(unit: &SourceUnit, range: TimeRange) -> Option<TimeRange> {
+    Some(intersection(unit.range?, range)).filter(|part| !part.is_empty())
+}
+
+pub(super) fn intersection(a: TimeRange, b: TimeRange) -> TimeRange {
+    TimeRange::new(a.start_ms.max(b.start_ms), a.end_ms.min(b.end_ms))
+}
+
+pub(super) const fn range_of(day: Day) -> TimeRange {
+    TimeRange::new(day.previous().end_ms() + 1, day.end_ms())
+}
+
+pub(super) const fn with_margin(range: TimeRange) -> TimeRange {
+    TimeRange::new(range.start_ms - MARGIN_MS, range.end_ms + MARGIN_MS)
+}
+
+/// The timestamps that can be imported.
+pub(super) const fn valid_range(now_ms: TimestampMs) -> TimeRange {
+    TimeRange::new(range_of(FIRST_DAY).start_ms, now_ms + CLOCK_SKEW_MS)
+}

@@ -1,0 +1,75 @@
+//! What an import shows while it runs, and at its end.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+/// What an import is doing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ImportStage {
+    /// It lists the source, and reads files.
+    #[default]
+    Planning,
+    /// It reads and uploads days.
+    Uploading,
+    /// It waits for compactors.
+    Merging,
+    /// It waits until all partitions know of the merges.
+    Publishing,
+    /// It compares the result with the source.
+    Verifying,
+}
+
+/// How far an import has got.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ImportProgress {
+    /// What it is doing.
+    pub stage: ImportStage,
+    /// The days of this stage.
+    pub days: usize,
+    /// How many of them have passed it.
+    pub days_done: usize,
+    /// Samples and rollups of the source.
+    pub samples_read: u64,
+    /// The error of a request that is being retried.
+    pub retrying: Option<String>,
+}
+
+/// What could not be imported for one reason.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct SkippedSamples {
+    /// How many.
+    pub count: u64,
+    /// One of them.
+    pub example: String,
+}
+
+/// The result of an import. Staleness markers are not counted.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct ImportReport {
+    /// Days that this run has imported.
+    pub imported_days: usize,
+    /// Days that another run had uploaded.
+    pub earlier_days: usize,
+    /// Samples that are new in Varve.
+    pub added_samples: u64,
+    /// Samples of times that Varve had already.
+    pub existing_samples: u64,
+    /// Samples that retention does not keep.
+    pub expired_samples: u64,
+    /// Samples that were compared with Varve afterwards.
+    pub verified_samples: Option<u64>,
+    /// What cannot be imported, by reason.
+    pub skipped: BTreeMap<&'static str, SkippedSamples>,
+    /// Damaged units, and days that have failed or differ. The import is complete only without any.
+    pub errors: BTreeSet<String>,
+}
+
+impl ImportReport {
+    pub(super) fn add_skipped(&mut self, skipped: &BTreeMap<&'static str, SkippedSamples>) {
+        for (what, more) in skipped {
+            let entry = self.skipped.entry(what).and_modify(|it| it.count += more.count);
+            entry.or_insert_with(|| more.clone());
+        }
+    }
+}
