@@ -91,8 +91,7 @@ impl DayJoin {
             self.other.yield_to(&self.joined.times_ms(), self.overlap);
             self.joined.add(&self.other);
         }
-        self.other.read(live)?;
-        let live_ms = self.other.times_ms();
+        let live_ms = self.live_times_ms(live)?;
         if !live_ms.is_empty() {
             let before = self.joined.count(self.range);
             self.joined.yield_to(&live_ms, self.overlap);
@@ -105,6 +104,18 @@ impl DayJoin {
             }
         }
         Ok(())
+    }
+
+    /// Varve's samples in the margins may come from this very import. These must not displace their own neighbors.
+    fn live_times_ms(&mut self, live: &[SpillRecord]) -> io::Result<Vec<TimestampMs>> {
+        self.other.read(live)?;
+        let mut live_ms = self.other.times_ms();
+        if !live_ms.iter().any(|t| self.range.contains(*t)) {
+            return Ok(Vec::new());
+        }
+        let own_ms = self.joined.times_ms();
+        live_ms.retain(|t| self.range.contains(*t) || own_ms.binary_search(t).is_err());
+        Ok(live_ms)
     }
 
     fn add_rollups(

@@ -186,10 +186,9 @@ fn check_histogram(histogram: &Histogram) -> Result<(), String> {
         return Ok(());
     }
     let Histogram { positive, negative, custom_bounds, .. } = histogram;
-    let buckets = positive.counts.len() + negative.counts.len();
-    let spans = positive.spans.len() + negative.spans.len();
-    if buckets.max(spans).max(custom_bounds.len()) > BUCKETS_MAX {
-        return Err(format!("it has more than {BUCKETS_MAX} buckets"));
+    let [positive, negative] = [positive, negative].map(|it| it.counts.len().max(it.spans.len()));
+    if positive.max(negative).max(custom_bounds.len()) > BUCKETS_MAX / 2 {
+        return Err(format!("it has more than {} buckets on one side", BUCKETS_MAX / 2));
     }
     histogram.validate().map_err(|error| error.to_string())
 }

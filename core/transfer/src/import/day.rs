@@ -1,0 +1,150 @@
+//! Finishes a day whose units are spilled: uploads it, or compares it with what Varve returns.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use archive::imports::{Overlap, PieceError, PieceManifest, PieceOptions, PieceWriter};
+use archive::raw::DaySamples;
+use model::labels::METRIC_NAME;
+use model::rollup::{DetailedRollup, HistogramRollup};
+use model::{Day, Labels, MatchOp, Matcher, Rollup, Tier};
+
+use super::Importer;
+use super::error::ImportFailure;
+use super::join::{DayJoin, JoinedSeries, coarsen, roll_up};
+use super::plan::{ImportPlan, PlannedDay, range_of, with_margin};
+use super::sink::UnitSink;
+use super::spill::SpilledDay;
+use crate::remote_read::RemoteReadSource;
+use crate::source::{ImportSource, SourceError, SourceFilter, SourceUnit};
+use crate::verify::DayVerifier;
+
+impl Importer<'_> {
+    pub(super) fn upload_day(
+        &self,
+        plan: &ImportPlan,
+        planned: &PlannedDay,
+        mut spilled: SpilledDay,
+        stop: &AtomicBool,
+    ) -> Result<(), ImportFailure> {
+        let PlannedDay { day, id, stored: tier, .. } = *planned;
+        let (overlap, distributions) = (self.options.overlap, plan.target.distributions());
+        let options = PieceOptions { day, tier, overlap, distributions, columns: spilled.columns() };
+        // A merge sees only the archive, not what partitions still have.
+        if day >= plan.target.archived && plan.target.tier(day) == Some(Tier::Raw) {
+            let live = self.spill_live(day, spilled.metrics(), stop)?;
+            spilled.add(&live);
+        }
+        let directory = self.work.subdirectory()?;
+        let (manifest, existing) = self.write_piece(directory.path(), options, spilled, stop)?;
+        for file in manifest.files() {
+            let bytes = fs::read(directory.path().join(&file.name));
+            let bytes = bytes.map_err(|error| self.work.failure(error))?;
+            self.api.put_file(day, id, &file.name, bytes.into())?;
+        }
+        drop(directory);
+        self.api.put_manifest(day, id, &manifest)?;
+        self.uploaded.lock().insert((day, id));
+        self.report.lock().existing_samples += existing;
+        Ok(())
+    }
+
+    /// Spills what Varve has of these metrics, or of all.
+    fn spill_live(
+        &self,
+        day: Day,
+        metrics: Option<&BTreeSet<String>>,
+        stop: &AtomicBool,
+    ) -> Result<SpilledDay, ImportFailure> {
+        if metrics.is_some_and(BTreeSet::is_empty) {
+            return Ok(SpilledDay::default());
+        }
+        let by_name = metrics.and_then(|metrics| {
+            let names: Vec<String> = metrics.iter().map(|name| regex::escape(name)).collect();
+            Matcher::new(METRIC_NAME, MatchOp::Regex, &names.join("|")).ok()
+        });
+        let range = with_margin(range_of(day));
+        let filter = SourceFilter { range, selectors: Vec::from_iter(by_name.map(|it| vec![it])) };
+        let (id, name) = (day.to_string(), format!("Varve's samples of {day}"));
+        let unit = SourceUnit { id, name, range: Some(range), tier: Tier::Raw, labels: Labels::empty() };
+        let continues = |_| !stop.load(Ordering::Relaxed);
+        let mut sink = UnitSink::new(&self.work, &unit, Some([day].into()), &continues);
+        let varve = RemoteReadSource::new(self.api.varve.clone(), "/api/v1/read", range);
+        let read = varve.read(&unit, &filter, &mut sink);
+        Ok(sink.finish(read)?.days.remove(&day).unwrap_or_default())
+    }
+
+    /// Also returns how many samples were dropped because Varve has them.
+    fn write_piece(
+        &self,
+        directory: &Path,
+        options: PieceOptions,
+        spilled: SpilledDay,
+        stop: &AtomicBool,
+    ) -> Result<(PieceManifest, u64), ImportFailure> {
+        let failure = |error| self.work.failure(error);
+        let mut join = DayJoin::new(options.day, spilled, options.overlap).map_err(failure)?;
+        let mut writer = PieceWriter::new(directory, options);
+        while let Some(series) = join.next_series().map_err(failure)? {
+            if stop.load(Ordering::Relaxed) {
+                return Err(SourceError::Stopped.into());
+            }
+            push(&mut writer, &series).map_err(|error| self.piece_failure(error))?;
+        }
+        Ok((writer.finish().map_err(|error| self.piece_failure(error))?, join.existing))
+    }
+
+    fn piece_failure(&self, error: PieceError) -> ImportFailure {
+        self.work.failure(error)
+    }
+
+    pub(super) fn verify_day(
+        &self,
+        planned: &PlannedDay,
+        spilled: SpilledDay,
+    ) -> Result<(), ImportFailure> {
+        let PlannedDay { day, stored, .. } = *planned;
+        let (overlap, failure) = (self.options.overlap, |error| self.work.failure(error));
+        let mut join = DayJoin::new(day, spilled, overlap).map_err(failure)?;
+        let mut verifier = DayVerifier::new(self.api.varve, day, stored, overlap == Overlap::Fill);
+        while let Some(series) = join.next_series().map_err(failure)? {
+            if stored == Tier::Raw {
+                verifier.samples(&series.labels, series.floats, series.histograms)?;
+                continue;
+            }
+            let floats = match series.rollups.values.is_empty() {
+                true => roll_up::<Rollup>(series.floats, stored),
+                false => coarsen(series.rollups, stored),
+            };
+            let histograms = roll_up::<HistogramRollup>(series.histograms, stored);
+            verifier.rollups(&series.labels, floats.samples(), histograms.samples())?;
+        }
+        let verified = verifier.finish()?;
+        let mut report = self.report.lock();
+        *report.verified_samples.get_or_insert(0) += verified.samples;
+        if verified.differing_series > 0 {
+            report.errors.insert(format!(
+                "{day}: {} of {} series differ from the source: {}",
+                verified.differing_series,
+                verified.series,
+                verified.examples.join("; ")
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn push(writer: &mut PieceWriter, series: &JoinedSeries<'_>) -> Result<(), PieceError> {
+    let JoinedSeries { labels, floats, histograms, rollups } = series;
+    if rollups.values.is_empty() {
+        writer.push_numbers(labels, *floats)?;
+    } else {
+        let values: Vec<DetailedRollup> = rollups.values.iter().map(|it| (*it).into()).collect();
+        let timestamps_ms = rollups.timestamps_ms;
+        writer.mark_estimated();
+        writer.push_rollups(labels, DaySamples { timestamps_ms, values: &values, starts_ms: &[] })?;
+    }
+    writer.push_histograms(labels, *histograms)
+}
