@@ -11,8 +11,8 @@ use clap_complete::Shell;
 use crate::config::Config;
 use crate::config::prometheus::without_negations;
 use crate::{
-    archive, check, cluster, demo, dev, hash_password, promql, recover, routes, rules, run, test,
-    version,
+    archive, check, cluster, demo, dev, hash_password, import, promql, recover, routes, rules, run,
+    test, version,
 };
 
 mod completions;
@@ -59,6 +59,10 @@ enum Command {
     /// Inspect the archive. These commands read the store directly and do not require a running node.
     #[command(subcommand)]
     Archive(archive::Archive),
+
+    /// Import history into a running node or cluster. Run it again to resume.
+    #[command(subcommand)]
+    Import(Box<import::Import>),
 
     /// PromQL tools. Does not require a running node.
     #[command(subcommand)]
@@ -143,6 +147,7 @@ impl Cli {
             Command::Rules(rules) => rules.run(),
             Command::Cluster(cluster) => cluster.run(),
             Command::Archive(archive) => archive.run(),
+            Command::Import(import) => import.run(),
             Command::Promql(promql) => promql.run(),
             Command::Routes(routes) => routes.run(),
             Command::HashPassword(hash_password) => hash_password.run(),

@@ -128,20 +128,30 @@ pub(crate) struct ImportFlags {
 
 impl Import {
     pub(crate) fn run(self) -> anyhow::Result<()> {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
         let runtime = runtime.context("failed to start the async runtime")?;
         let runtime = runtime.handle();
-        let files = |format, ImportFiles { files, flags }| flags.run(&FileSource::new(format, files), runtime);
+        let files = |format, ImportFiles { files, flags }| {
+            flags.run(&FileSource::new(format, files), runtime)
+        };
         match self {
             Self::Blocks { location, credentials_file, flags } => {
-                let source = BlockSource::open(&location, credentials_file.as_deref(), runtime.clone())?;
+                let source =
+                    BlockSource::open(&location, credentials_file.as_deref(), runtime.clone())?;
                 flags.run(&source, runtime)
             }
             Self::RemoteRead { source_url, source_config_file, source_tenant, flags } => {
                 let start_ms = flags.start.context("remote-read requires --start")?;
                 let now_ms = chassis::Context::system().clock.now_ms();
-                let range = TimeRange::new(start_ms.max(0), flags.end.unwrap_or(now_ms).min(now_ms));
-                let source = endpoint(&source_url, source_config_file.as_deref(), source_tenant.as_deref(), runtime)?;
+                let range =
+                    TimeRange::new(start_ms.max(0), flags.end.unwrap_or(now_ms).min(now_ms));
+                let source = endpoint(
+                    &source_url,
+                    source_config_file.as_deref(),
+                    source_tenant.as_deref(),
+                    runtime,
+                )?;
                 flags.run(&RemoteReadSource::new(source, "", range), runtime)
             }
             Self::Openmetrics(arguments) => files(FileFormat::OpenMetrics, arguments),
@@ -221,7 +231,9 @@ fn read_rules(path: &Path) -> anyhow::Result<Arc<[LabelRule]>> {
     let name = path.display().to_string();
     let rules: Option<Rules> = config::yaml::read(&config::read_text(path)?)
         .map_err(|error| config::Error::invalid(path, [&Mistake::new(&name, &error)]))?;
-    relabel::compile(rules.as_ref(), ValidationScheme::Utf8).map_err(anyhow::Error::msg).context(name)
+    relabel::compile(rules.as_ref(), ValidationScheme::Utf8)
+        .map_err(anyhow::Error::msg)
+        .context(name)
 }
 
 fn parse_label(text: &str) -> Result<(String, String), &'static str> {
@@ -233,7 +245,9 @@ fn parse_label(text: &str) -> Result<(String, String), &'static str> {
 }
 
 fn parse_time(text: &str) -> Result<TimestampMs, &'static str> {
-    let midnight = Day::parse(text).filter(|day| *day != Day::NONE).map(|day| day.previous().end_ms());
-    (midnight.or_else(|| alerting::unit_test::parse_time(text)))
-        .ok_or("expected a date, a time such as 2026-01-02T13:37:00Z, or a Unix timestamp in seconds")
+    let midnight =
+        Day::parse(text).filter(|day| *day != Day::NONE).map(|day| day.previous().end_ms());
+    (midnight.or_else(|| alerting::unit_test::parse_time(text))).ok_or(
+        "expected a date, a time such as 2026-01-02T13:37:00Z, or a Unix timestamp in seconds",
+    )
 }

@@ -21,6 +21,7 @@ mod config;
 mod demo;
 mod dev;
 mod hash_password;
+mod import;
 mod pages;
 mod promql;
 mod recover;

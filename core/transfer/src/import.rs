@@ -236,9 +236,13 @@ impl<'a> Importer<'a> {
             self.progress.lock().samples_read += count;
             !stop.load(Ordering::Relaxed)
         };
-        let mut sink = UnitSink::new(&self.work, unit, days, &on_samples)
-            .of_source(number, self.options, self.now_ms);
-        let filter = SourceFilter { range: sink.range(), selectors: self.options.selectors.clone() };
+        let mut sink = UnitSink::new(&self.work, unit, days, &on_samples).of_source(
+            number,
+            self.options,
+            self.now_ms,
+        );
+        let filter =
+            SourceFilter { range: sink.range(), selectors: self.options.selectors.clone() };
         let read = self.source.read(unit, &filter, &mut sink);
         match sink.finish(read) {
             Ok(spilled) => {

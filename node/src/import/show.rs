@@ -96,7 +96,8 @@ fn days(count: usize) -> String {
 
 /// Runs `work`, and shows the progress on standard error: in place in a terminal, otherwise as a line now and then.
 pub(super) fn with_progress<T>(importer: &Importer<'_>, work: impl FnOnce() -> T) -> T {
-    let (clear, end, seconds) = if io::stderr().is_terminal() { (CLEAR_LINE, "", 1) } else { ("", "\n", 10) };
+    let (clear, end, seconds) =
+        if io::stderr().is_terminal() { (CLEAR_LINE, "", 1) } else { ("", "\n", 10) };
     let (running, ended) = sync_channel::<()>(0);
     let show = move || {
         let (start, mut shown) = (Instant::now(), None);

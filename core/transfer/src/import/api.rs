@@ -135,7 +135,8 @@ impl<'a> ImportApi<'a> {
             .append_pair("limit", SERIES_MAX)
             .finish();
         let (path, body) = ("/api/v1/series", ("application/x-www-form-urlencoded", form.into()));
-        let series: Vec<LabelMap> = self.parse(path, &self.call(Method::POST, path, Some(body))?)?;
+        let series: Vec<LabelMap> =
+            self.parse(path, &self.call(Method::POST, path, Some(body))?)?;
         Ok(series.into_iter().map(Labels::from_pairs).collect())
     }
 
@@ -187,7 +188,9 @@ impl<'a> ImportApi<'a> {
                 }
                 Ok(it) if it.status.is_server_error() => it.error(&url),
                 Ok(it) => return Err(ImportFailure::Cluster(it.error(&url))),
-                Err(why) => format!("no response from {url}; is a node running there (--url)? {why}"),
+                Err(why) => {
+                    format!("no response from {url}; is a node running there (--url)? {why}")
+                }
             };
             if Instant::now() > deadline || !self.has_responded.load(Ordering::Relaxed) {
                 return Err(ImportFailure::Cluster(error));
@@ -225,8 +228,12 @@ impl Response {
 
     fn error(&self, url: &str) -> String {
         let remedy = match self.status {
-            StatusCode::UNAUTHORIZED => "; check the credentials in --http.config.file, and --tenant",
-            StatusCode::NOT_FOUND => "; --url must name an upgraded node that is not only a gateway",
+            StatusCode::UNAUTHORIZED => {
+                "; check the credentials in --http.config.file, and --tenant"
+            }
+            StatusCode::NOT_FOUND => {
+                "; --url must name an upgraded node that is not only a gateway"
+            }
             StatusCode::PAYLOAD_TOO_LARGE => "; raise the body limit of any proxy before the node",
             _ => "",
         };

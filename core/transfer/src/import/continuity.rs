@@ -60,7 +60,8 @@ impl Importer<'_> {
         let selectors: Vec<String> = sample.iter().map(similar).collect();
         let mut live = BTreeSet::from_iter(self.api.series(&selectors, recent)?);
         let missing = sample.iter().filter(|labels| !live.contains(labels)).take(3);
-        let metrics: Vec<String> = missing.map(|it| selector(it, |name| name == METRIC_NAME)).collect();
+        let metrics: Vec<String> =
+            missing.map(|it| selector(it, |name| name == METRIC_NAME)).collect();
         if !metrics.is_empty() {
             live.extend(self.api.series(&metrics, recent)?);
         }
@@ -70,14 +71,16 @@ impl Importer<'_> {
     fn newest_series(&self, plan: &ImportPlan) -> Result<Vec<Labels>, ImportFailure> {
         let Some(day) = plan.days.first() else { return Ok(Vec::new()) };
         let (options, failure) = (self.options, |error| self.work.failure(error));
-        let mut sampler = SeriesSampler { options, external: Labels::empty(), series: BTreeMap::new() };
+        let mut sampler =
+            SeriesSampler { options, external: Labels::empty(), series: BTreeMap::new() };
         let mut preread = self.preread_day(day.day).merge().map_err(failure)?;
         while let Some(record) = preread.next_series().map_err(failure)?.pop() {
             sampler.add(record.series.labels);
         }
         let range = intersection(options.range, valid_range(self.now_ms));
         let units = || day.units.iter().map(|number| &plan.units[*number]);
-        let end_ms = units().filter_map(|unit| Some(part_of(unit, range)?.end_ms)).max().unwrap_or(0);
+        let end_ms =
+            units().filter_map(|unit| Some(part_of(unit, range)?.end_ms)).max().unwrap_or(0);
         let range = TimeRange::new(end_ms - RECENT_MS, end_ms);
         let filter = SourceFilter { range, selectors: options.selectors.clone() };
         for unit in units().filter(|unit| part_of(unit, range).is_some()).take(UNITS_MAX) {
@@ -120,9 +123,10 @@ fn difference(a: &Labels, b: &Labels) -> Labels {
 fn closest<'a>(labels: &Labels, live: &'a BTreeSet<Labels>) -> Option<&'a Labels> {
     let of_metric = live.iter().filter(|it| it.metric_name() == labels.metric_name());
     let labels = normalized(labels);
-    of_metric.map(|it| (it, normalized(it))).min_by_key(|(_, it)| {
-        difference(it, &labels).len() + difference(&labels, it).len()
-    }).map(|(it, _)| it)
+    of_metric
+        .map(|it| (it, normalized(it)))
+        .min_by_key(|(_, it)| difference(it, &labels).len() + difference(&labels, it).len())
+        .map(|(it, _)| it)
 }
 
 fn remedy(old: &Labels, new: &Labels) -> String {
@@ -131,7 +135,8 @@ fn remedy(old: &Labels, new: &Labels) -> String {
     let mut flags = Vec::from_iter(respells.then(|| "--normalize-le".to_owned()));
     for (name, _) in &difference(&old, new) {
         if !name.contains("replica") || new.get(name).is_some() {
-            return "if these are the same series, change its labels with --relabel.file".to_owned();
+            return "if these are the same series, change its labels with --relabel.file"
+                .to_owned();
         }
         flags.push(format!("--replica-label {name}"));
     }

@@ -31,7 +31,8 @@ impl Importer<'_> {
     ) -> Result<(), ImportFailure> {
         let PlannedDay { day, id, stored: tier, .. } = *planned;
         let (overlap, distributions) = (self.options.overlap, plan.target.distributions());
-        let options = PieceOptions { day, tier, overlap, distributions, columns: spilled.columns() };
+        let options =
+            PieceOptions { day, tier, overlap, distributions, columns: spilled.columns() };
         // A merge sees only the archive, not what partitions still have.
         if day >= plan.target.archived && plan.target.tier(day) == Some(Tier::Raw) {
             let live = self.spill_live(day, spilled.metrics(), stop)?;
@@ -68,7 +69,8 @@ impl Importer<'_> {
         let range = with_margin(range_of(day));
         let filter = SourceFilter { range, selectors: Vec::from_iter(by_name.map(|it| vec![it])) };
         let (id, name) = (day.to_string(), format!("Varve's samples of {day}"));
-        let unit = SourceUnit { id, name, range: Some(range), tier: Tier::Raw, labels: Labels::empty() };
+        let unit =
+            SourceUnit { id, name, range: Some(range), tier: Tier::Raw, labels: Labels::empty() };
         let continues = |_| !stop.load(Ordering::Relaxed);
         let mut sink = UnitSink::new(&self.work, &unit, Some([day].into()), &continues);
         let varve = RemoteReadSource::new(self.api.varve.clone(), "/api/v1/read", range);
@@ -144,7 +146,8 @@ fn push(writer: &mut PieceWriter, series: &JoinedSeries<'_>) -> Result<(), Piece
         let values: Vec<DetailedRollup> = rollups.values.iter().map(|it| (*it).into()).collect();
         let timestamps_ms = rollups.timestamps_ms;
         writer.mark_estimated();
-        writer.push_rollups(labels, DaySamples { timestamps_ms, values: &values, starts_ms: &[] })?;
+        writer
+            .push_rollups(labels, DaySamples { timestamps_ms, values: &values, starts_ms: &[] })?;
     }
     writer.push_histograms(labels, *histograms)
 }

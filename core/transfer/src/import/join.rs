@@ -65,7 +65,8 @@ impl DayJoin {
             if source.is_empty() {
                 continue;
             }
-            source.sort_by(|a, b| (&a.series.replica, a.origin).cmp(&(&b.series.replica, b.origin)));
+            source
+                .sort_by(|a, b| (&a.series.replica, a.origin).cmp(&(&b.series.replica, b.origin)));
             self.join(&source, &live)?;
             let JoinedSeries { labels, floats, histograms, rollups } = self.current(labels);
             if floats.values.len() + histograms.values.len() + rollups.values.len() > 0 {

@@ -86,7 +86,13 @@ impl ImportPlan {
         let rows = self.days.chunk_by(|a, b| kind(a) == kind(b) && a.day.previous() == b.day);
         rows.map(|days| {
             let (source, stored, action) = kind(&days[0]);
-            PlannedDays { first: days[days.len() - 1].day, last: days[0].day, source, stored, action }
+            PlannedDays {
+                first: days[days.len() - 1].day,
+                last: days[0].day,
+                source,
+                stored,
+                action,
+            }
         })
         .collect()
     }
@@ -170,7 +176,8 @@ impl Importer<'_> {
 
     /// Spills the units without a time range. Returns the hash of each of their days.
     fn preread(&self, units: &[SourceUnit]) -> Result<BTreeMap<Day, u64>, ImportFailure> {
-        let is_new = |it: &SourceUnit| it.range.is_none() && !self.preread.lock().contains_key(&it.id);
+        let is_new =
+            |it: &SourceUnit| it.range.is_none() && !self.preread.lock().contains_key(&it.id);
         let numbers: Vec<usize> = (0..units.len()).filter(|it| is_new(&units[*it])).collect();
         let read = |number: usize, stop: &AtomicBool| {
             let spilled = self.read_unit(&units[number], number, None, stop)?;
@@ -190,11 +197,15 @@ impl Importer<'_> {
     fn time_warnings(&self, units: &[SourceUnit]) -> impl Iterator<Item = String> {
         let before = TimeRange::new(i64::MIN, FIRST_DAY.previous().end_ms());
         let after = TimeRange::new(Day::of(self.now_ms).end_ms() + MARGIN_MS, i64::MAX);
-        [(before, "before 2000"), (after, "in the future")].into_iter().filter_map(|(range, when)| {
-            let range = intersection(range, self.options.range);
-            let name = &units.iter().find(|unit| part_of(unit, range).is_some())?.name;
-            Some(format!("{name} has times {when}, which are skipped; check the unit of its timestamps"))
-        })
+        [(before, "before 2000"), (after, "in the future")].into_iter().filter_map(
+            |(range, when)| {
+                let range = intersection(range, self.options.range);
+                let name = &units.iter().find(|unit| part_of(unit, range).is_some())?.name;
+                Some(format!(
+                    "{name} has times {when}, which are skipped; check the unit of its timestamps"
+                ))
+            },
+        )
     }
 }
 

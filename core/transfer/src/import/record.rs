@@ -175,7 +175,8 @@ impl SpillValue for Rollup {
                     let [count, resets, changes] =
                         [it.count, it.resets, it.changes].map(u64::cast_signed);
                     (
-                        [count, resets, changes, it.first_ms, it.last_ms, it.is_stale.into()][column],
+                        [count, resets, changes, it.first_ms, it.last_ms, it.is_stale.into()]
+                            [column],
                         [it.first, it.last, it.sum, it.min, it.max, it.corrections][column],
                     )
                 })
@@ -199,7 +200,20 @@ impl SpillValue for Rollup {
                 std::array::from_fn(|column| floats[column * rows + row]);
             let [count, resets, changes] = [count, resets, changes].map(i64::cast_unsigned);
             let is_stale = stale != 0;
-            Self { count, first_ms, last_ms, first, last, sum, min, max, corrections, resets, changes, is_stale }
+            Self {
+                count,
+                first_ms,
+                last_ms,
+                first,
+                last,
+                sum,
+                min,
+                max,
+                corrections,
+                resets,
+                changes,
+                is_stale,
+            }
         }));
         Some(())
     }

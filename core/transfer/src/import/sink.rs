@@ -236,7 +236,11 @@ impl DaySplitter<'_> {
             [("samples before 2000", &times[..start]), ("samples in the future", &times[end..])]
         {
             if let Some(t) = times.first() {
-                self.skip(what, times.len(), &format!("timestamp {t} ms; check the unit and the clock"));
+                self.skip(
+                    what,
+                    times.len(),
+                    &format!("timestamp {t} ms; check the unit and the clock"),
+                );
             }
         }
         samples.slice(start, end)

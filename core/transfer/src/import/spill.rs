@@ -213,7 +213,8 @@ impl SpilledDay {
                 at = 0;
             }
             let group: Vec<SortedRun> = runs.drain(at..at + count).collect();
-            let (file, bytes) = (Arc::clone(&group[0].file), group.iter().map(SortedRun::bytes_left).sum());
+            let (file, bytes) =
+                (Arc::clone(&group[0].file), group.iter().map(SortedRun::bytes_left).sum());
             let mut merge = RunMerge::new(group)?;
             runs.insert(at, SortedRun::create(file, bytes, |out| merge.copy_to(out))?);
             at += 1;

@@ -19,7 +19,9 @@ const NOW_MS: i64 = START_MS + 240 * HOUR_MS;
 
 /// From `metric a=1 b=2`.
 fn labels(text: &str) -> Labels {
-    Labels::from_pairs(text.split_whitespace().map(|it| it.split_once('=').unwrap_or(("__name__", it))))
+    Labels::from_pairs(
+        text.split_whitespace().map(|it| it.split_once('=').unwrap_or(("__name__", it))),
+    )
 }
 
 fn options() -> ImportOptions {
@@ -54,7 +56,11 @@ fn buffer<V: Clone>(offsets_ms: impl IntoIterator<Item = i64>, value: V) -> DayB
 }
 
 /// Spills a unit of the source, or Varve's samples without a number.
-fn spill(unit: &SourceUnit, number: Option<usize>, read: impl FnOnce(&mut dyn SeriesSink)) -> SpilledUnit {
+fn spill(
+    unit: &SourceUnit,
+    number: Option<usize>,
+    read: impl FnOnce(&mut dyn SeriesSink),
+) -> SpilledUnit {
     let (options, directory) = (options(), tempfile::tempdir().unwrap());
     let work = WorkDirectory::create(directory.path()).unwrap();
     let mut sink = UnitSink::new(&work, unit, None, &|_| true);
@@ -124,12 +130,20 @@ fn varve_is_preferred_and_then_replicas_by_name_also_across_midnight() {
     let minutes = |range: std::ops::Range<i64>, ms| range.map(move |minute| minute * 60_000 + ms);
     let units = [
         spill_up("replica=b", Some(0), &buffer(minutes(-9..40, 5_000), 2.0)),
-        spill_up("replica=a", Some(1), &buffer(minutes(-9..10, -5_000).chain(minutes(20..40, -5_000)), 1.0)),
+        spill_up(
+            "replica=a",
+            Some(1),
+            &buffer(minutes(-9..10, -5_000).chain(minutes(20..40, -5_000)), 1.0),
+        ),
         spill_up("", None, &buffer(minutes(30..50, 0), 0.0)),
     ];
     let parts = [(1..10, -5_000, 1.0), (10..20, 5_000, 2.0), (20..30, -5_000, 1.0)];
-    let expected = parts.map(|(range, ms, value)| pairs(buffer(minutes(range, ms), value).samples()));
-    assert_eq!(join(&units, DAY, |it| (it.labels, pairs(it.floats))), [(labels("up"), expected.concat())]);
+    let expected =
+        parts.map(|(range, ms, value)| pairs(buffer(minutes(range, ms), value).samples()));
+    assert_eq!(
+        join(&units, DAY, |it| (it.labels, pairs(it.floats))),
+        [(labels("up"), expected.concat())]
+    );
 }
 
 #[test]
@@ -157,12 +171,16 @@ fn rollups_fill_only_windows_without_samples() {
     ];
     let first = Rollup::of_samples(&raw.timestamps_ms, &raw.values);
     let expected = vec![(HOUR_MS, first), (2 * HOUR_MS, hours.values[1])];
-    assert_eq!(join(&units, DAY, |it| (it.floats.values.len(), pairs(it.rollups))), [(0, expected)]);
+    assert_eq!(
+        join(&units, DAY, |it| (it.floats.values.len(), pairs(it.rollups))),
+        [(0, expected)]
+    );
 }
 
 #[test]
 fn histograms_and_start_timestamps_are_kept_and_invalid_input_is_counted() {
-    let histogram = |count| Arc::new(Histogram { count, zero_count: count, ..Histogram::default() });
+    let histogram =
+        |count| Arc::new(Histogram { count, zero_count: count, ..Histogram::default() });
     let histograms = DayBuffer { starts_ms: vec![7; 300], ..buffer(1..=300, histogram(2.0)) };
     let floats = buffer([-START_MS, 1, 241 * HOUR_MS], 1.0);
     let units = [spill(&file(Tier::Raw, ""), Some(0), |sink| {
@@ -177,7 +195,8 @@ fn histograms_and_start_timestamps_are_kept_and_invalid_input_is_counted() {
         (it.floats.starts_ms.to_vec(), it.histograms.starts_ms.to_vec(), counts)
     });
     assert_eq!(found, [(vec![4], vec![7; 299], vec![2.0; 299])]);
-    let skipped: Vec<_> = units[0].skipped.iter().map(|(what, it)| format!("{} {what}", it.count)).collect();
+    let skipped: Vec<_> =
+        units[0].skipped.iter().map(|(what, it)| format!("{} {what}", it.count)).collect();
     assert_eq!(
         skipped.join(", "),
         "1 invalid native histograms, 1 samples before 2000, 1 samples in the future, 1 series with invalid labels"
@@ -213,7 +232,12 @@ fn a_day_has_the_same_id_while_it_has_the_same_samples() {
 #[test]
 fn labels_are_matched_added_and_normalized() {
     let selectors = vec![vec![Matcher::equal("cluster", "eu")]];
-    let options = ImportOptions { selectors, labels: labels("env=prod job=x"), normalizes_le: true, ..options() };
+    let options = ImportOptions {
+        selectors,
+        labels: labels("env=prod job=x"),
+        normalizes_le: true,
+        ..options()
+    };
     let map = |own| options.map_labels(&labels(own), &labels("cluster=eu replica=a"));
     let mapped = map("x_bucket job=api le=1").unwrap();
     assert_eq!(mapped.labels, labels("x_bucket cluster=eu env=prod job=api le=1.0"));
