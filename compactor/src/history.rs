@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use archive::copies::lineage;
 use archive::hand_over::{
     FinishedMerge, NextMerge, PartitionLog, Shipment, TableMerges, next_merge,
 };
@@ -105,6 +106,16 @@ impl History {
         self.taken.get(&span_of(object)).copied()
     }
 
+    /// The lineage of the archive's owner.
+    pub(crate) fn lineage(&self) -> u32 {
+        self.newest.as_ref().map_or(0, |newest| newest.lineage)
+    }
+
+    /// Whether a log is one of a lost cluster.
+    pub(crate) fn is_inherited(&self, log: PartitionLog) -> bool {
+        lineage(log.generation) < self.lineage()
+    }
+
     /// Whether the restore in progress has merged a recovery copy.
     pub(crate) fn has_recovered(&self, copy: &Path) -> bool {
         self.recovered.contains(copy)
@@ -119,6 +130,9 @@ impl History {
         // Of days that are set aside the inbox still has everything, and all of it is taken again.
         let is_kept = self.set_aside().iter().any(|(_, kept)| *kept == day);
         let inputs = inbox.iter().filter(|object| object.shipment.day == day);
+        // A day is archived when its unmerged shipments are complete, so none of this cluster's is taken before.
+        let inputs =
+            inputs.filter(|object| day <= archived || self.is_inherited(object.shipment.log));
         let inputs = inputs.map(|object| (object, self.merge_of(object)));
         let mut inputs: Vec<_> = inputs.filter(|(_, merge)| is_kept || merge.is_none()).collect();
         inputs.sort_by_cached_key(|(object, merge)| {

@@ -113,7 +113,7 @@ impl Merger {
             Err(MergeError::Other(failure)) => Err(failure),
             Err(MergeError::Input(at, failure)) => {
                 match &merge.objects[at] {
-                    object if inherited.has(object.shipment.log) => {
+                    object if history.is_inherited(object.shipment.log) => {
                         inherited.put_aside(object, &failure).await?
                     }
                     object => self.put_aside(object, &failure).await?,

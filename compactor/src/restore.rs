@@ -5,10 +5,9 @@
 //! compactor continues after a crash, and so does the cluster of another restore.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
-use archive::copies::{CopyObject, RecoveryCopies, lineage};
-use archive::hand_over::{FinishedMerge, PartitionLog};
+use archive::copies::{CopyObject, RecoveryCopies};
+use archive::hand_over::FinishedMerge;
 use archive::inbox::ShipmentObject;
 use archive::merges::MergePlan;
 use archive::restore::{RestoreLosses, samples_of};
@@ -31,23 +30,14 @@ impl Inherited<'_> {
         self.history.newest().is_some_and(|newest| newest.is_restoring)
     }
 
-    /// Whether a log is one of a lost cluster.
-    pub(crate) fn has(&self, log: PartitionLog) -> bool {
-        lineage(log.generation) < self.own_lineage()
-    }
-
-    fn own_lineage(&self) -> u32 {
-        self.history.newest().map_or(0, |newest| newest.lineage)
-    }
-
     /// The recovery copies, in the order in which values count.
     pub(crate) async fn copies(&self) -> Result<Vec<ShipmentObject>, Failure> {
-        if self.own_lineage() == 0 {
+        if self.history.lineage() == 0 {
             return Ok(Vec::new());
         }
         let mut objects =
             RecoveryCopies::new(self.archive.store.clone()).inventory().await?.objects;
-        objects.retain(|it| self.has(it.copy.log));
+        objects.retain(|it| self.history.is_inherited(it.copy.log));
         objects.sort_by_key(|it| Reverse(it.copy.log.generation));
         Ok(objects.iter().map(CopyObject::as_shipment).collect())
     }
@@ -59,7 +49,7 @@ impl Inherited<'_> {
         let mut copies = self.copies().await?;
         copies.retain(|it| !history.has_recovered(&it.path));
         let mut inbox = archive.inbox.list().await?;
-        inbox.retain(|it| self.has(it.shipment.log));
+        inbox.retain(|it| self.history.is_inherited(it.shipment.log));
         let shipments = inbox.iter().filter(|it| history.merge_of(it).is_none());
         let day = shipments.chain(&copies).map(|it| it.shipment.day).max();
         let Some(mut plan) = day.and_then(|day| history.plan(&inbox, Some(day))) else {
@@ -95,7 +85,7 @@ impl Inherited<'_> {
 
     /// The reach after a merge of these objects. A cluster may write for some seconds until it is fenced.
     pub(crate) fn reach_ms(&self, objects: &[ShipmentObject]) -> TimestampMs {
-        let inherited = objects.iter().filter(|it| self.has(it.shipment.log));
+        let inherited = objects.iter().filter(|it| self.history.is_inherited(it.shipment.log));
         let before_ms = self.history.newest().map_or(TimestampMs::MIN, |it| it.reach_ms);
         inherited.map(|it| samples_of(it).end_ms).fold(before_ms, i64::max)
     }
@@ -126,8 +116,7 @@ impl Inherited<'_> {
         if copies.iter().any(|it| self.is_set_aside(it.shipment.day)) {
             return Ok(());
         }
-        let lineages = copies.iter().map(|it| lineage(it.shipment.log.generation));
-        for lineage in lineages.collect::<BTreeSet<_>>() {
+        for lineage in 0..self.history.lineage() {
             RecoveryCopies::new(self.archive.store.clone()).delete_lineage(lineage).await?;
         }
         Ok(())

@@ -3,6 +3,7 @@
 mod fleet;
 mod late;
 mod ranges;
+mod restored;
 mod tiers;
 mod years;
 

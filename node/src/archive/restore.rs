@@ -72,9 +72,9 @@ impl RestoreArgs {
         );
         check_empty(&directory, is_own)?;
         let (source, backup) = self.source(url, is_own).await?;
-        let survey = RestoreSurvey::read(&source).await?;
+        let mut survey = RestoreSurvey::read(&source).await?;
         let state = self.state.read(&source).await?;
-        let report = RestoreReport::read(&source, &survey, state.as_ref()).await?;
+        let mut report = RestoreReport::read(&source, &survey, state.as_ref()).await?;
         if !self.apply {
             return report.print(self.archive.output);
         }
@@ -82,10 +82,11 @@ impl RestoreArgs {
             || format!("cannot write to {}; check --storage.path", directory.display());
         fs::create_dir_all(&directory).with_context(unwritable)?;
         tempfile::tempfile_in(&directory).with_context(unwritable)?;
-        let survey = match backup {
-            Some(backup) => copy(&backup, &survey, &self.open(url)?).await?,
-            None => survey,
-        };
+        if let Some(backup) = backup {
+            survey = copy(&backup, &survey, &self.open(url)?).await?;
+            // Only the copy shows which objects the backup has lost.
+            report.set_warnings(&survey, state.as_ref());
+        }
         let (cluster, clock) = (Uuid::new_v4(), Context::system().clock);
         if !self.force {
             self.check_stopped(&survey, clock.now_ms()).await?;

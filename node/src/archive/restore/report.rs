@@ -59,6 +59,10 @@ impl RestoreReport {
         })
     }
 
+    pub(super) fn set_warnings(&mut self, survey: &RestoreSurvey, stored: Option<&StoredState>) {
+        self.warnings = warnings(survey, stored);
+    }
+
     pub(super) fn applied(self, cluster: Uuid) -> Self {
         Self { new_cluster: Some(cluster.to_string()), ..self }
     }
