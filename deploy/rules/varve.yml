@@ -140,6 +140,15 @@ groups:
           summary: "Compaction failed for {{ $value }} days of tenant data."
           description: Queries of these days fail. No samples are lost.
           runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvearchivedaysetaside"
+      - alert: VarveRecoveryCopyOld
+        expr: varve_archive_copy_age_seconds > 2 * varve_archive_copy_interval_seconds + 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The last recovery copy of {{ $labels.instance }} is {{ $value | humanizeDuration }} old.
+          description: Newer samples, rules and silences cannot be restored from object storage.
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varverecoverycopyold"
       - alert: VarveRetentionShortened
         expr: max(varve_archive_retention_pending_timestamp_seconds) > 0
         for: 5m

@@ -1743,6 +1743,15 @@ components:
           type: array
           items: { $ref: "#/components/schemas/DamagedWindow" }
           description: "Samples that this node cannot read, and so cannot archive."
+        copies:
+          type: object
+          description: Present while this node writes recovery copies.
+          required: [interval_seconds, age_seconds]
+          properties:
+            interval_seconds: { type: integer }
+            age_seconds: { type: integer, description: Longest time since the last copy of a partition that it leads. }
+            secrets: { type: string, enum: [none, encrypted, left-out], description: Only on the leader of partition 0. }
+            error: { type: string, description: Why the last copy failed. }
     DamagedWindow:
       type: object
       required: [partition, start_ms, end_ms, series, error_id, error]

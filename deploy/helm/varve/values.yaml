@@ -49,6 +49,8 @@ compactor:
 archive:
   url: ""             # s3://bucket/prefix?region=eu-west-1, az://container/prefix?account=name or gs://bucket/prefix
   secret: ""          # a Secret with AWS_ACCESS_KEY_ID, GOOGLE_SERVICE_ACCOUNT_KEY or the like; not needed with a role
+  copyInterval: 5m    # between recovery copies of recent samples; 0s disables them
+  secretsKeySecret: "" # a Secret whose secrets.key encrypts Alertmanager configurations in them; otherwise they are left out
 
 # How processes know each other: a Secret for each component, such as varve-ingester, with ca.pem, node.pem and node.key.
 certificates:

@@ -18,6 +18,8 @@ tests:
       - { series: 'varve_ingester_series_refs_left{instance="a"}', values: 1.8e9x120 }
       - { series: 'varve_ingester_meta_group_stopped{instance="a"}', values: 0x120 }
       - { series: 'varve_archive_behind_seconds{instance="a"}', values: 21600x120 }
+      - { series: 'varve_archive_copy_age_seconds{instance="a"}', values: 660x120 }
+      - { series: 'varve_archive_copy_interval_seconds{instance="a"}', values: 300x120 }
       - { series: 'varve_archive_up{instance="a"}', values: 1x120 }
       - { series: 'varve_compactor_set_aside{instance="a"}', values: 0x120 }
       - { series: 'varve_archive_retention_pending_timestamp_seconds{instance="a"}', values: 0x120 }
@@ -56,6 +58,8 @@ tests:
       - { series: 'varve_ingester_series_refs_left{instance="a"}', values: 4e8x120 }
       - { series: 'varve_ingester_meta_group_stopped{instance="a"}', values: 1x120 }
       - { series: 'varve_archive_behind_seconds{instance="a"}', values: 25200x120 }
+      - { series: 'varve_archive_copy_age_seconds{instance="a"}', values: 900x120 }
+      - { series: 'varve_archive_copy_interval_seconds{instance="a"}', values: 300x120 }
       - { series: 'varve_archive_up{instance="a", reason="err-varve-archive-away"}', values: 0x120 }
       - { series: 'varve_compactor_set_aside{instance="a"}', values: 1x120 }
       - { series: 'varve_archive_retention_pending_timestamp_seconds{instance="a"}', values: 86400x120 }
@@ -88,6 +92,7 @@ tests:
           - { labels: '{alertname="VarveNodeDown", severity="warning"}', value: 2 }
           - { labels: '{alertname="VarveNodesDown", severity="critical"}', value: 1 }
           - { labels: '{alertname="VarveNotificationsFail", severity="critical"}', value: 1 }
+          - { labels: '{alertname="VarveRecoveryCopyOld", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveReplicaBehind", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveRestarts", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveRetentionShortened", severity="warning"}', value: 1 }

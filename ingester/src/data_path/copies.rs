@@ -39,6 +39,7 @@ const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(30);
 pub(crate) struct NodeCopies {
     pub(crate) status: CopyStatus,
     pub(crate) secrets_key: Option<SecretsKey>,
+    started_ms: i64,
     running: Mutex<Option<Arc<Copier>>>,
 }
 
@@ -64,7 +65,12 @@ impl NodeCopies {
     pub(crate) fn register(registry: &mut Registry, context: &Context) -> Self {
         let status = CopyStatus::new(Arc::clone(&context.clock));
         registry.register_collector(Box::new(status.clone()));
-        Self { status, secrets_key: None, running: Mutex::default() }
+        Self {
+            status,
+            secrets_key: None,
+            started_ms: context.clock.now_ms(),
+            running: Mutex::default(),
+        }
     }
 
     /// Stops copying to the archive, and abandons a copy that is in progress.
@@ -208,7 +214,7 @@ impl Schedule {
 
 /// Waits without keeping the ingester alive; `None` once it is gone.
 async fn next_check(node: &Weak<Ingester>) -> Option<Arc<Ingester>> {
-    let ticker = node.upgrade()?.host().context().ticker;
+    let ticker = node.upgrade()?.host().context().tasks.ticker();
     ticker.next(CHECK_INTERVAL).await;
     node.upgrade()
 }

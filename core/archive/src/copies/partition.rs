@@ -123,7 +123,8 @@ impl CopyDirectory {
             let has_other_slots = copy.slots.without(&accounted).count() > 0;
             let (first, last) =
                 if copy.number < base_number { (0, base_entry) } else { (copy.from, copy.to) };
-            if replaces_all || continues && archived.covers(last, copy.newest_ms) {
+            let is_replaced = replaces_all && !archived.damaged.contains(&copy.day);
+            if is_replaced || continues && archived.covers(last, copy.newest_ms) {
                 return has_other_slots;
             }
             let is_present = self.objects.binary_search_by(|it| it.path.cmp(path)).is_ok();

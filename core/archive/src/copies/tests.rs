@@ -1,1 +1,234 @@
-//! Tests.
+//! The rules of manifests and state copies. The ingester tests them with real samples.
+
+use model::closed_days::ClosedDays;
+use model::{Day, Labels, PartitionId, SeriesRef, SlotSet, TenantId, TimeRange};
+
+use super::*;
+use crate::copy::ArchiveCopy;
+use crate::hand_over::PartitionLog;
+use crate::inbox::ShippedSeries;
+use crate::testing::TestStore;
+
+const LOG: PartitionLog = PartitionLog { partition: PartitionId(3), generation: 1 };
+const KEY: &str = "0123456789abcdef0123456789abcdef\n";
+
+/// A leader whose entry N has a sample at second N.
+struct Leader {
+    copies: RecoveryCopies,
+    log: PartitionLog,
+    slots: SlotSet,
+    closed: ClosedDays,
+    inbox: Vec<Shipment>,
+}
+
+impl Leader {
+    fn new(store: &TestStore) -> Self {
+        let (copies, closed) = (RecoveryCopies::new(store.open()), ClosedDays::default());
+        Self { copies, log: LOG, slots: SlotSet::all(), closed, inbox: Vec::new() }
+    }
+
+    /// Writes the objects of a copy.
+    async fn begin(&self, entry: u64) -> CopyPlan {
+        let archived = ArchivedClosings::new(self.log, &self.closed, &self.inbox, i64::MIN);
+        let heirs = self.copies.slots_copied_by([PartitionId(4)].into(), self.log).await.unwrap();
+        let directory = self.copies.prepare(self.log).await.unwrap();
+        let mut plan = directory.plan(self.log, entry, self.slots.clone(), &heirs, &archived);
+        let [start_ms, end_ms] = [plan.from + 1, entry].map(|entry| entry.cast_signed() * 1_000);
+        (plan.manifest.entry, plan.manifest.taken_ms) = (entry, end_ms);
+        let (mut buffer, range) = (CopyBuffer::default(), TimeRange::new(start_ms, end_ms));
+        for (series, name) in [(SeriesRef(0), "b"), (SeriesRef(1), "a")] {
+            let (tenant, labels) =
+                (&TenantId::anonymous(), &Labels::from_pairs([("__name__", name)]));
+            buffer.push(
+                ShippedSeries { tenant, labels, series, chunks: &[b"x"], has_blocks: false },
+                range,
+            );
+        }
+        for writer in buffer.encode(&self.copies, &plan, range).unwrap() {
+            plan.manifest.add(writer.finish().await.unwrap().path);
+        }
+        plan
+    }
+
+    /// Copies twice, which deletes what is obsolete. Returns the entries of the partition's objects.
+    async fn copy(&self, entry: u64) -> Vec<(u64, u64)> {
+        for _ in 0..2 {
+            assert!(self.copies.commit(self.begin(entry).await).await.unwrap());
+        }
+        let all = self.inventory().await.objects.into_iter().map(|object| object.copy);
+        all.filter(|it| it.log.partition == self.log.partition).map(|it| (it.from, it.to)).collect()
+    }
+
+    async fn inventory(&self) -> CopyInventory {
+        self.copies.inventory().await.unwrap()
+    }
+
+    fn close(&mut self, entry: u64, before_ms: i64) -> Shipment {
+        let span = ClosedSpan { from: self.closed.last(), to: Closing { entry, before_ms } };
+        self.closed.close(span.to, [Day(0)]);
+        let (log, slots) = (self.log, self.slots.clone());
+        Shipment { log, day: Day(0), span, nothing_since: Day::NONE, slots }
+    }
+}
+
+#[tokio::test]
+async fn an_object_is_deleted_only_when_consecutive_shipments_have_all_of_it() {
+    let mut leader = Leader::new(&TestStore::default());
+    leader.copy(10).await;
+    leader.copy(20).await;
+    let (first, second) = (leader.close(21, 5_000), leader.close(22, 15_000));
+    leader.inbox.push(second);
+    assert_eq!(leader.copy(30).await, [(0, 10), (10, 20), (20, 30)]);
+    leader.inbox.push(first);
+    assert_eq!(leader.copy(30).await, [(10, 20), (20, 30)]);
+    let third = leader.close(25, 99_000);
+    leader.inbox.push(third);
+    assert_eq!(leader.copy(30).await, [(20, 30)], "it has late samples");
+    let coverage = leader.inventory().await.coverage();
+    assert_eq!((coverage.until_ms(), coverage.gaps), (Some(30_000), vec![]));
+}
+
+#[tokio::test]
+async fn a_missing_object_is_a_gap_until_it_is_copied_again() {
+    let store = TestStore::default();
+    let leader = Leader::new(&store);
+    leader.copy(10).await;
+    leader.copy(20).await;
+    store.delete(&leader.inventory().await.objects[1].path).await;
+    let gap = CopyGap { slots: SlotSet::all(), start_ms: 11_000, end_ms: 20_000 };
+    assert_eq!(leader.inventory().await.coverage().gaps, [gap]);
+    assert_eq!(leader.copy(30).await, [(0, 10), (10, 30)]);
+    assert_eq!(leader.inventory().await.coverage().gaps, []);
+}
+
+#[tokio::test]
+async fn an_interrupted_copy_and_a_damaged_manifest_are_superseded() {
+    let store = TestStore::default();
+    let leader = Leader::new(&store);
+    leader.copy(10).await;
+    let interrupted = leader.begin(15).await;
+    let next = leader.begin(20).await;
+    assert!(!leader.copies.commit(interrupted).await.unwrap());
+    assert!(leader.copies.commit(next.clone()).await.unwrap());
+    store.damage(&next.manifest.path()).await;
+    let inventory = leader.inventory().await;
+    assert_eq!((inventory.coverage().until_ms(), inventory.damaged.len()), (Some(10_000), 1));
+    assert_eq!(leader.copy(30).await, [(0, 10), (10, 20), (10, 30)]);
+}
+
+#[tokio::test]
+async fn another_generation_or_a_shorter_log_is_copied_in_full() {
+    for (generation, entry) in [(2, 30), (1, 5)] {
+        let mut leader = Leader::new(&TestStore::default());
+        leader.copy(10).await;
+        leader.log.generation = generation;
+        assert_eq!(leader.copy(entry).await, [(0, 10), (0, entry)]);
+        let shipment = leader.close(entry + 1, 99_000);
+        leader.inbox.push(shipment);
+        assert_eq!(leader.copy(40).await, [(entry, 40)]);
+    }
+}
+
+#[tokio::test]
+async fn slots_that_were_split_off_stay_until_their_partition_has_a_copy() {
+    let store = TestStore::default();
+    let (mut old, mut new) = (Leader::new(&store), Leader::new(&store));
+    old.copy(10).await;
+    (old.slots, new.slots) = SlotSet::all().halves();
+    new.log.partition = PartitionId(4);
+    let shipment = old.close(11, 99_000);
+    old.inbox.push(shipment);
+    assert_eq!(old.copy(20).await, [(0, 10), (10, 20)]);
+    let covered = old.inventory().await.coverage().covered;
+    assert_eq!(covered, [(old.slots.clone(), 20_000), (new.slots.clone(), 10_000)]);
+    new.copy(15).await;
+    assert_eq!(old.copy(20).await, [(10, 20)]);
+    assert_eq!(old.inventory().await.coverage().until_ms(), Some(15_000));
+}
+
+#[tokio::test]
+async fn a_full_copy_replaces_too_many_increments() {
+    let leader = Leader::new(&TestStore::default());
+    leader.copy(10).await;
+    let mut plan = leader.begin(20).await;
+    let objects = &mut plan.manifest.objects;
+    objects.resize(partition::INCREMENTS_MAX + 1, objects[1].clone());
+    leader.copies.commit(plan).await.unwrap();
+    assert_eq!(leader.copy(30).await, [(0, 30)]);
+}
+
+#[tokio::test]
+async fn copies_continue_after_a_move_and_a_restored_cluster_has_its_own() {
+    let (old, new) = (TestStore::default(), TestStore::default());
+    Leader::new(&old).copy(10).await;
+    ArchiveCopy::new(old.open(), new.open()).copy_new().await.unwrap();
+    let mut leader = Leader::new(&new);
+    assert_eq!(leader.copy(20).await, [(0, 10), (10, 20)]);
+    leader.log.generation = 1 << 32;
+    assert_eq!(leader.copy(5).await, [(0, 10), (10, 20), (0, 5)]);
+    leader.copies.delete_lineage(0).await.unwrap();
+    assert_eq!(leader.copy(5).await, [(0, 5)]);
+}
+
+fn key(text: &str) -> Result<SecretsKey, SecretsError> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), text).unwrap();
+    SecretsKey::read(file.path())
+}
+
+fn state(taken_ms: i64) -> ClusterState {
+    let records = [("silence/a/1", "quiet"), ("unit/notify/a", "password: hunter2")];
+    let records = records.map(|(key, value)| (key.to_owned(), Bytes::from(value))).to_vec();
+    ClusterState { records, features: vec!["scraping".to_owned()], taken_ms }
+}
+
+#[test]
+fn secrets_are_encrypted_or_left_out() {
+    let (path, own) = (Path::from("1.json"), key(KEY).unwrap());
+    let stored = |key| StoredState::decode(&path, &state(7).encode(&path, key).unwrap()).unwrap();
+    let (encrypted, left_out) = (stored(Some(&own)), stored(None));
+    for stored in [&encrypted, &left_out] {
+        assert_eq!(stored.state.records, state(7).records[..1]);
+        assert_eq!(stored.secret_keys, ["unit/notify/a"]);
+    }
+    assert!(!left_out.has_secrets());
+    assert_eq!(encrypted.secrets(&own).unwrap(), state(7).records[1..]);
+    assert_ne!(encrypted, stored(Some(&own)), "each copy has its own nonce");
+    assert!(matches!(
+        encrypted.secrets(&key(&KEY.repeat(2)).unwrap()),
+        Err(SecretsError::WrongKey)
+    ));
+    assert!(matches!(key("password"), Err(SecretsError::Length(_))));
+}
+
+#[tokio::test]
+async fn the_newest_readable_state_of_three_applies() {
+    let store = TestStore::default();
+    let copies = RecoveryCopies::new(store.open());
+    assert_eq!(copies.newest_state().await.unwrap(), None);
+    for taken_ms in 1..=5 {
+        let (version, stale) = (copies.next_state(0).await, copies.next_state(0).await);
+        copies.write_state(version.unwrap(), state(taken_ms), None).await.unwrap().unwrap();
+        assert_eq!(copies.write_state(stale.unwrap(), state(0), None).await, Ok(None));
+    }
+    for (damaged, taken_ms) in [5, 4, 3].into_iter().enumerate() {
+        let stored = copies.newest_state().await.unwrap().unwrap();
+        assert_eq!((stored.state.taken_ms, stored.damaged.len()), (taken_ms, damaged));
+        store.damage(&stored.path).await;
+    }
+    assert!(copies.newest_state().await.unwrap_err().is_damage());
+}
+
+#[test]
+fn the_golden_objects_can_be_read() {
+    let path = name::numbered(name::directory_of(LOG), 7);
+    let golden = include_bytes!("golden/manifest.json");
+    let manifest = CopyManifest::decode(&path, golden).unwrap();
+    let (_, copy) = &manifest.objects[0];
+    assert_eq!((manifest.entry, copy.from, copy.to, copy.newest_ms), (90, 40, 90, 2_000));
+    assert_eq!(manifest.encode().unwrap(), golden);
+    let stored = StoredState::decode(&path, include_bytes!("golden/state.json")).unwrap();
+    let secrets = stored.secrets(&key(KEY).unwrap()).unwrap();
+    let records = [stored.state.records.clone(), secrets].concat();
+    assert_eq!(ClusterState { records, ..stored.state }, state(7));
+}

@@ -63,6 +63,12 @@ impl ChangedSamples {
 }
 
 impl Head {
+    /// The entry of the checkpoint or snapshot from which the head was loaded.
+    #[must_use]
+    pub fn restored_at(&self) -> u64 {
+        self.read().sealed.restored_at
+    }
+
     /// Selects what was stored after the entry `from`, up to now.
     #[must_use]
     pub fn changed_samples(&self, from: u64) -> ChangedSamples {

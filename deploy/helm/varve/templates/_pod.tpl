@@ -107,6 +107,9 @@ spec:
         {{- if $client }}
         - {name: client, mountPath: /etc/varve/client, readOnly: true}
         {{- end }}
+        {{- if and $isIngester $values.archive.secretsKeySecret }}
+        - {name: secrets-key, mountPath: /etc/varve/secrets-key, readOnly: true}
+        {{- end }}
         {{- with $values.extraVolumeMounts }}{{ toYaml . | nindent 8 }}{{ end }}
   volumes:
     - name: config
@@ -136,6 +139,10 @@ spec:
     {{- if $client }}
     - name: client
       configMap: {name: {{ $name }}-client}
+    {{- end }}
+    {{- if and $isIngester $values.archive.secretsKeySecret }}
+    - name: secrets-key
+      secret: {secretName: {{ quote $values.archive.secretsKeySecret }}, defaultMode: 0440}
     {{- end }}
     {{- with $values.extraVolumes }}{{ toYaml . | nindent 4 }}{{ end }}
     {{- if not $isIngester }}
@@ -212,6 +219,12 @@ VARVE_WEB_EXTERNAL_URL: {{ quote . }}
 {{- end }}
 {{- if and $values.archive.url (ne .component "gateway") }}
 VARVE_ARCHIVE_URL: {{ quote $values.archive.url }}
+{{- end }}
+{{- if and $values.archive.url $values.archive.copyInterval (eq .component "ingester") }}
+VARVE_ARCHIVE_COPY_INTERVAL: {{ quote $values.archive.copyInterval }}
+{{- end }}
+{{- if and $values.archive.secretsKeySecret (eq .component "ingester") }}
+VARVE_ARCHIVE_SECRETS_KEY_FILE: /etc/varve/secrets-key/secrets.key
 {{- end }}
 # For commands such as `kubectl exec … varve cluster status`.
 VARVE_URL: {{ lower $values.web.scheme }}://127.0.0.1:{{ include "varve.apiPort" .root }}{{ include "varve.prefix" .root }}

@@ -18,6 +18,8 @@ use crate::role::Ingester;
 
 /// Series that are read under one lock of the head.
 const SERIES_AT_A_TIME: usize = 256;
+/// Fewer series are read at a time if they would have more windows than this together.
+const WINDOWS_AT_A_TIME: usize = 8_192;
 const WINDOW_MS: i64 = WINDOW_HOURS as i64 * 3_600_000;
 
 /// What a leader remembers of its previous copy.
@@ -40,6 +42,7 @@ struct Pass {
     series: Vec<ClosedSeries>,
     /// How many of them are in the buffer.
     read: usize,
+    batch_series: usize,
     next_page: Option<u32>,
     buffer: CopyBuffer,
     /// Set by the last step.
@@ -124,6 +127,10 @@ impl Copier {
         let archived =
             ArchivedClosings::new(view.log, &head.closed().days, inbox, now.dropped_before_ms);
         let mut plan = directory.plan(view.log, now.to, slots, &split_off, &archived);
+        if plan.manifest.taken_ms < host.copies.started_ms {
+            // On an older copy of the data directory, new samples get entries that count as copied.
+            plan.from = plan.from.min(head.restored_at());
+        }
         plan.manifest.taken_ms = taken_ms;
         let interval_ms = host.config().archive_copy_interval.as_millis();
         plan.manifest.interval_ms = u64::try_from(interval_ms).unwrap_or(u64::MAX);
@@ -141,10 +148,12 @@ impl Copier {
         let head = Arc::clone(local.group.machine());
         let mut changed = head.changed_samples(plan.from);
         if previous.is_none() && plan.from > 0 {
-            // On an older copy of the data directory, new samples get entries that count as copied.
+            // A node on an older data directory may have restarted again since, from a later checkpoint.
             changed = changed.and_newer_than(plan.manifest.newest_ms);
         }
         (plan.manifest.entry, plan.manifest.newest_ms) = (changed.to, changed.newest_ms);
+        let starts = head.window_bytes().into_keys().map(|hour| i64::from(hour) * 3_600_000);
+        let windows = 1 + starts.filter(|start_ms| changed.range().contains(*start_ms)).count();
         Pass {
             head,
             copies: self.copies.clone(),
@@ -154,6 +163,7 @@ impl Copier {
             is_replaceable: is_replaceable(ingester, local),
             series: Vec::new(),
             read: 0,
+            batch_series: (WINDOWS_AT_A_TIME / windows).clamp(1, SERIES_AT_A_TIME),
             next_page: (!changed.range().is_empty()).then_some(0),
             buffer: CopyBuffer::new(previous.map(|previous| previous.order).unwrap_or_default()),
             order: None,
@@ -185,7 +195,7 @@ impl Pass {
     }
 
     fn read_next(&mut self) -> Result<(), Failure> {
-        let batch = &self.series[self.read..self.series.len().min(self.read + SERIES_AT_A_TIME)];
+        let batch = &self.series[self.read..self.series.len().min(self.read + self.batch_series)];
         self.read += batch.len();
         let mut push = |at: usize, chunk: &[u8]| {
             let ClosedSeries { tenant, labels, series } = &batch[at];

@@ -2,6 +2,7 @@
 //! [`crate::control_plane::reconciler`] tests clusters.
 
 pub(crate) mod archive;
+pub(crate) mod copies;
 mod damage;
 mod retention;
 

@@ -11,6 +11,7 @@ use super::*;
 use crate::control_plane::level;
 use crate::data_path::hand_over::HandOver;
 use crate::data_path::hand_over::tests::archive::{TestArchive, add, joined};
+use crate::data_path::hand_over::tests::copies::recoverable;
 
 const HOUR_MS: i64 = 3_600_000;
 /// Each brings twelve hours of samples.
@@ -86,6 +87,12 @@ impl Cluster {
         }
     }
 
+    /// All leaders write recovery copies. Returns how many partitions they have copied.
+    async fn copy(&self) -> usize {
+        let copies = self.nodes.iter().map(|it| it.ingester.copy_now(Some(&self.archive.store)));
+        futures::future::try_join_all(copies).await.unwrap().concat().len()
+    }
+
     async fn restart(&mut self, at: usize) {
         self.nodes.remove(at).stop().await;
         let node = start(&self.folders, &self.peers, at).await;
@@ -130,6 +137,7 @@ async fn every_sample_is_there_while_leaders_change_a_node_restarts_and_a_partit
         }
         let round = usize::try_from(round).unwrap();
         cluster.turn_with_another_leader(round).await;
+        cluster.copy().await;
         cluster.archive.merge().await;
     }
     all_agree_on_five(&cluster.nodes).await;
@@ -146,6 +154,13 @@ async fn every_sample_is_there_while_leaders_change_a_node_restarts_and_a_partit
     all_agree_on_five(&cluster.nodes).await;
     let held = content(&cluster.nodes);
     assert_eq!(joined(&cluster.archive.samples, held), cluster.written);
+    let copied = async {
+        while cluster.copy().await < 5 {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(SOON, copied).await.expect("all partitions are copied");
+    assert_eq!(recoverable(&cluster.archive).await, cluster.written, "without the nodes");
     cluster.stop().await;
 }
 

@@ -56,7 +56,7 @@ impl TestArchive {
         Some(merge)
     }
 
-    async fn take(&mut self, inbox: &Inbox, object: &ShipmentObject) {
+    pub(super) async fn take(&mut self, inbox: &Inbox, object: &ShipmentObject) {
         let day = object.shipment.day;
         let range = TimeRange::new(day.previous().end_ms() + 1, day.end_ms());
         let (file, mut chunks) = (inbox.open(object).await.unwrap(), ShippedChunks::default());

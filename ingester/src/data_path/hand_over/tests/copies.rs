@@ -1,0 +1,180 @@
+//! Recovery copies beside the hand-over: the store alone has every sample up to the last copy.
+
+use ::archive::copies::{CopyObject, RecoveryCopies};
+use ::archive::testing::TestStore;
+use head::command::encode_record_write;
+use model::records::RecordWrite;
+use proptest::prelude::{Just, ProptestConfig, Strategy, prop, prop_oneof, proptest};
+
+use super::*;
+use crate::data_path::copies::Copier;
+use crate::data_path::copies::status::Secrets;
+
+const START_MS: i64 = NOW_MS - 300 * HOUR_MS - HOUR_MS / 2;
+
+#[derive(Debug, Clone)]
+enum Step {
+    /// A sample for each of the next hours, including midnight.
+    Advance(i64),
+    /// A new series with a sample that is this many hours old, and one out of order.
+    Late(i64),
+    HandOver,
+    Merge,
+    Copy,
+    /// A copy during which the store fails after this many requests.
+    FailedCopy(u64),
+    RaiseGeneration,
+    Restart,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        8 => (1..8_i64).prop_map(Step::Advance),
+        3 => (0..40_i64).prop_map(Step::Late),
+        6 => Just(Step::HandOver),
+        3 => Just(Step::Merge),
+        7 => Just(Step::Copy),
+        2 => (0..30_u64).prop_map(Step::FailedCopy),
+        1 => Just(Step::RaiseGeneration),
+        1 => Just(Step::Restart),
+    ]
+}
+
+/// What tables, inbox and copies have together.
+pub(crate) async fn recoverable(archive: &TestArchive) -> SamplesBySeries {
+    let inventory = RecoveryCopies::new(archive.store.clone()).inventory().await.unwrap();
+    assert_eq!(inventory.coverage().gaps, []);
+    let inbox = Inbox::new(archive.store.clone());
+    let mut objects = inbox.list().await.unwrap();
+    objects.extend(inventory.objects.iter().map(CopyObject::as_shipment));
+    let mut all = TestArchive { store: archive.store.clone(), samples: archive.samples.clone() };
+    for object in &objects {
+        all.take(&inbox, object).await;
+    }
+    all.samples
+}
+
+fn copier(node: &Node, archive: &TestArchive) -> Copier {
+    Copier::new(archive.store.clone(), node.ingester.host().copies.status.clone())
+}
+
+async fn run(steps: Vec<Step>) {
+    let (folder, store) = (tempfile::tempdir().unwrap(), TestStore::default());
+    let mut archive = TestArchive { store: store.open(), samples: SamplesBySeries::new() };
+    let mut node = Node::start(folder.path(), &archive).await;
+    let (mut written, mut copied) = (SamplesBySeries::new(), SamplesBySeries::new());
+    let (mut newest_ms, mut copying) = (START_MS, copier(&node, &archive));
+    for (series, step) in (1..).zip(steps) {
+        match step {
+            Step::Advance(hours) => {
+                let times: Vec<i64> = (1..=hours).map(|hour| newest_ms + hour * HOUR_MS).collect();
+                node.write_all(0, &times, &mut written).await;
+                newest_ms += hours * HOUR_MS;
+            }
+            Step::Late(hours) => {
+                node.write(series, newest_ms - hours * HOUR_MS, &mut written).await;
+                node.write(series, newest_ms - hours * HOUR_MS - 1, &mut written).await;
+            }
+            Step::HandOver => _ = node.hand_over.turn(&node.ingester).await,
+            Step::Merge => _ = archive.merge().await,
+            Step::Copy => {
+                assert_eq!(copying.copy_all(&node.ingester).await.unwrap().len(), 4);
+                copied.clone_from(&written);
+            }
+            Step::FailedCopy(requests) => {
+                store.cut_off_after(requests);
+                _ = copying.copy_all(&node.ingester).await;
+                store.mend();
+            }
+            Step::RaiseGeneration => {
+                let command = MetaCommand::RaiseGeneration { partition: PartitionId(0) };
+                node.ingester.meta().execute(&command).await.unwrap();
+            }
+            Step::Restart => {
+                node.stop().await;
+                node = Node::start(folder.path(), &archive).await;
+                copying = copier(&node, &archive);
+            }
+        }
+        if matches!(step, Step::Copy | Step::FailedCopy(_) | Step::Merge) {
+            let found = recoverable(&archive).await;
+            assert_eq!(joined(&found, copied.clone()), found, "after step {series}");
+        }
+    }
+    node.stop().await;
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { max_shrink_iters: 8, ..ProptestConfig::with_cases(4) })]
+    #[test]
+    fn copies_inbox_and_tables_have_every_sample_up_to_the_last_copy(steps in prop::collection::vec(step(), 42)) {
+        tokio::runtime::Runtime::new().unwrap().block_on(run(steps));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_copies_of_samples_that_are_not_shipped_remain() {
+    let (folder, mut archive) = (tempfile::tempdir().unwrap(), TestArchive::new("memory:"));
+    let (mut node, mut written) =
+        (Node::start(folder.path(), &archive).await, SamplesBySeries::new());
+    let copier = copier(&node, &archive);
+    for (from, to) in [(-70, -20), (-18, 0)] {
+        node.write_hours(from, to, &mut written).await;
+        copier.copy_all(&node.ingester).await.unwrap();
+    }
+    node.settle(&mut archive, &written).await;
+    for _ in 0..2 {
+        copier.copy_all(&node.ingester).await.unwrap();
+    }
+    let inventory = RecoveryCopies::new(archive.store.clone()).inventory().await.unwrap();
+    let newest: Vec<i64> = inventory.objects.iter().map(|it| it.copy.newest_ms).collect();
+    assert_eq!((newest, inventory.coverage().until_ms()), (vec![NOW_MS; 4], Some(NOW_MS)));
+    assert_eq!(recoverable(&archive).await, written);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_on_an_older_data_directory_copies_samples_whose_entries_count_as_copied() {
+    let ([folder, older], archive) =
+        ([(); 2].map(|()| tempfile::tempdir().unwrap()), TestArchive::new("memory:"));
+    let mut written = SamplesBySeries::new();
+    Node::start(folder.path(), &archive).await.stop().await;
+    copy(folder.path(), older.path());
+    for (folder, from, to) in [(folder, -10, 0), (older, -30, -12)] {
+        let node = Node::start(folder.path(), &archive).await;
+        // The copy is older than the next start.
+        node.clock.advance(-1);
+        node.write_hours(from, to, &mut written).await;
+        node.ingester.copy_now(Some(&archive.store)).await.unwrap();
+        node.stop().await;
+    }
+    assert_eq!(recoverable(&archive).await, written);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_copies_changed_records_without_waiting_for_the_interval_while_it_may_write() {
+    let (folder, archive) = (tempfile::tempdir().unwrap(), TestArchive::new("memory:"));
+    let (node, copies) =
+        (Node::start(folder.path(), &archive).await, RecoveryCopies::new(archive.store.clone()));
+    node.ingester.hand_over(archive.store.clone().into_own());
+    assert!(!node.ingester.copies_continuously());
+    node.ingester.hand_over(archive.store.clone());
+    until("all is copied", async || {
+        copies.newest_state().await.unwrap().is_some()
+            && copies.inventory().await.unwrap().coverage().until_ms().is_some()
+    })
+    .await;
+    let puts = ["silence/a/1", "unit/notify/a"].map(|key| (key.to_owned(), "x".into())).to_vec();
+    let write = RecordWrite { puts, ..RecordWrite::default() };
+    node.ingester.partitions()[0].group.execute(encode_record_write(&write).into()).await.unwrap();
+    let report = || node.ingester.host().copies.status.report();
+    until("the change is copied", async || report().unwrap().secrets == Some(Secrets::LeftOut))
+        .await;
+    assert_eq!(copies.newest_state().await.unwrap().unwrap().state.records, write.puts[..1]);
+    node.clock.advance(90_000);
+    assert_eq!(report().unwrap().age_seconds, 90);
+    node.ingester.keep_samples();
+    assert_eq!(report(), None);
+    assert_eq!(node.ingester.copy_now(None).await.unwrap_err().id, "err-varve-archive-copy");
+    node.stop().await;
+}
