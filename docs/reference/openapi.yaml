@@ -293,6 +293,8 @@ paths:
       tags: [Queries]
       summary: Remote read
       x-permission: read
+      parameters:
+        - { name: external_labels, in: query, description: "Whether the node's external labels are added.", schema: { type: boolean, default: true } }
       requestBody:
         description: "A Snappy-compressed `ReadRequest`."
         required: true

@@ -65,10 +65,15 @@ pub(super) async fn read(State(api): State<Arc<QueryApi>>, request: Request) -> 
 
 async fn answer(api: Arc<QueryApi>, request: Request) -> Result<Response, Failure> {
     let tenants = api.tenants(&request)?;
+    // Imports and exports need the labels as they are stored.
+    let mut parameters = request.uri().query().unwrap_or_default().split('&');
+    let external = match parameters.any(|parameter| parameter == "external_labels=false") {
+        true => Labels::empty(),
+        false => api.config.external_labels.clone(),
+    };
     let request = read_request(request.into_body()).await?;
     let form = negotiate(&request.accepted_response_types)?;
-    let external = &api.config.external_labels;
-    let selections = request.queries.into_iter().map(|query| select(&tenants, query, external));
+    let selections = request.queries.into_iter().map(|query| select(&tenants, query, &external));
     let selections = selections.collect::<Result<Vec<_>, Failure>>()?;
     match form {
         ResponseType::Samples => {
