@@ -8,10 +8,11 @@
 //!
 //! Samples are numbers in the batch. What matters for few series only stays in the bytes that the source
 //! reads, and the batch has its [`ByteRange`]: labels, which are looked at when the cache does not know the
-//! series; histograms, exemplars and texts of metadata.
+//! series; histograms, exemplars and texts of metadata. A source without bytes uses its two numbers as indexes.
 //!
 //! All buffers are used again, from batch to batch and from request to request.
 
+pub(crate) use exposition::ByteRange;
 use model::{Failure, Histogram, TimestampMs};
 
 use crate::exemplar::SentExemplar;
@@ -134,14 +135,6 @@ pub(crate) struct BatchMark {
     pub(crate) histograms: usize,
     pub(crate) exemplars: usize,
     gathered: usize,
-}
-
-/// A place in the source's bytes. A source that does not read bytes finds its things by these two numbers in its own
-/// way.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct ByteRange {
-    pub(crate) start: u32,
-    pub(crate) end: u32,
 }
 
 /// Metadata of one metric family, still unchecked.
@@ -269,23 +262,6 @@ impl BatchSeries {
 
     pub(crate) fn samples_and_histograms(&self) -> u64 {
         u64::from(self.samples) + u64::from(self.histograms)
-    }
-}
-
-impl ByteRange {
-    #[inline]
-    pub(crate) fn new(start: usize, end: usize) -> Self {
-        Self { start: offset32(start), end: offset32(end) }
-    }
-
-    pub(crate) const fn is_empty(self) -> bool {
-        self.start == self.end
-    }
-
-    /// What stands there; nothing if `bytes` do not reach so far.
-    #[inline]
-    pub(crate) fn of(self, bytes: &[u8]) -> &[u8] {
-        bytes.get(self.start as usize..self.end as usize).unwrap_or_default()
     }
 }
 

@@ -12,7 +12,7 @@ use model::{PartitionId, SeriesRef, SlotMap, TenantId};
 use crate::batch::{Batch, BatchSource};
 use crate::distribute::WriteOutcome;
 use crate::distribute::sharder::{PartitionBuffers, Sharder};
-use crate::exposition::{Entry, Format, HistogramForms, PageReader};
+use crate::exposition::{PageEntry, Format, HistogramForms, PageReader};
 use crate::labels::LabelLimits;
 use crate::rejections::Rejections;
 use crate::remote_write::recent_metadata::RecentMetadata;
@@ -174,7 +174,7 @@ impl Stages {
         let mut reader = PageReader::new(page, format, HistogramForms::default());
         let mut samples = 0;
         while let Some(entry) = reader.next(guesses).expect("a page") {
-            if let Entry::Sample(sample) = entry {
+            if let PageEntry::Sample(sample) = entry {
                 std::hint::black_box((
                     hasher.fingerprint(reader.text(sample.series)),
                     sample.value,

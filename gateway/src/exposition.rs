@@ -12,104 +12,18 @@
 
 mod custom_buckets;
 mod format;
-mod lines;
 pub(crate) mod lint;
-mod number;
-mod openmetrics;
 mod protobuf;
-mod series;
-mod text;
 
-use std::borrow::Cow;
-
-use model::{Histogram, TimestampMs};
-use smallvec::SmallVec;
+pub(crate) use exposition::{ExposedLabels, HistogramEntry, MetadataEntry, MetadataText, MetricKind, PageEntry, SampleEntry, SeriesText, SyntaxError};
+use exposition::{Lines, Syntax};
+use model::TimestampMs;
 
 use crate::batch::ByteRange;
 use crate::exemplar::SentExemplar;
 use custom_buckets::CustomBuckets;
 pub(crate) use format::{Format, accept_header};
-use lines::{Cursor, Lines};
 use protobuf::Families;
-use series::Syntax;
-
-/// What the last `TYPE` line before a sample says.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum MetricKind {
-    #[default]
-    Unknown,
-    Counter,
-    Gauge,
-    Histogram,
-    GaugeHistogram,
-    Summary,
-    Info,
-    StateSet,
-}
-
-/// The text of a series, from its name to the closing brace. [`PageReader::text`] has the bytes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct SeriesText {
-    pub(crate) at: ByteRange,
-    /// The reader has put it together; it does not stand in the page.
-    pub(crate) is_made: bool,
-}
-
-/// One thing that a page says.
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Entry {
-    Sample(SampleEntry),
-    Histogram(Box<HistogramEntry>),
-    /// The type, help or unit of a metric family.
-    Metadata(MetadataEntry),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub(crate) struct SampleEntry {
-    pub(crate) series: SeriesText,
-    pub(crate) value: f64,
-    /// If the page has one.
-    pub(crate) timestamp_ms: Option<TimestampMs>,
-    /// Since when it counts, if the page says so.
-    pub(crate) start_ms: Option<TimestampMs>,
-    /// For [`PageReader::exemplar`].
-    pub(crate) exemplar: Option<ByteRange>,
-    pub(crate) kind: MetricKind,
-    /// Nobody has looked whether the text is a series: [`PageReader::is_series`] has to, unless the cache knows it.
-    pub(crate) is_guessed: bool,
-}
-
-#[derive(Debug, Clone, PartialEq)]
-pub(crate) struct HistogramEntry {
-    pub(crate) series: SeriesText,
-    pub(crate) value: Histogram,
-    pub(crate) timestamp_ms: Option<TimestampMs>,
-    pub(crate) start_ms: Option<TimestampMs>,
-    pub(crate) exemplars: Vec<ByteRange>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct MetadataEntry {
-    pub(crate) family: SeriesText,
-    pub(crate) what: MetadataText,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum MetadataText {
-    Kind(MetricKind),
-    Help(SeriesText),
-    Unit(SeriesText),
-}
-
-/// Labels of a series as a page has them, the metric's name as `__name__`; unsorted, unchecked but for their syntax.
-pub(crate) type ExposedLabels<'a> = SmallVec<[(Cow<'a, str>, Cow<'a, str>); 16]>;
-
-/// Why a page cannot be read on.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text}")]
-pub(crate) struct SyntaxError {
-    pub(crate) text: String,
-}
 
 /// Which forms of histograms the entries have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -154,7 +68,7 @@ impl<'p> PageReader<'p> {
     /// A guess is only wrong on a page that cannot be read: then its text is no series ([`PageReader::is_series`]), and
     /// reading without guesses tells what is wrong.
     #[inline]
-    pub(crate) fn next(&mut self, guesses: bool) -> Result<Option<Entry>, SyntaxError> {
+    pub(crate) fn next(&mut self, guesses: bool) -> Result<Option<PageEntry>, SyntaxError> {
         if self.custom_buckets.is_none() && !matches!(self.rest, Rest::Protobuf(_)) {
             return self.read(guesses);
         }
@@ -167,21 +81,21 @@ impl<'p> PageReader<'p> {
             None => self.read(guesses)?,
         };
         // As in Prometheus, an exemplar of a histogram needs a time of its own.
-        if let Some(Entry::Histogram(histogram)) = &mut entry {
+        if let Some(PageEntry::Histogram(histogram)) = &mut entry {
             histogram.exemplars.retain(|at| matches!(self.exemplar(*at, None), Ok(Some(_))));
         }
         Ok(entry)
     }
 
     #[inline]
-    fn read(&mut self, guesses: bool) -> Result<Option<Entry>, SyntaxError> {
+    fn read(&mut self, guesses: bool) -> Result<Option<PageEntry>, SyntaxError> {
         let entry = match &mut self.rest {
             Rest::Text(lines) => match guesses.then(|| lines.guess(b'\n')).flatten() {
-                Some(sample) => return Ok(Some(Entry::Sample(sample))),
+                Some(sample) => return Ok(Some(PageEntry::Sample(sample))),
                 None => lines.text_entry(&mut self.made),
             },
             Rest::OpenMetrics(lines) => match guesses.then(|| lines.guess(b'#')).flatten() {
-                Some(sample) => return Ok(Some(Entry::Sample(sample))),
+                Some(sample) => return Ok(Some(PageEntry::Sample(sample))),
                 None => lines.open_metrics_entry(&mut self.made),
             },
             Rest::Protobuf(families) => families.entry(&mut self.made),
@@ -207,8 +121,7 @@ impl<'p> PageReader<'p> {
             Rest::OpenMetrics(_) => Syntax::OpenMetrics,
             Rest::Text(_) | Rest::Protobuf(_) => Syntax::Text,
         };
-        let mut cursor = Cursor::new(self.text(text));
-        series::read_series(&mut cursor, syntax, |_, _| {}).is_ok() && cursor.peek().is_none()
+        exposition::is_series(self.text(text), syntax)
     }
 
     /// The labels of a series. `le` and `quantile` are written as OpenMetrics does, where `kind` says what they are.
@@ -218,7 +131,7 @@ impl<'p> PageReader<'p> {
         kind: MetricKind,
     ) -> Result<ExposedLabels<'_>, SyntaxError> {
         let text = self.text(text);
-        series::labels(text, kind).map_err(|fault| fault.within(text))
+        exposition::labels(text, kind).map_err(|fault| fault.within(text))
     }
 
     /// An exemplar of the page, by the place that an entry has of it. `None` if it has neither a time nor `default_ms`.
@@ -230,7 +143,14 @@ impl<'p> PageReader<'p> {
         let text = at.of(self.page);
         let read = match self.rest {
             Rest::Protobuf(_) => protobuf::read_exemplar(text),
-            Rest::Text(_) | Rest::OpenMetrics(_) => openmetrics::exemplar(text),
+            Rest::Text(_) | Rest::OpenMetrics(_) => {
+                let mut exemplar = SentExemplar::default();
+                let read = exposition::exemplar(text, |name, value| exemplar.push_label((name, value)));
+                read.map(|(value, own_ms)| {
+                    exemplar.value = value;
+                    (exemplar, own_ms)
+                })
+            }
         };
         let (mut exemplar, own_ms) = read.map_err(|fault| fault.within(text))?;
         Ok(own_ms.or(default_ms).map(|timestamp_ms| {

@@ -61,7 +61,7 @@ mod request;
 mod request_v2;
 
 pub use self::config::Config;
-pub use exposition::lint::{LintProblem, LintReport, lint_page};
+pub use self::exposition::lint::{LintProblem, LintReport, lint_page};
 pub use ha_pairs::config::HaTrackerConfig;
 pub use http::targets::TargetsApi;
 pub use role::{Error, Gateway};

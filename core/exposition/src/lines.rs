@@ -3,14 +3,16 @@
 use std::borrow::Cow;
 
 use memchr::{memchr, memchr_iter, memchr2, memrchr};
+use model::Sample;
 
 use super::number::number;
-use super::{MetricKind, SampleEntry, SeriesText, SyntaxError};
-use crate::batch::ByteRange;
+use super::openmetrics::milliseconds;
+use super::series::Syntax;
+use super::{ByteRange, MetricKind, SampleEntry, SeriesText, SyntaxError};
 
 /// A page and what has been read of it.
 #[derive(Debug, Clone)]
-pub(super) struct Lines<'p> {
+pub struct Lines<'p> {
     pub(super) cursor: Cursor<'p>,
     /// What the last `TYPE` line says.
     pub(super) kind: MetricKind,
@@ -25,14 +27,41 @@ pub(super) struct Cursor<'p> {
 
 /// What is wrong with a page, and where if that says more.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Fault {
-    pub(super) at: Option<usize>,
-    pub(super) what: Cow<'static, str>,
+pub struct Fault {
+    /// The byte offset.
+    pub at: Option<usize>,
+    /// The message.
+    pub what: Cow<'static, str>,
 }
 
 impl<'p> Lines<'p> {
-    pub(super) const fn new(page: &'p [u8]) -> Self {
+    /// A reader at the start of `page`.
+    pub const fn new(page: &'p [u8]) -> Self {
         Self { cursor: Cursor::new(page), kind: MetricKind::Unknown }
+    }
+
+    /// The bytes that have not been read yet.
+    #[inline]
+    pub fn rest(&self) -> &'p [u8] {
+        self.cursor.rest()
+    }
+
+    /// Reads the next line if it is exactly `series`, a value and a timestamp. Otherwise reads nothing. `series` must be the
+    /// text of an earlier entry, so that it needs no parsing.
+    #[inline]
+    pub fn sample_of(&mut self, series: &[u8], syntax: Syntax) -> Option<Sample> {
+        let rest = self.rest().strip_prefix(series)?.strip_prefix(b" ")?;
+        let (blank, end) = (memchr2(b' ', b'\n', rest)?, memchr(b'\n', rest)?);
+        let (value, time) = (number(&rest[..blank])?, rest.get(blank + 1..end)?);
+        let timestamp_ms = if syntax == Syntax::Text {
+            // Eighteen digits cannot overflow.
+            let digit = |sum: i64, byte: &u8| byte.is_ascii_digit().then(|| sum * 10 + i64::from(byte - b'0'));
+            (1..=18).contains(&time.len()).then_some(time)?.iter().try_fold(0, digit)?
+        } else {
+            milliseconds(number(time)?)?
+        };
+        self.cursor.at += series.len() + end + 2;
+        Some(Sample { timestamp_ms, value })
     }
 
     /// Takes the next line apart from behind: its last blank divides series and value. `None` if that could be wrong for
@@ -43,7 +72,7 @@ impl<'p> Lines<'p> {
     /// [`ends_with_label`] excludes. So no timestamp, exemplar, or value with a line break is taken for something else.
     /// Only exemplars without timestamp end like a series, and these have a `#`, of which `stop` warns.
     #[inline]
-    pub(super) fn guess(&mut self, stop: u8) -> Option<SampleEntry> {
+    pub fn guess(&mut self, stop: u8) -> Option<SampleEntry> {
         let rest = self.cursor.rest();
         if !rest.first().is_some_and(|first| *first == b'{' || is_name_start(*first)) {
             return None;
@@ -95,6 +124,7 @@ impl<'p> Cursor<'p> {
         Self { bytes, at: 0 }
     }
 
+    #[inline]
     pub(super) fn rest(&self) -> &'p [u8] {
         self.bytes.get(self.at..).unwrap_or_default()
     }
@@ -176,13 +206,13 @@ impl<'p> Cursor<'p> {
 impl Fault {
     /// One that is not at a place.
     #[cold]
-    pub(super) fn whole(what: impl Into<Cow<'static, str>>) -> Self {
+    pub fn whole(what: impl Into<Cow<'static, str>>) -> Self {
         Self { at: None, what: what.into() }
     }
 
     /// With line and column, in bytes.
     #[cold]
-    pub(super) fn within(self, bytes: &[u8]) -> SyntaxError {
+    pub fn within(self, bytes: &[u8]) -> SyntaxError {
         let Some(at) = self.at else { return SyntaxError { text: self.what.into_owned() } };
         let before = &bytes[..at.min(bytes.len())];
         let line = memchr_iter(b'\n', before).count() + 1;

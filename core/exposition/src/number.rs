@@ -16,7 +16,7 @@ const DIGITS_MAX: u32 = 19;
 
 /// The number that a text is. `None` if it is none, or too large for a float.
 #[inline]
-pub(super) fn number(text: &[u8]) -> Option<f64> {
+pub fn number(text: &[u8]) -> Option<f64> {
     short_number(text).or_else(|| any_number(text))
 }
 

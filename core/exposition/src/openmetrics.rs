@@ -16,9 +16,7 @@ use model::histogram::GoFloat;
 use super::lines::{Cursor, Fault, Lines};
 use super::series::{Syntax, read_labels, read_series};
 use super::text::{family, help, kind, read_number};
-use super::{Entry, MetadataEntry, MetadataText, MetricKind, SampleEntry, SeriesText};
-use crate::batch::ByteRange;
-use crate::exemplar::SentExemplar;
+use super::{ByteRange, PageEntry, MetadataEntry, MetadataText, MetricKind, SampleEntry, SeriesText};
 
 const NO_END: &str = "data does not end with # EOF";
 
@@ -27,16 +25,16 @@ const EXEMPLAR: &[u8] = b" # {";
 
 impl Lines<'_> {
     /// The next thing that a page in OpenMetrics' format says.
-    pub(super) fn open_metrics_entry(
+    pub fn open_metrics_entry(
         &mut self,
         made: &mut Vec<u8>,
-    ) -> Result<Option<Entry>, Fault> {
+    ) -> Result<Option<PageEntry>, Fault> {
         match self.cursor.rest() {
             [] => Err(Fault::whole(NO_END)),
             b"# EOF" | b"# EOF\n" => Ok(None),
             rest if rest.starts_with(b"# EOF") => Err(Fault::whole("unexpected data after # EOF")),
-            [b'#', ..] => self.metadata(made).map(|metadata| Some(Entry::Metadata(metadata))),
-            _ => self.open_metrics_sample().map(|sample| Some(Entry::Sample(sample))),
+            [b'#', ..] => self.metadata(made).map(|metadata| Some(PageEntry::Metadata(metadata))),
+            _ => self.open_metrics_sample().map(|sample| Some(PageEntry::Sample(sample))),
         }
     }
 
@@ -119,14 +117,9 @@ fn read_exemplar<'p>(
     Ok((number_behind_blank(cursor)?, time(cursor)?))
 }
 
-/// The exemplar that a text is, and its time if it has one.
-pub(super) fn exemplar(text: &[u8]) -> Result<(SentExemplar<'_>, Option<TimestampMs>), Fault> {
-    let mut exemplar = SentExemplar::default();
-    let mut cursor = Cursor::new(text);
-    let (value, at_ms) =
-        read_exemplar(&mut cursor, |name, value| exemplar.push_label((name, value)))?;
-    exemplar.value = value;
-    Ok((exemplar, at_ms))
+/// The value and timestamp of the exemplar in `text`. `each` receives its labels, still escaped.
+pub fn exemplar<'p>(text: &'p [u8], each: impl FnMut(&'p [u8], &'p [u8])) -> Result<(f64, Option<TimestampMs>), Fault> {
+    read_exemplar(&mut Cursor::new(text), each)
 }
 
 fn number_behind_blank(cursor: &mut Cursor<'_>) -> Result<f64, Fault> {
@@ -144,15 +137,18 @@ fn time(cursor: &mut Cursor<'_>) -> Result<Option<TimestampMs>, Fault> {
     }
     let before = *cursor;
     let seconds = number_behind_blank(cursor)?;
-    if !seconds.is_finite() {
-        return Err(before.fault(format!("invalid timestamp {}", GoFloat(seconds))));
-    }
-    #[expect(clippy::cast_possible_truncation, reason = "milliseconds are whole")]
-    Ok(Some((seconds * 1_000.0) as TimestampMs))
+    let invalid = || before.fault(format!("invalid timestamp {}", GoFloat(seconds)));
+    milliseconds(seconds).map(Some).ok_or_else(invalid)
+}
+
+#[inline]
+#[expect(clippy::cast_possible_truncation, reason = "milliseconds are whole")]
+pub(super) fn milliseconds(seconds: f64) -> Option<TimestampMs> {
+    seconds.is_finite().then_some((seconds * 1_000.0) as TimestampMs)
 }
 
 /// A unit is the end of its family's name, behind a `_`.
-pub(super) fn check_unit(family: &[u8], unit: &[u8]) -> Result<(), Fault> {
+pub fn check_unit(family: &[u8], unit: &[u8]) -> Result<(), Fault> {
     if unit.is_empty() || family.strip_suffix(unit).is_some_and(|rest| rest.ends_with(b"_")) {
         return Ok(());
     }

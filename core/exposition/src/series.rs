@@ -10,18 +10,23 @@ use model::labels::{METRIC_NAME, is_legacy_name};
 
 use super::lines::{Cursor, Fault, is_name_byte, is_name_start};
 use super::number::number;
-use super::{ExposedLabels, MetricKind, SeriesText};
-use crate::batch::ByteRange;
+use super::{ByteRange, ExposedLabels, MetricKind, SeriesText};
 
 /// What may stand around names and values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Syntax {
+pub enum Syntax {
     /// Blanks between all parts; no comma is needed; a value may have line breaks.
     Text,
     /// Nothing.
     OpenMetrics,
     /// Nothing, and no metric has a name here.
     Exemplar,
+}
+
+/// Whether `text` is one series and nothing else.
+pub fn is_series(text: &[u8], syntax: Syntax) -> bool {
+    let mut cursor = Cursor::new(text);
+    read_series(&mut cursor, syntax, |_, _| {}).is_ok() && cursor.peek().is_none()
 }
 
 /// Reads a series and gives its labels to `each`, name and value as they stand; the metric's name comes as `__name__`.
@@ -125,7 +130,7 @@ fn value<'p>(cursor: &mut Cursor<'p>, syntax: Syntax) -> Result<&'p [u8], Fault>
 
 /// The labels that a text has, in its order. `le` and `quantile` are written as OpenMetrics does, where `kind` says what
 /// they are.
-pub(super) fn labels(text: &[u8], kind: MetricKind) -> Result<ExposedLabels<'_>, Fault> {
+pub fn labels(text: &[u8], kind: MetricKind) -> Result<ExposedLabels<'_>, Fault> {
     let number_label = match kind {
         MetricKind::Histogram => "le",
         MetricKind::Summary => "quantile",
@@ -174,7 +179,7 @@ pub(super) fn unescaped(text: &[u8], has_quotes: bool) -> Cow<'_, str> {
 }
 
 /// Writes `,name="value"`: a piece of what [`put_series`] takes.
-pub(super) fn put_label(out: &mut Vec<u8>, name: &str, value: &str) {
+pub fn put_label(out: &mut Vec<u8>, name: &str, value: &str) {
     out.push(b',');
     if is_legacy_name(name) {
         out.extend_from_slice(name.as_bytes());
@@ -187,7 +192,7 @@ pub(super) fn put_label(out: &mut Vec<u8>, name: &str, value: &str) {
 
 /// Writes a series as the text formats have it. The parts of its name are one name, and `labels` come from
 /// [`put_label`].
-pub(super) fn put_series(out: &mut Vec<u8>, name: [&str; 2], labels: [&[u8]; 2]) -> SeriesText {
+pub fn put_series(out: &mut Vec<u8>, name: [&str; 2], labels: [&[u8]; 2]) -> SeriesText {
     let start = out.len();
     let is_plain =
         name[0].bytes().next().is_some_and(is_name_start) && name[0].bytes().all(is_name_byte);

@@ -15,12 +15,11 @@ use model::TimestampMs;
 use super::lines::{Cursor, Fault, Lines};
 use super::number::number;
 use super::series::{Syntax, quoted_name, read_series, unescaped};
-use super::{Entry, MetadataEntry, MetadataText, MetricKind, SampleEntry, SeriesText};
-use crate::batch::ByteRange;
+use super::{ByteRange, PageEntry, MetadataEntry, MetadataText, MetricKind, SampleEntry, SeriesText};
 
 impl Lines<'_> {
     /// The next thing that a page in the text format says.
-    pub(super) fn text_entry(&mut self, made: &mut Vec<u8>) -> Result<Option<Entry>, Fault> {
+    pub fn text_entry(&mut self, made: &mut Vec<u8>) -> Result<Option<PageEntry>, Fault> {
         loop {
             self.cursor.skip_blanks();
             match self.cursor.peek() {
@@ -29,10 +28,10 @@ impl Lines<'_> {
                 Some(b'\n') => self.cursor.at += 1,
                 Some(b'#') => {
                     if let Some(metadata) = self.comment(made)? {
-                        return Ok(Some(Entry::Metadata(metadata)));
+                        return Ok(Some(PageEntry::Metadata(metadata)));
                     }
                 }
-                Some(_) => return self.text_sample().map(|sample| Some(Entry::Sample(sample))),
+                Some(_) => return self.text_sample().map(|sample| Some(PageEntry::Sample(sample))),
             }
         }
     }

@@ -13,15 +13,13 @@
 
 use std::mem::take;
 
+use exposition::{Fault, labels, number, put_label, put_series};
 use model::TimestampMs;
 use model::histogram::ClassicHistogram;
 use model::labels::METRIC_NAME;
 
-use super::lines::Fault;
-use super::number::number;
-use super::series::{labels, put_label, put_series};
 use super::{
-    Entry, HistogramEntry, MetadataText, MetricKind, PageReader, SampleEntry, SyntaxError,
+    PageEntry, HistogramEntry, MetadataText, MetricKind, PageReader, SampleEntry, SyntaxError,
 };
 use crate::batch::ByteRange;
 
@@ -40,7 +38,7 @@ pub(super) struct CustomBuckets {
     /// What they have said; `None` if they are not put together.
     histogram: Option<Collected>,
     /// What was read behind the last line; `Some(None)` is the end of the page.
-    waiting: Option<Option<Entry>>,
+    waiting: Option<Option<PageEntry>>,
 }
 
 /// The series of a histogram.
@@ -88,14 +86,14 @@ impl CustomBuckets {
         &mut self,
         reader: &mut PageReader<'_>,
         guesses: bool,
-    ) -> Result<Option<Entry>, SyntaxError> {
+    ) -> Result<Option<PageEntry>, SyntaxError> {
         loop {
             let entry = match self.waiting.take() {
                 Some(entry) => entry,
                 None => reader.read(guesses)?,
             };
             let line = match &entry {
-                Some(Entry::Sample(sample)) => self.line(reader, sample)?,
+                Some(PageEntry::Sample(sample)) => self.line(reader, sample)?,
                 _ => None,
             };
             let goes_on = line.as_ref().is_some_and(|(series, _)| *series == self.series);
@@ -104,18 +102,18 @@ impl CustomBuckets {
                 return Ok(Some(histogram));
             }
             match (&entry, line) {
-                (Some(Entry::Sample(sample)), Some((series, part))) => {
+                (Some(PageEntry::Sample(sample)), Some((series, part))) => {
                     let is_line = self.add(sample, series, part);
                     if is_line && !self.keeps_lines {
                         continue;
                     }
                 }
-                (Some(Entry::Histogram(native)), _) => {
+                (Some(PageEntry::Histogram(native)), _) => {
                     let text = reader.text(native.series);
                     let read = HistogramSeries::read(text, MetricKind::Histogram);
                     (self.series, _) = read.map_err(|fault| fault.within(text))?;
                 }
-                (Some(Entry::Metadata(metadata)), _) => {
+                (Some(PageEntry::Metadata(metadata)), _) => {
                     if let MetadataText::Kind(_) = metadata.what {
                         let family = reader.text(metadata.family);
                         self.family = String::from_utf8_lossy(family).into_owned();
@@ -176,11 +174,11 @@ impl CustomBuckets {
     }
 
     /// The histogram of the lines so far, if there are any and they add up.
-    fn finish(&mut self, made: &mut Vec<u8>) -> Option<Entry> {
+    fn finish(&mut self, made: &mut Vec<u8>) -> Option<PageEntry> {
         let series = take(&mut self.series);
         let collected = self.histogram.take().filter(|histogram| !histogram.is_broken)?;
         let value = collected.classic.convert().ok().filter(|value| value.validate().is_ok())?;
-        Some(Entry::Histogram(Box::new(HistogramEntry {
+        Some(PageEntry::Histogram(Box::new(HistogramEntry {
             series: put_series(made, [&series.name, ""], [&series.labels, &[]]),
             value,
             timestamp_ms: collected.timestamp_ms,

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use super::{Entry, Format, HistogramForms, MetadataText, MetricKind, PageReader, SeriesText};
+use super::{PageEntry, Format, HistogramForms, MetadataText, MetricKind, PageReader, SeriesText};
 
 /// Something that others would name or write in another way.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -96,14 +96,14 @@ fn families(page: &[u8]) -> Result<BTreeMap<String, Family>, String> {
     while let Some(entry) = reader.next(false).map_err(|error| error.to_string())? {
         let text = |text: SeriesText| String::from_utf8_lossy(reader.text(text)).into_owned();
         let sample = match entry {
-            Entry::Metadata(metadata) => {
+            PageEntry::Metadata(metadata) => {
                 let name = text(metadata.family);
                 families.entry(name.clone()).or_default().describe(&name, &metadata.what)?;
                 continue;
             }
-            Entry::Sample(sample) => sample,
+            PageEntry::Sample(sample) => sample,
             // The text format has none.
-            Entry::Histogram(_) => continue,
+            PageEntry::Histogram(_) => continue,
         };
         let labels =
             reader.labels(sample.series, sample.kind).map_err(|error| error.to_string())?;

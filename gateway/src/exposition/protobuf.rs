@@ -15,14 +15,12 @@ mod histogram;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use exposition::{Fault, check_unit, put_label, put_series};
 use model::TimestampMs;
 use model::histogram::OpenMetricsFloat;
 
-use super::lines::Fault;
-use super::openmetrics::check_unit;
-use super::series::{put_label, put_series};
 use super::{
-    Entry, HistogramEntry, HistogramForms, MetadataEntry, MetadataText, MetricKind, SampleEntry,
+    PageEntry, HistogramEntry, HistogramForms, MetadataEntry, MetadataText, MetricKind, SampleEntry,
     SeriesText,
 };
 use crate::batch::ByteRange;
@@ -126,19 +124,19 @@ impl<'p> Families<'p> {
     }
 
     /// The next thing that the page says.
-    pub(super) fn entry(&mut self, made: &mut Vec<u8>) -> Result<Option<Entry>, Fault> {
+    pub(super) fn entry(&mut self, made: &mut Vec<u8>) -> Result<Option<PageEntry>, Fault> {
         loop {
             if let Some(metadata) = self.family.metadata.pop_front() {
-                return Ok(Some(Entry::Metadata(metadata)));
+                return Ok(Some(PageEntry::Metadata(metadata)));
             }
             if let Some(mut native) = self.metric.native.take() {
                 let name = [self.family.name, ""];
                 native.series = self.texts.put(made, name, [&self.metric.labels, &[]])?;
-                return Ok(Some(Entry::Histogram(native)));
+                return Ok(Some(PageEntry::Histogram(native)));
             }
             if let Some(point) = self.metric.points.get(self.metric.told).copied() {
                 self.metric.told += 1;
-                return self.sample(point, made).map(|sample| Some(Entry::Sample(sample)));
+                return self.sample(point, made).map(|sample| Some(PageEntry::Sample(sample)));
             }
             if self.next_metric()? {
                 continue;

@@ -27,22 +27,22 @@ fn read(page: &[u8], format: Format, forms: HistogramForms) -> Result<String, Sy
 }
 
 /// One line: what the cache is asked for, then what is made of it.
-fn write(out: &mut String, reader: &PageReader<'_>, entry: &Entry) -> std::fmt::Result {
+fn write(out: &mut String, reader: &PageReader<'_>, entry: &PageEntry) -> std::fmt::Result {
     let text = |text| String::from_utf8_lossy(reader.text(text)).replace('\0', "\\0");
     match entry {
-        Entry::Sample(sample) => {
+        PageEntry::Sample(sample) => {
             let labels = labels(reader, sample.series, sample.kind);
             write!(out, "{} {labels} {}", text(sample.series), GoFloat(sample.value))?;
             write_times(out, sample.timestamp_ms, sample.start_ms)?;
             write_exemplars(out, reader, sample.exemplar.as_slice())
         }
-        Entry::Histogram(histogram) => {
+        PageEntry::Histogram(histogram) => {
             let labels = labels(reader, histogram.series, MetricKind::Histogram);
             write!(out, "{} {labels} {}", text(histogram.series), histogram.value.to_literal())?;
             write_times(out, histogram.timestamp_ms, histogram.start_ms)?;
             write_exemplars(out, reader, &histogram.exemplars)
         }
-        Entry::Metadata(metadata) => {
+        PageEntry::Metadata(metadata) => {
             let family = text(metadata.family);
             match metadata.what {
                 MetadataText::Kind(kind) => writeln!(out, "# {family} is {kind:?}"),

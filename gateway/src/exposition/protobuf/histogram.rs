@@ -11,10 +11,10 @@
 use std::sync::Arc;
 
 use model::histogram::ResetHint;
+use exposition::Fault;
 
 use super::{Metric, Part, Point, given, timestamp};
 use crate::batch::ByteRange;
-use crate::exposition::lines::Fault;
 use crate::exposition::{HistogramEntry, HistogramForms, MetricKind, SeriesText};
 use crate::remote_write::histogram::{Bounded, RawHistogram, sint32, span};
 use crate::remote_write::protobuf::MessageReader;

@@ -22,11 +22,11 @@ fn pieces() -> impl Strategy<Value = String> {
 }
 
 /// All entries, and whether each guessed text is a series.
-fn entries(page: &[u8], format: Format, guesses: bool) -> Result<(Vec<Entry>, bool), SyntaxError> {
+fn entries(page: &[u8], format: Format, guesses: bool) -> Result<(Vec<PageEntry>, bool), SyntaxError> {
     let mut reader = PageReader::new(page, format, HistogramForms::default());
     let (mut entries, mut are_series) = (Vec::new(), true);
     while let Some(mut entry) = reader.next(guesses)? {
-        if let Entry::Sample(sample) = &mut entry
+        if let PageEntry::Sample(sample) = &mut entry
             && sample.is_guessed
         {
             are_series &= reader.is_series(sample.series);
@@ -74,11 +74,11 @@ proptest! {
             while let Ok(Some(entry)) = reader.next(noise.len() % 2 == 0) {
                 entries += 1;
                 // Each of its texts can be read, or is refused.
-                write(&mut String::new(), &reader, &Entry::Metadata(MetadataEntry {
+                write(&mut String::new(), &reader, &PageEntry::Metadata(MetadataEntry {
                     family: match &entry {
-                        Entry::Sample(sample) => sample.series,
-                        Entry::Histogram(histogram) => histogram.series,
-                        Entry::Metadata(metadata) => metadata.family,
+                        PageEntry::Sample(sample) => sample.series,
+                        PageEntry::Histogram(histogram) => histogram.series,
+                        PageEntry::Metadata(metadata) => metadata.family,
                     },
                     what: MetadataText::Kind(MetricKind::Unknown),
                 })).expect("a string");

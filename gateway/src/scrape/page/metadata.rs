@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use model::metadata::{FAMILY_KINDS, FamilyMetadata};
 
-use crate::exposition::{Entry, Format, HistogramForms, MetadataText, MetricKind, PageReader};
+use crate::exposition::{PageEntry, Format, HistogramForms, MetadataText, MetricKind, PageReader};
 
 /// Type, help and unit of all families of a page, by name; up to the fault if it has one.
 pub(super) fn families(body: &[u8], format: Format) -> Vec<FamilyMetadata> {
     let mut families = BTreeMap::new();
     let mut reader = PageReader::new(body, format, HistogramForms::default());
     while let Ok(Some(entry)) = reader.next(true) {
-        if let Entry::Metadata(entry) = entry {
+        if let PageEntry::Metadata(entry) = entry {
             let text = |text| String::from_utf8_lossy(reader.text(text)).into_owned();
             let name = text(entry.family);
             let family = families.entry(name).or_insert_with_key(|name| FamilyMetadata {

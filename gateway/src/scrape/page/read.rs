@@ -11,7 +11,7 @@ use super::samples::{PageExemplar, RowSeries, SampleDetails, SampleRow, TargetSa
 use crate::batch::ByteRange;
 use crate::distribute::Distributor;
 use crate::exposition::{
-    Entry, Format, HistogramEntry, MetricKind, PageReader, SampleEntry, SeriesText, SyntaxError,
+    PageEntry, Format, HistogramEntry, MetricKind, PageReader, SampleEntry, SeriesText, SyntaxError,
 };
 use crate::series_cache::{Fingerprint, LabelHasher, SeriesLocation};
 
@@ -136,9 +136,9 @@ impl PageWalk<'_> {
         for _ in 0..ENTRIES_AT_ONCE {
             match reader.next(guesses)? {
                 None => return Ok(false),
-                Some(Entry::Sample(entry)) => self.push_sample(reader, &entry)?,
-                Some(Entry::Histogram(entry)) => self.push_histogram(reader, *entry)?,
-                Some(Entry::Metadata(_)) => {}
+                Some(PageEntry::Sample(entry)) => self.push_sample(reader, &entry)?,
+                Some(PageEntry::Histogram(entry)) => self.push_histogram(reader, *entry)?,
+                Some(PageEntry::Metadata(_)) => {}
             }
         }
         Ok(true)
