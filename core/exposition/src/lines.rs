@@ -46,6 +46,11 @@ impl<'p> Lines<'p> {
         self.cursor.rest()
     }
 
+    /// Skips `line` if it is next, and returns whether it was.
+    pub fn skip(&mut self, line: &[u8]) -> bool {
+        self.cursor.take(line)
+    }
+
     /// Reads the next line if it is exactly `series`, a value and a timestamp. Otherwise reads nothing. `series` must be the
     /// text of an earlier entry, so that it needs no parsing.
     #[inline]

@@ -1,0 +1,173 @@
+//! Exports samples as TSDB blocks or OpenMetrics, by remote read, one day at a time.
+//!
+//! Days are `[00:00, 24:00)` here, as Prometheus aligns its blocks. A block's ULID is derived from what was requested, and its
+//! directory appears only when it is complete, so a second run skips it.
+
+mod openmetrics;
+
+use std::io::{self, Write};
+use std::path::Path;
+
+use model::chunk::prometheus::encode_series;
+use model::{Day, Matcher, Tier, TimeRange, TimestampMs};
+use remote_read::RemoteSeries;
+use serde::Deserialize;
+use tsdb::{TsdbWriter, Ulid};
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::endpoint::HttpEndpoint;
+use crate::fetch::json;
+use crate::remote_read::{intersection, read_varve};
+use crate::source::SourceError;
+
+/// What an export reads.
+#[derive(Debug)]
+pub struct ExportPlan {
+    varve: HttpEndpoint,
+    selectors: Vec<Vec<Matcher>>,
+    range: TimeRange,
+    downsampled_until: Option<Day>,
+}
+
+/// What was exported, of one day or of all.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ExportCounts {
+    /// Samples written.
+    pub samples: u64,
+    /// Blocks written.
+    pub blocks: u64,
+    /// Blocks of an earlier run.
+    pub existing_blocks: u64,
+    /// Native histograms, which OpenMetrics cannot represent.
+    pub skipped_histograms: u64,
+    /// Stale markers, likewise.
+    pub skipped_stale_markers: u64,
+}
+
+#[derive(Deserialize)]
+struct Timeline {
+    tiers: Vec<TierSpans>,
+}
+
+#[derive(Deserialize)]
+struct TierSpans {
+    resolution: String,
+    spans: Vec<Span>,
+}
+
+/// Consecutive days, in Unix seconds.
+#[derive(Deserialize)]
+struct Span {
+    start: i64,
+    end: i64,
+}
+
+impl ExportPlan {
+    /// Finds the days of `range` that may have samples. No selectors means all series.
+    ///
+    /// # Errors
+    /// When Varve cannot be read.
+    pub fn new(varve: HttpEndpoint, selectors: Vec<Vec<Matcher>>, mut range: TimeRange) -> Result<Self, SourceError> {
+        let timeline: Timeline = json(&varve, "/api/v1/status/archive/timeline", &[])?;
+        let archived = timeline.tiers.iter().flat_map(|tier| &tier.spans);
+        let archived_ms = archived.map(|span| span.start * 1000).min().unwrap_or(range.end_ms);
+        range.start_ms = range.start_ms.max(0);
+        let first = first_day(&varve, TimeRange::new(range.start_ms, archived_ms.min(range.end_ms)))?;
+        range.start_ms = range.start_ms.max(bounds(first).start_ms);
+        let mut plan = Self { varve, selectors, range, downsampled_until: None };
+        plan.downsampled_until = plan.days().filter(|day| timeline.is_downsampled(*day)).last();
+        Ok(plan)
+    }
+
+    /// The days to export, the oldest first.
+    pub fn days(&self) -> impl Iterator<Item = Day> + use<> {
+        (day_of(self.range.start_ms).0..=day_of(self.range.end_ms).0).map(Day)
+    }
+
+    /// The newest day without raw samples. Only the first and last sample of each of its rollups can be exported.
+    #[must_use]
+    pub const fn downsampled_until(&self) -> Option<Day> {
+        self.downsampled_until
+    }
+
+    /// Writes a day as a block in `directory`, unless it exists or has no samples.
+    ///
+    /// # Errors
+    /// When Varve cannot be read, or the block cannot be written.
+    pub fn write_block(&self, day: Day, directory: &Path) -> Result<ExportCounts, SourceError> {
+        let range = intersection(self.range, bounds(day));
+        let selectors: Vec<Vec<String>> = self.selectors.iter().map(|it| it.iter().map(Matcher::to_string).collect()).collect();
+        let tenant = self.varve.headers.get("x-scope-orgid").and_then(|it| it.to_str().ok());
+        let request = serde_json::json!([self.varve.shown(""), tenant, selectors, range.start_ms]);
+        let ulid = Ulid::new(range.end_ms, xxh3_128(request.to_string().as_bytes()));
+        if directory.join(ulid.to_string()).join("meta.json").exists() {
+            return Ok(ExportCounts { existing_blocks: 1, ..ExportCounts::default() });
+        }
+        let failed = |error: io::Error| {
+            SourceError::Failed(format!("failed to write the block of {day}: {error}; fix that, and run the command again to resume"))
+        };
+        let mut writer = TsdbWriter::create(directory, ulid).map_err(failed)?;
+        read_varve(&self.varve, &self.selectors, range, &mut |RemoteSeries { labels, samples, .. }| {
+            let histograms: Vec<_> = samples.histogram_timestamps_ms.into_iter().zip(samples.histograms).collect();
+            writer.add(&labels, &encode_series(&samples.timestamps_ms, &samples.values, &histograms)).map_err(failed)
+        })?;
+        let samples = writer.finish().map_err(failed)?.map_or(0, |meta| meta.stats.num_samples);
+        Ok(ExportCounts { samples, blocks: u64::from(samples > 0), ..ExportCounts::default() })
+    }
+
+    /// Writes the lines of a day. The caller ends the output with `# EOF`.
+    ///
+    /// # Errors
+    /// When Varve cannot be read, or `out` fails. [`SourceError::Stopped`] if it is a closed pipe.
+    pub fn write_openmetrics(&self, day: Day, out: &mut dyn Write) -> Result<ExportCounts, SourceError> {
+        let mut counts = ExportCounts::default();
+        read_varve(&self.varve, &self.selectors, intersection(self.range, bounds(day)), &mut |series| {
+            counts += openmetrics::write_series(&series.labels, &series.samples, out).map_err(|error| match error.kind() {
+                io::ErrorKind::BrokenPipe => SourceError::Stopped,
+                _ => SourceError::Failed(format!("failed to write the samples of {day}: {error}")),
+            })?;
+            Ok(())
+        })?;
+        Ok(counts)
+    }
+}
+
+impl std::ops::AddAssign for ExportCounts {
+    fn add_assign(&mut self, other: Self) {
+        self.samples += other.samples;
+        self.blocks += other.blocks;
+        self.existing_blocks += other.existing_blocks;
+        self.skipped_histograms += other.skipped_histograms;
+        self.skipped_stale_markers += other.skipped_stale_markers;
+    }
+}
+
+impl Timeline {
+    fn is_downsampled(&self, day: Day) -> bool {
+        let start = bounds(day).start_ms / 1000;
+        let has_day = |tier: &&TierSpans| tier.spans.iter().any(|span| (span.start..span.end).contains(&start));
+        let mut tiers = self.tiers.iter().filter(has_day).peekable();
+        tiers.peek().is_some() && tiers.all(|tier| tier.resolution != Tier::Raw.name())
+    }
+}
+
+/// The first day of `range` with a series, or its last day. Nodes may have samples that are older than the archive.
+fn first_day(varve: &HttpEndpoint, range: TimeRange) -> Result<Day, SourceError> {
+    let (mut low, mut high) = (day_of(range.start_ms).0, day_of(range.end_ms).0);
+    while low < high {
+        let middle = low.midpoint(high);
+        let [start, end] = [Day(low).previous(), Day(middle)].map(|day| (day.end_ms() / 1000).to_string());
+        let form = [("start", start.as_str()), ("end", end.as_str()), ("limit", "1")];
+        let names: Vec<String> = json(varve, "/api/v1/labels", &form)?;
+        (low, high) = if names.is_empty() { (middle + 1, high) } else { (low, middle) };
+    }
+    Ok(Day(low))
+}
+
+const fn day_of(t: TimestampMs) -> Day {
+    Day::of(t.saturating_add(1))
+}
+
+const fn bounds(day: Day) -> TimeRange {
+    TimeRange::new(day.previous().end_ms(), day.end_ms() - 1)
+}

@@ -1,0 +1,1 @@
+//! Files in, samples or errors out.

@@ -1,0 +1,239 @@
+//! `--verify`: compares a day of the source with what Varve's query API returns.
+//!
+//! Raw samples are read back and compared bit by bit. Of rollups, the day's count and sum of each series are compared. Where
+//! Varve has samples of another origin, which an import keeps, the series is checked for gaps instead.
+//!
+//! Series are compared in batches. Their order keeps metrics and targets together, so a batch has a narrow selector.
+
+mod compare;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+
+use archive::raw::DaySamples;
+use model::labels::METRIC_NAME;
+use model::rollup::HistogramRollup;
+use model::{Day, Histogram, Labels, MatchOp, Matcher, Rollup, Tier, TimeRange};
+use serde::{Deserialize, Serialize};
+use tsdb::ChunkSamples;
+
+use self::compare::{GAP_MS, Outcome, Totals, compare_samples};
+use crate::endpoint::HttpEndpoint;
+use crate::fetch::{json, with_retries};
+use crate::remote_read::read_varve;
+use crate::source::SourceError;
+
+const BATCH_BYTES_MAX: usize = 32 << 20;
+const BATCH_SERIES_MAX: usize = 10_000;
+const BATCH_METRICS_MAX: usize = 100;
+
+/// Of the label values in a selector, apart from metric names.
+const SELECTOR_BYTES_MAX: usize = 32 << 10;
+
+const EXAMPLES_MAX: usize = 5;
+
+/// Verifies one day.
+#[derive(Debug)]
+pub struct DayVerifier {
+    varve: HttpEndpoint,
+    day: Day,
+    stored: Tier,
+    fills_gaps: bool,
+    raw: Vec<(Labels, ChunkSamples)>,
+    totals: Vec<(Labels, Totals)>,
+    metrics: BTreeSet<String>,
+    bytes: usize,
+    result: VerifiedDay,
+}
+
+/// The result for one day.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct VerifiedDay {
+    /// Series of the source.
+    pub series: u64,
+    /// Samples of the source.
+    pub samples: u64,
+    /// Series without gaps, in which Varve's own samples take the place of some of the source's.
+    pub overlapping_series: u64,
+    /// Series with missing or different samples.
+    pub differing_series: u64,
+    /// The first differences.
+    pub examples: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct Vector {
+    result: Vec<Element>,
+}
+
+#[derive(Deserialize)]
+struct Element {
+    metric: BTreeMap<String, String>,
+    value: Option<(f64, String)>,
+    histogram: Option<(f64, HistogramSum)>,
+}
+
+#[derive(Deserialize)]
+struct HistogramSum {
+    sum: String,
+}
+
+impl DayVerifier {
+    /// For a day whose finest tier is `stored`. With `fills_gaps`, a sample may be missing where Varve has no gap.
+    #[must_use]
+    pub fn new(varve: &HttpEndpoint, day: Day, stored: Tier, fills_gaps: bool) -> Self {
+        Self {
+            varve: varve.clone(), day, fills_gaps,
+            stored,
+            raw: Vec::new(), totals: Vec::new(), metrics: BTreeSet::new(), bytes: 0, result: VerifiedDay::default(),
+        }
+    }
+
+    /// Adds a series of a day that is stored raw.
+    ///
+    /// # Errors
+    /// When Varve cannot be read, as for all methods.
+    pub fn samples(&mut self, labels: &Labels, floats: DaySamples<'_, f64>, histograms: DaySamples<'_, Arc<Histogram>>) -> Result<(), SourceError> {
+        let buckets = histograms.values.iter().map(|it| it.positive.counts.len() + it.negative.counts.len());
+        let histogram_bytes: usize = buckets.map(|n| size_of::<Histogram>() + n * size_of::<f64>()).sum();
+        let count = floats.values.len() + histograms.values.len();
+        self.begin(labels, count as u64, 2 * size_of_val(floats.values) + histogram_bytes)?;
+        let samples = ChunkSamples {
+            timestamps_ms: floats.timestamps_ms.to_vec(),
+            values: floats.values.to_vec(),
+            histogram_timestamps_ms: histograms.timestamps_ms.to_vec(),
+            histograms: histograms.values.iter().map(|it| Histogram::clone(it)).collect(),
+            ..ChunkSamples::default()
+        };
+        self.raw.push((labels.clone(), samples));
+        Ok(())
+    }
+
+    /// Adds a series of a downsampled day, at the stored resolution.
+    pub fn rollups(&mut self, labels: &Labels, floats: DaySamples<'_, Rollup>, histograms: DaySamples<'_, HistogramRollup>) -> Result<(), SourceError> {
+        let totals = Totals::new(floats.values, histograms.values);
+        self.begin(labels, totals.count, size_of_val(&totals.windows[..]))?;
+        self.totals.push((labels.clone(), totals));
+        Ok(())
+    }
+
+    /// Compares the remaining series.
+    pub fn finish(mut self) -> Result<VerifiedDay, SourceError> {
+        self.flush()?;
+        Ok(self.result)
+    }
+
+    fn begin(&mut self, labels: &Labels, samples: u64, bytes: usize) -> Result<(), SourceError> {
+        let metrics = self.metrics.len() + usize::from(!self.metrics.contains(labels.metric_name()));
+        let series = self.raw.len() + self.totals.len();
+        // A query over rollups drops the metric name, so it can select only one.
+        let metrics_max = if self.stored == Tier::Raw { BATCH_METRICS_MAX } else { 1 };
+        if metrics > metrics_max || series >= BATCH_SERIES_MAX || self.bytes >= BATCH_BYTES_MAX {
+            self.flush()?;
+        }
+        self.metrics.insert(labels.metric_name().to_owned());
+        self.bytes += bytes + labels.encoded().len();
+        self.result.series += 1;
+        self.result.samples += samples;
+        Ok(())
+    }
+
+    fn flush(&mut self) -> Result<(), SourceError> {
+        let (raw, mut totals) = (std::mem::take(&mut self.raw), std::mem::take(&mut self.totals));
+        (self.metrics, self.bytes) = (BTreeSet::new(), 0);
+        for ((labels, source), stored) in raw.iter().zip(self.read(&raw)?) {
+            self.record(labels, compare_samples(source, &stored, self.fills_gaps));
+        }
+        let Some(resolution_ms) = self.stored.resolution_ms().filter(|_| !totals.is_empty()) else { return Ok(()) };
+        let matchers = selector(&totals)?;
+        let (counts, sums) = (self.query("count_over_time", &matchers)?, self.query("sum_over_time", &matchers)?);
+        let difference = |labels: &Labels, source: &Totals| {
+            let labels = labels.retain(|name| name != METRIC_NAME);
+            source.difference(counts.get(&labels).copied().unwrap_or(0.0), sums.get(&labels).copied())
+        };
+        totals.retain(|(labels, source)| difference(labels, source).is_some());
+        for ((labels, source), stored) in totals.iter().zip(self.read(&totals)?) {
+            let outcome = match difference(labels, source) {
+                Some(text) if !source.is_covered_by_others(&stored, self.day, resolution_ms) => Outcome::Different(text),
+                _ => Outcome::Overlapping,
+            };
+            self.record(labels, outcome);
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, labels: &Labels, outcome: Outcome) {
+        match outcome {
+            Outcome::Equal => {}
+            Outcome::Overlapping => self.result.overlapping_series += 1,
+            Outcome::Different(text) => {
+                self.result.differing_series += 1;
+                if self.result.examples.len() < EXAMPLES_MAX {
+                    self.result.examples.push(format!("{labels}: {text}"));
+                }
+            }
+        }
+    }
+
+    /// Varve's samples of each series, with those of adjacent days that can close a gap.
+    fn read<T>(&self, batch: &[(Labels, T)]) -> Result<Vec<ChunkSamples>, SourceError> {
+        let mut stored = vec![ChunkSamples::default(); batch.len()];
+        if batch.is_empty() {
+            return Ok(stored);
+        }
+        let indexes: HashMap<&Labels, usize> = batch.iter().map(|(labels, _)| labels).zip(0..).collect();
+        let range = TimeRange::new(self.day.previous().end_ms() - GAP_MS, self.day.end_ms() + GAP_MS);
+        read_varve(&self.varve, &[selector(batch)?], range, &mut |series| {
+            if let Some(index) = indexes.get(&series.labels) {
+                let (all, part) = (&mut stored[*index], series.samples);
+                all.timestamps_ms.extend(part.timestamps_ms);
+                all.values.extend(part.values);
+                all.histogram_timestamps_ms.extend(part.histogram_timestamps_ms);
+                all.histograms.extend(part.histograms);
+            }
+            Ok(())
+        })?;
+        Ok(stored)
+    }
+
+    /// `function` over the day, by labels without the metric name. For a histogram, its sum.
+    fn query(&self, function: &str, matchers: &[Matcher]) -> Result<HashMap<Labels, f64>, SourceError> {
+        let matchers: Vec<String> = matchers.iter().map(Matcher::to_string).collect();
+        let query = format!("{function}({{{}}}[1d])", matchers.join(","));
+        let time = (self.day.end_ms() / 1000).to_string();
+        let form = [("query", query.as_str()), ("time", time.as_str()), ("resolution_mode", "strict")];
+        let vector: Vector = with_retries(&self.varve, || json(&self.varve, "/api/v1/query", &form))?;
+        let values = vector.result.into_iter().filter_map(|Element { metric, value, histogram }| {
+            let text = value.map(|(_, text)| text).or(histogram.map(|(_, it)| it.sum))?;
+            Some((Labels::from_pairs(metric), text.parse::<f64>().ok()?))
+        });
+        Ok(values.collect())
+    }
+}
+
+/// Matches all series of a batch, and few others.
+fn selector<T>(batch: &[(Labels, T)]) -> Result<Vec<Matcher>, SourceError> {
+    let (mut matchers, mut bytes_left) = (Vec::new(), SELECTOR_BYTES_MAX);
+    for (name, first) in &batch[0].0 {
+        let values: BTreeSet<&str> = batch.iter().map(|(labels, _)| labels.get(name).unwrap_or_default()).collect();
+        let matcher = match values.len() {
+            1 => Ok(Matcher::equal(name, first)),
+            _ => {
+                let values: Vec<String> = values.into_iter().map(regex::escape).collect();
+                let expression = values.join("|");
+                if name != METRIC_NAME && expression.len() > bytes_left {
+                    continue;
+                }
+                bytes_left = bytes_left.saturating_sub(expression.len());
+                Matcher::new(name, MatchOp::Regex, &expression)
+            }
+        };
+        match matcher {
+            Ok(matcher) => matchers.push(matcher),
+            Err(error) if name == METRIC_NAME => return Err(SourceError::Failed(error.to_string())),
+            // Other labels only narrow the selection.
+            Err(_) => {}
+        }
+    }
+    Ok(matchers)
+}
