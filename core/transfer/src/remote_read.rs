@@ -181,3 +181,6 @@ fn or_all(selectors: &[Vec<Matcher>]) -> Vec<Vec<Matcher>> {
 pub(crate) fn intersection(a: TimeRange, b: TimeRange) -> TimeRange {
     TimeRange::new(a.start_ms.max(b.start_ms), a.end_ms.min(b.end_ms))
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,1 +1,152 @@
 //! Files in, samples or errors out.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::sync::Arc;
+
+use archive::raw::DaySamples;
+use expect_test::expect;
+use model::sample::is_stale;
+use model::{Histogram, Rollup};
+use proptest::prelude::{any, prop, prop_assert_eq, proptest};
+
+use super::FileFormat::{OpenMetrics, Text, VmJson};
+use super::*;
+
+const T0_MS: i64 = 1_700_000_000_000;
+
+#[derive(Default)]
+struct Collected {
+    current: String,
+    series: BTreeMap<String, String>,
+}
+
+impl SeriesSink for Collected {
+    fn series(&mut self, labels: &Labels) -> Result<bool, SourceError> {
+        self.current = labels.to_string();
+        Ok(true)
+    }
+
+    fn floats(&mut self, samples: DaySamples<'_, f64>) -> Result<(), SourceError> {
+        for (t, value) in samples.timestamps_ms.iter().zip(samples.values) {
+            let value = if is_stale(*value) { "stale".into() } else { format!("{value:?}") };
+            *self.series.entry(self.current.clone()).or_default() += &format!(" {}={value}", t - T0_MS);
+        }
+        Ok(())
+    }
+
+    fn histograms(&mut self, _: DaySamples<'_, Arc<Histogram>>) -> Result<(), SourceError> {
+        panic!("text has no histograms")
+    }
+
+    fn rollups(&mut self, _: DaySamples<'_, Rollup>) -> Result<(), SourceError> {
+        panic!("text has no rollups")
+    }
+
+    fn skipped(&mut self, what: &'static str, count: u64, _: &str) {
+        *self.series.entry(what.into()).or_default() += &format!(" {count}");
+    }
+}
+
+fn read(format: FileFormat, file: &[u8], read_bytes: usize) -> String {
+    let mut sink = Collected::default();
+    match Input::open("f", Box::new(file), read_bytes).and_then(|input| format.read(input, &mut sink)) {
+        Ok(()) => sink.series.iter().map(|(labels, samples)| format!("{labels}{samples}\n")).collect(),
+        Err(error) => format!("{error}\n"),
+    }
+}
+
+fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(vec![], flate2::Compression::fast());
+    encoder.write_all(bytes).unwrap();
+    encoder.finish().unwrap()
+}
+
+/// The result, which must not depend on compression, line ends or page size.
+fn read_all_ways(format: FileFormat, file: &str) -> String {
+    let expected = read(format, file.as_bytes(), 4096);
+    let windows = format!("\u{feff}{}", file.replace('\n', "\r\n")).into_bytes();
+    let members = windows.chunks(50).flat_map(gzip).collect();
+    for variant in [file.trim_end().as_bytes().to_vec(), windows, members] {
+        for read_bytes in [1, 7, 4096] {
+            assert_eq!(read(format, &variant, read_bytes), expected, "{file:?} by {read_bytes}");
+        }
+    }
+    expected
+}
+
+#[test]
+fn openmetrics_may_be_interleaved_and_concatenated() {
+    let file = r#"# TYPE a histogram
+a_bucket{le="1"} 1 1700000000
+{"b.c",d="\"\n",e=""} NaN 1700000000.001
+a_bucket{le="1"} 2 1700000015.5 # {id="7"} 1
+# EOF
+
+{"b.c",d="\"\n",e=""} -Inf 1.7000001e9
+# EOF
+"#;
+    expect![[""]].assert_eq(&read_all_ways(OpenMetrics, file));
+}
+
+#[test]
+fn text_may_have_comments_blanks_and_line_feeds_in_values() {
+    let file = "# a comment\na 1 1700000000000\na 2 1700000000001\n\n a\t3  1700000000002 \na {b=\"x\ny\"} 4 1700000000003\n";
+    expect![[""]].assert_eq(&read_all_ways(Text, file));
+}
+
+#[test]
+fn json_has_the_special_values_of_old_and_new_versions() {
+    let file = r#"{"metric":{"__name__":"a","b":"\u00e4]"},"values":[0.30000000000000004,null,"-Infinity"],"timestamps":[1700000000000,1700000000001,1700000000002]}
+
+{ "timestamps": [1700000000000, 1700000000001], "other": 1, "values": [ NaN, +Inf ], "metric": {"__name__": "c"} }
+"#;
+    expect![[""]].assert_eq(&read_all_ways(VmJson, file));
+}
+
+#[test]
+fn errors_name_the_line() {
+    let cases = [
+        (OpenMetrics, "a 1 1700000000\n"),
+        (OpenMetrics, "a 1 1700000000\n# EOF\na 1 1700000001\n"),
+        (OpenMetrics, "a 1 1700000000\na 1\n# EOF\n"),
+        (OpenMetrics, "a 1 1700000000\na 1 1700000000000\n# EOF\n"),
+        (OpenMetrics, "a 1 1700000000\n# TYPE b fast\n# EOF\n"),
+        (Text, "\n# b\na 1 1700000000\n"),
+        (Text, "a 1 1700000000000\na 1,5 1700000000001\n"),
+        (Text, "# b\na{b=\"1\",b=\"2\"} 1 1700000000000\n"),
+        (Text, "a 1 1700000000000\n\0\0\na 1 1700000000001\n"),
+        (VmJson, "\n[\n"),
+        (VmJson, r#"{"metric":{"a":1}}"#),
+        (VmJson, r#"{"metric":{},"values":[1,x]}"#),
+        (VmJson, r#"{"metric":{},"values":[1,2"#),
+        (VmJson, r#"{"metric":{},"values":[1],"timestamps":[]}"#),
+        (VmJson, r#"{"metric":{},"values":[1],"timestamps":[1700000000]}"#),
+    ];
+    expect![[""]].assert_eq(&cases.map(|(format, file)| read_all_ways(format, file)).concat());
+    assert!(read(Text, b"\xff\xfea\0", 9).contains("UTF-16"));
+}
+
+#[test]
+fn truncated_gzip_is_an_error() {
+    let file = gzip(b"a 1 1700000000000\n");
+    for end in 2..file.len() {
+        assert!(read(Text, &file[..end], 9).contains("truncated or corrupt"), "{end}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn all_formats_give_the_same_samples(lines in prop::collection::vec((1..4_usize, 0..100_000_000_000_i64, any::<f64>()), 0..20)) {
+        let [mut openmetrics, mut text, mut json] = [(); 3].map(|()| String::new());
+        for (series, t, value) in lines {
+            let (name, t) = ("a".repeat(series), T0_MS + t);
+            openmetrics += &format!("{name} {value:e} {}.{:03}\n", t / 1000, t % 1000);
+            text += &format!("{name} {value:?} {t}\n");
+            json += &format!("{{\"metric\":{{\"__name__\":\"{name}\"}},\"values\":[{value:?}],\"timestamps\":[{t}]}}\n");
+        }
+        let expected = read(VmJson, json.as_bytes(), 64);
+        prop_assert_eq!(&read(Text, text.as_bytes(), 64), &expected);
+        prop_assert_eq!(&read(OpenMetrics, (openmetrics + "# EOF").as_bytes(), 64), &expected);
+    }
+}

@@ -169,3 +169,50 @@ impl Totals {
             && self.windows.iter().all(is_covered)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR_MS: i64 = 3_600_000;
+
+    fn at(timestamps_ms: impl IntoIterator<Item = i64>) -> ChunkSamples {
+        let timestamps_ms: Vec<i64> = timestamps_ms.into_iter().collect();
+        ChunkSamples { values: vec![1.0; timestamps_ms.len()], timestamps_ms, ..ChunkSamples::default() }
+    }
+
+    fn minutes(minutes: impl Iterator<Item = i64>, offset_ms: i64) -> ChunkSamples {
+        at(minutes.map(|minute| minute * 60_000 + offset_ms))
+    }
+
+    #[test]
+    fn gaps_and_changed_values_are_differences_but_another_replica_is_not() {
+        let source = minutes(1..31, 0);
+        let different = |text: &str| Outcome::Different(text.into());
+        let mut changed = source.clone();
+        changed.values[1] = 2.0;
+        for (stored, fills_gaps, expected) in [
+            (minutes(0..40, 0), false, Outcome::Equal),
+            (minutes(0..40, 7_000), true, Outcome::Overlapping),
+            (minutes(0..40, 7_000), false, different("30 of 30 samples are missing, the first at 1970-01-01T00:01:00Z")),
+            (minutes((0..10).chain(20..40), 0), true, different("10 of 30 samples are missing, the first at 1970-01-01T00:10:00Z")),
+            (changed, true, different("at 1970-01-01T00:02:00Z, Varve has 2 and the source 1")),
+        ] {
+            assert_eq!(compare_samples(&source, &stored, fills_gaps), expected);
+        }
+    }
+
+    #[test]
+    fn only_samples_of_another_origin_explain_different_totals() {
+        let mut totals = Totals::new(&[], &[]);
+        totals.add(60, Some(6.0), [10, HOUR_MS - 10]);
+        totals.add(60, Some(4.0), [HOUR_MS + 10, 2 * HOUR_MS - 10]);
+        assert_eq!(totals.difference(120.0, Some(10.0 + 1e-12)), None);
+        assert_eq!(totals.difference(240.0, Some(10.0)).unwrap(), "Varve has 240 samples and the source 120");
+        assert_eq!(totals.difference(120.0, Some(11.0)).unwrap(), "the sum is 11 in Varve and 10 in the source");
+        let is_explained = |stored_ms: Vec<i64>| totals.is_covered_by_others(&at(stored_ms), Day(0), HOUR_MS);
+        assert!(is_explained(vec![20, HOUR_MS + 20]));
+        assert!(!is_explained(vec![20, HOUR_MS - 20]), "an hour is missing");
+        assert!(!is_explained(totals.windows.concat()), "these are the source's samples");
+    }
+}

@@ -1,0 +1,144 @@
+//! Imports from files, Prometheus and VictoriaMetrics, and exports. Prometheus and `promtool` judge the results.
+
+use std::fmt::Write;
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use super::program::{TIMEOUT, await_ok};
+use super::varve::{Varve, await_for, free_address, program, this_second_ms};
+use super::{HISTOGRAMS, NUMBERS, Reader, compare, series, write};
+
+const DAY_MS: i64 = 86_400_000;
+
+/// A node whose external label must not appear in any export.
+fn start_node(directory: &Path) -> Varve {
+    let file = directory.join("varve.yml");
+    fs::write(&file, "global: {external_labels: {node: varve}}").expect("it is writable");
+    let mut node = Varve::new(directory)
+        .with_variable("VARVE_CONFIG_FILE", &file.display().to_string())
+        .with_variable("VARVE_WEB_ENABLE_ADMIN_API", "true");
+    node.start();
+    node
+}
+
+/// Runs a script in the node's directory, and returns its output.
+fn shell(node: &Varve, code: i32, script: &str) -> String {
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", &format!("exec 2>&1; varve() {{ \"$0\" \"$@\"; }}; {script}")]).arg(program());
+    let output = shell.env("VARVE_URL", node.url()).current_dir(&node.folder).output().expect("sh runs");
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{script}: {text}");
+    text
+}
+
+fn dump(node: &Varve, blocks: &str) -> String {
+    shell(node, 0, &format!("mkdir -p {blocks}/wal; promtool tsdb dump {blocks}"))
+}
+
+/// The samples of an OpenMetrics file, as `promtool` reads it.
+fn dump_file(node: &Varve, file: &str) -> String {
+    shell(node, 0, &format!("promtool tsdb create-blocks-from openmetrics {file} {file}.blocks"));
+    dump(node, &format!("{file}.blocks"))
+}
+
+/// Writes 120 scrapes of three series around a midnight as `in.om` and `in.txt`.
+fn write_files(node: &Varve, days_ago: i64) {
+    let midnight_ms = (this_second_ms() / DAY_MS - days_ago) * DAY_MS;
+    let (mut openmetrics, mut text) = (String::new(), String::new());
+    for scrape in -60..60 {
+        let t = midnight_ms + scrape * 30_000 + scrape % 7;
+        let values = [(scrape + 60) as f64, scrape as f64 / 4.0, if scrape == 5 { f64::INFINITY } else { 1.0 }];
+        for (series, value) in [r#"a_total{job="x"}"#, r#"a_total{job="y.\"\\\nä"}"#, "b"].iter().zip(values) {
+            writeln!(openmetrics, "{series} {value} {}.{:03}", t / 1000, t % 1000).expect("it is a string");
+            writeln!(text, "{series} {value} {t}").expect("it is a string");
+        }
+    }
+    fs::write(node.folder.join("in.om"), openmetrics + "# EOF\n").expect("it is writable");
+    fs::write(node.folder.join("in.txt"), text).expect("it is writable");
+}
+
+#[test]
+fn an_imported_file_is_exported_with_the_samples_that_promtool_reads_in_it() {
+    let directory = tempfile::tempdir().expect("there is room");
+    let node = start_node(directory.path());
+    write_files(&node, 3);
+    let expected = dump_file(&node, "in.om");
+    assert_eq!(expected.lines().count(), 360);
+    shell(&node, 0, "gzip < in.om | varve import openmetrics - -y --verify");
+
+    let export = format!("varve export blocks out --end {}", this_second_ms() / 1000);
+    assert!(shell(&node, 0, &export).ends_with("exported 360 samples; new blocks: 2\n"));
+    let resumed = shell(&node, 0, &format!("set -- out/*; mv $2 $2.tmp-for-creation; {export}"));
+    assert!(resumed.ends_with("180 samples; new blocks: 1; blocks from an earlier run: 1\n"), "{resumed}");
+    assert_eq!(dump(&node, "out"), expected);
+
+    let both = "varve export openmetrics out.om.gz --match '{__name__=~\".+\",job!=\"x\"}' --match a_total";
+    assert!(shell(&node, 0, both).ends_with("exported 360 samples\n"));
+    assert!(shell(&node, 1, both).contains("the file exists"));
+    shell(&node, 0, "gunzip out.om.gz");
+    assert_eq!(dump_file(&node, "out.om"), expected);
+
+    let changed = shell(&node, 1, "sed '3s/b 1/b 2/' in.txt | varve import text - -y --verify");
+    assert!(changed.contains("Varve has 1 and the source 2"), "{changed}");
+    assert!(shell(&node, 1, "varve import text in.om -y").contains("in.om, line 1, column"));
+}
+
+#[test]
+fn downsampled_days_are_verified_by_their_totals_and_exported_with_a_warning() {
+    let directory = tempfile::tempdir().expect("there is room");
+    let node = start_node(directory.path());
+    write_files(&node, 100);
+    // Retention counts from the newest day.
+    let recent = format!("echo 'c 1 {}' >> in.txt", this_second_ms() - 3 * DAY_MS);
+    shell(&node, 0, &format!("{recent}; varve import text in.txt -y --verify"));
+    let changed = shell(&node, 1, "sed '3s/b 1/b 2/' in.txt | varve import text - -y --verify");
+    assert!(changed.contains("the sum is 61 in Varve and 62 in the source"), "{changed}");
+    let exported = shell(&node, 0, "varve export openmetrics --match b");
+    assert!(exported.contains("are downsampled") && exported.ends_with("exported 4 samples\n"), "{exported}");
+}
+
+#[test]
+fn histograms_and_stale_markers_go_to_prometheus_as_blocks_and_return_by_remote_read() {
+    let directories = [(); 2].map(|()| tempfile::tempdir().expect("there is room"));
+    let [first, second] = directories.each_ref().map(|it| start_node(it.path()));
+    let end_ms = this_second_ms() - 10_000;
+    write(&first, series(end_ms));
+    let text = shell(&first, 0, "varve export openmetrics out.om");
+    assert!(text.ends_with("799 samples; skipped native histograms: 1200; skipped stale markers: 1\n"), "{text}");
+    shell(&first, 0, "varve export blocks prometheus");
+    let prometheus = Reader::start(&first.folder, "");
+    let (address, start) = (&prometheus.address, (end_ms - DAY_MS / 12) / 1000);
+    let import = format!("varve import remote-read -y --verify --start {start} http://{address}/api/v1");
+    assert!(shell(&second, 1, &import).contains("check the URL"));
+    shell(&second, 0, &format!("{import}/read"));
+    for selection in HISTOGRAMS.into_iter().chain([NUMBERS]) {
+        compare(&first.client(), &prometheus.client(), selection, end_ms);
+        compare(&second.client(), &prometheus.client(), selection, end_ms);
+    }
+}
+
+#[test]
+fn an_export_of_victoria_metrics_is_imported() {
+    let directory = tempfile::tempdir().expect("there is room");
+    let node = start_node(directory.path());
+    write_files(&node, 3);
+    let address = free_address();
+    let child = Command::new("victoria-metrics")
+        .args([format!("-httpListenAddr={address}"), format!("-storageDataPath={}/vm", node.folder.display())])
+        .stderr(Stdio::null())
+        .spawn();
+    let peer = Reader { address, child: child.expect("the package victoria-metrics is installed") };
+    await_ok(&peer.client(), "/health");
+    let text = fs::read(node.folder.join("in.txt")).expect("it was written");
+    ureq::post(format!("http://{}/api/v1/import/prometheus", peer.address)).send(&text[..]).expect("it is stored");
+    let json = await_for("all samples", TIMEOUT, || {
+        peer.client().get("/internal/force_flush", &[]).ok()?;
+        let form = [("match[]", "{__name__!=\"\"}"), ("max_rows_per_line", "40")];
+        let (_, json) = peer.client().get("/api/v1/export", &form).ok()?;
+        (json.lines().count() == 9).then_some(json)
+    });
+    fs::write(node.folder.join("in.jsonl"), json.expect("an export")).expect("it is writable");
+    shell(&node, 0, "varve import vm-json in.jsonl -y --verify; varve export blocks out");
+    assert_eq!(dump(&node, "out"), dump_file(&node, "in.om"));
+}
