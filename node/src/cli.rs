@@ -11,7 +11,7 @@ use clap_complete::Shell;
 use crate::config::Config;
 use crate::config::prometheus::without_negations;
 use crate::{
-    archive, check, cluster, demo, dev, hash_password, import, promql, recover, routes, rules, run,
+    archive, check, cluster, demo, dev, export, hash_password, import, promql, recover, routes, rules, run,
     test, version,
 };
 
@@ -63,6 +63,10 @@ enum Command {
     /// Import history into a running node or cluster. Run it again to resume.
     #[command(subcommand)]
     Import(Box<import::Import>),
+
+    /// Export samples as Prometheus blocks or OpenMetrics.
+    #[command(subcommand)]
+    Export(export::Export),
 
     /// PromQL tools. Does not require a running node.
     #[command(subcommand)]
@@ -148,6 +152,7 @@ impl Cli {
             Command::Cluster(cluster) => cluster.run(),
             Command::Archive(archive) => archive.run(),
             Command::Import(import) => import.run(),
+            Command::Export(export) => export.run(),
             Command::Promql(promql) => promql.run(),
             Command::Routes(routes) => routes.run(),
             Command::HashPassword(hash_password) => hash_password.run(),

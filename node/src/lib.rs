@@ -20,6 +20,7 @@ mod cluster;
 mod config;
 mod demo;
 mod dev;
+mod export;
 mod hash_password;
 mod import;
 mod pages;

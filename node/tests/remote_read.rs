@@ -6,12 +6,14 @@
 //!  /federate            ◀── scrape ───── Prometheus
 //! ```
 //!
-//! Needs the package `prometheus`; a machine without it fails.
+//! Needs the packages `prometheus` and `victoria-metrics`; a machine without them fails.
 
 #[path = "remote_read/block.rs"]
 mod block;
 #[path = "prometheus/program.rs"]
 mod program;
+#[path = "remote_read/transfers.rs"]
+mod transfers;
 #[path = "cluster/varve.rs"]
 mod varve;
 

@@ -198,7 +198,10 @@ impl DayVerifier {
 
     /// `function` over the day, by labels without the metric name. For a histogram, its sum.
     fn query(&self, function: &str, matchers: &[Matcher]) -> Result<HashMap<Labels, f64>, SourceError> {
-        let matchers: Vec<String> = matchers.iter().map(Matcher::to_string).collect();
+        // PromQL has all escapes that JSON writes.
+        let quoted = |text: &str| serde_json::Value::from(text).to_string();
+        let text = |it: &Matcher| quoted(it.name()) + it.op().symbol() + &quoted(it.value());
+        let matchers: Vec<String> = matchers.iter().map(text).collect();
         let query = format!("{function}({{{}}}[1d])", matchers.join(","));
         let time = (self.day.end_ms() / 1000).to_string();
         let form = [("query", query.as_str()), ("time", time.as_str()), ("resolution_mode", "strict")];
