@@ -12,7 +12,7 @@ use model::{PartitionId, SeriesRef, SlotMap, TenantId};
 use crate::batch::{Batch, BatchSource};
 use crate::distribute::WriteOutcome;
 use crate::distribute::sharder::{PartitionBuffers, Sharder};
-use crate::exposition::{PageEntry, Format, HistogramForms, PageReader};
+use crate::exposition::{Format, HistogramForms, PageEntry, PageReader};
 use crate::labels::LabelLimits;
 use crate::rejections::Rejections;
 use crate::remote_write::recent_metadata::RecentMetadata;

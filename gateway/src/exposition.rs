@@ -15,7 +15,10 @@ mod format;
 pub(crate) mod lint;
 mod protobuf;
 
-pub(crate) use exposition::{ExposedLabels, HistogramEntry, MetadataEntry, MetadataText, MetricKind, PageEntry, SampleEntry, SeriesText, SyntaxError};
+pub(crate) use exposition::{
+    ExposedLabels, HistogramEntry, MetadataEntry, MetadataText, MetricKind, PageEntry, SampleEntry,
+    SeriesText, SyntaxError,
+};
 use exposition::{Lines, Syntax};
 use model::TimestampMs;
 
@@ -145,7 +148,8 @@ impl<'p> PageReader<'p> {
             Rest::Protobuf(_) => protobuf::read_exemplar(text),
             Rest::Text(_) | Rest::OpenMetrics(_) => {
                 let mut exemplar = SentExemplar::default();
-                let read = exposition::exemplar(text, |name, value| exemplar.push_label((name, value)));
+                let read =
+                    exposition::exemplar(text, |name, value| exemplar.push_label((name, value)));
                 read.map(|(value, own_ms)| {
                     exemplar.value = value;
                     (exemplar, own_ms)

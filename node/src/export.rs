@@ -63,21 +63,26 @@ type Matchers = Vec<Matcher>;
 impl Export {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         let (Self::Blocks { selection, .. } | Self::Openmetrics { selection, .. }) = &self;
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.context("failed to start the async runtime")?;
         let plan = selection.plan(runtime.handle())?;
         if let Some(day) = plan.downsampled_until() {
-            report(&format!("warning: days up to {day} are downsampled; only the first and last sample of each rollup are exported"));
+            report(&format!(
+                "warning: days up to {day} are downsampled; only the first and last sample of each rollup are exported"
+            ));
         }
         let exported = match &self {
             Self::Blocks { directory, .. } => {
-                fs::create_dir_all(directory).with_context(|| format!("failed to create {}", directory.display()))?;
+                fs::create_dir_all(directory)
+                    .with_context(|| format!("failed to create {}", directory.display()))?;
                 each_day(&plan, |day| plan.write_block(day, directory))
             }
-            Self::Openmetrics { file, .. } if file.as_os_str() == "-" => write_text(&plan, io::stdout().lock()),
-            Self::Openmetrics { file, .. } => {
-                write_file(&plan, file).with_context(|| format!("failed to export to {}", file.display()))
+            Self::Openmetrics { file, .. } if file.as_os_str() == "-" => {
+                write_text(&plan, io::stdout().lock())
             }
+            Self::Openmetrics { file, .. } => write_file(&plan, file)
+                .with_context(|| format!("failed to export to {}", file.display())),
         };
         match exported {
             Ok(counts) => report(&summary(counts)),
@@ -95,12 +100,18 @@ impl Selection {
         // The end is part of a block's name. One in the future would make a later run skip an incomplete day.
         let now_ms = runtime.block_on(async { chassis::Context::system().clock.now_ms() });
         let range = TimeRange::new(self.start.unwrap_or(0), self.end.unwrap_or(now_ms).min(now_ms));
-        ensure!(!range.is_empty(), "--start is later than --end, or in the future; Unix timestamps are in seconds");
+        ensure!(
+            !range.is_empty(),
+            "--start is later than --end, or in the future; Unix timestamps are in seconds"
+        );
         Ok(ExportPlan::new(varve, self.selectors.clone(), range)?)
     }
 }
 
-fn each_day(plan: &ExportPlan, mut write: impl FnMut(Day) -> Result<ExportCounts, SourceError>) -> anyhow::Result<ExportCounts> {
+fn each_day(
+    plan: &ExportPlan,
+    mut write: impl FnMut(Day) -> Result<ExportCounts, SourceError>,
+) -> anyhow::Result<ExportCounts> {
     let (mut total, days) = (ExportCounts::default(), plan.days().count());
     for (index, day) in plan.days().enumerate() {
         let counts = write(day)?;
@@ -113,7 +124,10 @@ fn each_day(plan: &ExportPlan, mut write: impl FnMut(Day) -> Result<ExportCounts
 }
 
 fn write_file(plan: &ExportPlan, path: &Path) -> anyhow::Result<ExportCounts> {
-    ensure!(!path.metadata().is_ok_and(|it| it.is_file() && it.len() > 0), "the file exists; delete it, or choose another name");
+    ensure!(
+        !path.metadata().is_ok_and(|it| it.is_file() && it.len() > 0),
+        "the file exists; delete it, or choose another name"
+    );
     let file = File::create(path)?;
     let counts = if path.extension().is_some_and(|extension| extension == "gz") {
         let mut encoder = GzEncoder::new(&file, Compression::new(2));
@@ -140,7 +154,9 @@ fn write_text(plan: &ExportPlan, out: impl Write) -> anyhow::Result<ExportCounts
 
 fn is_closed_pipe(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref::<SourceError>(), Some(SourceError::Stopped))
-        || error.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::BrokenPipe)
+        || error
+            .downcast_ref::<io::Error>()
+            .is_some_and(|it| it.kind() == io::ErrorKind::BrokenPipe)
 }
 
 fn summary(counts: ExportCounts) -> String {
@@ -154,7 +170,9 @@ fn summary(counts: ExportCounts) -> String {
         ("skipped stale markers", counts.skipped_stale_markers),
     ];
     let details = details.iter().filter(|(_, count)| *count > 0);
-    details.fold(format!("exported {} samples", counts.samples), |text, (what, count)| format!("{text}; {what}: {count}"))
+    details.fold(format!("exported {} samples", counts.samples), |text, (what, count)| {
+        format!("{text}; {what}: {count}")
+    })
 }
 
 fn report(text: &str) {

@@ -55,6 +55,7 @@ pub(crate) const TESTS: &[Need] = &[
     need("fakeroot", "runs the scripts of the Debian package", Sign::Program("fakeroot")),
     need("curl", "is what the pages show", Sign::Program("curl")),
     need("openssl", "makes the certificates of a page and of tests", Sign::Program("openssl")),
+    need("victoria-metrics", "is the source of an import", Sign::Program("victoria-metrics")),
     need("zstd", "unpacks what earlier versions have stored", Sign::Program("zstd")),
 ];
 

@@ -60,7 +60,9 @@ impl<'p> Lines<'p> {
         let (value, time) = (number(&rest[..blank])?, rest.get(blank + 1..end)?);
         let timestamp_ms = if syntax == Syntax::Text {
             // Eighteen digits cannot overflow.
-            let digit = |sum: i64, byte: &u8| byte.is_ascii_digit().then(|| sum * 10 + i64::from(byte - b'0'));
+            let digit = |sum: i64, byte: &u8| {
+                byte.is_ascii_digit().then(|| sum * 10 + i64::from(byte - b'0'))
+            };
             (1..=18).contains(&time.len()).then_some(time)?.iter().try_fold(0, digit)?
         } else {
             milliseconds(number(time)?)?

@@ -16,7 +16,9 @@ use model::histogram::GoFloat;
 use super::lines::{Cursor, Fault, Lines};
 use super::series::{Syntax, read_labels, read_series};
 use super::text::{family, help, kind, read_number};
-use super::{ByteRange, PageEntry, MetadataEntry, MetadataText, MetricKind, SampleEntry, SeriesText};
+use super::{
+    ByteRange, MetadataEntry, MetadataText, MetricKind, PageEntry, SampleEntry, SeriesText,
+};
 
 const NO_END: &str = "data does not end with # EOF";
 
@@ -25,10 +27,7 @@ const EXEMPLAR: &[u8] = b" # {";
 
 impl Lines<'_> {
     /// The next thing that a page in OpenMetrics' format says.
-    pub fn open_metrics_entry(
-        &mut self,
-        made: &mut Vec<u8>,
-    ) -> Result<Option<PageEntry>, Fault> {
+    pub fn open_metrics_entry(&mut self, made: &mut Vec<u8>) -> Result<Option<PageEntry>, Fault> {
         match self.cursor.rest() {
             [] => Err(Fault::whole(NO_END)),
             b"# EOF" | b"# EOF\n" => Ok(None),
@@ -118,7 +117,10 @@ fn read_exemplar<'p>(
 }
 
 /// The value and timestamp of the exemplar in `text`. `each` receives its labels, still escaped.
-pub fn exemplar<'p>(text: &'p [u8], each: impl FnMut(&'p [u8], &'p [u8])) -> Result<(f64, Option<TimestampMs>), Fault> {
+pub fn exemplar<'p>(
+    text: &'p [u8],
+    each: impl FnMut(&'p [u8], &'p [u8]),
+) -> Result<(f64, Option<TimestampMs>), Fault> {
     read_exemplar(&mut Cursor::new(text), each)
 }
 

@@ -15,7 +15,9 @@ use model::TimestampMs;
 use super::lines::{Cursor, Fault, Lines};
 use super::number::number;
 use super::series::{Syntax, quoted_name, read_series, unescaped};
-use super::{ByteRange, PageEntry, MetadataEntry, MetadataText, MetricKind, SampleEntry, SeriesText};
+use super::{
+    ByteRange, MetadataEntry, MetadataText, MetricKind, PageEntry, SampleEntry, SeriesText,
+};
 
 impl Lines<'_> {
     /// The next thing that a page in the text format says.

@@ -26,7 +26,10 @@ pub(crate) struct Chunked {
 }
 
 impl Chunked {
-    pub(crate) fn next(&mut self, input: &mut Input) -> Result<Option<RemoteSeries>, ReadResponseError> {
+    pub(crate) fn next(
+        &mut self,
+        input: &mut Input,
+    ) -> Result<Option<RemoteSeries>, ReadResponseError> {
         loop {
             let Some(part) = self.frame.next() else {
                 if self.read_frame(input)? {
@@ -53,7 +56,12 @@ impl Chunked {
         }
     }
 
-    fn decode(&mut self, chunk: &Chunk, series: &mut RemoteSeries, bytes_max: usize) -> Result<(), ReadResponseError> {
+    fn decode(
+        &mut self,
+        chunk: &Chunk,
+        series: &mut RemoteSeries,
+        bytes_max: usize,
+    ) -> Result<(), ReadResponseError> {
         let RemoteSeries { labels, samples, .. } = series;
         let before = samples.histograms.len();
         let decoded = samples.decode(u8::try_from(chunk.r#type).unwrap_or(0), &chunk.data);
@@ -72,7 +80,9 @@ impl Chunked {
     fn read_frame(&mut self, input: &mut Input) -> Result<bool, ReadResponseError> {
         let mut rest = &input.bytes[..];
         let len = match prost::decode_length_delimiter(&mut rest) {
-            Ok(len) if len > input.bytes_max => return Err(ReadResponseError::TooLarge(input.bytes_max)),
+            Ok(len) if len > input.bytes_max => {
+                return Err(ReadResponseError::TooLarge(input.bytes_max));
+            }
             Ok(len) => len,
             Err(_) if input.bytes.len() < VARINT_BYTES_MAX => return Ok(false),
             Err(_) => return Err(self.damaged(&input.bytes)),
@@ -83,7 +93,8 @@ impl Chunked {
             return Err(self.damaged(&input.bytes));
         }
         let frame = ChunkedReadResponse::decode(message).map_err(invalid)?;
-        self.query = usize::try_from(frame.query_index).map_err(|_| invalid("negative query index"))?;
+        self.query =
+            usize::try_from(frame.query_index).map_err(|_| invalid("negative query index"))?;
         self.frame = frame.chunked_series.into_iter();
         let used = input.bytes.len() - rest.len();
         input.bytes.advance(used);
@@ -95,7 +106,8 @@ impl Chunked {
         let line = std::str::from_utf8(rest).ok().and_then(|text| text.strip_suffix('\n'));
         // A frame's header has fewer bytes, and is followed by a tag that looks like a line feed.
         let lengths = VARINT_BYTES_MAX..=MESSAGE_BYTES_MAX;
-        match line.filter(|line| lengths.contains(&line.len()) && !line.contains(char::is_control)) {
+        match line.filter(|line| lengths.contains(&line.len()) && !line.contains(char::is_control))
+        {
             Some(line) => ReadResponseError::Server(line.to_owned()),
             None => ReadResponseError::Frame(self.offset),
         }

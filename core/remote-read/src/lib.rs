@@ -45,10 +45,14 @@ pub struct RemoteSeries {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadResponseError {
     /// The URL is probably wrong.
-    #[error("the response has content type {0:?}, so this is not a remote read endpoint; its path usually ends in /api/v1/read")]
+    #[error(
+        "the response has content type {0:?}, so this is not a remote read endpoint; its path usually ends in /api/v1/read"
+    )]
     ContentType(String),
     /// A shorter time range may succeed.
-    #[error("the response needs more than {0} bytes of memory; select fewer series or a shorter time range")]
+    #[error(
+        "the response needs more than {0} bytes of memory; select fewer series or a shorter time range"
+    )]
     TooLarge(usize),
     /// Prometheus reports an error after the first frame as text in the stream.
     #[error("the server failed during the response: {0}")]
@@ -91,7 +95,8 @@ pub fn request_body(selectors: &[Vec<Matcher>], range: TimeRange) -> Vec<u8> {
         end_timestamp_ms: range.end_ms,
         matchers: matchers.iter().map(label_matcher).collect(),
     });
-    let accepted_response_types = vec![ResponseType::StreamedXorChunks.into(), ResponseType::Samples.into()];
+    let accepted_response_types =
+        vec![ResponseType::StreamedXorChunks.into(), ResponseType::Samples.into()];
     let request = ReadRequest { queries: queries.collect(), accepted_response_types };
     let compressed = snap::raw::Encoder::new().compress_vec(&request.encode_to_vec());
     compressed.expect("selectors are smaller than 4 GiB")
@@ -113,15 +118,25 @@ impl ReadResponseDecoder {
     ///
     /// # Errors
     /// When the content type is not one of remote read.
-    pub fn new(content_type: &str, range: TimeRange, bytes_max: usize) -> Result<Self, ReadResponseError> {
+    pub fn new(
+        content_type: &str,
+        range: TimeRange,
+        bytes_max: usize,
+    ) -> Result<Self, ReadResponseError> {
         let media_type = content_type.split(';').next().unwrap_or_default();
         let kind = match media_type.trim().to_ascii_lowercase().as_str() {
             "application/x-streamed-protobuf" => Kind::Chunked(Box::default()),
             // Adapters that predate streaming often set no content type.
-            "application/x-protobuf" | "application/octet-stream" | "" => Kind::Sampled(Sampled::default()),
+            "application/x-protobuf" | "application/octet-stream" | "" => {
+                Kind::Sampled(Sampled::default())
+            }
             _ => return Err(ReadResponseError::ContentType(content_type.to_owned())),
         };
-        Ok(Self { input: Input { bytes: BytesMut::new(), is_complete: false, bytes_max }, range, kind })
+        Ok(Self {
+            input: Input { bytes: BytesMut::new(), is_complete: false, bytes_max },
+            range,
+            kind,
+        })
     }
 
     /// Adds the next bytes of the body. Take all available series before pushing more.

@@ -24,7 +24,10 @@ pub(crate) struct Sampled {
 }
 
 impl Sampled {
-    pub(crate) fn next(&mut self, input: &mut Input) -> Result<Option<RemoteSeries>, ReadResponseError> {
+    pub(crate) fn next(
+        &mut self,
+        input: &mut Input,
+    ) -> Result<Option<RemoteSeries>, ReadResponseError> {
         // The header has the decompressed size, so an oversized response is rejected before it is downloaded.
         let decompressed = snap::raw::decompress_len(&input.bytes).unwrap_or(0);
         if input.bytes.len().max(decompressed) > input.bytes_max {
@@ -56,7 +59,8 @@ fn decode(query: usize, encoded: Bytes) -> Result<RemoteSeries, ReadResponseErro
     let mut samples = ChunkSamples { timestamps_ms, values, ..ChunkSamples::default() };
     for message in series.histograms {
         samples.histogram_timestamps_ms.push(message.timestamp);
-        let histogram = histogram(message).map_err(|why| invalid(format!("series {labels}: {why}")));
+        let histogram =
+            histogram(message).map_err(|why| invalid(format!("series {labels}: {why}")));
         samples.histograms.push(histogram?);
     }
     Ok(RemoteSeries { query, labels, samples })
@@ -74,17 +78,34 @@ fn histogram(message: remote_write::Histogram) -> Result<Histogram, HistogramErr
     let custom_bounds = message.custom_values.into();
     let Some(Count::CountFloat(count)) = message.count else {
         let integer = IntegerHistogram {
-            hint, schema, zero_threshold, sum, custom_bounds,
+            hint,
+            schema,
+            zero_threshold,
+            sum,
+            custom_bounds,
             count: if let Some(Count::CountInt(n)) = message.count { n } else { 0 },
-            zero_count: if let Some(ZeroCount::ZeroCountInt(n)) = message.zero_count { n } else { 0 },
+            zero_count: if let Some(ZeroCount::ZeroCountInt(n)) = message.zero_count {
+                n
+            } else {
+                0
+            },
             positive: DeltaSide { spans: positive, deltas: message.positive_deltas },
             negative: DeltaSide { spans: negative, deltas: message.negative_deltas },
         };
         return integer.into_float();
     };
     let mut histogram = Histogram {
-        hint, schema, zero_threshold, sum, custom_bounds, count,
-        zero_count: if let Some(ZeroCount::ZeroCountFloat(n)) = message.zero_count { n } else { 0.0 },
+        hint,
+        schema,
+        zero_threshold,
+        sum,
+        custom_bounds,
+        count,
+        zero_count: if let Some(ZeroCount::ZeroCountFloat(n)) = message.zero_count {
+            n
+        } else {
+            0.0
+        },
         positive: Side { spans: positive, counts: message.positive_counts },
         negative: Side { spans: negative, counts: message.negative_counts },
     };

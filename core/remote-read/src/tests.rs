@@ -28,7 +28,8 @@ fn frame(query_index: i64, name: &str, times: &[i64]) -> Vec<u8> {
 }
 
 fn sampled(timeseries: Vec<TimeSeries>) -> Vec<u8> {
-    let response = ReadResponse { results: vec![QueryResult::default(), QueryResult { timeseries }] };
+    let response =
+        ReadResponse { results: vec![QueryResult::default(), QueryResult { timeseries }] };
     snap::raw::Encoder::new().compress_vec(&response.encode_to_vec()).unwrap()
 }
 
@@ -42,7 +43,11 @@ fn decode(content_type: &str, body: &[u8], step: usize) -> Result<Vec<String>, R
         }
         while let Some(RemoteSeries { query, labels, samples }) = decoder.next_series()? {
             let buckets: Vec<_> = samples.histograms.iter().map(|it| &it.positive.counts).collect();
-            lines.push(format!("{query} {} {:?} {buckets:?}", labels.metric_name(), samples.timestamps_ms));
+            lines.push(format!(
+                "{query} {} {:?} {buckets:?}",
+                labels.metric_name(),
+                samples.timestamps_ms
+            ));
         }
     }
     Ok(lines)
@@ -50,7 +55,13 @@ fn decode(content_type: &str, body: &[u8], step: usize) -> Result<Vec<String>, R
 
 #[test]
 fn frames_are_joined_sorted_and_clipped_however_the_body_is_split() {
-    let frames = [frame(0, "a", &[9, 10, 30]), frame(0, "a", &[20, 30, 50, 51]), frame(0, "b", &[60]), frame(0, "c", &[11]), frame(1, "c", &[11])];
+    let frames = [
+        frame(0, "a", &[9, 10, 30]),
+        frame(0, "a", &[20, 30, 50, 51]),
+        frame(0, "b", &[60]),
+        frame(0, "c", &[11]),
+        frame(1, "c", &[11]),
+    ];
     let body = frames.concat();
     for step in 1..=body.len() {
         let expected = ["0 a [10, 20, 30, 50] []", "0 c [11] []", "1 c [11] []"];
@@ -75,18 +86,35 @@ fn a_truncated_or_changed_frame_is_an_error() {
 #[test]
 fn an_error_message_after_a_frame_is_reported() {
     let body = [&frame(0, "a", &[10])[..], b"block is closing\n"].concat();
-    assert_eq!(decode(STREAMED, &body, 99), Err(ReadResponseError::Server("block is closing".into())));
+    assert_eq!(
+        decode(STREAMED, &body, 99),
+        Err(ReadResponseError::Server("block is closing".into()))
+    );
 }
 
 #[test]
 fn a_sampled_response_has_floats_and_both_kinds_of_histograms() {
-    let base = Histogram { positive_spans: vec![BucketSpan { offset: 0, length: 2 }], ..Histogram::default() };
+    let base = Histogram {
+        positive_spans: vec![BucketSpan { offset: 0, length: 2 }],
+        ..Histogram::default()
+    };
     let histograms = vec![
-        Histogram { timestamp: 30, count: Some(Count::CountInt(3)), positive_deltas: vec![2, -1], ..base.clone() },
-        Histogram { timestamp: 40, count: Some(Count::CountFloat(2.0)), positive_counts: vec![0.5, 1.5], ..base },
+        Histogram {
+            timestamp: 30,
+            count: Some(Count::CountInt(3)),
+            positive_deltas: vec![2, -1],
+            ..base.clone()
+        },
+        Histogram {
+            timestamp: 40,
+            count: Some(Count::CountFloat(2.0)),
+            positive_counts: vec![0.5, 1.5],
+            ..base
+        },
     ];
     let samples = [5, 20].map(|timestamp| Sample { timestamp, value: 1.0 }).to_vec();
-    let body = sampled(vec![TimeSeries { labels: named("a"), samples, histograms, exemplars: vec![] }]);
+    let body =
+        sampled(vec![TimeSeries { labels: named("a"), samples, histograms, exemplars: vec![] }]);
     assert_eq!(decode(SAMPLED, &body, 1).unwrap(), ["1 a [20] [[2.0, 1.0], [0.5, 1.5]]"]);
     for end in 0..body.len() {
         assert!(decode(SAMPLED, &body[..end], 9).is_err(), "{end}");
@@ -101,7 +129,10 @@ fn oversized_responses_and_web_pages_are_rejected() {
     for content_type in [STREAMED, SAMPLED] {
         assert_eq!(decode(content_type, &[0xff, 0xff, 0x7f], 1), too_large);
     }
-    assert_eq!(decode("text/html", b"", 1), Err(ReadResponseError::ContentType("text/html".into())));
+    assert_eq!(
+        decode("text/html", b"", 1),
+        Err(ReadResponseError::ContentType("text/html".into()))
+    );
 }
 
 proptest! {

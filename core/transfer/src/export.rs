@@ -67,12 +67,17 @@ impl ExportPlan {
     ///
     /// # Errors
     /// When Varve cannot be read.
-    pub fn new(varve: HttpEndpoint, selectors: Vec<Vec<Matcher>>, mut range: TimeRange) -> Result<Self, SourceError> {
+    pub fn new(
+        varve: HttpEndpoint,
+        selectors: Vec<Vec<Matcher>>,
+        mut range: TimeRange,
+    ) -> Result<Self, SourceError> {
         let timeline: Timeline = json(&varve, "/api/v1/status/archive/timeline", &[])?;
         let archived = timeline.tiers.iter().flat_map(|tier| &tier.spans);
         let archived_ms = archived.map(|span| span.start * 1000).min().unwrap_or(range.end_ms);
         range.start_ms = range.start_ms.max(0);
-        let first = first_day(&varve, TimeRange::new(range.start_ms, archived_ms.min(range.end_ms)))?;
+        let first =
+            first_day(&varve, TimeRange::new(range.start_ms, archived_ms.min(range.end_ms)))?;
         range.start_ms = range.start_ms.max(bounds(first).start_ms);
         let mut plan = Self { varve, selectors, range, downsampled_until: None };
         plan.downsampled_until = plan.days().filter(|day| timeline.is_downsampled(*day)).last();
@@ -96,7 +101,8 @@ impl ExportPlan {
     /// When Varve cannot be read, or the block cannot be written.
     pub fn write_block(&self, day: Day, directory: &Path) -> Result<ExportCounts, SourceError> {
         let range = intersection(self.range, bounds(day));
-        let selectors: Vec<Vec<String>> = self.selectors.iter().map(|it| it.iter().map(Matcher::to_string).collect()).collect();
+        let selectors: Vec<Vec<String>> =
+            self.selectors.iter().map(|it| it.iter().map(Matcher::to_string).collect()).collect();
         let tenant = self.varve.headers.get("x-scope-orgid").and_then(|it| it.to_str().ok());
         let request = serde_json::json!([self.varve.shown(""), tenant, selectors, range.start_ms]);
         let ulid = Ulid::new(range.end_ms, xxh3_128(request.to_string().as_bytes()));
@@ -104,13 +110,26 @@ impl ExportPlan {
             return Ok(ExportCounts { existing_blocks: 1, ..ExportCounts::default() });
         }
         let failed = |error: io::Error| {
-            SourceError::Failed(format!("failed to write the block of {day}: {error}; fix that, and run the command again to resume"))
+            SourceError::Failed(format!(
+                "failed to write the block of {day}: {error}; fix that, and run the command again to resume"
+            ))
         };
         let mut writer = TsdbWriter::create(directory, ulid).map_err(failed)?;
-        read_varve(&self.varve, &self.selectors, range, &mut |RemoteSeries { labels, samples, .. }| {
-            let histograms: Vec<_> = samples.histogram_timestamps_ms.into_iter().zip(samples.histograms).collect();
-            writer.add(&labels, &encode_series(&samples.timestamps_ms, &samples.values, &histograms)).map_err(failed)
-        })?;
+        read_varve(
+            &self.varve,
+            &self.selectors,
+            range,
+            &mut |RemoteSeries { labels, samples, .. }| {
+                let histograms: Vec<_> =
+                    samples.histogram_timestamps_ms.into_iter().zip(samples.histograms).collect();
+                writer
+                    .add(
+                        &labels,
+                        &encode_series(&samples.timestamps_ms, &samples.values, &histograms),
+                    )
+                    .map_err(failed)
+            },
+        )?;
         let samples = writer.finish().map_err(failed)?.map_or(0, |meta| meta.stats.num_samples);
         Ok(ExportCounts { samples, blocks: u64::from(samples > 0), ..ExportCounts::default() })
     }
@@ -119,15 +138,28 @@ impl ExportPlan {
     ///
     /// # Errors
     /// When Varve cannot be read, or `out` fails. [`SourceError::Stopped`] if it is a closed pipe.
-    pub fn write_openmetrics(&self, day: Day, out: &mut dyn Write) -> Result<ExportCounts, SourceError> {
+    pub fn write_openmetrics(
+        &self,
+        day: Day,
+        out: &mut dyn Write,
+    ) -> Result<ExportCounts, SourceError> {
         let mut counts = ExportCounts::default();
-        read_varve(&self.varve, &self.selectors, intersection(self.range, bounds(day)), &mut |series| {
-            counts += openmetrics::write_series(&series.labels, &series.samples, out).map_err(|error| match error.kind() {
-                io::ErrorKind::BrokenPipe => SourceError::Stopped,
-                _ => SourceError::Failed(format!("failed to write the samples of {day}: {error}")),
-            })?;
-            Ok(())
-        })?;
+        read_varve(
+            &self.varve,
+            &self.selectors,
+            intersection(self.range, bounds(day)),
+            &mut |series| {
+                counts += openmetrics::write_series(&series.labels, &series.samples, out).map_err(
+                    |error| match error.kind() {
+                        io::ErrorKind::BrokenPipe => SourceError::Stopped,
+                        _ => SourceError::Failed(format!(
+                            "failed to write the samples of {day}: {error}"
+                        )),
+                    },
+                )?;
+                Ok(())
+            },
+        )?;
         Ok(counts)
     }
 }
@@ -145,7 +177,9 @@ impl std::ops::AddAssign for ExportCounts {
 impl Timeline {
     fn is_downsampled(&self, day: Day) -> bool {
         let start = bounds(day).start_ms / 1000;
-        let has_day = |tier: &&TierSpans| tier.spans.iter().any(|span| (span.start..span.end).contains(&start));
+        let has_day = |tier: &&TierSpans| {
+            tier.spans.iter().any(|span| (span.start..span.end).contains(&start))
+        };
         let mut tiers = self.tiers.iter().filter(has_day).peekable();
         tiers.peek().is_some() && tiers.all(|tier| tier.resolution != Tier::Raw.name())
     }
@@ -156,7 +190,8 @@ fn first_day(varve: &HttpEndpoint, range: TimeRange) -> Result<Day, SourceError>
     let (mut low, mut high) = (day_of(range.start_ms).0, day_of(range.end_ms).0);
     while low < high {
         let middle = low.midpoint(high);
-        let [start, end] = [Day(low).previous(), Day(middle)].map(|day| (day.end_ms() / 1000).to_string());
+        let [start, end] =
+            [Day(low).previous(), Day(middle)].map(|day| (day.end_ms() / 1000).to_string());
         let form = [("start", start.as_str()), ("end", end.as_str()), ("limit", "1")];
         let names: Vec<String> = json(varve, "/api/v1/labels", &form)?;
         (low, high) = if names.is_empty() { (middle + 1, high) } else { (low, middle) };

@@ -57,7 +57,11 @@ impl From<FetchError> for SourceError {
 }
 
 impl<'a> Fetched<'a> {
-    pub(crate) fn send(endpoint: &'a HttpEndpoint, path: &str, request: ClientRequest) -> Result<Self, FetchError> {
+    pub(crate) fn send(
+        endpoint: &'a HttpEndpoint,
+        path: &str,
+        request: ClientRequest,
+    ) -> Result<Self, FetchError> {
         // Parameters may hold tokens.
         let url = endpoint.shown(path).split('?').next().unwrap_or_default().to_owned();
         let response = wait(endpoint, &url, Box::pin(endpoint.client.send(request)))?;
@@ -71,9 +75,13 @@ impl<'a> Fetched<'a> {
         let text = format!("{} returned {status}: {}", fetched.url, body.trim_end());
         let failed = |remedy: &str| SourceError::Failed(format!("{text}{remedy}")).into();
         Err(match status {
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => failed("; check the tenant, and the credentials in the HTTP configuration file"),
+            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
+                failed("; check the tenant, and the credentials in the HTTP configuration file")
+            }
             StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => failed("; check the URL"),
-            StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => FetchError::Temporary(text),
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => {
+                FetchError::Temporary(text)
+            }
             // Prometheus, Mimir, Cortex and Varve have no common status for their query limits.
             StatusCode::BAD_REQUEST if body.contains("exceed") => FetchError::TooLarge(text),
             StatusCode::UNPROCESSABLE_ENTITY => FetchError::TooLarge(text),
@@ -95,7 +103,9 @@ impl<'a> Fetched<'a> {
     /// The body, truncated to `bytes_max`.
     fn body(&mut self, bytes_max: usize) -> Result<Vec<u8>, FetchError> {
         let mut body = Vec::new();
-        while body.len() < bytes_max && let Some(chunk) = self.chunk()? {
+        while body.len() < bytes_max
+            && let Some(chunk) = self.chunk()?
+        {
             body.extend_from_slice(&chunk);
         }
         body.truncate(bytes_max);
@@ -103,17 +113,27 @@ impl<'a> Fetched<'a> {
     }
 }
 
-fn wait<T>(endpoint: &HttpEndpoint, url: &str, step: impl Future<Output = Result<T, ClientError>>) -> Result<T, FetchError> {
-    let why = match endpoint.runtime.block_on(async { tokio::time::timeout(IDLE_TIMEOUT, step).await }) {
-        Ok(Ok(value)) => return Ok(value),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("no data for {IDLE_TIMEOUT:?}"),
-    };
-    Err(FetchError::Temporary(format!("failed to read from {url}: {why}; check the URL and the server's log")))
+fn wait<T>(
+    endpoint: &HttpEndpoint,
+    url: &str,
+    step: impl Future<Output = Result<T, ClientError>>,
+) -> Result<T, FetchError> {
+    let why =
+        match endpoint.runtime.block_on(async { tokio::time::timeout(IDLE_TIMEOUT, step).await }) {
+            Ok(Ok(value)) => return Ok(value),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("no data for {IDLE_TIMEOUT:?}"),
+        };
+    Err(FetchError::Temporary(format!(
+        "failed to read from {url}: {why}; check the URL and the server's log"
+    )))
 }
 
 /// Repeats `attempt` after temporary errors, for about half a minute.
-pub(crate) fn with_retries<T>(endpoint: &HttpEndpoint, mut attempt: impl FnMut() -> Result<T, FetchError>) -> Result<T, FetchError> {
+pub(crate) fn with_retries<T>(
+    endpoint: &HttpEndpoint,
+    mut attempt: impl FnMut() -> Result<T, FetchError>,
+) -> Result<T, FetchError> {
     for delay_ms in RETRY_DELAYS_MS {
         match attempt() {
             Err(FetchError::Temporary(_)) => {
@@ -126,14 +146,25 @@ pub(crate) fn with_retries<T>(endpoint: &HttpEndpoint, mut attempt: impl FnMut()
 }
 
 /// The `data` of a route of Prometheus' API, in one attempt. A form is sent by POST.
-pub(crate) fn json<T: DeserializeOwned>(endpoint: &HttpEndpoint, path: &str, form: &[(&str, &str)]) -> Result<T, FetchError> {
+pub(crate) fn json<T: DeserializeOwned>(
+    endpoint: &HttpEndpoint,
+    path: &str,
+    form: &[(&str, &str)],
+) -> Result<T, FetchError> {
     let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
     let method = if form.is_empty() { Method::GET } else { Method::POST };
     let mut request = endpoint.request(method, path, body.into());
-    request.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
+    request.headers.insert(
+        header::CONTENT_TYPE,
+        HeaderValue::from_static("application/x-www-form-urlencoded"),
+    );
     let mut fetched = Fetched::send(endpoint, path, request)?;
-    let envelope: Envelope<T> = serde_json::from_slice(&fetched.body(JSON_BYTES_MAX)?).map_err(|error| {
-        SourceError::Failed(format!("unexpected response from {}: {error}; check --url", fetched.url))
-    })?;
+    let envelope: Envelope<T> =
+        serde_json::from_slice(&fetched.body(JSON_BYTES_MAX)?).map_err(|error| {
+            SourceError::Failed(format!(
+                "unexpected response from {}: {error}; check --url",
+                fetched.url
+            ))
+        })?;
     Ok(envelope.data)
 }

@@ -6,11 +6,15 @@ use archive::raw::DaySamples;
 use http::{HeaderValue, Method};
 use model::labels::METRIC_NAME;
 use model::{Day, Labels, MatchOp, Matcher, Tier, TimeRange};
-use remote_read::{REQUEST_HEADERS, ReadResponseDecoder, ReadResponseError, RemoteSeries, request_body};
+use remote_read::{
+    REQUEST_HEADERS, ReadResponseDecoder, ReadResponseError, RemoteSeries, request_body,
+};
 
 use crate::endpoint::HttpEndpoint;
 use crate::fetch::{FetchError, Fetched, with_retries};
-use crate::source::{ImportSource, SeriesSink, SourceError, SourceFilter, SourceListing, SourceUnit};
+use crate::source::{
+    ImportSource, SeriesSink, SourceError, SourceFilter, SourceListing, SourceUnit,
+};
 
 /// Varve's route for series with their stored labels, without the node's external labels.
 pub const VARVE_READ_PATH: &str = "/api/v1/read?external_labels=false";
@@ -46,17 +50,27 @@ impl ImportSource for RemoteReadSource {
     fn list(&self) -> Result<SourceListing, SourceError> {
         let (first, last) = (Day::of(self.range.start_ms), Day::of(self.range.end_ms));
         if last.0 - first.0 > DAYS_MAX {
-            return Err(SourceError::Failed("the time range is longer than 100 years; set --start and --end".into()));
+            return Err(SourceError::Failed(
+                "the time range is longer than 100 years; set --start and --end".into(),
+            ));
         }
         // One attempt, so that a wrong URL fails at once.
         let (probe, end_ms) = ([Matcher::equal(METRIC_NAME, "up")], self.range.end_ms);
-        match read_once(&self.endpoint, self.path, &probe, TimeRange::new(end_ms, end_ms), &mut |_| Ok(())) {
+        match read_once(
+            &self.endpoint,
+            self.path,
+            &probe,
+            TimeRange::new(end_ms, end_ms),
+            &mut |_| Ok(()),
+        ) {
             Ok(()) | Err(FetchError::TooLarge(_)) => {}
             Err(error) => return Err(error.into()),
         }
-        let (url, tenant) = (self.endpoint.shown(self.path), self.endpoint.headers.get("x-scope-orgid"));
+        let (url, tenant) =
+            (self.endpoint.shown(self.path), self.endpoint.headers.get("x-scope-orgid"));
         let units = (first.0..=last.0).map(Day).map(|day| {
-            let range = intersection(self.range, TimeRange::new(day.previous().end_ms() + 1, day.end_ms()));
+            let range =
+                intersection(self.range, TimeRange::new(day.previous().end_ms() + 1, day.end_ms()));
             SourceUnit {
                 id: format!("{url} {tenant:?} {} {}", range.start_ms, range.end_ms),
                 name: format!("remote read of {day}"),
@@ -69,12 +83,19 @@ impl ImportSource for RemoteReadSource {
         Ok(SourceListing { summary, units: units.collect(), ..SourceListing::default() })
     }
 
-    fn read(&self, unit: &SourceUnit, filter: &SourceFilter, sink: &mut dyn SeriesSink) -> Result<(), SourceError> {
+    fn read(
+        &self,
+        unit: &SourceUnit,
+        filter: &SourceFilter,
+        sink: &mut dyn SeriesSink,
+    ) -> Result<(), SourceError> {
         let range = intersection(unit.range.unwrap_or(self.range), filter.range);
         let mut each = |series| pass(series, sink);
         for selector in or_all(&filter.selectors) {
             in_parts(range, |part| {
-                with_retries(&self.endpoint, || read_once(&self.endpoint, self.path, &selector, part, &mut each))
+                with_retries(&self.endpoint, || {
+                    read_once(&self.endpoint, self.path, &selector, part, &mut each)
+                })
             })?;
         }
         Ok(())
@@ -87,18 +108,31 @@ fn pass(series: RemoteSeries, sink: &mut dyn SeriesSink) -> Result<(), SourceErr
         return Ok(());
     }
     if !samples.values.is_empty() {
-        sink.floats(DaySamples { timestamps_ms: &samples.timestamps_ms, values: &samples.values, starts_ms: &samples.starts_ms })?;
+        sink.floats(DaySamples {
+            timestamps_ms: &samples.timestamps_ms,
+            values: &samples.values,
+            starts_ms: &samples.starts_ms,
+        })?;
     }
     if !samples.histograms.is_empty() {
         let values: Vec<_> = samples.histograms.into_iter().map(Arc::new).collect();
-        sink.histograms(DaySamples { timestamps_ms: &samples.histogram_timestamps_ms, values: &values, starts_ms: &[] })?;
+        sink.histograms(DaySamples {
+            timestamps_ms: &samples.histogram_timestamps_ms,
+            values: &values,
+            starts_ms: &[],
+        })?;
     }
     Ok(())
 }
 
 /// Reads the series of Varve that match any selector. Each sample is passed once, also after a retry. A series comes in several
 /// parts, in order of time, if the range exceeds a limit.
-pub(crate) fn read_varve(varve: &HttpEndpoint, selectors: &[Vec<Matcher>], range: TimeRange, each: &mut EachSeries<'_>) -> Result<(), SourceError> {
+pub(crate) fn read_varve(
+    varve: &HttpEndpoint,
+    selectors: &[Vec<Matcher>],
+    range: TimeRange,
+    each: &mut EachSeries<'_>,
+) -> Result<(), SourceError> {
     let selectors = or_all(selectors);
     for (index, selector) in selectors.iter().enumerate() {
         // Varve sorts series. For the end of each requested range, this has the last series that was passed.
@@ -109,8 +143,11 @@ pub(crate) fn read_varve(varve: &HttpEndpoint, selectors: &[Vec<Matcher>], range
                 for (end_ms, _) in passed.iter().filter(|(_, last)| series.labels <= *last) {
                     series.samples.retain(|t| t > *end_ms);
                 }
-                let matches = |it: &Matcher| it.matches(series.labels.get(it.name()).unwrap_or_default());
-                if series.samples.is_empty() || selectors[..index].iter().any(|it| it.iter().all(matches)) {
+                let matches =
+                    |it: &Matcher| it.matches(series.labels.get(it.name()).unwrap_or_default());
+                if series.samples.is_empty()
+                    || selectors[..index].iter().any(|it| it.iter().all(matches))
+                {
                     return Ok(());
                 }
                 passed.retain(|(end_ms, _)| *end_ms != part.end_ms);
@@ -124,7 +161,10 @@ pub(crate) fn read_varve(varve: &HttpEndpoint, selectors: &[Vec<Matcher>], range
 }
 
 /// Reads `range` from its start, in parts that are halved until they fit the limits.
-fn in_parts(mut range: TimeRange, mut read: impl FnMut(TimeRange) -> Result<(), FetchError>) -> Result<(), SourceError> {
+fn in_parts(
+    mut range: TimeRange,
+    mut read: impl FnMut(TimeRange) -> Result<(), FetchError>,
+) -> Result<(), SourceError> {
     let mut length_ms = range.end_ms.saturating_sub(range.start_ms);
     while !range.is_empty() {
         let end_ms = range.start_ms.saturating_add(length_ms).min(range.end_ms);
@@ -133,7 +173,9 @@ fn in_parts(mut range: TimeRange, mut read: impl FnMut(TimeRange) -> Result<(), 
             Ok(()) => range.start_ms = end_ms + 1,
             Err(FetchError::TooLarge(_)) if length_ms > SPLIT_MIN_MS => length_ms /= 2,
             Err(FetchError::TooLarge(text)) => {
-                return Err(SourceError::Failed(format!("{text}; raise the limit, or select fewer series with --match")));
+                return Err(SourceError::Failed(format!(
+                    "{text}; raise the limit, or select fewer series with --match"
+                )));
             }
             Err(error) => return Err(error.into()),
         }
@@ -141,8 +183,15 @@ fn in_parts(mut range: TimeRange, mut read: impl FnMut(TimeRange) -> Result<(), 
     Ok(())
 }
 
-fn read_once(endpoint: &HttpEndpoint, path: &str, selector: &[Matcher], range: TimeRange, each: &mut EachSeries<'_>) -> Result<(), FetchError> {
-    let mut request = endpoint.request(Method::POST, path, request_body(&[selector.to_vec()], range).into());
+fn read_once(
+    endpoint: &HttpEndpoint,
+    path: &str,
+    selector: &[Matcher],
+    range: TimeRange,
+    each: &mut EachSeries<'_>,
+) -> Result<(), FetchError> {
+    let mut request =
+        endpoint.request(Method::POST, path, request_body(&[selector.to_vec()], range).into());
     for (name, value) in REQUEST_HEADERS {
         request.headers.insert(name, HeaderValue::from_static(value));
     }
@@ -153,12 +202,15 @@ fn read_once(endpoint: &HttpEndpoint, path: &str, selector: &[Matcher], range: T
         match error {
             ReadResponseError::TooLarge(_) => FetchError::TooLarge(text),
             ReadResponseError::Server(why) if why.contains("exceed") => FetchError::TooLarge(text),
-            ReadResponseError::Server(_) | ReadResponseError::Frame(_) => FetchError::Temporary(text),
+            ReadResponseError::Server(_) | ReadResponseError::Frame(_) => {
+                FetchError::Temporary(text)
+            }
             ReadResponseError::Invalid(_) => SourceError::Damaged(text).into(),
             ReadResponseError::ContentType(_) => SourceError::Failed(text).into(),
         }
     };
-    let mut decoder = ReadResponseDecoder::new(fetched.content_type(), range, RESPONSE_BYTES_MAX).map_err(failed)?;
+    let mut decoder = ReadResponseDecoder::new(fetched.content_type(), range, RESPONSE_BYTES_MAX)
+        .map_err(failed)?;
     while !decoder.is_finished() {
         match fetched.chunk()? {
             Some(bytes) => decoder.push(&bytes),

@@ -16,7 +16,9 @@ use model::labels::LABEL_BYTES_MAX;
 use model::{Labels, Tier, TimestampMs};
 
 use self::input::Input;
-use crate::source::{ImportSource, SeriesSink, SourceError, SourceFilter, SourceListing, SourceUnit};
+use crate::source::{
+    ImportSource, SeriesSink, SourceError, SourceFilter, SourceListing, SourceUnit,
+};
 
 /// The years 2000 to 9999. A current timestamp in the wrong unit is outside.
 const PLAUSIBLE_MS: std::ops::Range<TimestampMs> = 946_684_800_000..253_402_300_800_000;
@@ -54,17 +56,33 @@ impl ImportSource for FileSource {
         }
         let mut units = Vec::new();
         for (index, path) in self.paths.iter().enumerate() {
-            let name = if is_stdin(path) { "standard input".into() } else { path.display().to_string() };
-            if !is_stdin(path) && path.metadata().map_err(|error| unreadable(&name, &error))?.is_dir() {
-                return Err(SourceError::Failed(format!("{name} is a directory; name the files in it, or use `varve import blocks`")));
+            let name =
+                if is_stdin(path) { "standard input".into() } else { path.display().to_string() };
+            if !is_stdin(path)
+                && path.metadata().map_err(|error| unreadable(&name, &error))?.is_dir()
+            {
+                return Err(SourceError::Failed(format!(
+                    "{name} is a directory; name the files in it, or use `varve import blocks`"
+                )));
             }
-            units.push(SourceUnit { id: index.to_string(), name, range: None, tier: Tier::Raw, labels: Labels::empty() });
+            units.push(SourceUnit {
+                id: index.to_string(),
+                name,
+                range: None,
+                tier: Tier::Raw,
+                labels: Labels::empty(),
+            });
         }
         let summary = format!("{} file{}", units.len(), if units.len() == 1 { "" } else { "s" });
         Ok(SourceListing { summary, units, ..SourceListing::default() })
     }
 
-    fn read(&self, unit: &SourceUnit, _: &SourceFilter, sink: &mut dyn SeriesSink) -> Result<(), SourceError> {
+    fn read(
+        &self,
+        unit: &SourceUnit,
+        _: &SourceFilter,
+        sink: &mut dyn SeriesSink,
+    ) -> Result<(), SourceError> {
         let path = &self.paths[unit.id.parse::<usize>().expect("the unit is from the listing")];
         let reader: Box<dyn Read> = match is_stdin(path) {
             true => Box::new(io::stdin().lock()),
@@ -94,7 +112,11 @@ fn unreadable(name: &str, error: &io::Error) -> SourceError {
 
 #[cold]
 fn implausible(timestamp_ms: TimestampMs, unit: &str) -> String {
-    let when = if timestamp_ms < PLAUSIBLE_MS.start { "before the year 2000" } else { "after the year 9999" };
+    let when = if timestamp_ms < PLAUSIBLE_MS.start {
+        "before the year 2000"
+    } else {
+        "after the year 9999"
+    };
     format!("the timestamp is {when}; this format has Unix timestamps in {unit}")
 }
 
@@ -105,10 +127,16 @@ fn checked_labels<T: AsRef<str>>(pairs: &mut [(T, T)]) -> Result<Labels, String>
         return Err(format!("duplicate label {:?}", pair[0].0.as_ref()));
     }
     let pairs = pairs.iter().map(|(name, value)| (name.as_ref(), value.as_ref()));
-    if pairs.clone().any(|(name, value)| name.is_empty() || name.len().max(value.len()) > LABEL_BYTES_MAX) {
+    if pairs
+        .clone()
+        .any(|(name, value)| name.is_empty() || name.len().max(value.len()) > LABEL_BYTES_MAX)
+    {
         return Err(format!("a label has an empty name, or more than {LABEL_BYTES_MAX} bytes"));
     }
-    Ok(Labels::from_sorted(pairs.filter(|(_, value)| !value.is_empty()), &mut Vec::with_capacity(256)))
+    Ok(Labels::from_sorted(
+        pairs.filter(|(_, value)| !value.is_empty()),
+        &mut Vec::with_capacity(256),
+    ))
 }
 
 #[cfg(test)]

@@ -83,9 +83,15 @@ impl DayVerifier {
     #[must_use]
     pub fn new(varve: &HttpEndpoint, day: Day, stored: Tier, fills_gaps: bool) -> Self {
         Self {
-            varve: varve.clone(), day, fills_gaps,
+            varve: varve.clone(),
+            day,
+            fills_gaps,
             stored,
-            raw: Vec::new(), totals: Vec::new(), metrics: BTreeSet::new(), bytes: 0, result: VerifiedDay::default(),
+            raw: Vec::new(),
+            totals: Vec::new(),
+            metrics: BTreeSet::new(),
+            bytes: 0,
+            result: VerifiedDay::default(),
         }
     }
 
@@ -93,9 +99,16 @@ impl DayVerifier {
     ///
     /// # Errors
     /// When Varve cannot be read, as for all methods.
-    pub fn samples(&mut self, labels: &Labels, floats: DaySamples<'_, f64>, histograms: DaySamples<'_, Arc<Histogram>>) -> Result<(), SourceError> {
-        let buckets = histograms.values.iter().map(|it| it.positive.counts.len() + it.negative.counts.len());
-        let histogram_bytes: usize = buckets.map(|n| size_of::<Histogram>() + n * size_of::<f64>()).sum();
+    pub fn samples(
+        &mut self,
+        labels: &Labels,
+        floats: DaySamples<'_, f64>,
+        histograms: DaySamples<'_, Arc<Histogram>>,
+    ) -> Result<(), SourceError> {
+        let buckets =
+            histograms.values.iter().map(|it| it.positive.counts.len() + it.negative.counts.len());
+        let histogram_bytes: usize =
+            buckets.map(|n| size_of::<Histogram>() + n * size_of::<f64>()).sum();
         let count = floats.values.len() + histograms.values.len();
         self.begin(labels, count as u64, 2 * size_of_val(floats.values) + histogram_bytes)?;
         let samples = ChunkSamples {
@@ -110,7 +123,12 @@ impl DayVerifier {
     }
 
     /// Adds a series of a downsampled day, at the stored resolution.
-    pub fn rollups(&mut self, labels: &Labels, floats: DaySamples<'_, Rollup>, histograms: DaySamples<'_, HistogramRollup>) -> Result<(), SourceError> {
+    pub fn rollups(
+        &mut self,
+        labels: &Labels,
+        floats: DaySamples<'_, Rollup>,
+        histograms: DaySamples<'_, HistogramRollup>,
+    ) -> Result<(), SourceError> {
         let totals = Totals::new(floats.values, histograms.values);
         self.begin(labels, totals.count, size_of_val(&totals.windows[..]))?;
         self.totals.push((labels.clone(), totals));
@@ -124,7 +142,8 @@ impl DayVerifier {
     }
 
     fn begin(&mut self, labels: &Labels, samples: u64, bytes: usize) -> Result<(), SourceError> {
-        let metrics = self.metrics.len() + usize::from(!self.metrics.contains(labels.metric_name()));
+        let metrics =
+            self.metrics.len() + usize::from(!self.metrics.contains(labels.metric_name()));
         let series = self.raw.len() + self.totals.len();
         // A query over rollups drops the metric name, so it can select only one.
         let metrics_max = if self.stored == Tier::Raw { BATCH_METRICS_MAX } else { 1 };
@@ -144,17 +163,23 @@ impl DayVerifier {
         for ((labels, source), stored) in raw.iter().zip(self.read(&raw)?) {
             self.record(labels, compare_samples(source, &stored, self.fills_gaps));
         }
-        let Some(resolution_ms) = self.stored.resolution_ms().filter(|_| !totals.is_empty()) else { return Ok(()) };
+        let Some(resolution_ms) = self.stored.resolution_ms().filter(|_| !totals.is_empty()) else {
+            return Ok(());
+        };
         let matchers = selector(&totals)?;
-        let (counts, sums) = (self.query("count_over_time", &matchers)?, self.query("sum_over_time", &matchers)?);
+        let (counts, sums) =
+            (self.query("count_over_time", &matchers)?, self.query("sum_over_time", &matchers)?);
         let difference = |labels: &Labels, source: &Totals| {
             let labels = labels.retain(|name| name != METRIC_NAME);
-            source.difference(counts.get(&labels).copied().unwrap_or(0.0), sums.get(&labels).copied())
+            source
+                .difference(counts.get(&labels).copied().unwrap_or(0.0), sums.get(&labels).copied())
         };
         totals.retain(|(labels, source)| difference(labels, source).is_some());
         for ((labels, source), stored) in totals.iter().zip(self.read(&totals)?) {
             let outcome = match difference(labels, source) {
-                Some(text) if !source.is_covered_by_others(&stored, self.day, resolution_ms) => Outcome::Different(text),
+                Some(text) if !source.is_covered_by_others(&stored, self.day, resolution_ms) => {
+                    Outcome::Different(text)
+                }
                 _ => Outcome::Overlapping,
             };
             self.record(labels, outcome);
@@ -181,8 +206,10 @@ impl DayVerifier {
         if batch.is_empty() {
             return Ok(stored);
         }
-        let indexes: HashMap<&Labels, usize> = batch.iter().map(|(labels, _)| labels).zip(0..).collect();
-        let range = TimeRange::new(self.day.previous().end_ms() - GAP_MS, self.day.end_ms() + GAP_MS);
+        let indexes: HashMap<&Labels, usize> =
+            batch.iter().map(|(labels, _)| labels).zip(0..).collect();
+        let range =
+            TimeRange::new(self.day.previous().end_ms() - GAP_MS, self.day.end_ms() + GAP_MS);
         read_varve(&self.varve, &[selector(batch)?], range, &mut |series| {
             if let Some(index) = indexes.get(&series.labels) {
                 let (all, part) = (&mut stored[*index], series.samples);
@@ -197,19 +224,26 @@ impl DayVerifier {
     }
 
     /// `function` over the day, by labels without the metric name. For a histogram, its sum.
-    fn query(&self, function: &str, matchers: &[Matcher]) -> Result<HashMap<Labels, f64>, SourceError> {
+    fn query(
+        &self,
+        function: &str,
+        matchers: &[Matcher],
+    ) -> Result<HashMap<Labels, f64>, SourceError> {
         // PromQL has all escapes that JSON writes.
         let quoted = |text: &str| serde_json::Value::from(text).to_string();
         let text = |it: &Matcher| quoted(it.name()) + it.op().symbol() + &quoted(it.value());
         let matchers: Vec<String> = matchers.iter().map(text).collect();
         let query = format!("{function}({{{}}}[1d])", matchers.join(","));
         let time = (self.day.end_ms() / 1000).to_string();
-        let form = [("query", query.as_str()), ("time", time.as_str()), ("resolution_mode", "strict")];
-        let vector: Vector = with_retries(&self.varve, || json(&self.varve, "/api/v1/query", &form))?;
-        let values = vector.result.into_iter().filter_map(|Element { metric, value, histogram }| {
-            let text = value.map(|(_, text)| text).or(histogram.map(|(_, it)| it.sum))?;
-            Some((Labels::from_pairs(metric), text.parse::<f64>().ok()?))
-        });
+        let form =
+            [("query", query.as_str()), ("time", time.as_str()), ("resolution_mode", "strict")];
+        let vector: Vector =
+            with_retries(&self.varve, || json(&self.varve, "/api/v1/query", &form))?;
+        let values =
+            vector.result.into_iter().filter_map(|Element { metric, value, histogram }| {
+                let text = value.map(|(_, text)| text).or(histogram.map(|(_, it)| it.sum))?;
+                Some((Labels::from_pairs(metric), text.parse::<f64>().ok()?))
+            });
         Ok(values.collect())
     }
 }
@@ -218,7 +252,8 @@ impl DayVerifier {
 fn selector<T>(batch: &[(Labels, T)]) -> Result<Vec<Matcher>, SourceError> {
     let (mut matchers, mut bytes_left) = (Vec::new(), SELECTOR_BYTES_MAX);
     for (name, first) in &batch[0].0 {
-        let values: BTreeSet<&str> = batch.iter().map(|(labels, _)| labels.get(name).unwrap_or_default()).collect();
+        let values: BTreeSet<&str> =
+            batch.iter().map(|(labels, _)| labels.get(name).unwrap_or_default()).collect();
         let matcher = match values.len() {
             1 => Ok(Matcher::equal(name, first)),
             _ => {
@@ -233,7 +268,9 @@ fn selector<T>(batch: &[(Labels, T)]) -> Result<Vec<Matcher>, SourceError> {
         };
         match matcher {
             Ok(matcher) => matchers.push(matcher),
-            Err(error) if name == METRIC_NAME => return Err(SourceError::Failed(error.to_string())),
+            Err(error) if name == METRIC_NAME => {
+                return Err(SourceError::Failed(error.to_string()));
+            }
             // Other labels only narrow the selection.
             Err(_) => {}
         }

@@ -19,7 +19,7 @@ use model::histogram::ClassicHistogram;
 use model::labels::METRIC_NAME;
 
 use super::{
-    PageEntry, HistogramEntry, MetadataText, MetricKind, PageReader, SampleEntry, SyntaxError,
+    HistogramEntry, MetadataText, MetricKind, PageEntry, PageReader, SampleEntry, SyntaxError,
 };
 use crate::batch::ByteRange;
 

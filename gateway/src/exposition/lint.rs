@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
-use super::{PageEntry, Format, HistogramForms, MetadataText, MetricKind, PageReader, SeriesText};
+use super::{Format, HistogramForms, MetadataText, MetricKind, PageEntry, PageReader, SeriesText};
 
 /// Something that others would name or write in another way.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

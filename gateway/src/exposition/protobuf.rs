@@ -20,8 +20,8 @@ use model::TimestampMs;
 use model::histogram::OpenMetricsFloat;
 
 use super::{
-    PageEntry, HistogramEntry, HistogramForms, MetadataEntry, MetadataText, MetricKind, SampleEntry,
-    SeriesText,
+    HistogramEntry, HistogramForms, MetadataEntry, MetadataText, MetricKind, PageEntry,
+    SampleEntry, SeriesText,
 };
 use crate::batch::ByteRange;
 use crate::exemplar::SentExemplar;

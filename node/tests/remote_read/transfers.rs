@@ -25,8 +25,11 @@ fn start_node(directory: &Path) -> Varve {
 /// Runs a script in the node's directory, and returns its output.
 fn shell(node: &Varve, code: i32, script: &str) -> String {
     let mut shell = Command::new("sh");
-    shell.args(["-ec", &format!("exec 2>&1; varve() {{ \"$0\" \"$@\"; }}; {script}")]).arg(program());
-    let output = shell.env("VARVE_URL", node.url()).current_dir(&node.folder).output().expect("sh runs");
+    shell
+        .args(["-ec", &format!("exec 2>&1; varve() {{ \"$0\" \"$@\"; }}; {script}")])
+        .arg(program());
+    let output =
+        shell.env("VARVE_URL", node.url()).current_dir(&node.folder).output().expect("sh runs");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(code), "{script}: {text}");
     text
@@ -48,9 +51,16 @@ fn write_files(node: &Varve, days_ago: i64) {
     let (mut openmetrics, mut text) = (String::new(), String::new());
     for scrape in -60..60 {
         let t = midnight_ms + scrape * 30_000 + scrape % 7;
-        let values = [(scrape + 60) as f64, scrape as f64 / 4.0, if scrape == 5 { f64::INFINITY } else { 1.0 }];
-        for (series, value) in [r#"a_total{job="x"}"#, r#"a_total{job="y.\"\\\nä"}"#, "b"].iter().zip(values) {
-            writeln!(openmetrics, "{series} {value} {}.{:03}", t / 1000, t % 1000).expect("it is a string");
+        let values = [
+            (scrape + 60) as f64,
+            scrape as f64 / 4.0,
+            if scrape == 5 { f64::INFINITY } else { 1.0 },
+        ];
+        for (series, value) in
+            [r#"a_total{job="x"}"#, r#"a_total{job="y.\"\\\nä"}"#, "b"].iter().zip(values)
+        {
+            writeln!(openmetrics, "{series} {value} {}.{:03}", t / 1000, t % 1000)
+                .expect("it is a string");
             writeln!(text, "{series} {value} {t}").expect("it is a string");
         }
     }
@@ -70,7 +80,10 @@ fn an_imported_file_is_exported_with_the_samples_that_promtool_reads_in_it() {
     let export = format!("varve export blocks out --end {}", this_second_ms() / 1000);
     assert!(shell(&node, 0, &export).ends_with("exported 360 samples; new blocks: 2\n"));
     let resumed = shell(&node, 0, &format!("set -- out/*; mv $2 $2.tmp-for-creation; {export}"));
-    assert!(resumed.ends_with("180 samples; new blocks: 1; blocks from an earlier run: 1\n"), "{resumed}");
+    assert!(
+        resumed.ends_with("180 samples; new blocks: 1; blocks from an earlier run: 1\n"),
+        "{resumed}"
+    );
     assert_eq!(dump(&node, "out"), expected);
 
     let both = "varve export openmetrics out.om.gz --match '{__name__=~\".+\",job!=\"x\"}' --match a_total";
@@ -95,7 +108,10 @@ fn downsampled_days_are_verified_by_their_totals_and_exported_with_a_warning() {
     let changed = shell(&node, 1, "sed '3s/b 1/b 2/' in.txt | varve import text - -y --verify");
     assert!(changed.contains("the sum is 61 in Varve and 62 in the source"), "{changed}");
     let exported = shell(&node, 0, "varve export openmetrics --match b");
-    assert!(exported.contains("are downsampled") && exported.ends_with("exported 4 samples\n"), "{exported}");
+    assert!(
+        exported.contains("are downsampled") && exported.ends_with("exported 4 samples\n"),
+        "{exported}"
+    );
 }
 
 #[test]
@@ -105,11 +121,15 @@ fn histograms_and_stale_markers_go_to_prometheus_as_blocks_and_return_by_remote_
     let end_ms = this_second_ms() - 10_000;
     write(&first, series(end_ms));
     let text = shell(&first, 0, "varve export openmetrics out.om");
-    assert!(text.ends_with("799 samples; skipped native histograms: 1200; skipped stale markers: 1\n"), "{text}");
+    assert!(
+        text.ends_with("799 samples; skipped native histograms: 1200; skipped stale markers: 1\n"),
+        "{text}"
+    );
     shell(&first, 0, "varve export blocks prometheus");
     let prometheus = Reader::start(&first.folder, "");
     let (address, start) = (&prometheus.address, (end_ms - DAY_MS / 12) / 1000);
-    let import = format!("varve import remote-read -y --verify --start {start} http://{address}/api/v1");
+    let import =
+        format!("varve import remote-read -y --verify --start {start} http://{address}/api/v1");
     assert!(shell(&second, 1, &import).contains("check the URL"));
     shell(&second, 0, &format!("{import}/read"));
     for selection in HISTOGRAMS.into_iter().chain([NUMBERS]) {
@@ -125,13 +145,18 @@ fn an_export_of_victoria_metrics_is_imported() {
     write_files(&node, 3);
     let address = free_address();
     let child = Command::new("victoria-metrics")
-        .args([format!("-httpListenAddr={address}"), format!("-storageDataPath={}/vm", node.folder.display())])
+        .args([
+            format!("-httpListenAddr={address}"),
+            format!("-storageDataPath={}/vm", node.folder.display()),
+        ])
         .stderr(Stdio::null())
         .spawn();
     let peer = Reader { address, child: child.expect("the package victoria-metrics is installed") };
     await_ok(&peer.client(), "/health");
     let text = fs::read(node.folder.join("in.txt")).expect("it was written");
-    ureq::post(format!("http://{}/api/v1/import/prometheus", peer.address)).send(&text[..]).expect("it is stored");
+    ureq::post(format!("http://{}/api/v1/import/prometheus", peer.address))
+        .send(&text[..])
+        .expect("it is stored");
     let json = await_for("all samples", TIMEOUT, || {
         peer.client().get("/internal/force_flush", &[]).ok()?;
         let form = [("match[]", "{__name__!=\"\"}"), ("max_rows_per_line", "40")];

@@ -11,7 +11,11 @@ use tsdb::ChunkSamples;
 use super::ExportCounts;
 
 /// Timestamps must not be negative.
-pub(super) fn write_series(labels: &Labels, samples: &ChunkSamples, out: &mut dyn Write) -> io::Result<ExportCounts> {
+pub(super) fn write_series(
+    labels: &Labels,
+    samples: &ChunkSamples,
+    out: &mut dyn Write,
+) -> io::Result<ExportCounts> {
     let (mut line, mut pairs) = (Vec::new(), Vec::new());
     for (name, value) in labels.iter().filter(|(name, _)| *name != METRIC_NAME) {
         put_label(&mut pairs, name, value);
@@ -19,7 +23,10 @@ pub(super) fn write_series(labels: &Labels, samples: &ChunkSamples, out: &mut dy
     put_series(&mut line, [labels.metric_name(), ""], [&pairs, &[]]);
     line.push(b' ');
     let series_len = line.len();
-    let mut counts = ExportCounts { skipped_histograms: samples.histograms.len() as u64, ..ExportCounts::default() };
+    let mut counts = ExportCounts {
+        skipped_histograms: samples.histograms.len() as u64,
+        ..ExportCounts::default()
+    };
     let (mut float, mut integer) = (zmij::Buffer::new(), itoa::Buffer::new());
     for (t, value) in samples.timestamps_ms.iter().zip(&samples.values) {
         if is_stale(*value) {

@@ -44,13 +44,23 @@ impl Grouped {
     }
 
     /// The index of a series that was not predicted. `labels` is called if it is new.
-    pub(super) fn index<E>(&mut self, text: &[u8], labels: impl FnOnce() -> Result<Labels, E>) -> Result<usize, E> {
+    pub(super) fn index<E>(
+        &mut self,
+        text: &[u8],
+        labels: impl FnOnce() -> Result<Labels, E>,
+    ) -> Result<usize, E> {
         let index = self.indexes.get(text).copied().unwrap_or(self.series.len());
         if index == self.series.len() {
             let (labels, text) = (labels()?, Rc::<[u8]>::from(text));
             self.series_bytes += SERIES_BYTES + 2 * text.len();
             self.indexes.insert(Rc::clone(&text), index);
-            self.series.push(Series { text, labels, successor: index, timestamps_ms: vec![], values: vec![] });
+            self.series.push(Series {
+                text,
+                labels,
+                successor: index,
+                timestamps_ms: vec![],
+                values: vec![],
+            });
         }
         self.series[self.current].successor = index;
         Ok(index)
@@ -72,9 +82,14 @@ impl Grouped {
 
     pub(super) fn flush(&mut self, sink: &mut dyn SeriesSink) -> Result<(), SourceError> {
         for series in self.series.iter_mut().filter(|series| !series.values.is_empty()) {
-            let (timestamps_ms, values) = (std::mem::take(&mut series.timestamps_ms), std::mem::take(&mut series.values));
+            let (timestamps_ms, values) =
+                (std::mem::take(&mut series.timestamps_ms), std::mem::take(&mut series.values));
             if sink.series(&series.labels)? {
-                sink.floats(DaySamples { timestamps_ms: &timestamps_ms, values: &values, starts_ms: &[] })?;
+                sink.floats(DaySamples {
+                    timestamps_ms: &timestamps_ms,
+                    values: &values,
+                    starts_ms: &[],
+                })?;
             }
         }
         self.samples = 0;

@@ -32,8 +32,20 @@ pub(super) struct Input<'a> {
 }
 
 impl<'a> Input<'a> {
-    pub(super) fn open(name: &'a str, reader: Box<dyn Read + 'a>, read_bytes: usize) -> Result<Self, SourceError> {
-        let mut input = Self { name, reader, read_bytes, buffer: vec![], page_len: 0, lines_before: 0, is_last: false };
+    pub(super) fn open(
+        name: &'a str,
+        reader: Box<dyn Read + 'a>,
+        read_bytes: usize,
+    ) -> Result<Self, SourceError> {
+        let mut input = Self {
+            name,
+            reader,
+            read_bytes,
+            buffer: vec![],
+            page_len: 0,
+            lines_before: 0,
+            is_last: false,
+        };
         input.fill(4)?;
         if input.buffer.starts_with(b"\x1f\x8b") {
             let start = io::Cursor::new(std::mem::take(&mut input.buffer));
@@ -42,10 +54,14 @@ impl<'a> Input<'a> {
         }
         match input.buffer[..] {
             [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1.., 0, 1.., 0] | [0, 1.., 0, 1..] => {
-                return Err(input.error(0, "the file is UTF-16; convert it with `iconv -f UTF-16 -t UTF-8`"));
+                return Err(input
+                    .error(0, "the file is UTF-16; convert it with `iconv -f UTF-16 -t UTF-8`"));
             }
             [0x28, 0xb5, 0x2f, 0xfd] | [0xfd, b'7', b'z', b'X'] | [b'P', b'K', 3, 4] => {
-                return Err(input.error(0, "only gzip compression is supported; decompress the file to standard input"));
+                return Err(input.error(
+                    0,
+                    "only gzip compression is supported; decompress the file to standard input",
+                ));
             }
             _ => {}
         }
@@ -109,7 +125,10 @@ impl<'a> Input<'a> {
         let read = self.reader.by_ref().take(bytes as u64).read_to_end(&mut self.buffer);
         read.map_err(|error| match error.raw_os_error() {
             Some(_) => unreadable(self.name, &error),
-            None => self.error(self.buffer.len(), format!("the gzip data is truncated or corrupt ({error}); copy the file again")),
+            None => self.error(
+                self.buffer.len(),
+                format!("the gzip data is truncated or corrupt ({error}); copy the file again"),
+            ),
         })
     }
 

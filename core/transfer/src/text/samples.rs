@@ -24,14 +24,21 @@ struct Reader<'s> {
     is_terminated: bool,
 }
 
-pub(super) fn read(input: &mut Input<'_>, syntax: Syntax, sink: &mut dyn SeriesSink) -> Result<(), SourceError> {
+pub(super) fn read(
+    input: &mut Input<'_>,
+    syntax: Syntax,
+    sink: &mut dyn SeriesSink,
+) -> Result<(), SourceError> {
     let mut reader = Reader { syntax, sink, grouped: Grouped::default(), is_terminated: false };
     let mut used = 0;
     while input.advance(used)? {
         used = reader.read_page(input)?;
     }
     if syntax == Syntax::OpenMetrics && !reader.is_terminated {
-        return Err(input.error(used, "data does not end with # EOF; if the file is not truncated, add that line"));
+        return Err(input.error(
+            used,
+            "data does not end with # EOF; if the file is not truncated, add that line",
+        ));
     }
     reader.grouped.flush(reader.sink)
 }
@@ -41,23 +48,31 @@ impl Reader<'_> {
     fn read_page(&mut self, input: &Input<'_>) -> Result<usize, SourceError> {
         let page = input.page();
         // For a scrape, a zero byte ends the page. Here that would drop the rest silently.
-        if self.syntax == Syntax::Text && let Some(at) = memchr::memchr(0, page) {
-            return Err(input.error(at, "unexpected zero byte; the file is damaged, or is not text"));
+        if self.syntax == Syntax::Text
+            && let Some(at) = memchr::memchr(0, page)
+        {
+            return Err(
+                input.error(at, "unexpected zero byte; the file is damaged, or is not text")
+            );
         }
         let mut lines = Lines::new(page);
         while !lines.rest().is_empty() {
             let start = page.len() - lines.rest().len();
             let predicted = self.grouped.predicted();
-            let predicted = predicted.and_then(|(index, text)| Some((index, lines.sample_of(text, self.syntax)?)));
-            let (index, sample) = match predicted.map_or_else(|| self.parse(&mut lines, page), |it| Ok(Some(it))) {
-                Ok(Some(sample)) => sample,
-                Ok(None) => continue,
-                Err(_) if !input.is_last() && page.len() - start < ENTRY_BYTES_MAX => return Ok(start),
-                Err(Fault { at, what }) => {
-                    let read = &page[..(page.len() - lines.rest().len()).saturating_sub(1)];
-                    return Err(input.error(at.unwrap_or_else(|| last_line_start(read)), what));
-                }
-            };
+            let predicted = predicted
+                .and_then(|(index, text)| Some((index, lines.sample_of(text, self.syntax)?)));
+            let (index, sample) =
+                match predicted.map_or_else(|| self.parse(&mut lines, page), |it| Ok(Some(it))) {
+                    Ok(Some(sample)) => sample,
+                    Ok(None) => continue,
+                    Err(_) if !input.is_last() && page.len() - start < ENTRY_BYTES_MAX => {
+                        return Ok(start);
+                    }
+                    Err(Fault { at, what }) => {
+                        let read = &page[..(page.len() - lines.rest().len()).saturating_sub(1)];
+                        return Err(input.error(at.unwrap_or_else(|| last_line_start(read)), what));
+                    }
+                };
             if !PLAUSIBLE_MS.contains(&sample.timestamp_ms) {
                 let unit = match self.syntax {
                     Syntax::Text => "milliseconds, and `varve import openmetrics` in seconds",
@@ -76,7 +91,11 @@ impl Reader<'_> {
     }
 
     /// Reads the next entry. If it is a sample, returns it with the index of its series.
-    fn parse(&mut self, lines: &mut Lines<'_>, page: &[u8]) -> Result<Option<(usize, Sample)>, Fault> {
+    fn parse(
+        &mut self,
+        lines: &mut Lines<'_>,
+        page: &[u8],
+    ) -> Result<Option<(usize, Sample)>, Fault> {
         if lines.skip(b"\n") {
             return Ok(None);
         }
@@ -85,18 +104,25 @@ impl Reader<'_> {
             _ if self.is_terminated => None,
             Syntax::Text => lines.text_entry(&mut Vec::new())?,
             _ if lines.rest().starts_with(b"# EOF") => {
-                return Err(Fault { at: Some(page.len() - lines.rest().len()), what: "unexpected data after # EOF".into() });
+                return Err(Fault {
+                    at: Some(page.len() - lines.rest().len()),
+                    what: "unexpected data after # EOF".into(),
+                });
             }
             _ => lines.open_metrics_entry(&mut Vec::new())?,
         };
-        let Some(PageEntry::Sample(SampleEntry { series, value, timestamp_ms, exemplar, .. })) = entry else {
+        let Some(PageEntry::Sample(SampleEntry { series, value, timestamp_ms, exemplar, .. })) =
+            entry
+        else {
             return Ok(None);
         };
-        let missing = || Fault::whole("the sample has no timestamp; an import needs one after each value");
+        let missing =
+            || Fault::whole("the sample has no timestamp; an import needs one after each value");
         let (timestamp_ms, text) = (timestamp_ms.ok_or_else(missing)?, series.at.of(page));
         let index = self.grouped.index(text, || {
             // `le` stays as it is written: `--normalize-le` decides, as for all sources.
-            checked_labels(&mut exposition::labels(text, MetricKind::Unknown)?).map_err(Fault::whole)
+            checked_labels(&mut exposition::labels(text, MetricKind::Unknown)?)
+                .map_err(Fault::whole)
         })?;
         if exemplar.is_some() {
             self.sink.skipped("exemplars", 1, &String::from_utf8_lossy(text));

@@ -30,7 +30,8 @@ impl SeriesSink for Collected {
     fn floats(&mut self, samples: DaySamples<'_, f64>) -> Result<(), SourceError> {
         for (t, value) in samples.timestamps_ms.iter().zip(samples.values) {
             let value = if is_stale(*value) { "stale".into() } else { format!("{value:?}") };
-            *self.series.entry(self.current.clone()).or_default() += &format!(" {}={value}", t - T0_MS);
+            *self.series.entry(self.current.clone()).or_default() +=
+                &format!(" {}={value}", t - T0_MS);
         }
         Ok(())
     }
@@ -50,8 +51,12 @@ impl SeriesSink for Collected {
 
 fn read(format: FileFormat, file: &[u8], read_bytes: usize) -> String {
     let mut sink = Collected::default();
-    match Input::open("f", Box::new(file), read_bytes).and_then(|input| format.read(input, &mut sink)) {
-        Ok(()) => sink.series.iter().map(|(labels, samples)| format!("{labels}{samples}\n")).collect(),
+    match Input::open("f", Box::new(file), read_bytes)
+        .and_then(|input| format.read(input, &mut sink))
+    {
+        Ok(()) => {
+            sink.series.iter().map(|(labels, samples)| format!("{labels}{samples}\n")).collect()
+        }
         Err(error) => format!("{error}\n"),
     }
 }

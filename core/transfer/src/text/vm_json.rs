@@ -35,7 +35,11 @@ pub(super) fn read(input: &mut Input<'_>, sink: &mut dyn SeriesSink) -> Result<(
             }
             let row = line.row().map_err(|what| input.error(end - line.0.len(), what))?;
             if !row.values.is_empty() && sink.series(&row.labels)? {
-                sink.floats(DaySamples { timestamps_ms: &row.timestamps_ms, values: &row.values, starts_ms: &[] })?;
+                sink.floats(DaySamples {
+                    timestamps_ms: &row.timestamps_ms,
+                    values: &row.values,
+                    starts_ms: &[],
+                })?;
             }
         }
     }
@@ -46,7 +50,10 @@ impl Line<'_> {
     fn row(&mut self) -> Result<Row, String> {
         let (mut labels, mut timestamps_ms, mut values) = (None, None, None);
         if !self.take(b'{') || self.0.is_empty() {
-            return Err("expected one JSON object per line, as from /api/v1/export; `jq -c` writes that".into());
+            return Err(
+                "expected one JSON object per line, as from /api/v1/export; `jq -c` writes that"
+                    .into(),
+            );
         }
         loop {
             let key: String = self.json()?;
@@ -68,7 +75,8 @@ impl Line<'_> {
         if !self.0.trim_ascii().is_empty() {
             return Err("expected the end of the line".into());
         }
-        let (Some(labels), Some(timestamps_ms), Some(values)) = (labels, timestamps_ms, values) else {
+        let (Some(labels), Some(timestamps_ms), Some(values)) = (labels, timestamps_ms, values)
+        else {
             return Err(r#"a line needs the keys "metric", "values" and "timestamps""#.into());
         };
         if values.len() != timestamps_ms.len() {
@@ -88,7 +96,8 @@ impl Line<'_> {
             return Ok(values);
         }
         let rest = self.0;
-        let end = memchr(b']', rest).ok_or("the list of values has no end; the file may be truncated")?;
+        let end =
+            memchr(b']', rest).ok_or("the list of values has no end; the file may be truncated")?;
         for text in rest[..end].split(|byte| *byte == b',') {
             let invalid = || format!("{:?} is not a number", String::from_utf8_lossy(text));
             values.push(value(text.trim_ascii()).ok_or_else(invalid)?);
@@ -100,10 +109,14 @@ impl Line<'_> {
     fn json<T: DeserializeOwned>(&mut self) -> Result<T, String> {
         let mut stream = serde_json::Deserializer::from_slice(self.0).into_iter::<T>();
         let value = stream.next().ok_or("unexpected end of the line")?;
-        let used = value.as_ref().map_or_else(|error| error.column().saturating_sub(1), |_| stream.byte_offset());
+        let used = value
+            .as_ref()
+            .map_or_else(|error| error.column().saturating_sub(1), |_| stream.byte_offset());
         self.0 = self.0.get(used..).unwrap_or_default();
         // Its own position counts from the start of the value.
-        value.map_err(|error| error.to_string().split(" at line ").next().unwrap_or_default().to_owned())
+        value.map_err(|error| {
+            error.to_string().split(" at line ").next().unwrap_or_default().to_owned()
+        })
     }
 
     fn take(&mut self, byte: u8) -> bool {
@@ -120,6 +133,7 @@ impl Line<'_> {
 /// The only NaN that VictoriaMetrics stores is the stale marker.
 fn value(text: &[u8]) -> Option<f64> {
     let text = if let [b'"', inner @ .., b'"'] = text { inner } else { text };
-    let value = exposition::number(text).or_else(|| text.eq_ignore_ascii_case(b"null").then_some(f64::NAN))?;
+    let value = exposition::number(text)
+        .or_else(|| text.eq_ignore_ascii_case(b"null").then_some(f64::NAN))?;
     Some(if value.is_nan() { stale_nan() } else { value })
 }

@@ -32,7 +32,11 @@ pub(super) struct Totals {
     pub(super) windows: Vec<[TimestampMs; 2]>,
 }
 
-pub(super) fn compare_samples(source: &ChunkSamples, stored: &ChunkSamples, fills_gaps: bool) -> Outcome {
+pub(super) fn compare_samples(
+    source: &ChunkSamples,
+    stored: &ChunkSamples,
+    fills_gaps: bool,
+) -> Outcome {
     let bits = |value: &f64| value.to_bits();
     let has_same_floats = source.timestamps_ms.first().is_none_or(|first| {
         let start = stored.timestamps_ms.partition_point(|t| t < first);
@@ -46,7 +50,10 @@ pub(super) fn compare_samples(source: &ChunkSamples, stored: &ChunkSamples, fill
     for (index, t) in source_ms.iter().enumerate() {
         match (value_at(source, *t), value_at(stored, *t)) {
             (Some(ours), Some(theirs)) if !ours.is_same(theirs) => {
-                return Outcome::Different(format!("at {}, Varve has {theirs} and the source {ours}", rfc3339(*t)));
+                return Outcome::Different(format!(
+                    "at {}, Varve has {theirs} and the source {ours}",
+                    rfc3339(*t)
+                ));
             }
             (_, None) => missing.push(index),
             _ => {}
@@ -124,7 +131,8 @@ impl Totals {
         }
         let (has_floats, mut is_custom) = (totals.count > 0, None);
         for it in histograms.iter().filter(|it| it.count > 0) {
-            let is_mixed = has_floats || *is_custom.get_or_insert(it.first.is_custom()) != it.first.is_custom();
+            let is_mixed = has_floats
+                || *is_custom.get_or_insert(it.first.is_custom()) != it.first.is_custom();
             let sum = it.sum.as_ref().filter(|_| !is_mixed).map(|sum| sum.sum);
             totals.add(it.count, sum, [it.first_ms, it.last_ms]);
         }
@@ -156,13 +164,19 @@ impl Totals {
 
     /// Whether Varve has samples that are not the source's, and has some for each of the source's rollups. `stored` has the first
     /// and last sample of each of Varve's rollups.
-    pub(super) fn is_covered_by_others(&self, stored: &ChunkSamples, day: Day, resolution_ms: i64) -> bool {
+    pub(super) fn is_covered_by_others(
+        &self,
+        stored: &ChunkSamples,
+        day: Day,
+        resolution_ms: i64,
+    ) -> bool {
         let (mut stored_ms, mut own_ms) = (timestamps(stored), self.windows.concat());
         stored_ms.retain(|t| !matches!(value_at(stored, *t), Some(Value::Stale)));
         own_ms.sort_unstable();
         let is_covered = |[first_ms, last_ms]: &[TimestampMs; 2]| {
             let start_ms = (first_ms - 1).div_euclid(resolution_ms) * resolution_ms;
-            let (from_ms, to_ms) = (start_ms.min(last_ms - GAP_MS), (start_ms + resolution_ms).max(first_ms + GAP_MS));
+            let (from_ms, to_ms) =
+                (start_ms.min(last_ms - GAP_MS), (start_ms + resolution_ms).max(first_ms + GAP_MS));
             stored_ms.get(stored_ms.partition_point(|t| *t <= from_ms)).is_some_and(|t| *t <= to_ms)
         };
         stored_ms.iter().any(|t| Day::of(*t) == day && own_ms.binary_search(t).is_err())
@@ -178,7 +192,11 @@ mod tests {
 
     fn at(timestamps_ms: impl IntoIterator<Item = i64>) -> ChunkSamples {
         let timestamps_ms: Vec<i64> = timestamps_ms.into_iter().collect();
-        ChunkSamples { values: vec![1.0; timestamps_ms.len()], timestamps_ms, ..ChunkSamples::default() }
+        ChunkSamples {
+            values: vec![1.0; timestamps_ms.len()],
+            timestamps_ms,
+            ..ChunkSamples::default()
+        }
     }
 
     fn minutes(minutes: impl Iterator<Item = i64>, offset_ms: i64) -> ChunkSamples {
@@ -194,8 +212,16 @@ mod tests {
         for (stored, fills_gaps, expected) in [
             (minutes(0..40, 0), false, Outcome::Equal),
             (minutes(0..40, 7_000), true, Outcome::Overlapping),
-            (minutes(0..40, 7_000), false, different("30 of 30 samples are missing, the first at 1970-01-01T00:01:00Z")),
-            (minutes((0..10).chain(20..40), 0), true, different("10 of 30 samples are missing, the first at 1970-01-01T00:10:00Z")),
+            (
+                minutes(0..40, 7_000),
+                false,
+                different("30 of 30 samples are missing, the first at 1970-01-01T00:01:00Z"),
+            ),
+            (
+                minutes((0..10).chain(20..40), 0),
+                true,
+                different("10 of 30 samples are missing, the first at 1970-01-01T00:10:00Z"),
+            ),
             (changed, true, different("at 1970-01-01T00:02:00Z, Varve has 2 and the source 1")),
         ] {
             assert_eq!(compare_samples(&source, &stored, fills_gaps), expected);
@@ -208,9 +234,16 @@ mod tests {
         totals.add(60, Some(6.0), [10, HOUR_MS - 10]);
         totals.add(60, Some(4.0), [HOUR_MS + 10, 2 * HOUR_MS - 10]);
         assert_eq!(totals.difference(120.0, Some(10.0 + 1e-12)), None);
-        assert_eq!(totals.difference(240.0, Some(10.0)).unwrap(), "Varve has 240 samples and the source 120");
-        assert_eq!(totals.difference(120.0, Some(11.0)).unwrap(), "the sum is 11 in Varve and 10 in the source");
-        let is_explained = |stored_ms: Vec<i64>| totals.is_covered_by_others(&at(stored_ms), Day(0), HOUR_MS);
+        assert_eq!(
+            totals.difference(240.0, Some(10.0)).unwrap(),
+            "Varve has 240 samples and the source 120"
+        );
+        assert_eq!(
+            totals.difference(120.0, Some(11.0)).unwrap(),
+            "the sum is 11 in Varve and 10 in the source"
+        );
+        let is_explained =
+            |stored_ms: Vec<i64>| totals.is_covered_by_others(&at(stored_ms), Day(0), HOUR_MS);
         assert!(is_explained(vec![20, HOUR_MS + 20]));
         assert!(!is_explained(vec![20, HOUR_MS - 20]), "an hour is missing");
         assert!(!is_explained(totals.windows.concat()), "these are the source's samples");

@@ -10,8 +10,8 @@
 
 use std::sync::Arc;
 
-use model::histogram::ResetHint;
 use exposition::Fault;
+use model::histogram::ResetHint;
 
 use super::{Metric, Part, Point, given, timestamp};
 use crate::batch::ByteRange;

@@ -22,7 +22,11 @@ fn pieces() -> impl Strategy<Value = String> {
 }
 
 /// All entries, and whether each guessed text is a series.
-fn entries(page: &[u8], format: Format, guesses: bool) -> Result<(Vec<PageEntry>, bool), SyntaxError> {
+fn entries(
+    page: &[u8],
+    format: Format,
+    guesses: bool,
+) -> Result<(Vec<PageEntry>, bool), SyntaxError> {
     let mut reader = PageReader::new(page, format, HistogramForms::default());
     let (mut entries, mut are_series) = (Vec::new(), true);
     while let Some(mut entry) = reader.next(guesses)? {

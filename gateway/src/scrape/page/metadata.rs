@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use model::metadata::{FAMILY_KINDS, FamilyMetadata};
 
-use crate::exposition::{PageEntry, Format, HistogramForms, MetadataText, MetricKind, PageReader};
+use crate::exposition::{Format, HistogramForms, MetadataText, MetricKind, PageEntry, PageReader};
 
 /// Type, help and unit of all families of a page, by name; up to the fault if it has one.
 pub(super) fn families(body: &[u8], format: Format) -> Vec<FamilyMetadata> {

@@ -11,7 +11,7 @@ use super::samples::{PageExemplar, RowSeries, SampleDetails, SampleRow, TargetSa
 use crate::batch::ByteRange;
 use crate::distribute::Distributor;
 use crate::exposition::{
-    PageEntry, Format, HistogramEntry, MetricKind, PageReader, SampleEntry, SeriesText, SyntaxError,
+    Format, HistogramEntry, MetricKind, PageEntry, PageReader, SampleEntry, SeriesText, SyntaxError,
 };
 use crate::series_cache::{Fingerprint, LabelHasher, SeriesLocation};
 
