@@ -9,11 +9,11 @@ use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use model::{Day, Matcher, TimeRange, TimestampMs};
+use model::{Day, TimeRange, TimestampMs};
 use transfer::export::{ExportCounts, ExportPlan};
 use transfer::source::SourceError;
 
-use crate::import::{parse_selector, parse_time};
+use crate::import::parse_time;
 use crate::server::Server;
 
 const BUFFER_BYTES: usize = 256 << 10;
@@ -42,8 +42,8 @@ pub(crate) enum Export {
 #[derive(Debug, Args)]
 pub(crate) struct Selection {
     /// Export only the series that match this selector. Repeat it to add series.
-    #[arg(long = "match", value_name = "SELECTOR", value_parser = parse_selector)]
-    selectors: Vec<Matchers>,
+    #[arg(long = "match", value_name = "SELECTOR")]
+    selectors: Vec<String>,
     /// Start time, inclusive: a date, a time such as 2026-01-02T13:37:00Z, or Unix seconds. Defaults to the oldest sample.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     start: Option<TimestampMs>,
@@ -56,9 +56,6 @@ pub(crate) struct Selection {
     #[command(flatten)]
     server: Server,
 }
-
-/// clap gives a nested `Vec` another meaning.
-type Matchers = Vec<Matcher>;
 
 impl Export {
     pub(crate) fn run(self) -> anyhow::Result<()> {
@@ -98,13 +95,16 @@ impl Selection {
     fn plan(&self, runtime: &tokio::runtime::Handle) -> anyhow::Result<ExportPlan> {
         let varve = self.server.endpoint(self.tenant.as_deref(), runtime)?;
         // The end is part of a block's name. One in the future would make a later run skip an incomplete day.
-        let now_ms = runtime.block_on(async { chassis::Context::system().clock.now_ms() });
+        let now_ms = chassis::Context::system().clock.now_ms();
         let range = TimeRange::new(self.start.unwrap_or(0), self.end.unwrap_or(now_ms).min(now_ms));
         ensure!(
             !range.is_empty(),
             "--start is later than --end, or in the future; Unix timestamps are in seconds"
         );
-        Ok(ExportPlan::new(varve, self.selectors.clone(), range)?)
+        let selectors = self.selectors.iter().map(|text| {
+            promql::parse::parse_match(text).with_context(|| format!("invalid --match {text}"))
+        });
+        Ok(ExportPlan::new(varve, selectors.collect::<anyhow::Result<_>>()?, range)?)
     }
 }
 

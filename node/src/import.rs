@@ -244,7 +244,7 @@ fn parse_label(text: &str) -> Result<(String, String), &'static str> {
     Ok((name.to_owned(), unquoted.unwrap_or(value).to_owned()))
 }
 
-fn parse_time(text: &str) -> Result<TimestampMs, &'static str> {
+pub(crate) fn parse_time(text: &str) -> Result<TimestampMs, &'static str> {
     let midnight =
         Day::parse(text).filter(|day| *day != Day::NONE).map(|day| day.previous().end_ms());
     (midnight.or_else(|| alerting::unit_test::parse_time(text))).ok_or(
