@@ -25,6 +25,7 @@ use uuid::Uuid;
 use crate::config::Config;
 use crate::control_plane::admin::AdminCommand;
 use crate::control_plane::cluster_archive::ArchiveUse;
+use crate::control_plane::cluster_archive::backup::staging::BackupStaging;
 use crate::control_plane::host::Host;
 use crate::control_plane::membership::ClusterMembership;
 use crate::control_plane::meta::MetaReply;
@@ -69,6 +70,8 @@ pub struct Ingester {
     pub(crate) leaving: Mutex<Option<HandOverTask>>,
     /// The archive that other nodes read here.
     pub(crate) shared_folder: SharedFolder,
+    /// Recovery copies for backups that are being taken.
+    pub(crate) backup_staging: BackupStaging,
     /// What is kept beside samples.
     pub(crate) records: OnceLock<LocalRecords>,
     /// What forwards samples to remote storages.
@@ -180,6 +183,7 @@ impl Ingester {
             state,
             leaving: Mutex::default(),
             shared_folder: SharedFolder::default(),
+            backup_staging: BackupStaging::default(),
             records: OnceLock::new(),
             forwarding: Mutex::default(),
         });
@@ -188,7 +192,7 @@ impl Ingester {
         if let Some(membership) = &ingester.membership {
             let node: Arc<Self> = Arc::clone(&ingester);
             let (routes, topology) = (ingester.routes.clone(), ingester.topology.clone());
-            let archive = ArchiveService::server(ingester.shared_folder.clone(), topology.clone());
+            let archive = ArchiveService::server(&ingester);
             let service = IngesterService::server(node, routes, topology);
             let scrapers = Arc::new(MetaScrapers::new(ingester.meta.clone(), true));
             let scrapers = ScrapersService::server(scrapers);

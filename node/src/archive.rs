@@ -10,14 +10,16 @@ mod show;
 mod take_over;
 mod verify;
 
+use ::archive::backup::Backup;
 use ::archive::restore::RestoreLosses;
-use ::archive::store::{ArchiveStore, Config, open_store};
+use ::archive::store::{ArchiveStore, Config, open_for_reading, open_store};
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use model::Day;
 
 use self::contents::{ArchivedFile, Contents};
 pub(crate) use self::show::short;
+pub(crate) use self::verify::ProgressLine;
 use crate::cli::output::Output;
 use crate::cli::print;
 use crate::cluster::command::WaitArgs;
@@ -36,7 +38,7 @@ pub(crate) enum Archive {
         #[command(flatten)]
         args: ArchiveArgs,
     },
-    /// Verify the checksums of all files. Exits with 1 if a file is damaged or missing, or a day has lost samples.
+    /// Verify the checksums of all files of an archive or a backup. Exits with 1 if a file is damaged or missing, or a day has lost samples.
     Verify {
         /// Days to check, such as 2026-11-22. Defaults to all days.
         #[arg(value_name = "DAY", value_parser = parse_day)]
@@ -132,8 +134,8 @@ impl Archive {
                 })
             }
             Self::Verify { days, args } => {
-                let contents = args.open().await?;
-                verify::verify(&contents, &days, args.output).await
+                let (contents, backup) = args.open_with_backup().await?;
+                verify::verify(&contents, backup.as_ref(), &days, args.output).await
             }
             Self::AcceptLoss(args) => {
                 let contents = args.open().await?;
@@ -197,15 +199,26 @@ fn escape(text: &str) -> String {
 impl ArchiveArgs {
     /// The archive, if there is one at the URL.
     async fn open(&self) -> anyhow::Result<Contents> {
-        let Some(store) = open_store(&self.config)? else {
+        Ok(self.open_with_backup().await?.0)
+    }
+
+    /// The same, and the backup that it is in, if any.
+    async fn open_with_backup(&self) -> anyhow::Result<(Contents, Option<Backup>)> {
+        let Some(store) = open_for_reading(&self.config)? else {
             bail!(
                 "set --archive.url; a single node's archive is the directory archive in its --storage.path, and \
                  /api/v1/status/archive shows the location of any other"
             );
         };
+        let backup = Backup::open(&store).await?;
+        let store = match &backup {
+            Some(backup) => backup.archive(),
+            None if store.is_folder() => open_store(&self.config)?.unwrap_or(store),
+            None => store,
+        };
         let owner = store.owner().await?;
         let owner = owner.with_context(|| nothing_there(&store))?;
-        Ok(Contents::new(store, owner))
+        Ok((Contents::new(store, owner), backup))
     }
 }
 

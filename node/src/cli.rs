@@ -11,7 +11,7 @@ use clap_complete::Shell;
 use crate::config::Config;
 use crate::config::prometheus::without_negations;
 use crate::{
-    archive, check, cluster, demo, dev, export, hash_password, import, promql, recover, routes,
+    archive, backup, check, cluster, demo, dev, export, hash_password, import, promql, recover, routes,
     rules, run, test, version,
 };
 
@@ -67,6 +67,9 @@ enum Command {
     /// Export samples as Prometheus blocks or OpenMetrics.
     #[command(subcommand)]
     Export(export::Export),
+
+    /// Back up a running node or cluster. Copies only what the destination lacks. The node needs --web.enable-admin-api.
+    Backup(backup::BackupArgs),
 
     /// PromQL tools. Does not require a running node.
     #[command(subcommand)]
@@ -153,6 +156,7 @@ impl Cli {
             Command::Archive(archive) => archive.run(),
             Command::Import(import) => import.run(),
             Command::Export(export) => export.run(),
+            Command::Backup(backup) => backup.run(),
             Command::Promql(promql) => promql.run(),
             Command::Routes(routes) => routes.run(),
             Command::HashPassword(hash_password) => hash_password.run(),
@@ -231,6 +235,7 @@ fn headings(command: &clap::Command) -> BTreeMap<clap::Id, &'static str> {
     let others = command.get_arguments().filter_map(|flag| {
         let heading = match flag.get_long()?.split_once('.')? {
             ("rules", _) => "Rules and alerts",
+            ("archive", "read-only") => "Storage",
             ("limits", "file") => return None,
             ("gateway" | "scrape" | "limits", _) => "Writing",
             _ => return None,

@@ -18,6 +18,7 @@ use prometheus::PrometheusFlags;
 /// What `varve run` can be told. Every flag has a default and a `VARVE_…` variable.
 #[derive(Debug, Clone, clap::Args)]
 #[group(id = "node")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct Config {
     #[command(flatten)]
     pub(crate) flags: Flags,
@@ -80,6 +81,11 @@ pub struct Config {
     /// Where samples are archived.
     #[command(flatten)]
     pub archive: archive::store::Config,
+
+    /// Serve queries from the archive or backup at --archive.url alone, without a cluster, and never write to it.
+    /// Requires --target=querier.
+    #[arg(long = "archive.read-only")]
+    pub archive_read_only: bool,
 
     /// The querier's settings.
     #[command(flatten)]

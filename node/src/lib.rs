@@ -14,6 +14,7 @@
 //! binary does.
 
 mod archive;
+mod backup;
 mod check;
 mod cli;
 mod cluster;

@@ -3,6 +3,7 @@
 pub(crate) mod alertmanagers;
 mod ingesters;
 mod node_archive;
+mod read_only;
 mod rules;
 mod scraping;
 mod settings;
@@ -97,6 +98,9 @@ pub enum StartError {
         "this process has no ingester: list cluster members in --cluster.peers, or run all roles with --target=all"
     )]
     NoPeers,
+    /// A read-only querier has other roles, or no archive.
+    #[error("cannot start with --archive.read-only: {0}")]
+    ReadOnly(String),
     /// The node would not be trusted with a role.
     #[error(
         "the certificate in --cluster.certificates is for {allowed}, but this process runs as {role}: create \
@@ -242,6 +246,17 @@ impl Node {
         context: Context,
         readiness: Readiness,
     ) -> Result<Self, StartError> {
+        if config.archive_read_only {
+            return Box::pin(read_only::start(config, context, readiness)).await;
+        }
+        Self::start_roles(config, context, readiness).await
+    }
+
+    async fn start_roles(
+        config: Config,
+        context: Context,
+        readiness: Readiness,
+    ) -> Result<Self, StartError> {
         let file = read_config_file(&config)?;
         let archive = NodeArchive::open(&config, &file, &context)?;
         let limits = LimitsSource::open(&config)?;
@@ -300,7 +315,8 @@ impl Node {
         let own = tasks::router(ingesters.clone(), compactor.clone(), tenancy_enabled);
         let own = own.merge(status.router()).merge(lifecycle.router());
         let routes = ingesters.router().merge(others).merge(own);
-        let routes = routes.merge(archive.process.router(ingester.clone()));
+        let routes =
+            routes.merge(archive.process.router(ingester.clone(), config.web.web_enable_admin_api));
         if target.0.iter().all(|role| *role == Role::Gateway) {
             // Its certificate is good for writing alone.
             archive.disable();

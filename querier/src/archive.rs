@@ -35,6 +35,7 @@ mod cover;
 mod divided;
 mod local_run;
 mod merge;
+mod no_ingesters;
 mod partition_answers;
 mod read_ahead;
 mod read_cache;

@@ -123,69 +123,88 @@ impl ArchiveCopy {
     /// Copies one object, and compares it. Returns its size.
     async fn copy(&self, object: ObjectMeta) -> Result<u64, ArchiveError> {
         let path = &object.location;
-        let (from, to) = (self.from.objects(), self.to.objects());
-        let copied = if object.size <= PART_BYTES {
-            self.copy_whole(path).await
-        } else {
-            self.copy_parts(&object).await.map(Some)
-        };
-        let written = match copied {
-            Ok(None) => return Ok(object.size),
+        match self.copy_as(path, object.size, path).await {
+            Ok(_) => Ok(object.size),
             // Deleted since, because nobody needs it any more.
             Err(ArchiveError::Store { source: object_store::Error::NotFound { .. }, .. })
-                if from.head(path).await.is_err_and(|error| is_missing(&error)) =>
+                if self.from.objects().head(path).await.is_err_and(|error| is_missing(&error)) =>
             {
-                return Ok(0);
+                Ok(0)
             }
-            Err(error) => return Err(error),
-            Ok(Some(written)) => written,
-        };
-        let there = to.head(path).await.map_err(ArchiveError::store("find", path))?;
-        let read = checksum(&**to, &there).await?;
-        if written == read && (there.size == object.size || is_replaced(path)) {
-            return Ok(object.size);
+            Err(error) => Err(error),
         }
-        let reason =
-            format!("{} has the checksum {read:08x}, but {written:08x} was written", self.to);
+    }
+
+    /// Copies the object at `path` to `target`, and reads it back. Returns its checksum, or `None` if it only holds the
+    /// place of a merge and is not copied.
+    pub(crate) async fn copy_as(
+        &self,
+        path: &Path,
+        bytes: u64,
+        target: &Path,
+    ) -> Result<Option<u32>, ArchiveError> {
+        let written = if bytes <= PART_BYTES {
+            self.copy_whole(path, target).await?
+        } else {
+            Some(self.copy_parts(path, bytes, target).await?)
+        };
+        let Some(written) = written else { return Ok(None) };
+        let to = self.to.objects();
+        let size = to.head(target).await.map_err(ArchiveError::store("find", target))?.size;
+        let read = checksum(&self.to, target, size).await?;
+        if written == read && (size == bytes || is_replaced(path)) {
+            return Ok(Some(written));
+        }
+        let reason = match written == read {
+            true => format!("it has {size} bytes instead of {bytes}"),
+            false => {
+                format!("{} has the checksum {read:08x}, but {written:08x} was written", self.to)
+            }
+        };
         // It would be taken for a good one the next time.
-        _ = to.delete(path).await;
+        _ = to.delete(target).await;
         Err(ArchiveError::Damaged { object: path.clone(), reason })
     }
 
     /// `None` if it is not to be copied: the new place has merges of its own.
-    async fn copy_whole(&self, path: &Path) -> Result<Option<u32>, ArchiveError> {
+    async fn copy_whole(&self, path: &Path, target: &Path) -> Result<Option<u32>, ArchiveError> {
         let read = async { self.from.objects().get(path).await?.bytes().await };
         let bytes = read.await.map_err(ArchiveError::store("read", path))?;
         if Stage::of(path) == Some(Stage::Merges) && is_hold(&bytes) {
             return Ok(None);
         }
         let checksum = crc32c::crc32c(&bytes);
-        let put = self.to.objects().put(path, bytes.into()).await;
-        put.map_err(ArchiveError::store("write", path))?;
+        let put = self.to.objects().put(target, bytes.into()).await;
+        put.map_err(ArchiveError::store("write", target))?;
         Ok(Some(checksum))
     }
 
-    async fn copy_parts(&self, object: &ObjectMeta) -> Result<u32, ArchiveError> {
-        let path = &object.location;
-        let upload = self.to.objects().put_multipart(path).await;
-        let mut upload = upload.map_err(ArchiveError::store("write", path))?;
-        let sent = self.send_parts(object, &mut *upload).await;
+    async fn copy_parts(
+        &self,
+        path: &Path,
+        bytes: u64,
+        target: &Path,
+    ) -> Result<u32, ArchiveError> {
+        let upload = self.to.objects().put_multipart(target).await;
+        let mut upload = upload.map_err(ArchiveError::store("write", target))?;
+        let sent = self.send_parts(path, bytes, &mut *upload).await;
         if sent.is_err() {
             _ = upload.abort().await;
         }
         let checksum = sent?;
-        upload.complete().await.map_err(ArchiveError::store("write", path))?;
+        upload.complete().await.map_err(ArchiveError::store("write", target))?;
         Ok(checksum)
     }
 
     async fn send_parts(
         &self,
-        object: &ObjectMeta,
+        path: &Path,
+        bytes: u64,
         upload: &mut dyn MultipartUpload,
     ) -> Result<u32, ArchiveError> {
-        let (path, mut checksum, mut start) = (&object.location, 0, 0);
-        while start < object.size {
-            let end = object.size.min(start + PART_BYTES);
+        let (mut checksum, mut start) = (0, 0);
+        while start < bytes {
+            let end = bytes.min(start + PART_BYTES);
             let part = self.from.objects().get_range(path, start..end).await;
             let part = part.map_err(ArchiveError::store("read", path))?;
             checksum = crc32c::crc32c_append(checksum, &part);
@@ -223,11 +242,15 @@ fn is_missing(error: &object_store::Error) -> bool {
 }
 
 /// The checksum of an object's bytes, read part by part.
-async fn checksum(store: &dyn ObjectStore, object: &ObjectMeta) -> Result<u32, ArchiveError> {
-    let (path, mut checksum, mut start) = (&object.location, 0, 0);
-    while start < object.size {
-        let end = object.size.min(start + PART_BYTES);
-        let part = store.get_range(path, start..end).await;
+pub(crate) async fn checksum(
+    store: &ArchiveStore,
+    path: &Path,
+    bytes: u64,
+) -> Result<u32, ArchiveError> {
+    let (mut checksum, mut start) = (0, 0);
+    while start < bytes {
+        let end = bytes.min(start + PART_BYTES);
+        let part = store.objects().get_range(path, start..end).await;
         checksum =
             crc32c::crc32c_append(checksum, &part.map_err(ArchiveError::store("read", path))?);
         start = end;

@@ -16,6 +16,7 @@
 //!  raw         what a file has: samples to the bit, or their rollups        │
 //!  store       where they are: a folder, S3, Azure or Google Cloud Storage  ┘
 //!  copy        brings all of it to another store
+//!  backup      a copy of one moment, with a manifest
 //!  restore     transfers it to a new cluster
 //! ```
 //!
@@ -35,6 +36,7 @@
 //! [`raw::FILE_BYTES`]. Writing a file takes the memory of a row group, reading one that of some pages, and a snapshot
 //! of the largest table 100 MB.
 
+pub mod backup;
 mod blocking;
 mod checksum;
 pub mod claims;

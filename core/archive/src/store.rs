@@ -72,7 +72,7 @@ pub use metrics::ReadMetrics;
 pub use owner::FORMAT;
 pub use reader::ObjectReader;
 pub(crate) use reader::Requests;
-pub use stores::{ConfiguredStore, Stores, open_store};
+pub use stores::{ConfiguredStore, Stores, open_for_reading, open_store};
 
 /// Settings of the archive's store.
 #[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args, Deserialize)]

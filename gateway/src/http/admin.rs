@@ -1,4 +1,4 @@
-//! `/api/v1/admin/tsdb/…`: Prometheus' routes for deleting series and for snapshots. They change what is
+//! `/api/v1/admin/tsdb/…`: Prometheus' routes for deleting series. They change what is
 //! stored, like writes, and are switched off here as they are there by default.
 
 use axum::response::Response;
@@ -7,11 +7,8 @@ use chassis::Routes;
 use chassis::access::Right;
 use model::{Failure, FailureKind};
 
-const PATHS: [&str; 3] = [
-    "/api/v1/admin/tsdb/delete_series",
-    "/api/v1/admin/tsdb/clean_tombstones",
-    "/api/v1/admin/tsdb/snapshot",
-];
+const PATHS: [&str; 2] =
+    ["/api/v1/admin/tsdb/delete_series", "/api/v1/admin/tsdb/clean_tombstones"];
 
 /// The routes of the admin API.
 pub(super) fn router() -> Routes {

@@ -2,11 +2,12 @@
 //!
 //! This file has what an ingester does about it: proposing a location, sharing its own folder, and switching to a new
 //! store. [`process_archive`] starts the tasks that call these, [`follower`] and [`mover`], and [`status`] reports their state.
-//! [`audit`] reports what the archive has lost.
+//! [`audit`] reports what the archive has lost. [`backup`] serves backups and snapshots.
 //! [`lease`] keeps a started copy of the data folder from writing to the archive.
 //! [`fence`] does the same for a cluster that a restore has replaced.
 
 mod audit;
+pub(crate) mod backup;
 mod fence;
 mod follower;
 mod lease;

@@ -14,9 +14,12 @@ use cluster::TopologyWatch;
 use model::{Failure, FailureKind};
 use parking_lot::Mutex;
 use proto::archive::archive_client::ArchiveClient;
-use proto::archive::{ListReply, ListRequest, Object, ReadReply, ReadRequest};
+use proto::archive::{
+    ListReply, ListRequest, Object, ReadReply, ReadRequest, StageReply, StageRequest,
+};
 use tonic::Status;
 use tonic::transport::Channel;
+use uuid::Uuid;
 
 use crate::grpc::archive::MESSAGE_BYTES_MAX;
 
@@ -24,8 +27,10 @@ use crate::grpc::archive::MESSAGE_BYTES_MAX;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The folder of one node.
-struct NodeFolder {
+pub(crate) struct NodeFolder {
     node: u64,
+    /// The id of the backup whose temporary directory this is; empty for the archive.
+    backup: Bytes,
     topology: TopologyWatch,
     dialer: Dialer,
     /// The last connection, and the address that it leads to.
@@ -34,11 +39,32 @@ struct NodeFolder {
 
 /// The archive that `node` has in its folder.
 pub(crate) fn archive_of(node: u64, topology: TopologyWatch, dialer: Dialer) -> ArchiveStore {
-    let folder = NodeFolder { node, topology, dialer, last: Mutex::default() };
-    ArchiveStore::of_node(&format!("on node {node}"), Arc::new(folder))
+    NodeFolder::new(node, None, topology, dialer).into_store()
 }
 
 impl NodeFolder {
+    /// The archive on `node`, or its temporary directory for a `backup`.
+    pub(crate) fn new(
+        node: u64,
+        backup: Option<Uuid>,
+        topology: TopologyWatch,
+        dialer: Dialer,
+    ) -> Self {
+        let backup = backup.map(|id| Bytes::copy_from_slice(id.as_bytes())).unwrap_or_default();
+        Self { node, backup, topology, dialer, last: Mutex::default() }
+    }
+
+    pub(crate) fn into_store(self) -> ArchiveStore {
+        ArchiveStore::of_node(&format!("on node {}", self.node), Arc::new(self))
+    }
+
+    /// Has the node write the recovery copies of the backup, or delete them.
+    pub(crate) async fn stage(&self, is_release: bool) -> Result<StageReply, Failure> {
+        let (cluster, mut client) = self.client()?;
+        self.answer(client.stage(StageRequest { cluster, backup: self.backup.clone(), is_release }))
+            .await
+    }
+
     /// The cluster's id, and a client of the node.
     fn client(&self) -> Result<(Bytes, ArchiveClient<Channel>), Failure> {
         let topology = self.topology.current();
@@ -58,8 +84,13 @@ impl NodeFolder {
     }
 
     fn away(&self, reason: &str) -> Failure {
-        let text =
-            format!("node {}, which has the archive in its folder, {reason}; start it", self.node);
+        let text = match self.backup.is_empty() {
+            true => format!(
+                "node {}, which has the archive in its folder, {reason}; start it",
+                self.node
+            ),
+            false => format!("node {} {reason}; start or upgrade it", self.node),
+        };
         Failure::new(FailureKind::Unavailable, "err-varve-archive-away", text)
     }
 
@@ -81,7 +112,8 @@ impl RemoteFolder for NodeFolder {
     async fn read(&self, path: &str, range: Range<u64>) -> Result<Option<ObjectPart>, Failure> {
         let (cluster, mut client) = self.client()?;
         let Range { start, end } = range;
-        let request = ReadRequest { cluster, path: path.to_owned(), start, end };
+        let request =
+            ReadRequest { cluster, path: path.to_owned(), start, end, backup: self.backup.clone() };
         let ReadReply { object, bytes } = self.answer(client.read(request)).await?;
         Ok(object.map(|object| ObjectPart { object: decode(object), bytes }))
     }
@@ -89,7 +121,7 @@ impl RemoteFolder for NodeFolder {
     async fn list(&self, query: ListQuery) -> Result<ObjectList, Failure> {
         let (cluster, mut client) = self.client()?;
         let ListQuery { prefix, after, is_flat } = query;
-        let request = ListRequest { cluster, prefix, after, is_flat };
+        let request = ListRequest { cluster, prefix, after, is_flat, backup: self.backup.clone() };
         let ListReply { objects, folders, has_more } = self.answer(client.list(request)).await?;
         Ok(ObjectList { objects: objects.into_iter().map(decode).collect(), folders, has_more })
     }

@@ -35,7 +35,7 @@ const UNREADABLE: [Code; 4] =
     [Code::OutOfRange, Code::ResourceExhausted, Code::Internal, Code::Unimplemented];
 
 /// Every method, and the roles that have a use for it.
-const TABLE: [(&str, &[&str]); 31] = [
+const TABLE: [(&str, &[&str]); 32] = [
     ("/varve.raft.v1.Raft/Control", &["ingester"]),
     ("/varve.raft.v1.Raft/Append", &["ingester"]),
     ("/varve.raft.v1.Raft/Replicate", &["ingester"]),
@@ -61,6 +61,7 @@ const TABLE: [(&str, &[&str]); 31] = [
     ),
     ("/varve.archive.v1.Archive/Read", &["querier", "ruler", "compactor", "ingester"]),
     ("/varve.archive.v1.Archive/List", &["querier", "ruler", "compactor", "ingester"]),
+    ("/varve.archive.v1.Archive/Stage", &["ingester"]),
     ("/varve.scrapers.v1.Scrapers/Enlist", &["gateway"]),
     ("/varve.scrapers.v1.Scrapers/Ask", &["gateway", "querier"]),
     ("/varve.records.v1.Records/Read", &["ruler"]),

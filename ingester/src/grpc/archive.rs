@@ -1,4 +1,5 @@
-//! The service behind `proto::archive`: lets other processes of the cluster read the archive that is in this node's folder.
+//! The service behind `proto::archive`: lets other processes of the cluster read the archive that is in this node's folder,
+//! and the recovery copies that it writes for a backup.
 
 use std::sync::{Arc, OnceLock};
 
@@ -9,8 +10,14 @@ use chassis::grpc;
 use cluster::TopologyWatch;
 use model::{Failure, FailureKind};
 use proto::archive::archive_server::{Archive, ArchiveServer};
-use proto::archive::{ListReply, ListRequest, Object, ReadReply, ReadRequest};
+use proto::archive::{
+    ListReply, ListRequest, Object, ReadReply, ReadRequest, StageReply, StageRequest,
+};
 use tonic::{Request, Response, Status};
+use uuid::Uuid;
+
+use crate::control_plane::cluster_archive::backup::staging::BackupStaging;
+use crate::role::Ingester;
 
 /// The largest message: a part of an object, and its name.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 4 << 20;
@@ -24,6 +31,7 @@ pub(crate) struct SharedFolder(Arc<OnceLock<ArchiveStore>>);
 #[derive(Debug, Clone)]
 pub(crate) struct ArchiveService {
     folder: SharedFolder,
+    staging: BackupStaging,
     topology: TopologyWatch,
 }
 
@@ -37,21 +45,32 @@ impl SharedFolder {
 
 impl ArchiveService {
     /// The service, ready to be mounted.
-    pub(crate) fn server(folder: SharedFolder, topology: TopologyWatch) -> ArchiveServer<Self> {
-        ArchiveServer::new(Self { folder, topology })
+    pub(crate) fn server(ingester: &Ingester) -> ArchiveServer<Self> {
+        let (folder, staging) = (ingester.shared_folder.clone(), ingester.backup_staging.clone());
+        ArchiveServer::new(Self { folder, staging, topology: ingester.topology() })
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    fn store(&self, cluster: &[u8]) -> Result<&ArchiveStore, Status> {
-        let refuse = |kind, id, text: &'static str| grpc::status(&Failure::new(kind, id, text));
+    fn check_cluster(&self, cluster: &[u8]) -> Result<(), Status> {
         if *cluster != self.topology.current().cluster {
             let text = "the call is for another cluster than this node belongs to";
-            return Err(refuse(FailureKind::Invalid, "err-varve-foreign-cluster", text));
+            return Err(reject(FailureKind::Invalid, "err-varve-foreign-cluster", text));
         }
-        self.folder.0.get().ok_or_else(|| {
+        Ok(())
+    }
+
+    fn store(&self, cluster: &[u8], backup: &[u8]) -> Result<ArchiveStore, Status> {
+        self.check_cluster(cluster)?;
+        if !backup.is_empty() {
+            return self
+                .staging
+                .store(backup_id(backup)?)
+                .map_err(|failure| grpc::status(&failure));
+        }
+        self.folder.0.get().cloned().ok_or_else(|| {
             let text = "this node has not opened the archive in its folder; please retry";
-            refuse(FailureKind::Unavailable, "err-varve-archive-away", text)
+            reject(FailureKind::Unavailable, "err-varve-archive-away", text)
         })
     }
 }
@@ -59,8 +78,8 @@ impl ArchiveService {
 #[async_trait]
 impl Archive for ArchiveService {
     async fn read(&self, request: Request<ReadRequest>) -> Result<Response<ReadReply>, Status> {
-        let ReadRequest { cluster, path, start, end } = request.into_inner();
-        let read = self.store(&cluster)?.read_part(&path, start..end).await;
+        let ReadRequest { cluster, path, start, end, backup } = request.into_inner();
+        let read = self.store(&cluster, &backup)?.read_part(&path, start..end).await;
         let part = read.map_err(|error| grpc::status(&error.into()))?;
         Ok(Response::new(match part {
             Some(part) => ReadReply { object: Some(encode(part.object)), bytes: part.bytes },
@@ -69,14 +88,31 @@ impl Archive for ArchiveService {
     }
 
     async fn list(&self, request: Request<ListRequest>) -> Result<Response<ListReply>, Status> {
-        let ListRequest { cluster, prefix, after, is_flat } = request.into_inner();
+        let ListRequest { cluster, prefix, after, is_flat, backup } = request.into_inner();
         let query = ListQuery { prefix, after, is_flat };
-        let listed = self.store(&cluster)?.list_part(&query).await;
+        let listed = self.store(&cluster, &backup)?.list_part(&query).await;
         let ObjectList { objects, folders, has_more } =
             listed.map_err(|error| grpc::status(&error.into()))?;
         let objects = objects.into_iter().map(encode).collect();
         Ok(Response::new(ListReply { objects, folders, has_more }))
     }
+
+    async fn stage(&self, request: Request<StageRequest>) -> Result<Response<StageReply>, Status> {
+        let StageRequest { cluster, backup, is_release } = request.into_inner();
+        self.check_cluster(&cluster)?;
+        let reply = self.staging.stage(backup_id(&backup)?, is_release).await;
+        reply.map(Response::new).map_err(|failure| grpc::status(&failure))
+    }
+}
+
+fn backup_id(bytes: &[u8]) -> Result<Uuid, Status> {
+    Uuid::from_slice(bytes).map_err(|_| {
+        reject(FailureKind::Invalid, "err-varve-malformed-call", "a backup's id has 16 bytes")
+    })
+}
+
+fn reject(kind: FailureKind, id: &'static str, text: &'static str) -> Status {
+    grpc::status(&Failure::new(kind, id, text))
 }
 
 fn encode(object: archive::store::remote::RemoteObject) -> Object {

@@ -12,7 +12,9 @@ use anyhow::{Context as _, bail, ensure};
 use archive::backup::Backup;
 use archive::copies::{RecoveryCopies, SecretsKey, StoredState};
 use archive::restore::{OwnerActivity, RestoreSurvey};
-use archive::store::{ArchiveStore, Config, is_nested_place, is_same_place, open_store};
+use archive::store::{
+    ArchiveStore, Config, is_nested_place, is_same_place, open_for_reading, open_store,
+};
 use chassis::Context;
 use clap::Args;
 use ingester::PreparedRestore;
@@ -134,7 +136,9 @@ impl RestoreArgs {
                 !is_nested_place(from, url),
                 "--from overlaps the new archive; a backup is never changed, so set --archive.url to an empty location"
             );
-            let store = self.open_existing(from)?;
+            let config = Config { url: Some(from.clone()), ..self.archive.config.clone() };
+            let store =
+                open_for_reading(&config)?.context("--from is neither a bucket nor a directory")?;
             let backup = Backup::open(&store).await?.with_context(|| {
                 format!("there is no backup at {store}; to restore the archive of a lost cluster, use --archive.url without --from")
             })?;

@@ -6,9 +6,11 @@ use std::sync::Arc;
 
 use anyhow::bail;
 use archive::MOVED;
+use archive::backup::Backup;
 use archive::gaps::ArchiveGap;
 use archive::raw::{self, FileBytes, FileError};
 use futures::{StreamExt, stream};
+use model::calendar::rfc3339;
 use model::{Day, Failure};
 use serde::Serialize;
 
@@ -41,7 +43,9 @@ struct DamagedFile {
 }
 
 /// A line on a terminal that says how much is done, and is overwritten.
-struct ProgressLine {
+pub(crate) struct ProgressLine {
+    /// What is done to the bytes.
+    verb: &'static str,
     total: u64,
     done: u64,
     shown_percent: Option<u64>,
@@ -53,9 +57,13 @@ struct ProgressLine {
 /// When a file is damaged or missing, a day has lost samples, or the store fails.
 pub(super) async fn verify(
     contents: &Contents,
+    backup: Option<&Backup>,
     days: &[Day],
     output: Output,
 ) -> anyhow::Result<()> {
+    if let Some(backup) = backup.filter(|_| days.is_empty()) {
+        verify_backup(backup, output).await?;
+    }
     let files = contents.files(days).await?;
     let mut gaps = match contents.gaps().find().await {
         // The store that an archive has left has no newest merge, but its files can still be verified.
@@ -72,7 +80,7 @@ pub(super) async fn verify(
         bail!("the archive has no data for {day}; varve archive ls lists its days");
     }
     let total = files.iter().map(|file| file.bytes).sum();
-    let mut progress = ProgressLine { total, done: 0, shown_percent: None };
+    let mut progress = ProgressLine::new("read", total);
     let incomplete = gaps.iter().map(ToString::to_string).collect();
     let mut verified = Verified { incomplete, ..Verified::default() };
     let mut read = stream::iter(files)
@@ -91,6 +99,26 @@ pub(super) async fn verify(
         0 => ArchiveGap::failure(&gaps).map_or(Ok(()), |failure| Err(failure.into())),
         damaged => bail!("{damaged} of {} files are damaged or missing", verified.files),
     }
+}
+
+/// Compares the objects of a backup with its manifest. Its tables cannot be read unless these are intact.
+async fn verify_backup(backup: &Backup, output: Output) -> anyhow::Result<()> {
+    let damaged = backup.verify().await?;
+    let (time, objects) = (rfc3339(backup.taken_ms()), backup.objects());
+    match output {
+        Output::Text if damaged.is_empty() => {
+            return print(&format!("backup of {time} has all its {objects} objects"));
+        }
+        Output::Json if damaged.is_empty() => return Ok(()),
+        Output::Text => {
+            damaged.iter().try_for_each(|it| print(&format!("{}: {}", it.path, it.error)))?
+        }
+        Output::Json => print(&serde_json::json!({ "damaged": damaged }).to_string())?,
+    }
+    bail!(
+        "{} of {objects} objects of the backup are damaged or missing; delete them, and run varve backup again",
+        damaged.len()
+    )
 }
 
 async fn read(contents: &Contents, file: &ArchivedFile) -> Result<(), FileError> {
@@ -142,17 +170,25 @@ impl Verified {
 }
 
 impl ProgressLine {
+    pub(crate) const fn new(verb: &'static str, total: u64) -> Self {
+        Self { verb, total, done: 0, shown_percent: None }
+    }
+
     fn add(&mut self, bytes: u64) {
-        self.done += bytes;
+        self.set(self.done + bytes, self.total);
+    }
+
+    pub(crate) fn set(&mut self, done: u64, total: u64) {
+        (self.done, self.total) = (done, total);
         let percent = self.done.saturating_mul(100) / self.total.max(1);
         if self.shown_percent != Some(percent) {
             self.shown_percent = Some(percent);
             let (done, total) = (short(self.done), short(self.total));
-            self.draw(&format!("{percent} % read, {done}B of {total}B"));
+            self.draw(&format!("{percent} % {}, {done}B of {total}B", self.verb));
         }
     }
 
-    fn clear(&self) {
+    pub(crate) fn clear(&self) {
         self.draw("");
     }
 

@@ -24,7 +24,7 @@ use crate::reload::Reloader;
 const ARCHIVE_FOLDER: &str = "archive";
 
 /// Where queries keep what they have read of an archive on other machines, below the storage path.
-const CACHE_FOLDER: &str = "archive-cache";
+pub(super) const CACHE_FOLDER: &str = "archive-cache";
 
 /// The archive of a process that is starting, and what its queries read it through.
 #[derive(Debug)]

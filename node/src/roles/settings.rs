@@ -53,7 +53,10 @@ impl Settings {
             ..config.ingester.clone()
         };
         ingester.validate().map_err(ingester::Error::from)?;
-        if !target.has(Role::Ingester) && ingester.cluster.peers.is_empty() {
+        if !target.has(Role::Ingester)
+            && ingester.cluster.peers.is_empty()
+            && !config.archive_read_only
+        {
             return Err(StartError::NoPeers);
         }
         let ruler = ruler::Config {

@@ -56,6 +56,11 @@ impl Folder {
         Ok(Self { disk: Arc::new(Disk::open(root)?) })
     }
 
+    /// The folder at `root`, which is not touched, and may be missing or read-only.
+    pub(super) fn for_reading(root: &Path) -> Self {
+        Self { disk: Arc::new(Disk::for_reading(root)) }
+    }
+
     /// Does `work` where it may block.
     async fn run<T: Send + 'static>(
         &self,

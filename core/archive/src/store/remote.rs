@@ -17,6 +17,7 @@ use object_store::{
     ObjectMeta, ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions, PutPayload,
     PutResult,
 };
+use serde::{Deserialize, Serialize};
 
 use super::{ArchiveStore, Error};
 
@@ -44,7 +45,7 @@ pub trait RemoteFolder: fmt::Debug + Send + Sync + 'static {
 }
 
 /// What is known of an object.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoteObject {
     /// Its name.
     pub path: String,
@@ -77,7 +78,7 @@ pub struct ListQuery {
 }
 
 /// Some objects in the order of their names.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectList {
     /// The objects.
     pub objects: Vec<RemoteObject>,
@@ -107,16 +108,31 @@ impl ArchiveStore {
         path: &str,
         range: Range<u64>,
     ) -> Result<Option<ObjectPart>, Error> {
+        self.read_up_to(path, range, PART_BYTES_MAX).await
+    }
+
+    /// As [`ArchiveStore::read_part`], with another limit for the size of the part.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub async fn read_up_to(
+        &self,
+        path: &str,
+        range: Range<u64>,
+        bytes_max: u64,
+    ) -> Result<Option<ObjectPart>, Error> {
         let location = ObjectPath::parse(path).map_err(|error| self.explain(&error.into()))?;
         let meta = match self.objects().head(&location).await {
             Ok(meta) => meta,
             Err(object_store::Error::NotFound { .. }) => return Ok(None),
             Err(error) => return Err(self.explain(&error)),
         };
-        let end = range.end.min(meta.size).min(range.start.saturating_add(PART_BYTES_MAX));
+        let end = range.end.min(meta.size).min(range.start.saturating_add(bytes_max));
         let bytes = if range.start < end {
-            let read = self.objects().get_range(&location, range.start..end).await;
-            read.map_err(|error| self.explain(&error))?
+            match self.objects().get_range(&location, range.start..end).await {
+                Err(object_store::Error::NotFound { .. }) => return Ok(None),
+                read => read.map_err(|error| self.explain(&error))?,
+            }
         } else {
             Bytes::new()
         };
@@ -178,7 +194,7 @@ impl RemoteStore {
         let part = self.0.read(path.as_ref(), range).await.map_err(generic)?;
         part.ok_or_else(|| object_store::Error::NotFound {
             path: path.to_string(),
-            source: "the node has no such object".into(),
+            source: "there is no such object".into(),
         })
     }
 
@@ -336,7 +352,7 @@ fn text(prefix: Option<&ObjectPath>) -> String {
 }
 
 fn read_only() -> object_store::Error {
-    let operation = "a write to the folder of another node".to_owned();
+    let operation = "a write to a backup or to the directory of another node".to_owned();
     object_store::Error::NotImplemented { operation, implementer: STORE.to_owned() }
 }
 

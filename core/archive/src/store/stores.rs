@@ -1,8 +1,9 @@
 //! The stores that an archive can be in, opened with the credentials of this process.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use super::{ArchiveStore, Config, Error, is_same_place};
+use super::{ArchiveStore, Config, Error, Folder, Location, StoreKind, is_same_place};
 
 /// Opens stores, wherever the cluster has its archive.
 #[derive(Debug, Clone)]
@@ -75,6 +76,19 @@ impl Stores {
 /// As [`ArchiveStore::open`].
 pub fn open_store(config: &Config) -> Result<Option<ArchiveStore>, Error> {
     config.place().map(|url| open(url, config)).transpose()
+}
+
+/// As [`open_store`], but a directory is neither created nor required to be writable.
+///
+/// # Errors
+/// As [`ArchiveStore::open`].
+pub fn open_for_reading(config: &Config) -> Result<Option<ArchiveStore>, Error> {
+    let Some(Ok(Location::Folder(path))) = config.place().map(Location::parse) else {
+        return open_store(config);
+    };
+    let store =
+        ArchiveStore::new(&path.display().to_string(), Arc::new(Folder::for_reading(&path)));
+    Ok(Some(ArchiveStore { kind: StoreKind::Folder, ..store }))
 }
 
 fn open(url: &str, config: &Config) -> Result<ArchiveStore, Error> {

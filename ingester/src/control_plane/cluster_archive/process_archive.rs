@@ -95,9 +95,10 @@ impl ProcessArchive {
         self.has_own_folder || self.stores.configured().is_some()
     }
 
-    /// The route that shows the archive's state, and what the `ingester` of this process cannot hand over.
-    pub fn router(&self, ingester: Option<Arc<Ingester>>) -> Routes {
-        self.status.router(ingester)
+    /// The route that shows the archive's state, and what the `ingester` of this process cannot hand over; and the
+    /// routes of backups, which need the admin API.
+    pub fn router(&self, ingester: Option<Arc<Ingester>>, has_admin_api: bool) -> Routes {
+        self.status.router(ingester.clone()).merge(self.backup_router(ingester, has_admin_api))
     }
 
     /// Reports that this process uses no archive.

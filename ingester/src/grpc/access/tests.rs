@@ -118,6 +118,7 @@ async fn call_enlisted(channel: Channel, method: &str) -> Status {
     let said = match method {
         "Archive/Read" => archive.read(proto::archive::ReadRequest::default()).await.err(),
         "Archive/List" => archive.list(proto::archive::ListRequest::default()).await.err(),
+        "Archive/Stage" => archive.stage(proto::archive::StageRequest::default()).await.err(),
         "Scrapers/Enlist" => scrapers.enlist(stream::empty()).await.err(),
         "Scrapers/Ask" => scrapers.ask(proto::questions::AskRequest::default()).await.err(),
         "Records/Read" => records.read(proto::records::ReadRequest::default()).await.err(),

@@ -60,6 +60,10 @@ impl Disk {
         Ok(Self { root, folders: Mutex::new(()) })
     }
 
+    pub(super) fn for_reading(root: &Path) -> Self {
+        Self { root: root.to_owned(), folders: Mutex::new(()) }
+    }
+
     pub(super) fn root(&self) -> &Path {
         &self.root
     }

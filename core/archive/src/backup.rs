@@ -1,0 +1,221 @@
+//! Backups: the objects of an archive at one moment, and a manifest that lists them.
+//!
+//! ```text
+//!  backup/started ─► recovery copies, inbox ─► tables ─► backup/<N>.json ─► delete what only N-1 listed
+//! ```
+//!
+//! # Guarantees
+//! - A backup is read only through its newest manifest, and a run never changes an object that this manifest lists. So
+//!   an interrupted run leaves the previous backup as it was.
+//! - The tables in a manifest have all commits of its finished merges, and others only of the merge whose plan it has.
+//!
+//! # Limits
+//! A manifest is held in memory, and lists at most [`OBJECTS_MAX`] objects.
+
+mod listing;
+mod manifest;
+mod run;
+#[cfg(test)]
+mod tests;
+mod view;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use model::{Failure, FailureKind, TimestampMs};
+use object_store::ObjectStoreExt as _;
+use object_store::path::Path;
+use serde::{Deserialize, Serialize};
+
+use self::listing::list;
+use self::manifest::{Entry, Manifest};
+pub use self::run::{BackupRun, BackupSource, BackupSummary};
+use crate::copy::{ArchiveCopy, checksum};
+use crate::error::ArchiveError;
+use crate::store::ArchiveStore;
+
+/// The response header with the size and the modification time of an object, separated by a space.
+pub const OBJECT_HEADER: &str = "x-varve-object";
+
+const FOLDER: &str = "backup";
+/// Marks the location as a backup before anything else is written there.
+const STARTED: &str = "backup/started";
+const OWNER: &str = "varve.json";
+
+const OBJECTS_MAX: usize = 2_000_000;
+const OBJECTS_AT_ONCE: usize = 4;
+
+/// A complete backup. Clones are the same.
+#[derive(Debug, Clone)]
+pub struct Backup {
+    store: ArchiveStore,
+    manifest: Arc<Manifest>,
+}
+
+/// The response of a node that is asked to prepare a backup.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupPreparation {
+    /// Whether every partition has written its recovery copy. The other fields are valid only then.
+    pub ready: bool,
+    /// The cluster's id.
+    pub cluster: String,
+    /// The location of its archive, if it has one.
+    pub archive: Option<String>,
+    /// The nodes that have recovery copies in a temporary directory.
+    pub staged: Vec<u64>,
+}
+
+/// An object of a backup that is not as it was written.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct BackupDamage {
+    /// Where it is stored.
+    pub path: String,
+    /// What is wrong with it.
+    pub error: String,
+}
+
+impl Backup {
+    /// The backup in `store`; `None` if that is an ordinary archive, or empty.
+    ///
+    /// # Errors
+    /// When no run has completed there, the manifest is damaged, or the store fails.
+    pub async fn open(store: &ArchiveStore) -> Result<Option<Self>, Failure> {
+        if store.read_if_there(&Path::from(STARTED)).await?.is_none() {
+            return Ok(None);
+        }
+        let Some(manifest) = Manifest::newest(store).await? else {
+            return Err(incomplete(format!(
+                "the backup at {store} was started but never completed; run varve backup again"
+            )));
+        };
+        Ok(Some(Self { store: store.clone(), manifest: Arc::new(manifest) }))
+    }
+
+    /// The archive that it contains, read-only, with the original modification times.
+    #[must_use]
+    pub fn archive(&self) -> ArchiveStore {
+        ArchiveStore::of_node(&self.store.to_string(), Arc::new(self.clone()))
+    }
+
+    /// It has all samples that were acknowledged before this time.
+    #[must_use]
+    pub fn taken_ms(&self) -> TimestampMs {
+        self.manifest.taken_ms
+    }
+
+    /// How many objects it has.
+    #[must_use]
+    pub fn objects(&self) -> usize {
+        self.manifest.objects.len()
+    }
+
+    /// Compares all objects with the manifest. Of table files, which have their own checksums, only the size is compared.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub async fn verify(&self) -> Result<Vec<BackupDamage>, Failure> {
+        let stored = sizes(&self.store).await?;
+        let checks: Vec<_> =
+            self.manifest.objects.iter().map(|entry| self.check(entry, &stored)).collect();
+        let found: Vec<_> = stream::iter(checks).buffered(OBJECTS_AT_ONCE).try_collect().await?;
+        Ok(found.into_iter().flatten().collect())
+    }
+
+    async fn check(
+        &self,
+        entry: &Entry,
+        stored: &BTreeMap<Path, u64>,
+    ) -> Result<Option<BackupDamage>, ArchiveError> {
+        let error = match (stored.get(entry.location()), entry.crc32c) {
+            (None, _) => "it is missing".to_owned(),
+            (Some(bytes), _) if *bytes != entry.bytes => {
+                format!("it has {bytes} bytes instead of {}", entry.bytes)
+            }
+            (Some(_), None) => return Ok(None),
+            (Some(_), Some(expected)) => {
+                let found = checksum(&self.store, entry.location(), entry.bytes).await?;
+                if found == expected {
+                    return Ok(None);
+                }
+                format!("its checksum is {found:08x} instead of {expected:08x}")
+            }
+        };
+        Ok(Some(BackupDamage { path: entry.location().to_string(), error }))
+    }
+
+    /// Makes `to` an ordinary archive of the original cluster. An interrupted call can be repeated.
+    ///
+    /// Objects that the backup has lost are left out, so that the restore reports them and recovers the rest.
+    ///
+    /// # Errors
+    /// When `to` has other objects, the backup is replaced meanwhile, or a store fails.
+    pub async fn copy_to(&self, to: &ArchiveStore) -> Result<(), Failure> {
+        let (stored, present) = (sizes(&self.store).await?, sizes(to).await?);
+        // A restore reads the store's clock and probes it before it transfers the archive.
+        let is_foreign = |path: &&Path| {
+            self.manifest.get(path).is_none() && !["probe", "claims.now"].contains(&top(path))
+        };
+        let (ours, theirs) = (self.store.owner().await?, to.owner().await?);
+        if present.keys().any(|path| is_foreign(&path)) || (theirs.is_some() && theirs != ours) {
+            return Err(rejected(format!(
+                "{to} is not empty; restore the backup to an empty directory or prefix"
+            )));
+        }
+        let copy = ArchiveCopy::new(self.store.clone(), to.clone());
+        let mut copies = Vec::new();
+        for entry in self.manifest.objects.iter().filter(|entry| entry.path.as_ref() != OWNER) {
+            let Some(bytes) = stored.get(entry.location()) else { continue };
+            // Only the name of a table file identifies its contents.
+            if entry.crc32c.is_some() || present.get(&entry.path) != Some(bytes) {
+                copies.push(copy.copy_as(entry.location(), *bytes, &entry.path));
+            }
+        }
+        stream::iter(copies).buffer_unordered(OBJECTS_AT_ONCE).try_collect::<Vec<_>>().await?;
+        if Manifest::newest_number(&self.store).await? != self.manifest.number {
+            return Err(incomplete(format!(
+                "a newer backup replaced the one at {} while it was copied; empty {to} and restore again",
+                self.store
+            )));
+        }
+        let owner = Path::from(OWNER);
+        let bytes = self.manifest.get(&owner).map_or(0, |entry| entry.bytes);
+        copy.copy_as(&owner, bytes, &owner).await?;
+        Ok(())
+    }
+
+    /// Deletes those of `candidates` that this backup does not list.
+    async fn prune(&self, candidates: Vec<Path>) -> Result<(), ArchiveError> {
+        let mut kept: Vec<&Path> = self.manifest.objects.iter().map(Entry::location).collect();
+        kept.sort_unstable();
+        for path in candidates {
+            if path.as_ref() == STARTED || kept.binary_search(&&path).is_ok() {
+                continue;
+            }
+            match self.store.objects().delete(&path).await {
+                Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
+                Err(error) => return Err(ArchiveError::store("delete", &path)(error)),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The size of every object in `store`.
+async fn sizes(store: &ArchiveStore) -> Result<BTreeMap<Path, u64>, Failure> {
+    let objects = list(store, &Path::default()).await?;
+    Ok(objects.into_iter().map(|object| (object.path, object.bytes)).collect())
+}
+
+/// The first part of a name.
+fn top(path: &Path) -> &str {
+    path.as_ref().split('/').next().unwrap_or_default()
+}
+
+fn rejected(text: String) -> Failure {
+    Failure::new(FailureKind::Invalid, "err-varve-backup-rejected", text)
+}
+
+fn incomplete(text: String) -> Failure {
+    Failure::new(FailureKind::Unavailable, "err-varve-backup-incomplete", text)
+}

@@ -1,0 +1,318 @@
+//! One run of a backup: copies what the destination lacks, writes the manifest, and deletes what is no longer needed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use futures::{StreamExt as _, stream};
+use model::{Clock, Failure, TimestampMs};
+use object_store::ObjectStoreExt as _;
+use object_store::path::Path;
+use parking_lot::Mutex;
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::listing::{Listing, RECORDS, is_json, list};
+use super::manifest::{Entry, Manifest};
+use super::{Backup, FOLDER, OBJECTS_AT_ONCE, OWNER, STARTED, incomplete, rejected, sizes, top};
+use crate::copies::RecoveryCopies;
+use crate::copy::{ArchiveCopy, CopyProgress, checksum};
+use crate::error::ArchiveError;
+use crate::gaps::ArchiveGaps;
+use crate::random_id::random_id;
+use crate::store::ArchiveStore;
+
+/// How often the archive is listed before a run gives up. Each attempt keeps what the earlier ones have copied.
+const ATTEMPTS_MAX: usize = 20;
+
+/// What is backed up.
+#[derive(Debug, Clone, Default)]
+pub struct BackupSource {
+    /// The cluster's id.
+    pub cluster: Uuid,
+    /// Its archive, if it has one.
+    pub archive: Option<ArchiveStore>,
+    /// Recovery copies that nodes have written for this run only.
+    pub staged: Vec<ArchiveStore>,
+}
+
+/// What a run has done.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct BackupSummary {
+    /// As [`Backup::taken_ms`].
+    pub taken_ms: TimestampMs,
+    /// Objects of the backup.
+    pub objects: usize,
+    /// Their total size.
+    pub bytes: u64,
+    /// How much this run has transferred.
+    pub copied_bytes: u64,
+    /// Why objects of earlier backups remain, if they do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+/// A backup that is being taken. Between two directories, table files are hard-linked where possible.
+#[derive(Debug)]
+pub struct BackupRun {
+    to: ArchiveStore,
+    clock: Arc<dyn Clock>,
+    started_ms: TimestampMs,
+    previous: Manifest,
+    /// The sizes of the objects that the destination had at the start.
+    present: BTreeMap<Path, u64>,
+    state: Mutex<RunState>,
+}
+
+#[derive(Debug, Default)]
+struct RunState {
+    /// What this run has stored, by the name in the archive.
+    stored: BTreeMap<Path, Entry>,
+    progress: CopyProgress,
+    copied_bytes: u64,
+}
+
+/// The result of an attempt, or why it has to be repeated.
+type Attempt<T> = Result<T, String>;
+
+impl BackupRun {
+    /// Checks the destination, without writing to it. Call it before the cluster writes its recovery copies.
+    ///
+    /// # Errors
+    /// When the destination has something other than a backup, or fails.
+    pub async fn begin(to: ArchiveStore, clock: Arc<dyn Clock>) -> Result<Self, Failure> {
+        let present = sizes(&to).await?;
+        let is_in_use = present.keys().any(|path| ["nodes", "leases"].contains(&top(path)));
+        if is_in_use || !(present.is_empty() || present.contains_key(&Path::from(STARTED))) {
+            return Err(rejected(format!(
+                "{to} is neither empty nor a backup; choose an empty directory or prefix"
+            )));
+        }
+        let previous = Manifest::newest(&to).await?.unwrap_or_default();
+        let started_ms = clock.now_ms();
+        Ok(Self { to, clock, started_ms, previous, present, state: Mutex::default() })
+    }
+
+    /// How much of the current step is done.
+    #[must_use]
+    pub fn progress(&self) -> CopyProgress {
+        self.state.lock().progress
+    }
+
+    /// Takes the backup.
+    ///
+    /// # Errors
+    /// When a store fails, or the source is incomplete or not the previous backup's. That backup remains valid.
+    pub async fn take(&self, source: &BackupSource) -> Result<BackupSummary, Failure> {
+        let mut fixed = vec![self.claim(source).await?];
+        for staged in &source.staged {
+            let mut objects = list(staged, &Path::default()).await?;
+            // After a leader change, two nodes may have a partition's directory, and one of them without a manifest.
+            let complete = directories(objects.iter().filter(|entry| is_json(entry)));
+            let wanted = &complete - &directories(fixed.iter());
+            objects.retain(|entry| wanted.contains(directory(entry)));
+            fixed.extend(self.store_all(staged, objects).await?.map_err(|why| self.failed(&why))?);
+        }
+        let mut reason = String::new();
+        for _ in 0..ATTEMPTS_MAX {
+            match self.attempt(source.archive.as_ref(), &fixed).await? {
+                Ok(backup) => return self.complete(backup).await,
+                Err(why) => reason = why,
+            }
+        }
+        Err(self.failed(&reason))
+    }
+
+    /// Marks the destination as a backup of this cluster, and returns the entry of `varve.json`.
+    async fn claim(&self, source: &BackupSource) -> Result<Entry, Failure> {
+        let (to, cluster) = (&self.to, source.cluster);
+        if let Some(archive) = &source.archive
+            && archive.owner().await? != Some(cluster)
+        {
+            let reason =
+                "the archive is missing or belongs to another cluster; see /api/v1/status/archive";
+            return Err(self.failed(reason));
+        }
+        if let Some(other) = to.owner().await?.filter(|owner| *owner != cluster) {
+            return Err(rejected(format!(
+                "{to} has a backup of cluster {other}, but this is cluster {cluster}; choose another location"
+            )));
+        }
+        let (started, owner) = (Path::from(STARTED), Path::from(OWNER));
+        if !self.present.contains_key(&started) {
+            let put = to.objects().put(&started, "{}".into()).await;
+            put.map_err(|error| to.explain(&error))?;
+        }
+        to.claim(cluster).await?;
+        let found = to.objects().head(&owner).await.map_err(|error| to.explain(&error))?;
+        Ok(Entry { crc32c: Some(checksum(to, &owner, found.size).await?), ..found.into() })
+    }
+
+    /// Stores the archive as it is now. Directories of `fixed` replace those of the archive.
+    async fn attempt(
+        &self,
+        archive: Option<&ArchiveStore>,
+        fixed: &[Entry],
+    ) -> Result<Attempt<Backup>, Failure> {
+        let listing = match archive {
+            Some(archive) => Listing::of(archive, &self.clock).await?,
+            None => Some(Listing::default()),
+        };
+        let Some(Listing { merge, mut objects }) = listing else {
+            return Ok(Err("compactions follow each other too quickly; retry when the import or restore has finished".to_owned()));
+        };
+        if merge < self.previous.merge {
+            return Err(rejected(format!(
+                "the backup at {} has compaction {}, but the cluster's archive ends at {merge} and has lost data; keep \
+                 this backup, and choose another location",
+                self.to, self.previous.merge
+            )));
+        }
+        if let Some(archive) = archive {
+            let replaced = directories(fixed.iter());
+            objects.retain(|entry| !replaced.contains(directory(entry)));
+            objects = match self.store_all(archive, objects).await? {
+                Ok(stored) => stored,
+                Err(reason) => return Ok(Err(reason)),
+            };
+        }
+        objects.extend_from_slice(fixed);
+        objects.sort_unstable_by(|one, other| one.path.cmp(&other.path));
+        let (number, taken_ms) = (self.previous.number + 1, self.started_ms);
+        let manifest = Arc::new(Manifest { number, taken_ms, merge, objects });
+        let backup = Backup { store: self.to.clone(), manifest };
+        let coverage = RecoveryCopies::new(backup.archive()).inventory().await?.coverage();
+        Ok(match coverage.gaps.first() {
+            Some(gap) => Err(format!("a recovery copy is missing: {gap}; retry")),
+            None if !coverage.covered.is_empty() && coverage.until_ms().is_none() => {
+                Err("a partition was split meanwhile; retry".to_owned())
+            }
+            None => Ok(backup),
+        })
+    }
+
+    /// Writes the manifest, and deletes what only earlier backups needed.
+    async fn complete(&self, backup: Backup) -> Result<BackupSummary, Failure> {
+        let gaps = ArchiveGaps::new(backup.archive(), Arc::clone(&self.clock)).find().await?;
+        if let Some(gap) = gaps.first().filter(|_| self.previous.number > 0) {
+            return Err(rejected(format!(
+                "the cluster's archive has lost samples of {gap}, which the backup at {} may still have; choose another \
+                 location, or run varve archive accept-loss first",
+                self.to
+            )));
+        }
+        backup.manifest.create(&self.to).await?;
+        // Later objects may belong to the next run, and other directories to the user.
+        let ours = [FOLDER, "copies", "inbox", "merges", "tenants"].into_iter().chain(RECORDS);
+        let ours: Vec<Path> = ours.map(Path::from).collect();
+        let mut candidates: Vec<Path> = self.present.keys().cloned().collect();
+        candidates.retain(|path| ours.iter().any(|directory| path.prefix_matches(directory)));
+        let warning = backup.prune(candidates).await.err();
+        Ok(BackupSummary {
+            taken_ms: backup.taken_ms(),
+            objects: backup.objects(),
+            bytes: backup.manifest.objects.iter().map(|entry| entry.bytes).sum(),
+            copied_bytes: self.state.lock().copied_bytes,
+            warning: warning.map(|error| format!("objects of earlier backups remain: {error}")),
+        })
+    }
+
+    async fn store_all(
+        &self,
+        from: &ArchiveStore,
+        objects: Vec<Entry>,
+    ) -> Result<Attempt<Vec<Entry>>, Failure> {
+        let total_bytes = objects.iter().map(|entry| entry.bytes).sum();
+        self.state.lock().progress = CopyProgress { done_bytes: 0, total_bytes };
+        let copies = stream::iter(objects).map(|object| self.store(from, object));
+        let (mut copies, mut stored) = (copies.buffer_unordered(OBJECTS_AT_ONCE), Vec::new());
+        let mut missing = None;
+        while let Some(copied) = copies.next().await {
+            match copied {
+                Ok(None) => {}
+                Ok(Some(entry)) => {
+                    let mut state = self.state.lock();
+                    state.progress.done_bytes += entry.bytes;
+                    state.stored.insert(entry.path.clone(), entry.clone());
+                    stored.push(entry);
+                }
+                // The rest is still copied, so that the next attempt is short.
+                Err(ArchiveError::Store {
+                    object,
+                    source: object_store::Error::NotFound { .. },
+                    ..
+                }) => {
+                    missing = Some(object);
+                }
+                Err(error) => return Err(self.failed(&error.to_string())),
+            }
+        }
+        Ok(missing.map_or(Ok(stored), |object| {
+            Err(format!("{object} is missing; check the archive with varve archive verify"))
+        }))
+    }
+
+    /// Makes sure that the destination has `object`. `None` if it does not belong in a backup.
+    async fn store(
+        &self,
+        from: &ArchiveStore,
+        object: Entry,
+    ) -> Result<Option<Entry>, ArchiveError> {
+        let is_present = |entry: &Entry| self.present.get(entry.location()) == Some(&entry.bytes);
+        let is_same = |it: &Entry| (it.bytes, it.modified_ms) == (object.bytes, object.modified_ms);
+        let stored = self.state.lock().stored.get(&object.path).cloned();
+        let previous = self.previous.get(&object.path).filter(|entry| is_present(entry));
+        if let Some(known) = stored.or_else(|| previous.cloned()).filter(is_same) {
+            return Ok(Some(known));
+        }
+        let is_table_file = object.is_table_file();
+        if is_table_file && (is_present(&object) || self.link(from, &object.path).await) {
+            return Ok(Some(object));
+        }
+        let mut entry = object;
+        if let Some(previous) = previous {
+            // A move of the archive changes all modification times.
+            if previous.bytes == entry.bytes
+                && previous.crc32c == Some(checksum(from, &entry.path, entry.bytes).await?)
+            {
+                return Ok(Some(Entry { modified_ms: entry.modified_ms, ..previous.clone() }));
+            }
+            entry.stored_as = Path::from_iter([FOLDER, "changed", &random_id().to_string()]);
+        }
+        let copy = ArchiveCopy::new(from.clone(), self.to.clone());
+        let crc32c = copy.copy_as(&entry.path, entry.bytes, entry.location()).await?;
+        self.state.lock().copied_bytes += entry.bytes;
+        Ok(crc32c.map(|crc32c| Entry { crc32c: (!is_table_file).then_some(crc32c), ..entry }))
+    }
+
+    /// Whether a hard link could be made, which needs two directories on one file system.
+    async fn link(&self, from: &ArchiveStore, path: &Path) -> bool {
+        if !from.is_folder() || !self.to.is_folder() {
+            return false;
+        }
+        let (from, root) = (PathBuf::from(from.to_string()), PathBuf::from(self.to.to_string()));
+        let (original, link) = (from.join(path.as_ref()), root.join(path.as_ref()));
+        let linked = tokio::task::spawn_blocking(move || -> io::Result<()> {
+            fs::create_dir_all(link.parent().unwrap_or(&root))?;
+            fs::hard_link(original, &link)?;
+            let mut parents = link.ancestors().skip(1).take_while(|it| it.starts_with(&root));
+            parents.try_for_each(|parent| File::open(parent)?.sync_all())
+        });
+        matches!(linked.await, Ok(Ok(())))
+    }
+
+    fn failed(&self, reason: &str) -> Failure {
+        let kept = if self.previous.number > 0 { ", and the previous one is kept" } else { "" };
+        incomplete(format!("the backup to {} failed{kept}: {reason}", self.to))
+    }
+}
+
+fn directory(entry: &Entry) -> &str {
+    entry.path.as_ref().rsplit_once('/').map_or("", |(directory, _)| directory)
+}
+
+fn directories<'a>(entries: impl Iterator<Item = &'a Entry>) -> BTreeSet<String> {
+    entries.map(|entry| directory(entry).to_owned()).collect()
+}
