@@ -11,8 +11,8 @@ use clap_complete::Shell;
 use crate::config::Config;
 use crate::config::prometheus::without_negations;
 use crate::{
-    archive, backup, check, cluster, demo, dev, export, hash_password, import, promql, recover, routes,
-    rules, run, test, version,
+    archive, backup, check, cluster, demo, dev, export, hash_password, import, promql, recover,
+    routes, rules, run, test, version,
 };
 
 mod completions;

@@ -17,10 +17,18 @@
 mod counter;
 #[path = "prometheus/expressions.rs"]
 mod expressions;
+#[path = "prometheus/history.rs"]
+mod history;
+#[path = "prometheus/import_faults.rs"]
+mod import_faults;
+#[path = "prometheus/migration.rs"]
+mod migration;
 #[path = "prometheus/program.rs"]
 mod program;
 #[path = "prometheus/scraper.rs"]
 mod scraper;
+#[path = "cluster/trio.rs"]
+mod trio;
 #[path = "cluster/varve.rs"]
 mod varve;
 

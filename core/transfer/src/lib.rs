@@ -1,4 +1,8 @@
-//! The client side of import and export.
+//! The client side of import and export. It runs in the commands, and talks to a cluster over HTTP.
+//!
+//! ```text
+//!  blocks, remote_read, text ─► source ─► import ─► the cluster's archive ─► verify, export
+//! ```
 
 pub mod blocks;
 pub mod endpoint;

@@ -18,12 +18,18 @@ pub(crate) const INSTALL: &str = "apt-get install -y prometheus prometheus-node-
 /// Starts a Prometheus with the `prometheus.yml` in `folder`, and its data below it; waits until it is
 /// ready.
 pub(crate) fn start_prometheus(folder: &Path, address: &str) -> Child {
+    start_prometheus_with(folder, address, &[])
+}
+
+/// The same with further flags.
+pub(crate) fn start_prometheus_with(folder: &Path, address: &str, flags: &[&str]) -> Child {
     let log = File::options().append(true).create(true).open(folder.join("prometheus.log"));
     let log = log.expect("the folder is writable");
     let child = Command::new("/usr/bin/prometheus")
         .arg(format!("--config.file={}", folder.join("prometheus.yml").display()))
         .arg(format!("--storage.tsdb.path={}", folder.join("prometheus").display()))
         .arg(format!("--web.listen-address={address}"))
+        .args(flags)
         .stdin(Stdio::null())
         .stdout(log.try_clone().expect("a file can be shared"))
         .stderr(log)

@@ -17,7 +17,7 @@ use super::join::{DayJoin, JoinedSeries, coarsen, roll_up};
 use super::plan::{ImportPlan, PlannedDay, range_of, with_margin};
 use super::sink::UnitSink;
 use super::spill::SpilledDay;
-use crate::remote_read::RemoteReadSource;
+use crate::remote_read::{RemoteReadSource, VARVE_READ_PATH};
 use crate::source::{ImportSource, SourceError, SourceFilter, SourceUnit};
 use crate::verify::DayVerifier;
 
@@ -73,7 +73,7 @@ impl Importer<'_> {
             SourceUnit { id, name, range: Some(range), tier: Tier::Raw, labels: Labels::empty() };
         let continues = |_| !stop.load(Ordering::Relaxed);
         let mut sink = UnitSink::new(&self.work, &unit, Some([day].into()), &continues);
-        let varve = RemoteReadSource::new(self.api.varve.clone(), "/api/v1/read", range);
+        let varve = RemoteReadSource::new(self.api.varve.clone(), VARVE_READ_PATH, range);
         let read = varve.read(&unit, &filter, &mut sink);
         Ok(sink.finish(read)?.days.remove(&day).unwrap_or_default())
     }
@@ -99,7 +99,12 @@ impl Importer<'_> {
     }
 
     fn piece_failure(&self, error: PieceError) -> ImportFailure {
-        self.work.failure(error)
+        match error {
+            PieceError::Write { reason, .. } => self.work.failure(reason),
+            PieceError::Series { .. } => {
+                SourceError::Failed(format!("{error}; exclude it with --match")).into()
+            }
+        }
     }
 
     pub(super) fn verify_day(
