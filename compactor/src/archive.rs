@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use archive::claims::Claims;
 use archive::gaps::ArchiveGaps;
+use archive::imports::Imports;
 use archive::inbox::Inbox;
 use archive::merges::Merges;
 use archive::store::ArchiveStore;
@@ -16,6 +17,7 @@ use tokio::sync::Mutex;
 pub(crate) struct Archive {
     pub(crate) store: ArchiveStore,
     pub(crate) inbox: Inbox,
+    pub(crate) imports: Imports,
     pub(crate) merges: Merges,
     pub(crate) tables: SampleTables,
     pub(crate) gaps: ArchiveGaps,
@@ -29,6 +31,7 @@ impl Archive {
     pub(crate) fn new(store: ArchiveStore, clock: Arc<dyn Clock>) -> Self {
         Self {
             inbox: Inbox::new(store.clone()),
+            imports: Imports::new(store.clone()),
             merges: Merges::new(store.clone()),
             tables: SampleTables::new(store.clone(), Arc::clone(&clock)),
             gaps: ArchiveGaps::new(store.clone(), Arc::clone(&clock)),

@@ -6,11 +6,14 @@ use archive::copies::lineage;
 use archive::hand_over::{
     FinishedMerge, NextMerge, PartitionLog, Shipment, TableMerges, next_merge,
 };
+use archive::imports::{FinishedPiece, PieceName};
 use archive::inbox::ShipmentObject;
 use archive::merges::{MergeInput, MergePlan, Merges};
 use archive::{ArchiveError, Path};
 use model::closed_days::ClosedSpan;
 use model::{Day, TenantId};
+
+use crate::import::piece_of;
 
 /// Merges before the newest one that are read at the start. What older ones have taken was deleted long ago; if not, it
 /// is merged once more, which changes nothing.
@@ -27,6 +30,8 @@ pub(crate) struct History {
     taken: BTreeMap<ShippedSpan, u64>,
     /// The recovery copies that the restore in progress has merged.
     recovered: BTreeSet<Path>,
+    /// The newest piece. Earlier ones have left the queue before its merge was planned.
+    piece: Option<FinishedPiece>,
 }
 
 impl History {
@@ -53,6 +58,7 @@ impl History {
     }
 
     pub(crate) fn add(&mut self, merge: FinishedMerge) {
+        self.piece = piece_of(&merge).or(self.piece.take());
         match merge.is_restoring {
             true => self.recovered.extend(merge.recovered.iter().cloned()),
             false => self.recovered.clear(),
@@ -119,6 +125,11 @@ impl History {
     /// Whether the restore in progress has merged a recovery copy.
     pub(crate) fn has_recovered(&self, copy: &Path) -> bool {
         self.recovered.contains(copy)
+    }
+
+    /// How the merge of a piece that is still queued has ended.
+    pub(crate) fn import_of(&self, name: &PieceName) -> Option<&FinishedPiece> {
+        self.piece.as_ref().filter(|piece| piece.name == *name)
     }
 
     /// What is to be merged next. `again` has that day merged once more.

@@ -6,6 +6,7 @@
 //!                    └─► part   for each touched range of metrics, on any thread or node:
 //!                               shipments + the day's files ─► one sorted run ─► new files ─► compared; then one commit
 //!  archive ◄── backlog  days that have no rollups yet are merged once more
+//!          ◄── import   imported days, a merge each, when nothing else is due
 //!          ◄── upkeep   once an hour: retention, joined days, and what nobody needs any more
 //! ```
 //!
@@ -31,9 +32,9 @@
 mod archive;
 mod backlog;
 mod day_rollups;
-mod digest;
 mod error;
 mod history;
+mod import;
 mod merge;
 mod metrics;
 mod new_files;
@@ -47,6 +48,7 @@ mod store_failure;
 mod upkeep;
 mod workers;
 
+pub use import::ImportService;
 pub use progress::MergeProgress;
 pub use retention::{
     PendingRetention, Retention, RetentionError, RetentionInEffect, RetentionSettings,

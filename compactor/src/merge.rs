@@ -28,7 +28,7 @@ use crate::metrics::CompactorMetrics;
 use crate::part::{Part, RANGE_BYTES};
 use crate::progress::Progress;
 use crate::restore::Inherited;
-use crate::retention::Distributions;
+use crate::retention::{Distributions, Retention, StoredRetention};
 use crate::workers::Workers;
 
 /// Shipments that are opened at a time: each waits for the store.
@@ -47,6 +47,9 @@ pub(crate) struct Merger {
     pub(crate) metrics: CompactorMetrics,
     pub(crate) progress: Progress,
     pub(crate) distributions: Distributions,
+    /// Decides which tiers get imported samples, unless there is a `stored` one.
+    pub(crate) retention: Retention,
+    pub(crate) stored: Option<StoredRetention>,
     pub(crate) workers: Workers,
     /// The input of one range of metrics.
     pub(crate) range_bytes: u64,
@@ -73,7 +76,16 @@ impl Merger {
         let progress = Progress::new(Arc::clone(&archive.clock));
         let (metrics, distributions) = (CompactorMetrics::default(), Distributions::default());
         let workers = Workers::default();
-        Self { archive, metrics, progress, distributions, workers, range_bytes: RANGE_BYTES }
+        Self {
+            archive,
+            metrics,
+            progress,
+            distributions,
+            retention: Retention::default(),
+            stored: None,
+            workers,
+            range_bytes: RANGE_BYTES,
+        }
     }
 
     /// Brings a merge to its end, together with others. Fails only with what may pass.
@@ -138,6 +150,8 @@ impl Merger {
                     Box::pin(self.part(merge, tenant).read_whole()).await?;
                 }
                 let inputs = merge.plan.inputs.iter();
+                let committed = merge.parts.iter().filter(|(_, part)| part.is_committed);
+                let tenants = committed.map(|(tenant, _)| tenant.clone()).collect();
                 let inherited = Inherited { archive: &self.archive, history: merge.history };
                 let finished = FinishedMerge {
                     number: merge.plan.number,
@@ -145,7 +159,7 @@ impl Merger {
                     archived: merge.plan.archived,
                     received: inputs.map(|input| (input.log, input.span)).collect(),
                     set_aside,
-                    tables: self.tables_after(merge).await?,
+                    tables: self.tables_after(merge.history, tenants).await?,
                     recovered: merge.plan.recovered.clone(),
                     reach_ms: inherited.reach_ms(&merge.objects),
                     ..FinishedMerge::after(merge.history.newest())
@@ -168,15 +182,14 @@ impl Merger {
         }
     }
 
-    /// The merges that all tables have, now that the parts are made.
-    async fn tables_after(
+    /// The merges that all tables have, now that those of `tenants` have changed.
+    pub(crate) async fn tables_after(
         &self,
-        merge: &OpenMerge<'_>,
+        history: &History,
+        mut tenants: BTreeSet<TenantId>,
     ) -> Result<BTreeMap<TenantId, TableMerges>, Failure> {
-        let mut tables = merge.history.tables();
-        let committed = merge.parts.iter().filter(|(_, part)| part.is_committed);
-        let mut tenants: BTreeSet<_> = committed.map(|(tenant, _)| tenant.clone()).collect();
-        if tables.is_empty() && merge.plan.number > 1 {
+        let mut tables = history.tables();
+        if tables.is_empty() && history.newest().is_some() {
             // After an upgrade, this includes tenants that no longer send samples.
             tenants.extend(self.archive.tables.tenants().await?);
         }

@@ -25,6 +25,14 @@ pub(crate) struct CompactorMetrics {
     pub(crate) set_aside: Gauge,
     /// 1 while the archive cannot be used.
     pub(crate) waiting: Gauge,
+    /// Imported days merged into the archive.
+    pub(crate) imported_days: Counter,
+    /// Samples that imports added to the archive.
+    pub(crate) imported_samples: Counter,
+    /// Imported days that were rejected.
+    pub(crate) import_failures: Counter,
+    /// Imported days that are waiting to be merged.
+    pub(crate) imports_waiting: Gauge,
 }
 
 /// A shorter retention that is pending.
@@ -67,6 +75,26 @@ impl CompactorMetrics {
             "ranges",
             "Ranges of metrics that this compactor has merged",
             self.ranges.clone(),
+        );
+        compactor.register(
+            "imported_days",
+            "Imported days merged into the archive",
+            self.imported_days.clone(),
+        );
+        compactor.register(
+            "imported_samples",
+            "Samples that imports added to the archive",
+            self.imported_samples.clone(),
+        );
+        compactor.register(
+            "import_failures",
+            "Imported days that were rejected",
+            self.import_failures.clone(),
+        );
+        compactor.register(
+            "imports_waiting",
+            "Imported days that are waiting to be merged",
+            self.imports_waiting.clone(),
         );
         compactor.register("samples", "Samples written to the archive", self.samples.clone());
         compactor.register(

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use archive::day_files::{DayReader, DayWriter, MetricRanges};
 use archive::delta::{DataFile, DeltaTable};
+use archive::digest::{Bits, SeriesDigest};
 use archive::raw::{DayBuffer, DaySamples, LabelColumns, Table};
 use archive::tables::Partition;
 use model::{Failure, FailureKind, Labels};
 
 use crate::archive::Archive;
-use crate::digest::{Bits, Digest};
 
 /// Series after which others get a turn, such as the renewal of a claim. If memory answers, nothing else may pause.
 const SERIES_AT_ONCE: u64 = 256;
@@ -20,7 +20,7 @@ pub(crate) struct NewFiles<T: Table> {
     table: DeltaTable,
     writer: DayWriter<T>,
     /// What went in.
-    written: Digest,
+    written: SeriesDigest,
 }
 
 /// Why new files cannot be used.
@@ -39,7 +39,7 @@ impl<T: Table<Value: Bits>> NewFiles<T> {
         let Archive { store, clock, .. } = archive;
         let (of_writer, columns) = (table.clone(), columns.clone());
         let writer = DayWriter::new(store, of_writer, partition, columns, clock.now_ms());
-        Self { table, writer, written: Digest::default() }
+        Self { table, writer, written: SeriesDigest::default() }
     }
 
     /// Writes separate files for each of these ranges.
@@ -77,11 +77,11 @@ impl<T: Table<Value: Bits>> NewFiles<T> {
     pub(crate) async fn finish(
         self,
         archive: &Archive,
-    ) -> Result<(Vec<Arc<DataFile>>, Digest), Failure> {
+    ) -> Result<(Vec<Arc<DataFile>>, SeriesDigest), Failure> {
         let Self { table, writer, written } = self;
         let files = writer.finish().await?;
         let mut reader = DayReader::<T>::new(&archive.store, table.clone(), &files);
-        let (mut found, mut samples) = (Digest::default(), DayBuffer::default());
+        let (mut found, mut samples) = (SeriesDigest::default(), DayBuffer::default());
         while let Some(labels) = reader.next(&mut samples).await? {
             found.add::<T::Value>(&labels, samples.samples());
             if found.series.is_multiple_of(SERIES_AT_ONCE) {

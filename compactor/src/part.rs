@@ -16,10 +16,13 @@
 
 mod late_rollups;
 mod new_day;
+mod piece;
 mod range_merge;
 mod runs;
 mod series_day;
+mod series_reader;
 mod sharing;
+mod split;
 mod survey;
 mod tables;
 
@@ -28,14 +31,16 @@ use archive::inbox::ShipmentObject;
 use archive::merges::MergePlan;
 use archive::raw::LabelColumns;
 use archive::shared_ranges::{RangeOffer, SharedRanges};
-use model::TenantId;
+use model::{Failure, TenantId};
 
 use self::new_day::WantedRollups;
+pub(crate) use self::piece::PieceMerge;
 use self::range_merge::RangeMerge;
 use self::sharing::SharedMerge;
 pub(crate) use self::survey::RANGE_BYTES;
 use self::survey::Survey;
 use self::tables::{DayFiles, PartTables};
+use crate::archive::Archive;
 use crate::error::MergeError;
 use crate::history::History;
 use crate::merge::Merger;
@@ -57,6 +62,20 @@ pub(crate) struct Part<'a> {
     pub(crate) inputs: &'a [usize],
 }
 
+/// Records which days a tenant's tables have lost, given the merges `found` in them. The next commits would hide that.
+async fn record_gaps(
+    archive: &Archive,
+    history: &History,
+    tenant: &TenantId,
+    found: Vec<u64>,
+) -> Result<(), Failure> {
+    let (expected, gaps) = (history.tables_of(tenant), &archive.gaps);
+    if found.into_iter().zip(expected).any(|(found, expected)| found < expected) {
+        gaps.record(&Box::pin(gaps.of_tables(tenant, &expected)).await?).await?;
+    }
+    Ok(())
+}
+
 impl Part<'_> {
     /// Whether the tenant's tables have this merge, or a later one.
     pub(crate) async fn is_committed(&self) -> Result<bool, MergeError> {
@@ -70,7 +89,9 @@ impl Part<'_> {
             return Ok(0);
         }
         let mut tables = PartTables::read(self).await?;
-        self.record_gaps(&tables).await?;
+        let found = tables.merges().collect();
+        record_gaps(&self.merger.archive, self.history, self.tenant, found).await?;
+        Box::pin(tables.split_joined(&self.merger.archive)).await?;
         let merge = self.range_merge(Some(&tables));
         let (columns, offer) = self.divide(&merge, &mut tables, failures).await?;
         let merged = self.shared(merge, offer).merge_all(&self.merger.workers);
@@ -102,15 +123,6 @@ impl Part<'_> {
     /// Reads all that the merge has of the tenant, and writes nothing. So a part that is set aside is known to be whole.
     pub(crate) async fn read_whole(&self) -> Result<(), MergeError> {
         self.range_merge(None).read_whole().await
-    }
-
-    /// Records which days the tables have lost. The commits of this merge would hide that.
-    async fn record_gaps(&self, tables: &PartTables) -> Result<(), MergeError> {
-        let (expected, gaps) = (self.history.tables_of(self.tenant), &self.merger.archive.gaps);
-        if tables.merges().zip(expected).any(|(found, expected)| found < expected) {
-            gaps.record(&Box::pin(gaps.of_tables(self.tenant, &expected)).await?).await?;
-        }
-        Ok(())
     }
 
     /// Chooses the ranges to be merged, and the labels that get columns in all tables. Limits `tables` to these ranges.

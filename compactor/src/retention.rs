@@ -41,7 +41,7 @@ const SELECTORS_MAX: usize = 8;
 const SELECTOR_BYTES_MAX: usize = 1024;
 
 /// The most sets of matchers that say whose samples are left of a day.
-const KEPT_SETS_MAX: usize = 16;
+pub(crate) const KEPT_SETS_MAX: usize = 16;
 
 const DAY_MS: i64 = 24 * 3_600_000;
 
@@ -303,13 +303,21 @@ impl Override {
     }
 }
 
+/// The oldest day that is kept at this age.
+fn first_day(age_ms: i64, archived: Day) -> Day {
+    Day::of(archived.end_ms().saturating_sub(age_ms).saturating_add(1)).min(archived)
+}
+
 impl TenantRetention<'_> {
+    /// The oldest day of which a tier keeps any series.
+    pub(crate) fn first_day(&self, tier: Tier, archived: Day) -> Day {
+        let longest_ms = self.ages.iter().map(|(_, ages)| ages[tier as usize]).max();
+        first_day(longest_ms.unwrap_or_default(), archived)
+    }
+
     /// What a tier keeps of a day, when `archived` is the newest one, which stays whole.
     pub(crate) fn kept(&self, tier: Tier, day: Day, archived: Day) -> KeptSeries<'_> {
-        let is_kept = |ages: &Ages| {
-            let first_ms = archived.end_ms().saturating_sub(ages[tier as usize]).saturating_add(1);
-            day >= Day::of(first_ms).min(archived)
-        };
+        let is_kept = |ages: &Ages| day >= first_day(ages[tier as usize], archived);
         let selectors = self.ages.iter().map(|(matchers, ages)| (*matchers, is_kept(ages)));
         KeptSeries { selectors: selectors.collect() }
     }

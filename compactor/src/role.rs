@@ -8,12 +8,13 @@ use archive::store::ArchiveStore;
 use chassis::problems::{ProblemKind, Problems};
 use chassis::{Context, jitter};
 use model::{Clock, Day, Failure, FailureKind};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tracing::{debug, error, info, warn};
 
 use crate::archive::Archive;
 use crate::backlog::Backlog;
 use crate::history::History;
+use crate::import::{IMPORT_PAUSE, ImportQueue, ImportService};
 use crate::merge::Merger;
 use crate::metrics::CompactorMetrics;
 use crate::progress::{MergeProgress, Progress};
@@ -45,6 +46,8 @@ pub struct Compactor {
     /// The archive that it works on. `None` while it rests.
     store: watch::Sender<Option<ArchiveStore>>,
     started: Arc<Once>,
+    /// Notified when this process has queued an imported day.
+    queued: Arc<Notify>,
 }
 
 /// Looks at the archive again and again.
@@ -55,6 +58,8 @@ pub(crate) struct Looker {
     backlog: Backlog,
     /// The newest merge of an older version that was checked for gaps.
     checked: u64,
+    /// The next idle pause. It is short after an import, whose next day may arrive through another process.
+    pause: Duration,
 }
 
 /// What a node does for whichever archive its cluster has.
@@ -67,6 +72,7 @@ struct ArchiveWork {
     metrics: CompactorMetrics,
     progress: Progress,
     workers: Workers,
+    queued: Arc<Notify>,
 }
 
 impl Compactor {
@@ -75,13 +81,27 @@ impl Compactor {
     pub fn new(config: Config, context: &Context) -> Self {
         let progress = Progress::new(Arc::clone(&context.clock));
         let (store, started) = (watch::Sender::new(None), Arc::new(Once::new()));
-        Self { config, stored: None, context: context.clone(), progress, store, started }
+        Self {
+            config,
+            stored: None,
+            context: context.clone(),
+            progress,
+            store,
+            started,
+            queued: Arc::default(),
+        }
     }
 
     /// The same, but it deletes by the archive's stored retention. Only the distributions of its own config apply then.
     #[must_use]
     pub fn with_stored_retention(self, stored: StoredRetention) -> Self {
         Self { stored: Some(stored), ..self }
+    }
+
+    /// The same, but it starts at once when `imports` has queued a day.
+    #[must_use]
+    pub fn with_imports(self, imports: &ImportService) -> Self {
+        Self { queued: imports.queued(), ..self }
     }
 
     /// Works on the archive in `store`, which is this cluster's, from now on; without one it is idle.
@@ -100,8 +120,9 @@ impl Compactor {
         metrics.register(&mut context.metrics.lock());
         let (clock, progress) = (Arc::clone(&context.clock), self.progress.clone());
         let (stored, problems) = (self.stored.clone(), context.problems.clone());
-        let workers = Workers::new(context);
-        let work = ArchiveWork { config, stored, problems, clock, metrics, progress, workers };
+        let (workers, queued) = (Workers::new(context), Arc::clone(&self.queued));
+        let work =
+            ArchiveWork { config, stored, problems, clock, metrics, progress, workers, queued };
         let stores = self.store.subscribe();
         let stopping = context.tasks.stopping();
         // Merging computes for hours, so it has a thread of its own: queries and writes keep all of theirs.
@@ -120,7 +141,8 @@ impl Compactor {
 
     /// Works on the archive in `store` for as long as somebody polls this; for simulations, which have one thread.
     pub async fn run_in_place(config: Config, clock: Arc<dyn Clock>, store: ArchiveStore) {
-        work(config, None, Problems::default(), Merger::new(Archive::new(store, clock))).await;
+        let merger = Merger::new(Archive::new(store, clock));
+        work(config, None, Problems::default(), merger, &Notify::new()).await;
     }
 
     /// What this node merges at the moment.
@@ -196,30 +218,44 @@ impl ArchiveWork {
         let (metrics, progress) = (self.metrics.clone(), self.progress.clone());
         let merger =
             Merger { metrics, progress, workers: self.workers.clone(), ..Merger::new(archive) };
-        work(self.config.clone(), self.stored.clone(), self.problems.clone(), merger).await;
+        work(self.config.clone(), self.stored.clone(), self.problems.clone(), merger, &self.queued)
+            .await;
     }
 }
 
 /// Merges, and deletes what nobody needs. It never ends.
-async fn work(config: Config, stored: Option<StoredRetention>, problems: Problems, merger: Merger) {
+async fn work(
+    config: Config,
+    stored: Option<StoredRetention>,
+    problems: Problems,
+    merger: Merger,
+    queued: &Notify,
+) {
     let distributions = config.retention.distributions.clone();
-    let merger = Merger { distributions, ..merger };
+    let retention = config.retention.clone();
+    let merger = Merger { distributions, retention, stored: stored.clone(), ..merger };
     let (archive, metrics) = (merger.archive.clone(), merger.metrics.clone());
     let store_failure = StoreFailure::new(problems.clone());
     let upkeep = Schedule::new(config, stored, archive, metrics, problems);
     tokio::select! {
         biased;
-        () = Looker::new(merger).run(store_failure) => {}
+        () = Looker::new(merger).run(store_failure, queued) => {}
         () = Box::pin(upkeep.run()) => {}
     }
 }
 
 impl Looker {
     pub(crate) fn new(merger: Merger) -> Self {
-        Self { merger, history: History::default(), backlog: Backlog::default(), checked: 0 }
+        Self {
+            merger,
+            history: History::default(),
+            backlog: Backlog::default(),
+            checked: 0,
+            pause: PAUSE,
+        }
     }
 
-    async fn run(mut self, mut store_failure: StoreFailure) {
+    async fn run(mut self, mut store_failure: StoreFailure, queued: &Notify) {
         let mut is_waiting = false;
         loop {
             let looked = store_failure.watch(Box::pin(self.look())).await;
@@ -234,7 +270,12 @@ impl Looker {
             }
             self.merger.metrics.waiting.set(i64::from(is_waiting));
             if !matches!(looked, Ok(true)) {
-                jitter::sleep(PAUSE).await;
+                tokio::select! {
+                    biased;
+                    () = queued.notified() => {}
+                    () = jitter::sleep(if is_waiting { PAUSE } else { self.pause }) => {}
+                }
+                self.pause = (self.pause * 5 / 4).min(PAUSE);
             }
         }
     }
@@ -285,6 +326,7 @@ impl Looker {
         self.record_older_gaps().await?;
         let Archive { inbox, merges, claims, .. } = &self.merger.archive;
         let number = self.history.next_number();
+        let imports = ImportQueue { merger: &self.merger, history: &self.history };
         let plan = match merges.open(number).await? {
             Some(plan) => plan,
             None if self.inherited().is_pending() => {
@@ -294,16 +336,28 @@ impl Looker {
                 let objects = inbox.list().await?;
                 self.history.retain(&objects);
                 let mut plan = self.history.plan(&objects, None);
+                if plan.is_none() {
+                    plan = Box::pin(imports.next()).await?;
+                }
                 if plan.is_none()
                     && let Some(day) = self.backlog.next(&self.merger.archive).await?
                 {
                     plan = self.history.plan(&objects, Some(day));
                 }
                 let Some(plan) = plan else { return Ok(false) };
-                merges.begin(self.inherited().with_kept_copies(plan).await?).await?
+                match plan.imports.is_empty() {
+                    true => merges.begin(self.inherited().with_kept_copies(plan).await?).await?,
+                    false => merges.begin(plan).await?,
+                }
             }
         };
-        let finished = self.merger.merge(&plan, &self.history).await?;
+        let finished = match plan.imports.first() {
+            Some(input) => {
+                self.pause = IMPORT_PAUSE;
+                Box::pin(imports.merge(&plan, input)).await?
+            }
+            None => self.merger.merge(&plan, &self.history).await?,
+        };
         if !plan.takes_samples() {
             self.backlog.note(plan.day);
         }

@@ -77,7 +77,7 @@ impl Upkeep {
         Ok(skipped.into_inner())
     }
 
-    /// Deletes what was merged a day ago, but for days of tenants that are set aside, as long as a tier would keep them.
+    /// Deletes abandoned uploads, and what was merged a day ago, but for days of tenants that are set aside, as long as a tier would keep them.
     async fn delete_shipments(
         &self,
         history: &History,
@@ -93,6 +93,7 @@ impl Upkeep {
         let kept: BTreeSet<Day> = kept.map(|(_, day)| day).collect();
         let mut is_old: BTreeMap<u64, bool> = BTreeMap::new();
         let now_ms = self.archive.claims.now_ms().await?;
+        self.archive.imports.delete_abandoned(now_ms).await?;
         for object in self.archive.inbox.list().await? {
             let Some(merge) = history.merge_of(&object) else { continue };
             if kept.contains(&object.shipment.day) {

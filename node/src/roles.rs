@@ -1,6 +1,7 @@
 //! From names of roles to a running node.
 
 pub(crate) mod alertmanagers;
+mod imports;
 mod ingesters;
 mod node_archive;
 mod read_only;
@@ -310,6 +311,7 @@ impl Node {
             },
         };
         let (others, clients) = routes_over(parts, &target, &context).await?;
+        let others = others.merge(archive.import_routes(&ingesters, &settings.compactor));
         let compactor = target.has(Role::Compactor).then_some(settings.compactor);
         let compactor = compactor.map(|config| archive.compactor(config, &context));
         let own = tasks::router(ingesters.clone(), compactor.clone(), tenancy_enabled);

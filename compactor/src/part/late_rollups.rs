@@ -13,8 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use archive::day_files::{DayReader, MetricRanges, mark_distributions, mark_rest, replace_rollups};
-use archive::delta::{DataFile, DeltaTable};
+use archive::day_files::{DayReader, MetricRanges, mark_as, replace_rollups};
+use archive::delta::DataFile;
+use archive::digest::Bits;
 use archive::raw::{DayBuffer, DaySamples, LabelColumns, Table, compare_series};
 use archive::tables::Partition;
 use archive::tables::days::{TableDay, days_of};
@@ -22,14 +23,11 @@ use model::rollup::{RolledValues, SampleRollup};
 use model::{Day, Failure, Labels, Tier};
 use parking_lot::Mutex;
 
+use super::series_reader::{DayInTable, SeriesReader};
 use crate::archive::Archive;
 use crate::day_rollups::RollUp;
-use crate::digest::Bits;
 use crate::new_files::NewFiles;
 use crate::retention::satisfies;
-
-/// The files of a table that have the day.
-pub(super) type DayInTable<'a> = (&'a DeltaTable, &'a [Arc<DataFile>]);
 
 /// A day whose rollups cannot be computed from its samples alone.
 #[derive(Debug, Clone, Copy)]
@@ -37,14 +35,6 @@ pub(super) struct LateRollups<'a> {
     pub(super) archive: &'a Archive,
     pub(super) columns: &'a LabelColumns,
     pub(super) day: Day,
-}
-
-/// Reads files series by series.
-struct SeriesReader<T: Table> {
-    reader: DayReader<T>,
-    /// The current series; `None` after the last one.
-    labels: Option<Labels>,
-    values: DayBuffer<T::Value>,
 }
 
 /// A tier that still has the day.
@@ -79,14 +69,15 @@ impl LateRollups<'_> {
             rewritten.push(RewrittenTier::open(self, tier, files, ranges, &touched).await?);
         }
         let mut samples = SeriesReader::<S>::open(self.archive, samples).await?;
+        let mut of_series = DayBuffer::default();
         loop {
             let next = rewritten.iter().map(|tier| &tier.old.labels).chain([&samples.labels]);
             let next = next.flatten().min_by(|one, other| compare_series(one, other));
             let Some(labels) = next.cloned() else { break };
             for tier in &mut rewritten {
-                tier.series = tier.old.take(&labels).await?;
+                tier.old.take(&labels, &mut tier.series).await?;
             }
-            let of_series = samples.take(&labels).await?;
+            samples.take(&labels, &mut of_series).await?;
             if !of_series.values.is_empty() {
                 self.add_series(&labels, of_series.samples(), &mut rewritten, plain);
             }
@@ -150,25 +141,6 @@ impl LateRollups<'_> {
     }
 }
 
-impl<T: Table> SeriesReader<T> {
-    async fn open(archive: &Archive, (table, files): DayInTable<'_>) -> Result<Self, Failure> {
-        let mut reader = DayReader::new(&archive.store, table.clone(), files);
-        let mut values = DayBuffer::default();
-        let labels = reader.next(&mut values).await?;
-        Ok(Self { reader, labels, values })
-    }
-
-    /// What the files have of a series. Series are taken in the order of files.
-    async fn take(&mut self, labels: &Labels) -> Result<DayBuffer<T::Value>, Failure> {
-        if self.labels.as_ref() != Some(labels) {
-            return Ok(DayBuffer::default());
-        }
-        let values = std::mem::take(&mut self.values);
-        self.labels = self.reader.next(&mut self.values).await?;
-        Ok(values)
-    }
-}
-
 impl<R: Table> RewrittenTier<R> {
     fn width_ms(&self) -> i64 {
         self.tier.resolution_ms().unwrap_or(1)
@@ -214,11 +186,7 @@ impl<R: Table<Value: Bits>> RewrittenTier<R> {
         let table = new.table().clone();
         let (files, _) = new.finish(late.archive).await?;
         let versions = days.iter().map(|(day, of)| (*day, of.version)).collect();
-        let of_day = days.get(&late.day).cloned().unwrap_or_default();
-        let mut files = mark_distributions(&files, &of_day.distributions);
-        if let Some(kept) = &of_day.kept {
-            files = mark_rest(&files, &versions, kept);
-        }
+        let files = mark_as(&files, &days);
         table
             .commit(&replace_rollups::<R>(tier, late.columns, &versions, &old_files, &files))
             .await?;

@@ -2,6 +2,7 @@
 
 use archive::day_files::{MetricRange, MetricRanges, mark_distributions};
 use archive::delta::DeltaTable;
+use archive::digest::Bits;
 use archive::raw::{
     DaySamples, DetailedRollups, Floats, HistogramRollups, Histograms, LabelColumns, Table,
 };
@@ -14,7 +15,6 @@ use super::series_day::SeriesDay;
 use super::tables::{DayFiles, KindFiles};
 use crate::archive::Archive;
 use crate::day_rollups::{DayRollups, ROLLED_TIERS, RollUp};
-use crate::digest::Bits;
 use crate::error::MergeError;
 use crate::new_files::{NewFiles, differs};
 use crate::retention::satisfies;

@@ -11,14 +11,17 @@ use std::sync::Arc;
 
 use archive::day_files::{mark_days, mark_rest, replace_day, replace_rollups};
 use archive::delta::{DataFile, DeltaTable, TableChange, TableSnapshot, TransactionVersion};
+use archive::digest::Bits;
 use archive::raw::{DetailedRollups, Floats, HistogramRollups, Histograms, LabelColumns, Table};
 use archive::tables::days::{DayVersion, days_of};
 use archive::tables::{MERGE_APPLICATION, merge_of, samples_of};
 use model::rollup::{HistogramRollup, SampleRollup as _};
-use model::{Day, Matcher, Rollup, Tier};
+use model::{Day, Failure, Matcher, Rollup, Tier};
 
 use super::Part;
-use super::late_rollups::{DayInTable, LateRollups};
+use super::late_rollups::LateRollups;
+use super::series_reader::DayInTable;
+use crate::archive::Archive;
 use crate::day_rollups::{ROLLED_TIERS, RollUp};
 use crate::error::MergeError;
 
@@ -70,10 +73,11 @@ pub(super) struct KindTables {
     pub(super) left: Option<LeftSamples>,
 }
 
+/// A table as a merge has read it.
 #[derive(Debug)]
-struct TableState {
-    table: DeltaTable,
-    snapshot: Option<Arc<TableSnapshot>>,
+pub(super) struct TableState {
+    pub(super) table: DeltaTable,
+    pub(super) snapshot: Option<Arc<TableSnapshot>>,
 }
 
 /// Whether the tenant's tables have the merge of this part, or a later one.
@@ -84,7 +88,7 @@ pub(super) async fn is_committed(part: &Part<'_>) -> Result<bool, MergeError> {
 }
 
 /// How many samples files have, or their rollups come from.
-fn samples_in(files: &[Arc<DataFile>]) -> u64 {
+pub(super) fn samples_in(files: &[Arc<DataFile>]) -> u64 {
     files.iter().filter_map(|file| samples_of(file)).sum()
 }
 
@@ -126,9 +130,14 @@ impl PartTables {
     pub(super) fn columns(&self) -> BTreeSet<&str> {
         let kinds = [&self.numbers, &self.histograms].into_iter();
         let tables = kinds.flat_map(|kind| kind.tiers.iter().chain([&kind.samples]));
-        let fields =
-            tables.filter_map(|state| state.snapshot.as_ref()).flat_map(|it| it.schema().fields());
-        fields.map(|field| field.name().as_str()).collect()
+        tables.flat_map(TableState::columns).collect()
+    }
+
+    /// Splits the joined files that the merge would replace. Upkeep joins a day with raw samples if an import or a restore
+    /// has added it meanwhile.
+    pub(super) async fn split_joined(&mut self, archive: &Archive) -> Result<(), Failure> {
+        self.numbers.split_joined::<DetailedRollups>(archive, self.day).await?;
+        self.histograms.split_joined::<HistogramRollups>(archive, self.day).await
     }
 
     /// Adds the `new` samples to rollups that cannot be computed again, because samples of the day have expired.
@@ -218,19 +227,25 @@ impl PartTables {
         state: &TableState,
         change: impl FnOnce(TransactionVersion) -> TableChange,
     ) -> Result<(), MergeError> {
-        let expected = state.merge();
-        // Another table's commit may have failed after this one.
-        if expected >= Some(self.number) {
-            return Ok(());
-        }
-        let (application, version) = (MERGE_APPLICATION.to_owned(), self.number);
-        let merge = TransactionVersion { application, expected, version };
-        state.table.commit(&change(merge)).await?;
-        Ok(())
+        Ok(state.commit(self.number, change).await?)
     }
 }
 
 impl KindTables {
+    async fn split_joined<R: Table<Value: Bits>>(
+        &mut self,
+        archive: &Archive,
+        day: Day,
+    ) -> Result<(), Failure> {
+        if self.left.is_none() {
+            for (at, tier) in ROLLED_TIERS.into_iter().enumerate() {
+                Box::pin(self.tiers[at].split::<R>(archive, tier, day)).await?;
+                self.old.tiers[at] = self.tiers[at].files(day);
+            }
+        }
+        Ok(())
+    }
+
     async fn read(part: &Part<'_>, table: impl Fn(Tier) -> DeltaTable) -> Result<Self, MergeError> {
         let (plan, samples) = (part.plan, TableState::read(table(Tier::Raw)).await?);
         let [minutes, hours, days] = ROLLED_TIERS.map(|tier| TableState::read(table(tier)));
@@ -247,7 +262,7 @@ impl KindTables {
     /// Whether samples of the day have expired, and its rollups may lack some of the `new` ones. A merge without shipments
     /// adds all samples: older versions left late ones out.
     fn has_late_samples(&self, part: &Part<'_>, new: &KindFiles) -> bool {
-        let known = if part.plan.inputs.is_empty() { 0 } else { samples_in(&self.old.samples) };
+        let known = if part.plan.takes_samples() { samples_in(&self.old.samples) } else { 0 };
         self.left.is_some() && samples_in(&new.samples) > known
     }
 
@@ -270,17 +285,38 @@ impl KindTables {
             };
             return samples.kept.map(|kept| LeftSamples { version, kept });
         }
-        // Rollups without samples are what retention leaves. Or this merge has got no further the last time.
+        // Rollups without samples are what retention or an import leaves. Or this merge has got no further the last time.
         let is_left = day < archived && of_coarsest.merge() < Some(merge);
-        let rolled = of_day(coarsest).filter(|_| is_left)?;
+        let rolled = of_day(coarsest).filter(|rolled| is_left || rolled.import.is_some())?;
         Some(LeftSamples { version: rolled.version, kept: Vec::new() })
     }
 }
 
 impl TableState {
-    async fn read(table: DeltaTable) -> Result<Self, MergeError> {
+    pub(super) async fn read(table: DeltaTable) -> Result<Self, Failure> {
         let snapshot = table.snapshot().await?;
         Ok(Self { table, snapshot })
+    }
+
+    /// Commits the change of the merge `version`, unless the table has it.
+    pub(super) async fn commit(
+        &self,
+        version: i64,
+        change: impl FnOnce(TransactionVersion) -> TableChange,
+    ) -> Result<(), Failure> {
+        let (application, expected) = (MERGE_APPLICATION.to_owned(), self.merge());
+        // Another table's commit may have failed after this one.
+        if expected < Some(version) {
+            self.table
+                .commit(&change(TransactionVersion { application, expected, version }))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// The names of its columns.
+    pub(super) fn columns(&self) -> impl Iterator<Item = &str> {
+        self.snapshot.iter().flat_map(|it| it.schema().fields()).map(|field| field.name().as_str())
     }
 
     /// The newest merge that the table has.
@@ -289,7 +325,7 @@ impl TableState {
     }
 
     /// All files that have samples of a day.
-    fn files(&self, day: Day) -> Vec<Arc<DataFile>> {
+    pub(super) fn files(&self, day: Day) -> Vec<Arc<DataFile>> {
         let files = self.snapshot.iter().flat_map(|table| table.files());
         files.filter(|file| days_of([&***file]).contains_key(&day)).cloned().collect()
     }

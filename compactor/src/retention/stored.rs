@@ -175,6 +175,12 @@ impl StoredRetention {
         Ok((record.number, Config::of_policies(&record.policies)?))
     }
 
+    /// The retention in effect, after reading the record again.
+    pub(crate) async fn current(&self, store: &ArchiveStore) -> Result<Config, Failure> {
+        self.refresh(store, false).await?;
+        Ok(self.0.in_effect.borrow().config.clone())
+    }
+
     /// Reads the record, changes it if this process has to, and returns the one that applies then.
     async fn refresh(
         &self,

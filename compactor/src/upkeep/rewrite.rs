@@ -4,8 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
 
-use archive::day_files::{DayReader, MetricRanges, mark_distributions, mark_rest, replace_rollups};
+use archive::day_files::{DayReader, MetricRanges, mark_as, replace_rollups};
 use archive::delta::{DataFile, DeltaTable, TableChange, TableOperation, TableSnapshot};
+use archive::digest::Bits;
 use archive::raw::{DayBuffer, LabelColumns, Table};
 use archive::tables::Partition;
 use model::{Day, Failure};
@@ -13,7 +14,6 @@ use model::{Day, Failure};
 use super::day_sets::{DaySet, day_sets, next_join};
 use super::tenant::KeptTable;
 use crate::archive::Archive;
-use crate::digest::Bits;
 use crate::new_files::NewFiles;
 use crate::next_series::NextSeries;
 use crate::retention::KeptSeries;
@@ -40,7 +40,7 @@ pub(super) async fn rest_of<T: Table<Value: Bits>>(
         new.push(&labels, samples.samples()).await?;
     }
     let (files, _) = new.finish(archive).await?;
-    Ok(Some(mark_distributions(&files, set.distributions())))
+    Ok(Some(mark_as(&files, &set.days)))
 }
 
 /// Joins days of a tier, as long as there are enough. Those before `changing` do not change any more.
@@ -53,6 +53,10 @@ pub(super) async fn join<T: Table<Value: Bits>>(
         let Some(snapshot) = table.snapshot().await? else { return Ok(()) };
         let sets = day_sets(&snapshot);
         let Some(mut joined) = next_join(&sets, changing) else { return Ok(()) };
+        // An import would split them again.
+        if !archive.imports.waiting().await?.is_empty() {
+            return Ok(());
+        }
         let _turn = archive.turn.lock().await;
         joined.sort_by_key(|set| set.days.first_key_value().map(|(day, _)| *day));
         let (columns, partition) = (columns(&snapshot), Partition::of(*tier, joined[0].last()));
@@ -61,11 +65,8 @@ pub(super) async fn join<T: Table<Value: Bits>>(
             .with_ranges(ranges.unwrap_or_default());
         join_into(&mut new, archive, table, &joined).await?;
         let (files, _) = Box::pin(new.finish(archive)).await?;
-        let mut files = mark_distributions(&files, joined[0].distributions());
+        let files = mark_as(&files, &joined.iter().flat_map(|set| set.days.clone()).collect());
         let days: BTreeMap<_, _> = joined.iter().flat_map(|set| set.versions()).collect();
-        if let Some(kept) = joined[0].kept() {
-            files = mark_rest(&files, &days, kept);
-        }
         let old: Vec<_> = joined.iter().flat_map(|set| set.files.iter().cloned()).collect();
         let change = replace_rollups::<T>(*tier, &columns, &days, &old, &files);
         table.commit(&TableChange { operation: TableOperation::Optimize, ..change }).await?;

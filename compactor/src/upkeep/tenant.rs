@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use archive::day_files::{delete_files, mark_rest, replace_rest};
 use archive::delta::{DeltaTable, TableChange, TableSnapshot, TransactionVersion};
+use archive::digest::Bits;
 use archive::raw::{DetailedRollups, Floats, HistogramRollups, Histograms, Table};
 use archive::tables::SampleTables;
 use model::{Day, Failure, Matcher, TenantId, Tier};
@@ -18,7 +19,6 @@ use super::day_sets::{DaySet, day_sets};
 use super::rewrite::{join, rest_of};
 use crate::archive::Archive;
 use crate::backlog::days_in;
-use crate::digest::Bits;
 use crate::metrics::CompactorMetrics;
 use crate::retention::{KeptSeries, TenantRetention};
 

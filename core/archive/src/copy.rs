@@ -225,6 +225,8 @@ impl Stage {
         }
         Some(match first.as_ref() {
             "merges" => Self::Merges,
+            // A manifest names uploaded files.
+            _ if path.as_ref().starts_with("imports/waiting/") => Self::Logs,
             "copies" if path.extension() == Some("json") => Self::Logs,
             _ if path.parts().any(|part| part.as_ref() == "_delta_log") => Self::Logs,
             _ => Self::Files,

@@ -29,7 +29,7 @@ use crate::store::ArchiveStore;
 use crate::tables::{Partition, data_file, tail_of};
 
 pub use changes::{
-    delete_files, mark_days, mark_distributions, mark_rest, replace_day, replace_rest,
+    delete_files, mark_as, mark_days, mark_distributions, mark_rest, replace_day, replace_rest,
     replace_rollups,
 };
 pub use ranges::{MetricRange, MetricRanges, is_version_file};

@@ -5,6 +5,7 @@
 //!  select      reads samples for queries
 //!  inbox       what partitions have shipped                                 ┐
 //!  copies      recent samples and alerting state, for a restore             │
+//!  imports     imported days that wait for a merge                          │
 //!  merges      which shipments are in the tables                            │
 //!  gaps        which days have lost samples                                 │
 //!  claims      who merges what at the moment, with shared_ranges            │
@@ -44,10 +45,12 @@ pub mod copies;
 pub mod copy;
 pub mod day_files;
 pub mod delta;
+pub mod digest;
 mod error;
 mod failure;
 pub mod gaps;
 pub mod hand_over;
+pub mod imports;
 pub mod inbox;
 pub mod leases;
 mod lru;

@@ -85,6 +85,7 @@ const TAKING_TIMEOUT: Duration = Duration::from_secs(60);
 /// Where and within which limits a node serves HTTP.
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 #[group(id = "web")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct Config {
     /// Address for the API, health checks and metrics. `:PORT` listens on all IPv4 and IPv6 addresses; port 0 picks a free port.
     #[arg(
@@ -140,6 +141,10 @@ pub struct Config {
     /// HTTP.
     #[arg(long = "web.enable-lifecycle")]
     pub web_enable_lifecycle: bool,
+
+    /// Enable imports, backups and snapshots over HTTP (`/api/v1/admin`).
+    #[arg(long = "web.enable-admin-api")]
+    pub web_enable_admin_api: bool,
 
     /// Serve CPU profiles at `/debug/pprof`, for `go tool pprof` and `promtool debug`.
     #[arg(long = "web.enable-pprof")]

@@ -16,7 +16,7 @@ pub(super) const ALIASES: [(&str, &str); 3] = [
 ];
 
 /// Prometheus' switches that have no effect here, with the value that describes what a node does anyway.
-const SWITCHES: [(&str, bool); 15] = [
+const SWITCHES: [(&str, bool); 14] = [
     ("agent", false),
     ("alertmanager.drain-notification-queue-on-shutdown", true),
     ("auto-gomaxprocs", true),
@@ -28,7 +28,6 @@ const SWITCHES: [(&str, bool); 15] = [
     ("storage.tsdb.allow-overlapping-compaction", true),
     ("storage.tsdb.no-lockfile", false),
     ("storage.tsdb.wal-compression", true),
-    ("web.enable-admin-api", false),
     ("web.enable-otlp-receiver", false),
     ("web.enable-remote-write-receiver", true),
     ("write-documentation", false),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use archive::select::ArchiveReader;
 use archive::store::ArchiveStore;
-use chassis::Context;
-use compactor::{Compactor, StoredRetention};
+use chassis::{Context, Routes};
+use compactor::{Compactor, ImportService, StoredRetention};
 use config::ConfigFile;
 use futures::FutureExt;
 use futures::future::{BoxFuture, select};
@@ -14,6 +14,7 @@ use ingester::{ArchiveUsers, Ingester, ProcessArchive, RawRetention};
 use model::{Clock, Failure, Tier};
 use querier::ArchiveCache;
 
+use super::imports::{ImportAccess, ImportApi};
 use super::ingesters::Ingesters;
 use super::{Role, StartError, is_alone};
 use crate::config::Config;
@@ -33,6 +34,8 @@ pub(super) struct NodeArchive {
     pub(super) queries: querier::Archive,
     pub(super) retention: StoredRetention,
     flags: RetentionFlags,
+    imports: ImportService,
+    import_access: Arc<ImportAccess>,
     cache: ArchiveCache,
 }
 
@@ -44,6 +47,7 @@ struct Users {
     clock: Arc<dyn Clock>,
     ingester: Option<Arc<Ingester>>,
     compactor: Option<Compactor>,
+    imports: ImportService,
     retention: StoredRetention,
 }
 
@@ -68,12 +72,34 @@ impl NodeArchive {
         let registry = &mut context.metrics.lock();
         let (disk_bytes_max, memory) = (querier.archive_cache_bytes_max, context.memory.clone());
         let cache = ArchiveCache::new(cache_folder, disk_bytes_max, memory, registry);
-        Ok(Self { process, queries: querier::Archive::default(), retention, flags, cache })
+        let imports = ImportService::new(retention.clone(), Arc::clone(&context.clock));
+        let import_access = Arc::new(ImportAccess::of(config));
+        Ok(Self {
+            process,
+            imports,
+            import_access,
+            queries: querier::Archive::default(),
+            retention,
+            flags,
+            cache,
+        })
     }
 
     /// A compactor that deletes by the stored retention.
     pub(super) fn compactor(&self, config: compactor::Config, context: &Context) -> Compactor {
-        Compactor::new(config, context).with_stored_retention(self.retention.clone())
+        Compactor::new(config, context)
+            .with_stored_retention(self.retention.clone())
+            .with_imports(&self.imports)
+    }
+
+    /// The routes that accept imported days, with or without a compactor in this process.
+    pub(super) fn import_routes(
+        &self,
+        ingesters: &Ingesters,
+        config: &compactor::Config,
+    ) -> Routes {
+        let (access, service) = (Arc::clone(&self.import_access), self.imports.clone());
+        ImportApi { access, service, config: config.clone(), ingesters: ingesters.clone() }.router()
     }
 
     /// This process uses no archive.
@@ -91,9 +117,10 @@ impl NodeArchive {
         context: &Context,
     ) {
         self.follow_retention(ingesters.own().cloned(), reloader, context);
-        let Self { process, queries, retention, cache, .. } = self;
+        let Self { process, queries, retention, cache, imports, .. } = self;
         let (clock, ingester) = (Arc::clone(&context.clock), ingesters.own().cloned());
-        let users = Box::new(Users { queries, cache, clock, ingester, compactor, retention });
+        let users =
+            Box::new(Users { queries, cache, clock, ingester, compactor, imports, retention });
         match ingesters {
             Ingesters::Here(ingester) => process.follow_with_ingester(ingester, users, context),
             Ingesters::Elsewhere { observer, .. } => {
@@ -165,6 +192,7 @@ impl ArchiveUsers for Users {
 
     fn compact(&self, store: Option<ArchiveStore>) {
         self.retention.allow_writes(store.is_some());
+        self.imports.set_store(store.clone());
         if let Some(compactor) = &self.compactor {
             compactor.set_store(store);
         }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use archive::day_files::MetricRanges;
 use archive::delta::DataFile;
+use archive::digest::Bits;
 use archive::raw::{DetailedRollups, Floats, HistogramRollups, Histograms, LabelColumns, Table};
 use archive::tables::Partition;
 use archive::tables::days::days_of;
@@ -19,7 +20,6 @@ use model::{Day, Failure, Matcher, Tier};
 use super::{DayFiles, KindFiles, KindTables, PartTables};
 use crate::archive::Archive;
 use crate::day_rollups::ROLLED_TIERS;
-use crate::digest::Bits;
 use crate::new_files::NewFiles;
 
 impl PartTables {

@@ -8,7 +8,9 @@ use model::{Day, Matcher, Tier};
 
 use crate::delta::{DataFile, TableChange, TableOperation, TableSnapshot, TransactionVersion};
 use crate::raw::{LabelColumns, SampleTable, Table, schema};
-use crate::tables::days::{DayVersion, set_days, set_distributions, set_kept};
+use crate::tables::days::{
+    DayVersion, TableDay, set_days, set_distributions, set_estimated, set_imports, set_kept,
+};
 use crate::tables::{DAY_COLUMN, Partition};
 
 /// What puts new files of a day in the place of the old ones. `transaction` is the merge that has made them.
@@ -85,6 +87,28 @@ pub fn mark_distributions(files: &[Arc<DataFile>], series: &[Vec<Matcher>]) -> V
     let mark = |file: &Arc<DataFile>| {
         let mut file = DataFile::clone(file);
         set_distributions(&mut file, series);
+        Arc::new(file)
+    };
+    files.iter().map(mark).collect()
+}
+
+/// Notes everything about `days` in the log's entries for new files. All days keep the same series and distributions.
+#[must_use]
+pub fn mark_as(files: &[Arc<DataFile>], days: &BTreeMap<Day, TableDay>) -> Vec<Arc<DataFile>> {
+    let versions = days.iter().map(|(day, of)| (*day, of.version)).collect();
+    let first = days.values().next().cloned().unwrap_or_default();
+    let mark = |file: &Arc<DataFile>| {
+        let mut file = DataFile::clone(file);
+        set_days(&mut file, &versions);
+        set_distributions(&mut file, &first.distributions);
+        set_estimated(
+            &mut file,
+            days.iter().filter(|(_, of)| of.is_estimated).map(|(day, _)| *day),
+        );
+        set_imports(&mut file, days);
+        if let Some(kept) = &first.kept {
+            set_kept(&mut file, kept);
+        }
         Arc::new(file)
     };
     files.iter().map(mark).collect()

@@ -82,8 +82,10 @@ pub struct ImportOutcome {
     pub id: String,
     /// Samples that were added.
     pub taken: u64,
-    /// Samples that were left out.
+    /// Samples that were left out because the archive has samples at that time.
     pub dropped: u64,
+    /// Samples that were left out because they are past retention.
+    pub expired: u64,
     /// Why it was rejected.
     pub error: Option<String>,
 }

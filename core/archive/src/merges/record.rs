@@ -113,6 +113,7 @@ struct OutcomeJson {
     id: String,
     taken: u64,
     dropped: u64,
+    expired: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     error: Option<String>,
 }
@@ -184,13 +185,20 @@ impl ImportJson {
 
 impl OutcomeJson {
     fn new(outcome: &ImportOutcome) -> Self {
-        let ImportOutcome { tenant, id, taken, dropped, error } = outcome.clone();
-        Self { tenant: tenant.to_string(), id, taken, dropped, error }
+        let ImportOutcome { tenant, id, taken, dropped, expired, error } = outcome.clone();
+        Self { tenant: tenant.to_string(), id, taken, dropped, expired, error }
     }
 
     fn read(self) -> Option<ImportOutcome> {
-        let Self { tenant, id, taken, dropped, error } = self;
-        Some(ImportOutcome { tenant: TenantId::new(&tenant).ok()?, id, taken, dropped, error })
+        let Self { tenant, id, taken, dropped, expired, error } = self;
+        Some(ImportOutcome {
+            tenant: TenantId::new(&tenant).ok()?,
+            id,
+            taken,
+            dropped,
+            expired,
+            error,
+        })
     }
 }
 

@@ -16,7 +16,7 @@ use parquet::file::metadata::KeyValue;
 use super::checksums::{FileTail, SummedWrite};
 use super::columns::SeriesColumns;
 use super::day::DaySamples;
-use super::encodings::{CHECKSUMS_KEY, properties};
+use super::encodings::{CHECKSUMS_KEY, ColumnEncodings, properties};
 use super::error::FileError;
 use super::labels::{LabelColumns, compare_series};
 use super::table::{RowsBuilder, Table, schema};
@@ -75,9 +75,18 @@ impl<W: Write + Send, T: Table> TableWriter<W, T> {
     /// # Errors
     /// When `out` takes no bytes.
     pub fn new(out: W, labels: LabelColumns) -> Result<Self, FileError> {
+        Self::with_encodings(out, labels, T::ENCODINGS)
+    }
+
+    /// The same with other encodings than the table's.
+    pub(crate) fn with_encodings(
+        out: W,
+        labels: LabelColumns,
+        encodings: ColumnEncodings,
+    ) -> Result<Self, FileError> {
         let schema = Arc::new(schema::<T>(&labels));
         let options = ArrowWriterOptions::new()
-            .with_properties(properties(&schema, T::ENCODINGS)?)
+            .with_properties(properties(&schema, encodings)?)
             .with_skip_arrow_metadata(true);
         let out = SummedWrite::new(out);
         let file = LabelledFile {
@@ -146,8 +155,13 @@ impl<W: Write + Send, T: Table> TableWriter<W, T> {
     /// Whether the next series belongs into another file.
     #[must_use]
     pub fn is_full(&self) -> bool {
+        self.bytes() >= FILE_BYTES
+    }
+
+    /// The approximate size so far.
+    pub(crate) fn bytes(&self) -> u64 {
         let writer = &self.file.writer;
-        (writer.bytes_written() + writer.in_progress_size()) as u64 >= FILE_BYTES
+        (writer.bytes_written() + writer.in_progress_size()) as u64
     }
 
     /// Where the file goes. Bytes that have arrived there may be taken away, as parts of an upload.

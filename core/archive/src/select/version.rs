@@ -48,6 +48,8 @@ impl ArchiveSnapshot {
                 for (day, of) in files.days.range(days.clone()) {
                     let known = found.entry((*day, tables[0])).or_insert_with(|| of.clone());
                     known.kept.clone_from(&of.kept);
+                    // An import commits the coarsest tier last.
+                    known.import = of.import;
                 }
             }
         }

@@ -28,6 +28,9 @@ const DISTRIBUTIONS_TAG: &str = "varve.distributions";
 /// The log's tag for the days of which a file has rollups with estimated values; absent if there are none.
 const ESTIMATED_TAG: &str = "varve.estimated";
 
+/// The log's tag for the days with imported samples, each with the number of the merge; absent if there are none.
+const IMPORTED_TAG: &str = "varve.imported";
+
 /// A version of a day's samples.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DayVersion(u32);
@@ -43,6 +46,8 @@ pub struct TableDay {
     pub distributions: Vec<Vec<Matcher>>,
     /// Whether some of its rollups were imported from aggregates, which lack timestamps, changes and resets.
     pub is_estimated: bool,
+    /// The newest merge that has imported samples into these files. A day without all raw samples keeps its version then.
+    pub import: Option<u64>,
 }
 
 /// The days that some files of a table have. Of each day all files have to be among them, ordered by path: the first one has
@@ -96,13 +101,27 @@ pub fn set_estimated(file: &mut DataFile, days: impl IntoIterator<Item = Day>) {
     }
 }
 
-fn write_matchers(sets: &[Vec<Matcher>]) -> String {
+/// Notes in the log's entry for a file which merges have last [imported](TableDay::import) into its days.
+pub(crate) fn set_imports(file: &mut DataFile, days: &BTreeMap<Day, TableDay>) {
+    let imports = days.iter().filter_map(|(day, of)| Some(format!("{day}:{}", of.import?)));
+    let text = imports.collect::<Vec<_>>().join(" ");
+    if !text.is_empty() {
+        file.tags.insert(IMPORTED_TAG.to_owned(), text);
+    }
+}
+
+fn import_of(file: &DataFile, day: Day) -> Option<u64> {
+    let (_, rest) = file.tags.get(IMPORTED_TAG)?.split_once(&format!("{day}:"))?;
+    rest.split(' ').next()?.parse().ok()
+}
+
+pub(crate) fn write_matchers(sets: &[Vec<Matcher>]) -> String {
     let matcher = |it: &Matcher| json!([it.name(), it.op().symbol(), it.value()]);
     let sets = sets.iter().map(|set| set.iter().map(matcher).collect::<Vec<_>>());
     json!(sets.collect::<Vec<_>>()).to_string()
 }
 
-fn read_matchers(text: &str) -> Option<Vec<Vec<Matcher>>> {
+pub(crate) fn read_matchers(text: &str) -> Option<Vec<Vec<Matcher>>> {
     let sets: Vec<Vec<(String, String, String)>> = serde_json::from_str(text).ok()?;
     let matcher = |(name, op, value): &(String, String, String)| {
         let op = MatchOp::ALL.into_iter().find(|known| known.symbol() == op)?;
@@ -146,6 +165,7 @@ impl TableDay {
             distributions: sets(DISTRIBUTIONS_TAG)
                 .and_then(|text| read_matchers(text))
                 .unwrap_or_default(),
+            import: files.iter().filter_map(|file| import_of(file, day)).max(),
             is_estimated: estimated.any(|days| days.contains(&day.to_string())),
         }
     }
@@ -236,6 +256,7 @@ mod tests {
             version,
             kept: Some(kept.clone()),
             distributions: distributions.clone(),
+            import: None,
             is_estimated: version == DayVersion(0xabc),
         };
         let named = |name| [Matcher::equal("__name__", name), Matcher::equal("job", "a")];

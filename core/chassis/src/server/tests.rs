@@ -37,6 +37,7 @@ fn config() -> Config {
         web_external_url: None,
         web_route_prefix: None,
         web_enable_lifecycle: false,
+        web_enable_admin_api: false,
         web_enable_pprof: false,
     }
 }

@@ -1,11 +1,15 @@
 //! What goes into files and what is read back of them, in four numbers to compare.
+//!
+//! The manifests of imported days have it, so a change of the hash needs a new format of these.
 
 use std::sync::Arc;
 
-use archive::raw::DaySamples;
 use model::rollup::{DetailedRollup, HistogramRollup};
 use model::sample::is_stale;
 use model::{Histogram, Labels, Rollup};
+use serde::{Deserialize, Serialize};
+
+use crate::raw::DaySamples;
 
 /// An odd number without a pattern, and another one.
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -13,27 +17,37 @@ const SPREAD_VALUE: u64 = 0xbf58_476d_1ce4_e5b9;
 
 /// Series, samples or rollups, and a hash over their labels, times, start timestamps and bits. The order of series does not
 /// matter.
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Digest {
-    pub(crate) series: u64,
-    pub(crate) samples: u64,
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SeriesDigest {
+    /// The number of series.
+    pub series: u64,
+    /// The number of samples or rollups.
+    pub samples: u64,
     /// Samples that are no staleness markers, or from which the rollups come: the same in all tiers.
-    pub(crate) live: u64,
+    pub live: u64,
     hash: u64,
 }
 
 /// A value that has to come back to the bit.
-pub(crate) trait Bits {
+pub trait Bits {
     /// The bits, or a hash over all of them.
     fn bits(&self) -> u64;
 
-    /// As [`Digest::live`].
+    /// As [`SeriesDigest::live`].
     fn live(&self) -> u64;
 }
 
-impl Digest {
+impl SeriesDigest {
+    /// Adds the digest of other series.
+    pub const fn extend(&mut self, other: Self) {
+        self.series += other.series;
+        self.samples += other.samples;
+        self.live += other.live;
+        self.hash = self.hash.wrapping_add(other.hash);
+    }
+
     /// Adds a series; nothing if it has no samples.
-    pub(crate) fn add<V: Bits>(&mut self, labels: &Labels, samples: DaySamples<'_, V>) {
+    pub fn add<V: Bits>(&mut self, labels: &Labels, samples: DaySamples<'_, V>) {
         if samples.values.is_empty() {
             return;
         }
@@ -56,6 +70,7 @@ impl Digest {
     }
 }
 
+#[inline]
 const fn mix(hash: u64, word: u64) -> u64 {
     (hash.rotate_left(29) ^ word).wrapping_mul(SPREAD)
 }
@@ -150,8 +165,13 @@ impl Bits for Arc<Histogram> {
 mod tests {
     use super::*;
 
-    fn digest(value: &str, timestamps_ms: &[i64], values: &[f64], starts_ms: &[i64]) -> Digest {
-        let mut digest = Digest::default();
+    fn digest(
+        value: &str,
+        timestamps_ms: &[i64],
+        values: &[f64],
+        starts_ms: &[i64],
+    ) -> SeriesDigest {
+        let mut digest = SeriesDigest::default();
         let labels = Labels::from_pairs([("a", value)]);
         digest.add(&labels, DaySamples { timestamps_ms, values, starts_ms });
         digest
@@ -173,6 +193,6 @@ mod tests {
             assert_ne!(whole, other);
         }
         assert_eq!(digest("1", &[1], &[1.0], &[0]), digest("1", &[1], &[1.0], &[]));
-        assert_eq!(digest("1", &[], &[], &[]), Digest::default());
+        assert_eq!(digest("1", &[], &[], &[]), SeriesDigest::default());
     }
 }

@@ -1,0 +1,212 @@
+//! Merges imported days ([`archive::imports`]): one piece per merge, newest day first, when no other merge is due.
+//!
+//! A piece that cannot be merged ends its merge with an error in the record. It is never set aside, because its source still
+//! has the samples.
+
+mod service;
+
+use std::time::Duration;
+
+use archive::Path;
+use archive::claims::{Claim, Claimed};
+use archive::hand_over::{FinishedMerge, ImportOutcome, MERGE_TRIES_MAX};
+use archive::imports::{FinishedPiece, ImportCounts, PieceName, incomplete, invalid};
+use archive::merges::{ImportInput, MergePlan};
+use chassis::jitter;
+use model::{Failure, FailureKind, TimestampMs};
+use tracing::{info, warn};
+
+pub use self::service::ImportService;
+use crate::history::History;
+use crate::merge::Merger;
+use crate::part::PieceMerge;
+
+/// The first pause while waiting for another process during an import. It grows with each check.
+pub(crate) const IMPORT_PAUSE: Duration = Duration::from_millis(20);
+
+/// The longest pause while another compactor merges a piece.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// The longest error in a merge record. It may quote labels.
+const ERROR_BYTES_MAX: usize = 2_000;
+
+/// The imports that follow a history of merges.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ImportQueue<'a> {
+    pub(crate) merger: &'a Merger,
+    pub(crate) history: &'a History,
+}
+
+impl ImportQueue<'_> {
+    /// Removes the pieces that were merged from the queue, and returns the plan for the next one.
+    pub(crate) async fn next(self) -> Result<Option<MergePlan>, Failure> {
+        let imports = &self.merger.archive.imports;
+        let mut next = Vec::new();
+        for name in imports.waiting().await? {
+            match self.history.import_of(&name) {
+                Some(finished) => imports.finish(finished).await?,
+                None => next.push(name),
+            }
+        }
+        self.merger.metrics.imports_waiting.set(i64::try_from(next.len()).unwrap_or(i64::MAX));
+        while let Some(name) = next.pop() {
+            // A move of the archive copies manifests, and does not delete them after their merge.
+            let finished = imports.finished(&name.tenant, Some(name.day)).await?;
+            if let Some(finished) = finished.iter().find(|it| it.name == name) {
+                imports.finish(finished).await?;
+                continue;
+            }
+            return Ok(Some(MergePlan {
+                number: self.history.next_number(),
+                day: name.day,
+                archived: self.history.archived(),
+                imports: vec![name.to_input()],
+                ..MergePlan::default()
+            }));
+        }
+        Ok(None)
+    }
+
+    /// Merges the piece of `plan`, or waits until another compactor has. Fails only with retryable errors.
+    pub(crate) async fn merge(
+        self,
+        plan: &MergePlan,
+        input: &ImportInput,
+    ) -> Result<FinishedMerge, Failure> {
+        let archive = &self.merger.archive;
+        let work = Path::from_iter(["merges", &plan.number.to_string(), input.tenant.as_str()]);
+        let mut pause = IMPORT_PAUSE;
+        loop {
+            let claimed = archive.claims.take(&work).await?;
+            let ended = archive.merges.finished(plan.number).await;
+            let finished = match (claimed, ended) {
+                (Claimed::Ours(claim), Ok(None)) => self.attempt(plan, input, claim).await?,
+                (Claimed::Ours(claim), ended) => {
+                    claim.give_back().await;
+                    ended?
+                }
+                (Claimed::Others(_), ended) => ended?,
+            };
+            if let Some(finished) = finished {
+                return Ok(finished);
+            }
+            jitter::sleep(pause).await;
+            pause = (2 * pause).min(PAUSE_MAX);
+        }
+    }
+
+    /// Returns `None` after a failure that is worth another attempt.
+    async fn attempt(
+        self,
+        plan: &MergePlan,
+        input: &ImportInput,
+        claim: Claim,
+    ) -> Result<Option<FinishedMerge>, Failure> {
+        let mut newest_ms = None;
+        self.merger.progress.begin(plan.number, plan.day, &input.tenant);
+        let merged = self.merge_piece(plan, input, claim.failures, &mut newest_ms);
+        let merged = claim.hold(Box::pin(merged)).await;
+        self.merger.progress.end();
+        let finished = match merged {
+            Err(failure) if failure.is_retryable() => Err(failure),
+            Err(failure)
+                if failure.kind != FailureKind::Invalid && claim.failures + 1 < MERGE_TRIES_MAX =>
+            {
+                claim.fail().await?;
+                return Ok(None);
+            }
+            merged => self.finish(plan, input, newest_ms, merged).await,
+        };
+        claim.give_back().await;
+        finished.map(Some)
+    }
+
+    /// Sets `newest_ms` even if it fails, because some tables may have the samples.
+    async fn merge_piece(
+        self,
+        plan: &MergePlan,
+        input: &ImportInput,
+        failures: u32,
+        newest_ms: &mut Option<TimestampMs>,
+    ) -> Result<ImportCounts, Failure> {
+        let Self { merger, history } = self;
+        let name = PieceName::parse(input.tenant.clone(), plan.day, &input.id);
+        let name = name.ok_or_else(|| invalid("its id cannot be parsed"))?;
+        let manifest = merger.archive.imports.manifest(&name).await;
+        let manifest = manifest.map_err(|error| of_upload(error.into()))?;
+        *newest_ms = manifest.newest_ms;
+        if failures >= MERGE_TRIES_MAX {
+            return Err(rejected(
+                "compactors stopped repeatedly while merging it; check their logs and memory, and run the import again",
+            ));
+        }
+        let retention = match &merger.stored {
+            Some(stored) => stored.for_deleting(&merger.archive.store).await?.1.retention,
+            None => merger.retention.clone(),
+        };
+        let _turn = merger.archive.turn.lock().await;
+        let piece = PieceMerge::open(merger, history, name, manifest, retention);
+        Box::pin(Box::pin(piece).await?.run(merger)).await
+    }
+
+    async fn finish(
+        self,
+        plan: &MergePlan,
+        input: &ImportInput,
+        newest_ms: Option<TimestampMs>,
+        merged: Result<ImportCounts, Failure>,
+    ) -> Result<FinishedMerge, Failure> {
+        let Self { merger, history } = self;
+        let ImportInput { tenant, id } = input.clone();
+        let mut record = FinishedMerge { day: plan.day, ..FinishedMerge::after(history.newest()) };
+        record.tables = merger.tables_after(history, [tenant.clone()].into()).await?;
+        if record.tables.get(&tenant).is_some_and(|merges| merges.contains(&plan.number)) {
+            record.reach_ms = record.reach_ms.max(newest_ms.unwrap_or(TimestampMs::MIN));
+        } else if !history.tables().is_empty() {
+            // Without a commit, lost commits may not have been recorded as gaps.
+            record.tables = history.tables();
+        }
+        let ImportCounts { added, dropped, expired } = merged.clone().unwrap_or_default();
+        let error = merged.as_ref().err().map(|Failure { message, .. }| {
+            message[..message.floor_char_boundary(ERROR_BYTES_MAX)].to_owned()
+        });
+        record.imported = vec![ImportOutcome { tenant, id, taken: added, dropped, expired, error }];
+        let finished = merger.archive.merges.finish(record.clone()).await?;
+        let (tenant, day, merge) = (&input.tenant, plan.day, plan.number);
+        match merged {
+            _ if finished != record => {}
+            Ok(_) => {
+                merger.metrics.imported_days.inc();
+                merger.metrics.imported_samples.inc_by(added);
+                info!(%tenant, %day, merge, added, dropped, expired, "imported a day");
+            }
+            Err(error) => {
+                merger.metrics.import_failures.inc();
+                warn!(%tenant, %day, merge, %error, "failed to import a day");
+            }
+        }
+        Ok(finished)
+    }
+}
+
+/// The piece that a merge has taken.
+pub(crate) fn piece_of(merge: &FinishedMerge) -> Option<FinishedPiece> {
+    let ImportOutcome { tenant, id, error, .. } = merge.imported.first()?;
+    let name = PieceName::parse(tenant.clone(), merge.day, id)?;
+    Some(FinishedPiece { name, merge: merge.number, has_failed: error.is_some() })
+}
+
+/// Why the archive does not take a valid piece.
+pub(crate) fn rejected(reason: &str) -> Failure {
+    let text = format!("the imported day was rejected: {reason}");
+    Failure::new(FailureKind::Invalid, "err-varve-import-rejected", text)
+}
+
+/// What a failure to read an uploaded object means. It must not block other merges, unless the store is at fault.
+pub(crate) fn of_upload(failure: Failure) -> Failure {
+    if failure.is_retryable() && failure.id != "err-varve-archive-newer" {
+        return failure;
+    }
+    // The remedy that follows is for files of the tables.
+    incomplete(failure.message.split("; ").next().unwrap_or_default())
+}
