@@ -336,8 +336,10 @@ impl Looker {
                 let objects = inbox.list().await?;
                 self.history.retain(&objects);
                 let mut plan = self.history.plan(&objects, None);
+                // This also reports the previous import as done, which must not wait for a long merge.
+                let import = Box::pin(imports.next()).await;
                 if plan.is_none() {
-                    plan = Box::pin(imports.next()).await?;
+                    plan = import?;
                 }
                 if plan.is_none()
                     && let Some(day) = self.backlog.next(&self.merger.archive).await?

@@ -1048,6 +1048,58 @@ paths:
                   status: { const: success }
                   data: { $ref: "#/components/schemas/Change" }
         default: { $ref: "#/components/responses/Error" }
+  /api/v1/admin/imports:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { name: newest, in: query, description: The newest day of the source., schema: { type: string, format: date } }
+    get:
+      tags: [Cluster]
+      summary: Show what an import needs for its plan
+      description: >-
+        Returns the oldest day that each tier keeps (`firstDays`), the finest tier of each day (`stored`), and the ids that are
+        `imported` or `waiting`. All import routes require `--web.enable-admin-api`.
+      x-permission: admin
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  "/api/v1/admin/imports/{day}/{id}":
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { name: day, in: path, required: true, description: The day in UTC., schema: { type: string, format: date } }
+      - { name: id, in: path, required: true, description: Identifies the source., schema: { type: string, pattern: "^[0-9a-f]{32}$" } }
+    get:
+      tags: [Cluster]
+      summary: Show the state of an imported day
+      description: "Returns `state` (`unknown`, `waiting`, `merged`, `queryable` or `failed`), `merge`, `counts` and `error`."
+      parameters:
+        - { name: wait, in: query, description: Waits up to 5 seconds for this state., schema: { type: string, enum: [merged, queryable] } }
+      x-permission: admin
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+    put:
+      tags: [Cluster]
+      summary: Queue an imported day whose files are uploaded
+      description: Takes the manifest, and returns the state. Returns 429 if 8 days of the tenant are still waiting after 5 seconds.
+      requestBody: { required: true, content: { application/json: { schema: { type: object } } } }
+      x-permission: admin
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  "/api/v1/admin/imports/{day}/{id}/{file}":
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { name: day, in: path, required: true, description: The day in UTC., schema: { type: string, format: date } }
+      - { name: id, in: path, required: true, description: Identifies the source., schema: { type: string, pattern: "^[0-9a-f]{32}$" } }
+      - { name: file, in: path, required: true, description: The name in the manifest., schema: { type: string } }
+    put:
+      tags: [Cluster]
+      summary: Upload a file of an imported day
+      requestBody: { required: true, content: { application/octet-stream: {} } }
+      x-permission: admin
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
   /api/v1/admin/tsdb/delete_series:
     post:
       tags: [Cluster]

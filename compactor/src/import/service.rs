@@ -182,7 +182,7 @@ impl ImportService {
     }
 
     fn archive(&self) -> Result<Archive, Failure> {
-        let text = "imports need an archive, and this process cannot write to one now; check varve archive status, and \
+        let text = "imports need an archive, and this process cannot write to one now; check /api/v1/status/archive, and \
                     set --archive.url if the cluster has none";
         let archive = self.0.archive.lock().clone();
         archive.ok_or_else(|| {

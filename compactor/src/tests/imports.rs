@@ -58,7 +58,8 @@ impl Site {
 
     /// Stores the files of a piece for the day of the first sample.
     async fn write(&self, tier: Tier, samples: &[Sent]) -> PieceManifest {
-        let mut series: BTreeMap<&Labels, (DayBuffer<f64>, DayBuffer<Arc<Histogram>>)> = BTreeMap::new();
+        let mut series: BTreeMap<&Labels, (DayBuffer<f64>, DayBuffer<Arc<Histogram>>)> =
+            BTreeMap::new();
         for sent in samples {
             let (numbers, histograms) = series.entry(&sent.labels).or_default();
             match &sent.value {
@@ -68,7 +69,10 @@ impl Site {
         }
         let (directory, day) = (tempfile::tempdir().unwrap(), Day::of(samples[0].t));
         let (overlap, distributions, columns) = Default::default();
-        let mut writer = PieceWriter::new(directory.path(), PieceOptions { day, tier, overlap, distributions, columns });
+        let mut writer = PieceWriter::new(
+            directory.path(),
+            PieceOptions { day, tier, overlap, distributions, columns },
+        );
         for (labels, (numbers, histograms)) in series {
             writer.push_numbers(labels, numbers.samples()).unwrap();
             writer.push_histograms(labels, histograms.samples()).unwrap();
@@ -106,7 +110,8 @@ impl Site {
 
     /// The samples that were added, dropped and expired, or the error.
     async fn outcome(&self) -> Result<[u64; 3], String> {
-        let ImportOutcome { taken, dropped, expired, error, .. } = self.merge().await.imported.remove(0);
+        let ImportOutcome { taken, dropped, expired, error, .. } =
+            self.merge().await.imported.remove(0);
         error.map_or(Ok([taken, dropped, expired]), Err)
     }
 
@@ -134,7 +139,9 @@ impl Site {
         let mut counts = Vec::new();
         for tier in &Tier::ALL[1..] {
             let all = rolled::<Rollups>(&self.store, SampleTables::tier, *tier).await;
-            counts.push(all.iter().filter(|(at, _)| Day::of(at.2) == day).map(|(_, it)| it.count).sum());
+            counts.push(
+                all.iter().filter(|(at, _)| Day::of(at.2) == day).map(|(_, it)| it.count).sum(),
+            );
         }
         counts
     }
@@ -206,7 +213,11 @@ async fn a_joined_month_keeps_its_other_days_and_tags() {
     site.upload(Tier::Raw, &minutes("up", DAY, 0..1, 1)).await;
     for files in [3, 2] {
         site.clean_up().await;
-        assert_eq!(site.files(Tier::OneHour).await, files, "days are joined unless an import waits");
+        assert_eq!(
+            site.files(Tier::OneHour).await,
+            files,
+            "days are joined unless an import waits"
+        );
         assert_eq!([site.counts(OLD).await, site.counts(next).await], [[0, 10, 10], [0, 25, 25]]);
         let days = site.days(Tier::OneDay).await;
         assert_eq!([OLD, next].map(|day| days[&day].is_estimated), [true, false]);

@@ -67,7 +67,10 @@ async fn an_import_into_a_joined_month_may_be_interrupted_at_every_step() {
     let new = [minutes("new", OLD, 0..5, 1), minutes("up", OLD, 30..70, 1)].concat();
     site.upload(Tier::OneHour, &new).await;
     Box::pin(interrupt(&site, [45, 0, 0], async |site| {
-        assert_eq!([site.counts(OLD).await, site.counts(Day(OLD.0 + 1)).await], [[0, 55, 55], [0, 10, 10]]);
+        assert_eq!(
+            [site.counts(OLD).await, site.counts(Day(OLD.0 + 1)).await],
+            [[0, 55, 55], [0, 10, 10]]
+        );
     }))
     .await;
 }
@@ -75,9 +78,18 @@ async fn an_import_into_a_joined_month_may_be_interrupted_at_every_step() {
 #[tokio::test(start_paused = true)]
 async fn an_invalid_day_changes_nothing_and_blocks_nothing() {
     let (site, samples) = (Site::new().await, minutes("up", DAY, 0..10, 1));
-    for reason in ["digest", "newer samples", "another day", "window", "no metric name", "checksum", "failed to read"] {
+    for reason in [
+        "digest",
+        "newer samples",
+        "another day",
+        "window",
+        "no metric name",
+        "checksum",
+        "failed to read",
+    ] {
         let mut manifest = site.write(Tier::FiveMinutes, &samples).await;
-        let file = Path::from(format!("imports/files/anonymous/{}", manifest.numbers.files[0].name));
+        let file =
+            Path::from(format!("imports/files/anonymous/{}", manifest.numbers.files[0].name));
         match reason {
             "digest" => manifest.numbers.digest.series += 1,
             "newer samples" => manifest.newest_ms = Some(samples[0].t),
@@ -91,7 +103,8 @@ async fn an_invalid_day_changes_nothing_and_blocks_nothing() {
         if reason == "failed to read" {
             let merges = archive(&site.store).merges;
             let name = archive(&site.store).imports.waiting().await.unwrap().pop_first().unwrap();
-            let (number, imports) = (merges.newest().await.unwrap().unwrap().number + 1, vec![name.to_input()]);
+            let (number, imports) =
+                (merges.newest().await.unwrap().unwrap().number + 1, vec![name.to_input()]);
             let plan = archive::merges::MergePlan { number, day: DAY, imports, ..<_>::default() };
             merges.begin(plan).await.unwrap();
             site.store.delete(&Path::from(objects(&site, "imports/waiting").await.remove(0))).await;
@@ -107,7 +120,8 @@ async fn an_invalid_day_changes_nothing_and_blocks_nothing() {
 async fn the_queue_is_limited_and_two_compactors_merge_each_upload_once() {
     let (site, tenant, id) = (Site::new().await, TenantId::anonymous(), PieceId(1));
     let context = Context::new(archive(&site.store).clock);
-    let service = ImportService::new(StoredRetention::start(None, &context), archive(&site.store).clock);
+    let service =
+        ImportService::new(StoredRetention::start(None, &context), archive(&site.store).clock);
     service.set_store(Some(site.store.open()));
     let state = async || service.status(&tenant, DAY, id).await.unwrap().state;
     assert_eq!(state().await, PieceState::Unknown);
@@ -127,7 +141,8 @@ async fn the_queue_is_limited_and_two_compactors_merge_each_upload_once() {
     let config = Config { retention: Retention::default(), bytes_max: None };
     let target = service.target(&tenant, Day::NONE, &config).await.unwrap();
     assert!(target.is_imported(DAY, id) && !target.is_waiting(DAY, id));
-    let tiers = [0, 14, 15, 400, 2_000].map(|age| target.tier(Day(DAY.0 - age)).map_or("", Tier::name));
+    let tiers =
+        [0, 14, 15, 400, 2_000].map(|age| target.tier(Day(DAY.0 - age)).map_or("", Tier::name));
     assert_eq!(tiers, ["1h", "raw", "5m", "1d", ""]);
 }
 
