@@ -63,6 +63,8 @@ pub struct Importer<'a> {
     preread: Mutex<BTreeMap<String, SpilledUnit>>,
     /// What this run has uploaded.
     uploaded: Mutex<BTreeSet<(Day, PieceId)>>,
+    /// The units whose skipped samples are in the report. A new plan may read them again.
+    counted: Mutex<BTreeSet<String>>,
     report: Mutex<ImportReport>,
     progress: Mutex<ImportProgress>,
 }
@@ -86,6 +88,7 @@ impl<'a> Importer<'a> {
             work: WorkDirectory::create(&options.work_directory)?,
             preread: Mutex::default(),
             uploaded: Mutex::default(),
+            counted: Mutex::default(),
             report: Mutex::default(),
             progress: Mutex::default(),
         })
@@ -131,9 +134,6 @@ impl<'a> Importer<'a> {
 
     fn attempt(&self, plan: &ImportPlan) -> Result<ImportReport, ImportFailure> {
         let with = |action| plan.days.iter().filter(move |day| day.action == action);
-        for day in with(DayAction::Reject) {
-            self.report.lock().errors.insert(day.rejection());
-        }
         let days: Vec<&PlannedDay> = with(DayAction::Import).collect();
         self.begin(ImportStage::Uploading, days.len());
         self.pass(plan, &days, |day, spilled, stop| self.upload_day(plan, day, spilled, stop))?;
@@ -147,6 +147,7 @@ impl<'a> Importer<'a> {
             self.pass(plan, &days, |day, spilled, _| self.verify_day(day, spilled))?;
             let verified = self.report.lock();
             report.verified_samples = verified.verified_samples;
+            report.overlapping_series = verified.overlapping_series;
             report.errors.extend(verified.errors.iter().cloned());
         }
         Ok(report)
@@ -246,7 +247,9 @@ impl<'a> Importer<'a> {
         let read = self.source.read(unit, &filter, &mut sink);
         match sink.finish(read) {
             Ok(spilled) => {
-                self.report.lock().add_skipped(&spilled.skipped);
+                if self.counted.lock().insert(unit.id.clone()) {
+                    self.report.lock().add_skipped(&spilled.skipped);
+                }
                 Ok(Some(spilled))
             }
             Err(ImportFailure::Source(SourceError::Damaged(error))) => {

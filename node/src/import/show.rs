@@ -42,7 +42,6 @@ fn row(days: &PlannedDays) -> Vec<String> {
         DayAction::Import => tiers(days).join(" "),
         DayAction::Done => "already imported".to_owned(),
         DayAction::Expired => "nothing: past retention".to_owned(),
-        DayAction::Reject => "nothing: Varve has a finer resolution".to_owned(),
     };
     let range = if first == last { first.to_string() } else { format!("{first} to {last}") };
     vec![range, source.name().to_owned(), stored]
@@ -87,6 +86,12 @@ pub(super) fn report(report: &ImportReport) -> String {
         lines.push(format!("skipped {} {what}, such as {}", skipped.count, skipped.example));
     }
     lines.extend(report.verified_samples.map(|samples| format!("verified {samples} samples")));
+    if report.overlapping_series > 0 {
+        let series = report.overlapping_series;
+        lines.push(format!(
+            "in up to {series} series a day, Varve has its own samples in place of the source's"
+        ));
+    }
     lines.join("\n")
 }
 

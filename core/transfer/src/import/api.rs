@@ -28,6 +28,9 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 /// How long a request that keeps failing is retried.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(600);
 
+/// The same for the first request: a node that has just started may not have opened the archive yet.
+const FIRST_RETRY_TIME_MAX: Duration = Duration::from_secs(15);
+
 /// From the start of one attempt to the next.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(4);
@@ -41,7 +44,7 @@ const SERIES_MAX: &str = "20000";
 #[derive(Debug)]
 pub(super) struct ImportApi<'a> {
     pub(super) varve: &'a HttpEndpoint,
-    /// Until the first success, a failure is more likely a mistake than an outage, and is not retried.
+    /// Until the first success, a failure is more likely a mistake than an outage.
     has_responded: AtomicBool,
     retrying: Mutex<Option<String>>,
 }
@@ -59,7 +62,8 @@ struct Rejection {
 #[derive(Debug)]
 struct Response {
     status: StatusCode,
-    lacks_files: bool,
+    /// The id of an error.
+    id: Option<HeaderValue>,
     body: Vec<u8>,
 }
 
@@ -171,7 +175,9 @@ impl<'a> ImportApi<'a> {
             request.body = body;
         }
         let url = self.varve.shown(path.split('?').next().unwrap_or(path));
-        let (mut deadline, mut pause) = (Instant::now() + RETRY_TIME_MAX, PAUSE_MIN);
+        let has_responded = self.has_responded.load(Ordering::Relaxed);
+        let retry_time = if has_responded { RETRY_TIME_MAX } else { FIRST_RETRY_TIME_MAX };
+        let (mut deadline, mut pause) = (Instant::now() + retry_time, PAUSE_MIN);
         loop {
             let start = Instant::now();
             let error = match self.varve.runtime.block_on(self.send(request.clone())) {
@@ -180,19 +186,26 @@ impl<'a> ImportApi<'a> {
                     *self.retrying.lock() = None;
                     return Ok(it.body);
                 }
-                Ok(it) if it.lacks_files => return Err(ImportFailure::LostUpload(it.error(&url))),
+                Ok(it) if it.is("err-varve-import-incomplete") => {
+                    return Err(ImportFailure::LostUpload(it.error(&url)));
+                }
                 // A merge can take longer than any timeout.
                 Ok(it) if it.status == StatusCode::TOO_MANY_REQUESTS => {
                     deadline = Instant::now() + RETRY_TIME_MAX;
                     it.message()
                 }
-                Ok(it) if it.status.is_server_error() => it.error(&url),
+                Ok(it) if it.status.is_server_error() && !it.is("err-varve-admin-disabled") => {
+                    it.error(&url)
+                }
                 Ok(it) => return Err(ImportFailure::Cluster(it.error(&url))),
+                Err(why) if has_responded => why,
                 Err(why) => {
-                    format!("no response from {url}; is a node running there (--url)? {why}")
+                    let error =
+                        format!("no response from {url}; is a node running there (--url)? {why}");
+                    return Err(ImportFailure::Cluster(error));
                 }
             };
-            if Instant::now() > deadline || !self.has_responded.load(Ordering::Relaxed) {
+            if Instant::now() > deadline {
                 return Err(ImportFailure::Cluster(error));
             }
             *self.retrying.lock() = Some(error);
@@ -210,9 +223,7 @@ impl<'a> ImportApi<'a> {
                 return Err(format!("the response has more than {RESPONSE_BYTES_MAX} bytes"));
             }
         }
-        let id = response.headers.get("x-varve-error");
-        let lacks_files = id.is_some_and(|id| id == "err-varve-import-incomplete");
-        Ok(Response { status: response.status, lacks_files, body })
+        Ok(Response { status: response.status, id: response.headers.remove("x-varve-error"), body })
     }
 
     fn pause_until(&self, end: Instant) {
@@ -221,6 +232,10 @@ impl<'a> ImportApi<'a> {
 }
 
 impl Response {
+    fn is(&self, id: &str) -> bool {
+        self.id.as_ref().is_some_and(|own| own == id)
+    }
+
     fn message(&self) -> String {
         let text = |_| String::from_utf8_lossy(&self.body).trim().chars().take(1_000).collect();
         serde_json::from_slice(&self.body).map_or_else(text, |Rejection { error }| error)

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use archive::imports::{Overlap, PieceError, PieceManifest, PieceOptions, PieceWriter};
+use archive::imports::{Overlap, PieceError, PieceManifest, PieceOptions, PieceState, PieceWriter};
 use archive::raw::DaySamples;
 use model::labels::METRIC_NAME;
 use model::rollup::{DetailedRollup, HistogramRollup};
@@ -33,8 +33,8 @@ impl Importer<'_> {
         let (overlap, distributions) = (self.options.overlap, plan.target.distributions());
         let options =
             PieceOptions { day, tier, overlap, distributions, columns: spilled.columns() };
-        // A merge sees only the archive, not what partitions still have.
-        if day >= plan.target.archived && plan.target.tier(day) == Some(Tier::Raw) {
+        // A merge sees only the archive, not what partitions still have. They take late samples of any raw day.
+        if plan.target.tier(day) == Some(Tier::Raw) {
             let live = self.spill_live(day, spilled.metrics(), stop)?;
             spilled.add(&live);
         }
@@ -129,11 +129,19 @@ impl Importer<'_> {
             verifier.rollups(&series.labels, floats.samples(), histograms.samples())?;
         }
         let verified = verifier.finish()?;
+        let has_expired = verified.differing_series > 0
+            && self
+                .api
+                .await_state(day, planned.id, PieceState::Merged)
+                .is_ok_and(|it| it.counts.expired > 0);
+        let note =
+            if has_expired { " (retention does not keep all series of this day)" } else { "" };
         let mut report = self.report.lock();
+        report.overlapping_series = report.overlapping_series.max(verified.overlapping_series);
         *report.verified_samples.get_or_insert(0) += verified.samples;
         if verified.differing_series > 0 {
             report.errors.insert(format!(
-                "{day}: {} of {} series differ from the source: {}",
+                "{day}: {} of {} series differ from the source{note}: {}",
                 verified.differing_series,
                 verified.series,
                 verified.examples.join("; ")

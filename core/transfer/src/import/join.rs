@@ -6,9 +6,9 @@
 use std::io;
 use std::sync::Arc;
 
-use archive::imports::Overlap;
+use archive::imports::{self, Overlap};
 use archive::raw::{DayBuffer, DaySamples};
-use model::rollup::{CutGrid, RolledValues, SampleRollup};
+use model::rollup::SampleRollup;
 use model::sample::is_stale;
 use model::{Day, Histogram, Labels, Rollup, Tier, TimeRange, TimestampMs};
 
@@ -111,8 +111,8 @@ impl DayJoin {
     fn live_times_ms(&mut self, live: &[SpillRecord]) -> io::Result<Vec<TimestampMs>> {
         self.other.read(live)?;
         let mut live_ms = self.other.times_ms();
-        if !live_ms.iter().any(|t| self.range.contains(*t)) {
-            return Ok(Vec::new());
+        if live_ms.is_empty() {
+            return Ok(live_ms);
         }
         let own_ms = self.joined.times_ms();
         live_ms.retain(|t| self.range.contains(*t) || own_ms.binary_search(t).is_err());
@@ -136,7 +136,8 @@ impl DayJoin {
         // Queries would add Varve's samples to a rollup that contains them already.
         let is_free = |at: &usize| {
             let end_ms = more.timestamps_ms[*at];
-            let next = live_ms.partition_point(|t| *t <= end_ms - width_ms(tier));
+            let next =
+                live_ms.partition_point(|t| *t <= end_ms - tier.resolution_ms().unwrap_or(1));
             live_ms.get(next).is_none_or(|t| *t > end_ms)
         };
         let free: Vec<usize> = (0..more.values.len()).filter(is_free).collect();
@@ -223,26 +224,19 @@ fn keep<V>(samples: &mut DayBuffer<V>, positions: &[usize]) {
     of_column(&mut samples.starts_ms, positions);
 }
 
-fn width_ms(tier: Tier) -> i64 {
-    tier.resolution_ms().unwrap_or(1)
-}
-
 /// The rollups of samples in the windows of `tier`.
 pub(super) fn roll_up<R: SampleRollup>(
     samples: DaySamples<'_, R::Sample>,
     tier: Tier,
 ) -> DayBuffer<R> {
-    let cuts = CutGrid { first_ms: 0, step_ms: width_ms(tier), steps: usize::MAX, width_ms: 0 };
-    let mut rolled = RolledValues::<R>::default();
-    rolled.roll_up(samples.timestamps_ms, samples.values, &cuts);
-    DayBuffer { timestamps_ms: rolled.ends_ms, values: rolled.rollups, starts_ms: Vec::new() }
+    let mut rolled = DayBuffer::default();
+    imports::roll_up(samples, R::of_samples, tier, &mut rolled);
+    rolled
 }
 
 /// Joins rollups that are in the same window of `tier`.
 pub(super) fn coarsen(rollups: DaySamples<'_, Rollup>, tier: Tier) -> DayBuffer<Rollup> {
-    let mut rolled = RolledValues::default();
-    for (end_ms, rollup) in rollups.timestamps_ms.iter().zip(rollups.values) {
-        rolled.push(end_ms + (-end_ms).rem_euclid(width_ms(tier)), rollup);
-    }
-    DayBuffer { timestamps_ms: rolled.ends_ms, values: rolled.rollups, starts_ms: Vec::new() }
+    let mut rolled = DayBuffer::default();
+    imports::coarsen(rollups, tier, &mut rolled);
+    rolled
 }

@@ -48,8 +48,6 @@ pub enum DayAction {
     Done,
     /// No tier keeps it.
     Expired,
-    /// The source has only rollups, and Varve has the day at a finer resolution.
-    Reject,
 }
 
 /// Consecutive days that are treated alike.
@@ -99,15 +97,6 @@ impl ImportPlan {
 }
 
 impl PlannedDay {
-    pub(super) fn rejection(&self) -> String {
-        format!(
-            "{} was not imported: the source has it only at {} resolution, and Varve has a finer one; import it \
-             from raw samples, or exclude it with --start and --end",
-            self.day,
-            self.source.name()
-        )
-    }
-
     /// The day without damaged units, if it needs only their edge. It then has another id, so that it is imported again after
     /// a repair.
     pub(super) fn without(
@@ -147,10 +136,11 @@ impl Importer<'_> {
             let id = piece_id(&format!("{fingerprint} {:?}", hashes.get(&day)), chosen(), range);
             let source = chosen().map(|unit| unit.tier).max().unwrap_or(Tier::Raw);
             let stored = target.tier(day).unwrap_or(Tier::OneDay).max(source);
-            let action = self.action(&target, day, id, stored);
+            let action = self.action(&target, day, id);
             PlannedDay { day, id, source, stored, action, units: numbers }
         });
-        let days = days.collect();
+        let days: Vec<PlannedDay> = days.collect();
+        warnings.extend(tier_warnings(&days, &target));
         warnings.extend(self.time_warnings(&units));
         warnings.extend(self.report.lock().errors.iter().cloned());
         warnings.extend(target.bytes_max.map(|bytes| {
@@ -160,15 +150,13 @@ impl Importer<'_> {
         Ok(ImportPlan { summary, warnings, continuity: None, units, days, target })
     }
 
-    fn action(&self, target: &ImportTarget, day: Day, id: PieceId, stored: Tier) -> DayAction {
+    fn action(&self, target: &ImportTarget, day: Day, id: PieceId) -> DayAction {
         let is_there = target.is_imported(day, id) || target.is_waiting(day, id);
         let is_own = self.uploaded.lock().contains(&(day, id));
         if target.tier(day).is_none() {
             DayAction::Expired
         } else if is_there && (is_own || !self.options.repeats) {
             DayAction::Done
-        } else if target.stored_tier(day).is_some_and(|finest| finest < stored) {
-            DayAction::Reject
         } else {
             DayAction::Import
         }
@@ -207,6 +195,24 @@ impl Importer<'_> {
             },
         )
     }
+}
+
+/// Where the tiers of the plan may not hold.
+fn tier_warnings(days: &[PlannedDay], target: &ImportTarget) -> impl Iterator<Item = String> {
+    let new = || days.iter().filter(|it| it.action == DayAction::Import);
+    let coarser = new().find(|it| target.stored_tier(it.day).is_some_and(|tier| tier < it.stored));
+    let coarser = coarser.map(|PlannedDay { day, .. }| {
+        format!("days such as {day} will be rejected, because Varve has them at a finer resolution than the source")
+    });
+    let is_old = |it: &&PlannedDay| it.day < Day::of(target.now_ms).previous();
+    let old = new()
+        .next()
+        .filter(is_old)
+        .filter(|_| target.stored.is_empty() && target.archived == Day::NONE);
+    let old = old.map(|PlannedDay { day, .. }| {
+        format!("retention is measured from {day} only until a newer day is archived; these days then expire by their age")
+    });
+    coarser.into_iter().chain(old)
 }
 
 /// The units to read for each day in `range`.

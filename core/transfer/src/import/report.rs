@@ -59,6 +59,8 @@ pub struct ImportReport {
     pub expired_samples: u64,
     /// Samples that were compared with Varve afterwards.
     pub verified_samples: Option<u64>,
+    /// The most series of a verified day in which Varve's own samples take the place of some of the source's.
+    pub overlapping_series: u64,
     /// What cannot be imported, by reason.
     pub skipped: BTreeMap<&'static str, SkippedSamples>,
     /// Damaged units, and days that have failed or differ. The import is complete only without any.
