@@ -1116,7 +1116,75 @@ paths:
       responses:
         default: { $ref: "#/components/responses/Error" }
   /api/v1/admin/tsdb/clean_tombstones: { $ref: "#/paths/~1api~1v1~1admin~1tsdb~1delete_series" }
-  /api/v1/admin/tsdb/snapshot: { $ref: "#/paths/~1api~1v1~1admin~1tsdb~1delete_series" }
+  /api/v1/admin/tsdb/snapshot:
+    parameters:
+      - { name: skip_head, in: query, description: "Leave out what is not archived yet.", schema: { type: boolean } }
+    post:
+      tags: [Cluster]
+      summary: Take a snapshot
+      description: "Requires the `ingester` role, `--web.enable-admin-api`, and also the permission `read` for all tenants."
+      x-permission: admin
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+    put:
+      tags: [Cluster]
+      summary: Take a snapshot
+      description: "Requires the `ingester` role, `--web.enable-admin-api`, and also the permission `read` for all tenants."
+      x-permission: admin
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/admin/backups/{id}:
+    parameters:
+      - { name: id, in: path, required: true, description: "A UUID that `varve backup` chooses.", schema: { type: string } }
+    post:
+      tags: [Cluster]
+      summary: Start the recovery copies of a backup, or wait for them
+      description: "Requires the `ingester` role, `--web.enable-admin-api`, and also the permission `read` for all tenants."
+      x-permission: admin
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+    delete:
+      tags: [Cluster]
+      summary: Delete the temporary files of a backup
+      description: "Requires the `ingester` role, `--web.enable-admin-api`, and also the permission `read` for all tenants."
+      x-permission: admin
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/admin/backups/{id}/list:
+    parameters:
+      - { name: id, in: path, required: true, description: "A UUID that `varve backup` chooses.", schema: { type: string } }
+      - { name: node, in: query, description: "Read the temporary directory of this node instead of the archive.", schema: { type: integer } }
+      - { name: prefix, in: query, description: "The directory.", schema: { type: string } }
+      - { name: after, in: query, description: "Only names after this one.", schema: { type: string } }
+      - { name: flat, in: query, description: "List subdirectories instead of their objects.", schema: { type: boolean } }
+    get:
+      tags: [Cluster]
+      summary: List objects for a backup
+      description: "Requires the `ingester` role, `--web.enable-admin-api`, and also the permission `read` for all tenants."
+      x-permission: admin
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/admin/backups/{id}/object:
+    parameters:
+      - { name: id, in: path, required: true, description: "A UUID that `varve backup` chooses.", schema: { type: string } }
+      - { name: node, in: query, description: "Read the temporary directory of this node instead of the archive.", schema: { type: integer } }
+      - { name: path, in: query, description: "The name of the object.", schema: { type: string } }
+      - { name: start, in: query, description: "The first byte.", schema: { type: integer } }
+      - { name: end, in: query, description: "The end of the range, exclusive.", schema: { type: integer } }
+    get:
+      tags: [Cluster]
+      summary: Read an object for a backup
+      description: "Requires the `ingester` role, `--web.enable-admin-api`, and also the permission `read` for all tenants."
+      x-permission: admin
+      responses:
+        "200": { description: At most 8 MiB of the range., content: { application/octet-stream: {} } }
+        "204": { description: There is no such object. }
+        default: { $ref: "#/components/responses/Error" }
   /-/healthy:
     get:
       tags: [Node]

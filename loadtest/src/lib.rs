@@ -44,6 +44,7 @@ pub mod growth;
 mod history;
 pub mod http;
 pub mod identity;
+pub mod import;
 pub mod kill;
 pub mod ledger;
 pub mod listener;

@@ -19,6 +19,7 @@ use loadtest::fuzz::FuzzArgs;
 use loadtest::growth::GrowthArgs;
 use loadtest::http::Protocol;
 use loadtest::identity::Cadence;
+use loadtest::import::ImportBenchArgs;
 use loadtest::kill::KillArgs;
 use loadtest::ledger::LoadPlan;
 use loadtest::neighbors::NeighborsArgs;
@@ -73,6 +74,8 @@ enum Command {
     Peers(PeersArgs),
     /// Measure queries over hours, days and a week, beside VictoriaMetrics.
     Ranges(RangesArgs),
+    /// Measure imports beside vmctl and promtool, recovery copies, and a restore.
+    Import(ImportBenchArgs),
     /// Run Prometheus' test scripts through an engine.
     Promqltest(SuiteArgs),
     /// Ask engines random queries over random series, and compare what they say.
@@ -174,6 +177,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Neighbors(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Growth(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Peers(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
+        Command::Import(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Ranges(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Promqltest(args) => args.run(
             &[&["reference"], &engines::LOCAL[..], &engines::HEADS].concat(),

@@ -5,10 +5,14 @@
 
 #[path = "complete_answers/archiving_node.rs"]
 mod archiving_node;
+#[path = "complete_answers/backups.rs"]
+mod backups;
 #[path = "../../core/archive/src/store/tests/gcs_server.rs"]
 mod gcs_server;
 #[path = "complete_answers/stores.rs"]
 mod stores;
+#[path = "cluster/trio.rs"]
+mod trio;
 #[path = "cluster/varve.rs"]
 mod varve;
 

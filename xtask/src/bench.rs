@@ -38,6 +38,9 @@ struct Subject {
     /// What samples cost that have left for the archive, and queries of them.
     #[arg(long)]
     archive: bool,
+    /// Imports beside `vmctl` and `promtool`, the cost of recovery copies, and the time of a restore.
+    #[arg(long)]
+    import: bool,
     /// Rules, alerts and notifications.
     #[arg(long)]
     alerts: bool,
@@ -77,6 +80,9 @@ impl Bench {
             Subject { archive: true, .. } => {
                 let weed = servers::seaweedfs()?;
                 command.args(["peers", "--old-samples", "--weed"]).arg(weed)
+            }
+            Subject { import: true, .. } => {
+                command.args(["import", "--weed"]).arg(servers::seaweedfs()?)
             }
             Subject { ranges: true, .. } => command.arg("ranges"),
             Subject { cluster: true, .. } => command.arg("cluster"),

@@ -1,0 +1,129 @@
+//! Backups and snapshots of running nodes are restored completely, and a read-only querier says where its data ends.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value as Json;
+
+use crate::archiving_node::{ArchivingNode, day, hours_of, start_ms};
+use crate::trio::{ask, form, varve};
+use crate::varve::Varve;
+
+const ADMIN_API: &str = "VARVE_WEB_ENABLE_ADMIN_API";
+
+fn back_up(node: &Varve, to: &str) -> Json {
+    let summary = varve(&["backup", to, "--url", &node.url(), "-o", "json"]);
+    varve(&["archive", "verify", "--archive.url", to]);
+    serde_json::from_str(&summary).expect("it is JSON")
+}
+
+fn restored(backup: &str) -> ArchivingNode {
+    ArchivingNode::start_with("{}", |node| {
+        let data = node.data.display().to_string();
+        varve(&["archive", "restore", "--from", backup, "--storage.path", &data, "--apply"]);
+        node.without_variable("VARVE_ARCHIVE_URL")
+    })
+}
+
+fn await_counts(node: &ArchivingNode, counts: &[u64]) {
+    for (number, count) in (0..).zip(counts) {
+        node.await_that(&format!("day {number}"), || node.count("up", number, "0s") == Ok(*count));
+    }
+}
+
+fn read_only(url: &str) -> ArchivingNode {
+    ArchivingNode::start_with("{}", |node| {
+        node.with_variable("VARVE_ARCHIVE_URL", url)
+            .with_variable("VARVE_TARGET", "querier")
+            .with_variable("VARVE_ARCHIVE_READ_ONLY", "true")
+    })
+}
+
+/// Names, sizes and modification times of everything in a directory.
+fn listing(directory: &str) -> Vec<u8> {
+    let found = Command::new("find").args([directory, "-printf", "%p %s %T@\n"]).output();
+    found.expect("there is find").stdout
+}
+
+#[test]
+fn a_backup_is_updated_verified_queried_and_restored_while_its_node_runs() {
+    let node = ArchivingNode::start_with("{}", |node| node.with_variable(ADMIN_API, "true"));
+    let backup = node.archive.with_file_name("backup").display().to_string();
+    node.archive_days(&["up"], 0..=1);
+    let follower = read_only(&node.archive.display().to_string());
+    assert_eq!([1, 2].map(|day| follower.count("up", day, "auto")), [Ok(24), Ok(0)]);
+    back_up(&node.node, &backup);
+    node.archive_days(&["up"], 2..=2);
+    assert_eq!(follower.count("up", 2, "auto"), Ok(24));
+    let second = back_up(&node.node, &backup);
+    let [copied, all] = ["copied_bytes", "bytes"].map(|key| second[key].as_u64().unwrap());
+    assert!(copied < all * 3 / 4, "{second}");
+
+    let before = listing(&backup);
+    let querier = read_only(&backup);
+    assert_eq!(["auto", "0s"].map(|tier| querier.count("up", 2, tier)), [Ok(24), Ok(24)]);
+    assert!(querier.get("/api/v1/label/__name__/values").contains("\"up\""));
+    let (start, warning) = (start_ms(0) / 1_000, format!("which ends with {}", day(2)));
+    // Each a second time, as the cache would have it.
+    for (last, has_warning) in [(3, false), (3, false), (4, true), (4, true)] {
+        let end = start_ms(last) / 1_000;
+        let response =
+            querier.get(&format!("/api/v1/query_range?query=up&start={start}&end={end}&step=1800"));
+        assert_eq!(response.matches(",\"1\"]").count(), 72, "{response}");
+        assert_eq!(response.contains(&warning), has_warning, "{response}");
+    }
+    assert_eq!(querier.write(&["up"], &hours_of(4)).0, 404);
+    await_counts(&restored(&backup), &[24, 24, 24, 16]);
+    assert_eq!(listing(&backup), before);
+
+    let record = "merges/00000000000000000001.done";
+    fs::write(Path::new(&backup).join(record), "damaged").unwrap();
+    let error = ask(&["archive", "verify", "--archive.url", &backup]).unwrap_err();
+    assert!(error.contains("1 of"), "{error}");
+    back_up(&node.node, &backup);
+}
+
+#[test]
+fn a_snapshot_links_the_local_archive_and_is_a_backup() {
+    let node = ArchivingNode::start_with("{}", |node| {
+        node.with_variable(ADMIN_API, "true").without_variable("VARVE_ARCHIVE_URL")
+    });
+    node.archive_days(&["up"], 0..=1);
+    let (client, route) = (node.node.client(), "/api/v1/admin/tsdb/snapshot");
+    assert_eq!(client.post(&format!("{route}?skip_head=maybe")).unwrap().0, 400);
+    let [whole, archived] = ["", "?skip_head=true"].map(|query| {
+        let response: Json = client.order(&format!("{route}{query}")).unwrap();
+        node.node.data.join("snapshots").join(response["name"].as_str().unwrap())
+    });
+    assert!(!archived.join("copies").exists());
+    let linked = Command::new("find").arg(&whole).args(["-type", "f", "-links", "3"]).output();
+    assert!(String::from_utf8(linked.unwrap().stdout).unwrap().contains("/raw/day="));
+    await_counts(&restored(&whole.display().to_string()), &[24, 24, 16]);
+    let staging = node.node.data.join("backup-staging");
+    node.await_that("temporary files to go", || fs::read_dir(&staging).unwrap().count() == 0);
+}
+
+#[test]
+fn a_cluster_without_an_archive_is_backed_up_while_a_node_is_down() {
+    let mut front = ArchivingNode::start("{}");
+    let folder = tempfile::tempdir().unwrap();
+    let backup = folder.path().join("backup").display().to_string();
+    let error = ask(&["backup", &backup, "--url", &front.node.url()]).unwrap_err();
+    assert!(error.contains("--web.enable-admin-api"), "{error}");
+    let variables = [
+        (ADMIN_API, "true"),
+        ("VARVE_STORAGE_RETENTION_TIME", "45d"),
+        ("VARVE_INGESTER_PARTITIONS", "4"),
+    ];
+    let mut nodes = form(folder.path(), &variables);
+    front.node = nodes.remove(0);
+    let series: Vec<String> = (0..50).map(|number| format!("up instance={number}")).collect();
+    let series: Vec<&str> = series.iter().map(String::as_str).collect();
+    assert_eq!(front.write(&series, &[hours_of(0), hours_of(1)].concat()).0, 204);
+    nodes[0].kill();
+    back_up(&front.node, &backup);
+    let retention = varve(&["archive", "retention", "--archive.url", &backup]);
+    assert!(retention.contains("45d"), "{retention}");
+    await_counts(&restored(&backup), &[1_200, 1_200]);
+}
