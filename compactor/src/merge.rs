@@ -126,7 +126,7 @@ impl Merger {
             Err(MergeError::Input(at, failure)) => {
                 match &merge.objects[at] {
                     object if history.is_inherited(object.shipment.log) => {
-                        inherited.put_aside(object, &failure).await?
+                        inherited.put_aside(object, &failure).await?;
                     }
                     object => self.put_aside(object, &failure).await?,
                 }

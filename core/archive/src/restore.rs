@@ -97,7 +97,7 @@ impl RestoreSurvey {
         inbox.retain(|it| is_open(it.shipment.log.generation) && it.shipment.day > newest.archived);
         let coverage = copies.coverage();
         let (copied_until_ms, mut missing) = (coverage.until_ms(), coverage.gaps);
-        missing.extend(losses::missing_shipments(&inbox));
+        missing.extend(losses::missing_shipments(&inbox, newest.lineage));
         inbox.extend(copies.objects.iter().map(crate::copies::CopyObject::as_shipment));
         Ok(Self {
             store: store.clone(),

@@ -11,7 +11,7 @@ use model::{SlotSet, TimestampMs};
 use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectStoreExt as _};
 
-use crate::copies::{CopiedDay, CopyGap};
+use crate::copies::{CopiedDay, CopyGap, lineage};
 use crate::error::ArchiveError;
 use crate::hand_over::Shipment;
 use crate::inbox::ShipmentObject;
@@ -117,9 +117,11 @@ pub fn samples_of(object: &ShipmentObject) -> CopyGap {
     }
 }
 
-/// The holes between shipments of days that are not archived, which each log ships from their beginning.
-pub(super) fn missing_shipments(objects: &[ShipmentObject]) -> Vec<CopyGap> {
+/// The holes between shipments of days that are not archived, which each log ships from their beginning. An earlier restore
+/// has checked the lineages below `owner`.
+pub(super) fn missing_shipments(objects: &[ShipmentObject], owner: u32) -> Vec<CopyGap> {
     let mut shipments: Vec<&Shipment> = objects.iter().map(|it| &it.shipment).collect();
+    shipments.retain(|it| lineage(it.log.generation) >= owner);
     shipments.sort_by_key(|it| it.span);
     let (mut reached, mut missing) = (BTreeMap::new(), Vec::new());
     for shipment in shipments {
