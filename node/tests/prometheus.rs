@@ -19,8 +19,12 @@ mod counter;
 mod expressions;
 #[path = "prometheus/history.rs"]
 mod history;
+#[path = "cluster/http.rs"]
+mod http;
 #[path = "prometheus/import_faults.rs"]
 mod import_faults;
+#[path = "prometheus/import_routes.rs"]
+mod import_routes;
 #[path = "prometheus/migration.rs"]
 mod migration;
 #[path = "prometheus/program.rs"]

@@ -53,6 +53,12 @@ impl ImportService {
         *self.0.archive.lock() = store.map(|store| Archive::new(store, Arc::clone(&self.0.clock)));
     }
 
+    /// Whether it has an archive.
+    #[must_use]
+    pub fn has_store(&self) -> bool {
+        self.0.archive.lock().is_some()
+    }
+
     pub(crate) fn queued(&self) -> Arc<Notify> {
         Arc::clone(&self.0.queued)
     }

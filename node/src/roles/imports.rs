@@ -86,6 +86,9 @@ impl ImportApi {
             "" => Day::NONE,
             text => parse_day("newest", text)?,
         };
+        // A node is ready before it has joined the archive.
+        let began = Instant::now();
+        while !self.service.has_store() && pause(began).await {}
         Box::pin(self.service.target(&tenant, newest, &self.config)).await
     }
 
