@@ -32,6 +32,7 @@ pub use merge::{
     TableMerges, next_merge, set_aside_after,
 };
 pub use shipment::{PartitionLog, Shipment, shipments_due};
+pub(crate) use time::WINDOW_MS;
 pub use time::closed_before;
 
 #[cfg(test)]

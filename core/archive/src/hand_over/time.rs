@@ -3,7 +3,7 @@
 use model::TimestampMs;
 
 /// The width of the windows that chunks lie in, and that are closed one after the other.
-const WINDOW_MS: i64 = 2 * 3_600_000;
+pub(crate) const WINDOW_MS: i64 = 2 * 3_600_000;
 
 /// Up to where all partitions should close, when the newest sample is at `newest_ms`: the end of the last window that
 /// is `late_ms` ago. Time is that of samples, so nothing is closed while none come.

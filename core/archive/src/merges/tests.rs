@@ -141,3 +141,23 @@ async fn a_damaged_record_is_an_error_that_names_it() {
     objects.put(&other, whole.into()).await.unwrap();
     assert!(merges.finished_after(7).await.unwrap_err().is_damage());
 }
+
+#[test]
+fn records_of_imports_and_restores_have_format_2_and_so_do_all_later_ones() {
+    fn read<R: Record>(golden: &[u8]) -> R {
+        let path = path_of::<R>(8);
+        let record = R::decode(&path, golden).unwrap();
+        assert_eq!(str::from_utf8(&record.encode(&path).unwrap()), str::from_utf8(golden));
+        record
+    }
+    let plan: MergePlan = read(include_bytes!("golden/00000000000000000008.json"));
+    assert_eq!(
+        plan.imports,
+        [ImportInput { tenant: TenantId::new("a").unwrap(), id: "0f".into() }]
+    );
+    let done: FinishedMerge = read(include_bytes!("golden/00000000000000000008.done"));
+    let next = FinishedMerge::after(Some(&done));
+    assert!(done.has_new_samples() && !next.has_new_samples() && next.uses_format_2());
+    assert_eq!((next.number, next.archived, next.newest_day()), (9, Day::NONE, plan.day));
+    assert_eq!((next.owner.as_deref(), next.lineage, next.is_restoring), (Some("7e0c"), 1, true));
+}

@@ -10,6 +10,7 @@ use model::{Day, Failure, TenantId, TimeRange, TimestampMs};
 use super::catalog::TableKind;
 use super::snapshot::ArchiveSnapshot;
 use crate::gaps::ArchiveGap;
+use crate::hand_over::WINDOW_MS;
 
 impl ArchiveSnapshot {
     /// Checks that nothing is missing of the samples of `tenant` in `range`. Partitions have all samples from `since_ms`
@@ -31,8 +32,9 @@ impl ArchiveSnapshot {
         let days = Day::of(range.start_ms)..=Day::of(range.end_ms).min(left);
         archived.check(tenant, std::slice::from_ref(&days))?;
         let mut gaps = BTreeSet::new();
-        // Any other instant is the reach, or where retention has cut partitions that no longer hand samples over.
-        if left.end_ms() == since_ms - 1 {
+        // Retention cuts partitions that no longer hand samples over at the start of a window, and a read-only querier has no
+        // partitions. Any other instant follows a day that has left, or the reach.
+        if since_ms % WINDOW_MS != 0 && since_ms < TimestampMs::MAX {
             gaps.extend(ArchiveGap::between(archived.day, left));
         }
         let tables = TableKind::all().map(|kind| catalog.files(tenant, kind, archived));

@@ -120,3 +120,10 @@ async fn answers_from_estimated_rollups_say_so() {
         assert_eq!(has_info, is_estimated, "{}", text(&body));
     }
 }
+
+#[tokio::test]
+async fn an_archive_from_before_an_import_fails_the_queries_of_its_days() {
+    let sides = reaching(&history(4), REACH_MS, 0);
+    let (status, body) = answer(&sides.divided, range("up", -2 * DAY, 3, 3_600)).await;
+    assert!(status == 500 && text(&body).contains("the archive lacks samples"), "{}", text(&body));
+}
