@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use archive::imports::{
     ImportCounts, ImportTarget, PieceId, PieceManifest, PieceName, PieceState, PieceStatus,
@@ -23,6 +24,9 @@ const WAITING_MAX: usize = 8;
 
 /// The most files that a process receives at a time. Each takes up to 24 MiB.
 const UPLOADS_MAX: usize = 8;
+
+/// How long a further file waits. A rejection makes the client send it again.
+const UPLOAD_WAIT: Duration = Duration::from_secs(10);
 
 /// The server side of `varve import`. Clones are the same.
 #[derive(Debug, Clone)]
@@ -117,7 +121,7 @@ impl ImportService {
         name: &str,
         body: impl Stream<Item = Result<Bytes, Failure>> + Send + Unpin,
     ) -> Result<(), Failure> {
-        let Ok(_permit) = self.0.uploads.try_acquire() else {
+        let Ok(_permit) = tokio::time::timeout(UPLOAD_WAIT, self.0.uploads.acquire()).await else {
             return Err(busy(format!(
                 "this process is receiving {UPLOADS_MAX} files; retry later"
             )));
