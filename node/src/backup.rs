@@ -75,12 +75,12 @@ impl BackupArgs {
         if matches!(self.output, Output::Json) {
             return print(&serde_json::to_string(&summary)?);
         }
-        let BackupSummary { taken_ms, objects, bytes, copied_bytes, warning } = summary;
+        let BackupSummary { taken_ms, objects, bytes, copied_bytes, warnings } = summary;
         let (time, size, copied) = (rfc3339(taken_ms), short(bytes), short(copied_bytes));
         print(&format!(
             "backup of {time} at {to} is complete: {objects} objects with {size}B, {copied}B copied"
         ))?;
-        warning.map_or(Ok(()), |warning| print(&format!("warning: {warning}")))
+        warnings.iter().try_for_each(|warning| print(&format!("warning: {warning}")))
     }
 
     fn open(&self) -> anyhow::Result<ArchiveStore> {

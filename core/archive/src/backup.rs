@@ -146,32 +146,44 @@ impl Backup {
 
     /// Makes `to` an ordinary archive of the original cluster. An interrupted call can be repeated.
     ///
-    /// Objects that the backup has lost are left out, so that the restore reports them and recovers the rest.
+    /// Returns the objects that differ from the manifest. They do not keep the rest from being restored.
     ///
     /// # Errors
     /// When `to` has other objects, the backup is replaced meanwhile, or a store fails.
-    pub async fn copy_to(&self, to: &ArchiveStore) -> Result<(), Failure> {
+    pub async fn copy_to(&self, to: &ArchiveStore) -> Result<Vec<Path>, Failure> {
         let (stored, present) = (sizes(&self.store).await?, sizes(to).await?);
-        // A restore reads the store's clock and probes it before it transfers the archive.
-        let is_foreign = |path: &&Path| {
-            self.manifest.get(path).is_none() && !["probe", "claims.now"].contains(&top(path))
-        };
         let (ours, theirs) = (self.store.owner().await?, to.owner().await?);
-        if present.keys().any(|path| is_foreign(&path)) || (theirs.is_some() && theirs != ours) {
+        // An interrupted restore may have written these after the copy was complete.
+        let is_of_restore = |path: &Path| {
+            let is_plan = top(path) == "merges" && path.extension() == Some("json");
+            theirs.is_some() && (is_plan || ["gaps", "unrestored"].contains(&top(path)))
+        };
+        let is_foreign = |path| self.manifest.get(path).is_none() && !is_of_restore(path);
+        if present.keys().any(is_foreign) || (theirs.is_some() && theirs != ours) {
             return Err(rejected(format!(
                 "{to} is not empty; restore the backup to an empty directory or prefix"
             )));
         }
         let copy = ArchiveCopy::new(self.store.clone(), to.clone());
-        let mut copies = Vec::new();
+        let (copy, mut copies, mut damaged) = (&copy, Vec::new(), Vec::new());
         for entry in self.manifest.objects.iter().filter(|entry| entry.path.as_ref() != OWNER) {
-            let Some(bytes) = stored.get(entry.location()) else { continue };
+            let Some(bytes) = stored.get(entry.location()) else {
+                damaged.push(entry.path.clone());
+                continue;
+            };
             // Only the name of a table file identifies its contents.
             if entry.crc32c.is_some() || present.get(&entry.path) != Some(bytes) {
-                copies.push(copy.copy_as(entry.location(), *bytes, &entry.path));
+                copies.push(async move {
+                    let found = copy.copy_as(entry.location(), *bytes, &entry.path).await?;
+                    let is_intact =
+                        *bytes == entry.bytes && (entry.crc32c.is_none() || entry.crc32c == found);
+                    Ok::<_, ArchiveError>((!is_intact).then(|| entry.path.clone()))
+                });
             }
         }
-        stream::iter(copies).buffer_unordered(OBJECTS_AT_ONCE).try_collect::<Vec<_>>().await?;
+        let copied: Vec<_> =
+            stream::iter(copies).buffer_unordered(OBJECTS_AT_ONCE).try_collect().await?;
+        damaged.extend(copied.into_iter().flatten());
         if Manifest::newest_number(&self.store).await? != self.manifest.number {
             return Err(incomplete(format!(
                 "a newer backup replaced the one at {} while it was copied; empty {to} and restore again",
@@ -181,7 +193,7 @@ impl Backup {
         let owner = Path::from(OWNER);
         let bytes = self.manifest.get(&owner).map_or(0, |entry| entry.bytes);
         copy.copy_as(&owner, bytes, &owner).await?;
-        Ok(())
+        Ok(damaged)
     }
 
     /// Deletes those of `candidates` that this backup does not list.

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::path::Path;
-use object_store::{MultipartUpload, ObjectMeta, ObjectStore, ObjectStoreExt as _};
+use object_store::{MultipartUpload, ObjectMeta, ObjectStoreExt as _};
 use parking_lot::Mutex;
 
 use crate::error::ArchiveError;

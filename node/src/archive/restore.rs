@@ -5,6 +5,7 @@
 
 mod report;
 
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -210,7 +211,9 @@ async fn copy(
             return Ok(found);
         }
     }
-    backup.copy_to(to).await?;
+    for path in backup.copy_to(to).await? {
+        writeln!(io::stderr(), "warning: {path} is damaged or missing in the backup")?;
+    }
     Ok(RestoreSurvey::read(to).await?)
 }
 

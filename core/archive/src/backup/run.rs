@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::listing::{Listing, RECORDS, is_json, list};
 use super::manifest::{Entry, Manifest};
 use super::{Backup, FOLDER, OBJECTS_AT_ONCE, OWNER, STARTED, incomplete, rejected, sizes, top};
-use crate::copies::RecoveryCopies;
+use crate::copies::{CopyGap, RecoveryCopies};
 use crate::copy::{ArchiveCopy, CopyProgress, checksum};
 use crate::error::ArchiveError;
 use crate::gaps::ArchiveGaps;
@@ -49,9 +49,8 @@ pub struct BackupSummary {
     pub bytes: u64,
     /// How much this run has transferred.
     pub copied_bytes: u64,
-    /// Why objects of earlier backups remain, if they do.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub warning: Option<String>,
+    /// Samples that the cluster could not provide, and why objects of earlier backups remain.
+    pub warnings: Vec<String>,
 }
 
 /// A backup that is being taken. Between two directories, table files are hard-linked where possible.
@@ -71,6 +70,8 @@ struct RunState {
     /// What this run has stored, by the name in the archive.
     stored: BTreeMap<Path, Entry>,
     progress: CopyProgress,
+    /// What the recovery copies lacked in the last attempt.
+    gaps: Vec<CopyGap>,
     copied_bytes: u64,
 }
 
@@ -184,7 +185,9 @@ impl BackupRun {
         let manifest = Arc::new(Manifest { number, taken_ms, merge, objects });
         let backup = Backup { store: self.to.clone(), manifest };
         let coverage = RecoveryCopies::new(backup.archive()).inventory().await?.coverage();
-        Ok(match coverage.gaps.first() {
+        // A gap that a second listing also has is damage in the cluster, which must not prevent backups.
+        let earlier = std::mem::replace(&mut self.state.lock().gaps, coverage.gaps.clone());
+        Ok(match coverage.gaps.iter().find(|gap| !earlier.contains(gap)) {
             Some(gap) => Err(format!("a recovery copy is missing: {gap}; retry")),
             None if !coverage.covered.is_empty() && coverage.until_ms().is_none() => {
                 Err("a partition was split meanwhile; retry".to_owned())
@@ -209,13 +212,20 @@ impl BackupRun {
         let ours: Vec<Path> = ours.map(Path::from).collect();
         let mut candidates: Vec<Path> = self.present.keys().cloned().collect();
         candidates.retain(|path| ours.iter().any(|directory| path.prefix_matches(directory)));
-        let warning = backup.prune(candidates).await.err();
+        let unpruned = backup.prune(candidates).await.err();
+        let state = self.state.lock();
+        let lost =
+            gaps.iter().map(ToString::to_string).chain(state.gaps.iter().map(ToString::to_string));
+        let mut warnings: Vec<_> =
+            lost.map(|gap| format!("the cluster could not provide all samples of {gap}")).collect();
+        warnings
+            .extend(unpruned.map(|error| format!("objects of earlier backups remain: {error}")));
         Ok(BackupSummary {
             taken_ms: backup.taken_ms(),
             objects: backup.objects(),
             bytes: backup.manifest.objects.iter().map(|entry| entry.bytes).sum(),
-            copied_bytes: self.state.lock().copied_bytes,
-            warning: warning.map(|error| format!("objects of earlier backups remain: {error}")),
+            copied_bytes: state.copied_bytes,
+            warnings,
         })
     }
 

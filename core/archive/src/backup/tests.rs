@@ -190,7 +190,7 @@ async fn an_interrupted_run_leaves_the_previous_backup_or_the_new_one() {
         open(&to).await.copy_to(&restored).await.unwrap();
         assert_eq!(contents(&restored).await, new);
         assert_eq!(contents(&to.open()).await.len(), new.len() + 2, "the marker and one manifest");
-        if taken.is_ok_and(|summary| summary.warning.is_none()) {
+        if taken.is_ok_and(|summary| summary.warnings.is_empty()) {
             break;
         }
     }
@@ -209,6 +209,8 @@ async fn a_run_copies_only_what_is_missing_and_keeps_foreign_objects() {
     let damaged = open(&to).await.verify().await.unwrap();
     let damaged: Vec<_> = damaged.into_iter().map(|it| it.path).collect();
     assert_eq!(damaged, [shipment(2).to_string(), table_file.to_string()]);
+    let reported = open(&to).await.copy_to(&empty().await.open()).await.unwrap();
+    assert_eq!(reported, [table_file, shipment(2)]);
     to.delete(&shipment(2)).await;
     assert_eq!(take(&source, &to).await.unwrap().copied_bytes, 13);
     assert_eq!(open(&to).await.verify().await.unwrap(), []);

@@ -28,7 +28,8 @@ impl RemoteFolder for Backup {
         };
         match read {
             Ok(bytes) => Ok(Some(ObjectPart { object: object_of(entry), bytes })),
-            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            // A missing merge record would be taken for a merge that never happened.
+            Err(object_store::Error::NotFound { .. }) if !path.starts_with("merges/") => Ok(None),
             Err(error) => Err(self.store.explain(&error).into()),
         }
     }
