@@ -5,7 +5,7 @@
 
 mod report;
 
-use std::io::{self, Write as _};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
