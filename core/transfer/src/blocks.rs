@@ -126,3 +126,6 @@ fn explain(storage: &Storage, directory: &str, error: &TsdbError) -> SourceError
         TsdbError::Format { .. } => damaged(&error.to_string()),
     }
 }
+
+#[cfg(test)]
+mod tests;

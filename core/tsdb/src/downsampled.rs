@@ -126,16 +126,14 @@ impl DownsampledSeries {
             let mut rollup = Rollup { count, sum, min, max, ..Rollup::EMPTY };
             let start_ms = self.newest_ms.unwrap_or(i64::MIN).max(end_ms - width_ms) + 1;
             estimate_times(&mut rollup, (start_ms, t.max(start_ms)), first.map(|it| it.0), is_last);
-            let before = match (
-                first,
-                self.rolled.rollups.last(),
-                i.checked_sub(1).and_then(|i| totals.get(i)),
-            ) {
-                (Some((_, value)), ..) => Some((Rollup::of(t, value), value)),
-                (None, Some(previous), Some(total)) => Some((*previous, *total)),
-                _ => Some((Rollup::of(t, min), min)),
+            let (previous, base) = match (self.rolled.rollups.last(), totals.get(..i)) {
+                (Some(previous), Some([.., total])) => (*previous, *total),
+                _ => {
+                    let value = first.map_or(min, |it| it.1);
+                    (Rollup::of(t, value), value)
+                }
             };
-            let growth = before.zip(totals.get(i)).map(|((previous, base), total)| Growth {
+            let growth = totals.get(i).map(|total| Growth {
                 previous: previous.last,
                 previous_min: previous.min,
                 increase: total - base,

@@ -62,3 +62,6 @@ fn read_all(files: &dyn BlockFiles) -> Result<Vec<(Labels, ChunkSamples)>, TsdbE
     }
     Ok(all)
 }
+
+#[cfg(test)]
+mod tests;

@@ -25,6 +25,12 @@ fn decode(chunks: &[EncodedChunk]) -> (Vec<(i64, u64)>, Vec<Timed>) {
             }
             encoding => {
                 let samples = decoder::decode(&chunk.bytes, encoding == Encoding::Histogram);
+                let (mut t, mut values) = (vec![], vec![]);
+                decode_histograms(encoding, &chunk.bytes, &mut t, &mut values).unwrap();
+                assert_eq!(t, samples.iter().map(|(t, _)| *t).collect::<Vec<_>>());
+                for (got, (_, expected)) in values.iter().zip(&samples) {
+                    assert!(got.same_bits(expected) && got.hint == expected.hint, "{got:?}");
+                }
                 let range = (samples[0].0, samples[samples.len() - 1].0);
                 histograms.extend(samples);
                 range
