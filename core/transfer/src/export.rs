@@ -120,8 +120,10 @@ impl ExportPlan {
             &self.selectors,
             range,
             &mut |RemoteSeries { labels, samples, .. }| {
-                let histograms: Vec<_> =
+                let mut histograms: Vec<_> =
                     samples.histogram_timestamps_ms.into_iter().zip(samples.histograms).collect();
+                // A block has one sample for each timestamp.
+                histograms.retain(|(t, _)| samples.timestamps_ms.binary_search(t).is_err());
                 writer
                     .add(
                         &labels,

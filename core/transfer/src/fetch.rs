@@ -84,6 +84,11 @@ impl<'a> Fetched<'a> {
             }
             // Prometheus, Mimir, Cortex and Varve have no common status for their query limits.
             StatusCode::BAD_REQUEST if body.contains("exceed") => FetchError::TooLarge(text),
+            StatusCode::INTERNAL_SERVER_ERROR
+                if body.contains("exceed") && body.contains("limit") =>
+            {
+                FetchError::TooLarge(text)
+            }
             StatusCode::UNPROCESSABLE_ENTITY => FetchError::TooLarge(text),
             _ if status.is_server_error() => FetchError::Temporary(text),
             _ => failed(""),

@@ -117,7 +117,7 @@ fn implausible(timestamp_ms: TimestampMs, unit: &str) -> String {
     } else {
         "after the year 9999"
     };
-    format!("the timestamp is {when}; this format has Unix timestamps in {unit}")
+    format!("the timestamp is {when}, or truncated; this format has Unix timestamps in {unit}")
 }
 
 /// The labels of a line.
