@@ -40,8 +40,8 @@ pub struct Recovery {
     cut: bool,
     /// Something is damaged that no cut mends.
     is_beyond: bool,
-    /// A file with samples is damaged, but the node can start.
-    has_unreadable_samples: bool,
+    /// Why a file with samples cannot be read. That does not prevent a start.
+    unreadable_samples: Option<String>,
     /// If the raft log lacks writes that were damaged: the groups of which there are later ones.
     gone_on: Option<BTreeSet<GroupId>>,
     remedy: Remedy,
@@ -92,7 +92,7 @@ fn look_through(storage_path: &Path, apply: bool, remedy: Remedy) -> Result<Reco
         damaged: 0,
         cut: apply,
         is_beyond: false,
-        has_unreadable_samples: false,
+        unreadable_samples: None,
         gone_on: None,
         remedy,
     };
@@ -223,8 +223,7 @@ impl Recovery {
     fn verify_samples(&mut self, state: &dyn StateStore) -> Result<(), StorageError> {
         match state.scan(Column::Chunks, &[], &[u8::MAX], &mut |_, _| ControlFlow::Continue(())) {
             Err(error) if is_damage(&error) => {
-                self.has_unreadable_samples = true;
-                self.lines.push(what_is_wrong(&error));
+                self.unreadable_samples = Some(what_is_wrong(&error));
                 Ok(())
             }
             scanned => scanned,
@@ -241,7 +240,7 @@ impl Recovery {
 
 impl fmt::Display for Recovery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for line in &self.lines {
+        for line in self.lines.iter().chain(&self.unreadable_samples) {
             writeln!(f, "{line}")?;
         }
         if self.is_beyond {
@@ -261,7 +260,7 @@ impl fmt::Display for Recovery {
             };
         }
         match (self.damaged, self.cut) {
-            (0, _) if self.has_unreadable_samples => write!(
+            (0, _) if self.unreadable_samples.is_some() => write!(
                 f,
                 "the node can be started, but queries of the corrupted samples fail, and --apply cannot repair \
                  them: restore the folder from a backup, or let a cluster rebuild the node"

@@ -88,7 +88,7 @@ fn queries(c: &mut Criterion, name: &str, rig: &TestHead) {
     let samples = TARGETS * TARGET_SERIES / 2 * DAY_TICKS;
     group.sample_size(10).throughput(Throughput::Elements(samples.into()));
     group.bench_function("scan", |b| {
-        b.iter(|| drain(rig.head.select_fragment(&rate).expect("selects")))
+        b.iter(|| drain(rig.head.select_fragment(&rate).expect("selects")));
     });
     for (name, fragment) in [
         ("scan and rate", rate),

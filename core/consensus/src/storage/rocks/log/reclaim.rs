@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chassis::{Tasks, blocking};
@@ -93,18 +93,10 @@ impl RocksLog {
         tasks.spawn("log-reclaim", async move {
             let mut stopping = std::pin::pin!(stopping);
             loop {
-                let next = async {
-                    due.notified().await;
-                    // Checked before the delay, because entries that arrive during it are not garbage.
-                    while log.upgrade().is_some_and(|log| log.size_bytes() < LOG_BYTES_MIN) {
-                        due.notified().await;
-                    }
-                    tokio::time::sleep(DELAY).await;
-                };
                 tokio::select! {
                     biased;
                     () = &mut stopping => return,
-                    () = next => {}
+                    () = Self::await_garbage(&log, &due) => {}
                 }
                 let Some(log) = log.upgrade() else { return };
                 if let Ok(Err(error)) = blocking::run(move || log.reclaim()).await {
@@ -112,6 +104,15 @@ impl RocksLog {
                 }
             }
         });
+    }
+
+    async fn await_garbage(log: &Weak<Self>, due: &Notify) {
+        due.notified().await;
+        // Checked before the delay, because entries that arrive during it are not garbage.
+        while log.upgrade().is_some_and(|log| log.size_bytes() < LOG_BYTES_MIN) {
+            due.notified().await;
+        }
+        tokio::time::sleep(DELAY).await;
     }
 
     /// About what the entries take on disk. The WAL holds the same as the memtables.
