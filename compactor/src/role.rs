@@ -337,6 +337,7 @@ impl Looker {
                 self.history.retain(&objects);
                 let mut plan = self.history.plan(&objects, None);
                 // This also reports the previous import as done, which must not wait for a long merge.
+                let imports = ImportQueue { merger: &self.merger, history: &self.history };
                 let import = Box::pin(imports.next()).await;
                 if plan.is_none() {
                     plan = import?;

@@ -126,7 +126,7 @@ impl Write for SortedRun {
 }
 
 impl<'a> RunWriter<'a> {
-    pub(super) const fn new(work: &'a WorkDirectory) -> Self {
+    pub(super) fn new(work: &'a WorkDirectory) -> Self {
         let (records, days) = (BTreeMap::new(), BTreeMap::new());
         Self { work, bytes: Vec::new(), records, index_bytes: 0, days }
     }
