@@ -326,7 +326,6 @@ impl Looker {
         self.record_older_gaps().await?;
         let Archive { inbox, merges, claims, .. } = &self.merger.archive;
         let number = self.history.next_number();
-        let imports = ImportQueue { merger: &self.merger, history: &self.history };
         let plan = match merges.open(number).await? {
             Some(plan) => plan,
             None if self.inherited().is_pending() => {
@@ -357,6 +356,7 @@ impl Looker {
         let finished = match plan.imports.first() {
             Some(input) => {
                 self.pause = IMPORT_PAUSE;
+                let imports = ImportQueue { merger: &self.merger, history: &self.history };
                 Box::pin(imports.merge(&plan, input)).await?
             }
             None => self.merger.merge(&plan, &self.history).await?,

@@ -26,6 +26,7 @@ impl Bench {
     async fn start() -> Self {
         let (context, readiness) = (Context::system(), Readiness::new());
         let web = Web {
+            web_enable_admin_api: false,
             web_listen_address: "127.0.0.1:0".parse().expect("an address"),
             web_config_file: None,
             web_logins_file: None,
