@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use arrow_schema::{DataType, Field, Schema};
 use async_trait::async_trait;
+use futures::FutureExt as _;
 use model::clock::ManualClock;
 use model::{Clock, Day, TenantId, Tier};
 use uuid::Uuid;
@@ -120,9 +121,12 @@ struct Merging {
 }
 
 impl Merging {
-    async fn count(&self) {
+    fn count(&self) {
         if self.requests.fetch_add(1, Ordering::Relaxed) == self.at {
-            advance(&self.archive, self.steps.clone()).await;
+            // Polled here, since the compiler cannot prove that it is `Send`. The store is in memory.
+            let mut steps =
+                Box::pin(tokio::task::unconstrained(advance(&self.archive, self.steps.clone())));
+            while steps.as_mut().now_or_never().is_none() {}
         }
     }
 }
@@ -130,12 +134,12 @@ impl Merging {
 #[async_trait]
 impl RemoteFolder for Merging {
     async fn read(&self, path: &str, range: Range<u64>) -> Result<Option<ObjectPart>, Failure> {
-        self.count().await;
+        self.count();
         Ok(self.archive.read_part(path, range).await?)
     }
 
     async fn list(&self, query: ListQuery) -> Result<ObjectList, Failure> {
-        self.count().await;
+        self.count();
         Ok(self.archive.list_part(&query).await?)
     }
 }
