@@ -42,7 +42,7 @@ impl PreparedRestore {
     pub(crate) async fn set_identity(&self, storage: &Storage) -> Result<(), Error> {
         match storage.identity()? {
             None => {
-                storage.bootstrap(NodeIdentity { cluster: self.cluster, node: FIRST_NODE }).await?
+                storage.bootstrap(NodeIdentity { cluster: self.cluster, node: FIRST_NODE }).await?;
             }
             Some(known) if known.cluster == self.cluster => {}
             Some(known) => {
