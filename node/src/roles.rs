@@ -206,12 +206,7 @@ impl Node {
         let settings = Settings::of(&config, &file, archive.process.is_wanted(), limits.limits())?;
         let reloader = Reloader::start(&config, file, limits, &context);
         let status = Status::new(&config, &reloader, &archive.retention, &context);
-        let quit = Arc::new(Notify::new());
-        let lifecycle = LifecycleApi {
-            reloader: reloader.clone(),
-            quit: Arc::clone(&quit),
-            is_enabled: config.web.web_enable_lifecycle,
-        };
+        let (lifecycle, quit) = lifecycle_api(&config, &reloader);
         let cluster = &settings.ingester.cluster;
         config.target.check_certificate(cluster, &context)?;
         register_metrics(&context);
@@ -333,6 +328,12 @@ impl Node {
         self.context.tasks.drain(TASKS_DEADLINE).await?;
         Ok(())
     }
+}
+
+/// The lifecycle routes, and what `/-/quit` notifies.
+fn lifecycle_api(config: &Config, reloader: &Reloader) -> (LifecycleApi, Arc<Notify>) {
+    let (quit, is_enabled) = (Arc::new(Notify::new()), config.web.web_enable_lifecycle);
+    (LifecycleApi { reloader: reloader.clone(), quit: Arc::clone(&quit), is_enabled }, quit)
 }
 
 async fn bind_server(

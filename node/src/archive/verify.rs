@@ -111,7 +111,7 @@ async fn verify_backup(backup: &Backup, output: Output) -> anyhow::Result<()> {
         }
         Output::Json if damaged.is_empty() => return Ok(()),
         Output::Text => {
-            damaged.iter().try_for_each(|it| print(&format!("{}: {}", it.path, it.error)))?
+            damaged.iter().try_for_each(|it| print(&format!("{}: {}", it.path, it.error)))?;
         }
         Output::Json => print(&serde_json::json!({ "damaged": damaged }).to_string())?,
     }

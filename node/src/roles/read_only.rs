@@ -9,14 +9,16 @@ use chassis::{Context, Readiness, jitter};
 use compactor::StoredRetention;
 use model::Failure;
 use querier::{ArchiveCache, Querier};
-use tokio::sync::Notify;
 use tracing::info;
 
 use super::node_archive::CACHE_FOLDER;
 use super::settings::Settings;
-use super::{ClientRoles, Node, Role, StartError, bind_server, read_config_file, register_metrics};
+use super::{
+    ClientRoles, Node, Role, StartError, bind_server, lifecycle_api, read_config_file,
+    register_metrics,
+};
 use crate::config::Config;
-use crate::reload::{LifecycleApi, LimitsSource, Reloader};
+use crate::reload::{LimitsSource, Reloader};
 use crate::status::Status;
 
 /// Between two attempts to reach the store.
@@ -33,9 +35,7 @@ pub(super) async fn start(
     let reloader = Reloader::start(&config, file, limits, &context);
     let retention = StoredRetention::start(None, &context);
     let status = Status::new(&config, &reloader, &retention, &context);
-    let (quit, is_enabled) = (Arc::new(Notify::new()), config.web.web_enable_lifecycle);
-    let lifecycle =
-        LifecycleApi { reloader: reloader.clone(), quit: Arc::clone(&quit), is_enabled };
+    let (lifecycle, quit) = lifecycle_api(&config, &reloader);
     register_metrics(&context);
     let server = bind_server(&config, &context, &readiness).await?;
     let store = loop {
@@ -47,7 +47,7 @@ pub(super) async fn start(
                 )));
             }
             Err(failure) if failure.id == "err-varve-archive-away" => {
-                readiness.starting(failure.to_string(), 0, 0)
+                readiness.starting(failure.to_string(), 0, 0);
             }
             Err(failure) => return Err(StartError::ReadOnly(failure.to_string())),
         }

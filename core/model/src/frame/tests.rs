@@ -62,7 +62,10 @@ fn a_frame_says_whether_its_samples_were_in_another_partition() {
     let mut unknown = frame().to_vec();
     unknown[1] = 2;
     assert_eq!(into_unordered(&frame()), unknown);
-    assert!(FrameView::parse(&unknown).is_ok_and(|it| it.out_of_order_window_ms() == i64::MAX && !it.is_moved()));
+    assert!(
+        FrameView::parse(&unknown)
+            .is_ok_and(|it| it.out_of_order_window_ms() == i64::MAX && !it.is_moved())
+    );
     unknown[1] = 3;
     assert!(FrameView::parse(&unknown).is_err());
 }

@@ -53,7 +53,10 @@ impl<'a> Input<'a> {
             input.fill(4)?;
         }
         match input.buffer[..] {
-            [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=0xff, 0, 1..=0xff, 0] | [0, 1..=0xff, 0, 1..=0xff] => {
+            [0xff, 0xfe, ..]
+            | [0xfe, 0xff, ..]
+            | [1..=0xff, 0, 1..=0xff, 0]
+            | [0, 1..=0xff, 0, 1..=0xff] => {
                 return Err(input
                     .error(0, "the file is UTF-16; convert it with `iconv -f UTF-16 -t UTF-8`"));
             }
