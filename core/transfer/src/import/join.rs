@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use archive::imports::{self, Overlap};
 use archive::raw::{DayBuffer, DaySamples};
+use model::histogram::ResetHint;
 use model::rollup::SampleRollup;
 use model::sample::is_stale;
 use model::{Day, Histogram, Labels, Rollup, Tier, TimeRange, TimestampMs};
@@ -160,7 +161,10 @@ impl MixedSamples {
             }
         }
         sort_and_deduplicate(&mut self.floats);
-        sort_and_deduplicate(&mut self.histograms);
+        if !self.histograms.timestamps_ms.is_sorted_by(|a, b| a < b) {
+            sort_and_deduplicate(&mut self.histograms);
+            self.forget_hints();
+        }
         select(&mut self.histograms, &self.floats.timestamps_ms, Overlap::Union);
         Ok(())
     }
@@ -173,14 +177,30 @@ impl MixedSamples {
 
     fn yield_to(&mut self, preferred_ms: &[TimestampMs], overlap: Overlap) {
         select(&mut self.floats, preferred_ms, overlap);
+        let count = self.histograms.values.len();
         select(&mut self.histograms, preferred_ms, overlap);
+        if self.histograms.values.len() < count {
+            self.forget_hints();
+        }
+    }
+
+    /// A counter's hint refers to the previous sample, which has changed. Queries then detect resets by the values.
+    fn forget_hints(&mut self) {
+        for value in &mut self.histograms.values {
+            if matches!(value.hint, ResetHint::Reset | ResetHint::NotReset) {
+                Arc::make_mut(value).hint = ResetHint::Unknown;
+            }
+        }
     }
 
     fn add(&mut self, other: &Self) {
         self.floats.append(other.floats.samples());
         self.floats.sort();
-        self.histograms.append(other.histograms.samples());
-        self.histograms.sort();
+        if !other.histograms.values.is_empty() {
+            self.histograms.append(other.histograms.samples());
+            self.histograms.sort();
+            self.forget_hints();
+        }
     }
 
     /// The samples in `range`, without staleness markers.

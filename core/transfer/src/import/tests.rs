@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use archive::imports::Overlap;
 use archive::raw::{DayBuffer, DaySamples, compare_series};
+use model::histogram::ResetHint;
 use model::{Histogram, Labels, Matcher, Rollup, Tier, TimeRange};
 use proptest::prelude::*;
 
@@ -201,6 +202,21 @@ fn histograms_and_start_timestamps_are_kept_and_invalid_input_is_counted() {
         skipped.join(", "),
         "1 invalid native histograms, 1 samples before 2000, 1 samples in the future, 1 series with invalid labels"
     );
+}
+
+#[test]
+fn reset_hints_are_kept_unless_another_replica_adds_samples() {
+    let value = Arc::new(Histogram { hint: ResetHint::NotReset, ..Histogram::default() });
+    let units = [("replica=a", 1), ("replica=b", HOUR_MS)].map(|(replica, ms)| {
+        spill(&file(Tier::Raw, replica), Some(0), |sink| {
+            sink.series(&labels("latency")).unwrap();
+            sink.histograms(buffer([ms], Arc::clone(&value)).samples()).unwrap();
+        })
+    });
+    let hints =
+        |it: JoinedSeries<'_>| Vec::from_iter(it.histograms.values.iter().map(|it| it.hint));
+    assert_eq!(join(&units[..1], DAY, hints), [[ResetHint::NotReset]]);
+    assert_eq!(join(&units, DAY, hints), [[ResetHint::Unknown; 2]]);
 }
 
 #[test]
