@@ -32,9 +32,9 @@ impl ArchiveSnapshot {
         let days = Day::of(range.start_ms)..=Day::of(range.end_ms).min(left);
         archived.check(tenant, std::slice::from_ref(&days))?;
         let mut gaps = BTreeSet::new();
-        // Retention cuts partitions that no longer hand samples over at the start of a window, and a read-only querier has no
-        // partitions. Any other instant follows a day that has left, or the reach.
-        if since_ms % WINDOW_MS != 0 && since_ms < TimestampMs::MAX {
+        // Retention cuts partitions that no longer hand samples over at the start of a window. Any other instant
+        // follows a day that has left, or the reach.
+        if since_ms % WINDOW_MS != 0 {
             gaps.extend(ArchiveGap::between(archived.day, left));
         }
         let tables = TableKind::all().map(|kind| catalog.files(tenant, kind, archived));

@@ -212,10 +212,9 @@ async fn an_empty_cluster_confirms_an_import_once_all_nodes_are_upgraded_and_hav
     assert_ne!(first.announce_merge(1).await, Ok(true));
     let confirmed = async {
         while first.announce_merge(1).await != Ok(true) {
-            for (node, hand_over) in cluster.nodes.iter().zip(&mut cluster.hand_overs) {
-                if node.ingester.meta().announced_merge.take() {
-                    hand_over.turn(&node.ingester).await;
-                }
+            let all = cluster.nodes.iter().zip(&mut cluster.hand_overs);
+            for (node, hand_over) in all.filter(|it| it.0.ingester.meta().announced_merge.take()) {
+                hand_over.turn(&node.ingester).await;
             }
         }
     };

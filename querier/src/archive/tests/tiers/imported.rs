@@ -30,7 +30,7 @@ async fn import(sides: &mut Sides, history: &History, until_ms: TimestampMs) {
     }
 }
 
-async fn assert_same(sides: &Sides, request: impl Fn() -> Request) {
+async fn assert_same(sides: &Sides, request: impl Fn() -> Request + Send + Sync) {
     let [(status, found), (_, expected)] = sides.ask(&request).await;
     let (uri, shown) = (request().uri().clone(), text(&found));
     assert_eq!(status, 200, "{uri}: {shown}");
