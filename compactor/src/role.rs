@@ -3,6 +3,7 @@
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
+use archive::merges::MergePlan;
 use archive::shared_ranges::RANGE_WORK;
 use archive::store::ArchiveStore;
 use chassis::problems::{ProblemKind, Problems};
@@ -320,11 +321,30 @@ impl Looker {
         Inherited { archive: &self.merger.archive, history: &self.history }
     }
 
+    /// Shipments come first, then imported days, then days without rollups.
+    async fn next_plan(&mut self) -> Result<Option<MergePlan>, Failure> {
+        let objects = self.merger.archive.inbox.list().await?;
+        self.history.retain(&objects);
+        let mut plan = self.history.plan(&objects, None);
+        // This also reports the previous import as done, which must not wait for a long merge.
+        let imports = ImportQueue { merger: &self.merger, history: &self.history };
+        let import = Box::pin(imports.next()).await;
+        if plan.is_none() {
+            if let Some(import) = import? {
+                return Ok(Some(import));
+            }
+            let day = self.backlog.next(&self.merger.archive).await?;
+            plan = day.and_then(|day| self.history.plan(&objects, Some(day)));
+        }
+        let Some(plan) = plan else { return Ok(None) };
+        self.inherited().with_kept_copies(plan).await.map(Some)
+    }
+
     /// Makes the next merge, if there is one to be made.
     pub(crate) async fn look(&mut self) -> Result<bool, Failure> {
         self.history.follow(&self.merger.archive.merges).await?;
         self.record_older_gaps().await?;
-        let Archive { inbox, merges, claims, .. } = &self.merger.archive;
+        let Archive { merges, claims, .. } = self.merger.archive.clone();
         let number = self.history.next_number();
         let plan = match merges.open(number).await? {
             Some(plan) => plan,
@@ -332,25 +352,8 @@ impl Looker {
                 return Box::pin(self.inherited().advance()).await.map(|()| true);
             }
             None => {
-                let objects = inbox.list().await?;
-                self.history.retain(&objects);
-                let mut plan = self.history.plan(&objects, None);
-                // This also reports the previous import as done, which must not wait for a long merge.
-                let imports = ImportQueue { merger: &self.merger, history: &self.history };
-                let import = Box::pin(imports.next()).await;
-                if plan.is_none() {
-                    plan = import?;
-                }
-                if plan.is_none()
-                    && let Some(day) = self.backlog.next(&self.merger.archive).await?
-                {
-                    plan = self.history.plan(&objects, Some(day));
-                }
-                let Some(plan) = plan else { return Ok(false) };
-                match plan.imports.is_empty() {
-                    true => merges.begin(self.inherited().with_kept_copies(plan).await?).await?,
-                    false => merges.begin(plan).await?,
-                }
+                let Some(plan) = self.next_plan().await? else { return Ok(false) };
+                merges.begin(plan).await?
             }
         };
         let finished = match plan.imports.first() {
