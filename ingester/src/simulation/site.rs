@@ -331,6 +331,7 @@ pub(super) fn gateways(count: usize) -> Vec<String> {
 /// How a node serves HTTP.
 fn web() -> server::Config {
     server::Config {
+        web_enable_admin_api: false,
         web_listen_address: ([0, 0, 0, 0], WEB_PORT).into(),
         web_config_file: None,
         web_logins_file: None,
