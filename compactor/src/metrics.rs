@@ -77,7 +77,7 @@ impl CompactorMetrics {
             self.ranges.clone(),
         );
         compactor.register(
-            "imported_days",
+            "import_merges",
             "Imported days merged into the archive",
             self.imported_days.clone(),
         );
