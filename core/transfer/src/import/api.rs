@@ -250,6 +250,7 @@ impl Response {
                 "; --url must name an upgraded node that is not only a gateway"
             }
             StatusCode::PAYLOAD_TOO_LARGE => "; raise the body limit of any proxy before the node",
+            _ if self.message().contains("X-Scope-OrgID") => "; check --tenant",
             _ => "",
         };
         format!("{url} returned {}: {}{remedy}", self.status, self.message())
