@@ -91,13 +91,22 @@ a_bucket{le="1"} 2 1700000015.5 # {id="7"} 1
 {"b.c",d="\"\n",e=""} -Inf 1.7000001e9
 # EOF
 "#;
-    expect![[""]].assert_eq(&read_all_ways(OpenMetrics, file));
+    expect![[r#"
+        exemplars 1
+        {__name__="a_bucket", le="1"} 0=1.0 15500=2.0
+        {__name__="b.c", d="\"\n"} 1=NaN 100000=-inf
+    "#]]
+    .assert_eq(&read_all_ways(OpenMetrics, file));
 }
 
 #[test]
 fn text_may_have_comments_blanks_and_line_feeds_in_values() {
     let file = "# a comment\na 1 1700000000000\na 2 1700000000001\n\n a\t3  1700000000002 \na {b=\"x\ny\"} 4 1700000000003\n";
-    expect![[""]].assert_eq(&read_all_ways(Text, file));
+    expect![[r#"
+        {__name__="a", b="x\ny"} 3=4.0
+        {__name__="a"} 0=1.0 1=2.0 2=3.0
+    "#]]
+    .assert_eq(&read_all_ways(Text, file));
 }
 
 #[test]
@@ -106,7 +115,11 @@ fn json_has_the_special_values_of_old_and_new_versions() {
 
 { "timestamps": [1700000000000, 1700000000001], "other": 1, "values": [ NaN, +Inf ], "metric": {"__name__": "c"} }
 "#;
-    expect![[""]].assert_eq(&read_all_ways(VmJson, file));
+    expect![[r#"
+        {__name__="a", b="ä]"} 0=0.30000000000000004 1=stale 2=-inf
+        {__name__="c"} 0=stale 1=inf
+    "#]]
+    .assert_eq(&read_all_ways(VmJson, file));
 }
 
 #[test]
@@ -128,7 +141,23 @@ fn errors_name_the_line() {
         (VmJson, r#"{"metric":{},"values":[1],"timestamps":[]}"#),
         (VmJson, r#"{"metric":{},"values":[1],"timestamps":[1700000000]}"#),
     ];
-    expect![[""]].assert_eq(&cases.map(|(format, file)| read_all_ways(format, file)).concat());
+    expect![[r#"
+        f, line 2, column 1: data does not end with # EOF; if the file is not truncated, add that line
+        f, line 4, column 1: data does not end with # EOF; if the file is not truncated, add that line
+        f, line 2, column 1: the sample has no timestamp; an import needs one after each value
+        f, line 2, column 1: the timestamp is after the year 9999, or truncated; this format has Unix timestamps in seconds, and `varve import text` in milliseconds
+        f, line 2, column 1: invalid metric type "fast"
+        f, line 3, column 1: the timestamp is before the year 2000, or truncated; this format has Unix timestamps in milliseconds, and `varve import openmetrics` in seconds
+        f, line 2, column 3: "1,5" is not a number
+        f, line 2, column 1: duplicate label "b"
+        f, line 2, column 1: unexpected zero byte; the file is damaged, or is not text
+        f, line 2, column 1: expected one JSON object per line, as from /api/v1/export; `jq -c` writes that
+        f, line 1, column 16: invalid type: integer `1`, expected a string
+        f, line 1, column 26: "x" is not a number
+        f, line 1, column 24: the list of values has no end; the file may be truncated
+        f, line 1, column 43: 1 values, but 0 timestamps
+        f, line 1, column 53: the timestamp is before the year 2000, or truncated; this format has Unix timestamps in milliseconds
+    "#]].assert_eq(&cases.map(|(format, file)| read_all_ways(format, file)).concat());
     assert!(read(Text, b"\xff\xfea\0", 9).contains("UTF-16"));
 }
 

@@ -215,14 +215,14 @@ mod tests {
             (
                 minutes(0..40, 7_000),
                 false,
-                different("30 of 30 samples are missing, the first at 1970-01-01T00:01:00Z"),
+                different("30 of 30 samples are missing, the first at 1970-01-01T00:01:00.000Z"),
             ),
             (
                 minutes((0..10).chain(20..40), 0),
                 true,
-                different("10 of 30 samples are missing, the first at 1970-01-01T00:10:00Z"),
+                different("10 of 30 samples are missing, the first at 1970-01-01T00:10:00.000Z"),
             ),
-            (changed, true, different("at 1970-01-01T00:02:00Z, Varve has 2 and the source 1")),
+            (changed, true, different("at 1970-01-01T00:02:00.000Z, Varve has 2 and the source 1")),
         ] {
             assert_eq!(compare_samples(&source, &stored, fills_gaps), expected);
         }
