@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io::{self, Read};
 
 use flate2::read::MultiGzDecoder;
-use memchr::{memchr_iter, memmem, memrchr};
+use memchr::{memchr, memchr_iter, memmem, memrchr};
 
 use super::unreadable;
 use crate::source::SourceError;
@@ -53,6 +53,7 @@ impl<'a> Input<'a> {
             input.fill(4)?;
         }
         match input.buffer[..] {
+            [] => return Err(input.error(0, "the input is empty; check the command that wrote it")),
             [0xff, 0xfe, ..]
             | [0xfe, 0xff, ..]
             | [1..=0xff, 0, 1..=0xff, 0]
@@ -109,6 +110,14 @@ impl<'a> Input<'a> {
             }
         };
         self.remove_carriage_returns(kept);
+        // Such a file is a single line. If it starts with a comment, it would seem to have no samples.
+        if self.is_last
+            && self.lines_before == 0
+            && memchr_iter(b'\n', self.page()).count() == 1
+            && let Some(at) = memchr(b'\r', self.page())
+        {
+            return Err(self.error(at, r"lines end with CR; convert them with `tr '\r' '\n'`"));
+        }
         Ok(true)
     }
 

@@ -159,6 +159,8 @@ fn errors_name_the_line() {
         f, line 1, column 53: the timestamp is before the year 2000, or truncated; this format has Unix timestamps in milliseconds
     "#]].assert_eq(&cases.map(|(format, file)| read_all_ways(format, file)).concat());
     assert!(read(Text, b"\xff\xfea\0", 9).contains("UTF-16"));
+    assert!(read(Text, b"# a\ra 1 1700000000000\r", 9).contains("lines end with CR"));
+    assert!(read(VmJson, b"", 9).contains("the input is empty"));
 }
 
 #[test]
@@ -171,7 +173,7 @@ fn truncated_gzip_is_an_error() {
 
 proptest! {
     #[test]
-    fn all_formats_give_the_same_samples(lines in prop::collection::vec((1..4_usize, 0..100_000_000_000_i64, any::<f64>()), 0..20)) {
+    fn all_formats_give_the_same_samples(lines in prop::collection::vec((1..4_usize, 0..100_000_000_000_i64, any::<f64>()), 1..20)) {
         let [mut openmetrics, mut text, mut json] = [(); 3].map(|()| String::new());
         for (series, t, value) in lines {
             let (name, t) = ("a".repeat(series), T0_MS + t);
