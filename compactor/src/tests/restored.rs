@@ -90,7 +90,9 @@ async fn the_newest_day_is_restored_first_and_the_new_cluster_completes_it_later
     assert_eq!(clean_up(&store).await, 3);
     let merges = merge_all(&store).await;
     let steps: Vec<_> = merges.iter().map(|it| (it.day, it.is_restoring)).collect();
-    assert_eq!(steps, [(Day::NONE, true), (NEXT_DAY, true), (DAY, true), (Day::NONE, false)]);
+    // The first window begins at midnight, so the day before has a shipment, too.
+    assert_eq!(steps[..4], [Day::NONE, NEXT_DAY, DAY, DAY.previous()].map(|day| (day, true)));
+    assert_eq!(steps[4..], [(Day::NONE, false)]);
     assert_has(&store, &[1, 3, 5, 25]).await;
     assert_eq!(clean_up(&store).await, 1);
     partition(1, &[25, 27]).ship(&archive(&store).inbox, BASE_MS + 50 * HOUR_MS, Day::NONE).await;
