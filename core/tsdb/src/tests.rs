@@ -163,7 +163,20 @@ fn errors_name_the_file_and_the_offset() {
         block.with("tombstones", |file| file.push(1)),
         block.with("meta.json", Vec::clear),
     ];
-    expect![""]
+    expect![[r#"
+        index at offset 0: invalid magic number
+        index at offset 0: version 9 is not supported
+        index at offset 5: invalid symbol table
+        index at offset 48: checksum mismatch
+        index at offset 48: invalid table of contents: the file may be truncated
+        chunks/000001 at offset 8: checksum mismatch
+        chunks/000001 at offset 8: invalid length
+        chunks/000001 at offset 33: the file is truncated, or a length is wrong
+        chunks/000001 at offset 8: chunk encoding 5 (experimental histograms with start timestamps) is not supported
+        chunks/000001 at offset 8: chunk encoding 77 (unknown) is not supported
+        tombstones at offset 0: checksum mismatch
+        meta.json at offset 0: invalid JSON: EOF while parsing a value at line 1 column 0
+    "#]]
         .assert_eq(&damaged.map(|block| format!("{}\n", read_all(&block).unwrap_err())).concat());
 }
 

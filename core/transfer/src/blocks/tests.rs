@@ -176,7 +176,11 @@ fn a_wrong_path_and_a_write_ahead_log_get_a_remedy() {
     }
     blocks.add(1, &json!({}));
     shown += &blocks.source().list().unwrap().warnings.concat();
-    expect![""].assert_eq(&shown);
+    expect![[r#"
+        Failed("no blocks in DIR: give a block, a data directory, a snapshot, or the prefix of a bucket that has the blocks")
+        Failed("no blocks in DIR: import one tenant or snapshot at a time, by adding its name to the path: team-a")
+        Failed("no blocks in DIR: the samples are only in the write-ahead log (wal/), which is not imported; import a snapshot (POST /api/v1/admin/tsdb/snapshot), or use `varve import remote-read`")
+        the samples since 1970-01-01T00:06:40.001Z are only in the write-ahead log (wal/), which is not imported; import a snapshot (POST /api/v1/admin/tsdb/snapshot), or use `varve import remote-read`"#]].assert_eq(&shown);
 }
 
 #[test]
@@ -194,7 +198,12 @@ fn a_missing_file_is_damage_unless_the_block_is_being_deleted() {
     shown += &error();
     fs::remove_dir_all(&block).unwrap();
     shown += &error();
-    expect![""].assert_eq(&shown);
+    expect![[r#"
+        Damaged("block DIR/00000000000000000000000001 is damaged: chunks/000001 at offset 8: the file is truncated, or a length is wrong; replace it with an intact copy")
+        Damaged("block DIR/00000000000000000000000001 is damaged: chunks/000001 is missing; replace it with an intact copy")
+        Vanished("block 00000000000000000000000001 was compacted, changed or deleted during the import")
+        Vanished("block 00000000000000000000000001 was compacted, changed or deleted during the import")
+    "#]].assert_eq(&shown);
 }
 
 #[test]
