@@ -310,7 +310,7 @@ fn a_node_starts_with_any_other_mistake_in_its_storage_section() {
         if let Some(others) = storage.strip_suffix('}') {
             let file = parse(&format!("storage: {others}, {archive}}}\n")).unwrap();
             assert_eq!(file.archive_retention().tiers[&Tier::FiveMinutes], 90 * 86_400_000);
-            assert_eq!(file.warnings().len(), 2, "{:#?}", file.warnings());
+            assert_eq!(file.warnings().len(), 1, "{:#?}", file.warnings());
         }
     }
 }

@@ -69,12 +69,8 @@ pub(super) fn ignored_keys(key: &str) -> Vec<&'static str> {
         "otlp" => fields::<otlp::Otlp>(),
         "tracing" => fields::<tracing::Tracing>(),
         "runtime" => fields::<runtime::Runtime>(),
-        "tsdb" => [
-            fields::<storage::Tsdb>(),
-            fields::<storage::Retention>(),
-            fields::<storage::ChunkEncoding>(),
-        ]
-        .concat(),
+        "retention" => fields::<storage::Retention>(),
+        "chunk_encoding" => fields::<storage::ChunkEncoding>(),
         "exemplars" => fields::<storage::Exemplars>(),
         "aws" => fields::<aws::Aws>(),
         "ecs" | "elasticache" | "msk" | "rds" => fields::<aws::Clusters>(),
