@@ -1,5 +1,6 @@
 //! `varve import`: the flags, the confirmation and the exit code. [`transfer::import`] does the work.
 
+mod bucket;
 mod show;
 
 use std::io::{self, IsTerminal, Write};
@@ -22,6 +23,7 @@ use transfer::remote_read::RemoteReadSource;
 use transfer::source::ImportSource;
 use transfer::text::{FileFormat, FileSource};
 
+use self::bucket::BucketFlags;
 use crate::cli::output::Output;
 use crate::cli::print;
 use crate::server::{Server, endpoint};
@@ -34,9 +36,8 @@ pub(crate) enum Import {
         /// Directory or bucket URL, in the format of `--archive.url`. For Mimir and Cortex, include the tenant's prefix.
         #[arg(value_name = "LOCATION")]
         location: String,
-        /// File with the credentials for the bucket, in the format of `--archive.credentials-file`.
-        #[arg(long = "source.credentials-file", value_name = "FILE")]
-        credentials_file: Option<PathBuf>,
+        #[command(flatten)]
+        bucket: BucketFlags,
         #[command(flatten)]
         flags: ImportFlags,
     },
@@ -136,9 +137,8 @@ impl Import {
             flags.run(&FileSource::new(format, files), runtime)
         };
         match self {
-            Self::Blocks { location, credentials_file, flags } => {
-                let source =
-                    BlockSource::open(&location, credentials_file.as_deref(), runtime.clone())?;
+            Self::Blocks { location, bucket, flags } => {
+                let source = BlockSource::open(&location, &bucket.into(), runtime.clone())?;
                 flags.run(&source, runtime)
             }
             Self::RemoteRead { source_url, source_config_file, source_tenant, flags } => {

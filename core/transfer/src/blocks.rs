@@ -8,7 +8,6 @@ mod reading;
 mod storage;
 
 use std::collections::HashMap;
-use std::path::Path;
 
 use archive::store::{self, ForeignBucket};
 use parking_lot::Mutex;
@@ -37,16 +36,12 @@ impl BlockSource {
     /// When the URL is wrong, or credentials are missing.
     pub fn open(
         location: &str,
-        credentials_file: Option<&Path>,
+        config: &store::Config,
         runtime: Handle,
     ) -> Result<Self, SourceError> {
         if !location.contains("://") {
             return Ok(Self::new(Storage::Directory(location.into())));
         }
-        let config = &store::Config {
-            credentials_file: credentials_file.map(Path::to_owned),
-            ..store::Config::default()
-        };
         let _context = runtime.enter();
         let bucket = ForeignBucket::open(location, config, |name| {
             std::env::var_os(name)?.into_string().ok()
