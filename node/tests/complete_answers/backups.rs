@@ -127,3 +127,30 @@ fn a_cluster_without_an_archive_is_backed_up_while_a_node_is_down() {
     assert!(retention.contains("45d"), "{retention}");
     await_counts(&restored(&backup), &[1_200, 1_200]);
 }
+
+/// Each token is the login's name.
+const LOGINS: &str = "logins:
+- {name: all, rights: [admin, read], all_tenants: true, token_sha256: 5ef5ef0364b6939c4ca61f34b393f7b368d1be8619647aaf83d5b395919ab629}
+- {name: admin, rights: [admin], all_tenants: true, token_sha256: 8c6976e5b5410415bde908bd4dee15dfb167a9c873fc4bb8a81f6f2ab448a918}
+- {name: tenant, rights: [admin, read], tenants: [a], token_sha256: e9da86d351cf9a7642d8c50195c3f466220911a15c177809bd1161a51e8c5f24}
+";
+
+#[test]
+fn a_backup_needs_a_login_that_may_read_all_tenants() {
+    let folder = tempfile::tempdir().unwrap();
+    let [logins, client, backup] =
+        ["logins", "client", "backup"].map(|name| folder.path().join(name).display().to_string());
+    fs::write(&logins, LOGINS).unwrap();
+    let mut node = Varve::new(folder.path())
+        .with_variable(ADMIN_API, "true")
+        .with_variable("VARVE_WEB_LOGINS_FILE", &logins);
+    node.start();
+    for (token, expected) in
+        [("admin", "403 Forbidden"), ("tenant", "403 Forbidden"), ("all", "is complete")]
+    {
+        fs::write(&client, format!("authorization: {{credentials: {token}}}")).unwrap();
+        let (Ok(said) | Err(said)) =
+            ask(&["backup", &backup, "--url", &node.url(), "--http.config.file", &client]);
+        assert!(said.contains(expected), "{token}: {said}");
+    }
+}
