@@ -101,7 +101,7 @@ pub struct Config {
 
     /// Time between two recovery copies of recent samples to the archive; 0 disables recovery copies. An archive in the
     /// data directory gets none.
-    #[arg(long = "archive.copy-interval", default_value = "5m", value_parser = parse_duration)]
+    #[arg(long = "archive.copy-interval", default_value = "5m", value_name = "DURATION", value_parser = parse_duration)]
     #[serde(deserialize_with = "duration_field")]
     pub archive_copy_interval: Duration,
 
