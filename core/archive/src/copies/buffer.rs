@@ -145,7 +145,13 @@ impl CopyBuffer {
             let (tenant, labels, series) = (&row.tenant, &row.labels, row.series);
             chunks.clear();
             chunks.extend(day.chunks[row.chunks.clone()].iter().map(|at| &day.bytes[at.clone()]));
-            writer.push(ShippedSeries { tenant, labels, series, chunks: &chunks, has_blocks })?;
+            writer.push_sorted(ShippedSeries {
+                tenant,
+                labels,
+                series,
+                chunks: &chunks,
+                has_blocks,
+            })?;
             self.order.push((series, u32::try_from(self.order.len()).unwrap_or(u32::MAX)));
         }
         Ok(())

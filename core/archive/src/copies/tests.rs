@@ -170,6 +170,38 @@ async fn copies_continue_after_a_move_and_a_restored_cluster_has_its_own() {
     assert_eq!(leader.copy(5).await, [(0, 5)]);
 }
 
+#[tokio::test]
+async fn series_are_sorted_by_tenant_and_labels_whatever_the_previous_order() {
+    let leader = Leader::new(&TestStore::default());
+    let (plan, range, mut order) =
+        (leader.begin(1).await, TimeRange::new(1, 2), SeriesOrder::default());
+    for names in [["bz", "ay", "bx", "ax"], ["ax", "bz", "ay", "bx"]] {
+        let mut buffer = CopyBuffer::new(order);
+        for (series, name) in (0..).map(SeriesRef).zip(names) {
+            let (tenant, labels) = (
+                &TenantId::new(&name[..1]).unwrap(),
+                &Labels::from_pairs([("__name__", &name[1..])]),
+            );
+            buffer.push(
+                ShippedSeries { tenant, labels, series, chunks: &[b"x"], has_blocks: false },
+                range,
+            );
+        }
+        let writer = buffer.encode(&leader.copies, &plan, range).unwrap().remove(0);
+        order = buffer.take_order();
+        let object = writer.finish().await.unwrap();
+        let file = Inbox::new(leader.copies.store.clone()).open(&object).await.unwrap();
+        let mut found = Vec::new();
+        for tenant in file.tenants() {
+            let mut rows = file.series(tenant).unwrap();
+            while let Some(row) = rows.next().await.unwrap() {
+                found.push(format!("{tenant}{}", row.labels.metric_name()));
+            }
+        }
+        assert_eq!(found, ["ax", "ay", "bx", "bz"]);
+    }
+}
+
 fn key(text: &str) -> Result<SecretsKey, SecretsError> {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), text).unwrap();

@@ -95,6 +95,18 @@ impl ShipmentWriter {
             self.tenants.push((series.tenant.clone(), row_group));
         }
         self.last = Some((series.tenant.clone(), series.labels.clone()));
+        self.append(series)
+    }
+
+    /// As [`ShipmentWriter::push`], for a caller that has just sorted the series: their labels are not compared again.
+    pub(crate) fn push_sorted(&mut self, series: ShippedSeries<'_>) -> Result<(), ArchiveError> {
+        match &self.last {
+            Some((tenant, _)) if tenant == series.tenant => self.append(series),
+            _ => self.push(series),
+        }
+    }
+
+    fn append(&mut self, series: ShippedSeries<'_>) -> Result<(), ArchiveError> {
         self.has_blocks |= series.has_blocks;
         self.rows.append(series);
         if self.rows.bytes() >= ROW_GROUP_BYTES {
