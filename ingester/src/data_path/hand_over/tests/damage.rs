@@ -61,8 +61,9 @@ impl Node {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_archive_gets_all_days_but_what_is_damaged_and_that_is_told() {
     let (folder, mut archive) = (tempfile::tempdir().unwrap(), TestArchive::new("memory:"));
+    // Like any further writes, blocks would make RocksDB compact the damaged file, after which it fails checkpoints.
     let config = Config { disable_block_compaction: true, ..Config::default() };
-    let node = Node::start_with(folder.path(), &archive, config).await;
+    let node = Node::start_with(folder.path(), &archive, config.clone()).await;
     let mut written = SamplesBySeries::new();
     // So much that the file has many blocks.
     let times: Vec<TimestampMs> =
@@ -73,7 +74,7 @@ async fn the_archive_gets_all_days_but_what_is_damaged_and_that_is_told() {
     node.stop().await;
     damage_a_file(folder.path());
 
-    let mut node = Node::start(folder.path(), &archive).await;
+    let mut node = Node::start_with(folder.path(), &archive, config).await;
     let settling = async {
         loop {
             let next = node.hand_over.turn(&node.ingester).await;
