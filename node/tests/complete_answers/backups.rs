@@ -154,3 +154,14 @@ fn a_backup_needs_a_login_that_may_read_all_tenants() {
         assert!(said.contains(expected), "{token}: {said}");
     }
 }
+
+#[test]
+fn a_read_only_querier_warns_about_a_day_that_has_only_imported_samples() {
+    let node = ArchivingNode::start_with("{}", |node| node.with_variable(ADMIN_API, "true"));
+    let (file, time_ms) = (node.archive.with_file_name("history"), hours_of(0)[1]);
+    fs::write(&file, format!("up 7 {time_ms}\n")).expect("there is room");
+    varve(&["import", "text", &file.display().to_string(), "-y", "--url", &node.node.url()]);
+    let querier = read_only(&node.archive.display().to_string());
+    let response = querier.get(&format!("/api/v1/query?query=up&time={}", time_ms / 1_000));
+    assert!(response.contains("\"7\"") && response.contains("samples are missing"), "{response}");
+}

@@ -106,6 +106,7 @@ fn three_nodes_that_are_destroyed_under_load_are_restored_from_the_bucket() {
             ("VARVE_ARCHIVE_URL", values[0]),
             ("VARVE_ARCHIVE_CREDENTIALS_FILE", values[1]),
             ("VARVE_ARCHIVE_SECRETS_KEY_FILE", values[2]),
+            ("VARVE_WEB_ENABLE_ADMIN_API", "true"),
             ("VARVE_ARCHIVE_COPY_INTERVAL", "2s"),
             ("VARVE_INGESTER_PARTITIONS", partitions),
         ]
@@ -122,6 +123,11 @@ fn three_nodes_that_are_destroyed_under_load_are_restored_from_the_bucket() {
         let has_state = report["alerts"] == 1 && report["silences"] == 1;
         has_state && report["copied_until_ms"].as_i64() > Some(since_ms)
     });
+    let backup = outside.join("backup").display().to_string();
+    varve(&["backup", &backup, "--url", &nodes[2].url()]);
+    let backed_up = restore(&data, &["--from", &backup, &key]).expect("it is a backup");
+    let has_samples = backed_up["copied_until_ms"].as_i64() > Some(since_ms);
+    assert!(has_samples && backed_up["silences"] == 1, "{backed_up}");
     let rejected = restore(&data, &[&flags[..], &["--apply"]].concat()).expect_err("it runs");
     assert!(rejected.contains("is still running at"), "{rejected}");
     nodes.iter_mut().for_each(Varve::kill);

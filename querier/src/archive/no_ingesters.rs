@@ -57,15 +57,19 @@ impl IngesterClient for NoIngesters {
     }
 
     async fn run(&self, fragment: Fragment) -> Result<FragmentStream, Failure> {
-        let (since_ms, extent) = match self.archive.snapshot().await?.archived() {
-            Day::NONE => (TimestampMs::MIN, "has no compacted day yet".to_owned()),
-            day => (day.end_ms() + 1, format!("ends with {day} (UTC)")),
+        let snapshot = self.archive.snapshot().await?;
+        let [since_ms, missing_ms] = [snapshot.archived(), snapshot.shipped()]
+            .map(|day| if day == Day::NONE { TimestampMs::MIN } else { day.end_ms() + 1 });
+        let extent = match snapshot.shipped() {
+            Day::NONE => "has no compacted day yet".to_owned(),
+            day => format!("ends with {day} (UTC)"),
         };
         let text = format!(
-            "this querier reads only the archive, which {extent}; newer samples are missing"
+            "this querier reads only the archive, which {extent}; newer samples are missing unless they were imported or restored"
         );
         let warning = Annotation { level: Level::Warning, text, span: None };
-        let annotations = Vec::from_iter((fragment.needs().end_ms >= since_ms).then_some(warning));
+        let annotations =
+            Vec::from_iter((fragment.needs().end_ms >= missing_ms).then_some(warning));
         let (source, complete) = (PARTITION.into(), TimeRange::new(since_ms, TimestampMs::MAX));
         let messages = [
             FragmentMessage::Roster {

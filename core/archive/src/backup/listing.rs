@@ -59,6 +59,10 @@ impl Listing {
         if later.iter().map(|it| &it.path).ne(records.iter().map(|it| &it.path)) {
             return Ok(None);
         }
+        let newest = format!("{merge:020}.done");
+        if merge > 0 && !records.iter().any(|it| it.path.filename() == Some(&newest)) {
+            return Err(unlisted(archive, &format!("merges/{newest}")));
+        }
         objects.extend(records.into_iter().chain(tables));
         check_count(archive, objects.len())?;
         Ok(Some(Self { merge, objects }))
@@ -71,6 +75,9 @@ async fn table_objects(archive: &ArchiveStore, table: DeltaTable) -> Result<Vec<
     let mut objects = list(archive, &table.path().clone().join("_delta_log")).await?;
     let version = |entry: &Entry| entry.path.filename()?.split_once('.')?.0.parse::<u64>().ok();
     objects.retain(|entry| version(entry).is_some_and(|version| version <= snapshot.version()));
+    if !objects.iter().any(|entry| version(entry) == Some(snapshot.version())) {
+        return Err(unlisted(archive, &format!("the newest commit of {}", table.path())));
+    }
     objects.extend(snapshot.files().map(|file| Entry {
         path: table.locate(&file.path),
         bytes: file.bytes,
@@ -96,6 +103,13 @@ pub(super) async fn list(store: &ArchiveStore, directory: &Path) -> Result<Vec<E
 
 pub(super) fn is_json(entry: &Entry) -> bool {
     entry.path.extension() == Some("json")
+}
+
+/// A backup of an incomplete listing would replace a valid one.
+fn unlisted(archive: &ArchiveStore, object: &str) -> Failure {
+    rejected(format!(
+        "{archive} has {object}, but does not list it, so the backup would be incomplete; check the object storage"
+    ))
 }
 
 fn check_count(store: &ArchiveStore, objects: usize) -> Result<(), Failure> {

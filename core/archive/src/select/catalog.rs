@@ -50,6 +50,8 @@ pub(super) struct Archived {
     pub(super) day: Day,
     /// The newest day with imported or restored samples.
     pub(super) reach: Day,
+    /// The newest day that was merged from the shipments of all partitions.
+    pub(super) shipped: Day,
     pub(super) is_restoring: bool,
     pub(super) set_aside: Arc<BTreeSet<(TenantId, Day)>>,
     /// As [`FinishedMerge::tables`].
@@ -151,6 +153,7 @@ impl Catalog {
             merge: merge.number,
             day: merge.newest_day(),
             reach: Day::of_newest(merge.reach_ms),
+            shipped: merge.archived,
             is_restoring: merge.is_restoring,
             set_aside: Arc::new(merge.set_aside),
             tables: Arc::new(merge.tables),
@@ -274,6 +277,7 @@ impl Default for Archived {
             merge: 0,
             day: Day::NONE,
             reach: Day::NONE,
+            shipped: Day::NONE,
             is_restoring: false,
             set_aside,
             tables,

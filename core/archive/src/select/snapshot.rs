@@ -121,6 +121,12 @@ impl ArchiveSnapshot {
         self.archived.day
     }
 
+    /// The newest day that has the samples of all partitions. Later days have only what was imported or restored.
+    #[must_use]
+    pub const fn shipped(&self) -> Day {
+        self.archived.shipped
+    }
+
     /// Whether a restore has samples left to merge.
     #[must_use]
     pub const fn is_restoring(&self) -> bool {

@@ -153,7 +153,11 @@ impl ArchiveStore {
             let objects = objects.into_iter().filter(|object| object.location > after);
             (objects.take(LISTED_MAX + 1).collect(), common_prefixes)
         } else {
-            let objects = self.objects().list_with_offset(Some(&prefix), &after);
+            // SeaweedFS lists nothing after an empty `start-after`.
+            let objects = match after.is_root() {
+                true => self.objects().list(Some(&prefix)),
+                false => self.objects().list_with_offset(Some(&prefix), &after),
+            };
             let objects = objects.take(LISTED_MAX + 1).try_collect::<Vec<ObjectMeta>>();
             (objects.await.map_err(failed)?, Vec::new())
         };
