@@ -194,7 +194,7 @@ fn a_refused_sample_is_told_with_its_reason_and_the_remedy() {
         (
             [Thing::Float(0, old), Thing::Float(3, BASE_MS)],
             "too old sample (--storage.retention.time=15d keeps no samples from before 1698624000000; raise it to \
-             store older ones) for series {__name__=\"m0\"}, timestamp 1698623999999",
+             store older ones, or use `varve import`) for series {__name__=\"m0\"}, timestamp 1698623999999",
         ),
         (
             [Thing::Float(0, BASE_MS), Thing::Histogram(4, BASE_MS + FUTURE_MS_MAX + 1)],
