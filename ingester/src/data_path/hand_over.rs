@@ -54,6 +54,7 @@ use crate::data_path::partitions::LocalPartition;
 use crate::data_path::retention::Held;
 use crate::planted::{self, Bug};
 use crate::role::Ingester;
+use announcement::AnnouncedMerge;
 use archive_state::ArchiveState;
 use obstacle::{HandOverError, Obstacle};
 use shipping::ship;
@@ -127,12 +128,13 @@ pub(crate) struct HandOverTask {
 pub(crate) fn start(ingester: &Arc<Ingester>, store: ArchiveStore) -> HandOverTask {
     info!(archive = %store, "archiving samples");
     let hand_over = HandOver::new(ingester, store);
+    let announced = ingester.meta().announced_merge.clone();
     let tasks = &ingester.host().context().tasks;
     let stopping = tasks.stopping();
     let (is_wanted, dropped) = oneshot::channel::<()>();
     tasks.spawn("hand-over", async move {
         tokio::select! {
-            () = hand_over.run() => {}
+            () = hand_over.run(announced) => {}
             () = stopping => {}
             _ = dropped => {}
         }
@@ -159,14 +161,17 @@ impl HandOver {
         }
     }
 
-    async fn run(mut self) {
+    async fn run(mut self, announced: AnnouncedMerge) {
         let (mut due, mut retry) = (Instant::now(), RETRY_INTERVAL);
         loop {
-            jitter::sleep(LOOK_INTERVAL).await;
+            tokio::select! {
+                biased;
+                () = announced.notified() => {}
+                () = jitter::sleep(LOOK_INTERVAL) => {}
+            }
             let Some(ingester) = self.ingester.upgrade() else { return };
             let has_news = !self.obstacle.is_there()
-                && (ingester.meta().announced_merge.take()
-                    || self.newest_closed(&ingester) > self.close_before_ms);
+                && (announced.take() || self.newest_closed(&ingester) > self.close_before_ms);
             if Instant::now() < due && !has_news {
                 continue;
             }

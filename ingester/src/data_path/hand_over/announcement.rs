@@ -12,6 +12,7 @@ use futures::future::join_all;
 use model::Failure;
 use proto::meta::AnnounceMergeRequest;
 use proto::meta::meta_client::MetaClient;
+use tokio::sync::Notify;
 
 use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::table::Duty;
@@ -25,7 +26,10 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether a partition that this node leads lacks an announced merge. Clones are the same.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct AnnouncedMerge(Arc<AtomicBool>);
+pub(crate) struct AnnouncedMerge {
+    is_missing: Arc<AtomicBool>,
+    wake_up: Arc<Notify>,
+}
 
 impl AnnouncedMerge {
     /// Announces `merge` to the leaders among `here`, and returns the partitions that already have its receipt.
@@ -35,7 +39,8 @@ impl AnnouncedMerge {
             if local.group.machine().closed().days.merge() >= merge {
                 received.push(local.id.0);
             } else {
-                self.0.store(true, Ordering::Relaxed);
+                self.is_missing.store(true, Ordering::Relaxed);
+                self.wake_up.notify_one();
             }
         }
         received
@@ -43,7 +48,12 @@ impl AnnouncedMerge {
 
     /// Whether a merge was found missing since the last call.
     pub(crate) fn take(&self) -> bool {
-        self.0.swap(false, Ordering::Relaxed)
+        self.is_missing.swap(false, Ordering::Relaxed)
+    }
+
+    /// Completes when a merge is found missing, or has been since the last call.
+    pub(crate) async fn notified(&self) {
+        self.wake_up.notified().await;
     }
 }
 

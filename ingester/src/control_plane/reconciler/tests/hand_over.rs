@@ -214,6 +214,7 @@ async fn an_empty_cluster_confirms_an_import_once_all_nodes_are_upgraded_and_hav
         while first.announce_merge(1).await != Ok(true) {
             let all = cluster.nodes.iter().zip(&mut cluster.hand_overs);
             for (node, hand_over) in all.filter(|it| it.0.ingester.meta().announced_merge.take()) {
+                node.ingester.meta().announced_merge.notified().await;
                 hand_over.turn(&node.ingester).await;
             }
         }
