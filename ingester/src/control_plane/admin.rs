@@ -230,7 +230,7 @@ pub(crate) async fn propose(
 }
 
 /// Refuses what some node may not know.
-fn demand(now: &Overview, level: u32) -> Result<(), Failure> {
+pub(crate) fn demand(now: &Overview, level: u32) -> Result<(), Failure> {
     let why = |NodeOverview { node, level, answers, .. }: &NodeOverview| {
         if *answers {
             format!("node {node} has level {level}")

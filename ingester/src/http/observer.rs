@@ -21,7 +21,7 @@ use proto::meta::meta_client::MetaClient;
 use proto::meta::{AnnounceMergeRequest, OverviewRequest};
 
 use crate::control_plane::health::reported;
-use crate::control_plane::level;
+use crate::control_plane::{admin, level};
 use crate::control_plane::overview::{Overview, Task};
 use crate::data_path::remote_archive;
 
@@ -78,6 +78,16 @@ impl Observer {
     /// When no node tells.
     pub async fn tasks(&self) -> Result<Vec<Task>, Failure> {
         Ok(self.gather().await?.tasks())
+    }
+
+    /// As [`crate::Ingester::check_import_level`]. Nodes that are down do not count, since the level may be raised already.
+    ///
+    /// # Errors
+    /// When a node lacks the level, or none responds.
+    pub async fn check_import_level(&self) -> Result<(), Failure> {
+        let mut overview = self.gather().await?;
+        overview.nodes.retain(|node| node.answers);
+        admin::demand(&overview, level::REACH)
     }
 
     /// As [`crate::Ingester::announce_merge`], through the first node that responds.

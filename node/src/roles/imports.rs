@@ -89,6 +89,7 @@ impl ImportApi {
         // A node is ready before it has joined the archive.
         let began = Instant::now();
         while !self.service.has_store() && pause(began).await {}
+        Box::pin(self.ingesters.check_import_level()).await?;
         Box::pin(self.service.target(&tenant, newest, &self.config)).await
     }
 

@@ -185,6 +185,17 @@ impl Ingesters {
         }
     }
 
+    /// See [`Ingester::check_import_level`].
+    ///
+    /// # Errors
+    /// When a node is too old for imports.
+    pub(crate) async fn check_import_level(&self) -> Result<(), Failure> {
+        match self {
+            Self::Here(ingester) => ingester.check_import_level().await,
+            Self::Elsewhere { observer, .. } => observer.check_import_level().await,
+        }
+    }
+
     /// See [`Ingester::announce_merge`].
     ///
     /// # Errors

@@ -58,6 +58,17 @@ impl AnnouncedMerge {
 }
 
 impl Ingester {
+    /// Checks that the feature level of imports can be raised, without raising it.
+    ///
+    /// # Errors
+    /// When a node may lack the level.
+    pub async fn check_import_level(&self) -> Result<(), Failure> {
+        if self.meta().group.machine().with_table(|table| table.level) >= level::REACH {
+            return Ok(());
+        }
+        admin::demand(&self.overview().await, level::REACH)
+    }
+
     /// Raises the feature level that imports need, and announces `merge` to all leaders, unless it is 0. Returns whether
     /// every partition has its receipt, and does not wait for that.
     ///

@@ -206,7 +206,10 @@ async fn an_empty_cluster_confirms_an_import_once_all_nodes_are_upgraded_and_hav
     cluster.nodes[2].ingester.set_level(level::BLOCKS);
     let failure = first.announce_merge(0).await.unwrap_err().to_string();
     assert!(failure.contains("upgrade and start them first"), "{failure}");
+    assert_eq!(first.check_import_level().await.unwrap_err().to_string(), failure);
     cluster.nodes[2].ingester.set_level(level::NEWEST);
+    assert_eq!(first.check_import_level().await, Ok(()));
+    assert!(first.meta().group.machine().table().level < level::REACH);
     let merge = FinishedMerge { reach_ms: NOW_MS, ..FinishedMerge::after(None) };
     Merges::new(cluster.archive.store.clone()).finish(merge).await.unwrap();
     assert_ne!(first.announce_merge(1).await, Ok(true));
