@@ -88,6 +88,7 @@ impl ImportService {
             .map(|tier| (tier.name().to_owned(), retention.first_day(tier, newest).to_string()));
         let mut target = ImportTarget {
             now_ms,
+            has_tenants: false,
             archived: merge.archived,
             bytes_max: config.bytes_max.filter(|_| archive.store.is_folder()),
             first_days: first_days.into(),

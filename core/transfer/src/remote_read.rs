@@ -19,6 +19,8 @@ use crate::source::{
 /// Varve's route for series with their stored labels, without the node's external labels.
 pub const VARVE_READ_PATH: &str = "/api/v1/read?external_labels=false";
 
+const USUAL_PATH: &str = "/api/v1/read";
+
 /// Of one series, or of a response that is not streamed.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
@@ -54,6 +56,9 @@ impl ImportSource for RemoteReadSource {
                 "the time range is longer than 100 years; set --start and --end".into(),
             ));
         }
+        let (url, tenant) =
+            (self.endpoint.shown(self.path), self.endpoint.headers.get("x-scope-orgid"));
+        let without_query = url.split('?').next().unwrap_or_default();
         // One attempt, so that a wrong URL fails at once.
         let (probe, end_ms) = ([Matcher::equal(METRIC_NAME, "up")], self.range.end_ms);
         match read_once(
@@ -64,10 +69,13 @@ impl ImportSource for RemoteReadSource {
             &mut |_| Ok(()),
         ) {
             Ok(()) | Err(FetchError::TooLarge(_)) => {}
+            // An error has the URL, and may have this hint already.
+            Err(error) if !error.to_string().contains(USUAL_PATH) => {
+                let text = format!("{error}; a remote read URL usually ends in {USUAL_PATH}");
+                return Err(SourceError::Failed(text));
+            }
             Err(error) => return Err(error.into()),
         }
-        let (url, tenant) =
-            (self.endpoint.shown(self.path), self.endpoint.headers.get("x-scope-orgid"));
         let units = (first.0..=last.0).map(Day).map(|day| {
             let range =
                 intersection(self.range, TimeRange::new(day.previous().end_ms() + 1, day.end_ms()));
@@ -79,7 +87,7 @@ impl ImportSource for RemoteReadSource {
                 labels: Labels::empty(),
             }
         });
-        let summary = format!("remote read from {}", url.split('?').next().unwrap_or_default());
+        let summary = format!("remote read from {without_query}");
         Ok(SourceListing { summary, units: units.collect(), ..SourceListing::default() })
     }
 

@@ -90,7 +90,8 @@ impl ImportApi {
         let began = Instant::now();
         while !self.service.has_store() && pause(began).await {}
         Box::pin(self.ingesters.check_import_level()).await?;
-        Box::pin(self.service.target(&tenant, newest, &self.config)).await
+        let target = Box::pin(self.service.target(&tenant, newest, &self.config)).await?;
+        Ok(ImportTarget { has_tenants: self.access.tenancy_enabled, ..target })
     }
 
     async fn store(

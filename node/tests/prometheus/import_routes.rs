@@ -59,6 +59,7 @@ fn a_querier_accepts_a_tenants_import_for_a_separate_compactor() {
         ("a", query.to_owned(), r#","12"]"#),
         ("b", query.to_owned(), r#""result":[]"#),
         ("b", format!("GET {imports}"), r#""stored":{},"imported":{}"#),
+        ("b", format!("GET {imports}"), r#""hasTenants":true"#),
         ("a|b", format!("GET {imports}"), r#""errorType":"bad_data""#),
         ("a", format!("GET {imports}/2026-01-01/{id}"), r#""state":"unknown""#),
         ("a", format!("GET {imports}/yesterday/{id}"), "expected a day"),

@@ -130,7 +130,10 @@ fn histograms_and_stale_markers_go_to_prometheus_as_blocks_and_return_by_remote_
     let (address, start) = (&prometheus.address, (end_ms - DAY_MS / 12) / 1000);
     let import =
         format!("varve import remote-read -y --verify --start {start} http://{address}/api/v1");
-    assert!(shell(&second, 1, &import).contains("check the URL"));
+    for wrong in [import.as_str(), import.trim_end_matches("/api/v1")] {
+        let error = shell(&second, 1, wrong);
+        assert!(error.contains("usually ends in /api/v1/read"), "{error}");
+    }
     shell(&second, 0, &format!("{import}/read"));
     for selection in HISTOGRAMS.into_iter().chain([NUMBERS]) {
         compare(&first.client(), &prometheus.client(), selection, end_ms);

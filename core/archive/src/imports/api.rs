@@ -15,6 +15,8 @@ use crate::tables::days::{read_matchers, write_matchers};
 pub struct ImportTarget {
     /// The server's time.
     pub now_ms: TimestampMs,
+    /// Whether tenancy is enabled. The HTTP route sets it.
+    pub has_tenants: bool,
     /// The newest day that partitions have handed over. They may still have this one and later ones.
     #[serde(with = "as_text")]
     pub archived: Day,

@@ -244,7 +244,7 @@ impl Response {
     fn error(&self, url: &str) -> String {
         let remedy = match self.status {
             StatusCode::UNAUTHORIZED => {
-                "; check the credentials in --http.config.file, and --tenant"
+                "; check the credentials in --http.config.file"
             }
             StatusCode::NOT_FOUND => {
                 "; --url must name an upgraded node that is not only a gateway"

@@ -65,7 +65,7 @@ impl Importer<'_> {
         if !metrics.is_empty() {
             live.extend(self.api.series(&metrics, recent)?);
         }
-        Ok(Some(compare(&sample, &live)))
+        Ok(Some(compare(&sample, &live, plan.target.has_tenants)))
     }
 
     fn newest_series(&self, plan: &ImportPlan) -> Result<Vec<Labels>, ImportFailure> {
@@ -99,18 +99,19 @@ fn selector(labels: &Labels, is_used: impl Fn(&str) -> bool) -> String {
 }
 
 /// Compares at least one series with those that are live.
-pub(super) fn compare(sample: &[Labels], live: &BTreeSet<Labels>) -> SeriesContinuity {
+pub(super) fn compare(sample: &[Labels], live: &BTreeSet<Labels>, has_tenants: bool) -> SeriesContinuity {
     let missing: Vec<&Labels> = sample.iter().filter(|labels| !live.contains(labels)).collect();
     let percent = 100 * (sample.len() - missing.len()) / sample.len();
     // Few series have such labels, so the share would not show it.
     let respelled = missing.iter().find_map(|it| Some((*it, live.get(&normalized(it))?)));
     let closest = || missing.iter().find_map(|it| Some((*it, closest(it, live)?)));
     let problem = "the history would not continue the live series";
+    let flags = if has_tenants { "--url and --tenant" } else { "--url" };
     let warning = (percent < 50 || respelled.is_some()).then(|| match respelled.or_else(closest) {
         Some((old, new)) => {
             format!("{problem}: it has {old} where Varve has {new}; {}", remedy(old, new))
         }
-        None => format!("{problem}: Varve has nothing like {}; check --tenant", missing[0]),
+        None => format!("{problem}: Varve has nothing like {}; check {flags}", missing[0]),
     });
     SeriesContinuity { percent, warning }
 }

@@ -142,6 +142,9 @@ impl Importer<'_> {
         let days: Vec<PlannedDay> = days.collect();
         warnings.extend(tier_warnings(&days, &target));
         warnings.extend(self.time_warnings(&units));
+        if !target.has_tenants && self.api.varve.headers.contains_key("x-scope-orgid") {
+            warnings.push("--tenant has no effect, because tenancy is disabled on the node".into());
+        }
         warnings.extend(self.report.lock().errors.iter().cloned());
         warnings.extend(target.bytes_max.map(|bytes| {
             let size = format_size(bytes);

@@ -266,7 +266,7 @@ fn labels_are_matched_added_and_normalized() {
 fn the_warning_about_live_series_names_the_flag() {
     let remedy = |sample: &str, live: &str| {
         let sample: Vec<Labels> = sample.split(',').map(labels).collect();
-        let found = continuity::compare(&sample, &live.split(',').map(labels).collect());
+        let found = continuity::compare(&sample, &live.split(',').map(labels).collect(), false);
         found.warning.map(|it| it[it.find("--").unwrap()..].to_owned()).unwrap_or_default()
     };
     assert_eq!(remedy("a,b,c", "a,b"), "");
@@ -274,5 +274,7 @@ fn the_warning_about_live_series_names_the_flag() {
     assert_eq!(remedy("a replica=0", "a"), "--replica-label replica");
     assert_eq!(remedy("a,b,c_bucket le=1", "a,b,c_bucket le=1.0"), "--normalize-le");
     assert_eq!(remedy("a job=1", "a job=2"), "--relabel.file");
-    assert_eq!(remedy("a", "b"), "--tenant");
+    assert_eq!(remedy("a", "b"), "--url");
+    let with_tenants = continuity::compare(&[labels("a")], &[labels("b")].into(), true);
+    assert!(with_tenants.warning.unwrap().ends_with("check --url and --tenant"));
 }
