@@ -135,14 +135,13 @@ impl<'a> Importer<'a> {
     fn attempt(&self, plan: &ImportPlan) -> Result<ImportReport, ImportFailure> {
         let with = |action| plan.days.iter().filter(move |day| day.action == action);
         let days: Vec<&PlannedDay> = with(DayAction::Import).collect();
-        self.begin(ImportStage::Uploading, days.len());
+        self.begin(ImportStage::Uploading, days.iter().filter(|day| day.is_shown).count());
         self.pass(plan, &days, |day, spilled, stop| self.upload_day(plan, day, spilled, stop))?;
-        let earlier = with(DayAction::Done).map(|day| (day.day, day.id));
-        let (mut report, queryable) = self.await_days(earlier.collect())?;
+        let (mut report, queryable) = self.await_days(plan)?;
         if self.options.verifies {
             let days = plan.days.iter().filter(|day| queryable.contains(&day.day));
             let days: Vec<&PlannedDay> = days.collect();
-            self.begin(ImportStage::Verifying, days.len());
+            self.begin(ImportStage::Verifying, days.iter().filter(|day| day.is_shown).count());
             self.report.lock().verified_samples = Some(0);
             self.pass(plan, &days, |day, spilled, _| self.verify_day(day, spilled))?;
             let verified = self.report.lock();
@@ -153,17 +152,22 @@ impl<'a> Importer<'a> {
         Ok(report)
     }
 
-    /// Waits for the days of this run and of `earlier` ones. Returns the report, and the days that are queryable.
+    /// Waits for the days of this run and of earlier ones. Returns the report, and the days that are queryable.
     fn await_days(
         &self,
-        earlier: BTreeSet<(Day, PieceId)>,
+        plan: &ImportPlan,
     ) -> Result<(ImportReport, BTreeSet<Day>), ImportFailure> {
         let (mut report, uploaded) = (self.report.lock().clone(), self.uploaded.lock().clone());
+        let earlier = plan.days.iter().filter(|day| day.action == DayAction::Done);
+        let earlier: BTreeSet<(Day, PieceId)> = earlier.map(|day| (day.day, day.id)).collect();
+        let hidden: BTreeSet<Day> =
+            plan.days.iter().filter(|day| !day.is_shown).map(|day| day.day).collect();
+        let count = |day: Day| usize::from(!hidden.contains(&day));
         let (all, mut merged) = (&earlier | &uploaded, Vec::new());
-        self.begin(ImportStage::Merging, all.len());
+        self.begin(ImportStage::Merging, all.iter().map(|(day, _)| count(*day)).sum());
         for &(day, id) in all.iter().rev() {
             let status = self.api.await_state(day, id, PieceState::Merged)?;
-            self.progress.lock().days_done += 1;
+            self.progress.lock().days_done += count(day);
             if status.state == PieceState::Failed {
                 let error = status.error.unwrap_or_default();
                 report.errors.insert(format!("{day} was not imported: {error}"));
@@ -176,15 +180,15 @@ impl<'a> Importer<'a> {
                 report.expired_samples += status.counts.expired;
             }
         }
-        self.begin(ImportStage::Publishing, merged.len());
+        self.begin(ImportStage::Publishing, merged.iter().map(|(day, _)| count(*day)).sum());
         for &(day, id) in &merged {
             self.api.await_state(day, id, PieceState::Queryable)?;
-            self.progress.lock().days_done += 1;
+            self.progress.lock().days_done += count(day);
         }
         let days: BTreeSet<Day> = merged.iter().map(|(day, _)| *day).collect();
         let own = merged.iter().filter(|it| uploaded.contains(it)).map(|(day, _)| *day);
-        report.imported_days = own.collect::<BTreeSet<Day>>().len();
-        report.earlier_days = days.len() - report.imported_days;
+        report.imported_days = own.collect::<BTreeSet<Day>>().difference(&hidden).count();
+        report.earlier_days = days.difference(&hidden).count() - report.imported_days;
         Ok((report, days))
     }
 
@@ -219,7 +223,7 @@ impl<'a> Importer<'a> {
                 Ok(day) => finish(&day, runs, stop)?,
                 Err(error) => self.report.lock().errors.extend([error]),
             }
-            self.progress.lock().days_done += 1;
+            self.progress.lock().days_done += usize::from(day.is_shown);
             Ok(())
         };
         schedule::run(&self.api.varve.runtime, &needs, read, finish)

@@ -5,6 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use model::Day;
+
 use super::program::{TIMEOUT, await_ok};
 use super::varve::{Varve, await_for, free_address, program, this_second_ms};
 use super::{HISTOGRAMS, NUMBERS, Reader, compare, series, write};
@@ -95,6 +97,28 @@ fn an_imported_file_is_exported_with_the_samples_that_promtool_reads_in_it() {
     let changed = shell(&node, 1, "sed '3s/b 1/b 2/' in.txt | varve import text - -y --verify");
     assert!(changed.contains("Varve has 1 and the source 2"), "{changed}");
     assert!(shell(&node, 1, "varve import text in.om -y").contains("in.om, line 1, column"));
+}
+
+#[test]
+fn a_first_sample_at_midnight_is_imported_and_adds_no_day_to_the_plan() {
+    let directory = tempfile::tempdir().expect("there is room");
+    let node = start_node(directory.path());
+    let day = Day(Day::of(this_second_ms()).0 - 3);
+    let midnight = day.previous().end_ms() / 1000;
+    let text = format!("a 1 {midnight}\na 2 {}\n# EOF\n", midnight + 60);
+    fs::write(node.folder.join("in.om"), text).expect("it is writable");
+    shell(&node, 0, "promtool tsdb create-blocks-from openmetrics in.om blocks");
+    for source in ["openmetrics in.om --label job=a", "blocks blocks --label job=b"] {
+        let output = shell(&node, 0, &format!("varve import {source} -y --verify --tenant x"));
+        for expected in [
+            format!("STORED AS\n{day}  raw ").as_str(),
+            "imported 1 day: 2 samples added",
+            "verified 2 samples",
+            "--tenant has no effect",
+        ] {
+            assert!(output.contains(expected), "{output}");
+        }
+    }
 }
 
 #[test]

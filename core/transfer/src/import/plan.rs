@@ -72,6 +72,8 @@ pub(super) struct PlannedDay {
     pub(super) source: Tier,
     pub(super) stored: Tier,
     pub(super) action: DayAction,
+    /// Whether the plan, the progress and the report count it.
+    pub(super) is_shown: bool,
     /// The units with a time range that it needs, including those of its margins.
     pub(super) units: Vec<usize>,
 }
@@ -81,9 +83,10 @@ impl ImportPlan {
     #[must_use]
     pub fn rows(&self) -> Vec<PlannedDays> {
         let kind = |day: &PlannedDay| (day.source, day.stored, day.action);
-        let rows = self.days.chunk_by(|a, b| kind(a) == kind(b) && a.day.previous() == b.day);
+        let shown: Vec<&PlannedDay> = self.days.iter().filter(|day| day.is_shown).collect();
+        let rows = shown.chunk_by(|a, b| kind(a) == kind(b) && a.day.previous() == b.day);
         rows.map(|days| {
-            let (source, stored, action) = kind(&days[0]);
+            let (source, stored, action) = kind(days[0]);
             PlannedDays {
                 first: days[days.len() - 1].day,
                 last: days[0].day,
@@ -106,7 +109,7 @@ impl PlannedDay {
     ) -> Result<Self, String> {
         let (mut rest, day) = (self.clone(), self.day);
         // A block that starts at midnight has the last millisecond of the previous day.
-        let inside = TimeRange { end_ms: day.end_ms() - 1, ..range_of(day) };
+        let inside = before_midnight(day);
         for unit in self.units.iter().filter(|it| damaged.contains(it)).map(|it| &units[*it]) {
             if unit.range.is_some_and(|range| range.overlaps(inside)) {
                 return Err(format!("{day} was not imported: {} is damaged", unit.name));
@@ -137,9 +140,10 @@ impl Importer<'_> {
             let source = chosen().map(|unit| unit.tier).max().unwrap_or(Tier::Raw);
             let stored = target.tier(day).unwrap_or(Tier::OneDay).max(source);
             let action = self.action(&target, day, id);
-            PlannedDay { day, id, source, stored, action, units: numbers }
+            PlannedDay { day, id, source, stored, action, is_shown: true, units: numbers }
         });
-        let days: Vec<PlannedDay> = days.collect();
+        let mut days: Vec<PlannedDay> = days.collect();
+        self.hide_midnights(&mut days, &units, range);
         warnings.extend(tier_warnings(&days, &target));
         warnings.extend(self.time_warnings(&units));
         if !target.has_tenants && self.api.varve.headers.contains_key("x-scope-orgid") {
@@ -151,6 +155,23 @@ impl Importer<'_> {
             format!("--storage.retention.size limits the archive to {size}; beyond that, the oldest data is deleted")
         }));
         Ok(ImportPlan { summary, warnings, continuity: None, units, days, target })
+    }
+
+    /// In the archive, midnight ends a day. To users it starts the next one, so a day with nothing else is shown as part of
+    /// that one, unless it is imported or skipped alone.
+    fn hide_midnights(&self, days: &mut [PlannedDay], units: &[SourceUnit], range: TimeRange) {
+        let (preread, mut next) = (self.preread.lock(), None);
+        for planned in days {
+            let (day, action) = (planned.day, planned.action);
+            let earlier = intersection(range, before_midnight(day));
+            let has_more = planned.units.iter().any(|it| part_of(&units[*it], earlier).is_some())
+                || preread.values().any(|unit| unit.before_midnight.contains(&day));
+            let joins_next = next.is_some_and(|(next, next_action): (Day, DayAction)| {
+                next.previous() == day && [next_action, DayAction::Done].contains(&action)
+            });
+            planned.is_shown = has_more || !joins_next;
+            next = has_more.then_some((day, action));
+        }
     }
 
     fn action(&self, target: &ImportTarget, day: Day, id: PieceId) -> DayAction {
@@ -280,6 +301,10 @@ pub(super) fn intersection(a: TimeRange, b: TimeRange) -> TimeRange {
 
 pub(super) const fn range_of(day: Day) -> TimeRange {
     TimeRange::new(day.previous().end_ms() + 1, day.end_ms())
+}
+
+const fn before_midnight(day: Day) -> TimeRange {
+    TimeRange::new(range_of(day).start_ms, day.end_ms() - 1)
 }
 
 pub(super) const fn with_margin(range: TimeRange) -> TimeRange {

@@ -30,6 +30,8 @@ pub(super) struct SpilledUnit {
     pub(super) days: BTreeMap<Day, SpilledDay>,
     /// For a unit without a time range, a hash of each day's samples. Their order does not matter.
     pub(super) hashes: BTreeMap<Day, u64>,
+    /// Those of these days that have samples before their last instant.
+    pub(super) before_midnight: BTreeSet<Day>,
     pub(super) skipped: BTreeMap<&'static str, SkippedSamples>,
 }
 
@@ -257,6 +259,9 @@ impl DaySplitter<'_> {
         if self.unit.range.is_none() && !own.values.is_empty() {
             let sum = self.spilled.hashes.entry(day).or_default();
             *sum = sum.wrapping_add(hash(&series.labels, own));
+            if own.timestamps_ms[0] < day.end_ms() {
+                self.spilled.before_midnight.insert(day);
+            }
         }
         let count = samples.values.len();
         for start in (0..count).step_by(SAMPLES_MAX) {
