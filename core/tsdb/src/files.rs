@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 use std::fs::{self, File};
 use std::io;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
@@ -27,6 +27,17 @@ pub trait BlockFiles: Debug {
 
     /// The size of a read after a seek, and the size that sequential reads grow to.
     fn read_ahead_bytes(&self) -> RangeInclusive<usize>;
+
+    /// Starts [`Self::read`] in the background. `None` if that gains nothing, as where the kernel reads ahead.
+    fn prefetch(&self, _file: &str, _offset: u64, _length: usize) -> Option<Box<dyn PrefetchedRead>> {
+        None
+    }
+}
+
+/// A read in the background. Dropping it cancels the read.
+pub trait PrefetchedRead: Debug {
+    /// Blocks until the bytes have arrived.
+    fn wait(self: Box<Self>) -> io::Result<Bytes>;
 }
 
 /// A block in the local file system.
@@ -57,12 +68,14 @@ pub(crate) struct BufferedFile<'a> {
     pub(crate) size: u64,
     start: u64,
     buffer: Bytes,
+    /// The part after `buffer`, while the file is read sequentially.
+    next: Option<(Range<u64>, Box<dyn PrefetchedRead>)>,
 }
 
 impl<'a> BufferedFile<'a> {
     pub(crate) fn open(files: &'a dyn BlockFiles, name: &str) -> Result<Self, TsdbError> {
         let size = files.size(name).map_err(|cause| TsdbError::Io { file: name.into(), cause })?;
-        Ok(Self { files, name: name.into(), size, start: 0, buffer: Bytes::new() })
+        Ok(Self { files, name: name.into(), size, start: 0, buffer: Bytes::new(), next: None })
     }
 
     /// Checks the magic number, and returns the version.
@@ -120,20 +133,98 @@ impl<'a> BufferedFile<'a> {
         if length > self.left(offset) {
             return Err(FormatProblem::Truncated.at(&self.name, offset));
         }
-        let at = offset.checked_sub(self.start).and_then(|at| usize::try_from(at).ok());
-        if let Some(at) = at.filter(|at| at + length <= self.buffer.len()) {
+        if let Some(at) = self.position(offset, length) {
             return Ok(at);
         }
+        let filled = self.fill(offset, length);
+        filled.map_err(|cause| TsdbError::Io { file: self.name.clone(), cause })?;
+        self.position(offset, length).ok_or_else(|| FormatProblem::Truncated.at(&self.name, offset))
+    }
+
+    fn position(&self, offset: u64, length: usize) -> Option<usize> {
+        let at = usize::try_from(offset.checked_sub(self.start)?).ok()?;
+        (at + length <= self.buffer.len()).then_some(at)
+    }
+
+    /// Replaces the buffer with a part of the file that contains the range.
+    #[cold]
+    fn fill(&mut self, offset: u64, length: usize) -> io::Result<()> {
         let (least, most) = self.files.read_ahead_bytes().into_inner();
-        let is_sequential = at.is_some_and(|at| at <= self.buffer.len() + least);
-        let ahead = if is_sequential { (4 * self.buffer.len()).clamp(least, most) } else { least };
-        let wanted = ahead.clamp(length, self.left(offset));
-        (self.start, self.buffer) = (offset, Bytes::new());
-        let read = self.files.read(&self.name, offset, wanted);
-        self.buffer = read.map_err(|cause| TsdbError::Io { file: self.name.clone(), cause })?;
-        if self.buffer.len() < length {
-            return Err(FormatProblem::Truncated.at(&self.name, offset));
+        let grown = |bytes: usize| (4 * bytes).clamp(least, most);
+        let previous = std::mem::take(&mut self.buffer).len();
+        let is_sequential = previous > 0
+            && (self.start..=self.start + (previous + least) as u64).contains(&offset);
+        (self.start, self.buffer) = match self.next.take() {
+            Some((range, read)) if range.start <= offset && offset + length as u64 <= range.end => {
+                (range.start, read.wait()?)
+            }
+            _ => {
+                let ahead = if is_sequential { grown(previous) } else { least };
+                let wanted = ahead.clamp(length, self.left(offset));
+                (offset, self.files.read(&self.name, offset, wanted)?)
+            }
+        };
+        let end = self.start + self.buffer.len() as u64;
+        if is_sequential && end < self.size {
+            // The parts overlap, so that the record at their border is usually complete in the second one.
+            let start = end.saturating_sub(least as u64 / 8);
+            let wanted = grown(self.buffer.len()).min(self.left(start));
+            let read = self.files.prefetch(&self.name, start, wanted);
+            self.next = read.map(|read| (start..start + wanted as u64, read));
         }
-        Ok(0)
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    /// One file, which counts the reads that were not prefetched.
+    #[derive(Debug)]
+    struct Remote(Bytes, Cell<usize>);
+
+    impl PrefetchedRead for Bytes {
+        fn wait(self: Box<Self>) -> io::Result<Bytes> {
+            Ok(*self)
+        }
+    }
+
+    impl BlockFiles for Remote {
+        fn size(&self, _: &str) -> io::Result<u64> {
+            Ok(self.0.len() as u64)
+        }
+
+        fn read(&self, file: &str, offset: u64, length: usize) -> io::Result<Bytes> {
+            self.1.set(self.1.get() + 1);
+            self.prefetch(file, offset, length).unwrap().wait()
+        }
+
+        fn read_ahead_bytes(&self) -> RangeInclusive<usize> {
+            128..=1024
+        }
+
+        fn prefetch(&self, _: &str, offset: u64, length: usize) -> Option<Box<dyn PrefetchedRead>> {
+            let start = usize::try_from(offset).unwrap();
+            Some(Box::new(self.0.slice(start..start + length)))
+        }
+    }
+
+    #[test]
+    fn sequential_records_are_prefetched_and_all_others_are_still_read() {
+        let blocking_reads = |step: usize, length: usize| {
+            let remote = Remote((0..10_000_u16).flat_map(u16::to_le_bytes).collect(), Cell::new(0));
+            let mut file = BufferedFile::open(&remote, "a").unwrap();
+            for start in (0..=20_000 - length).step_by(step).chain([0]) {
+                assert_eq!(file.bytes(start as u64, length).unwrap(), &remote.0[start..][..length]);
+            }
+            remote.1.get()
+        };
+        // Two at the start, and one for the return to it.
+        assert_eq!(blocking_reads(13, 13), 3);
+        assert_eq!(blocking_reads(2_000, 2_000), 11);
+        assert_eq!(blocking_reads(2_000, 13), 11);
     }
 }

@@ -28,7 +28,7 @@ use model::Labels;
 
 pub use downsampled::DownsampledSeries;
 pub use error::{FormatProblem, TsdbError};
-pub use files::{BlockDirectory, BlockFiles};
+pub use files::{BlockDirectory, BlockFiles, PrefetchedRead};
 pub use index::{IndexReader, IndexedChunk, IndexedSeries};
 pub use meta::{BlockLineage, BlockMeta, BlockParent, BlockStats, ThanosMeta, ThanosResolution};
 pub use samples::ChunkSamples;

@@ -7,7 +7,8 @@ use std::{fmt, fs, io};
 use archive::store::ForeignBucket;
 use bytes::Bytes;
 use tokio::runtime::Handle;
-use tsdb::{BlockDirectory, BlockFiles, TsdbError};
+use tokio::task::JoinHandle;
+use tsdb::{BlockDirectory, BlockFiles, PrefetchedRead, TsdbError};
 
 #[derive(Debug)]
 pub(super) enum Storage {
@@ -20,6 +21,12 @@ struct BucketBlock<'a> {
     bucket: &'a ForeignBucket,
     runtime: &'a Handle,
     directory: &'a str,
+}
+
+#[derive(Debug)]
+struct BucketRead {
+    task: JoinHandle<io::Result<Bytes>>,
+    runtime: Handle,
 }
 
 impl Storage {
@@ -65,7 +72,25 @@ impl BlockFiles for BucketBlock<'_> {
 
     fn read_ahead_bytes(&self) -> RangeInclusive<usize> {
         // The latency of a request is about the time in which 1 MiB arrives.
-        1 << 20..=16 << 20
+        1 << 20..=8 << 20
+    }
+
+    fn prefetch(&self, file: &str, offset: u64, length: usize) -> Option<Box<dyn PrefetchedRead>> {
+        let (bucket, path) = (self.bucket.clone(), format!("{}/{file}", self.directory));
+        let read = async move { bucket.read(&path, offset..offset + length as u64).await };
+        Some(Box::new(BucketRead { task: self.runtime.spawn(read), runtime: self.runtime.clone() }))
+    }
+}
+
+impl PrefetchedRead for BucketRead {
+    fn wait(mut self: Box<Self>) -> io::Result<Bytes> {
+        self.runtime.block_on(&mut self.task)?
+    }
+}
+
+impl Drop for BucketRead {
+    fn drop(&mut self) {
+        self.task.abort();
     }
 }
 

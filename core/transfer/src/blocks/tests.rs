@@ -141,6 +141,9 @@ fn only_marked_unfinished_and_evidently_replaced_blocks_are_skipped() {
         ArchiveStore::open(blocks.0.path().to_str().unwrap(), &store::Config::default(), |_| None);
     let bucket =
         BlockSource::new(Storage::Bucket(ForeignBucket(store.unwrap()), runtime.handle().clone()));
+    let prefetch = |file| bucket.storage.block(&id(2).to_string()).prefetch(file, 1, 2).unwrap();
+    assert_eq!(prefetch("index").wait().unwrap()[..], [0xaa, 0xd7]);
+    assert_eq!(prefetch("other").wait().unwrap_err().kind(), std::io::ErrorKind::NotFound);
     for source in [blocks.source(), bucket] {
         let SourceListing { summary, units, damaged, .. } = source.list().unwrap();
         assert_eq!(
