@@ -6,7 +6,7 @@ use std::sync::Arc;
 use archive::retention::RetentionRecord;
 use archive::store::ArchiveStore;
 use model::calendar::rfc3339;
-use model::size::format_size;
+use model::size::{format_size, short};
 use model::{Clock, Failure, FailureKind, TimestampMs};
 
 use super::change;
@@ -90,10 +90,10 @@ impl fmt::Display for Config {
 /// When, and how much.
 impl fmt::Display for PendingRetention {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (due, size) = (rfc3339(self.due_ms), format_size(self.bytes));
+        let (due, size) = (rfc3339(self.due_ms), short(self.bytes));
         write!(
             f,
-            "a shorter retention takes effect at {due}, and deletes up to {size} of the archive"
+            "a shorter retention takes effect at {due}, and deletes up to {size}B of the archive"
         )
     }
 }

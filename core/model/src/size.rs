@@ -62,7 +62,7 @@ fn scaled(number: &str, unit_bytes: u128) -> Option<u128> {
     Some(count * unit_bytes / 10_u128.pow(u32::try_from(part.len()).ok()?))
 }
 
-/// Writes bytes as Prometheus does: `1GiB512MiB`.
+/// Writes bytes as Prometheus does: `1GiB512MiB`. That is for settings; [`short`] is for measured sizes.
 #[must_use]
 pub fn format_size(bytes: u64) -> String {
     let (mut text, mut rest) = (String::new(), bytes);
@@ -74,6 +74,24 @@ pub fn format_size(bytes: u64) -> String {
         }
     }
     if text.is_empty() { "0B".to_owned() } else { text }
+}
+
+/// Three digits and a prefix: `1.23 G`, `45.6 k`, `789 `. A unit may follow.
+#[must_use]
+pub fn short(number: u64) -> String {
+    let prefixes = ["", "k", "M", "G", "T", "P", "E"];
+    let (mut rest, mut at) = (number as f64, 0);
+    // What would be rounded up to 1000 has the next prefix.
+    while rest >= 999.5 && at + 1 < prefixes.len() {
+        (rest, at) = (rest / 1000.0, at + 1);
+    }
+    let digits = match rest {
+        _ if at == 0 => 0,
+        ..9.995 => 2,
+        ..99.95 => 1,
+        _ => 0,
+    };
+    format!("{rest:.digits$} {}", prefixes[at])
 }
 
 #[cfg(test)]

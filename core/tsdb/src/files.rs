@@ -29,7 +29,12 @@ pub trait BlockFiles: Debug {
     fn read_ahead_bytes(&self) -> RangeInclusive<usize>;
 
     /// Starts [`Self::read`] in the background. `None` if that gains nothing, as where the kernel reads ahead.
-    fn prefetch(&self, _file: &str, _offset: u64, _length: usize) -> Option<Box<dyn PrefetchedRead>> {
+    fn prefetch(
+        &self,
+        _file: &str,
+        _offset: u64,
+        _length: usize,
+    ) -> Option<Box<dyn PrefetchedRead>> {
         None
     }
 }
@@ -152,8 +157,8 @@ impl<'a> BufferedFile<'a> {
         let (least, most) = self.files.read_ahead_bytes().into_inner();
         let grown = |bytes: usize| (4 * bytes).clamp(least, most);
         let previous = std::mem::take(&mut self.buffer).len();
-        let is_sequential = previous > 0
-            && (self.start..=self.start + (previous + least) as u64).contains(&offset);
+        let is_sequential =
+            previous > 0 && (self.start..=self.start + (previous + least) as u64).contains(&offset);
         (self.start, self.buffer) = match self.next.take() {
             Some((range, read)) if range.start <= offset && offset + length as u64 <= range.end => {
                 (range.start, read.wait()?)

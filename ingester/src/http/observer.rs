@@ -21,8 +21,8 @@ use proto::meta::meta_client::MetaClient;
 use proto::meta::{AnnounceMergeRequest, OverviewRequest};
 
 use crate::control_plane::health::reported;
-use crate::control_plane::{admin, level};
 use crate::control_plane::overview::{Overview, Task};
+use crate::control_plane::{admin, level};
 use crate::data_path::remote_archive;
 
 /// How long one node may take. It waits for a second for those that are silent.

@@ -5,7 +5,7 @@ use archive::store::ArchiveStore;
 use chassis::Context;
 use compactor::RetentionSummary;
 use model::calendar::rfc3339;
-use model::size::format_size;
+use model::size::short;
 use serde_json::json;
 
 use super::ArchiveArgs;
@@ -59,8 +59,8 @@ async fn apply(
     summary.apply(store).await.map_err(|failure| anyhow!(failure.message))?;
     print(&match output {
         Output::Text => format!(
-            "compactors now delete up to {}; archive retention by age:{}",
-            format_size(pending.bytes),
+            "compactors now delete up to {}B; archive retention by age:{}",
+            short(pending.bytes),
             indented(&pending.config)
         ),
         Output::Json => {

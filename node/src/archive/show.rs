@@ -2,6 +2,7 @@
 
 use super::contents::{ArchiveOverview, ArchivedDay, ArchivedFile, ArchivedRollups};
 use crate::cli::output::table;
+pub(crate) use model::size::short;
 
 /// How far the archive is, then its days.
 pub(super) fn overview(overview: &ArchiveOverview) -> String {
@@ -91,23 +92,6 @@ pub(super) fn files(files: &[ArchivedFile]) -> String {
         ]
     };
     table(&["TENANT", "TABLE", "SIZE", "SAMPLES", "METRICS", "FILE"], files.iter().map(row))
-}
-
-/// Three digits and a prefix: `1.23 G`, `45.6 k`, `789 `. A unit may follow.
-pub(crate) fn short(number: u64) -> String {
-    let prefixes = ["", "k", "M", "G", "T", "P", "E"];
-    let (mut rest, mut at) = (number as f64, 0);
-    // What would be rounded up to 1000 has the next prefix.
-    while rest >= 999.5 && at + 1 < prefixes.len() {
-        (rest, at) = (rest / 1000.0, at + 1);
-    }
-    let digits = match rest {
-        _ if at == 0 => 0,
-        ..9.995 => 2,
-        ..99.95 => 1,
-        _ => 0,
-    };
-    format!("{rest:.digits$} {}", prefixes[at])
 }
 
 #[cfg(test)]

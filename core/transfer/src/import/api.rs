@@ -243,9 +243,7 @@ impl Response {
 
     fn error(&self, url: &str) -> String {
         let remedy = match self.status {
-            StatusCode::UNAUTHORIZED => {
-                "; check the credentials in --http.config.file"
-            }
+            StatusCode::UNAUTHORIZED => "; check the credentials in --http.config.file",
             StatusCode::NOT_FOUND => {
                 "; --url must name an upgraded node that is not only a gateway"
             }

@@ -99,7 +99,11 @@ fn selector(labels: &Labels, is_used: impl Fn(&str) -> bool) -> String {
 }
 
 /// Compares at least one series with those that are live.
-pub(super) fn compare(sample: &[Labels], live: &BTreeSet<Labels>, has_tenants: bool) -> SeriesContinuity {
+pub(super) fn compare(
+    sample: &[Labels],
+    live: &BTreeSet<Labels>,
+    has_tenants: bool,
+) -> SeriesContinuity {
     let missing: Vec<&Labels> = sample.iter().filter(|labels| !live.contains(labels)).collect();
     let percent = 100 * (sample.len() - missing.len()) / sample.len();
     // Few series have such labels, so the share would not show it.

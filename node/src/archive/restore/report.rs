@@ -6,7 +6,7 @@ use archive::store::ArchiveStore;
 use chassis::Context;
 use compactor::RetentionSummary;
 use model::calendar::rfc3339;
-use model::size::format_size;
+use model::size::short;
 use model::{Day, TimestampMs};
 use serde::Serialize;
 use uuid::Uuid;
@@ -82,7 +82,7 @@ impl RestoreReport {
             ("last write", time(self.last_write_ms)),
             ("archived through", self.archived_through.as_deref().unwrap_or("-").to_owned()),
             ("all slots copied up to", time(self.copied_until_ms)),
-            ("samples to merge", format_size(self.unmerged_bytes)),
+            ("samples to merge", format!("{}B", short(self.unmerged_bytes))),
             ("rule groups", self.rule_groups.to_string()),
             ("alerts", self.alerts.to_string()),
             ("silences", self.silences.to_string()),
