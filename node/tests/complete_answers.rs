@@ -9,6 +9,8 @@ mod archiving_node;
 mod backups;
 #[path = "../../core/archive/src/store/tests/gcs_server.rs"]
 mod gcs_server;
+#[path = "complete_answers/seaweedfs.rs"]
+mod seaweedfs;
 #[path = "complete_answers/stores.rs"]
 mod stores;
 #[path = "cluster/trio.rs"]

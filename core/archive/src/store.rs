@@ -21,6 +21,8 @@
 //! - Requests are repeated for half a minute when the store does not answer, or says that it is busy. If an answer breaks
 //!   off, what is missing is asked for.
 //! - Deleting what is gone succeeds in folders and S3, and may be `NotFound` in others, such as Azure and Google Cloud Storage.
+//! - A listing has no order: `SeaweedFS` lists `a/1` before `a-b/1`, S3 after it. Use an offset only among the objects of
+//!   one directory, and never an empty one, after which `SeaweedFS` lists nothing.
 //! - A listing from an offset may begin before it, since Azure's emulator does not know offsets: skip what is known.
 //! - Azure knows no range that is counted from an object's end: the log of a table has the size of each file.
 //!

@@ -3,6 +3,7 @@
 //! Who has the folder answers for it ([`ArchiveStore::read_part`], [`ArchiveStore::list_part`]); how questions get there is
 //! the business of a [`RemoteFolder`].
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
@@ -144,25 +145,37 @@ impl ArchiveStore {
     /// # Errors
     /// When the store cannot be read.
     pub async fn list_part(&self, query: &ListQuery) -> Result<ObjectList, Error> {
+        self.list_up_to(query, LISTED_MAX).await
+    }
+
+    /// As [`ArchiveStore::list_part`], with another limit. Each call lists all that a bucket has below the prefix, since
+    /// stores differ in their order and in what follows an offset.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub async fn list_up_to(&self, query: &ListQuery, limit: usize) -> Result<ObjectList, Error> {
         let failed = |error: object_store::Error| self.explain(&error);
-        let path = |text: &str| ObjectPath::parse(text).map_err(|error| failed(error.into()));
-        let (prefix, after) = (path(&query.prefix)?, path(&query.after)?);
-        let (found, folders) = if query.is_flat {
-            let listed = self.objects().list_with_delimiter(Some(&prefix)).await;
-            let ListResult { common_prefixes, objects, .. } = listed.map_err(failed)?;
-            let objects = objects.into_iter().filter(|object| object.location > after);
-            (objects.take(LISTED_MAX + 1).collect(), common_prefixes)
+        let prefix = ObjectPath::parse(&query.prefix).map_err(|error| failed(error.into()))?;
+        let (mut listed, folders) = if query.is_flat {
+            let listed = self.objects().list_with_delimiter(Some(&prefix)).await.map_err(failed)?;
+            (stream::iter(listed.objects).map(Ok).boxed(), listed.common_prefixes)
         } else {
-            // SeaweedFS lists nothing after an empty `start-after`.
-            let objects = match after.is_root() {
-                true => self.objects().list(Some(&prefix)),
-                false => self.objects().list_with_offset(Some(&prefix), &after),
-            };
-            let objects = objects.take(LISTED_MAX + 1).try_collect::<Vec<ObjectMeta>>();
-            (objects.await.map_err(failed)?, Vec::new())
+            (self.objects().list(Some(&prefix)), Vec::new())
         };
-        let has_more = found.len() > LISTED_MAX;
-        let objects = found.into_iter().take(LISTED_MAX).map(RemoteObject::from).collect();
+        let (mut first, mut has_more) = (BTreeMap::new(), false);
+        // Only a directory is known to be listed in order.
+        while !(has_more && self.is_folder())
+            && let Some(object) = listed.try_next().await.map_err(failed)?
+        {
+            if object.location.as_ref() > query.after.as_str() {
+                first.insert(object.location.clone(), object);
+            }
+            if first.len() > limit {
+                first.pop_last();
+                has_more = true;
+            }
+        }
+        let objects = first.into_values().map(RemoteObject::from).collect();
         let folders = folders.iter().map(ToString::to_string).collect();
         Ok(ObjectList { objects, folders, has_more })
     }

@@ -21,6 +21,8 @@ use super::{Backups, incomplete, rejected};
 
 /// The most of an object that one response has.
 const PART_BYTES_MAX: u64 = 8 << 20;
+/// The most objects that one response lists. It is large, since a bucket is listed from the start for each response.
+const LISTED_MAX: usize = 50_000;
 
 #[derive(Debug, Clone)]
 struct Api {
@@ -112,7 +114,7 @@ async fn list(State(api): State<Api>, Path(id): Path<String>, request: Request) 
         let (store, form) = api.store(&id, request).await?;
         let (prefix, after) = (form.first("prefix").to_owned(), form.first("after").to_owned());
         let query = ListQuery { prefix, after, is_flat: form.first("flat") == "true" };
-        Ok(store.list_part(&query).await?)
+        Ok(store.list_up_to(&query, LISTED_MAX).await?)
     };
     status::api(listed.await)
 }
