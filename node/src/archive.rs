@@ -204,7 +204,9 @@ impl ArchiveArgs {
 
     /// The same, and the backup that it is in, if any.
     async fn open_with_backup(&self) -> anyhow::Result<(Contents, Option<Backup>)> {
-        let Some(store) = open_for_reading(&self.config)? else {
+        let url = self.config.place().map(absolute_url).transpose()?;
+        let config = Config { url, ..self.config.clone() };
+        let Some(store) = open_for_reading(&config)? else {
             bail!(
                 "set --archive.url; a single node's archive is the directory archive in its --storage.path, and \
                  /api/v1/status/archive shows the location of any other"
@@ -213,13 +215,25 @@ impl ArchiveArgs {
         let backup = Backup::open(&store).await?;
         let store = match &backup {
             Some(backup) => backup.archive(),
-            None if store.is_folder() => open_store(&self.config)?.unwrap_or(store),
+            // Opening a mistyped directory for writing would create it.
+            None if store.is_folder() && store.owner().await?.is_some() => {
+                open_store(&config)?.unwrap_or(store)
+            }
             None => store,
         };
         let owner = store.owner().await?;
         let owner = owner.with_context(|| nothing_there(&store))?;
         Ok((Contents::new(store, owner), backup))
     }
+}
+
+/// Resolves a relative path. Only commands accept one: the nodes of a cluster must agree on a location.
+pub(crate) fn absolute_url(url: &str) -> anyhow::Result<String> {
+    if url.contains(":/") || url == "memory:" {
+        return Ok(url.to_owned());
+    }
+    let path = std::path::absolute(url).with_context(|| format!("cannot use the path {url:?}"))?;
+    Ok(path.display().to_string())
 }
 
 fn nothing_there(store: &ArchiveStore) -> String {

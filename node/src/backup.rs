@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use archive::backup::{BackupPreparation, BackupRun, BackupSource, BackupSummary};
+use archive::backup::{
+    BackupPreparation, BackupRun, BackupSource, BackupSummary, destination_failure,
+};
 use archive::store::{ArchiveStore, Config, open_store};
 use chassis::{Context, jitter};
 use clap::Args;
@@ -15,7 +17,7 @@ use tokio::runtime::Handle;
 use transfer::endpoint::HttpEndpoint;
 
 use self::node_api::NodeApi;
-use crate::archive::{ProgressLine, short};
+use crate::archive::{ProgressLine, absolute_url, short};
 use crate::cli::output::Output;
 use crate::cli::print;
 use crate::server::Server;
@@ -64,33 +66,35 @@ impl BackupArgs {
 
     async fn take(self) -> anyhow::Result<()> {
         let endpoint = self.server.endpoint(None, &Handle::current())?;
-        let to = self.open().context(
-            "cannot open the destination, which takes the --backup.* flags instead of --archive.*",
-        )?;
+        let to = self.open()?;
         let run = BackupRun::begin(to.clone(), Context::system().clock).await?;
         let (api, prepared) = prepare(&endpoint).await?;
         let taken = Box::pin(transfer(&run, &to, &api, prepared)).await;
         api.release().await;
         let summary = taken?;
+        let BackupSummary { taken_ms, objects, bytes, copied_bytes, missing, warnings } = &summary;
         if matches!(self.output, Output::Json) {
-            return print(&serde_json::to_string(&summary)?);
+            print(&serde_json::to_string(&summary)?)?;
+        } else {
+            let (time, size, copied) = (rfc3339(*taken_ms), short(*bytes), short(*copied_bytes));
+            let state = if missing.is_empty() { "complete" } else { "partial" };
+            print(&format!(
+                "backup of {time} at {to} is {state}: {objects} objects with {size}B, {copied}B copied"
+            ))?;
+            missing.iter().try_for_each(|it| print(&format!("the backup lacks {it}")))?;
+            warnings.iter().try_for_each(|warning| print(&format!("warning: {warning}")))?;
         }
-        let BackupSummary { taken_ms, objects, bytes, copied_bytes, warnings } = summary;
-        let (time, size, copied) = (rfc3339(taken_ms), short(bytes), short(copied_bytes));
-        print(&format!(
-            "backup of {time} at {to} is complete: {objects} objects with {size}B, {copied}B copied"
-        ))?;
-        warnings.iter().try_for_each(|warning| print(&format!("warning: {warning}")))
+        ensure!(
+            missing.is_empty(),
+            "the cluster could not provide all its samples, and the backup has the rest; check varve cluster status"
+        );
+        Ok(())
     }
 
     fn open(&self) -> anyhow::Result<ArchiveStore> {
         ensure!(self.destination != "memory:", "a backup in memory would be lost at once");
-        let url = match self.destination.contains(":/") {
-            true => self.destination.clone(),
-            false => std::path::absolute(&self.destination)?.display().to_string(),
-        };
         let config = Config {
-            url: Some(url),
+            url: Some(absolute_url(&self.destination)?),
             credentials_file: self.credentials_file.clone(),
             aws_profile: self.aws_profile.clone(),
             ca_file: self.ca_file.clone(),
@@ -98,7 +102,7 @@ impl BackupArgs {
             proxy_from_environment: self.proxy_from_environment,
             ..Config::default()
         };
-        open_store(&config)?.context("it is empty")
+        open_store(&config).map_err(destination_failure)?.context("the destination is empty")
     }
 }
 
@@ -141,6 +145,7 @@ async fn transfer(
             .iter()
             .map(|it| api.store(&format!("on node {it}"), Some(*it)))
             .collect(),
+        skips_head: false,
     };
     let mut line = ProgressLine::new("backed up", 0);
     let showing = async {

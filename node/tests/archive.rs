@@ -49,7 +49,7 @@ fn a_wrong_archive_stops_the_start_and_no_password_is_repeated() {
     for (url, text) in [
         ("s3://key:s3cret@metrics", "--archive.url cannot be used: it contains a password"),
         ("s3://metrics?secret_key=s3cret", "it has a parameter \"secret_key\""),
-        ("archive", "it must be a folder like"),
+        ("archive", "it must be an absolute path like"),
         ("/dev/null/archive", "cannot use the folder /dev/null/archive as archive"),
     ] {
         let exit = Varve::new(folder.path()).start_in_vain(&[&format!("--archive.url={url}")]);

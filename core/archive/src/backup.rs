@@ -8,10 +8,12 @@
 //! - A backup is read only through its newest manifest, and a run never changes an object that this manifest lists. So
 //!   an interrupted run leaves the previous backup as it was.
 //! - The tables in a manifest have all commits of its finished merges, and others only of the merge whose plan it has.
+//! - A backup is called complete only if it has what its own records name, whatever the stores have listed.
 //!
 //! # Limits
 //! A manifest is held in memory, and lists at most [`OBJECTS_MAX`] objects.
 
+mod completeness;
 mod listing;
 mod manifest;
 mod run;
@@ -28,7 +30,7 @@ use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 
-use self::listing::list;
+use self::listing::{find, list};
 use self::manifest::{Entry, Manifest};
 pub use self::run::{BackupRun, BackupSource, BackupSummary};
 use crate::copy::{ArchiveCopy, checksum};
@@ -46,7 +48,10 @@ const OWNER: &str = "varve.json";
 const OBJECTS_MAX: usize = 2_000_000;
 const OBJECTS_AT_ONCE: usize = 4;
 
-/// A complete backup. Clones are the same.
+/// The result of an attempt, or why it has to be repeated.
+type Attempt<T> = Result<T, String>;
+
+/// A backup that has a manifest. Clones are the same.
 #[derive(Debug, Clone)]
 pub struct Backup {
     store: ArchiveStore,
@@ -115,11 +120,23 @@ impl Backup {
     /// # Errors
     /// When the store fails.
     pub async fn verify(&self) -> Result<Vec<BackupDamage>, Failure> {
-        let stored = sizes(&self.store).await?;
+        let stored = self.stored_sizes().await?;
         let checks: Vec<_> =
             self.manifest.objects.iter().map(|entry| self.check(entry, &stored)).collect();
         let found: Vec<_> = stream::iter(checks).buffered(OBJECTS_AT_ONCE).try_collect().await?;
         Ok(found.into_iter().flatten().collect())
+    }
+
+    /// The sizes of the objects in its store. One that is not listed is requested by name before it counts as missing.
+    async fn stored_sizes(&self) -> Result<BTreeMap<Path, u64>, Failure> {
+        let mut stored = sizes(&self.store).await?;
+        for entry in &self.manifest.objects {
+            if !stored.contains_key(entry.location()) {
+                let found = find(&self.store, entry.location()).await?;
+                stored.extend(found.map(|it| (it.path, it.bytes)));
+            }
+        }
+        Ok(stored)
     }
 
     async fn check(
@@ -151,7 +168,7 @@ impl Backup {
     /// # Errors
     /// When `to` has other objects, the backup is replaced meanwhile, or a store fails.
     pub async fn copy_to(&self, to: &ArchiveStore) -> Result<Vec<Path>, Failure> {
-        let (stored, present) = (sizes(&self.store).await?, sizes(to).await?);
+        let (stored, present) = (self.stored_sizes().await?, sizes(to).await?);
         let (ours, theirs) = (self.store.owner().await?, to.owner().await?);
         // An interrupted restore may have written these after the copy was complete.
         let is_of_restore = |path: &Path| {
@@ -222,6 +239,24 @@ async fn sizes(store: &ArchiveStore) -> Result<BTreeMap<Path, u64>, Failure> {
 /// The first part of a name.
 fn top(path: &Path) -> &str {
     path.as_ref().split('/').next().unwrap_or_default()
+}
+
+/// An error of the store that a backup is written to. The causes are those of an archive, but the flags are not.
+#[must_use]
+pub fn destination_failure(error: impl Into<Failure>) -> Failure {
+    const WORDS: [(&str, &str); 7] = [
+        ("--archive.url=", ""),
+        ("--archive.url", "the destination URL"),
+        ("--archive.", "--backup."),
+        ("the archive's store", "the destination"),
+        ("the archive", "the destination"),
+        ("as archive", "as destination"),
+        ("temporarily unavailable and will be retried", "unavailable"),
+    ];
+    let failure: Failure = error.into();
+    let text = failure.message.into_owned();
+    let text = WORDS.iter().fold(text, |text, (from, to)| text.replace(from, to));
+    Failure::new(failure.kind, failure.id, text)
 }
 
 fn rejected(text: String) -> Failure {

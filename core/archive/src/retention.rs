@@ -21,6 +21,9 @@ const FORMAT: u32 = 1;
 /// Older records are deleted.
 const RECORDS_MAX: u64 = 100;
 
+/// Stands for no age limit: 100 years.
+const UNLIMITED_MS: i64 = 100 * 365 * 86_400_000;
+
 /// For each tier, finest first, the configured age in milliseconds.
 pub type ConfiguredAges = [Option<i64>; 4];
 
@@ -75,6 +78,14 @@ struct Object {
 }
 
 impl RetentionRecord {
+    /// A first record that keeps raw samples for `age_ms`, or without a limit. Other tiers are kept at least as long.
+    #[must_use]
+    pub fn of_raw(age_ms: Option<i64>) -> Self {
+        let ages_ms = [Some(age_ms.unwrap_or(UNLIMITED_MS)), None, None, None];
+        let policies = vec![RetentionPolicy { ages_ms, ..RetentionPolicy::default() }];
+        Self { number: 1, policies, pending: None }
+    }
+
     /// The newest record, if any. `known` is not read again.
     ///
     /// # Errors

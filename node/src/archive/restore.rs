@@ -22,7 +22,7 @@ use ingester::PreparedRestore;
 use uuid::Uuid;
 
 use self::report::RestoreReport;
-use super::{ArchiveArgs, nothing_there};
+use super::{ArchiveArgs, absolute_url, nothing_there};
 use crate::cli::Storage;
 
 /// Where a single node has its archive, in its data directory.
@@ -133,6 +133,7 @@ impl RestoreArgs {
         is_own: bool,
     ) -> anyhow::Result<(ArchiveStore, Option<Backup>)> {
         if let Some(from) = &self.from {
+            let from = &absolute_url(from)?;
             ensure!(
                 !is_nested_place(from, url),
                 "--from overlaps the new archive; a backup is never changed, so set --archive.url to an empty location"

@@ -9,6 +9,7 @@ use archive::MOVED;
 use archive::backup::Backup;
 use archive::gaps::ArchiveGap;
 use archive::raw::{self, FileBytes, FileError};
+use chassis::Context;
 use futures::{StreamExt, stream};
 use model::calendar::rfc3339;
 use model::{Day, Failure};
@@ -32,6 +33,9 @@ struct Verified {
     /// Days that have lost samples.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     incomplete: Vec<String>,
+    /// What a backup was taken without.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    missing: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -61,9 +65,10 @@ pub(super) async fn verify(
     days: &[Day],
     output: Output,
 ) -> anyhow::Result<()> {
-    if let Some(backup) = backup.filter(|_| days.is_empty()) {
-        verify_backup(backup, output).await?;
-    }
+    let missing = match backup.filter(|_| days.is_empty()) {
+        Some(backup) => Box::pin(verify_backup(backup, output)).await?,
+        None => Vec::new(),
+    };
     let files = contents.files(days).await?;
     let mut gaps = match contents.gaps().find().await {
         // The store that an archive has left has no newest merge, but its files can still be verified.
@@ -82,7 +87,7 @@ pub(super) async fn verify(
     let total = files.iter().map(|file| file.bytes).sum();
     let mut progress = ProgressLine::new("read", total);
     let incomplete = gaps.iter().map(ToString::to_string).collect();
-    let mut verified = Verified { incomplete, ..Verified::default() };
+    let mut verified = Verified { incomplete, missing, ..Verified::default() };
     let mut read = stream::iter(files)
         .map(async |file| (read(contents, &file).await, file))
         .buffered(FILES_AT_ONCE);
@@ -96,20 +101,27 @@ pub(super) async fn verify(
         Output::Json => serde_json::to_string(&verified)?,
     })?;
     match verified.damaged.len() {
+        0 if !verified.missing.is_empty() => {
+            bail!("the backup is incomplete; keep any older backup, and run varve backup again")
+        }
         0 => ArchiveGap::failure(&gaps).map_or(Ok(()), |failure| Err(failure.into())),
         damaged => bail!("{damaged} of {} files are damaged or missing", verified.files),
     }
 }
 
-/// Compares the objects of a backup with its manifest. Its tables cannot be read unless these are intact.
-async fn verify_backup(backup: &Backup, output: Output) -> anyhow::Result<()> {
+/// Compares the objects of a backup with its manifest. Its tables cannot be read unless these are intact. Returns what
+/// the manifest itself lacks.
+async fn verify_backup(backup: &Backup, output: Output) -> anyhow::Result<Vec<String>> {
     let damaged = backup.verify().await?;
     let (time, objects) = (rfc3339(backup.taken_ms()), backup.objects());
-    match output {
-        Output::Text if damaged.is_empty() => {
-            return print(&format!("backup of {time} has all its {objects} objects"));
+    if damaged.is_empty() {
+        let missing = backup.missing(&Context::system().clock).await?;
+        if missing.is_empty() && matches!(output, Output::Text) {
+            print(&format!("backup of {time} has all its {objects} objects"))?;
         }
-        Output::Json if damaged.is_empty() => return Ok(()),
+        return Ok(missing);
+    }
+    match output {
         Output::Text => {
             damaged.iter().try_for_each(|it| print(&format!("{}: {}", it.path, it.error)))?;
         }
@@ -153,12 +165,13 @@ impl Verified {
     }
 
     fn text(&self) -> String {
-        let Self { files, bytes, samples, damaged, incomplete } = self;
+        let Self { files, bytes, samples, damaged, incomplete, missing } = self;
         let mut lines: Vec<String> = damaged
             .iter()
             .map(|file| format!("{} of tenant {}: {}", file.days, file.tenant, file.error))
             .collect();
         lines.extend(incomplete.iter().map(|days| format!("{days}: samples are missing")));
+        lines.extend(missing.iter().map(|it| format!("the backup lacks {it}")));
         let sound = *files - damaged.len() as u64;
         let (size, samples) = (short(*bytes), short(*samples));
         lines.push(format!(

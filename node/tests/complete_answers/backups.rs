@@ -125,7 +125,27 @@ fn a_cluster_without_an_archive_is_backed_up_while_a_node_is_down() {
     back_up(&front.node, &backup);
     let retention = varve(&["archive", "retention", "--archive.url", &backup]);
     assert!(retention.contains("45d"), "{retention}");
-    await_counts(&restored(&backup), &[1_200, 1_200]);
+    let restored = restored(&backup);
+    await_counts(&restored, &[1_200, 1_200]);
+    restored.await_that("the retention", || {
+        restored.get("/api/v1/status/runtimeinfo").contains("\"45d\"")
+    });
+}
+
+#[test]
+fn errors_name_the_location_that_was_given() {
+    for (destination, expected) in [
+        ("ftp://host/backup", "the destination URL cannot be used"),
+        ("s3://key:secret@bucket", "see --backup.credentials-file"),
+        ("/dev/null/backup", "/dev/null/backup as destination"),
+    ] {
+        let error = ask(&["backup", destination, "--url=http://127.0.0.1:1"]).unwrap_err();
+        assert!(error.contains(expected) && !error.contains("--archive."), "{error}");
+    }
+    let error = ask(&["archive", "verify", "--archive.url=./mistyped"]).unwrap_err();
+    let path = std::path::absolute("mistyped").unwrap();
+    assert!(error.contains(&format!("there is no archive at {}", path.display())), "{error}");
+    assert!(!path.exists());
 }
 
 /// Each token is the login's name.

@@ -19,6 +19,9 @@ pub(super) struct Manifest {
     pub(super) taken_ms: TimestampMs,
     /// The newest finished merge; 0 without any.
     pub(super) merge: u64,
+    /// Whether it was taken without recovery copies on purpose.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) skips_head: bool,
     /// Sorted by path.
     pub(super) objects: Vec<Entry>,
 }

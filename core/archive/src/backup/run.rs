@@ -9,19 +9,23 @@ use std::sync::Arc;
 use futures::{StreamExt as _, stream};
 use model::{Clock, Failure, TimestampMs};
 use object_store::ObjectStoreExt as _;
+use object_store::memory::InMemory;
 use object_store::path::Path;
 use parking_lot::Mutex;
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::completeness::Shortfall;
 use super::listing::{Listing, RECORDS, is_json, list};
 use super::manifest::{Entry, Manifest};
-use super::{Backup, FOLDER, OBJECTS_AT_ONCE, OWNER, STARTED, incomplete, rejected, sizes, top};
-use crate::copies::{CopyGap, RecoveryCopies};
+use super::{
+    Attempt, Backup, FOLDER, OBJECTS_AT_ONCE, OWNER, STARTED, destination_failure, incomplete,
+    rejected, sizes, top,
+};
 use crate::copy::{ArchiveCopy, CopyProgress, checksum};
 use crate::error::ArchiveError;
-use crate::gaps::ArchiveGaps;
 use crate::random_id::random_id;
+use crate::retention::RetentionRecord;
 use crate::store::ArchiveStore;
 
 /// How often the archive is listed before a run gives up. Each attempt keeps what the earlier ones have copied.
@@ -36,6 +40,8 @@ pub struct BackupSource {
     pub archive: Option<ArchiveStore>,
     /// Recovery copies that nodes have written for this run only.
     pub staged: Vec<ArchiveStore>,
+    /// Whether the nodes were not asked for recovery copies, so that the backup is complete without them.
+    pub skips_head: bool,
 }
 
 /// What a run has done.
@@ -49,7 +55,9 @@ pub struct BackupSummary {
     pub bytes: u64,
     /// How much this run has transferred.
     pub copied_bytes: u64,
-    /// Samples that the cluster could not provide, and why objects of earlier backups remain.
+    /// What the cluster could not provide. The backup is complete only if this is empty.
+    pub missing: Vec<String>,
+    /// Why objects of earlier backups remain.
     pub warnings: Vec<String>,
 }
 
@@ -70,13 +78,10 @@ struct RunState {
     /// What this run has stored, by the name in the archive.
     stored: BTreeMap<Path, Entry>,
     progress: CopyProgress,
-    /// What the recovery copies lacked in the last attempt.
-    gaps: Vec<CopyGap>,
+    /// The samples that the last attempt lacked.
+    lost: BTreeSet<String>,
     copied_bytes: u64,
 }
-
-/// The result of an attempt, or why it has to be repeated.
-type Attempt<T> = Result<T, String>;
 
 impl BackupRun {
     /// Checks the destination, without writing to it. Call it before the cluster writes its recovery copies.
@@ -84,14 +89,15 @@ impl BackupRun {
     /// # Errors
     /// When the destination has something other than a backup, or fails.
     pub async fn begin(to: ArchiveStore, clock: Arc<dyn Clock>) -> Result<Self, Failure> {
-        let present = sizes(&to).await?;
+        let present = sizes(&to).await.map_err(destination_failure)?;
         let is_in_use = present.keys().any(|path| ["nodes", "leases"].contains(&top(path)));
         if is_in_use || !(present.is_empty() || present.contains_key(&Path::from(STARTED))) {
             return Err(rejected(format!(
                 "{to} is neither empty nor a backup; choose an empty directory or prefix"
             )));
         }
-        let previous = Manifest::newest(&to).await?.unwrap_or_default();
+        let previous =
+            Manifest::newest(&to).await.map_err(destination_failure)?.unwrap_or_default();
         let started_ms = clock.now_ms();
         Ok(Self { to, clock, started_ms, previous, present, state: Mutex::default() })
     }
@@ -107,9 +113,16 @@ impl BackupRun {
     /// # Errors
     /// When a store fails, or the source is incomplete or not the previous backup's. That backup remains valid.
     pub async fn take(&self, source: &BackupSource) -> Result<BackupSummary, Failure> {
-        let mut fixed = vec![self.claim(source).await?];
+        if let Some(archive) = &source.archive
+            && archive.owner().await? != Some(source.cluster)
+        {
+            let reason =
+                "the archive is missing or belongs to another cluster; see /api/v1/status/archive";
+            return Err(self.failed(reason));
+        }
+        let mut fixed = vec![self.claim(source.cluster).await.map_err(destination_failure)?];
         for staged in &source.staged {
-            let mut objects = list(staged, &Path::default()).await?;
+            let mut objects = list(staged, &Path::from("copies")).await?;
             // After a leader change, two nodes may have a partition's directory, and one of them without a manifest.
             let complete = directories(objects.iter().filter(|entry| is_json(entry)));
             let wanted = &complete - &directories(fixed.iter());
@@ -118,8 +131,8 @@ impl BackupRun {
         }
         let mut reason = String::new();
         for _ in 0..ATTEMPTS_MAX {
-            match self.attempt(source.archive.as_ref(), &fixed).await? {
-                Ok(backup) => return self.complete(backup).await,
+            match Box::pin(self.attempt(source, &fixed)).await? {
+                Ok(backup) => return Box::pin(self.complete(backup)).await,
                 Err(why) => reason = why,
             }
         }
@@ -127,15 +140,8 @@ impl BackupRun {
     }
 
     /// Marks the destination as a backup of this cluster, and returns the entry of `varve.json`.
-    async fn claim(&self, source: &BackupSource) -> Result<Entry, Failure> {
-        let (to, cluster) = (&self.to, source.cluster);
-        if let Some(archive) = &source.archive
-            && archive.owner().await? != Some(cluster)
-        {
-            let reason =
-                "the archive is missing or belongs to another cluster; see /api/v1/status/archive";
-            return Err(self.failed(reason));
-        }
+    async fn claim(&self, cluster: Uuid) -> Result<Entry, Failure> {
+        let to = &self.to;
         if let Some(other) = to.owner().await?.filter(|owner| *owner != cluster) {
             return Err(rejected(format!(
                 "{to} has a backup of cluster {other}, but this is cluster {cluster}; choose another location"
@@ -154,15 +160,17 @@ impl BackupRun {
     /// Stores the archive as it is now. Directories of `fixed` replace those of the archive.
     async fn attempt(
         &self,
-        archive: Option<&ArchiveStore>,
+        source: &BackupSource,
         fixed: &[Entry],
     ) -> Result<Attempt<Backup>, Failure> {
+        let (archive, skips_head) = (source.archive.as_ref(), source.skips_head);
         let listing = match archive {
             Some(archive) => Listing::of(archive, &self.clock).await?,
-            None => Some(Listing::default()),
+            None => Ok(Listing::default()),
         };
-        let Some(Listing { merge, mut objects }) = listing else {
-            return Ok(Err("compactions follow each other too quickly; retry when the import or restore has finished".to_owned()));
+        let Listing { merge, mut objects } = match listing {
+            Ok(listing) => listing,
+            Err(reason) => return Ok(Err(reason)),
         };
         if merge < self.previous.merge {
             return Err(rejected(format!(
@@ -179,53 +187,69 @@ impl BackupRun {
                 Err(reason) => return Ok(Err(reason)),
             };
         }
+        if objects.iter().all(|entry| top(&entry.path) != "retention") {
+            objects.extend(self.store_retention(source).await?);
+        }
         objects.extend_from_slice(fixed);
         objects.sort_unstable_by(|one, other| one.path.cmp(&other.path));
         let (number, taken_ms) = (self.previous.number + 1, self.started_ms);
-        let manifest = Arc::new(Manifest { number, taken_ms, merge, objects });
+        let manifest = Arc::new(Manifest { number, taken_ms, merge, skips_head, objects });
         let backup = Backup { store: self.to.clone(), manifest };
-        let coverage = RecoveryCopies::new(backup.archive()).inventory().await?.coverage();
-        // A gap that a second listing also has is damage in the cluster, which must not prevent backups.
-        let earlier = std::mem::replace(&mut self.state.lock().gaps, coverage.gaps.clone());
-        Ok(match coverage.gaps.iter().find(|gap| !earlier.contains(gap)) {
-            Some(gap) => Err(format!("a recovery copy is missing: {gap}; retry")),
-            None if !coverage.covered.is_empty() && coverage.until_ms().is_none() => {
-                Err("a partition was split meanwhile; retry".to_owned())
-            }
+        let Shortfall { required, lost } = backup.shortfall(&self.clock).await?;
+        // A loss that a second listing also has is damage in the cluster, which must not prevent backups.
+        let earlier = std::mem::replace(&mut self.state.lock().lost, lost.clone());
+        Ok(match required.iter().chain(lost.difference(&earlier)).next() {
+            Some(missing) => Err(format!(
+                "it would lack {missing}; check varve cluster status and the object storage, and retry"
+            )),
             None => Ok(backup),
         })
     }
 
+    /// Stores a retention for a source that has none, since a restored cluster would otherwise delete by the default. It is
+    /// the longest of all nodes, or unlimited if that is unknown.
+    async fn store_retention(&self, source: &BackupSource) -> Result<Vec<Entry>, Failure> {
+        let mut ages_ms = Vec::new();
+        for staged in &source.staged {
+            let record = RetentionRecord::newest(staged, None).await?;
+            ages_ms.push(record.and_then(|record| record.policies.first()?.ages_ms[0]));
+        }
+        let longest_ms = ages_ms.into_iter().max_by_key(|age_ms| age_ms.unwrap_or(i64::MAX));
+        let memory = ArchiveStore::new("memory:", Arc::new(InMemory::new()));
+        RetentionRecord::of_raw(longest_ms.flatten()).create(&memory).await?;
+        let objects = list(&memory, &Path::default()).await?;
+        self.store_all(&memory, objects).await?.map_err(|why| self.failed(&why))
+    }
+
     /// Writes the manifest, and deletes what only earlier backups needed.
     async fn complete(&self, backup: Backup) -> Result<BackupSummary, Failure> {
-        let gaps = ArchiveGaps::new(backup.archive(), Arc::clone(&self.clock)).find().await?;
-        if let Some(gap) = gaps.first().filter(|_| self.previous.number > 0) {
-            return Err(rejected(format!(
-                "the cluster's archive has lost samples of {gap}, which the backup at {} may still have; choose another \
-                 location, or run varve archive accept-loss first",
-                self.to
-            )));
+        let lost = self.state.lock().lost.clone();
+        if self.previous.number > 0 && !lost.is_empty() {
+            let previous = Backup { manifest: Arc::new(self.previous.clone()), ..backup.clone() };
+            let known = previous.shortfall(&self.clock).await.unwrap_or_default().lost;
+            if let Some(missing) = lost.difference(&known).next() {
+                return Err(rejected(format!(
+                    "the cluster cannot provide {missing}, which the backup at {} may still have; keep this backup, \
+                     choose another location, and check varve cluster status",
+                    self.to
+                )));
+            }
         }
-        backup.manifest.create(&self.to).await?;
+        backup.manifest.create(&self.to).await.map_err(destination_failure)?;
         // Later objects may belong to the next run, and other directories to the user.
         let ours = [FOLDER, "copies", "inbox", "merges", "tenants"].into_iter().chain(RECORDS);
         let ours: Vec<Path> = ours.map(Path::from).collect();
         let mut candidates: Vec<Path> = self.present.keys().cloned().collect();
         candidates.retain(|path| ours.iter().any(|directory| path.prefix_matches(directory)));
-        let unpruned = backup.prune(candidates).await.err();
-        let state = self.state.lock();
-        let lost =
-            gaps.iter().map(ToString::to_string).chain(state.gaps.iter().map(ToString::to_string));
-        let mut warnings: Vec<_> =
-            lost.map(|gap| format!("the cluster could not provide all samples of {gap}")).collect();
-        warnings
-            .extend(unpruned.map(|error| format!("objects of earlier backups remain: {error}")));
+        let unpruned = backup.prune(candidates).await.err().map(destination_failure);
+        let warning = unpruned.map(|error| format!("objects of earlier backups remain: {error}"));
         Ok(BackupSummary {
             taken_ms: backup.taken_ms(),
             objects: backup.objects(),
             bytes: backup.manifest.objects.iter().map(|entry| entry.bytes).sum(),
-            copied_bytes: state.copied_bytes,
-            warnings,
+            copied_bytes: self.state.lock().copied_bytes,
+            missing: lost.into_iter().collect(),
+            warnings: warning.into_iter().collect(),
         })
     }
 
@@ -247,6 +271,9 @@ impl BackupRun {
                     state.progress.done_bytes += entry.bytes;
                     state.stored.insert(entry.path.clone(), entry.clone());
                     stored.push(entry);
+                }
+                Err(error @ ArchiveError::Store { action: "write" | "find", .. }) => {
+                    return Err(self.failed(&destination_failure(error).message));
                 }
                 // The rest is still copied, so that the next attempt is short.
                 Err(ArchiveError::Store {

@@ -1,5 +1,7 @@
 //! A backup is consistent whenever merges happen, and stays valid wherever the next run is interrupted.
 
+mod completeness;
+
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -14,6 +16,7 @@ use super::*;
 use crate::delta::{DataFile, DeltaTable, FileStatistics, TableChange, TableOperation};
 use crate::hand_over::FinishedMerge;
 use crate::merges::{MergePlan, Merges};
+use crate::retention::RetentionRecord;
 use crate::store::remote::{ListQuery, ObjectList, ObjectPart, RemoteFolder};
 use crate::tables::SampleTables;
 use crate::testing::{TestStore, empty_archive};
@@ -81,6 +84,7 @@ async fn advance(store: &ArchiveStore, steps: Range<u64>) {
 
 async fn archive_after(steps: u64) -> ArchiveStore {
     let archive = empty_archive();
+    RetentionRecord::of_raw(Some(1)).create(&archive).await.unwrap();
     advance(&archive, 0..steps).await;
     archive
 }
@@ -92,7 +96,7 @@ async fn empty() -> TestStore {
 }
 
 fn source(archive: &ArchiveStore) -> BackupSource {
-    BackupSource { archive: Some(archive.clone()), ..BackupSource::default() }
+    BackupSource { archive: Some(archive.clone()), skips_head: true, ..BackupSource::default() }
 }
 
 async fn take(source: &BackupSource, to: &TestStore) -> Result<BackupSummary, Failure> {

@@ -15,7 +15,7 @@ use super::Error;
 use super::variables::check_characters;
 
 const FORMS: &str =
-    "it must be a folder like /var/lib/archive, or begin with s3://, az:// or gs://";
+    "it must be an absolute path like /var/lib/archive, or begin with s3://, az:// or gs://";
 
 /// The longest URL of a store or an endpoint, in bytes. Requests add the name of an object to it.
 const URL_BYTES_MAX: usize = 4 << 10;
@@ -390,9 +390,9 @@ mod tests {
     #[test]
     fn a_wrong_url_is_refused_without_repeating_it() {
         for (text, part) in [
-            ("", "it must be a folder like"),
-            ("archive", "it must be a folder like"),
-            ("ftp://h/x", "it must be a folder like"),
+            ("", "it must be an absolute path like"),
+            ("archive", "it must be an absolute path like"),
+            ("ftp://h/x", "it must be an absolute path like"),
             ("gs:///x", "names no bucket; for example, gs://"),
             ("gs://metrics?region=s3cret", "gs:// supports only endpoint"),
             ("s3://", "names no bucket"),

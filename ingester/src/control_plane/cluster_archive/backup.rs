@@ -172,14 +172,20 @@ impl Backups {
             let staged: Result<Vec<_>, _> =
                 prepared.staged.iter().map(|node| self.staged(id, *node)).collect();
             let (cluster, archive) = (self.ingester.cluster_id(), self.archive()?);
-            run.take(&BackupSource { cluster, archive, staged: staged? }).await
+            let source = BackupSource { cluster, archive, staged: staged?, skips_head };
+            match run.take(&source).await?.missing.first() {
+                None => Ok(()),
+                Some(missing) => Err(incomplete(format!(
+                    "the snapshot would lack {missing}; varve backup URL saves the rest"
+                ))),
+            }
         };
         let taken = Box::pin(taken).await;
         self.release(id).await;
         if taken.is_err() {
             _ = blocking::run(move || std::fs::remove_dir_all(directory)).await;
         }
-        taken.map(|_| name)
+        taken.map(|()| name)
     }
 }
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use archive::retention::{RetentionPolicy, RetentionRecord};
+use archive::retention::RetentionRecord;
 use archive::store::{ArchiveStore, Stores};
 use chassis::blocking;
 use model::Failure;
@@ -30,8 +30,6 @@ const BACKUPS_MAX: usize = 2;
 const WAIT: Duration = Duration::from_secs(5);
 /// A backup without a request for this long is abandoned.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(15);
-/// Stands for a retention without an age limit: 100 years.
-const UNLIMITED_MS: i64 = 100 * 365 * 86_400_000;
 
 /// The backups that this node takes part in. Clones are the same.
 #[derive(Debug, Clone, Default)]
@@ -146,9 +144,7 @@ async fn copy(
     if let Some(store) = target.filter(|_| !has_archive) {
         // A restored node has an archive, whose default retention may be shorter than this node's.
         let age_ms = Some(ingester.host().retention.longest().age_ms).filter(|age_ms| *age_ms > 0);
-        let ages_ms = [Some(age_ms.unwrap_or(UNLIMITED_MS)), None, None, None];
-        let policies = vec![RetentionPolicy { ages_ms, ..RetentionPolicy::default() }];
-        RetentionRecord { number: 1, policies, pending: None }.create(store).await?;
+        RetentionRecord::of_raw(age_ms).create(store).await?;
     }
     Ok(copied.into_iter().map(|partition| partition.0).collect())
 }
