@@ -55,8 +55,8 @@ pub(super) fn run(
     read: impl Fn(usize, &AtomicBool) -> Result<(), ImportFailure> + Sync,
     finish: impl Fn(usize, &AtomicBool) -> Result<(), ImportFailure> + Sync,
 ) -> Result<(), ImportFailure> {
-    // One more than there are cores, since uploads wait.
-    let threads = (thread::available_parallelism().map_or(1, usize::from) + 1).min(THREADS_MAX);
+    // At least two, since uploads wait. More than there are cores would only delay the first merge.
+    let threads = thread::available_parallelism().map_or(1, usize::from).clamp(2, THREADS_MAX);
     let queue = Mutex::new(JobQueue::new(needs, threads));
     let scheduler = Scheduler { queue, changed: Condvar::new(), stop: AtomicBool::new(false) };
     let work = || {
