@@ -128,6 +128,22 @@ mod tests {
         }
     }
 
+    #[test]
+    fn numbers_have_three_digits() {
+        for (number, expected) in [
+            (0, "0 "),
+            (999, "999 "),
+            (1_000, "1.00 k"),
+            (9_996, "10.0 k"),
+            (99_960, "100 k"),
+            (999_499, "999 k"),
+            (999_500, "1.00 M"),
+            (u64::MAX, "18.4 E"),
+        ] {
+            assert_eq!(short(number), expected, "{number}");
+        }
+    }
+
     proptest! {
         #[test]
         fn what_is_written_can_be_read(bytes in 0..=i64::MAX.unsigned_abs()) {

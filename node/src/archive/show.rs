@@ -1,8 +1,9 @@
 //! An archive as text.
 
+pub(crate) use model::size::short;
+
 use super::contents::{ArchiveOverview, ArchivedDay, ArchivedFile, ArchivedRollups};
 use crate::cli::output::table;
-pub(crate) use model::size::short;
 
 /// How far the archive is, then its days.
 pub(super) fn overview(overview: &ArchiveOverview) -> String {
@@ -161,21 +162,5 @@ mod tests {
             ..archive()
         };
         assert_eq!(overview(&new), "archive s3://metrics of cluster 7e0c has no days yet");
-    }
-
-    #[test]
-    fn numbers_have_three_digits() {
-        for (number, expected) in [
-            (0, "0 "),
-            (999, "999 "),
-            (1_000, "1.00 k"),
-            (9_996, "10.0 k"),
-            (99_960, "100 k"),
-            (999_499, "999 k"),
-            (999_500, "1.00 M"),
-            (u64::MAX, "18.4 E"),
-        ] {
-            assert_eq!(short(number), expected, "{number}");
-        }
     }
 }
