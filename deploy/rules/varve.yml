@@ -141,7 +141,7 @@ groups:
           description: Queries of these days fail. No samples are lost.
           runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvearchivedaysetaside"
       - alert: VarveRecoveryCopyOld
-        expr: varve_archive_copy_age_seconds > 2 * varve_archive_copy_interval_seconds + 60
+        expr: varve_archive_copy_age_seconds > varve_archive_copy_interval_seconds + 60
         for: 5m
         labels:
           severity: warning

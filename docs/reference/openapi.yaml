@@ -1867,11 +1867,11 @@ components:
           description: "Samples that this node cannot read, and so cannot archive."
         copies:
           type: object
-          description: Present while this node writes recovery copies.
+          description: Present if recovery copies are enabled on this node.
           required: [interval_seconds, age_seconds]
           properties:
             interval_seconds: { type: integer }
-            age_seconds: { type: integer, description: Longest time since the last copy of a partition that it leads. }
+            age_seconds: { type: integer, description: Age of the oldest data without a copy in the partitions that it leads. }
             secrets: { type: string, enum: [none, encrypted, left-out], description: Only on the leader of partition 0. }
             error: { type: string, description: Why the last copy failed. }
     DamagedWindow:

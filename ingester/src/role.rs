@@ -40,6 +40,7 @@ use crate::coordination::ha_pairs::MetaHaPairs;
 use crate::coordination::records::{self, LocalRecords};
 use crate::coordination::scrapers;
 use crate::coordination::scrapers::MetaScrapers;
+use crate::data_path::copies::last_start;
 use crate::data_path::forwarding::ForwardingTask;
 use crate::data_path::fragments::QueryLimits;
 use crate::data_path::gate::{Ballast, Gate, Measure, System};
@@ -110,13 +111,16 @@ impl Ingester {
         progress.starting("opening the storage", 0, 0);
         let ballast = Ballast::of(storage_path);
         ballast.release();
+        let mut previous_start_ms = i64::MIN;
         let started = async {
             let storage = Storage::open(storage_path, context, lacks_nothing).await?;
             remembered::apply(&mut config, storage_path);
+            previous_start_ms = last_start::replace(storage_path, context.clock.now_ms());
             let restore = PreparedRestore::load(storage_path)?;
             Self::start_on(storage, restore, config, context, measure, progress).await
         };
         let ingester = started.await.map_err(|error| error.at(storage_path, has_others))?;
+        ingester.host.copies.set_previous_start(previous_start_ms);
         let partitions = ingester.routes.current().partitions.len();
         if (1..configured as usize).contains(&partitions) {
             tracing::warn!(

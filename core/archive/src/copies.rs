@@ -15,6 +15,7 @@
 
 mod buffer;
 mod coverage;
+mod label_cache;
 mod manifest;
 mod name;
 mod partition;
@@ -29,8 +30,9 @@ use model::closed_days::{ClosedSpan, Closing};
 use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectMeta, ObjectStoreExt as _, PutMode};
 
-pub use self::buffer::{CopyBuffer, SeriesOrder};
+pub use self::buffer::CopyBuffer;
 pub use self::coverage::{CopyCoverage, CopyGap, CopyInventory};
+pub use self::label_cache::LabelCache;
 pub use self::manifest::CopyManifest;
 pub use self::name::{CopiedDay, lineage};
 pub use self::partition::{ArchivedClosings, CopyDirectory, CopyPlan};

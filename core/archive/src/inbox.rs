@@ -20,6 +20,7 @@
 mod columns;
 mod name;
 mod reader;
+mod series_columns;
 mod writer;
 
 use futures::TryStreamExt as _;
@@ -28,6 +29,8 @@ use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectStoreExt as _};
 
 pub use self::reader::{ShipmentFile, ShipmentReader, ShippedRow};
+pub(crate) use self::series_columns::SeriesColumns;
+pub(crate) use self::writer::ROW_GROUP_BYTES;
 pub use self::writer::ShipmentWriter;
 use crate::error::ArchiveError;
 use crate::hand_over::Shipment;

@@ -57,6 +57,7 @@ pub use error::FileError;
 pub use floats::Floats;
 pub use histogram_rollups::HistogramRollups;
 pub use histograms::Histograms;
+pub(crate) use labels::sort_key;
 pub use labels::{LABEL_COLUMNS_MAX, LabelColumns, compare_series};
 pub(crate) use model::block::regular::places_in;
 pub(crate) use packed::{PackedRow, RowRollups};

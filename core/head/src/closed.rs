@@ -22,7 +22,7 @@ use model::{Day, TimeRange, TimestampMs};
 use crate::sealed_chunks::{WINDOW_MS, window_hour, window_start_ms};
 use crate::state::{State, StoreView};
 
-pub use changed::ChangedSamples;
+pub use changed::{ChangedLabels, ChangedSamples, ChangedSeries};
 pub(crate) use late_merges::LateMerges;
 pub use reading::{ClosedPartition, ClosedSeries, UnreadableSamples};
 pub use shipped_chunks::{DamagedChunk, ShippedChunks};

@@ -73,7 +73,8 @@ pub use applied_frame::{AppliedFrame, refusal_text, why_refused};
 pub use blocks::{CompactionBacklog, CompactionStep};
 pub use checkpoint::restore::HeadError;
 pub use closed::{
-    ChangedSamples, ClosedPartition, ClosedSeries, DamagedChunk, ShippedChunks, UnreadableSamples,
+    ChangedLabels, ChangedSamples, ChangedSeries, ClosedPartition, ClosedSeries, DamagedChunk,
+    ShippedChunks, UnreadableSamples,
 };
 pub use digest::StateDigest;
 pub use evicted::IDLE_MS_MIN;

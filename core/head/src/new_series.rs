@@ -64,7 +64,7 @@ impl State {
                 refs.push(NO_SERIES);
                 continue;
             };
-            let fingerprint = fingerprint(SeriesKey::of_encoded(tenant, encoded));
+            let fingerprint = SeriesKey::of_encoded(tenant, encoded).fingerprint();
             if let Some(known) = self.find(tenant_number, fingerprint, &labels) {
                 refs.push(known);
                 continue;
@@ -177,7 +177,7 @@ impl State {
         let number = self.index.find_tenant(tenant.as_str());
         let find = |encoded| {
             let labels = LabelsIter::checked(encoded).ok()?;
-            self.find(number?, fingerprint(SeriesKey::of_encoded(tenant, encoded)), &labels)
+            self.find(number?, SeriesKey::of_encoded(tenant, encoded).fingerprint(), &labels)
         };
         frame.series().map(find).collect()
     }
@@ -185,7 +185,7 @@ impl State {
     /// Whether a series is in memory. So are those whose labels cannot be read: they never will be.
     fn has(&self, tenant: Option<TenantNumber>, key: SeriesKey, encoded: &[u8]) -> bool {
         let Ok(labels) = LabelsIter::checked(encoded) else { return true };
-        tenant.is_some_and(|tenant| self.find(tenant, fingerprint(key), &labels).is_some())
+        tenant.is_some_and(|tenant| self.find(tenant, key.fingerprint(), &labels).is_some())
     }
 
     /// The series in memory with these labels. Fingerprints only lead to it: labels are compared in full.
@@ -283,10 +283,4 @@ fn metric_of(encoded: &[u8]) -> &str {
 /// Why something is refused whose series is not there.
 pub(crate) const fn why_missing(series: u32) -> RejectReason {
     if series == NO_REF.0 { RejectReason::SeriesLimit } else { RejectReason::UnknownRef }
-}
-
-/// What a series is looked up by.
-#[expect(clippy::cast_possible_truncation, reason = "the lower half is wanted")]
-const fn fingerprint(SeriesKey(key): SeriesKey) -> u64 {
-    key as u64
 }

@@ -61,4 +61,11 @@ impl SeriesKey {
         hash.update(encoded_labels);
         Self(hash.digest128())
     }
+
+    /// The lower half, which a head stores with each series.
+    #[must_use]
+    #[expect(clippy::cast_possible_truncation, reason = "the lower half is wanted")]
+    pub const fn fingerprint(self) -> u64 {
+        self.0 as u64
+    }
 }

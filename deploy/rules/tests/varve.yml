@@ -18,7 +18,7 @@ tests:
       - { series: 'varve_ingester_series_refs_left{instance="a"}', values: 1.8e9x120 }
       - { series: 'varve_ingester_meta_group_stopped{instance="a"}', values: 0x120 }
       - { series: 'varve_archive_behind_seconds{instance="a"}', values: 21600x120 }
-      - { series: 'varve_archive_copy_age_seconds{instance="a"}', values: 660x120 }
+      - { series: 'varve_archive_copy_age_seconds{instance="a"}', values: 360x120 }
       - { series: 'varve_archive_copy_interval_seconds{instance="a"}', values: 300x120 }
       - { series: 'varve_archive_up{instance="a"}', values: 1x120 }
       - { series: 'varve_compactor_set_aside{instance="a"}', values: 0x120 }
@@ -58,7 +58,7 @@ tests:
       - { series: 'varve_ingester_series_refs_left{instance="a"}', values: 4e8x120 }
       - { series: 'varve_ingester_meta_group_stopped{instance="a"}', values: 1x120 }
       - { series: 'varve_archive_behind_seconds{instance="a"}', values: 25200x120 }
-      - { series: 'varve_archive_copy_age_seconds{instance="a"}', values: 900x120 }
+      - { series: 'varve_archive_copy_age_seconds{instance="a"}', values: 361x120 }
       - { series: 'varve_archive_copy_interval_seconds{instance="a"}', values: 300x120 }
       - { series: 'varve_archive_up{instance="a", reason="err-varve-archive-away"}', values: 0x120 }
       - { series: 'varve_compactor_set_aside{instance="a"}', values: 1x120 }

@@ -2,13 +2,16 @@
 //! partition 0 copies rules, alerts and silences when they change ([`state`]). [`archive::copies`] has the rules.
 //!
 //! Copying starts and stops together with hand-over, so only a node that holds its lease writes. It proposes nothing to any
-//! log, and no write waits for it. A node copies one partition at a time.
+//! log, and no write waits for it. A node runs one incremental and one full copy at a time, so that a long copy of one
+//! partition does not delay the others.
 
+pub(crate) mod last_start;
 mod samples;
 mod state;
 pub(crate) mod status;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -17,10 +20,13 @@ use archive::hand_over::Shipment;
 use archive::inbox::Inbox;
 use archive::store::ArchiveStore;
 use chassis::Context;
-use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use model::{Failure, FailureKind, PartitionId};
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
+use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -40,6 +46,7 @@ pub(crate) struct NodeCopies {
     pub(crate) status: CopyStatus,
     pub(crate) secrets_key: Option<SecretsKey>,
     started_ms: i64,
+    previous_start_ms: AtomicI64,
     running: Mutex<Option<Arc<Copier>>>,
 }
 
@@ -49,10 +56,17 @@ pub(crate) struct Copier {
     copies: RecoveryCopies,
     inbox: Inbox,
     status: CopyStatus,
-    /// Locked while a partition is copied.
-    last: tokio::sync::Mutex<BTreeMap<PartitionId, LastCopy>>,
+    /// Each is locked while its partition is copied.
+    last: Mutex<BTreeMap<PartitionId, Arc<AsyncMutex<Option<LastCopy>>>>>,
+    /// Locked while a copy is planned, and during an incremental one.
+    incremental: AsyncMutex<()>,
+    /// Locked during a copy that may have hours of samples.
+    pub(crate) full: AsyncMutex<()>,
     stopped: CancellationToken,
 }
+
+/// Returns the partition, when its copy was due, and the result of [`Copier::copy_samples`].
+type RunningCopy<'a> = BoxFuture<'a, (PartitionId, Instant, Result<bool, Failure>)>;
 
 /// When the next copy is due.
 #[derive(Debug)]
@@ -69,8 +83,14 @@ impl NodeCopies {
             status,
             secrets_key: None,
             started_ms: context.clock.now_ms(),
+            previous_start_ms: AtomicI64::new(i64::MIN),
             running: Mutex::default(),
         }
+    }
+
+    /// See [`last_start`].
+    pub(crate) fn set_previous_start(&self, started_ms: i64) {
+        self.previous_start_ms.store(started_ms, Ordering::Relaxed);
     }
 
     /// Stops copying to the archive, and abandons a copy that is in progress.
@@ -78,7 +98,7 @@ impl NodeCopies {
         if let Some(copier) = self.running.lock().take() {
             copier.stopped.cancel();
         }
-        self.status.reset(Duration::ZERO);
+        self.status.pause();
     }
 }
 
@@ -88,6 +108,7 @@ pub(crate) fn start(ingester: &Arc<Ingester>, store: ArchiveStore) {
     host.copies.stop();
     let interval = host.config().archive_copy_interval;
     if interval.is_zero() || !store.is_shared() {
+        host.copies.status.reset(Duration::ZERO);
         return;
     }
     host.copies.status.reset(interval);
@@ -106,6 +127,15 @@ pub(crate) fn start(ingester: &Arc<Ingester>, store: ArchiveStore) {
 }
 
 impl Ingester {
+    /// Lets the copy age grow from now on, even if the archive cannot be opened or this node gets no lease.
+    pub(crate) fn expect_copies(&self) {
+        let status = &self.host().copies.status;
+        if status.report().is_none() {
+            status.reset(self.host().config().archive_copy_interval);
+            status.pause();
+        }
+    }
+
     /// Whether this node regularly copies to the archive.
     pub(crate) fn copies_continuously(&self) -> bool {
         self.host().copies.running.lock().is_some()
@@ -143,7 +173,9 @@ impl Copier {
             copies: RecoveryCopies::new(store.clone()),
             inbox: Inbox::new(store),
             status,
-            last: tokio::sync::Mutex::default(),
+            last: Mutex::default(),
+            incremental: AsyncMutex::default(),
+            full: AsyncMutex::default(),
             stopped: CancellationToken::new(),
         }
     }
@@ -162,31 +194,45 @@ impl Copier {
     }
 
     /// Copies each partition as soon as this node leads it, and then once per interval.
-    async fn follow_samples(&self, node: &Weak<Ingester>, interval: Duration) {
+    pub(crate) async fn follow_samples(&self, node: &Weak<Ingester>, interval: Duration) {
         let mut schedules = BTreeMap::<PartitionId, Schedule>::new();
-        while let Some(ingester) = next_check(node).await {
-            let ids: Vec<PartitionId> = led(&ingester).iter().map(|local| local.id).collect();
-            schedules.retain(|id, _| ids.contains(id));
-            self.last.lock().await.retain(|id, _| ids.contains(id));
-            self.status.set_led(&ids);
-            let (began, mut inbox) = (Instant::now(), None);
-            for id in ids {
-                let schedule = schedules.entry(id).or_insert_with(|| Schedule::at(began));
-                let local = ingester.host().partitions().get(id);
-                let Some(local) = local.filter(|_| schedule.is_due(began)) else { continue };
-                let listed = match inbox.take() {
-                    Some(listed) => listed,
-                    None => self.shipments().await,
-                };
-                let copied = match inbox.insert(listed) {
-                    Ok(inbox) => self.copy_samples(&ingester, &local, inbox).await,
-                    Err(failure) => Err(failure.clone()),
-                };
-                match copied {
-                    Ok(true) => *schedule = Schedule::at(began + interval),
-                    _ => schedule.postpone(interval),
+        let (mut running, mut busy) =
+            (FuturesUnordered::<RunningCopy<'_>>::new(), BTreeSet::<PartitionId>::new());
+        loop {
+            let ingester = tokio::select! {
+                biased;
+                Some((id, began, copied)) = running.next() => {
+                    busy.remove(&id);
+                    schedules.entry(id).and_modify(|schedule| match copied {
+                        Ok(true) => *schedule = Schedule::at(began + interval),
+                        _ => schedule.postpone(interval),
+                    });
+                    self.status.set_failure(Subject::Samples(id), copied.err());
+                    continue;
                 }
-                self.status.set_failure(Subject::Samples(id), copied.err());
+                ingester = next_check(node) => ingester,
+            };
+            let Some(ingester) = ingester else { return };
+            let (began, led) = (Instant::now(), led(&ingester));
+            let ids: Vec<PartitionId> = led.iter().map(|local| local.id).collect();
+            schedules.retain(|id, _| ids.contains(id));
+            self.last.lock().retain(|id, _| ids.contains(id));
+            self.status.set_led(&ids);
+            // Listed at most once, by the first copy.
+            let inbox = self.shipments().map(Arc::new).boxed().shared();
+            for local in led {
+                let schedule = schedules.entry(local.id).or_insert_with(|| Schedule::at(began));
+                if !schedule.is_due(began) || !busy.insert(local.id) {
+                    continue;
+                }
+                let (ingester, inbox) = (Arc::clone(&ingester), inbox.clone());
+                running.push(Box::pin(async move {
+                    let copied = match &*inbox.await {
+                        Ok(inbox) => self.copy_samples(&ingester, &local, inbox).await,
+                        Err(failure) => Err(failure.clone()),
+                    };
+                    (local.id, began, copied)
+                }));
             }
         }
     }

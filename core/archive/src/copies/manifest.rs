@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use model::{PartitionId, SlotSet, TimestampMs};
+use model::closed_days::Closing;
+use model::{Day, PartitionId, SlotSet, TimestampMs};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +35,8 @@ pub struct CopyManifest {
     pub unreadable: BTreeSet<(TimestampMs, TimestampMs)>,
     /// Number and entry of the last copy that began at entry 0. The entries of older copies may be those of another log.
     pub(super) base: (u64, u64),
+    /// The samples of each day for which it relies on shipments that have no receipt yet.
+    pub(super) shipped: Vec<(Day, Closing)>,
     pub(super) objects: Vec<(Path, CopiedDay)>,
 }
 
@@ -49,6 +52,7 @@ struct Object {
     newest_ms: i64,
     unreadable: BTreeSet<(i64, i64)>,
     base: (u64, u64),
+    shipped: Vec<(i64, u64, i64)>,
     objects: Vec<String>,
     checksum: String,
 }
@@ -66,6 +70,7 @@ impl CopyManifest {
             newest_ms: TimestampMs::MIN,
             unreadable: BTreeSet::new(),
             base: (0, 0),
+            shipped: Vec::new(),
             objects: Vec::new(),
         }
     }
@@ -92,6 +97,7 @@ impl CopyManifest {
             newest_ms: self.newest_ms,
             unreadable: self.unreadable.clone(),
             base: self.base,
+            shipped: self.shipped.iter().map(|(day, it)| (day.0, it.entry, it.before_ms)).collect(),
             objects: names.map(str::to_owned).collect(),
             checksum: checksum::UNSEALED.to_owned(),
         };
@@ -111,6 +117,7 @@ impl CopyManifest {
         let log = PartitionLog { partition, generation: object.generation };
         let paths = object.objects.into_iter().map(|file| name::directory_of(log).join(file));
         let objects = paths.map(|path| CopiedDay::of(&path).map(|copy| (path, copy)));
+        let shipped = |(day, entry, before_ms)| (Day(day), Closing { entry, before_ms });
         Some(Self {
             log,
             number: name::number_of(path)?,
@@ -121,6 +128,7 @@ impl CopyManifest {
             newest_ms: object.newest_ms,
             unreadable: object.unreadable,
             base: object.base,
+            shipped: object.shipped.into_iter().map(shipped).collect(),
             objects: objects.collect::<Option<_>>()?,
         })
     }

@@ -39,6 +39,8 @@ pub struct ArchivedClosings {
     last: Closing,
     /// The days of which the archive lacks closed samples.
     behind: BTreeMap<Day, Closing>,
+    /// The days of which the inbox has more than the receipts confirm.
+    shipped: Vec<(Day, Closing)>,
     /// Days whose shipments lack damaged chunks, which older copies may have.
     damaged: BTreeSet<Day>,
     dropped_before_ms: TimestampMs,
@@ -49,6 +51,8 @@ pub struct ArchivedClosings {
 pub struct CopyPlan {
     /// It must have the samples of all entries after this one.
     pub from: u64,
+    /// Whether the store lacks more than what arrived since the previous copy: there is none, or an object or a shipment is lost.
+    pub lacks_older: bool,
     /// Its manifest. Entry and times are those of the previous copy until the writer sets them.
     pub manifest: CopyManifest,
 }
@@ -63,14 +67,16 @@ impl ArchivedClosings {
         dropped_before_ms: TimestampMs,
     ) -> Self {
         let last = closed.last();
-        let behind = closed.iter().filter_map(|(day, held)| {
+        let (mut behind, mut shipped) = (BTreeMap::new(), Vec::new());
+        for (day, held) in closed.iter() {
             let own =
                 inbox.iter().filter(|it| it.log == log && it.day == day && it.span.to <= last);
             let has = held.received.joined(own.map(|shipment| shipment.span));
-            (has.entry < held.changed).then_some((day, has))
-        });
+            behind.extend((has.entry < held.changed).then_some((day, has)));
+            shipped.extend((has > held.received).then_some((day, has)));
+        }
         let damaged = closed.kept().flat_map(|(start_ms, _)| [start_ms, start_ms + 1].map(Day::of));
-        Self { last, behind: behind.collect(), damaged: damaged.collect(), dropped_before_ms }
+        Self { last, behind, shipped, damaged: damaged.collect(), dropped_before_ms }
     }
 
     /// The samples of `day` that are in the inbox or the tables.
@@ -117,7 +123,12 @@ impl CopyDirectory {
         let (base_number, base_entry) = manifest.base;
         let increments = manifest.objects.iter().filter(|(_, copy)| copy.number > base_number);
         let replaces_all = increments.count() >= INCREMENTS_MAX;
-        let mut from = if continues && !replaces_all { manifest.entry } else { 0 };
+        // A compactor moves a damaged shipment away, possibly long after the copies of its samples were deleted.
+        let has_lost_shipment = manifest.shipped.iter().any(|(day, had)| archived.of(*day) < *had);
+        manifest.shipped.clone_from(&archived.shipped);
+        let mut lacks_older = has_lost_shipment || manifest.slots.count() == 0;
+        let mut from =
+            if continues && !replaces_all && !has_lost_shipment { manifest.entry } else { 0 };
         let accounted = slots.union(split_off);
         manifest.objects.retain(|(path, copy)| {
             let has_other_slots = copy.slots.without(&accounted).count() > 0;
@@ -129,13 +140,14 @@ impl CopyDirectory {
             }
             let is_present = self.objects.binary_search_by(|it| it.path.cmp(path)).is_ok();
             if !is_present {
-                from = from.min(first);
+                (from, lacks_older) = (from.min(first), true);
             }
             is_present || has_other_slots
         });
         manifest.unreadable.retain(|(_, end_ms)| !archived.covers(0, *end_ms));
         CopyPlan {
             from,
+            lacks_older,
             manifest: CopyManifest { log, slots, number: manifest.number + 1, ..manifest },
         }
     }
@@ -205,7 +217,7 @@ impl RecoveryCopies {
     /// # Errors
     /// When the store fails. The copy may be complete nevertheless.
     pub async fn commit(&self, plan: CopyPlan) -> Result<bool, ArchiveError> {
-        let CopyPlan { from, mut manifest } = plan;
+        let CopyPlan { from, mut manifest, .. } = plan;
         if from == 0 {
             manifest.base = (manifest.number, manifest.entry);
         }

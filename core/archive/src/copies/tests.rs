@@ -1,12 +1,13 @@
 //! The rules of manifests and state copies. The ingester tests them with real samples.
 
 use model::closed_days::ClosedDays;
-use model::{Day, Labels, PartitionId, SeriesRef, SlotSet, TenantId, TimeRange};
+use model::{Day, Labels, PartitionId, SeriesKey, SeriesRef, SlotSet, TenantId, TimeRange};
 
 use super::*;
 use crate::copy::ArchiveCopy;
 use crate::hand_over::PartitionLog;
-use crate::inbox::ShippedSeries;
+use crate::inbox::{ShippedRow, ShippedSeries};
+use crate::raw::compare_series;
 use crate::testing::TestStore;
 
 const LOG: PartitionLog = PartitionLog { partition: PartitionId(3), generation: 1 };
@@ -171,35 +172,73 @@ async fn copies_continue_after_a_move_and_a_restored_cluster_has_its_own() {
 }
 
 #[tokio::test]
-async fn series_are_sorted_by_tenant_and_labels_whatever_the_previous_order() {
+async fn a_shipment_that_disappears_causes_one_full_copy() {
+    let mut leader = Leader::new(&TestStore::default());
+    leader.copy(10).await;
+    let shipment = leader.close(11, 99_000);
+    leader.inbox.push(shipment);
+    assert_eq!(leader.copy(20).await, [(10, 20)]);
+    leader.inbox.clear();
+    assert!(leader.begin(30).await.lacks_older);
+    assert_eq!(leader.copy(30).await, [(10, 20), (0, 30)]);
+    assert!(!leader.begin(40).await.lacks_older);
+}
+
+/// Copies the series with these numbers, whose refs repeat after 100, and checks the objects. Returns the number of cache hits.
+async fn copy_series(cache: &mut LabelCache, numbers: std::ops::Range<u32>) -> usize {
     let leader = Leader::new(&TestStore::default());
-    let (plan, range, mut order) =
-        (leader.begin(1).await, TimeRange::new(1, 2), SeriesOrder::default());
-    for names in [["bz", "ay", "bx", "ax"], ["ax", "bz", "ay", "bx"]] {
-        let mut buffer = CopyBuffer::new(order);
-        for (series, name) in (0..).map(SeriesRef).zip(names) {
-            let (tenant, labels) = (
-                &TenantId::new(&name[..1]).unwrap(),
-                &Labels::from_pairs([("__name__", &name[1..])]),
-            );
-            buffer.push(
-                ShippedSeries { tenant, labels, series, chunks: &[b"x"], has_blocks: false },
-                range,
-            );
-        }
-        let writer = buffer.encode(&leader.copies, &plan, range).unwrap().remove(0);
-        order = buffer.take_order();
-        let object = writer.finish().await.unwrap();
-        let file = Inbox::new(leader.copies.store.clone()).open(&object).await.unwrap();
-        let mut found = Vec::new();
-        for tenant in file.tenants() {
-            let mut rows = file.series(tenant).unwrap();
-            while let Some(row) = rows.next().await.unwrap() {
-                found.push(format!("{tenant}{}", row.labels.metric_name()));
+    let (plan, range) = (leader.begin(1).await, TimeRange::new(1, 2));
+    let (mut buffer, mut hits) = (CopyBuffer::new(std::mem::take(cache)), 0);
+    let (mut expected, mut writers, mut found) = (Vec::new(), Vec::new(), Vec::new());
+    for number in numbers.clone() {
+        let tenant = &TenantId::new(["b", "a"][number as usize % 2]).unwrap();
+        let pairs = [("__name__", number % 3), ("id", number), ("job", number % 5)];
+        // Long enough for several row groups.
+        let labels = &Labels::from_pairs(pairs.map(|(name, n)| (name, format!("{n:020000}"))));
+        let series = SeriesRef(number % 100);
+        let chunks = [number, numbers.end].map(|n| Bytes::from(n.to_string())).to_vec();
+        let position = buffer.find(series, SeriesKey::new(tenant, labels).fingerprint());
+        hits += usize::from(position.is_some());
+        for chunk in &chunks {
+            let shipped =
+                ShippedSeries { tenant, labels, series, chunks: &[&chunk[..]], has_blocks: false };
+            match position {
+                Some(position) => buffer.push_cached(position, chunk, false, range),
+                None => buffer.push(shipped, range),
             }
         }
-        assert_eq!(found, ["ax", "ay", "bx", "bz"]);
+        expected.push((tenant.clone(), ShippedRow { labels: labels.clone(), series, chunks }));
+        if number == numbers.start + 50 || number + 1 == numbers.end {
+            writers.extend(buffer.encode(&leader.copies, &plan, range).unwrap());
+        }
     }
+    *cache = buffer.take_cache();
+    for writer in writers {
+        let object = writer.finish().await.unwrap();
+        let file = Inbox::new(leader.copies.store.clone()).open(&object).await.unwrap();
+        for tenant in file.tenants() {
+            let (mut rows, first) = (file.series(tenant).unwrap(), found.len());
+            while let Some(row) = rows.next().await.unwrap() {
+                found.push((tenant.clone(), row));
+            }
+            assert!(
+                found[first..]
+                    .is_sorted_by(|a, b| compare_series(&a.1.labels, &b.1.labels).is_lt())
+            );
+        }
+    }
+    found.sort_by_key(|(_, row)| row.series);
+    assert_eq!(found, expected);
+    hits
+}
+
+#[tokio::test]
+async fn labels_are_reused_until_churn_adds_up_and_never_for_another_series() {
+    let (mut cache, mut hits) = (LabelCache::default(), Vec::new());
+    for numbers in [0..60, 0..60, 10..70, 20..80, 20..80, 21..22, 120..180] {
+        hits.push(copy_series(&mut cache, numbers).await);
+    }
+    assert_eq!(hits, [0, 60, 50, 40, 0, 1, 0]);
 }
 
 fn key(text: &str) -> Result<SecretsKey, SecretsError> {

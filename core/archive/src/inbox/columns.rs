@@ -14,17 +14,20 @@ use arrow_array::{
 use arrow_schema::{ArrowError, DataType, Field, Schema, SchemaRef};
 use bytes::Bytes;
 use model::{Labels, SeriesRef, TenantId};
+use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::basic::{Compression, ZstdLevel};
 use parquet::errors::ParquetError;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 
-use super::{ShippedRow, ShippedSeries};
+use super::{ROW_GROUP_BYTES, ShippedRow, ShippedSeries};
 use crate::raw::WRITER;
 
 const TENANT: &str = "tenant";
 pub(super) const LABELS: &str = "labels";
 pub(super) const SERIES: &str = "series";
 pub(super) const CHUNKS: &str = "chunks";
+/// The position of that column, which is the last one.
+pub(super) const CHUNKS_AT: usize = 3;
 
 /// Rows that wait for their row group.
 #[derive(Debug)]
@@ -52,8 +55,8 @@ fn chunk_field() -> Field {
 }
 
 /// How the columns are written.
-pub(super) fn properties() -> Result<WriterProperties, ParquetError> {
-    Ok(WriterProperties::builder()
+pub(super) fn options() -> Result<ArrowWriterOptions, ParquetError> {
+    let properties = WriterProperties::builder()
         .set_created_by(WRITER.to_owned())
         .set_max_row_group_row_count(None)
         .set_compression(Compression::UNCOMPRESSED)
@@ -61,7 +64,21 @@ pub(super) fn properties() -> Result<WriterProperties, ParquetError> {
         .set_dictionary_enabled(false)
         .set_column_dictionary_enabled(TENANT.into(), true)
         .set_statistics_enabled(EnabledStatistics::None)
-        .build())
+        .build();
+    Ok(ArrowWriterOptions::new().with_properties(properties).with_skip_arrow_metadata(true))
+}
+
+/// The column of chunks alone.
+pub(super) fn chunks<'a>(
+    rows: impl ExactSizeIterator<Item = impl Iterator<Item = &'a [u8]>>,
+) -> ArrayRef {
+    let values = BinaryBuilder::with_capacity(2 * rows.len(), ROW_GROUP_BYTES);
+    let mut column = ListBuilder::with_capacity(values, rows.len()).with_field(chunk_field());
+    for row in rows {
+        row.for_each(|chunk| column.values().append_value(chunk));
+        column.append(true);
+    }
+    Arc::new(column.finish())
 }
 
 impl Default for RowsBuilder {

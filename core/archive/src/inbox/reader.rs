@@ -226,7 +226,8 @@ impl ShipmentReader {
                 self.row += 1;
                 let row = row.map_err(|wrong| damaged(&self.path, wrong))?;
                 let metric = row.labels.metric_name();
-                if metric < self.metrics.start.as_str() {
+                // Recovery copies have empty rows for series without new samples.
+                if metric < self.metrics.start.as_str() || row.chunks.is_empty() {
                     continue;
                 }
                 return Ok((!self.metrics.ends_before(metric)).then_some(row));

@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
+use arrow_array::ArrayRef;
 use bytes::Bytes;
 use model::{Labels, TenantId};
 use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStoreExt as _};
 use parquet::arrow::ArrowWriter;
-use parquet::arrow::arrow_writer::ArrowWriterOptions;
+use parquet::arrow::arrow_writer::{ArrowRowGroupWriterFactory, compute_leaves};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::KeyValue;
+use parquet::file::writer::SerializedFileWriter;
 
 use super::columns::{self, RowsBuilder, TENANTS_KEY};
-use super::{BLOCKS_VERSION, CHUNKS_VERSION, ShipmentObject, ShippedSeries};
+use super::{BLOCKS_VERSION, CHUNKS_VERSION, SeriesColumns, ShipmentObject, ShippedSeries};
 use crate::checksum;
 use crate::error::ArchiveError;
 use crate::hand_over::Shipment;
@@ -20,7 +22,7 @@ use crate::raw::{CHECKSUMS_KEY, SummedWrite, TAIL_KEY, VERSION_KEY, compare_seri
 use crate::store::ArchiveStore;
 
 /// Labels and chunks after which a row group ends. Readers hold some of them, for each object that they merge.
-const ROW_GROUP_BYTES: usize = 1 << 20;
+pub(crate) const ROW_GROUP_BYTES: usize = 1 << 20;
 
 /// Bytes that are sent at a time. Stores want at least 5 MiB, some the same size each time, and take 10,000 parts.
 const PART_BYTES: usize = 8 << 20;
@@ -31,7 +33,8 @@ pub struct ShipmentWriter {
     store: ArchiveStore,
     path: Path,
     shipment: Shipment,
-    file: ArrowWriter<SummedWrite<Vec<u8>>>,
+    file: SerializedFileWriter<SummedWrite<Vec<u8>>>,
+    encoders: ArrowRowGroupWriterFactory,
     rows: RowsBuilder,
     last: Option<(TenantId, Labels)>,
     /// Whose series there are, and where they begin.
@@ -51,17 +54,17 @@ impl ShipmentWriter {
     ) -> Result<Self, ArchiveError> {
         let rows = RowsBuilder::default();
         let unfit = |error| ArchiveError::unwritten(&path, error);
-        let options = ArrowWriterOptions::new()
-            .with_properties(columns::properties().map_err(unfit)?)
-            .with_skip_arrow_metadata(true);
+        let options = columns::options().map_err(unfit)?;
         let (out, schema) = (SummedWrite::new(Vec::new()), Arc::clone(rows.schema()));
         let file = ArrowWriter::try_new_with_options(out, schema, options).map_err(unfit)?;
+        let (file, encoders) = file.into_serialized_writer().map_err(unfit)?;
         let (last, tenants, upload) = (None, Vec::new(), None);
         Ok(Self {
             store,
             path,
             shipment,
             file,
+            encoders,
             rows,
             last,
             tenants,
@@ -95,24 +98,55 @@ impl ShipmentWriter {
             self.tenants.push((series.tenant.clone(), row_group));
         }
         self.last = Some((series.tenant.clone(), series.labels.clone()));
-        self.append(series)
-    }
-
-    /// As [`ShipmentWriter::push`], for a caller that has just sorted the series: their labels are not compared again.
-    pub(crate) fn push_sorted(&mut self, series: ShippedSeries<'_>) -> Result<(), ArchiveError> {
-        match &self.last {
-            Some((tenant, _)) if tenant == series.tenant => self.append(series),
-            _ => self.push(series),
-        }
-    }
-
-    fn append(&mut self, series: ShippedSeries<'_>) -> Result<(), ArchiveError> {
         self.has_blocks |= series.has_blocks;
         self.rows.append(series);
         if self.rows.bytes() >= ROW_GROUP_BYTES {
             self.end_row_group()?;
         }
         Ok(())
+    }
+
+    /// Allocates the output at once, so that it is not moved as it grows.
+    pub(crate) fn reserve(&mut self, bytes: usize) {
+        self.file.inner_mut().out_mut().reserve(bytes);
+    }
+
+    /// Adds a whole row group, with the chunks of each of its series. The caller has sorted the series, and does not also use
+    /// [`ShipmentWriter::push`].
+    pub(crate) fn push_group<'a>(
+        &mut self,
+        series: &SeriesColumns,
+        chunks: impl ExactSizeIterator<Item = impl Iterator<Item = &'a [u8]>>,
+        has_blocks: bool,
+    ) -> Result<(), ArchiveError> {
+        if self.tenants.last().is_none_or(|(tenant, _)| *tenant != series.tenant) {
+            self.tenants.push((series.tenant.clone(), self.file.flushed_row_groups().len()));
+        }
+        self.has_blocks |= has_blocks;
+        let written = self.write_group(Some(series), &[columns::chunks(chunks)]);
+        written.map_err(|error| ArchiveError::unwritten(&self.path, error))
+    }
+
+    /// Writes the columns that are encoded already, and then the remaining ones.
+    fn write_group(
+        &mut self,
+        encoded: Option<&SeriesColumns>,
+        remaining: &[ArrayRef],
+    ) -> Result<(), ParquetError> {
+        let encoders = self.encoders.create_column_writers(self.file.flushed_row_groups().len())?;
+        let mut group = self.file.next_row_group()?;
+        if let Some(encoded) = encoded {
+            for column in &encoded.columns {
+                group.append_column(&encoded.bytes, column.clone())?;
+            }
+        }
+        let first = encoders.len() - remaining.len();
+        let encoders = encoders.into_iter().zip(self.rows.schema().fields()).skip(first);
+        for ((mut encoder, field), values) in encoders.zip(remaining) {
+            compute_leaves(field, values)?.iter().try_for_each(|leaf| encoder.write(leaf))?;
+            encoder.close()?.append_to_row_group(&mut group)?;
+        }
+        group.close().map(drop)
     }
 
     fn out_of_order(&self, series: ShippedSeries<'_>) -> ArchiveError {
@@ -125,11 +159,9 @@ impl ShipmentWriter {
         let Some((tenant, _)) = self.last.as_ref().filter(|_| !self.rows.is_empty()) else {
             return Ok(());
         };
-        let mut end = || {
-            self.file.write(&self.rows.finish(tenant)?)?;
-            self.file.flush()
-        };
-        end().map_err(|error: ParquetError| ArchiveError::unwritten(&self.path, error))
+        let rows = self.rows.finish(tenant).map_err(ParquetError::from);
+        let written = rows.and_then(|rows| self.write_group(None, rows.columns()));
+        written.map_err(|error| ArchiveError::unwritten(&self.path, error))
     }
 
     /// Sends what is ready; mostly nothing.
@@ -191,7 +223,7 @@ impl ShipmentWriter {
 
     /// Writes the tail, whose checksum covers the name, too. Returns all that was not sent before.
     fn end(&mut self) -> Result<Bytes, ParquetError> {
-        self.file.sync()?;
+        self.file.flush()?;
         let (data_bytes, sums) = self.file.inner_mut().end_data();
         self.file.write_all(&sums)?;
         let version = if self.has_blocks { BLOCKS_VERSION } else { CHUNKS_VERSION };

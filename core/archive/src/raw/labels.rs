@@ -138,6 +138,11 @@ pub fn compare_series(a: &Labels, b: &Labels) -> Ordering {
     SORT_LABELS.iter().fold(by(METRIC_NAME), |order, name| order.then_with(|| by(name)))
 }
 
+/// A key with the order of [`compare_series`], for sorting many series: it searches the labels only once.
+pub(crate) fn sort_key(labels: &Labels) -> impl Ord {
+    (labels.get(METRIC_NAME), SORT_LABELS.map(|name| labels.get(name)), labels)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,10 +5,11 @@
 //! than requested.
 
 use model::closed_days::{ClosedSpan, Closing};
-use model::{Day, Failure, TimeRange, TimestampMs};
+use model::{Day, Failure, Labels, SeriesRef, TenantId, TimeRange, TimestampMs};
 
 use super::reading::{FoundChunks, Wanted, WantedSeries};
-use super::{ClosedSeries, HOUR_MS, UnreadableSamples};
+use super::{HOUR_MS, UnreadableSamples};
+use crate::blocks::{MetricHash, MetricHashes};
 use crate::head::Head;
 use crate::late_samples;
 use crate::sealed_chunks::{
@@ -36,6 +37,25 @@ pub struct ChangedSamples {
     oldest_ms: TimestampMs,
     /// From here on, samples are selected whatever their entry.
     all_from_ms: TimestampMs,
+}
+
+/// A series that may have changed samples.
+#[derive(Debug, Clone)]
+pub struct ChangedSeries {
+    /// Its number in this partition.
+    pub series: SeriesRef,
+    /// Its labels.
+    pub labels: ChangedLabels,
+    metric: MetricHash,
+}
+
+/// The labels of a [`ChangedSeries`], which are only built if the caller does not have them.
+#[derive(Debug, Clone)]
+pub enum ChangedLabels {
+    /// The caller has them at this position.
+    Cached(usize),
+    /// The caller does not have them.
+    New(TenantId, Labels),
 }
 
 /// What to read of a window's sealed chunks and blocks.
@@ -83,6 +103,30 @@ impl Head {
         }
     }
 
+    /// As [`Head::closed_series`], for changed samples. `find` looks up a ref and its fingerprint in the caller's cache. Evicted
+    /// series have the fingerprint 0.
+    ///
+    /// # Errors
+    /// When an evicted page cannot be read.
+    pub fn changed_series(
+        &self,
+        changed: &ChangedSamples,
+        from_page: u32,
+        find: &mut dyn FnMut(SeriesRef, u64) -> Option<usize>,
+    ) -> Result<(Vec<ChangedSeries>, Option<u32>), Failure> {
+        let mut buffer = Vec::new();
+        self.series_in(changed.range(), from_page, |state, series, pairs| {
+            let labels = if let Some(position) = find(series, state.pages.fingerprint(series.0)) {
+                ChangedLabels::Cached(position)
+            } else {
+                let (tenant, labels) = state.tenant_and_labels(pairs, &mut buffer)?;
+                ChangedLabels::New(tenant, labels)
+            };
+            let metric = MetricHashes::default().of(&state.index, pairs);
+            Some(ChangedSeries { series, labels, metric })
+        })
+    }
+
     /// As [`Head::closed_chunks`], for changed samples, sealed or not. Skips the sealed chunks that are in the closing which
     /// `archived` returns for their day.
     ///
@@ -90,12 +134,12 @@ impl Head {
     /// When the store fails.
     pub fn changed_chunks(
         &self,
-        series: &[ClosedSeries],
+        series: &[ChangedSeries],
         changed: &ChangedSamples,
         archived: &dyn Fn(Day) -> Closing,
         visit: &mut dyn FnMut(usize, &[u8]),
     ) -> Result<Vec<UnreadableSamples>, Failure> {
-        let (mut chunks, mut buffer) = (FoundChunks::default(), Vec::new());
+        let (mut chunks, mut buffer) = (FoundChunks::with_capacity(series.len()), Vec::new());
         let oldest_ms = changed.range().start_ms;
         let state = self.read();
         let windows = state.windows_to_read(changed);
@@ -106,9 +150,9 @@ impl Head {
             state.copy_late(one.series.0, oldest_ms, place, &mut chunks);
             let first_ms = state.copy_open(one.series.0, place, &mut buffer, &mut chunks);
             if first_ms.is_none_or(|first_ms| first_ms > oldest_ms) {
-                incomplete.push(WantedSeries::new(&state, place, one));
+                incomplete.push(WantedSeries::new(&state, place, one.series, one.metric));
             }
-            all.extend(has_late.then(|| WantedSeries::new(&state, place, one)));
+            all.extend(has_late.then(|| WantedSeries::new(&state, place, one.series, one.metric)));
         }
         let closed = state.closed.clone();
         drop(state);

@@ -123,18 +123,20 @@ impl Head {
         day: Day,
         from_page: u32,
     ) -> Result<(Vec<ClosedSeries>, Option<u32>), Failure> {
-        self.series_in(range_of(day), from_page)
+        let mut buffer = Vec::new();
+        self.series_in(range_of(day), from_page, |state, series, pairs| {
+            let (tenant, labels) = state.tenant_and_labels(pairs, &mut buffer)?;
+            Some(ClosedSeries { tenant, labels, series })
+        })
     }
 
-    /// As [`Head::closed_series`], for any time range.
-    ///
-    /// # Errors
-    /// When an evicted page cannot be read.
-    pub fn series_in(
+    /// As [`Head::closed_series`], for any time range. `describe` gets each series with its pairs.
+    pub(super) fn series_in<T>(
         &self,
         range: TimeRange,
         from_page: u32,
-    ) -> Result<(Vec<ClosedSeries>, Option<u32>), Failure> {
+        mut describe: impl FnMut(&State, SeriesRef, &[u32]) -> Option<T>,
+    ) -> Result<(Vec<T>, Option<u32>), Failure> {
         let state = self.read();
         let (numbers, next_page) = state.next_pages(from_page, SERIES_AT_A_TIME);
         let pages =
@@ -145,16 +147,10 @@ impl Head {
         state.retain_own(&mut refs);
         let evicted = EvictedSelection::of_pages(self, &state, numbers, range);
         drop(state);
-        let (mut all, mut buffer) = (Vec::with_capacity(refs.len()), Vec::new());
+        let mut all = Vec::with_capacity(refs.len());
         // One that is gone by now has nothing that the archive lacks.
         let found = visit_found(self, &refs, evicted, &mut |state, series, pairs| {
-            let tenant = state.index.tenant_of(pairs);
-            let tenant = tenant.and_then(|tenant| state.index.tenants().get(tenant.0 as usize));
-            all.extend(tenant.map(|tenant| ClosedSeries {
-                tenant: tenant.clone(),
-                labels: state.index.labels(pairs, &mut buffer),
-                series: SeriesRef(series),
-            }));
+            all.extend(describe(state, SeriesRef(series), pairs));
             Ok(())
         });
         found.map(|()| (all, next_page)).map_err(|error| error.failure)
@@ -177,8 +173,10 @@ impl Head {
     ) -> Result<Vec<UnreadableSamples>, Failure> {
         let (mut chunks, range) = (FoundChunks::default(), range_of(day));
         let state = self.read();
-        let sorted =
-            (0..).zip(series).map(|(place, closed)| WantedSeries::new(&state, place, closed));
+        let sorted = (0..).zip(series).map(|(place, closed)| {
+            let metric = MetricHash::of_name(closed.labels.metric_name());
+            WantedSeries::new(&state, place, closed.series, metric)
+        });
         let mut sorted: Vec<WantedSeries> = sorted.collect();
         sorted.sort_unstable_by_key(|wanted| wanted.series);
         let closed = state.closed.clone();
@@ -272,14 +270,20 @@ impl Head {
     }
 }
 
+impl State {
+    pub(super) fn tenant_and_labels(
+        &self,
+        pairs: &[u32],
+        buffer: &mut Vec<u8>,
+    ) -> Option<(TenantId, Labels)> {
+        let tenant = self.index.tenants().get(self.index.tenant_of(pairs)?.0 as usize)?;
+        Some((tenant.clone(), self.index.labels(pairs, buffer)))
+    }
+}
+
 impl WantedSeries {
-    pub(super) fn new(state: &State, place: usize, closed: &ClosedSeries) -> Self {
-        Self {
-            series: closed.series.0,
-            metric: MetricHash::of_name(closed.labels.metric_name()),
-            place,
-            hours: state.hours_of(closed.series.0),
-        }
+    pub(super) fn new(state: &State, place: usize, series: SeriesRef, metric: MetricHash) -> Self {
+        Self { series: series.0, metric, place, hours: state.hours_of(series.0) }
     }
 }
 
@@ -318,6 +322,15 @@ impl Wanted<'_> {
 }
 
 impl FoundChunks {
+    /// With room for about one chunk of each series.
+    pub(super) fn with_capacity(series: usize) -> Self {
+        Self {
+            bytes: Vec::with_capacity(series * 384),
+            found: Vec::with_capacity(series),
+            ..Self::default()
+        }
+    }
+
     fn read_chunks(
         &mut self,
         wanted: &Wanted<'_>,

@@ -6,7 +6,7 @@ use proptest::prelude::{Just, ProptestConfig, Strategy, prop, prop_oneof, propte
 use super::mixed::{Mixed, Sample, sample_run, samples_of, select, write};
 use super::*;
 use crate::command::encode_seal_pages;
-use crate::{ChangedSamples, ClosedSeries, ShippedChunks};
+use crate::{ChangedLabels, ChangedSamples, ChangedSeries, ShippedChunks};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -26,9 +26,12 @@ enum Step {
 struct Copied(BTreeMap<(Labels, SeriesRef), Vec<Vec<u8>>>);
 
 impl Copied {
-    fn add(&mut self, head: &Head, series: &[ClosedSeries], changed: &ChangedSamples) {
+    fn add(&mut self, head: &Head, series: &[ChangedSeries], changed: &ChangedSamples) {
         let mut take = |at: usize, chunk: &[u8]| {
-            let key = (series[at].labels.clone(), series[at].series);
+            let ChangedLabels::New(_, labels) = &series[at].labels else {
+                panic!("none is cached")
+            };
+            let key = (labels.clone(), series[at].series);
             self.0.entry(key).or_default().push(chunk.to_vec());
         };
         assert_eq!(head.changed_chunks(series, changed, &|_| Closing::NONE, &mut take), Ok(vec![]));
@@ -46,10 +49,10 @@ impl Copied {
     }
 }
 
-fn series_of(head: &Head, changed: &ChangedSamples) -> Vec<ClosedSeries> {
+fn series_of(head: &Head, changed: &ChangedSamples) -> Vec<ChangedSeries> {
     match changed.range() {
         range if range.is_empty() => Vec::new(),
-        range => head.series_in(range, 0).unwrap().0,
+        _ => head.changed_series(changed, 0, &mut |_, _| None).unwrap().0,
     }
 }
 

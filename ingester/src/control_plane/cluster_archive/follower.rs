@@ -144,6 +144,9 @@ impl Follower {
         let Some(location) = &now.location else { return self.found().await };
         let own = self.ingester.as_ref();
         if let Some(ingester) = own {
+            if matches!(location, ArchiveLocation::Url(_)) {
+                ingester.expect_copies();
+            }
             // Before the store hears of this node: then no sample leaves before every node knows for good where to.
             ingester.remember_archive().await?;
         }

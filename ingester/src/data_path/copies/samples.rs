@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use archive::copies::{ArchivedClosings, CopyBuffer, CopyPlan, RecoveryCopies, SeriesOrder};
+use archive::copies::{ArchivedClosings, CopyBuffer, CopyPlan, LabelCache, RecoveryCopies};
 use archive::hand_over::Shipment;
 use archive::inbox::{ShipmentWriter, ShippedSeries};
 use chassis::blocking;
-use head::{ChangedSamples, ClosedSeries, Head, ShippedChunks, WINDOW_HOURS};
-use model::{Failure, FailureKind, Slot, SlotSet, TimeRange};
+use head::{ChangedLabels, ChangedSamples, ChangedSeries, Head, ShippedChunks, WINDOW_HOURS};
+use model::{Day, Failure, FailureKind, Slot, SlotSet, TimeRange};
 
 use super::Copier;
 use super::status::Subject;
@@ -27,7 +28,7 @@ const WINDOW_MS: i64 = WINDOW_HOURS as i64 * 3_600_000;
 pub(super) struct LastCopy {
     view: LeaderView,
     number: u64,
-    order: SeriesOrder,
+    cache: LabelCache,
 }
 
 /// A copy in progress.
@@ -39,14 +40,14 @@ struct Pass {
     archived: ArchivedClosings,
     /// Whether damage fails the copy, because an intact replica will take over.
     is_replaceable: bool,
-    series: Vec<ClosedSeries>,
+    series: Vec<ChangedSeries>,
     /// How many of them are in the buffer.
     read: usize,
     batch_series: usize,
     next_page: Option<u32>,
     buffer: CopyBuffer,
     /// Set by the last step.
-    order: Option<SeriesOrder>,
+    cache: Option<LabelCache>,
 }
 
 impl Copier {
@@ -57,16 +58,25 @@ impl Copier {
         local: &LocalPartition,
         inbox: &[Shipment],
     ) -> Result<bool, Failure> {
-        let mut last = self.last.lock().await;
+        let last = Arc::clone(self.last.lock().entry(local.id).or_default());
+        let mut last = last.lock().await;
+        let turn = self.incremental.lock().await;
         let Some(view) = LeaderView::of(ingester, local) else { return Ok(false) };
         let Some((plan, archived)) = self.plan(ingester, local, view, inbox).await? else {
             return Ok(false);
         };
+        let _turn = if plan.from == 0 || plan.lacks_older {
+            drop(turn);
+            // The cached row groups would become too large.
+            *last = None;
+            self.full.lock().await
+        } else {
+            turn
+        };
         let (number, taken_ms) = (plan.manifest.number, plan.manifest.taken_ms);
-        let previous =
-            last.remove(&local.id).filter(|it| (it.view, it.number + 1) == (view, number));
+        let previous = last.take().filter(|it| (it.view, it.number + 1) == (view, number));
         let mut pass = self.begin_pass(ingester, local, plan, archived, previous);
-        let order = loop {
+        let cache = loop {
             let stepped = blocking::run(move || pass.step().map(|writers| (pass, writers))).await;
             let writers;
             (pass, writers) = stepped.map_err(|error| {
@@ -80,13 +90,13 @@ impl Copier {
                 self.status.add_bytes(object.bytes);
                 pass.plan.manifest.add(object.path);
             }
-            if let Some(order) = pass.order.take() {
-                break order;
+            if let Some(cache) = pass.cache.take() {
+                break cache;
             }
         };
         let is_committed = self.copies.commit(pass.plan).await?;
         if is_committed {
-            last.insert(local.id, LastCopy { view, number, order });
+            *last = Some(LastCopy { view, number, cache });
             self.status.set_copied(Subject::Samples(local.id), taken_ms);
         }
         Ok(is_committed)
@@ -102,7 +112,7 @@ impl Copier {
         let (host, head) = (ingester.host(), local.group.machine());
         let directory = self.copies.prepare(view.log).await?;
         if let Some(taken_ms) = directory.taken_ms() {
-            self.status.set_copied(Subject::Samples(local.id), taken_ms);
+            self.status.set_uncopied(Subject::Samples(local.id), taken_ms);
         }
         let taken_ms = host.context().clock.now_ms();
         // After this, the head has all that was acknowledged by `taken_ms`, and all that the directory names.
@@ -129,7 +139,15 @@ impl Copier {
         let mut plan = directory.plan(view.log, now.to, slots, &split_off, &archived);
         if plan.manifest.taken_ms < host.copies.started_ms {
             // On an older copy of the data directory, new samples get entries that count as copied.
-            plan.from = plan.from.min(head.restored_at());
+            let is_second_start =
+                plan.manifest.taken_ms < host.copies.previous_start_ms.load(Ordering::Relaxed);
+            plan.from = if is_second_start { 0 } else { plan.from.min(head.restored_at()) };
+        }
+        if plan.lacks_older {
+            self.status.set_uncopied(
+                Subject::Samples(local.id),
+                unshipped_since_ms(head, &archived).min(taken_ms),
+            );
         }
         plan.manifest.taken_ms = taken_ms;
         let interval_ms = host.config().archive_copy_interval.as_millis();
@@ -148,7 +166,7 @@ impl Copier {
         let head = Arc::clone(local.group.machine());
         let mut changed = head.changed_samples(plan.from);
         if previous.is_none() && plan.from > 0 {
-            // A node on an older data directory may have restarted again since, from a later checkpoint.
+            // This replica may have received a snapshot from a node on an older data directory.
             changed = changed.and_newer_than(plan.manifest.newest_ms);
         }
         (plan.manifest.entry, plan.manifest.newest_ms) = (changed.to, changed.newest_ms);
@@ -165,10 +183,20 @@ impl Copier {
             read: 0,
             batch_series: (WINDOWS_AT_A_TIME / windows).clamp(1, SERIES_AT_A_TIME),
             next_page: (!changed.range().is_empty()).then_some(0),
-            buffer: CopyBuffer::new(previous.map(|previous| previous.order).unwrap_or_default()),
-            order: None,
+            buffer: CopyBuffer::new(previous.map(|previous| previous.cache).unwrap_or_default()),
+            cache: None,
         }
     }
+}
+
+/// The start of the oldest window that is not shipped; the maximum if there is none. When its samples arrived is not known.
+fn unshipped_since_ms(head: &Head, archived: &ArchivedClosings) -> i64 {
+    let sealed = head.window_bytes().into_keys().map(|hour| i64::from(hour) * 3_600_000);
+    let newest_ms = head.extent().newest_ms;
+    let starts = sealed.chain(newest_ms.checked_sub(newest_ms.rem_euclid(WINDOW_MS)));
+    let unshipped =
+        starts.filter(|start_ms| *start_ms >= archived.of(Day::of(start_ms + 1)).before_ms);
+    unshipped.min().unwrap_or(i64::MAX)
 }
 
 impl Pass {
@@ -176,7 +204,9 @@ impl Pass {
     fn step(&mut self) -> Result<Vec<ShipmentWriter>, Failure> {
         let range = self.changed.range();
         if let Some(page) = self.next_page.filter(|_| self.read == self.series.len()) {
-            (self.series, self.next_page) = self.head.series_in(range, page)?;
+            let mut find = |series, fingerprint| self.buffer.find(series, fingerprint);
+            (self.series, self.next_page) =
+                self.head.changed_series(&self.changed, page, &mut find)?;
             self.read = 0;
         }
         while self.read < self.series.len() && !self.buffer.is_full() {
@@ -190,7 +220,7 @@ impl Pass {
         let newest_ms = self.head.changed_samples(self.changed.to).newest_ms;
         let bounds = TimeRange::new(range.start_ms, newest_ms);
         let writers = self.buffer.encode(&self.copies, &self.plan, bounds)?;
-        self.order = is_last.then(|| self.buffer.take_order());
+        self.cache = is_last.then(|| self.buffer.take_cache());
         Ok(writers)
     }
 
@@ -198,10 +228,18 @@ impl Pass {
         let batch = &self.series[self.read..self.series.len().min(self.read + self.batch_series)];
         self.read += batch.len();
         let mut push = |at: usize, chunk: &[u8]| {
-            let ClosedSeries { tenant, labels, series } = &batch[at];
-            let (series, has_blocks) = (*series, ShippedChunks::is_block(chunk));
-            let shipped = ShippedSeries { tenant, labels, series, chunks: &[chunk], has_blocks };
-            self.buffer.push(shipped, ShippedChunks::bounds(chunk));
+            let (series, range) = (batch[at].series, ShippedChunks::bounds(chunk));
+            let has_blocks = ShippedChunks::is_block(chunk);
+            match &batch[at].labels {
+                ChangedLabels::Cached(position) => {
+                    self.buffer.push_cached(*position, chunk, has_blocks, range);
+                }
+                ChangedLabels::New(tenant, labels) => {
+                    let shipped =
+                        ShippedSeries { tenant, labels, series, chunks: &[chunk], has_blocks };
+                    self.buffer.push(shipped, range);
+                }
+            }
         };
         let archived = |day| self.archived.of(day);
         for unreadable in self.head.changed_chunks(batch, &self.changed, &archived, &mut push)? {

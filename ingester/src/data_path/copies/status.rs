@@ -25,8 +25,10 @@ pub(crate) struct CopyStatus {
 
 #[derive(Debug, Default)]
 struct Progress {
-    /// Zero while the node does not copy.
+    /// Zero while the node is not supposed to copy.
     interval: Duration,
+    /// While the node is supposed to copy but may not write to the archive: since when nothing was copied.
+    paused_ms: Option<i64>,
     /// Up to when each subject is copied; until that is known, since when this node is responsible for it.
     copied_ms: BTreeMap<Subject, i64>,
     failures: BTreeMap<Subject, Failure>,
@@ -63,15 +65,21 @@ pub(crate) struct CopyReport {
     pub(crate) error: Option<String>,
 }
 
+impl Progress {
+    fn oldest_ms(&self, now_ms: i64) -> i64 {
+        self.copied_ms.values().copied().chain(self.paused_ms).fold(now_ms, i64::min)
+    }
+}
+
 impl CopyStatus {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, progress: Arc::default() }
     }
 
-    /// `None` while the node does not copy.
+    /// `None` while the node is not supposed to copy.
     pub(crate) fn report(&self) -> Option<CopyReport> {
         let (now_ms, progress) = (self.clock.now_ms(), self.progress.lock());
-        let oldest_ms = progress.copied_ms.values().copied().fold(now_ms, i64::min);
+        let oldest_ms = progress.oldest_ms(now_ms);
         (!progress.interval.is_zero()).then(|| CopyReport {
             interval_seconds: progress.interval.as_secs().cast_signed(),
             age_seconds: now_ms.saturating_sub(oldest_ms) / 1_000,
@@ -83,6 +91,12 @@ impl CopyStatus {
     pub(super) fn reset(&self, interval: Duration) {
         let mut progress = self.progress.lock();
         *progress = Progress { interval, bytes: progress.bytes, ..Progress::default() };
+    }
+
+    /// Lets the age grow until the next [`Self::reset`].
+    pub(super) fn pause(&self) {
+        let (now_ms, mut progress) = (self.clock.now_ms(), self.progress.lock());
+        progress.paused_ms = Some(progress.oldest_ms(now_ms));
     }
 
     /// Limits the status to the partitions that this node leads.
@@ -100,6 +114,13 @@ impl CopyStatus {
 
     pub(super) fn set_copied(&self, subject: Subject, copied_ms: i64) {
         self.progress.lock().copied_ms.insert(subject, copied_ms);
+    }
+
+    /// As [`Self::set_copied`], but never lowers the age.
+    pub(super) fn set_uncopied(&self, subject: Subject, since_ms: i64) {
+        let mut progress = self.progress.lock();
+        let copied_ms = progress.copied_ms.entry(subject).or_insert(since_ms);
+        *copied_ms = since_ms.min(*copied_ms);
     }
 
     pub(super) fn add_bytes(&self, bytes: u64) {
@@ -139,12 +160,12 @@ impl Collector for CopyStatus {
         for (name, help, value) in [
             (
                 "varve_archive_copy_age_seconds",
-                "Longest time since the last recovery copy among the partitions that this node leads",
+                "Age of the oldest data without a recovery copy in the partitions that this node leads",
                 report.age_seconds,
             ),
             (
                 "varve_archive_copy_interval_seconds",
-                "Time between two recovery copies; 0 if this node writes none",
+                "Time between two recovery copies; 0 if they are disabled on this node",
                 report.interval_seconds,
             ),
         ] {

@@ -152,6 +152,76 @@ async fn a_node_on_an_older_data_directory_copies_samples_whose_entries_count_as
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_second_restart_on_an_older_data_directory_hides_no_samples() {
+    let ([folder, older], archive) =
+        ([(); 2].map(|()| tempfile::tempdir().unwrap()), TestArchive::new("memory:"));
+    let mut written = SamplesBySeries::new();
+    Node::start(folder.path(), &archive).await.stop().await;
+    copy(folder.path(), older.path());
+    let node = Node::start(folder.path(), &archive).await;
+    node.clock.advance(-1);
+    node.write_hours(-10, 0, &mut written).await;
+    node.ingester.copy_now(Some(&archive.store)).await.unwrap();
+    node.stop().await;
+    let node = Node::start(older.path(), &archive).await;
+    node.write_hours(-30, -12, &mut written).await;
+    node.stop().await;
+    let node = Node::start(older.path(), &archive).await;
+    node.ingester.copy_now(Some(&archive.store)).await.unwrap();
+    node.stop().await;
+    assert_eq!(recoverable(&archive).await, written);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_samples_of_a_damaged_shipment_are_copied_again() {
+    let (folder, archive) = (tempfile::tempdir().unwrap(), TestArchive::new("memory:"));
+    let (mut node, mut written) =
+        (Node::start(folder.path(), &archive).await, SamplesBySeries::new());
+    let (copier, inbox) = (copier(&node, &archive), Inbox::new(archive.store.clone()));
+    node.write_hours(-20, 0, &mut written).await;
+    while node.hand_over.turn(&node.ingester).await == Next::Now {}
+    copier.copy_all(&node.ingester).await.unwrap();
+    for object in inbox.list().await.unwrap() {
+        inbox.put_aside(&object).await.unwrap();
+    }
+    assert_ne!(recoverable(&archive).await, written);
+    copier.copy_all(&node.ingester).await.unwrap();
+    assert_eq!(recoverable(&archive).await, written);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_first_copy_shows_in_the_age_and_does_not_delay_other_partitions() {
+    let (folder, store) = (tempfile::tempdir().unwrap(), TestStore::default());
+    let archive = TestArchive { store: store.open(), samples: SamplesBySeries::new() };
+    let node = Node::start(folder.path(), &archive).await;
+    let (copier, copies) = (copier(&node, &archive), RecoveryCopies::new(store.open()));
+    let age = || node.ingester.host().copies.status.report().unwrap().age_seconds;
+    node.write_hours(-10, 0, &mut SamplesBySeries::new()).await;
+    copier.copy_all(&node.ingester).await.unwrap();
+    store.delete(&format!("copies/samples/0_0/{:020}.json", 1).into()).await;
+    node.ingester.expect_copies();
+    node.clock.advance(1_000);
+    assert_eq!(age(), 1, "it grows before the node has begun to copy");
+    let (weak, blocked) = (Arc::downgrade(&node.ingester), copier.full.lock().await);
+    let has_copied = async |partitions: usize| {
+        let manifests = copies.inventory().await.unwrap().manifests;
+        manifests.iter().filter(|it| it.taken_ms > NOW_MS).count() == partitions
+    };
+    let check = async {
+        let expected = (10 * HOUR_MS + HOUR_MS / 2) / 1_000 + 1;
+        until("the others are copied", async || has_copied(3).await && age() == expected).await;
+        drop(blocked);
+        until("all are copied", async || has_copied(4).await && age() <= 1).await;
+    };
+    tokio::select! {
+        () = copier.follow_samples(&weak, DEADLINE) => panic!("the node is running"),
+        () = check => {}
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_copies_changed_records_without_waiting_for_the_interval_while_it_may_write() {
     let (folder, archive) = (tempfile::tempdir().unwrap(), TestArchive::new("memory:"));
     let (node, copies) =
@@ -174,7 +244,8 @@ async fn a_node_copies_changed_records_without_waiting_for_the_interval_while_it
     node.clock.advance(90_000);
     assert_eq!(report().unwrap().age_seconds, 90);
     node.ingester.keep_samples();
-    assert_eq!(report(), None);
+    node.clock.advance(10_000);
+    assert_eq!(report().unwrap().age_seconds, 100, "it keeps growing without the lease");
     assert_eq!(node.ingester.copy_now(None).await.unwrap_err().id, "err-varve-archive-copy");
     node.stop().await;
 }
