@@ -39,6 +39,9 @@ pub struct Lease {
     pub run: String,
     /// Host and data folder of that process, for messages.
     pub process: String,
+    /// The contender only checks whether the holder is running, and does not want the lease.
+    #[serde(default, rename = "probe", skip_serializing_if = "std::ops::Not::not")]
+    pub is_probe: bool,
 }
 
 /// The two objects of a node.
@@ -73,7 +76,7 @@ impl Lease {
     /// A lease in the current format.
     #[must_use]
     pub const fn new(serial: u64, run: String, process: String) -> Self {
-        Self { format: FORMAT, serial, run, process }
+        Self { format: FORMAT, serial, run, process, is_probe: false }
     }
 }
 
@@ -161,7 +164,8 @@ impl NodeLease {
         // Several contenders overwrite each other, so they are read more often than they write.
         for _ in 0..10 * (RESPONSE_POLLS + 1) {
             tokio::time::sleep(POLL_INTERVAL / 10).await;
-            if let Some(seen) = self.read(LeaseRole::Contender).await?.filter(|it| *it != last) {
+            let seen = self.read(LeaseRole::Contender).await?;
+            if let Some(seen) = seen.filter(|it| *it != last && !it.is_probe) {
                 contenders.insert((seen.run.clone(), seen.process.clone()));
                 last = seen;
             }
@@ -182,12 +186,12 @@ impl NodeLease {
         Ok(LeaseTransfer::Granted(last.process))
     }
 
-    /// Contends as `process`, and returns the holder if it responds.
+    /// Probes as `process`, and returns the holder if it responds.
     pub(crate) async fn running_holder(&self, process: &str) -> Result<Option<String>, Error> {
         let (before, run) = (self.read(LeaseRole::Holder).await?, crate::random_id::random_id());
         for serial in 0..5 * RESPONSE_POLLS {
             let contender = Lease::new(serial.into(), run.to_string(), process.to_owned());
-            self.write(LeaseRole::Contender, &contender).await?;
+            self.write(LeaseRole::Contender, &Lease { is_probe: true, ..contender }).await?;
             tokio::time::sleep(POLL_INTERVAL / 5).await;
             let holder = self.read(LeaseRole::Holder).await?;
             if holder != before {

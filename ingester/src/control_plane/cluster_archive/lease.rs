@@ -70,9 +70,10 @@ pub(super) struct LeaseKeeper {
     /// What this run writes as a contender.
     own: Lease,
     saved: Option<SavedLease>,
-    /// The other contender's last write, and when it was seen to change.
+    /// The other contender's last write.
     contender: Option<Lease>,
-    contended: Option<Instant>,
+    /// When a copy last wanted the lease, and its process.
+    contended: Option<(Instant, String)>,
     has_polled: bool,
     /// Since when the previous holder has had the chance to respond.
     waits_since: Option<Instant>,
@@ -159,8 +160,8 @@ impl LeaseKeeper {
             }
         }
         let is_alive = |at: Instant| at.elapsed() < POLL_INTERVAL * (RESPONSE_POLLS + 1);
-        let contender = self.contender.as_ref().filter(|_| self.contended.is_some_and(is_alive));
-        Ok(Standing::Holds { contender: contender.map(|contender| contender.process.clone()) })
+        let contender = self.contended.as_ref().filter(|(at, _)| is_alive(*at));
+        Ok(Standing::Holds { contender: contender.map(|(_, process)| process.clone()) })
     }
 
     /// Whether the original of this copy is down. Meaningful while the standing is [`Standing::Outdated`].
@@ -192,7 +193,10 @@ impl LeaseKeeper {
         // What is there at the first poll may be years old.
         let has_polled = std::mem::replace(&mut self.has_polled, true);
         if has_polled && contender.is_some() && contender != self.contender {
-            (self.contended, self.renewed) = (Some(Instant::now()), None);
+            self.renewed = None;
+            if let Some(copy) = contender.as_ref().filter(|it| !it.is_probe) {
+                self.contended = Some((Instant::now(), copy.process.clone()));
+            }
         }
         self.contender = contender;
     }

@@ -1,6 +1,7 @@
 //! Restarts, copies and restores of a data folder.
 
 use archive::leases::LeaseTransfer;
+use archive::restore::{OwnerActivity, RestoreSurvey};
 use archive::testing::{TestStore, empty_archive};
 use tempfile::TempDir;
 
@@ -170,4 +171,21 @@ fn a_standalone_compactor_goes_on_while_the_nodes_restart() {
     assert_eq!(Standing::of_standalone(LeaseState::Undecided, None), Standing::Waits);
     assert_eq!(Standing::of_standalone(LeaseState::Undecided, Some(&HOLDS)), HOLDS);
     assert_eq!(Standing::of_standalone(LeaseState::Refused, Some(&HOLDS)), Standing::Unconfirmed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_probe_of_a_restore_gets_a_response_and_is_not_taken_for_a_copy() {
+    let store = empty_archive();
+    let node = NodeLease::new(store.clone(), 1);
+    let (_folder, mut keeper) = original(&node).await;
+    let survey = RestoreSurvey::read(&store).await.unwrap();
+    let poll = async {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        keeper.poll(undecided()).await.unwrap()
+    };
+    let (activity, standing) = tokio::join!(survey.activity(0), poll);
+    assert!(matches!(activity, Ok(Some(OwnerActivity::Responds(_)))), "{activity:?}");
+    assert_eq!(standing, HOLDS);
+    let (activity, transfer) = tokio::join!(survey.activity(0), node.transfer());
+    assert_eq!((activity.unwrap(), transfer.unwrap()), (None, LeaseTransfer::Uncontested));
 }
