@@ -6,7 +6,7 @@ use ingester::control_plane::overview::{Overview, ProblemOverview, ReplicaState}
 /// The most processes that a line names.
 const NAMED_MAX: usize = 3;
 
-/// What makes it unsafe to restart another node, so that `--wait` waits for it.
+/// What makes it unsafe to restart another node, or keeps samples unavailable for a while, so that `--wait` waits for it.
 pub(super) fn of_availability(overview: &Overview) -> Vec<String> {
     let mut lines = lines(overview.problems.iter().filter(|it| is_of_availability(it, overview)));
     for node in &overview.nodes {
@@ -41,6 +41,7 @@ pub(super) fn others(overview: &Overview) -> Vec<String> {
 
 fn is_of_availability(problem: &ProblemOverview, overview: &Overview) -> bool {
     is_cluster_wide(problem)
+        || problem.is(ProblemKind::RestoreInProgress)
         || problem.is(ProblemKind::NodeForgotten) && problem.is_of_node(overview.node)
 }
 
@@ -103,11 +104,13 @@ mod tests {
         problems.extend([
             (1, ProblemKind::NodeForgotten, "forgotten"),
             (6, ProblemKind::NodeForgotten, "forgotten"),
+            (2, ProblemKind::RestoreInProgress, "restoring"),
             (1, ProblemKind::RetentionStuck, "one cause"),
             (2, ProblemKind::RetentionStuck, "another"),
         ]);
         let overview = with(&problems);
-        let awaited = ["node 1, node 2, node 3 and 2 more: lost", "node 1: forgotten"];
+        let awaited =
+            ["node 1, node 2, node 3 and 2 more: lost", "node 1: forgotten", "node 2: restoring"];
         assert_eq!(show::amiss(&overview), awaited);
         assert_eq!(
             others(&overview),

@@ -175,12 +175,14 @@ fn an_archive_of_0_2_0_is_restored_twice_and_the_replaced_node_is_fenced() {
     let partial = query(&first);
     assert!(partial["warnings"].to_string().contains("restore"), "{partial}");
     assert_ne!(partial["data"], expected["data"]);
+    let waited = ask(&["cluster", "status", "--wait=1s", "--url", &first.url()]);
+    assert!(waited.expect_err("it has no compactor").contains("a restore is in progress"));
 
     restore(&second.data, &flags).expect("it works");
     second.start();
     second.kill();
     second.start();
-    await_restored(&second);
+    varve(&["cluster", "status", "--wait=3m", "--url", &second.url()]);
     assert_eq!(query(&second), expected);
     wait("the fence", &first, || {
         get(&first, "/api/v1/status/archive").contains("has transferred the archive")
