@@ -174,12 +174,18 @@ impl RuleEvaluation<'_> {
         rule_key: &str,
         state: &mut RuleState,
     ) -> Result<(), EvaluationFailure> {
+        let was_restoring = self.runner.hold.is_restoring();
         let result = self.query(&rule.expression, self.sample_ms()).await?;
         // Native histograms count as zero, as in Prometheus.
         let value = |series: &TimeSeries| series.samples.first().map_or(0.0, |it| it.value);
         let mut result: Vec<(Labels, f64)> =
             result.into_iter().map(|series| (series.labels.clone(), value(&series))).collect();
-        let evidence = self.evidence(rule, state, !result.is_empty()).await;
+        let evidence = if was_restoring && !self.runner.hold.is_restoring() {
+            // The hold has ended, but this result may still lack history.
+            Evidence::Unusable
+        } else {
+            self.evidence(rule, state, !result.is_empty()).await
+        };
         if evidence == Evidence::Unusable {
             result.clear();
         }

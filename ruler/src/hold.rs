@@ -136,7 +136,7 @@ impl AlertHold {
         hold
     }
 
-    fn is_restoring(&self) -> bool {
+    pub(crate) fn is_restoring(&self) -> bool {
         self.problems.has(ProblemKind::RestoreInProgress)
     }
 

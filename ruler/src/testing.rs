@@ -62,6 +62,8 @@ pub(crate) struct MemorySamples {
     failure: Mutex<Option<&'static str>>,
     /// Whether queries find nothing, and do not say that this is wrong.
     is_lost: Mutex<bool>,
+    /// While it is locked, queries read their samples but do not return.
+    pub(crate) gate: tokio::sync::Mutex<()>,
 }
 
 /// A ruler, and all that it works with.
@@ -162,6 +164,8 @@ impl Evaluate for MemorySamples {
             tokio::time::sleep(timeout.unwrap_or(QUERY_TIMEOUT)).await;
             return Err(Failure::new(FailureKind::Timeout, "err-varve-query-timeout", "timed out"));
         }
+        let source = self.source();
+        drop(self.gate.lock().await);
         let context = PlanContext {
             tenant: &tenant,
             grid,
@@ -177,7 +181,6 @@ impl Evaluate for MemorySamples {
             rt: &Unlimited,
         };
         let program = Program::plan(expression.text(), expression.expr(), &context)?;
-        let source = self.source();
         let local = Local { partitions: &[&source], rt: &Unlimited };
         let series = match local.run(&program).map_err(|error| error.failure)? {
             LocalResult::Scalar(scalar) => {

@@ -2,6 +2,7 @@
 
 mod resume;
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ::archive::select::ArchiveSnapshot;
@@ -34,6 +35,10 @@ pub(crate) use resume::{ArchiveBasis, ResumableAnswer};
 /// How much of one side's answer is buffered while the other side is still computing.
 const PREFETCH_BYTES: usize = 1 << 20;
 
+/// The warning of a response that has read the archive during a restore.
+pub(super) const RESTORING: &str =
+    "a restore from object storage is in progress, so older samples may still be missing";
+
 /// Asks the partitions, and the archive for what has left them. Only the partitions have exemplars and metadata.
 #[derive(Debug, Clone)]
 pub(crate) struct ArchiveClient {
@@ -42,6 +47,8 @@ pub(crate) struct ArchiveClient {
     pub(super) completeness: Completeness,
     pub(super) resolution: SourceResolution,
     pub(super) runs: LocalRuns,
+    /// How many snapshots all clones have taken during a restore.
+    restoring_reads: Arc<AtomicU64>,
     /// Set by the engine, for all clones.
     pub(crate) sharding: Arc<OnceLock<Sharding>>,
 }
@@ -54,6 +61,7 @@ impl ArchiveClient {
             completeness: Completeness::default(),
             resolution: SourceResolution::default(),
             runs: LocalRuns::default(),
+            restoring_reads: Arc::default(),
             sharding: Arc::default(),
         }
     }
@@ -145,7 +153,23 @@ impl ArchiveClient {
         let since_ms = self.completeness.since_ms();
         let archive = self.archive.snapshot().await?;
         archive.check_complete(tenant, range, since_ms).await?;
+        if archive.is_restoring() {
+            self.restoring_reads.fetch_add(1, Ordering::Relaxed);
+        }
         Ok(archive)
+    }
+
+    /// For reads from `start_ms` on whose results have no annotations. Call it before them, and the returned function
+    /// afterwards: it gives a warning if they have overlapped a restore, even one that has ended since.
+    pub(crate) fn watch_restore(
+        &self,
+        start_ms: TimestampMs,
+    ) -> impl FnOnce() -> Option<&'static str> + Send {
+        let before = self.restoring_reads.load(Ordering::Relaxed);
+        move || {
+            let was_restoring = self.restoring_reads.load(Ordering::Relaxed) != before;
+            (was_restoring && start_ms < self.completeness.since_ms()).then_some(RESTORING)
+        }
     }
 
     pub(super) fn partition_ids(&self) -> Vec<PartitionId> {

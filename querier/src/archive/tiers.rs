@@ -37,7 +37,7 @@ use promql::op::{OpError, OperatorRuntime};
 use promql::tile::SamplesView;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::client::{ArchiveClient, stored};
+use super::client::{ArchiveClient, RESTORING, stored};
 use super::cover::{Cover, Demand, Spread};
 use super::local_run::{
     self, ArchivedSource, LocalRuntime, OpenSource, prefetch, read_ahead, wanted_series,
@@ -277,12 +277,10 @@ pub(super) async fn annotations(
 }
 
 fn restore_warning(archive: &ArchiveSnapshot) -> Option<Annotation> {
-    let text =
-        "a restore from object storage is in progress, so older samples may still be missing";
     // Without a position, it appears once for all selectors.
     archive.is_restoring().then(|| Annotation {
         level: Level::Warning,
-        text: text.into(),
+        text: RESTORING.into(),
         span: None,
     })
 }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use cluster::client::SeriesRequest;
 use datafusion::execution::memory_pool::MemoryReservation;
 use futures::future::try_join_all;
-use model::{Failure, Labels, Matcher, Tenants, TimeRange, TimestampMs};
+use model::{Failure, FailureKind, Labels, Matcher, Tenants, TimeRange, TimestampMs};
 use promql::fragment::{Fragment, Selector, SeriesPage, StoredPart, Window};
 use promql::grid::Grid;
 use promql::meter::Meter;
@@ -123,6 +123,14 @@ impl QueryEngine {
         self.shared.cache.enter_archive_from(start_ms, limiter).await
     }
 
+    /// As [`crate::archive::ArchiveClient::watch_restore`].
+    pub(crate) fn watch_restore(
+        &self,
+        start_ms: TimestampMs,
+    ) -> impl FnOnce() -> Option<&'static str> + Send {
+        self.shared.cache.origin().watch_restore(start_ms)
+    }
+
     /// The newest sample of each selected series, stale markers among them; sorted by labels.
     pub(crate) async fn newest(
         &self,
@@ -159,7 +167,7 @@ impl QueryEngine {
     /// those that the reader sees, or leaves a series out.
     ///
     /// # Errors
-    /// When a partition cannot be read, or the list of series takes more memory than a query may have.
+    /// When a partition cannot be read, the range is being restored, or the list of series takes more memory than a query may have.
     pub(crate) async fn pages(
         &self,
         selection: StoredSelection,
@@ -174,7 +182,14 @@ impl QueryEngine {
             self.enter_archive_from(selection.range.start_ms, limiter).await?;
             let client = self.shared.cache.client();
             let asked = parts.iter().map(|part| client.series(part.request()));
+            let restore_warning = self.watch_restore(selection.range.start_ms);
             let answers = try_join_all(asked).await?;
+            // Remote read has no warnings.
+            if let Some(warning) = restore_warning() {
+                let text = format!("{warning}; retry when it is complete");
+                let id = "err-varve-restore-in-progress";
+                return Err(Failure::new(FailureKind::Unavailable, id, text));
+            }
             for (part, series) in parts.iter_mut().zip(answers) {
                 part.series = stored.len()..stored.len() + series.len();
                 stored.extend(series);

@@ -79,9 +79,11 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Body, Failure> 
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let index = FederatedIndex { client: reads.client(api), tenants };
         api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
+        let restore_warning = api.engine.watch_restore(query.series.range.start_ms);
         let mut series = api.gather_list(index.series(&query.series)).await?;
         limiter.reserve(series.iter().map(labels_bytes).sum())?;
-        let (cut, lacking) = (truncate(&mut series, query.limit), reads.warnings());
+        let (cut, lacking) =
+            (truncate(&mut series, query.limit), warnings(&reads, restore_warning()));
         let encode = |out: &mut Vec<u8>| put_series_body(out, &series, &all_of(cut, &lacking));
         api.encode_list(&limiter, series_json_bytes(&series), encode)
     });
@@ -97,8 +99,9 @@ async fn list_names(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let index = FederatedIndex { client: reads.client(api), tenants };
         api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
+        let restore_warning = api.engine.watch_restore(query.series.range.start_ms);
         let names = api.gather_list(index.label_names(&query.series)).await?;
-        list(api, names, query.limit, &reads, &limiter)
+        list(api, names, query.limit, &warnings(&reads, restore_warning()), &limiter)
     });
     answer.await
 }
@@ -116,8 +119,9 @@ async fn list_values(api: &QueryApi, name: &str, request: Request) -> Result<Bod
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let index = FederatedIndex { client: reads.client(api), tenants };
         api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
+        let restore_warning = api.engine.watch_restore(query.series.range.start_ms);
         let values = api.gather_list(index.label_values(&name, &query.series)).await?;
-        list(api, values, query.limit, &reads, &limiter)
+        list(api, values, query.limit, &warnings(&reads, restore_warning()), &limiter)
     });
     answer.await
 }
@@ -126,13 +130,17 @@ fn list(
     api: &QueryApi,
     mut texts: Vec<String>,
     limit: usize,
-    reads: &ReadSettings,
+    lacking: &[String],
     limiter: &QueryLimiter,
 ) -> Result<Body, Failure> {
     limiter.reserve(texts.iter().map(|text| size_of::<String>() + text.len()).sum())?;
-    let (cut, lacking) = (truncate(&mut texts, limit), reads.warnings());
+    let cut = truncate(&mut texts, limit);
     let bytes = texts.iter().map(|text| text.len() + r#""","#.len()).sum();
-    api.encode_list(limiter, bytes, |out| put_texts_body(out, &texts, &all_of(cut, &lacking)))
+    api.encode_list(limiter, bytes, |out| put_texts_body(out, &texts, &all_of(cut, lacking)))
+}
+
+fn warnings(reads: &ReadSettings, of_restore: Option<&str>) -> Vec<String> {
+    reads.warnings().into_iter().chain(of_restore.map(str::to_owned)).collect()
 }
 
 fn all_of<'a>(cut: &[&'a str], lacking: &'a [String]) -> Vec<&'a str> {

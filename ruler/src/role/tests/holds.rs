@@ -162,3 +162,20 @@ async fn during_a_restore_missing_history_neither_resolves_nor_raises_an_alert()
     site.at(1900).await;
     assert_eq!(active(&site).await, ["Absent", "RecordedAbsent"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_query_that_outlasts_the_restore_resolves_no_alert() {
+    let site = RulerSite::start("groups: [{name: g, rules: [{alert: Down, expr: up == 0}]}]");
+    site.samples.add("up a", 0, 100, 0.0);
+    site.at(100).await;
+    site.set_problem(ProblemKind::RestoreInProgress, true);
+    site.at(600).await;
+    let (before, gate) = (site.get("/api/v1/alerts").await, site.samples.gate.lock().await);
+    site.at(661).await;
+    site.samples.add("up a", 500, 900, 0.0);
+    site.set_problem(ProblemKind::RestoreInProgress, false);
+    drop(gate);
+    site.at(800).await;
+    assert_eq!(active(&site).await, ["Down a"]);
+    assert_eq!(site.get("/api/v1/alerts").await, before);
+}

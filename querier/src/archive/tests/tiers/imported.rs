@@ -127,3 +127,22 @@ async fn an_archive_from_before_an_import_fails_the_queries_of_its_days() {
     let (status, body) = answer(&sides.divided, range("up", -2 * DAY, 3, 3_600)).await;
     assert!(status == 500 && text(&body).contains("the archive lacks samples"), "{}", text(&body));
 }
+
+#[tokio::test]
+async fn during_a_restore_lists_of_earlier_times_have_a_warning_and_remote_read_fails() {
+    let mut sides = reaching(&history(4), REACH_MS, 0);
+    for is_restoring in [true, false] {
+        sides.archive.is_restoring = is_restoring;
+        sides.archive.merge(Day::NONE, &[]).await;
+        for (start, is_partial) in [(-DAY, is_restoring), (0, false)] {
+            let form = [("match[]", "up".to_owned()), ("start", (MIDNIGHT + start).to_string())];
+            for path in ["/api/v1/series", "/api/v1/labels", "/api/v1/label/instance/values"] {
+                let (status, body) = answer(&sides.divided, get(path, &form)).await;
+                assert_eq!(status, 200);
+                assert_eq!(text(&body).contains("a restore from"), is_partial, "{path}");
+            }
+            let (status, _) = answer(&sides.divided, remote_read("up", start, HELD)).await;
+            assert_eq!(status, if is_partial { 503 } else { 200 });
+        }
+    }
+}
