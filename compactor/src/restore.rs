@@ -10,7 +10,7 @@ use archive::copies::{CopyObject, RecoveryCopies};
 use archive::hand_over::FinishedMerge;
 use archive::inbox::ShipmentObject;
 use archive::merges::MergePlan;
-use archive::restore::{RestoreLosses, samples_of};
+use archive::restore::{RestoreLosses, reach_of, samples_of};
 use model::{Day, Failure, TimestampMs};
 use tracing::{error, info};
 
@@ -87,7 +87,10 @@ impl Inherited<'_> {
     pub(crate) fn reach_ms(&self, objects: &[ShipmentObject]) -> TimestampMs {
         let inherited = objects.iter().filter(|it| self.history.is_inherited(it.shipment.log));
         let before_ms = self.history.newest().map_or(TimestampMs::MIN, |it| it.reach_ms);
-        inherited.map(|it| samples_of(it).end_ms).fold(before_ms, i64::max)
+        let now_ms = self.archive.clock.now_ms();
+        let reaches =
+            inherited.map(|it| reach_of(samples_of(it).range(), now_ms.min(it.written_ms)));
+        reaches.fold(before_ms, i64::max)
     }
 
     /// Records that an inherited object cannot be read, and moves it away. No partition can ship its samples again.

@@ -26,7 +26,8 @@ fn partition(lineage: u32, hours: &[i64]) -> Partition {
 async fn copy(store: &TestStore, lineage: u32, hours: &[i64]) -> Path {
     let (scratch, mut partition) =
         (archive(&TestStore::default()).inbox, partition(lineage, hours));
-    let shipped = partition.ship(&scratch, BASE_MS + 2 * DAY_MS, NEXT_DAY).await;
+    let before_ms = BASE_MS + (hours[0] / 24 + 1).max(2) * DAY_MS;
+    let shipped = partition.ship(&scratch, before_ms, NEXT_DAY).await;
     let range =
         TimeRange::new(BASE_MS + hours[0] * HOUR_MS, BASE_MS + hours[hours.len() - 1] * HOUR_MS);
     let shipped = shipped.iter().find(|it| it.shipment.day == Day::of(range.end_ms)).unwrap();
@@ -166,4 +167,26 @@ async fn a_day_that_is_set_aside_keeps_its_copies_for_a_retry() {
     }
     assert_has(&store, &[1, 3, 5, 25]).await;
     assert_eq!(clean_up(&store).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn samples_in_the_future_are_merged_without_raising_the_reach() {
+    let (store, _) = lost_cluster().await;
+    copy(&store, 0, &[241]).await;
+    restore(&store).await.unwrap();
+    assert_eq!(merge_all(&store).await.last().unwrap().reach_ms, BASE_MS + 25 * HOUR_MS);
+    assert_eq!(clean_up(&store).await, 0);
+    assert_has(&store, &[1, 3, 5, 25]).await;
+    let day = Day(DAY.0 + 10);
+    assert_eq!(read(&store, day).await, expected(&at_hours(&[241]), day));
+}
+
+#[tokio::test(start_paused = true)]
+async fn slots_whose_manifests_are_lost_count_as_missing() {
+    let (store, _) = lost_cluster().await;
+    for number in 1..=2 {
+        store.delete(&Path::from(format!("copies/samples/0_0/{number:020}.json"))).await;
+    }
+    let missing = RestoreSurvey::read(&store.open()).await.unwrap().missing;
+    assert_eq!(missing[0].range(), TimeRange::new(BASE_MS + 3 * HOUR_MS, BASE_MS + 25 * HOUR_MS));
 }

@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use model::{Failure, FailureKind, TimestampMs};
+use model::{Day, Failure, FailureKind, TimestampMs};
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,7 @@ use self::manifest::{Entry, Manifest};
 pub use self::run::{BackupRun, BackupSource, BackupSummary};
 use crate::copy::{ArchiveCopy, checksum};
 use crate::error::ArchiveError;
+use crate::merges::Merges;
 use crate::store::ArchiveStore;
 
 /// The response header with the size and the modification time of an object, separated by a space.
@@ -161,7 +162,8 @@ impl Backup {
         Ok(Some(BackupDamage { path: entry.location().to_string(), error }))
     }
 
-    /// Makes `to` an ordinary archive of the original cluster. An interrupted call can be repeated.
+    /// Makes `to` an ordinary archive of the original cluster. It can be repeated until a node uses `to`, also after a
+    /// restore has transferred it.
     ///
     /// Returns the objects that differ from the manifest. They do not keep the rest from being restored.
     ///
@@ -170,13 +172,16 @@ impl Backup {
     pub async fn copy_to(&self, to: &ArchiveStore) -> Result<Vec<Path>, Failure> {
         let (stored, present) = (self.stored_sizes().await?, sizes(to).await?);
         let (ours, theirs) = (self.store.owner().await?, to.owner().await?);
+        let is_transferred = theirs.is_some() && self.is_transferred(to).await?;
         // An interrupted restore may have written these after the copy was complete.
         let is_of_restore = |path: &Path| {
-            let is_plan = top(path) == "merges" && path.extension() == Some("json");
-            theirs.is_some() && (is_plan || ["gaps", "unrestored"].contains(&top(path)))
+            let is_record =
+                top(path) == "merges" && (is_transferred || path.extension() == Some("json"));
+            theirs.is_some() && (is_record || ["gaps", "unrestored"].contains(&top(path)))
         };
         let is_foreign = |path| self.manifest.get(path).is_none() && !is_of_restore(path);
-        if present.keys().any(is_foreign) || (theirs.is_some() && theirs != ours) {
+        if present.keys().any(is_foreign) || (theirs.is_some() && theirs != ours && !is_transferred)
+        {
             return Err(rejected(format!(
                 "{to} is not empty; restore the backup to an empty directory or prefix"
             )));
@@ -209,8 +214,20 @@ impl Backup {
         }
         let owner = Path::from(OWNER);
         let bytes = self.manifest.get(&owner).map_or(0, |entry| entry.bytes);
-        copy.copy_as(&owner, bytes, &owner).await?;
+        if theirs.is_none() {
+            copy.copy_as(&owner, bytes, &owner).await?;
+        }
         Ok(damaged)
+    }
+
+    /// Whether `to` has the newest merge of this backup, followed only by the empty ones that a restore begins with.
+    async fn is_transferred(&self, to: &ArchiveStore) -> Result<bool, ArchiveError> {
+        let (ours, theirs) = (Merges::new(self.archive()), Merges::new(to.clone()));
+        let number = self.manifest.merge;
+        let later = theirs.finished_after(number).await?;
+        Ok(!later.is_empty()
+            && later.iter().all(|merge| merge.day == Day::NONE)
+            && theirs.finished(number).await? == ours.finished(number).await?)
     }
 
     /// Deletes those of `candidates` that this backup does not list.

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use futures::TryStreamExt as _;
 use futures::future::try_join_all;
-use model::{Clock, Day, Failure, FailureKind, TimestampMs};
+use model::{Clock, Day, Failure, FailureKind, TimeRange, TimestampMs};
 use object_store::path::Path;
 use uuid::Uuid;
 
@@ -35,6 +35,9 @@ use crate::store::{self, ArchiveStore};
 /// A running cluster claims the clean-up once an hour, even if it has neither leases nor samples.
 const SILENCE_MS: i64 = 70 * 60_000;
 
+/// How far ahead of its clock a node accepts samples.
+const FUTURE_MS_MAX: i64 = 10 * 60_000;
+
 /// Attempts to end a merge before a running compactor does.
 const ATTEMPTS_MAX: usize = 10;
 
@@ -50,11 +53,11 @@ pub struct RestoreSurvey {
     pub written_ms: Option<TimestampMs>,
     /// Everything that was acknowledged by then has a recovery copy. `None` if some slot has none.
     pub copied_until_ms: Option<TimestampMs>,
-    /// An upper bound of all samples outside the archived days.
-    pub reach_ms: TimestampMs,
+    /// The times of each object that is left to merge.
+    unmerged: Vec<TimeRange>,
     /// The size of the recovery copies, and of the shipments of days that are not archived.
     pub unmerged_bytes: u64,
-    /// The samples of objects that should exist and do not.
+    /// The samples of objects that should exist and do not, and the losses of earlier restores that are not accepted.
     pub missing: Vec<CopyGap>,
     /// Manifests of recovery copies that cannot be read.
     pub damaged: Vec<Path>,
@@ -77,6 +80,16 @@ pub fn first_generation(lineage: u32) -> u64 {
     (u64::from(lineage) << u32::BITS) + 1
 }
 
+/// The reach that samples in `range` need, which were written by `now_ms`.
+///
+/// Only a wrong clock lets a sample lie far in the future. The reach never falls, so all queries and rules would read the
+/// store until then.
+#[must_use]
+pub fn reach_of(range: TimeRange, now_ms: TimestampMs) -> TimestampMs {
+    let latest_ms = now_ms.saturating_add(FUTURE_MS_MAX);
+    if range.start_ms > latest_ms { TimestampMs::MIN } else { range.end_ms.min(latest_ms) }
+}
+
 impl RestoreSurvey {
     /// Lists what `store` has. Writes nothing.
     ///
@@ -85,7 +98,8 @@ impl RestoreSurvey {
     pub async fn read(store: &ArchiveStore) -> Result<Self, Failure> {
         let owner = store.owner().await?;
         let owner = owner.ok_or_else(|| store::Error::Gone { archive: store.to_string() })?;
-        let newest = Merges::new(store.clone()).newest().await?.unwrap_or_default();
+        let merges = Merges::new(store.clone());
+        let newest = merges.newest().await?.unwrap_or_default();
         let mut copies = RecoveryCopies::new(store.clone()).inventory().await?;
         let mut inbox = Inbox::new(store.clone()).list().await?;
         let generations = inbox.iter().map(|it| it.shipment.log.generation);
@@ -94,17 +108,22 @@ impl RestoreSurvey {
         // What an earlier restore has merged may be partly deleted.
         let is_open = |generation| newest.is_restoring || lineage(generation) >= newest.lineage;
         copies.manifests.retain(|it| is_open(it.log.generation));
-        inbox.retain(|it| is_open(it.shipment.log.generation) && it.shipment.day > newest.archived);
         let coverage = copies.coverage();
         let (copied_until_ms, mut missing) = (coverage.until_ms(), coverage.gaps);
-        missing.extend(losses::missing_shipments(&inbox, newest.lineage));
+        missing.extend(losses::uncopied(&copies, coverage.uncovered, newest.lineage));
+        missing
+            .extend(losses::missing_shipments(&merges, &newest, &inbox, &copies.manifests).await?);
+        let mut recorded = RestoreLosses::new(store.clone()).recorded().await?;
+        recorded.retain(|loss| !missing.contains(loss));
+        missing.extend(recorded);
+        inbox.retain(|it| is_open(it.shipment.log.generation) && it.shipment.day > newest.archived);
         inbox.extend(copies.objects.iter().map(crate::copies::CopyObject::as_shipment));
         Ok(Self {
             store: store.clone(),
             owner,
             written_ms: written_ms.max(last_claim_ms(store).await?),
             copied_until_ms,
-            reach_ms: inbox.iter().map(|it| samples_of(it).end_ms).fold(newest.reach_ms, i64::max),
+            unmerged: inbox.iter().map(|it| samples_of(it).range()).collect(),
             unmerged_bytes: inbox.iter().map(|it| it.bytes).sum(),
             missing,
             damaged: copies.damaged,
@@ -113,9 +132,21 @@ impl RestoreSurvey {
         })
     }
 
-    /// Whether a restore has taken the archive, and has merged nothing yet.
+    /// Whether some samples are dated too far after `now_ms` for the reach to cover them.
     #[must_use]
-    pub fn is_only_prepared(&self) -> bool {
+    pub fn has_future_samples(&self, now_ms: TimestampMs) -> bool {
+        self.unmerged.iter().any(|range| reach_of(*range, now_ms) < range.end_ms)
+    }
+
+    /// It includes what is missing, since only queries within the reach check for losses.
+    fn reach_ms(&self, now_ms: TimestampMs) -> TimestampMs {
+        let missing = self.missing.iter().map(|it| reach_of(it.range(), now_ms).min(now_ms));
+        let unmerged = self.unmerged.iter().map(|range| reach_of(*range, now_ms));
+        unmerged.chain(missing).fold(self.newest.reach_ms, i64::max)
+    }
+
+    /// Whether a restore has taken the archive, and has merged nothing yet.
+    fn is_only_prepared(&self) -> bool {
         self.newest.is_restoring && self.newest.day == Day::NONE
     }
 
@@ -147,6 +178,7 @@ impl RestoreSurvey {
     ) -> Result<FinishedMerge, Failure> {
         let (store, merges) = (&self.store, Merges::new(self.store.clone()));
         RestoreLosses::new(store.clone()).record(&self.missing).await?;
+        let reach_ms = self.reach_ms(clock.now_ms());
         // A move ends with the cluster that began it.
         merges.release(None).await?;
         // The next merge would hide what an older version has lost. An open merge does not keep that from being recorded.
@@ -155,7 +187,7 @@ impl RestoreSurvey {
             Err(failure) if failure.id != CONFLICT => return Err(failure),
             _ => {}
         }
-        let merge = self.record_owner(&merges, cluster).await?;
+        let merge = self.record_owner(&merges, cluster, reach_ms).await?;
         store.replace_owner(cluster, merge.lineage).await?;
         // The write above may have replaced that of a later restore.
         let newest = merges.newest().await?.unwrap_or_default();
@@ -168,7 +200,12 @@ impl RestoreSurvey {
     }
 
     /// A merge that is open ends without receipts, so its inputs are merged again.
-    async fn record_owner(&self, merges: &Merges, cluster: Uuid) -> Result<FinishedMerge, Failure> {
+    async fn record_owner(
+        &self,
+        merges: &Merges,
+        cluster: Uuid,
+        reach_ms: TimestampMs,
+    ) -> Result<FinishedMerge, Failure> {
         for _ in 0..ATTEMPTS_MAX {
             let next = FinishedMerge::after(merges.newest().await?.as_ref());
             if next.lineage != self.newest.lineage {
@@ -178,7 +215,7 @@ impl RestoreSurvey {
                 owner: Some(cluster.to_string()),
                 lineage: self.lineage.saturating_add(1),
                 is_restoring: true,
-                reach_ms: next.reach_ms.max(self.reach_ms),
+                reach_ms: next.reach_ms.max(reach_ms),
                 ..next
             };
             let (number, archived) = (merge.number, merge.archived);

@@ -5,11 +5,11 @@
 
 mod report;
 
-use std::io::Write as _;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use archive::backup::Backup;
 use archive::copies::{RecoveryCopies, SecretsKey, StoredState};
 use archive::restore::{OwnerActivity, RestoreSurvey};
@@ -22,6 +22,8 @@ use ingester::PreparedRestore;
 use uuid::Uuid;
 
 use self::report::RestoreReport;
+use super::contents::Contents;
+use super::verify::damaged_files;
 use super::{ArchiveArgs, absolute_url, nothing_there};
 use crate::cli::Storage;
 
@@ -86,9 +88,11 @@ impl RestoreArgs {
         fs::create_dir_all(&directory).with_context(unwritable)?;
         tempfile::tempfile_in(&directory).with_context(unwritable)?;
         if let Some(backup) = backup {
-            survey = copy(&backup, &survey, &self.open(url)?).await?;
+            let to = self.open(url)?;
+            let damage = Box::pin(copy(&backup, &Contents::new(to.clone(), survey.owner))).await?;
+            survey = RestoreSurvey::read(&to).await?;
             // Only the copy shows which objects the backup has lost.
-            report.set_warnings(&survey, state.as_ref());
+            report.set_warnings(&survey, state.as_ref(), damage);
         }
         let (cluster, clock) = (Uuid::new_v4(), Context::system().clock);
         if !self.force {
@@ -191,7 +195,10 @@ impl StateArgs {
                 "the Alertmanager configurations are encrypted; set --archive.secrets-key-file, or add --skip-secrets to \
                  restore without them",
             )?;
-            let secrets = stored.secrets(&SecretsKey::read(file)?)?;
+            let secrets = SecretsKey::read(file).and_then(|key| stored.secrets(&key));
+            let secrets = secrets.map_err(|error| {
+                anyhow!("{error}; if the key is lost, add --skip-secrets to restore without the Alertmanager configurations")
+            })?;
             stored.state.records.extend(secrets);
             stored.secret_keys.clear();
         }
@@ -199,23 +206,20 @@ impl StateArgs {
     }
 }
 
-/// Copies a backup, unless an earlier run has copied and transferred it, and surveys the copy.
-async fn copy(
-    backup: &Backup,
-    original: &RestoreSurvey,
-    to: &ArchiveStore,
-) -> anyhow::Result<RestoreSurvey> {
-    if to.owner().await?.is_some() && Backup::open(to).await?.is_none() {
-        let found = RestoreSurvey::read(to).await?;
-        let contents = |it: &RestoreSurvey| (it.newest.archived, it.reach_ms, it.unmerged_bytes);
-        if found.is_only_prepared() && contents(&found) == contents(original) {
-            return Ok(found);
-        }
+/// Copies a backup, and verifies the checksums of all objects. Returns warnings: damage does not keep the rest from being
+/// restored.
+async fn copy(backup: &Backup, to: &Contents) -> anyhow::Result<Vec<String>> {
+    let damaged = backup.copy_to(&to.store).await?;
+    let mut damaged: BTreeSet<String> = damaged.iter().map(ToString::to_string).collect();
+    let mut warnings = Vec::new();
+    // The checksums of table files are in the tables' logs, which may be among the damaged objects.
+    match damaged_files(to).await {
+        Ok(files) => damaged.extend(files),
+        Err(error) if damaged.is_empty() => return Err(error),
+        Err(error) => warnings.push(format!("table files were not verified: {error:#}")),
     }
-    for path in backup.copy_to(to).await? {
-        writeln!(io::stderr(), "warning: {path} is damaged or missing in the backup")?;
-    }
-    Ok(RestoreSurvey::read(to).await?)
+    warnings.extend(damaged.iter().map(|it| format!("{it} is damaged or missing in the backup")));
+    Ok(warnings)
 }
 
 fn check_empty(directory: &Path, has_archive: bool) -> anyhow::Result<()> {

@@ -9,6 +9,7 @@ use archive::MOVED;
 use archive::backup::Backup;
 use archive::gaps::ArchiveGap;
 use archive::raw::{self, FileBytes, FileError};
+use archive::restore::RestoreLosses;
 use chassis::Context;
 use futures::{StreamExt, stream};
 use model::calendar::rfc3339;
@@ -84,18 +85,14 @@ pub(super) async fn verify(
     if let Some(day) = days.iter().find(is_unknown) {
         bail!("the archive has no data for {day}; varve archive ls lists its days");
     }
-    let total = files.iter().map(|file| file.bytes).sum();
-    let mut progress = ProgressLine::new("read", total);
-    let incomplete = gaps.iter().map(ToString::to_string).collect();
-    let mut verified = Verified { incomplete, missing, ..Verified::default() };
-    let mut read = stream::iter(files)
-        .map(async |file| (read(contents, &file).await, file))
-        .buffered(FILES_AT_ONCE);
-    while let Some((found, file)) = read.next().await {
-        progress.add(file.bytes);
-        verified.add(file, found)?;
-    }
-    progress.clear();
+    let mut losses = RestoreLosses::new(contents.store.clone()).recorded().await?;
+    losses.retain(|loss| {
+        let lost = Day::of(loss.start_ms)..=Day::of(loss.end_ms);
+        days.is_empty() || days.iter().any(|day| lost.contains(day))
+    });
+    let incomplete = gaps.iter().map(ToString::to_string);
+    let incomplete = incomplete.chain(losses.iter().map(ToString::to_string)).collect();
+    let verified = Verified { incomplete, missing, ..read_all(contents, files).await? };
     print(&match output {
         Output::Text => verified.text(),
         Output::Json => serde_json::to_string(&verified)?,
@@ -104,7 +101,9 @@ pub(super) async fn verify(
         0 if !verified.missing.is_empty() => {
             bail!("the backup is incomplete; keep any older backup, and run varve backup again")
         }
-        0 => ArchiveGap::failure(&gaps).map_or(Ok(()), |failure| Err(failure.into())),
+        0 => ArchiveGap::failure(&gaps)
+            .or_else(|| RestoreLosses::failure(&losses))
+            .map_or(Ok(()), |failure| Err(failure.into())),
         damaged => bail!("{damaged} of {} files are damaged or missing", verified.files),
     }
 }
@@ -131,6 +130,26 @@ async fn verify_backup(backup: &Backup, output: Output) -> anyhow::Result<Vec<St
         "{} of {objects} objects of the backup are damaged or missing; delete them, and run varve backup again",
         damaged.len()
     )
+}
+
+/// The paths of all table files that are missing or do not match their checksums.
+pub(super) async fn damaged_files(contents: &Contents) -> anyhow::Result<Vec<String>> {
+    let verified = read_all(contents, contents.files(&[]).await?).await?;
+    Ok(verified.damaged.into_iter().map(|file| file.path).collect())
+}
+
+async fn read_all(contents: &Contents, files: Vec<ArchivedFile>) -> anyhow::Result<Verified> {
+    let mut progress = ProgressLine::new("read", files.iter().map(|file| file.bytes).sum());
+    let mut verified = Verified::default();
+    let mut read = stream::iter(files)
+        .map(async |file| (read(contents, &file).await, file))
+        .buffered(FILES_AT_ONCE);
+    while let Some((found, file)) = read.next().await {
+        progress.add(file.bytes);
+        verified.add(file, found)?;
+    }
+    progress.clear();
+    Ok(verified)
 }
 
 async fn read(contents: &Contents, file: &ArchivedFile) -> Result<(), FileError> {

@@ -46,6 +46,26 @@ fn listing(directory: &str) -> Vec<u8> {
     found.expect("there is find").stdout
 }
 
+/// Also when the command is repeated. The table file is intact again afterwards.
+fn assert_restore_finds_a_flipped_bit(backup: &str) {
+    let find = [backup, "-path", "*/raw/day=*.parquet", "-printf", "%P", "-quit"];
+    let name = Command::new("find").args(find).output().expect("there is find").stdout;
+    let name = String::from_utf8(name).expect("it is ASCII");
+    let flip = || {
+        let file = Path::new(backup).join(&name);
+        let mut bytes = fs::read(&file).expect("it was found");
+        bytes[10] ^= 1;
+        fs::write(file, bytes).expect("there is room");
+    };
+    flip();
+    let data = format!("--storage.path={backup}-restored");
+    for _ in 0..2 {
+        let report = varve(&["archive", "restore", "--from", backup, &data, "--apply"]);
+        assert!(report.contains(&format!("{name} is damaged")), "{report}");
+    }
+    flip();
+}
+
 #[test]
 fn a_backup_is_updated_verified_queried_and_restored_while_its_node_runs() {
     let node = ArchivingNode::start_with("{}", |node| node.with_variable(ADMIN_API, "true"));
@@ -77,6 +97,7 @@ fn a_backup_is_updated_verified_queried_and_restored_while_its_node_runs() {
     await_counts(&restored(&backup), &[24, 24, 24, 16]);
     assert_eq!(listing(&backup), before);
 
+    assert_restore_finds_a_flipped_bit(&backup);
     let record = "merges/00000000000000000001.done";
     fs::write(Path::new(&backup).join(record), "damaged").unwrap();
     let error = ask(&["archive", "verify", "--archive.url", &backup]).unwrap_err();

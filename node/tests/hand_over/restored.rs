@@ -86,6 +86,18 @@ fn steady_load(node: &Varve, ledger: &Path) -> Blast {
     load
 }
 
+/// Without the flag, without the file, and with another key.
+fn assert_key_is_required(data: &Path, flags: &[&str], file: &Path) {
+    let key = format!("--archive.secrets-key-file={}", file.display());
+    let with_key = [flags, &[key.as_str()]].concat();
+    let (unset, absent) = (restore(data, flags), restore(data, &with_key));
+    fs::write(file, "x".repeat(64)).expect("there is room");
+    for result in [unset, absent, restore(data, &with_key)] {
+        let error = result.expect_err("it cannot decrypt");
+        assert!(error.contains("--skip-secrets"), "{error}");
+    }
+}
+
 #[test]
 fn three_nodes_that_are_destroyed_under_load_are_restored_from_the_bucket() {
     let folders = [(); 3].map(|()| tempfile::tempdir().expect("there is room"));
@@ -134,8 +146,7 @@ fn three_nodes_that_are_destroyed_under_load_are_restored_from_the_bucket() {
     stop.store(true, Ordering::Relaxed);
     fs::remove_dir_all(old).expect("it is ours");
 
-    let rejected = restore(&data, &flags[..2]).expect_err("the key is missing");
-    assert!(rejected.contains("--archive.secrets-key-file"), "{rejected}");
+    assert_key_is_required(&data, &flags[..2], &outside.join("other-key"));
     let report = restore(&data, &[&flags[..], &["--apply", "--force"]].concat()).expect("it works");
     assert_eq!(report["warnings"], json!([]));
     let nodes = form(new, &variables("3"));

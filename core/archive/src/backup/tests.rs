@@ -16,6 +16,7 @@ use super::*;
 use crate::delta::{DataFile, DeltaTable, FileStatistics, TableChange, TableOperation};
 use crate::hand_over::FinishedMerge;
 use crate::merges::{MergePlan, Merges};
+use crate::restore::RestoreSurvey;
 use crate::retention::RetentionRecord;
 use crate::store::remote::{ListQuery, ObjectList, ObjectPart, RemoteFolder};
 use crate::tables::SampleTables;
@@ -269,4 +270,29 @@ fn the_manifest_equals_its_golden_file() {
     assert_eq!(locations, ["backup/changed/7", "tenants/a%2A/raw/day=2026-11-22/1.parquet"]);
     assert_eq!(decoded.encode().unwrap(), golden);
     assert!(Manifest::decode(&manifest::path_of(3), golden).is_err());
+}
+
+#[tokio::test]
+async fn the_restore_of_a_damaged_backup_can_be_repeated_wherever_it_was_killed() {
+    let from = empty().await;
+    take(&source(&archive_after(7).await), &from).await.unwrap();
+    from.delete(&shipment(2)).await;
+    let backup = open(&from).await;
+    let restore = async |to: &ArchiveStore, cluster: u128| {
+        assert_eq!(backup.copy_to(to).await?, [shipment(2)]);
+        RestoreSurvey::read(to).await?.transfer(Uuid::from_u128(cluster), clock()).await
+    };
+    for requests in 0.. {
+        let to = empty().await;
+        to.cut_off_after(requests);
+        let first = Box::pin(restore(&to.open(), 1)).await;
+        to.mend();
+        assert_eq!(Box::pin(restore(&to.open(), 2)).await.unwrap().archived, Day(20_779));
+        assert_eq!(to.open().owner().await.unwrap(), Some(Uuid::from_u128(2)));
+        if first.is_ok() {
+            to.put(&Path::from("leases/1/holder.json"), "{}").await;
+            assert!(backup.copy_to(&to.open()).await.is_err(), "a node uses it");
+            break;
+        }
+    }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use model::calendar::rfc3339;
-use model::{SlotSet, TimestampMs};
+use model::{SlotSet, TimeRange, TimestampMs};
 use object_store::path::Path;
 
 use super::{CopiedDay, CopyManifest, CopyObject, lineage};
@@ -118,6 +118,14 @@ impl CopiedDay {
     #[must_use]
     pub fn gap(&self) -> CopyGap {
         CopyGap { slots: self.slots.clone(), start_ms: self.oldest_ms, end_ms: self.newest_ms }
+    }
+}
+
+impl CopyGap {
+    /// Its times.
+    #[must_use]
+    pub const fn range(&self) -> TimeRange {
+        TimeRange::new(self.start_ms, self.end_ms)
     }
 }
 

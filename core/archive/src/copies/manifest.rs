@@ -1,8 +1,8 @@
 //! The manifest of a copy, and its encoding.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use model::closed_days::Closing;
+use model::closed_days::{ClosedSpan, Closing};
 use model::{Day, PartitionId, SlotSet, TimestampMs};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
@@ -33,10 +33,12 @@ pub struct CopyManifest {
     pub newest_ms: TimestampMs,
     /// The first and last instant of each window in which the leader could not read some samples.
     pub unreadable: BTreeSet<(TimestampMs, TimestampMs)>,
+    /// The newest merge of which the partition had a receipt.
+    pub(crate) merge: u64,
+    /// What the inbox had beyond those receipts. These samples are no longer copied.
+    pub(crate) shipped: BTreeMap<Day, ClosedSpan>,
     /// Number and entry of the last copy that began at entry 0. The entries of older copies may be those of another log.
     pub(super) base: (u64, u64),
-    /// The samples of each day for which it relies on shipments that have no receipt yet.
-    pub(super) shipped: Vec<(Day, Closing)>,
     pub(super) objects: Vec<(Path, CopiedDay)>,
 }
 
@@ -51,8 +53,9 @@ struct Object {
     slots: String,
     newest_ms: i64,
     unreadable: BTreeSet<(i64, i64)>,
+    merge: u64,
+    shipped: BTreeMap<String, [(u64, i64); 2]>,
     base: (u64, u64),
-    shipped: Vec<(i64, u64, i64)>,
     objects: Vec<String>,
     checksum: String,
 }
@@ -69,8 +72,9 @@ impl CopyManifest {
             slots: SlotSet::default(),
             newest_ms: TimestampMs::MIN,
             unreadable: BTreeSet::new(),
+            merge: 0,
+            shipped: BTreeMap::new(),
             base: (0, 0),
-            shipped: Vec::new(),
             objects: Vec::new(),
         }
     }
@@ -86,6 +90,9 @@ impl CopyManifest {
 
     pub(super) fn encode(&self) -> Result<Vec<u8>, ArchiveError> {
         let names = self.objects.iter().filter_map(|(path, _)| path.filename());
+        let shipped = self.shipped.iter().map(|(day, span)| {
+            (day.to_string(), [span.from, span.to].map(|it| (it.entry, it.before_ms)))
+        });
         let object = Object {
             format: FORMAT,
             partition: self.log.partition.0,
@@ -96,8 +103,9 @@ impl CopyManifest {
             slots: self.slots.to_string(),
             newest_ms: self.newest_ms,
             unreadable: self.unreadable.clone(),
+            merge: self.merge,
+            shipped: shipped.collect(),
             base: self.base,
-            shipped: self.shipped.iter().map(|(day, it)| (day.0, it.entry, it.before_ms)).collect(),
             objects: names.map(str::to_owned).collect(),
             checksum: checksum::UNSEALED.to_owned(),
         };
@@ -117,7 +125,10 @@ impl CopyManifest {
         let log = PartitionLog { partition, generation: object.generation };
         let paths = object.objects.into_iter().map(|file| name::directory_of(log).join(file));
         let objects = paths.map(|path| CopiedDay::of(&path).map(|copy| (path, copy)));
-        let shipped = |(day, entry, before_ms)| (Day(day), Closing { entry, before_ms });
+        let shipped = object.shipped.into_iter().map(|(day, span)| {
+            let [from, to] = span.map(|(entry, before_ms)| Closing { entry, before_ms });
+            Some((Day::parse(&day)?, ClosedSpan { from, to }))
+        });
         Some(Self {
             log,
             number: name::number_of(path)?,
@@ -127,8 +138,9 @@ impl CopyManifest {
             slots: SlotSet::parse(&object.slots)?,
             newest_ms: object.newest_ms,
             unreadable: object.unreadable,
+            merge: object.merge,
+            shipped: shipped.collect::<Option<_>>()?,
             base: object.base,
-            shipped: object.shipped.into_iter().map(shipped).collect(),
             objects: objects.collect::<Option<_>>()?,
         })
     }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::closed_days::{ClosedDays, Closing};
+use model::closed_days::{ClosedDays, ClosedSpan, Closing};
 use model::{Day, PartitionId, SlotSet, TimestampMs};
 use object_store::ObjectMeta;
 use object_store::path::Path;
@@ -40,7 +40,9 @@ pub struct ArchivedClosings {
     /// The days of which the archive lacks closed samples.
     behind: BTreeMap<Day, Closing>,
     /// The days of which the inbox has more than the receipts confirm.
-    shipped: Vec<(Day, Closing)>,
+    shipped: BTreeMap<Day, ClosedSpan>,
+    /// The newest merge of these receipts.
+    merge: u64,
     /// Days whose shipments lack damaged chunks, which older copies may have.
     damaged: BTreeSet<Day>,
     dropped_before_ms: TimestampMs,
@@ -67,16 +69,24 @@ impl ArchivedClosings {
         dropped_before_ms: TimestampMs,
     ) -> Self {
         let last = closed.last();
-        let (mut behind, mut shipped) = (BTreeMap::new(), Vec::new());
+        let (mut behind, mut shipped) = (BTreeMap::new(), BTreeMap::new());
         for (day, held) in closed.iter() {
             let own =
                 inbox.iter().filter(|it| it.log == log && it.day == day && it.span.to <= last);
             let has = held.received.joined(own.map(|shipment| shipment.span));
             behind.extend((has.entry < held.changed).then_some((day, has)));
-            shipped.extend((has > held.received).then_some((day, has)));
+            let span = ClosedSpan { from: held.received, to: has };
+            shipped.extend((has > held.received).then_some((day, span)));
         }
         let damaged = closed.kept().flat_map(|(start_ms, _)| [start_ms, start_ms + 1].map(Day::of));
-        Self { last, behind, shipped, damaged: damaged.collect(), dropped_before_ms }
+        Self {
+            last,
+            behind,
+            shipped,
+            merge: closed.merge(),
+            damaged: damaged.collect(),
+            dropped_before_ms,
+        }
     }
 
     /// The samples of `day` that are in the inbox or the tables.
@@ -124,8 +134,10 @@ impl CopyDirectory {
         let increments = manifest.objects.iter().filter(|(_, copy)| copy.number > base_number);
         let replaces_all = increments.count() >= INCREMENTS_MAX;
         // A compactor moves a damaged shipment away, possibly long after the copies of its samples were deleted.
-        let has_lost_shipment = manifest.shipped.iter().any(|(day, had)| archived.of(*day) < *had);
+        let has_lost_shipment =
+            manifest.shipped.iter().any(|(day, had)| archived.of(*day) < had.to);
         manifest.shipped.clone_from(&archived.shipped);
+        manifest.merge = archived.merge;
         let mut lacks_older = has_lost_shipment || manifest.slots.count() == 0;
         let mut from =
             if continues && !replaces_all && !has_lost_shipment { manifest.entry } else { 0 };

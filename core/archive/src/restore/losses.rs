@@ -1,20 +1,21 @@
 //! The samples that a restore could not recover, by slots and time.
 //!
-//! Unlike [`crate::gaps`], these fail no query: they are mostly of the current day, which alerts and dashboards need. The
-//! cluster reports them as a problem until an operator accepts them.
+//! Like [`crate::gaps`], they fail the queries that need them until an operator accepts the loss. They have exact times
+//! instead of days, because they are mostly of the current day, whose other times alerts and dashboards need.
 
 use std::collections::BTreeMap;
 
 use futures::TryStreamExt as _;
 use model::closed_days::{ClosedSpan, Closing};
-use model::{SlotSet, TimestampMs};
+use model::{Day, Failure, FailureKind, SlotSet, TimestampMs};
 use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectStoreExt as _};
 
-use crate::copies::{CopiedDay, CopyGap, lineage};
+use crate::copies::{CopiedDay, CopyGap, CopyInventory, CopyManifest, lineage};
 use crate::error::ArchiveError;
-use crate::hand_over::Shipment;
+use crate::hand_over::{FinishedMerge, Shipment};
 use crate::inbox::ShipmentObject;
+use crate::merges::Merges;
 use crate::store::ArchiveStore;
 
 const FOLDER: &str = "unrestored";
@@ -78,18 +79,24 @@ impl RestoreLosses {
     /// # Errors
     /// When the store fails.
     pub async fn problem(&self) -> Result<Option<String>, ArchiveError> {
-        let losses = self.recorded().await?;
+        Ok(Self::failure(&self.recorded().await?).map(|it| it.to_string()))
+    }
+
+    /// The error for these losses; `None` without any.
+    #[must_use]
+    pub fn failure(losses: &[CopyGap]) -> Option<Failure> {
         let mut named: Vec<_> = losses.iter().take(NAMED_MAX).map(ToString::to_string).collect();
         if losses.len() > NAMED_MAX {
             named.push(format!("and {} more", losses.len() - NAMED_MAX));
         }
-        Ok((!losses.is_empty()).then(|| {
-            format!(
-                "the restore found damaged or missing objects, so samples may be missing: {}; import them if another \
-                 system has them, then run `varve archive accept-loss`",
+        (!losses.is_empty()).then(|| {
+            let text = format!(
+                "the restore found damaged or missing objects, so samples may be missing: {}; queries and rules that read \
+                 these times fail; run `varve archive accept-loss` to query what is left",
                 named.join(", ")
-            )
-        }))
+            );
+            Failure::new(FailureKind::Corrupt, "err-varve-archive-incomplete", text)
+        })
     }
 
     /// Deletes the records, and returns them.
@@ -117,14 +124,58 @@ pub fn samples_of(object: &ShipmentObject) -> CopyGap {
     }
 }
 
-/// The holes between shipments of days that are not archived, which each log ships from their beginning. An earlier restore
-/// has checked the lineages below `owner`.
-pub(super) fn missing_shipments(objects: &[ShipmentObject], owner: u32) -> Vec<CopyGap> {
-    let mut shipments: Vec<&Shipment> = objects.iter().map(|it| &it.shipment).collect();
-    shipments.retain(|it| lineage(it.log.generation) >= owner);
+/// The shipments that the owner has written, and that are neither merged nor in the inbox. An earlier restore has checked
+/// lower lineages.
+pub(super) async fn missing_shipments(
+    merges: &Merges,
+    newest: &FinishedMerge,
+    inbox: &[ShipmentObject],
+    manifests: &[CopyManifest],
+) -> Result<Vec<CopyGap>, ArchiveError> {
+    let present = || inbox.iter().map(|it| &it.shipment);
+    // Each log ships a day that is not archived from its beginning.
+    let mut known: Vec<_> = present().filter(|it| it.day > newest.archived).cloned().collect();
+    for manifest in manifests.iter().filter(|it| lineage(it.log.generation) >= newest.lineage) {
+        let (log, slots) = (manifest.log, &manifest.slots);
+        for (&day, &ClosedSpan { from, to }) in &manifest.shipped {
+            // An empty span at the expected end turns a missing last shipment into a hole.
+            let mut spans = vec![ClosedSpan { from: to, to }];
+            if day <= newest.archived {
+                spans.push(ClosedSpan { from: Closing::NONE, to: from });
+                spans.extend(
+                    present().filter(|it| (it.log, it.day) == (log, day)).map(|it| it.span),
+                );
+                for number in manifest.merge + 1..=newest.number {
+                    if from.joined(spans.iter().copied()) >= to {
+                        break;
+                    }
+                    let merge = merges.finished(number).await?.filter(|it| it.day == day);
+                    spans.extend(merge.map(|it| it.receipt(log).spans).unwrap_or_default());
+                }
+                spans.retain(|span| span.from <= to);
+            }
+            let nothing_since = Day::NONE;
+            let shipment = |span| Shipment { log, day, span, nothing_since, slots: slots.clone() };
+            known.extend(spans.into_iter().map(shipment));
+        }
+    }
+    known.retain(|it| lineage(it.log.generation) >= newest.lineage);
+    Ok(holes(known))
+}
+
+/// What `slots` without any manifest lack, judging by the copies that lineage `owner` has of other slots.
+pub(super) fn uncopied(copies: &CopyInventory, slots: SlotSet, owner: u32) -> Option<CopyGap> {
+    let all = copies.objects.iter().map(|it| &it.copy);
+    let own = all.filter(|it| lineage(it.log.generation) >= owner);
+    let start_ms = own.clone().map(|it| it.oldest_ms).min()?;
+    let end_ms = own.map(|it| it.newest_ms).max()?;
+    (slots.count() > 0).then_some(CopyGap { slots, start_ms, end_ms })
+}
+
+fn holes(mut shipments: Vec<Shipment>) -> Vec<CopyGap> {
     shipments.sort_by_key(|it| it.span);
     let (mut reached, mut missing) = (BTreeMap::new(), Vec::new());
-    for shipment in shipments {
+    for shipment in &shipments {
         let has = reached.entry((shipment.log, shipment.day)).or_insert(Closing::NONE);
         if shipment.span.from > *has {
             missing.push(within(shipment, ClosedSpan { from: *has, to: shipment.span.from }));

@@ -1,26 +1,33 @@
 //! Ownership and losses. The compactor's tests have the samples.
 
 use model::clock::ManualClock;
-use model::closed_days::{ClosedSpan, Closing};
-use model::{PartitionId, SlotSet};
+use model::closed_days::{ClosedDays, ClosedSpan, Closing, Receipt};
+use model::{PartitionId, SlotSet, TenantId};
 
 use super::*;
+use crate::copies::ArchivedClosings;
 use crate::hand_over::{PartitionLog, Shipment};
+use crate::inbox::ShipmentObject;
 use crate::leases::{Lease, LeaseRole, POLL_INTERVAL};
+use crate::select::ArchiveReader;
 use crate::testing::empty_archive;
 
 const HOUR_MS: i64 = 3_600_000;
+
+fn clock() -> Arc<dyn Clock> {
+    Arc::new(ManualClock::new(48 * HOUR_MS))
+}
 
 async fn survey(store: &ArchiveStore) -> RestoreSurvey {
     RestoreSurvey::read(store).await.unwrap()
 }
 
 async fn transfer(survey: &RestoreSurvey, cluster: u128) -> Result<FinishedMerge, Failure> {
-    survey.transfer(Uuid::from_u128(cluster), Arc::new(ManualClock::new(0))).await
+    survey.transfer(Uuid::from_u128(cluster), clock()).await
 }
 
 /// Writes a shipment without series, between two hours of the first day.
-async fn ship(store: &ArchiveStore, generation: u64, hours: [i64; 2]) {
+async fn ship(store: &ArchiveStore, generation: u64, hours: [i64; 2]) -> ShipmentObject {
     let [from, to] = hours.map(|hour| match hour {
         0 => Closing::NONE,
         _ => Closing { entry: hour.unsigned_abs(), before_ms: hour * HOUR_MS },
@@ -32,7 +39,7 @@ async fn ship(store: &ArchiveStore, generation: u64, hours: [i64; 2]) {
         nothing_since: Day::NONE,
         slots: SlotSet::parse("0-99").unwrap(),
     };
-    Inbox::new(store.clone()).write(shipment).unwrap().finish().await.unwrap();
+    Inbox::new(store.clone()).write(shipment).unwrap().finish().await.unwrap()
 }
 
 #[tokio::test]
@@ -97,4 +104,54 @@ async fn an_owner_runs_if_it_renews_its_lease_or_has_none_and_wrote_recently() {
     assert_eq!(seen, Some(OwnerActivity::Responds(vec!["host:/data".to_owned()])));
     let restored = NodeLease::new(store.clone(), 2).in_lineage(1);
     assert!(!restored.has_peers().await.unwrap());
+}
+
+/// Writes two shipments and a manifest that relies on them, and deletes the second. The first has a receipt if `merge` is 1.
+async fn lose_last_shipment(store: &ArchiveStore, hours: [i64; 2], merge: u64) -> Shipment {
+    let (first, last) = (ship(store, 1, [0, hours[0]]).await, ship(store, 1, hours).await);
+    let (inbox, mut closed) = ([first.shipment, last.shipment.clone()], ClosedDays::default());
+    for shipment in &inbox {
+        closed.close(shipment.span.to, [Day(0)]);
+    }
+    let spans = Vec::from_iter((merge == 1).then_some(inbox[0].span));
+    closed.receive(&Receipt { merge, day: Day(0), spans, ..Receipt::default() });
+    let (copies, log) = (RecoveryCopies::new(store.clone()), last.shipment.log);
+    let archived = ArchivedClosings::new(log, &closed, &inbox, TimestampMs::MIN);
+    let directory = copies.prepare(log).await.unwrap();
+    let plan = directory.plan(log, 99, SlotSet::all(), &SlotSet::default(), &archived);
+    assert!(copies.commit(plan).await.unwrap());
+    assert_eq!(survey(store).await.missing, []);
+    Inbox::new(store.clone()).delete(&last).await.unwrap();
+    last.shipment
+}
+
+#[tokio::test]
+async fn a_missing_last_shipment_fails_the_queries_of_its_times_until_it_is_accepted() {
+    let store = empty_archive();
+    lose_last_shipment(&store, [2, 4], 0).await;
+    let since_ms = transfer(&survey(&store).await, 1).await.unwrap().reach_ms + 1;
+    assert_eq!(survey(&store).await.missing.len(), 1, "a repeated restore names it, too");
+    let reader = ArchiveReader::new(store.clone(), clock(), 1 << 20);
+    let error_at = async |hour: i64| {
+        let (archive, at_ms) = (reader.snapshot().await.unwrap(), hour * HOUR_MS);
+        let (tenant, range) = (TenantId::anonymous(), TimeRange::new(at_ms, at_ms));
+        archive.check_complete(&tenant, range, since_ms).await.err().map(|it| it.id)
+    };
+    let errors = [error_at(1).await, error_at(3).await, error_at(4).await];
+    assert_eq!(errors, [None, Some("err-varve-archive-incomplete"), None]);
+    RestoreLosses::new(store).accept().await.unwrap();
+    assert_eq!(error_at(3).await, None);
+}
+
+#[tokio::test]
+async fn a_deleted_shipment_of_late_samples_is_missing_unless_it_was_merged() {
+    let (store, day) = (empty_archive(), Day(0));
+    let merges = Merges::new(store.clone());
+    let first = FinishedMerge { number: 1, day, archived: day, ..FinishedMerge::default() };
+    merges.finish(first.clone()).await.unwrap();
+    let Shipment { log, span, .. } = lose_last_shipment(&store, [26, 28], 1).await;
+    let whole_day = CopyGap { slots: SlotSet::all(), start_ms: 1, end_ms: day.end_ms() };
+    assert_eq!(survey(&store).await.missing, [whole_day]);
+    merges.finish(FinishedMerge { number: 2, received: vec![(log, span)], ..first }).await.unwrap();
+    assert_eq!(survey(&store).await.missing, []);
 }

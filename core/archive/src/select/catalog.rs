@@ -12,6 +12,7 @@ use model::{Clock, Day, Failure, TenantId, Tier};
 use object_store::path::Path;
 use parking_lot::Mutex;
 
+use crate::copies::CopyGap;
 use crate::delta::{DataFile, DeltaError, DeltaTable, FileStatistics, TableSnapshot};
 use crate::failure;
 use crate::gaps::{ArchiveGap, ArchiveGaps};
@@ -19,6 +20,7 @@ use crate::hand_over::{FinishedMerge, TableMerges};
 use crate::lru::LruCache;
 use crate::merges::{FINISHED_MAX, Merges};
 use crate::raw::{FileError, FileTail};
+use crate::restore::RestoreLosses;
 use crate::store::ArchiveStore;
 use crate::tables::days::{TableDay, days_of, days_of_file};
 use crate::tables::{SampleTables, merge_of, tail_of};
@@ -37,6 +39,7 @@ pub(super) struct Catalog {
     merges: Merges,
     tables: SampleTables,
     pub(super) gaps: ArchiveGaps,
+    pub(super) losses: RestoreLosses,
     clock: Arc<dyn Clock>,
     newest: SharedLook<Archived>,
     known: LruCache<(TenantId, TableKind), Arc<SharedLook<Arc<TableFiles>>>>,
@@ -58,6 +61,8 @@ pub(super) struct Archived {
     tables: Arc<BTreeMap<TenantId, TableMerges>>,
     /// Those that were recorded when the merge was first seen.
     pub(super) gaps: Arc<BTreeSet<ArchiveGap>>,
+    /// The same for the losses of restores. A merge ends after each is recorded.
+    pub(super) losses: Arc<[CopyGap]>,
     /// Tables that were read longer ago are read again.
     pub(super) table_age_ms_max: i64,
 }
@@ -116,6 +121,7 @@ impl Catalog {
             merges: Merges::new(store.clone()),
             tables: SampleTables::new(store.clone(), Arc::clone(&clock)),
             gaps: ArchiveGaps::new(store.clone(), Arc::clone(&clock)),
+            losses: RestoreLosses::new(store.clone()),
             clock,
             newest: SharedLook::default(),
             known: LruCache::new(cache_bytes),
@@ -149,6 +155,7 @@ impl Catalog {
     }
 
     async fn after(&self, merge: FinishedMerge) -> Result<Archived, Failure> {
+        let losses = if merge.lineage > 0 { self.losses.recorded().await? } else { Vec::new() };
         Ok(Archived {
             merge: merge.number,
             day: merge.newest_day(),
@@ -158,6 +165,7 @@ impl Catalog {
             set_aside: Arc::new(merge.set_aside),
             tables: Arc::new(merge.tables),
             gaps: Arc::new(self.gaps.recorded().await?),
+            losses: losses.into(),
             table_age_ms_max: TABLE_MS,
         })
     }
@@ -272,7 +280,7 @@ impl Archived {
 
 impl Default for Archived {
     fn default() -> Self {
-        let (set_aside, tables, gaps) = Default::default();
+        let (set_aside, tables, gaps, losses) = Default::default();
         Self {
             merge: 0,
             day: Day::NONE,
@@ -282,6 +290,7 @@ impl Default for Archived {
             set_aside,
             tables,
             gaps,
+            losses,
             table_age_ms_max: TABLE_MS,
         }
     }

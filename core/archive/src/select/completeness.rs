@@ -11,13 +11,14 @@ use super::catalog::TableKind;
 use super::snapshot::ArchiveSnapshot;
 use crate::gaps::ArchiveGap;
 use crate::hand_over::WINDOW_MS;
+use crate::restore::RestoreLosses;
 
 impl ArchiveSnapshot {
     /// Checks that nothing is missing of the samples of `tenant` in `range`. Partitions have all samples from `since_ms`
     /// on, and said so before this snapshot was taken.
     ///
     /// # Errors
-    /// Names the days that have lost samples, or one that was set aside; or when a table cannot be read.
+    /// Names the days or times that have lost samples, or a day that was set aside; or when a table cannot be read.
     pub async fn check_complete(
         &self,
         tenant: &TenantId,
@@ -31,6 +32,13 @@ impl ArchiveSnapshot {
         let left = Day::of(since_ms - 1);
         let days = Day::of(range.start_ms)..=Day::of(range.end_ms).min(left);
         archived.check(tenant, std::slice::from_ref(&days))?;
+        let read = TimeRange::new(range.start_ms, range.end_ms.min(since_ms - 1));
+        if archived.losses.iter().any(|loss| loss.range().overlaps(read)) {
+            // They may have been accepted since.
+            let mut losses = catalog.losses.recorded().await?;
+            losses.retain(|loss| loss.range().overlaps(read));
+            RestoreLosses::failure(&losses).map_or(Ok(()), Err)?;
+        }
         let mut gaps = BTreeSet::new();
         // Retention cuts partitions that no longer hand samples over at the start of a window. Any other instant
         // follows a day that has left, or the reach.

@@ -59,8 +59,13 @@ impl RestoreReport {
         })
     }
 
-    pub(super) fn set_warnings(&mut self, survey: &RestoreSurvey, stored: Option<&StoredState>) {
-        self.warnings = warnings(survey, stored);
+    pub(super) fn set_warnings(
+        &mut self,
+        survey: &RestoreSurvey,
+        stored: Option<&StoredState>,
+        of_backup: Vec<String>,
+    ) {
+        self.warnings = [warnings(survey, stored), of_backup].concat();
     }
 
     pub(super) fn applied(self, cluster: Uuid) -> Self {
@@ -114,7 +119,14 @@ fn warnings(survey: &RestoreSurvey, stored: Option<&StoredState>) -> Vec<String>
             "an earlier restore is not complete; this one replaces and continues it".to_owned(),
         );
     }
-    warnings.extend(survey.missing.iter().map(|gap| format!("an object is missing: {gap}")));
+    if survey.has_future_samples(Context::system().clock.now_ms()) {
+        let text = "some samples are dated in the future, and queries may omit them until their day is archived; check \
+                    this machine's clock";
+        warnings.push(text.to_owned());
+    }
+    warnings.extend(survey.missing.iter().map(|gap| {
+        format!("samples are missing: {gap}; queries of these times fail until you run varve archive accept-loss")
+    }));
     let damaged = survey.damaged.iter().chain(stored.into_iter().flat_map(|it| &it.damaged));
     warnings.extend(
         damaged
