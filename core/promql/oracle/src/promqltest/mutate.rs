@@ -34,14 +34,21 @@ pub fn mutate(script: &mut Script) -> Option<usize> {
     None
 }
 
-/// Changes one expectation and runs the script.
+/// Runs one statement of a script as it is, and with a changed expectation in `copy`.
 ///
 /// # Errors
 /// When there is nothing to change, or the change makes no difference to its statement.
-pub fn must_fail(script: &mut Script, engine: &mut dyn Engine) -> Result<usize, String> {
-    let before = run(script, engine)?;
-    let line = mutate(script).ok_or("there is no expectation that could be changed")?;
-    let after = run(script, engine)?;
+pub fn must_fail(
+    original: Script,
+    mut copy: Script,
+    engine: &mut dyn Engine,
+) -> Result<usize, String> {
+    let line = mutate(&mut copy).ok_or("there is no expectation that could be changed")?;
+    let mut run_statement = |mut script: Script| {
+        script.commands.retain(|it| !matches!(it, Command::Eval(eval) if eval.line != line));
+        run(&script, engine)
+    };
+    let (before, after) = (run_statement(original)?, run_statement(copy)?);
     let fails = |report: &ScriptReport| report.failures.iter().any(|(failed, _)| *failed == line);
     match (fails(&before), fails(&after)) {
         (false, true) => Ok(line),

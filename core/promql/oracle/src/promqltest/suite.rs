@@ -56,8 +56,7 @@ pub fn run_file(path: &Path, engine: &mut dyn Engine) -> anyhow::Result<ScriptRe
 /// # Errors
 /// When the script passes all the same.
 pub fn run_mutated(path: &Path, engine: &mut dyn Engine) -> anyhow::Result<usize> {
-    let mut script = read(path)?;
-    mutate::must_fail(&mut script, engine)
+    mutate::must_fail(read(path)?, read(path)?, engine)
         .map_err(anyhow::Error::msg)
         .with_context(|| path.display().to_string())
 }
