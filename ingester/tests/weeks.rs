@@ -19,6 +19,7 @@ use model::clock::ManualClock;
 use model::shard::slot_of;
 use model::{Labels, PartitionId, SeriesRef, SlotMap, TenantId, TimeRange, TimestampMs};
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 const START_MS: TimestampMs = 1_699_920_000_000;
 const HOUR_MS: i64 = 3_600_000;
@@ -35,6 +36,8 @@ const ALIVE_MAX: usize = (FLEET * (10 + KEPT_DAYS + 2) / 10) as usize;
 const KEPT_BYTES: u64 = 2 << 20;
 /// About what the fleet adds to the log in a week.
 const WEEK_LOG_BYTES: u64 = 32 << 20;
+/// How long a write is retried before the test fails with its error.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 /// Memory is that of the whole process, so one test runs after the other.
 static TURN: Mutex<()> = Mutex::const_new(());
 
@@ -93,11 +96,15 @@ impl Sender {
         }
         let frame = builder.finish();
         let to = routes.destination(&routes.partitions[self.partition.0 as usize]);
+        let deadline = Instant::now() + RETRY_TIMEOUT;
         let ack = loop {
             match client.append(to, frame.clone()).await {
                 Ok(ack) => break ack,
-                Err(failure) => assert!(failure.is_retryable(), "{failure}"),
+                Err(failure) => {
+                    assert!(failure.is_retryable() && Instant::now() < deadline, "{failure}");
+                }
             }
+            tokio::task::yield_now().await;
         };
         assert_eq!(u64::from(ack.accepted), refs.len() as u64 * (HOUR_MS / SCRAPE_MS) as u64);
         for (place, series) in new.into_iter().zip(ack.new_refs) {
