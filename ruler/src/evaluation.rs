@@ -37,7 +37,7 @@ use crate::book::HeldGroup;
 use crate::dispatch::TooManyAlerts;
 use crate::hold::{Hold, is_watchdog};
 use crate::packed::pack;
-use crate::runner::RuleRunner;
+use crate::runner::{PENDING_RESULTS_MAX, RuleRunner, Turn};
 
 /// The most keys and values that are written at once, in bytes.
 const WRITE_BYTES_MAX: usize = 1 << 20;
@@ -128,11 +128,13 @@ impl RuleState {
 impl RuleEvaluation<'_> {
     /// Evaluates a rule of the group, by its number. `state` is what came of it last. `false` if the group has another
     /// owner; all other failures are part of the state.
-    pub(crate) async fn run(&self, index: usize, state: &mut RuleState) -> bool {
+    pub(crate) async fn run(&self, index: usize, state: &mut RuleState, turn: Turn<'_>) -> bool {
         let (begun, begun_ms) = (Instant::now(), self.runner.now_ms());
         let done = match &self.group.rules.rules[index] {
-            Rule::Recording(rule) => self.record(rule, state).await,
-            Rule::Alerting(rule) => self.alert(rule, &self.group.rule_keys[index], state).await,
+            Rule::Recording(rule) => self.record(rule, state, turn).await,
+            Rule::Alerting(rule) => {
+                self.alert(rule, &self.group.rule_keys[index], state, turn).await
+            }
         };
         let error = match done {
             Ok(()) => None,
@@ -156,23 +158,26 @@ impl RuleEvaluation<'_> {
         self.at_ms - self.group.query_offset_ms
     }
 
-    async fn record(
-        &self,
+    async fn record<'a>(
+        &'a self,
         rule: &RecordingRule,
         state: &mut RuleState,
+        mut turn: Turn<'a>,
     ) -> Result<(), EvaluationFailure> {
         let result = self.query(&rule.expression, self.sample_ms()).await?;
         let result = result.into_iter().map(|series| (series.labels.clone(), series)).collect();
         let series = recorded(rule, self.group.rules.limit, result)?;
+        self.runner.free_turn(&mut turn, series.len().max(state.series.len()));
         let series = series.into_iter().map(|(labels, series)| TimeSeries { labels, ..series });
         self.store(series.collect(), state).await
     }
 
-    async fn alert(
-        &self,
+    async fn alert<'a>(
+        &'a self,
         rule: &AlertingRule,
         rule_key: &str,
         state: &mut RuleState,
+        mut turn: Turn<'a>,
     ) -> Result<(), EvaluationFailure> {
         let was_restoring = self.runner.hold.is_restoring();
         let result = self.query(&rule.expression, self.sample_ms()).await?;
@@ -217,7 +222,12 @@ impl RuleEvaluation<'_> {
         let is_new =
             |it: &&Fingerprint| evaluated.alerts.contains_key(it) && !state.alerts.contains_key(it);
         let new = evaluated.changed.iter().filter(is_new).count();
-        self.runner.dispatcher.check_room(&self.group.id.tenant, new)?;
+        let check_room = |new| self.runner.dispatcher.check_room(&self.group.id.tenant, new);
+        check_room(new)?;
+        // The tenant's limit does not count alerts whose writes are pending.
+        if new == 0 || check_room(PENDING_RESULTS_MAX).is_ok() {
+            self.runner.free_turn(&mut turn, evaluated.alerts.len().max(state.alerts.len()));
+        }
         self.write_alerts(rule_key, &evaluated, state).await?;
         state.alerts = Arc::new(evaluated.alerts);
         self.tell_alertmanagers(state);

@@ -24,6 +24,7 @@
 //!
 //! # Limits
 //! `--rules.max-concurrent-evals` rules are evaluated at a time, half of them on the archive, and none waits for dashboards.
+//! Rules with small results do not count while they wait for their writes.
 //! A group's record has 64 KiB when it is compressed.
 
 mod alertmanagers;

@@ -147,9 +147,10 @@ impl OwnedGroup {
     async fn evaluate_batch(&self, evaluation: &RuleEvaluation<'_>, batch: &Range<usize>) -> bool {
         let (state, counters) = (&self.state, &self.counters);
         let evaluated = join_all(batch.clone().map(|index| async move {
-            let _turn = evaluation.turn(index).await;
+            let turn = evaluation.turn(index).await;
             let mut rule = state.lock().rules[index].clone();
-            if !evaluation.runner.owns(evaluation.fence) || !evaluation.run(index, &mut rule).await
+            if !evaluation.runner.owns(evaluation.fence)
+                || !evaluation.run(index, &mut rule, turn).await
             {
                 return false;
             }

@@ -19,6 +19,9 @@ use crate::hold::AlertHold;
 use crate::metrics::RulerMetrics;
 use crate::role::RulerParts;
 
+/// Series and alerts of rules that wait for their writes without a turn. Enough for many rules to share one sync of the log.
+pub(crate) const PENDING_RESULTS_MAX: usize = 256;
+
 /// Runs evaluations.
 #[derive(Debug)]
 pub(crate) struct RuleRunner {
@@ -34,6 +37,7 @@ pub(crate) struct RuleRunner {
     turns: Semaphore,
     /// Half as many. A rule that may read the archive needs one of each.
     archive_turns: Semaphore,
+    pending_results: Semaphore,
 }
 
 /// A rule may be evaluated for as long as this is held.
@@ -61,6 +65,7 @@ impl RuleRunner {
             units: parts.lease.units(),
             turns: Semaphore::new(parts.config.evaluations_max),
             archive_turns: Semaphore::new((parts.config.evaluations_max / 2).max(1)),
+            pending_results: Semaphore::new(PENDING_RESULTS_MAX),
             parts: parts.clone(),
         }
     }
@@ -77,6 +82,15 @@ impl RuleRunner {
             false => None,
         };
         Turn { _any: self.turns.acquire().await.expect("it is never closed"), _archive: archive }
+    }
+
+    /// Frees the turn of a rule that only has to write `results` series or alerts. If too many are pending, the rule keeps
+    /// it, which bounds their memory.
+    pub(crate) fn free_turn<'a>(&'a self, turn: &mut Turn<'a>, results: usize) {
+        let permits = u32::try_from(results.max(1)).unwrap_or(u32::MAX);
+        if let Ok(pending) = self.pending_results.try_acquire_many(permits) {
+            *turn = Turn { _any: pending, _archive: None };
+        }
     }
 
     /// Whether a unit certainly is this process' still.

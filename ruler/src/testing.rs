@@ -64,6 +64,8 @@ pub(crate) struct MemorySamples {
     is_lost: Mutex<bool>,
     /// While it is locked, queries read their samples but do not return.
     pub(crate) gate: tokio::sync::Mutex<()>,
+    /// How long a write takes.
+    pub(crate) write_delay: Mutex<Option<Duration>>,
 }
 
 /// A ruler, and all that it works with.
@@ -207,6 +209,10 @@ impl Evaluate for MemorySamples {
 #[async_trait]
 impl Append for MemorySamples {
     async fn append(&self, _: &TenantId, series: &[TimeSeries]) -> Result<Appended, Failure> {
+        let delay = *self.write_delay.lock();
+        if let Some(delay) = delay {
+            tokio::time::sleep(delay).await;
+        }
         let (mut all, mut appended) = (self.series.lock(), Appended::default());
         for TimeSeries { labels, samples, .. } in series {
             let stored = all.entry(labels.clone()).or_default();

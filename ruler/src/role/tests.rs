@@ -3,6 +3,7 @@
 mod archive;
 mod faults;
 mod holds;
+mod slow_writes;
 
 use cluster::records::Records;
 use serde_json::json;
