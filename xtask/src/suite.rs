@@ -33,6 +33,7 @@ const PROCESSES: &str = "(package(varve) & kind(test) & !binary(inside))";
 const SEED_VARIABLE: &str = "PROPTEST_RNG_SEED";
 const SEED: &str = "20261123";
 
+const SCRIPTS_VARIABLE: &str = "VARVE_PROMQLTEST_DIR";
 const SCRIPTS_REMEDY: &str = "Prometheus' PromQL test scripts are not part of this repository. Check out \
     https://github.com/prometheus/prometheus at v3.14.0, and run:\n  \
     cargo xtask conformance PROMETHEUS/promql/promqltest/testdata";
@@ -53,6 +54,9 @@ pub(crate) struct Test {
     /// Only the part of `--long` that installs the Helm chart in a Kubernetes control plane. Does not build Varve.
     #[arg(long, conflicts_with_all = ["package", "long"])]
     kubernetes: bool,
+    /// Also run the tests of `conformance`, with the scripts in this directory. Faster than both commands in sequence.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["package", "long", "kubernetes"])]
+    conformance: Option<PathBuf>,
 }
 
 impl Test {
@@ -62,7 +66,7 @@ impl Test {
         match self.package.as_deref() {
             None if self.long => long(cargo),
             None if self.kubernetes => kubernetes(cargo),
-            None => all(cargo),
+            None => all(cargo, self.conformance.as_deref()),
             Some("ui") => pages::test(&cargo.quick()?.program("varve")?),
             Some(name) => {
                 let selection = Selection::new(&cargo.workspace()?.packages, name, &self.filters)?;
@@ -78,9 +82,15 @@ fn ordinary() -> String {
     format!("!{CONFORMANCE} & !{UP} & !{KUBERNETES}")
 }
 
-fn all(cargo: &Cargo) -> Result<()> {
+fn all(cargo: &Cargo, conformance: Option<&Path>) -> Result<()> {
+    let scripts = conformance.map(|folder| scripts(Some(folder))).transpose()?;
+    let filter = match scripts {
+        Some(_) => format!("({}) | {CONFORMANCE}", ordinary()),
+        None => ordinary(),
+    };
     let build = cargo.quick()?;
-    let mut command = nextest(cargo, &build, &ordinary())?;
+    let mut command = nextest(cargo, &build, &filter)?;
+    command.envs(scripts.map(|folder| (SCRIPTS_VARIABLE, folder)));
     with_servers(command.args(["--workspace", "--tests"]))?;
     let mut checks = Checks::default();
     checks.record("web pages", pages::test(&build.program("varve")?));
@@ -117,7 +127,7 @@ pub(crate) fn conformance(cargo: &Cargo, folder: Option<&Path>) -> Result<()> {
     let folder = scripts(folder)?;
     let build = cargo.quick()?;
     let mut command = nextest(cargo, &build, CONFORMANCE)?;
-    run(&build, command.args(["--workspace", "--tests"]).env("VARVE_PROMQLTEST_DIR", folder))
+    run(&build, command.args(["--workspace", "--tests"]).env(SCRIPTS_VARIABLE, folder))
 }
 
 /// The absolute path of a folder that has scripts: each test runs in the folder of its crate.
