@@ -50,7 +50,7 @@ fn a_wrong_archive_stops_the_start_and_no_password_is_repeated() {
         ("s3://key:s3cret@metrics", "--archive.url cannot be used: it contains a password"),
         ("s3://metrics?secret_key=s3cret", "it has a parameter \"secret_key\""),
         ("archive", "it must be an absolute path like"),
-        ("/dev/null/archive", "cannot use the folder /dev/null/archive as archive"),
+        ("/dev/null/archive", "cannot use the directory /dev/null/archive as archive"),
     ] {
         let exit = Varve::new(folder.path()).start_in_vain(&[&format!("--archive.url={url}")]);
         assert_eq!(exit.status.code(), Some(1), "{}", exit.log);

@@ -126,7 +126,7 @@ fn assert_mends(node: &mut Varve, what: &str) {
         .output()
         .expect("the binary was built");
     let said = String::from_utf8_lossy(&[recovery.stdout, recovery.stderr].concat()).into_owned();
-    if said.contains("restore the folder from a backup") {
+    if said.contains("restore the directory from a backup") {
         println!("beyond recovery: {what}");
         return;
     }

@@ -71,7 +71,7 @@ pub struct Config {
     #[arg(long = "query.cache-bytes-max", value_parser = parse_bytes::<usize>, default_value_t = 128 * MIB)]
     pub cache_bytes_max: usize,
 
-    /// Disk space for caching reads from a remote archive, in the folder `archive-cache`
+    /// Disk space for caching reads from a remote archive, in the directory `archive-cache`
     /// of the storage path; 0 turns it off. By default a tenth of the free space, and at most 10 GiB.
     #[arg(long = "archive.cache-bytes-max", value_parser = parse_bytes::<u64>)]
     pub archive_cache_bytes_max: Option<u64>,

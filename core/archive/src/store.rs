@@ -82,9 +82,9 @@ pub use stores::{ConfiguredStore, Stores, open_for_reading, open_store};
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
     /// Location of long-term storage: `s3://bucket/prefix?region=eu-west-1`,
-    /// `s3://bucket?endpoint=http://minio:9000`, `az://container/prefix?account=name`, `gs://bucket/prefix`, or a folder
+    /// `s3://bucket?endpoint=http://minio:9000`, `az://container/prefix?account=name`, `gs://bucket/prefix`, or a directory
     /// like `/mnt/archive` that all nodes share. Defaults to the cluster's current archive; a new single node uses
-    /// the folder `archive` in its storage path. With `none`, a new node has no archive and deletes old samples.
+    /// the directory `archive` in its storage path. With `none`, a new node has no archive and deletes old samples.
     #[arg(long = "archive.url", id = "archive_url", value_name = "URL")]
     pub url: Option<String>,
 

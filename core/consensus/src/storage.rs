@@ -60,7 +60,7 @@ pub type LacksNothing = fn(&dyn LogRead, &dyn StateStore) -> Result<bool, Storag
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The storage folder cannot be created.
-    #[error("cannot create the folder {}", path.display())]
+    #[error("cannot create the directory {}", path.display())]
     Folder {
         /// The folder.
         path: PathBuf,

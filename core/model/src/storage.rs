@@ -40,7 +40,7 @@ pub enum Column {
 pub enum StorageError {
     /// Another process has the folder open.
     #[error(
-        "{} is in use by another process; stop that one, or give this one its own folder with \
+        "{} is in use by another process; stop that one, or give this one its own directory with \
          --storage.path",
         path.display()
     )]

@@ -53,7 +53,7 @@ pub struct ClusterConfig {
     #[arg(long = "cluster.zone", value_name = "NAME")]
     pub zone: Option<String>,
 
-    /// Folder with the node's certificate, its key, and the certificate of the cluster's authority; `varve
+    /// Directory with the node's certificate, its key, and the certificate of the cluster's authority; `varve
     /// cluster certificates` creates it.
     #[arg(long = "cluster.certificates", value_name = "DIR")]
     pub certificates: Option<PathBuf>,

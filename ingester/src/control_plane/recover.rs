@@ -83,7 +83,7 @@ fn look_through(storage_path: &Path, apply: bool, remedy: Remedy) -> Result<Reco
         let place = storage_path.display();
         return Err(Error::Cluster(format!(
             "the node of {place} shares its partitions with other nodes: truncating its log would discard what it \
-             has acknowledged to them. Nothing was changed; move the folder away and start the node again, which \
+             has acknowledged to them. Nothing was changed; move the directory away and start the node again, which \
              then joins as a new node and replicates all data from the others"
         )));
     }
@@ -234,7 +234,7 @@ impl Recovery {
     fn give_up(&mut self, what: &str) {
         self.damaged += 1;
         self.is_beyond = true;
-        self.lines.push(format!("{what}: restore the folder from a backup"));
+        self.lines.push(format!("{what}: restore the directory from a backup"));
     }
 }
 
@@ -246,15 +246,18 @@ impl fmt::Display for Recovery {
         if self.is_beyond {
             return write!(
                 f,
-                "the node cannot be started from this folder; when other nodes lead every partition without it \
-                 (`varve cluster status`), move the folder away and start the node again, which then joins as a \
+                "the node cannot be started from this directory; when other nodes lead every partition without it \
+                 (`varve cluster status`), move the directory away and start the node again, which then joins as a \
                  new node and replicates all data from them"
             );
         }
         if self.remedy == Remedy::GoAlone {
             return match self.cut {
                 true => {
-                    write!(f, "the node can be started, and others can join it with empty folders")
+                    write!(
+                        f,
+                        "the node can be started, and others can join it with empty directories"
+                    )
                 }
                 false => write!(f, "nothing was changed; --apply makes the node continue alone"),
             };
@@ -263,7 +266,7 @@ impl fmt::Display for Recovery {
             (0, _) if self.unreadable_samples.is_some() => write!(
                 f,
                 "the node can be started, but queries of the corrupted samples fail, and --apply cannot repair \
-                 them: restore the folder from a backup, or let a cluster rebuild the node"
+                 them: restore the directory from a backup, or let a cluster rebuild the node"
             ),
             (0, _) => write!(f, "nothing is damaged"),
             (_, true) => write!(f, "the damaged data was removed; the node can be started"),

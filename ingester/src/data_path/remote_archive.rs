@@ -86,7 +86,7 @@ impl NodeFolder {
     fn away(&self, reason: &str) -> Failure {
         let text = match self.backup.is_empty() {
             true => format!(
-                "node {}, which has the archive in its folder, {reason}; start it",
+                "node {}, which has the archive in its directory, {reason}; start it",
                 self.node
             ),
             false => format!("node {} {reason}; start or upgrade it", self.node),
@@ -129,7 +129,7 @@ impl RemoteFolder for NodeFolder {
 
 impl fmt::Debug for NodeFolder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the folder of node {}", self.node)
+        write!(f, "the directory of node {}", self.node)
     }
 }
 

@@ -69,7 +69,7 @@ impl ArchiveService {
                 .map_err(|failure| grpc::status(&failure));
         }
         self.folder.0.get().cloned().ok_or_else(|| {
-            let text = "this node has not opened the archive in its folder; please retry";
+            let text = "this node has not opened the archive in its directory; please retry";
             reject(FailureKind::Unavailable, "err-varve-archive-away", text)
         })
     }

@@ -20,7 +20,7 @@ pub enum Error {
     #[error(transparent)]
     SecretsKey(#[from] archive::copies::SecretsError),
     /// The storage folder cannot be created.
-    #[error("cannot create the folder {}; choose another with --storage.path", path.display())]
+    #[error("cannot create the directory {}; choose another with --storage.path", path.display())]
     Folder {
         /// The folder.
         path: PathBuf,
@@ -50,7 +50,7 @@ pub enum Error {
         reason: String,
     },
     /// There is nothing to recover.
-    #[error("{} contains no node storage; specify the node's folder with --storage.path", path.display())]
+    #[error("{} contains no node storage; specify the node's directory with --storage.path", path.display())]
     NoStorage {
         /// The folder.
         path: PathBuf,
@@ -69,7 +69,7 @@ pub enum Error {
     },
     /// The log and the meta group are of different clusters.
     #[error(
-        "the node record belongs to cluster {node}, but the meta group to cluster {meta}: the folders raft and \
+        "the node record belongs to cluster {node}, but the meta group to cluster {meta}: the directories raft and \
          state do not belong together; restore both from the same backup, `varve recover` cannot repair this"
     )]
     OtherCluster {

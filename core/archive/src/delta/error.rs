@@ -61,7 +61,7 @@ pub enum DeltaError {
     /// Another program has written to the table.
     #[error(
         "{object} was written by {engine:?}, and only Varve may write to its tables; move this \
-         commit and all later ones out of the folder, and give other programs read access only"
+         commit and all later ones out of the directory, and give other programs read access only"
     )]
     Foreign {
         /// The object.

@@ -139,7 +139,7 @@ pub enum Error {
         reason: String,
     },
     /// The folder cannot be written to.
-    #[error("cannot use the folder {} as archive: {source}; {}", path.display(), folder_remedy(source))]
+    #[error("cannot use the directory {} as archive: {source}; {}", path.display(), folder_remedy(source))]
     Folder {
         /// The folder.
         path: PathBuf,
@@ -193,7 +193,7 @@ pub enum Error {
     },
     /// Not every node of the cluster has been there.
     #[error(
-        "the archive {archive} was not found by node {}. Each node needs credentials for it; a folder must be shared \
+        "the archive {archive} was not found by node {}. Each node needs credentials for it; a directory must be shared \
          by all nodes, for example over NFS, not local to each",
         listed(missing)
     )]
@@ -205,7 +205,7 @@ pub enum Error {
     },
     /// Samples were there, and nothing is.
     #[error(
-        "the archive {archive} is empty, but previously held samples of this cluster. Mount its folder, or correct \
+        "the archive {archive} is empty, but previously held samples of this cluster. Mount its directory, or correct \
          --archive.url"
     )]
     Gone {

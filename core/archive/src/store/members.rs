@@ -136,7 +136,7 @@ mod tests {
             assert_eq!(
                 said.to_string(),
                 format!(
-                    "the archive memory: was not found by node {other}. Each node needs credentials for it; a folder \
+                    "the archive memory: was not found by node {other}. Each node needs credentials for it; a directory \
                      must be shared by all nodes, for example over NFS, not local to each"
                 )
             );
@@ -156,7 +156,7 @@ mod tests {
         assert!(said.is_retryable() && !said.is_final(), "its folder may be mounted late");
         assert_eq!(
             said.to_string(),
-            "the archive memory: is empty, but previously held samples of this cluster. Mount its folder, or correct \
+            "the archive memory: is empty, but previously held samples of this cluster. Mount its directory, or correct \
              --archive.url"
         );
         assert_eq!(store.owner().await.unwrap(), None, "nothing is left in the wrong place");

@@ -391,7 +391,7 @@ impl Follower {
             }
         }
         let text = format!(
-            "the archive {store} is in the folder of one of several nodes, so its data has only one copy and \
+            "the archive {store} is in the directory of one of several nodes, so its data has only one copy and \
              archiving is paused; move it to a store that all nodes can reach: varve archive move URL"
         );
         let failure = Failure::new(FailureKind::Unavailable, "err-varve-archive-one-copy", text);

@@ -251,11 +251,11 @@ impl Standing {
         let text = match self {
             Self::Holds { contender: None } | Self::Waits => return None,
             Self::Holds { contender: Some(contender) } => format!(
-                "a copy of this node's data folder runs at {contender} and also uses the archive {archive}; only this node \
+                "a copy of this node's data directory runs at {contender} and also uses the archive {archive}; only this node \
                  writes to the archive; stop the copy"
             ),
             Self::Outdated { holder } => format!(
-                "this data folder is a copy or a restored backup: the archive {archive} was last used by {holder}, so this \
+                "this data directory is a copy or a restored backup: the archive {archive} was last used by {holder}, so this \
                  node neither writes to it nor deletes from it; if that node is permanently gone, run varve archive \
                  take-over"
             ),

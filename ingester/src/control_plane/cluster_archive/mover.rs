@@ -6,7 +6,7 @@
 //!                 ─► tells readers of the old store ─► the table has the new one
 //! ```
 //!
-//! That one is the node that has the archive in its folder, or the leader of the meta group. Whatever it has done is in the
+//! That one is the node that has the archive in its directory, or the leader of the meta group. Whatever it has done is in the
 //! stores and the table, so another process goes on where this one ends.
 //!
 //! **No sample is missed.** Until the table changes, merges are the same in both stores. The next one begins in the new
@@ -169,7 +169,7 @@ impl Mover {
         Ok(())
     }
 
-    /// Whether the node has left the cluster that has the archive in its folder, and this one has to do without it.
+    /// Whether the node has left the cluster that has the archive in its directory, and this one has to do without it.
     async fn is_lost(&self, location: &ArchiveLocation) -> Result<bool, Failure> {
         let ArchiveLocation::Node(node) = location else { return Ok(false) };
         let is_there = self.ingester.topology().current().nodes.contains_key(node);
@@ -180,7 +180,7 @@ impl Mover {
     async fn restore(&self, to: &ArchiveStore, version: u64) -> Result<(), Failure> {
         if Merges::new(to.clone()).newest().await?.is_none() {
             let text = format!(
-                "the node that has the archive in its folder has left the cluster; copy that folder to {to}, and \
+                "the node that has the archive in its directory has left the cluster; copy that directory to {to}, and \
                  the cluster will use the copy"
             );
             return Err(Failure::new(FailureKind::Unavailable, "err-varve-archive-move", text));

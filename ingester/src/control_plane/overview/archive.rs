@@ -112,7 +112,7 @@ impl ArchiveOverview {
 }
 
 impl Overview {
-    /// The node that has the only copy of the archive in its folder, although there are others.
+    /// The node that has the only copy of the archive in its directory, although there are others.
     #[must_use]
     pub fn lone_archive_node(&self) -> Option<u64> {
         self.archive.as_ref()?.node.filter(|_| self.nodes.len() > 1)

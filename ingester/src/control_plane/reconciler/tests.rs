@@ -250,7 +250,7 @@ async fn one_goes_on_alone(folder: &TempDir) {
     let look = crate::survive(folder.path(), false).unwrap().to_string();
     assert!(look.contains("would continue alone after entry"), "{look}");
     let done = crate::survive(folder.path(), true).unwrap().to_string();
-    assert!(done.contains("others can join it with empty folders"), "{done}");
+    assert!(done.contains("others can join it with empty directories"), "{done}");
     let peers = free_addresses(3);
     let survivor = Node::start(folder.path(), Node::settings(&peers, &peers[0])).await;
     assert_eq!(survivor.samples(), [4; 4]);

@@ -77,7 +77,7 @@ async fn damage_is_an_error_that_names_the_object() {
             Damage::Replaced(foreign),
             "err-varve-archive-log-foreign",
             "was written by \"delta-rs:1.7.0\", and only Varve may write to its tables; move this commit and all \
-             later ones out of the folder, and give other programs read access only"
+             later ones out of the directory, and give other programs read access only"
                 .to_owned(),
         ),
         (

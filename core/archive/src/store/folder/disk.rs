@@ -134,7 +134,7 @@ impl Disk {
         Ok(())
     }
 
-    /// The file of the object at `location`. No name leads out of the folder, and no link does: a link is not ours.
+    /// The file of the object at `location`. No name leads out of the directory, and no link does: a link is not ours.
     pub(super) fn locate(&self, location: &ObjectPath) -> object_store::Result<PathBuf> {
         let refuse = |reason: String| generic(io::Error::new(io::ErrorKind::InvalidInput, reason));
         let mut path = self.root.clone();

@@ -86,7 +86,7 @@ fn a_folder_that_cannot_be_written_to_is_refused_by_name() {
     for folder in ["/dev/null/archive", "/proc/archive"] {
         let said = open(folder).unwrap_err().to_string();
         assert!(
-            said.starts_with(&format!("cannot use the folder {folder} as archive: ")),
+            said.starts_with(&format!("cannot use the directory {folder} as archive: ")),
             "{said}"
         );
         assert!(said.ends_with("; create it, and let this user write to it"), "{said}");
@@ -220,7 +220,7 @@ fn a_folder_that_cannot_be_used_is_named() {
     let said = error.to_string();
     assert_eq!(model::Failure::from(error).id, "err-varve-archive-folder");
     assert!(
-        said.starts_with(&format!("cannot use the folder {} as archive: ", path.display())),
+        said.starts_with(&format!("cannot use the directory {} as archive: ", path.display())),
         "{said}"
     );
 }
