@@ -1,4 +1,4 @@
-# Who is told of alerts, and when. This is Alertmanager's format: a file that you have already works as it is.
+# Notification routing, in Alertmanager's format. An existing alertmanager.yml works unchanged.
 #
 #   varve check alertmanager-config deploy/alertmanager.yml
 #   varve routes test --config.file=deploy/alertmanager.yml alertname=DiskFull severity=critical
@@ -7,47 +7,47 @@
 # Write your own addresses below `receivers` first. Secrets are read from files, so that this one can be shared.
 
 route:
-  # Whoever no route below takes care of.
+  # The default receiver.
   receiver: chat
-  # Alerts that have these labels in common come in one message.
+  # Alerts that share these labels are sent in one notification.
   group_by: [alertname, cluster, namespace]
   # The first alert of a group waits for others that have the same cause.
   group_wait: 30s
-  # What changes later is told at most that often.
+  # The minimum interval between notifications about changes.
   group_interval: 5m
-  # What does not change is told again after that time.
+  # The interval at which an unchanged notification is repeated.
   repeat_interval: 4h
 
   routes:
-    # `Watchdog` always fires. Have a service outside get it, and call you when it stops:
+    # `Watchdog` always fires. Route it to an external service that pages you when it stops:
     # - matchers: [alertname="Watchdog"]
     #   receiver: watchdog
     #   repeat_interval: 5m
 
-    # Informational alerts are there for inhibit rules and dashboards.
+    # Informational alerts are only for inhibition rules and dashboards.
     - matchers: [severity="info"]
       receiver: nobody
 
-    # A critical alert escalates. `continue` shows it to the next routes, too, and each of them waits longer: an alert that
-    # ends meanwhile is never told there. To stop the escalation, silence the alert: that says that somebody is at it. The time
-    # counts from the first alert of a group; others that join it later are told every `group_interval`.
+    # A critical alert escalates. `continue` passes it to the next routes, each of which waits longer, and sends nothing if
+    # the alert resolves first. To stop the escalation, silence the alert. The wait starts with the first alert of a group;
+    # alerts that join later are sent every `group_interval`.
     - matchers: [severity="critical"]
       receiver: chat
       continue: true
-    # Fifteen minutes later nothing has changed: wake somebody.
+    # Page if it still fires after 15 minutes.
     - matchers: [severity="critical"]
       receiver: on-call
       group_wait: 15m
       repeat_interval: 1h
       continue: true
-    # Another 45 minutes later: wake somebody else.
+    # Escalate after another 45 minutes.
     - matchers: [severity="critical"]
       receiver: second-on-call
       group_wait: 1h
       repeat_interval: 1h
 
 inhibit_rules:
-  # Nobody needs a warning of something that is critical already.
+  # A critical alert inhibits the matching warnings.
   - source_matchers: [severity="critical"]
     target_matchers: [severity=~"warning|info"]
     equal: [alertname, cluster, namespace, instance, service]
@@ -56,7 +56,7 @@ inhibit_rules:
     equal: [alertname, cluster, namespace, instance, service]
 
 receivers:
-  # A receiver without any way to reach it tells nobody.
+  # A receiver without integrations sends nothing.
   - name: nobody
 
   - name: chat

@@ -1,11 +1,11 @@
-# What Varve scrapes, and by which rules it alerts: itself, to begin with. It takes the prometheus.yml of a Prometheus as it is.
+# Scrape jobs and rule files. This example scrapes Varve itself. An existing prometheus.yml works unchanged.
 #
 # After a change: varve check config FILE, and then send the node a SIGHUP, or restart it.
 
 global:
   scrape_interval: 15s
 
-# Recorded series, objectives and alerts. docs/operations/alerting.md says how people are told of them.
+# Recording rules, SLOs and alerts. See docs/operations/alerting.md to configure notifications.
 rule_files: [rules/*.yml]
 
 scrape_configs:

@@ -7,7 +7,7 @@
 #   http://localhost:9093   Alertmanager's API, for amtool and other Prometheus servers
 #   http://localhost:3001   Grafana
 #
-# Other containers of this network reach Varve at http://varve:9009. To go on with files that you have, put your
+# Other containers of this network reach Varve at http://varve:9009. To use your existing configuration, put your
 # prometheus.yml and alertmanager.yml into config/. docs/operations/compose.md has more.
 
 name: varve
@@ -19,7 +19,7 @@ services:
       context: ../..
       dockerfile: deploy/docker/Dockerfile
     restart: unless-stopped
-    # All of them are one port of the node, which serves every API there.
+    # All map to the same port of the node, which serves every API.
     ports:
       - ${BIND_ADDRESS:-127.0.0.1}:9090:9009
       - ${BIND_ADDRESS:-127.0.0.1}:9093:9009
@@ -36,7 +36,7 @@ services:
       - varve:/data
       - ./config:/etc/varve:ro
       - ../rules:/usr/share/varve/rules:ro
-    # The last checkpoint takes its time. Without it, the next start takes longer.
+    # Allows time for the final checkpoint. Without it, the next start takes longer.
     stop_grace_period: 5m
     read_only: true
     cap_drop: [ALL]

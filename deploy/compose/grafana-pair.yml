@@ -1,10 +1,10 @@
-# Grafana twice, so that dashboards stay when one of them is down or being upgraded. Both keep users, dashboards and sessions in
-# one PostgreSQL. A balancer has each browser stay with one of them. Everything else is as in compose.yml:
+# Highly available Grafana: two instances behind a load balancer with sticky sessions. Both store users, dashboards and
+# sessions in one PostgreSQL. Everything else is as in compose.yml:
 #
 #   docker compose --file compose.yml --file grafana-pair.yml up --detach
 
 services:
-  # The balancer has its port.
+  # The load balancer publishes the port.
   grafana:
     ports: !reset []
     environment: &environment

@@ -791,7 +791,7 @@ data:
 
 ---
 # Source: varve/templates/access.yaml
-# What kubernetes_sd_configs looks at. Nothing is changed, and no Secret is read.
+# Read-only access for kubernetes_sd_configs, without Secrets.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -954,7 +954,7 @@ spec:
         app.kubernetes.io/version: 0.1.0
     spec:
       serviceAccountName: varve
-      # Gateways look for targets, and rulers for Alertmanagers, where the configuration says so.
+      # For the discovery of targets by gateways, and of Alertmanagers by rulers.
       automountServiceAccountToken: true
       # Kubernetes would describe services in variables that begin with VARVE_, as settings do.
       enableServiceLinks: false
@@ -1013,7 +1013,7 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          # A node that waits for others is alive: restarting it would help nobody.
+          # A node that waits for its peers is alive, and must not be restarted.
           livenessProbe:
             httpGet: {path: /-/healthy, port: api, scheme: HTTP}
             timeoutSeconds: 5
@@ -1040,7 +1040,7 @@ spec:
           secret:
             secretName: varve-gateway
             defaultMode: 0440
-        # Queries keep here what they have read of the archive.
+        # The cache of archive reads.
         - name: data
           emptyDir: {sizeLimit: 12Gi}
 ---
@@ -1077,7 +1077,7 @@ spec:
         app.kubernetes.io/version: 0.1.0
     spec:
       serviceAccountName: varve
-      # Gateways look for targets, and rulers for Alertmanagers, where the configuration says so.
+      # For the discovery of targets by gateways, and of Alertmanagers by rulers.
       automountServiceAccountToken: false
       # Kubernetes would describe services in variables that begin with VARVE_, as settings do.
       enableServiceLinks: false
@@ -1139,7 +1139,7 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          # A node that waits for others is alive: restarting it would help nobody.
+          # A node that waits for its peers is alive, and must not be restarted.
           livenessProbe:
             httpGet: {path: /-/healthy, port: api, scheme: HTTP}
             timeoutSeconds: 5
@@ -1166,7 +1166,7 @@ spec:
           secret:
             secretName: varve-querier
             defaultMode: 0440
-        # Queries keep here what they have read of the archive.
+        # The cache of archive reads.
         - name: data
           emptyDir: {sizeLimit: 12Gi}
 ---
@@ -1203,7 +1203,7 @@ spec:
         app.kubernetes.io/version: 0.1.0
     spec:
       serviceAccountName: varve
-      # Gateways look for targets, and rulers for Alertmanagers, where the configuration says so.
+      # For the discovery of targets by gateways, and of Alertmanagers by rulers.
       automountServiceAccountToken: true
       # Kubernetes would describe services in variables that begin with VARVE_, as settings do.
       enableServiceLinks: false
@@ -1262,7 +1262,7 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          # A node that waits for others is alive: restarting it would help nobody.
+          # A node that waits for its peers is alive, and must not be restarted.
           livenessProbe:
             httpGet: {path: /-/healthy, port: api, scheme: HTTP}
             timeoutSeconds: 5
@@ -1289,7 +1289,7 @@ spec:
           secret:
             secretName: varve-ruler
             defaultMode: 0440
-        # Queries keep here what they have read of the archive.
+        # The cache of archive reads.
         - name: data
           emptyDir: {sizeLimit: 12Gi}
 ---
@@ -1307,7 +1307,7 @@ metadata:
 spec:
   serviceName: varve-ingester
   replicas: 3
-  # None is ready before most of them are there, so they have to start together. Updates go from one to the next all the same.
+  # Readiness requires a quorum, so the pods must start together. Updates still proceed one pod at a time.
   podManagementPolicy: Parallel
   # Time to catch up before the next one is updated.
   minReadySeconds: 30
@@ -1332,7 +1332,7 @@ spec:
         app.kubernetes.io/version: 0.1.0
     spec:
       serviceAccountName: varve
-      # Gateways look for targets, and rulers for Alertmanagers, where the configuration says so.
+      # For the discovery of targets by gateways, and of Alertmanagers by rulers.
       automountServiceAccountToken: false
       # Kubernetes would describe services in variables that begin with VARVE_, as settings do.
       enableServiceLinks: false
@@ -1404,7 +1404,7 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-          # A node that waits for others is alive: restarting it would help nobody.
+          # A node that waits for its peers is alive, and must not be restarted.
           livenessProbe:
             httpGet: {path: /-/healthy, port: api, scheme: HTTP}
             timeoutSeconds: 5

@@ -46,7 +46,7 @@ export function setup() {
     const time_ms = begin_ms + tick * step_s * 1000;
     const response = first.send(URLS[0], { time_ms, tags: { kind: 'history' } });
     if (response.status >= 300) {
-      fail(`the history is not taken: ${response.status} ${response.body}`);
+      fail(`the history was rejected: ${response.status} ${response.body}`);
     }
   }
   return { run, begin_ms, history_s };
@@ -97,7 +97,7 @@ export function rules({ run }) {
       lines.push(`  labels: {group: "${group}"}`, '  annotations: {began: "{{ $value }}"}');
     }
     const response = http.post(`${URLS[0]}/config/v1/rules/k6`, lines.join('\n'), { tags: { kind: 'rules' } });
-    check(response, { 'rules are taken': (it) => it.status === 202 });
+    check(response, { 'rules are accepted': (it) => it.status === 202 });
   }
   // They are evaluated for a while before anything happens.
   sleep(5);
@@ -114,7 +114,7 @@ export function rules({ run }) {
     heard = http.get(__ENV.WEBHOOK, { tags: { kind: 'webhook' } }).json();
   }
   heard.forEach((latency_ms) => notification_ms.add(latency_ms));
-  check(heard, { 'somebody is told of each alert': (it) => it.length === PROFILE.rules });
+  check(heard, { 'each alert is notified': (it) => it.length === PROFILE.rules });
 }
 
 /** What `compare` reads, and a line for each threshold. */

@@ -1,4 +1,4 @@
-# Who is told of alerts. Your own alertmanager.yml works here as it is. deploy/alertmanager.yml is one to begin with.
+# Notification routing. An existing alertmanager.yml works unchanged. See deploy/alertmanager.yml for an example.
 
 route:
   receiver: nobody

@@ -1,4 +1,4 @@
-# What Varve scrapes, and by which rules it alerts. Your own prometheus.yml works here as it is. Varve reads changes by itself.
+# Scrape jobs and rule files. An existing prometheus.yml works unchanged. Varve reloads it automatically.
 
 global:
   scrape_interval: 15s

@@ -1,4 +1,4 @@
-# docs/operations/kubernetes.md says how to install this chart, and what to do before and after.
+# See docs/operations/kubernetes.md for installation and upgrades.
 
 image:
   repository: varve
@@ -6,7 +6,7 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Keep the samples. Three are the fewest that survive the loss of one. Before you remove some, drain them with `varve cluster drain`.
+# Ingesters store samples. Three are required to survive the loss of one. Run `varve cluster drain` before you scale down.
 ingester:
   replicas: 3
   allowSharedNodes: false   # true: several may run on one Kubernetes node, whose loss can then stop the cluster or lose samples
@@ -17,44 +17,44 @@ ingester:
     requests: {cpu: "1", memory: 4Gi}
     limits: {memory: 4Gi}
 
-# Take writes, and scrape.
+# Gateways accept writes and scrape targets.
 gateway:
   replicas: 2
   resources:
     requests: {cpu: 500m, memory: 1Gi}
     limits: {memory: 1Gi}
 
-# Answer queries.
+# Queriers execute queries.
 querier:
   replicas: 2
   resources:
     requests: {cpu: "1", memory: 2Gi}
     limits: {memory: 2Gi}
 
-# Evaluate rules, and tell people of alerts. Serve the API of an Alertmanager, for silences and alerts of other Prometheus servers.
+# Rulers evaluate rules, send notifications and serve the Alertmanager API.
 ruler:
   replicas: 2
   resources:
     requests: {cpu: 250m, memory: 1Gi}
     limits: {memory: 1Gi}
 
-# Move samples to the archive. They run if there is one.
+# Compactors merge samples into the archive. They run only if one is configured.
 compactor:
   replicas: 1
   resources:
     requests: {cpu: 500m, memory: 2Gi}
     limits: {memory: 2Gi}
 
-# Where old samples go. Without it, the ingesters keep them all.
+# Long-term storage. Without it, the ingesters keep all samples.
 archive:
   url: ""             # s3://bucket/prefix?region=eu-west-1, az://container/prefix?account=name or gs://bucket/prefix
   secret: ""          # a Secret with AWS_ACCESS_KEY_ID, GOOGLE_SERVICE_ACCOUNT_KEY or the like; not needed with a role
   copyInterval: 5m    # between recovery copies of recent samples; 0s disables them
   secretsKeySecret: "" # a Secret whose secrets.key encrypts Alertmanager configurations in them; otherwise they are left out
 
-# How processes know each other: a Secret for each component, such as varve-ingester, with ca.pem, node.pem and node.key.
+# Mutual TLS between processes: a Secret for each component, such as varve-ingester, with ca.pem, node.pem and node.key.
 certificates:
-  enabled: true       # false: whoever reaches port 9095 is trusted
+  enabled: true       # false: any client that reaches port 9095 is trusted
   issuer: {}          # {kind: ClusterIssuer, name: …}: cert-manager makes the certificates
 
 # TLS and logins of the API: a Secret with web.yml (--web.config.file) and logins.yml (--web.logins.file).
@@ -87,12 +87,12 @@ alertmanagerYml: |
 serviceAccount:
   annotations: {}
 
-# What gateways may look for targets in: the whole cluster, or their own namespace.
+# The scope of service discovery: the whole cluster, or the release's namespace.
 discovery:
   clusterWide: true
 
-# Who may reach the API of gateways, queriers and rulers: by default pods of the same namespace, since nobody is asked for a login
-# unless web.secret says so. An empty list admits only the pods of this release.
+# Allowed API clients of gateways, queriers and rulers: by default pods of the same namespace, because authentication is off
+# unless web.secret enables it. An empty list admits only the pods of this release.
 networkPolicy:
   enabled: true
   clients: [{podSelector: {}}]

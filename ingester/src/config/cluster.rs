@@ -112,7 +112,7 @@ impl ClusterConfig {
             (None, false) => {
                 let text = "nodes need certificates to identify each other: create them with \
                      `varve cluster certificates DIR` and set --cluster.certificates to that \
-                     folder, or use --insecure-internal on a network that only the cluster's nodes \
+                     directory, or use --insecure-internal on a network that only the cluster's nodes \
                      can reach";
                 return Err(Error::Cluster(text.to_owned()));
             }

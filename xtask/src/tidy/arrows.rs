@@ -1,4 +1,4 @@
-//! Who may use whom. The table here is the table in ARCHITECTURE.md, and both are what the manifests
+//! Allowed dependencies. The table here is the table in ARCHITECTURE.md, and both are what the manifests
 //! say; a new arrow is a decision, and shows up as one.
 
 use std::collections::BTreeSet;
@@ -98,7 +98,7 @@ const RUNTIME: &[&str] = &["tokio", "tokio-util", "futures", "axum", "hyper", "t
 
 /// The page that shows the table, and the section that holds it.
 const PAGE: &str = "ARCHITECTURE.md";
-const SECTION: &str = "## Who may use whom";
+const SECTION: &str = "## Allowed dependencies";
 
 const DECISION: &str = "that is a decision: write it down in docs/decisions, then add it to \
                         ARCHITECTURE.md and xtask/src/tidy/arrows.rs";

@@ -1,4 +1,4 @@
-# Shows the dashboards of /etc/grafana/dashboards, in the folders in which they are there. To change one, save a copy of it.
+# Loads the dashboards in /etc/grafana/dashboards, with a folder for each directory. To change one, save a copy of it.
 
 apiVersion: 1
 

@@ -20,7 +20,7 @@ metadata:
   {{- end }}
 spec:
   serviceAccountName: {{ $name }}
-  # Gateways look for targets, and rulers for Alertmanagers, where the configuration says so.
+  # For the discovery of targets by gateways, and of Alertmanagers by rulers.
   automountServiceAccountToken: {{ has $component (list "gateway" "ruler") }}
   # Kubernetes would describe services in variables that begin with VARVE_, as settings do.
   enableServiceLinks: false
@@ -81,7 +81,7 @@ spec:
         allowPrivilegeEscalation: false
         readOnlyRootFilesystem: true
         capabilities: {drop: [ALL]}
-      # A node that waits for others is alive: restarting it would help nobody.
+      # A node that waits for its peers is alive, and must not be restarted.
       livenessProbe:
         {{- include "varve.probe" (dict "web" $values.web "check" "healthy") | nindent 8 }}
         timeoutSeconds: 5
@@ -146,7 +146,7 @@ spec:
     {{- end }}
     {{- with $values.extraVolumes }}{{ toYaml . | nindent 4 }}{{ end }}
     {{- if not $isIngester }}
-    # Queries keep here what they have read of the archive.
+    # The cache of archive reads.
     - name: data
       emptyDir: {sizeLimit: 12Gi}
     {{- end }}

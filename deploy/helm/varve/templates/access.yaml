@@ -10,7 +10,7 @@ metadata:
   annotations: {{- include "varve.strings" . | nindent 4 }}
   {{- end }}
 ---
-# What kubernetes_sd_configs looks at. Nothing is changed, and no Secret is read.
+# Read-only access for kubernetes_sd_configs, without Secrets.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $scope }}Role
 metadata:

@@ -8,7 +8,7 @@ metadata:
 spec:
   serviceName: {{ $name }}
   replicas: {{ .Values.ingester.replicas }}
-  # None is ready before most of them are there, so they have to start together. Updates go from one to the next all the same.
+  # Readiness requires a quorum, so the pods must start together. Updates still proceed one pod at a time.
   podManagementPolicy: Parallel
   # Time to catch up before the next one is updated.
   minReadySeconds: 30

@@ -60,7 +60,7 @@ async fn flags_that_do_not_go_together_are_named_with_what_to_do() {
         (
             ClusterConfig { insecure_internal: false, ..one },
             "nodes need certificates to identify each other: create them with `varve cluster \
-             certificates DIR` and set --cluster.certificates to that folder, or use \
+             certificates DIR` and set --cluster.certificates to that directory, or use \
              --insecure-internal on a network that only the cluster's nodes can reach",
         ),
     ] {
