@@ -19,7 +19,7 @@ use model::storage::{
     StorageError,
 };
 use parking_lot::Mutex;
-use rocksdb::properties::{TOTAL_SST_FILES_SIZE, num_files_at_level};
+use rocksdb::properties::{NUM_IMMUTABLE_MEM_TABLE, TOTAL_SST_FILES_SIZE, num_files_at_level};
 use rocksdb::{
     ColumnFamilyDescriptor, CompactOptions, DB, DBCompressionType, DBRawIterator, Error, ErrorKind,
     FlushOptions, LiveFile, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions,
@@ -183,9 +183,16 @@ impl StateStore for RocksState {
 
     fn flush(&self) -> Result<(), StorageError> {
         let columns = Column::ALL.map(|name| column(&self.database, name.name()));
-        self.database
-            .flush_cfs_opt(&columns, &FlushOptions::default())
-            .map_err(|error| io_error("a flush", &self.database, &error))
+        // An atomic flush that overlaps an earlier one can return with that one: RocksDB 11.8 pairs the columns with the
+        // wrong memtable ids when it waits. A column is durable once it was seen without immutable memtables.
+        let mut pending = Column::ALL.to_vec();
+        while !pending.is_empty() {
+            self.database
+                .flush_cfs_opt(&columns, &FlushOptions::default())
+                .map_err(|error| io_error("a flush", &self.database, &error))?;
+            pending.retain(|it| property(&self.database, it.name(), NUM_IMMUTABLE_MEM_TABLE) > 0);
+        }
+        Ok(())
     }
 
     fn get(&self, name: Column, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {

@@ -4,6 +4,7 @@
 //! leaves exactly as many of them as it is told to.
 
 mod cursors;
+mod flushes;
 mod reclaiming;
 
 use std::collections::BTreeMap;
