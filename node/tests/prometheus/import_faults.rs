@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread;
+use std::time::UNIX_EPOCH;
 
 use model::Day;
 
@@ -74,6 +75,48 @@ fn a_cluster_stores_each_sample_once_when_imports_are_killed_and_run_twice_at_on
     assert_eq!(counts, [0, 14, samples].map(Some));
     assert_eq!(stored(&nodes[0], end_ms), samples);
     assert_eq!(entries(&work), [] as [PathBuf; 0]);
+}
+
+#[test]
+fn an_import_resumes_after_its_node_is_killed_between_the_commits_of_a_day() {
+    let directory = tempfile::tempdir().expect("there is room");
+    let [archive, blocks] = ["archive", "blocks"].map(|it| directory.path().join(it));
+    let node = Varve::new(directory.path()).with_variable(ADMIN_API, "true");
+    let mut node = node.with_variable("VARVE_ARCHIVE_URL", &archive.display().to_string());
+    let end_ms = midnight_ms() - DAY_MS;
+    let samples = write_blocks(&blocks, "job=\"a\"", end_ms - 3 * DAY_MS, end_ms);
+
+    // A busy test may miss the moment, and then tries again with the next commits.
+    let commits = |tier: &str| {
+        let log = entries(&archive.join(format!("tenants/anonymous/{tier}/_delta_log")));
+        log.iter().filter(|path| path.extension().is_some_and(|it| it == "json")).count()
+    };
+    let is_partial = || commits("raw") > commits("1d");
+    let was_interrupted = (0..20).any(|_| {
+        node.start();
+        let mut command = import(&node, "blocks", &blocks);
+        let mut child = command.arg("--again").stdout(Stdio::null()).spawn().expect("it was built");
+        await_for("a partly committed day", TIMEOUT, || {
+            ((0..500).any(|_| is_partial()) || !matches!(child.try_wait(), Ok(None))).then_some(())
+        });
+        node.kill();
+        end(&mut child);
+        // The claim of the killed process would take a minute to expire.
+        for merge in entries(&archive.join("claims/merges")) {
+            for claim in entries(&merge.join("anonymous")) {
+                let aged = fs::File::open(claim).and_then(|file| file.set_modified(UNIX_EPOCH));
+                aged.expect("the archive is writable");
+            }
+        }
+        is_partial()
+    });
+    assert!(was_interrupted, "{}", node.log());
+
+    node.start();
+    let resumed = result(import(&node, "blocks", &blocks).arg("--verify"));
+    assert_eq!(resumed["verified_samples"], samples);
+    assert_eq!(stored(&node, end_ms), samples);
+    assert_eq!(["5m", "1h", "1d"].map(commits), [commits("raw"); 3]);
 }
 
 #[test]
