@@ -47,6 +47,11 @@ impl<T: Table<Value: Bits>> NewFiles<T> {
         Self { writer: self.writer.with_ranges(ranges), ..self }
     }
 
+    /// Compresses at no higher level than this.
+    pub(crate) fn with_zstd_level_max(self, level: i32) -> Self {
+        Self { writer: self.writer.with_zstd_level_max(level), ..self }
+    }
+
     /// Writes the version file of a day instead of series.
     pub(crate) async fn into_version_file(
         mut self,

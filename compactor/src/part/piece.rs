@@ -12,6 +12,7 @@
 //! commits derives the same coarser tiers as the interrupted one.
 
 mod day_tables;
+mod idle;
 mod range;
 mod series;
 
@@ -128,12 +129,13 @@ impl PieceMerge {
     /// Writes and verifies all files, then commits them.
     pub(crate) async fn run(self, merger: &Merger) -> Result<ImportCounts, Failure> {
         self.progress.set_total(self.manifest.series());
-        let ranges = self.ranges(merger.range_bytes);
-        let (count, queue, piece) = (ranges.len(), Arc::new(Mutex::new(ranges)), Arc::new(self));
+        let (mut ranges, piece) = (self.ranges(merger.range_bytes), Arc::new(self));
+        let merged = Box::pin(piece.merge_when_idle(merger, &mut ranges)).await?;
+        let (count, queue) = (ranges.len(), Arc::new(Mutex::new(ranges)));
         let shared = Arc::clone(&piece);
         let work = move || Box::pin(Arc::clone(&shared).drain(Arc::clone(&queue)));
         let (mut numbers, mut histograms) = (Rewritten::default(), Rewritten::default());
-        for ranges in merger.workers.run(count, work).await {
+        for ranges in merger.workers.run(count, work).await.into_iter().chain([Ok(merged)]) {
             for [of_numbers, of_histograms] in ranges? {
                 numbers.extend(of_numbers);
                 histograms.extend(of_histograms);

@@ -1,6 +1,7 @@
 //! Imported days: into new, live, expired and joined days, with bad input and interruptions.
 
 mod faults;
+mod late;
 
 use std::collections::BTreeMap;
 
@@ -17,6 +18,7 @@ use model::{Tier, TimeRange};
 use super::tiers::rolled;
 use super::*;
 use crate::backlog::days_in;
+use crate::workers::Workers;
 
 /// A day that the default retention keeps in `1h` and `1d`.
 const OLD: Day = Day(DAY.0 - 120).first_of_month();
@@ -240,4 +242,20 @@ async fn each_series_gets_the_tiers_that_its_retention_keeps() {
     let has = |name| raw.has_all(&[model::Matcher::equal("__name__", name)]);
     assert_eq!([has("up"), has("short")], [true, false]);
     assert_eq!(site.days(Tier::OneDay).await[&day].version, raw.version);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_day_in_one_file_is_divided_among_threads() {
+    for tier in [Tier::Raw, Tier::FiveMinutes] {
+        let site = Site::new().await;
+        let samples = ["a", "b", "c", "d"].map(|name| minutes(name, DAY, 0..300, 1)).concat();
+        site.upload(tier, &samples).await;
+        let archive = archive(&site.store);
+        let workers = Workers::with_threads(&chassis::Context::new(Arc::clone(&archive.clock)), 2);
+        let mut compactor =
+            Looker::new(Merger { workers, range_bytes: 32 << 10, ..Merger::new(archive) });
+        assert_eq!(Box::pin(compactor.look()).await, Ok(true));
+        assert_eq!((site.outcome().await, site.files(tier).await), (Ok([1_200, 0, 0]), 4));
+        check_rollups(&site.store, &samples, DAY).await;
+    }
 }

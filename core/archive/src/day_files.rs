@@ -16,14 +16,16 @@ use object_store::ObjectStore;
 use object_store::buffered::BufWriter;
 use object_store::path::Path;
 use tokio::io::AsyncWriteExt as _;
+use tokio::sync::Mutex;
 use uuid::Uuid;
 
+use crate::blocking::on_runtime;
 use crate::delta::{DataFile, DeltaTable};
 use crate::error::ArchiveError;
 use crate::random_id::random_id;
 use crate::raw::{
-    DayBuffer, DaySamples, FileBytes, FileError, LabelColumns, RowSeries, SeriesReader, Table,
-    TableFile, TableWriter,
+    ColumnEncodings, DayBuffer, DaySamples, FileBytes, FileError, LabelColumns, RowSeries,
+    SeriesReader, Table, TableFile, TableWriter,
 };
 use crate::store::ArchiveStore;
 use crate::tables::{Partition, data_file, tail_of};
@@ -47,6 +49,7 @@ pub struct DayWriter<T: Table> {
     table: DeltaTable,
     partition: Partition,
     labels: LabelColumns,
+    encodings: ColumnEncodings,
     /// When this began, by the writer's clock.
     written_ms: i64,
     /// Tells the files from those of other writers.
@@ -68,7 +71,8 @@ struct OpenFile<T: Table> {
     object: Path,
     /// Keeps bytes until they are enough for a part. Boxed, since futures hold it.
     writer: Box<TableWriter<Vec<u8>, T>>,
-    upload: BufWriter,
+    /// Shared with the task that sends a part.
+    upload: Arc<Mutex<BufWriter>>,
 }
 
 /// Reads a day of the table `T`, series by series.
@@ -101,6 +105,7 @@ impl<T: Table> DayWriter<T> {
             table,
             partition: partition.into(),
             labels,
+            encodings: T::ENCODINGS,
             written_ms,
             id: random_id(),
             ranges: MetricRanges::default(),
@@ -114,6 +119,13 @@ impl<T: Table> DayWriter<T> {
     #[must_use]
     pub fn with_ranges(self, ranges: MetricRanges) -> Self {
         Self { ranges, ..self }
+    }
+
+    /// Compresses at no higher level than this.
+    #[must_use]
+    pub fn with_zstd_level_max(mut self, level: i32) -> Self {
+        self.encodings.zstd_level = self.encodings.zstd_level.min(level);
+        self
     }
 
     /// Writes the version file of a day. It has no rows, and its name sorts before all others.
@@ -173,16 +185,19 @@ impl<T: Table> DayWriter<T> {
 
     async fn end_file(&mut self) -> Result<(), ArchiveError> {
         let Some(file) = self.file.take() else { return Ok(()) };
-        let OpenFile { path, writer, mut upload, object } = file;
+        let OpenFile { path, writer, upload, object } = file;
         let finished = writer.finish().map_err(|error| ArchiveError::of_file(&object, error));
         let (rest, contents) = finished?;
-        upload.put(Bytes::from(rest)).await.map_err(not_written(&object))?;
-        // It is an error of the store, which the writer's trait hides.
-        let done = upload.shutdown().await.map_err(|error| object_store::Error::Generic {
-            store: "upload",
-            source: Box::new(error),
-        });
-        done.map_err(not_written(&object))?;
+        let done = on_runtime(Box::pin(async move {
+            let mut upload = upload.lock().await;
+            upload.put(Bytes::from(rest)).await?;
+            // It is an error of the store, which the writer's trait hides.
+            upload.shutdown().await.map_err(|error| object_store::Error::Generic {
+                store: "upload",
+                source: Box::new(error),
+            })
+        }));
+        done.await.map_err(not_written(&object))?;
         self.files.push(Arc::new(data_file(path, self.partition, &contents, self.written_ms)));
         Ok(())
     }
@@ -198,9 +213,9 @@ impl<T: Table> OpenFile<T> {
         let object = day.table.locate(&path);
         let upload = BufWriter::with_capacity(Arc::clone(&day.objects), object.clone(), PART_BYTES)
             .with_max_concurrency(PARTS_AHEAD);
-        let writer = TableWriter::new(Vec::new(), day.labels.clone());
+        let writer = TableWriter::with_encodings(Vec::new(), day.labels.clone(), day.encodings);
         let writer = Box::new(writer.map_err(|error| ArchiveError::of_file(&object, error))?);
-        Ok(Self { path, writer, upload, object })
+        Ok(Self { path, writer, upload: Arc::new(Mutex::new(upload)), object })
     }
 
     /// Sends what has gathered, if that is a part.
@@ -209,7 +224,9 @@ impl<T: Table> OpenFile<T> {
             return Ok(());
         }
         let part = std::mem::take(self.writer.out_mut());
-        self.upload.put(Bytes::from(part)).await.map_err(not_written(&self.object))
+        let upload = Arc::clone(&self.upload);
+        let sent = async move { upload.lock().await.put(Bytes::from(part)).await };
+        on_runtime(Box::pin(sent)).await.map_err(not_written(&self.object))
     }
 }
 
@@ -284,10 +301,11 @@ impl<T: Table> DayReader<T> {
                 rows.extend(is_wanted.then_some(start..end));
                 is_wanted
             });
-            self.samples = Some(match series.len() == all {
-                true => file.samples(*row_group)?,
-                false => file.samples_of(*row_group, rows.into_iter(), &[])?,
-            });
+            self.samples = match series.len() {
+                0 => None,
+                wanted if wanted == all => Some(file.samples(*row_group)?),
+                _ => Some(file.samples_of(*row_group, rows.into_iter(), &[])?),
+            };
             self.series = series.into_iter();
             *row_group += 1;
             return Ok(true);

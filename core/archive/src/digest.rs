@@ -93,8 +93,9 @@ impl Bits for Rollup {
         let doubles = [first, last, sum, min, max, corrections].map(|number| number.to_bits());
         let times = [self.first_ms, self.last_ms].map(i64::cast_unsigned);
         let counts = [self.count, self.resets, self.changes];
-        let numbers = doubles.into_iter().chain(times).chain(counts);
-        numbers.fold(u64::from(self.is_stale), mix)
+        // Separate loops are unrolled; a chain is not.
+        let add = |hash, words: &[u64]| words.iter().copied().fold(hash, mix);
+        add(add(add(u64::from(self.is_stale), &doubles), &times), &counts)
     }
 
     fn live(&self) -> u64 {

@@ -10,7 +10,10 @@ use std::panic::resume_unwind;
 use std::thread;
 
 use parking_lot::Mutex;
-use thread_priority::{ThreadPriority, set_current_thread_priority};
+use thread_priority::{
+    NormalThreadSchedulePolicy, ThreadPriority, ThreadSchedulePolicy, set_current_thread_priority,
+    set_thread_priority_and_policy, thread_native_id,
+};
 use tokio::runtime::Handle;
 
 use crate::blocking;
@@ -52,6 +55,21 @@ pub fn run_low<T: Send>(work: impl FnOnce() -> T + Send) -> T {
 #[must_use]
 pub fn is_low() -> bool {
     IS_LOW.get()
+}
+
+/// Restricts this thread to idle cores (`SCHED_IDLE`) until it ends. Unlike with a nice value, a thread that wakes up preempts it
+/// at once. On a saturated machine it makes almost no progress.
+///
+/// As with [`run_low`], it MUST NOT start threads or blocking work afterwards.
+pub fn lower_to_idle() {
+    IS_LOW.set(true);
+    let policy = ThreadSchedulePolicy::Normal(NormalThreadSchedulePolicy::Idle);
+    if let Err(error) =
+        set_thread_priority_and_policy(thread_native_id(), ThreadPriority::Min, policy)
+    {
+        tracing::debug!(%error, "failed to change the scheduling policy");
+        lower();
+    }
 }
 
 fn lower() {

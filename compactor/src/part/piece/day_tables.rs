@@ -18,6 +18,10 @@ use crate::new_files::NewFiles;
 use crate::part::tables::TableState;
 use crate::retention::{KEPT_SETS_MAX, satisfies};
 
+/// The usual level of rollups would take over a third of the merge. `1h` and `1d`, which are kept longest, get it when upkeep
+/// joins their days.
+const ZSTD_LEVEL_MAX: i32 = 5;
+
 /// A day in the tables of numbers, or of histograms.
 #[derive(Debug)]
 pub(super) struct DayTables {
@@ -175,6 +179,7 @@ impl DayTier {
     pub(super) fn new_files<T: Table<Value: Bits>>(&self, piece: &PieceMerge) -> NewFiles<T> {
         let partition = Partition::of(self.tier, piece.name.day);
         NewFiles::new(&piece.archive, self.state.table.clone(), partition, &piece.columns)
+            .with_zstd_level_max(ZSTD_LEVEL_MAX)
     }
 
     async fn commit<T: Table<Value: Bits>>(

@@ -28,19 +28,19 @@ pub(super) struct ListsBuilder<T: ArrowPrimitiveType>(ListBuilder<PrimitiveBuild
 
 impl<T: ArrowPrimitiveType> Default for ListsBuilder<T> {
     fn default() -> Self {
-        Self::of(T::DATA_TYPE)
+        Self::of(T::DATA_TYPE, 0)
     }
 }
 
 impl ListsBuilder<TimestampMillisecondType> {
     pub(super) fn of_timestamps() -> Self {
-        Self::of(timestamp())
+        Self::of(timestamp(), 0)
     }
 }
 
 impl<T: ArrowPrimitiveType> ListsBuilder<T> {
-    fn of(data_type: DataType) -> Self {
-        let numbers = PrimitiveBuilder::new().with_data_type(data_type.clone());
+    fn of(data_type: DataType, capacity: usize) -> Self {
+        let numbers = PrimitiveBuilder::with_capacity(capacity).with_data_type(data_type.clone());
         Self(ListBuilder::new(numbers).with_field(element(data_type)))
     }
 
@@ -66,7 +66,10 @@ impl<T: ArrowPrimitiveType> ListsBuilder<T> {
     }
 
     pub(super) fn finish(&mut self) -> ListArray {
-        self.0.finish()
+        let lists = self.0.finish();
+        // The next page is usually as large, and growing would copy it several times.
+        *self = Self::of(lists.value_type(), lists.values().len());
+        lists
     }
 }
 

@@ -17,6 +17,7 @@ use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataP
 use super::checksums::{BlockSums, FileTail};
 use super::encodings::{CHECKSUMS_KEY, FORMAT_VERSION, VERSION_KEY};
 use super::error::FileError;
+use crate::blocking::on_runtime;
 use crate::checksum;
 use crate::store::{ObjectReader, Requests};
 
@@ -70,7 +71,10 @@ impl FileBytes {
                 Ok(ranges.iter().map(part).collect())
             }
             Self::Object(store, path) => {
-                let read = store.get_ranges(path, ranges).await;
+                let (store, path, ranges) = (Arc::clone(store), path.clone(), ranges.to_vec());
+                let read =
+                    on_runtime(Box::pin(async move { store.get_ranges(&path, &ranges).await }))
+                        .await;
                 read.map_err(|source| FileError::Unread { file: self.name(), source })
             }
             Self::Cached(reader, path) => {
