@@ -27,6 +27,7 @@ mod sink;
 mod spill;
 mod work_directory;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -50,6 +51,9 @@ use crate::source::{ImportSource, SourceError, SourceFilter, SourceUnit};
 
 /// How often in a row the plan is made again without any day being uploaded.
 const REPLANS_MAX: usize = 5;
+
+/// A smaller import disturbs no other process, and should also finish on a saturated machine.
+const IDLE_SAMPLES_MIN: u64 = 1_000_000;
 
 /// One run of an import.
 pub struct Importer<'a> {
@@ -215,6 +219,7 @@ impl<'a> Importer<'a> {
             Ok(())
         };
         let finish = |at: usize, stop: &AtomicBool| {
+            self.lower_priority_if_large();
             let day = days[at];
             let mut runs = spilled.lock().remove(&day.day).unwrap_or_default();
             runs.add(&self.preread_day(day.day));
@@ -237,8 +242,10 @@ impl<'a> Importer<'a> {
         days: Option<BTreeSet<Day>>,
         stop: &AtomicBool,
     ) -> Result<Option<SpilledUnit>, ImportFailure> {
+        let is_idle = Cell::new(false);
         let on_samples = |count| {
             self.progress.lock().samples_read += count;
+            is_idle.set(is_idle.get() || self.lower_priority_if_large());
             !stop.load(Ordering::Relaxed)
         };
         let mut sink = UnitSink::new(&self.work, unit, days, &on_samples).of_source(
@@ -261,6 +268,16 @@ impl<'a> Importer<'a> {
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Restricts this thread to idle cores, since even a low priority delays the writes of a node on the same machine. Returns
+    /// whether it did.
+    fn lower_priority_if_large(&self) -> bool {
+        let is_large = self.progress.lock().samples_read >= IDLE_SAMPLES_MIN;
+        if is_large {
+            chassis::priority::lower_to_idle();
+        }
+        is_large
     }
 
     fn skip_damaged(&self, error: String) -> Result<(), ImportFailure> {
