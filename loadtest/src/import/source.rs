@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use model::Labels;
@@ -10,7 +11,7 @@ use model::chunk::prometheus::encode_series;
 use serde_json::Value;
 use tsdb::{TsdbWriter, Ulid};
 
-use crate::clock::now_ms;
+use crate::clock::{await_some, now_ms};
 use crate::fleet::{Fleet, Shape};
 use crate::identity::{Lane, mix, value_bits};
 use crate::query::{QueryClient, seconds};
@@ -114,9 +115,12 @@ impl History {
 
     /// The same by the counter of `VictoriaMetrics`, whose queries lag behind its writes.
     pub(super) fn check_victoria_metrics(&self, url: &str) -> anyhow::Result<()> {
-        let found = own_metric(url, "vm_rows_inserted_total{type=\"vmimport\"}")?;
-        ensure!(found >= self.samples() as f64, "vmctl sent {found} of {} samples", self.samples());
-        Ok(())
+        // The server still inserts rows after its last response.
+        let inserted = await_some(Duration::from_secs(10), || {
+            own_metric(url, "vm_rows_inserted_total{type=\"vmimport\"}")
+                .map(|found| (found >= self.samples() as f64).then_some(()))
+        });
+        inserted?.with_context(|| format!("vmctl sent fewer than {} samples", self.samples()))
     }
 }
 

@@ -82,12 +82,13 @@ impl Backup {
                 if merge > begun {
                     missing.insert(format!("the record of compaction {merge}"));
                 }
-                for file in snapshot.iter().flat_map(|snapshot| snapshot.files()) {
-                    let path = table.locate(&file.path);
-                    if self.manifest.get(&path).is_none_or(|entry| entry.bytes != file.bytes) {
-                        missing.insert(path.to_string());
-                    }
-                }
+                let files = snapshot.iter().flat_map(|snapshot| snapshot.files());
+                let absent = files.map(|file| (table.locate(&file.path), file.bytes)).filter(
+                    |(path, bytes)| {
+                        self.manifest.get(path).is_none_or(|entry| entry.bytes != *bytes)
+                    },
+                );
+                missing.extend(absent.map(|(path, _)| path.to_string()));
             }
         }
         // Table files are taken from a log, so each must be in a table that has one.

@@ -145,10 +145,9 @@ pub(super) async fn missing_shipments(
                 spans.extend(
                     present().filter(|it| (it.log, it.day) == (log, day)).map(|it| it.span),
                 );
-                for number in manifest.merge + 1..=newest.number {
-                    if from.joined(spans.iter().copied()) >= to {
-                        break;
-                    }
+                let mut number = manifest.merge;
+                while number < newest.number && from.joined(spans.iter().copied()) < to {
+                    number += 1;
                     let merge = merges.finished(number).await?.filter(|it| it.day == day);
                     spans.extend(merge.map(|it| it.receipt(log).spans).unwrap_or_default());
                 }
