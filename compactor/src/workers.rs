@@ -64,7 +64,7 @@ impl Workers {
         &self,
         items: &mut Vec<I>,
         timeout: Duration,
-        work: impl FnOnce(I) -> F + Clone + Send + 'static,
+        work: impl FnOnce(I) -> F + Clone + Send + Sync + 'static,
     ) -> Result<Vec<T>, E>
     where
         I: Clone + PartialEq + Send + 'static,

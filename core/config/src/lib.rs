@@ -213,7 +213,7 @@ impl ConfigFile {
             external_labels,
             archive_retention: archive.as_ref().map(Archive::retention).unwrap_or_default(),
             lists_archive_overrides: archive.as_ref().is_some_and(|it| it.overrides.is_some()),
-            out_of_order_window_ms: sections.out_of_order_window_ms().unwrap_or(0),
+            out_of_order_window_ms: sections::read_out_of_order_window_ms(&document).unwrap_or(0),
             scrape_mistakes: scrape_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
             rule_mistakes: rule_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
             forward_mistakes: forward_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),

@@ -29,7 +29,7 @@ use super::distinct::Distinct;
 use super::inline::Checked;
 use super::jobs::ShownJobs;
 use super::mistake::{Mistake, refused};
-use super::values::join_folder;
+use super::values::{Period, join_folder};
 use super::yaml::{Dialect, YamlDocument};
 use client::Http;
 
@@ -104,12 +104,19 @@ impl Sections {
         let alerting = self.alerting.iter_mut().flat_map(|alerting| &mut alerting.alertmanagers);
         alerting.flatten().for_each(|alertmanager| alertmanager.inline.set_folder(folder));
     }
+}
 
-    /// `storage.tsdb.out_of_order_time_window`.
-    pub fn out_of_order_window_ms(&self) -> Option<i64> {
-        let Checked(storage) = self.storage.as_ref()?;
-        Some(storage.tsdb.as_ref()?.out_of_order_time_window?.ms)
+/// Reads `storage.tsdb.out_of_order_time_window` alone, so that a mistake elsewhere in `storage` rejects no late samples.
+pub(super) fn read_out_of_order_window_ms(document: &YamlDocument<'_>) -> Option<i64> {
+    #[derive(Deserialize)]
+    struct Storage {
+        tsdb: Tsdb,
     }
+    #[derive(Deserialize)]
+    struct Tsdb {
+        out_of_order_time_window: Period,
+    }
+    Some(document.read_key::<Storage>("storage").ok()??.tsdb.out_of_order_time_window.ms)
 }
 
 /// Reads `storage.archive`. A mistake elsewhere in `storage` is none here: a node has started with it before.

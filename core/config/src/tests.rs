@@ -273,6 +273,12 @@ storage:
     assert_eq!(with_tsdb.warnings(), [warning]);
 }
 
+#[test]
+fn the_out_of_order_window_survives_a_mistake_elsewhere_in_its_section() {
+    let file = parse("storage: {tsdb: {out_of_order_time_window: 1d, typo: 1}}").unwrap();
+    assert_eq!(file.out_of_order_window_ms(), 86_400_000);
+}
+
 /// A node that took its defaults instead would delete samples.
 #[test]
 fn no_node_starts_with_a_mistake_in_how_long_the_archive_keeps_samples() {
