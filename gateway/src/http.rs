@@ -108,12 +108,13 @@ impl WriteApi {
             self.metrics.count_limited(&tenant, rate::TOO_FAST);
             RequestError::TooFast(too_fast)
         })?;
+        // Dropped after the buffers, so that no other request gets their memory before it is freed.
+        let mut lease = body::Lease::new(&self.in_flight, self.config.in_flight_bytes_max);
         let mut buffers = self.buffers.borrow();
         let limits = body::BodyLimits {
             bytes_max: self.config.request_bytes_max,
             timeout: Duration::from_millis(self.config.body_timeout_ms),
         };
-        let mut lease = body::Lease::new(&self.in_flight, self.config.in_flight_bytes_max);
         body::read(request, limits, &mut lease, &mut buffers.compressed).await?;
         Ok(self.store(version, &tenant, &mut lease, &mut buffers).await?)
     }
