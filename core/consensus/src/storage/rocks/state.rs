@@ -62,6 +62,11 @@ pub(crate) struct RocksState {
     /// The key from which chunks must be verified before the next reclaim. Locked throughout a reclaim, because a manual
     /// compaction that changes levels would cancel a concurrent one.
     unverified_from: Mutex<Option<Vec<u8>>>,
+    /// Locked while files are unlinked or a whole level is moved. RocksDB would also move a file that is being unlinked.
+    /// That manifest write fails, and every later flush and compaction waits for it forever.
+    level_change: Mutex<()>,
+    /// Keeps flushes from overlapping, because they would have to be repeated.
+    flushing: Mutex<()>,
 }
 
 struct RocksCursor<'a> {
@@ -90,7 +95,8 @@ impl RocksState {
         let database = Arc::new(open(&options, path, columns.into())?);
         let poison = Poison::kept_in(path.with_file_name(POISON_FOLDER));
         let unverified_from = Mutex::new(has_shared_files(&database)?.then(Vec::new));
-        Ok(Self { database, poison, unverified_from })
+        let (level_change, flushing) = (Mutex::default(), Mutex::default());
+        Ok(Self { database, poison, unverified_from, level_change, flushing })
     }
 
     /// Reads `from..to`, and advances `from` to the last key that could be read.
@@ -183,7 +189,8 @@ impl StateStore for RocksState {
 
     fn flush(&self) -> Result<(), StorageError> {
         let columns = Column::ALL.map(|name| column(&self.database, name.name()));
-        // An atomic flush that overlaps an earlier one can return with that one: RocksDB 11.8 pairs the columns with the
+        let _flushing = self.flushing.lock();
+        // An atomic flush that overlaps an automatic one can return with that one: RocksDB 11.8 pairs the columns with the
         // wrong memtable ids when it waits. A column is durable once it was seen without immutable memtables.
         let mut pending = Column::ALL.to_vec();
         while !pending.is_empty() {
@@ -253,6 +260,7 @@ impl StateStore for RocksState {
         // Files are unlinked at once and for good, so what was written before comes to the disk
         // first; and the tombstone with it, which hides what older files hold of the range.
         self.flush()?;
+        let _level_change = self.level_change.lock();
         self.database
             .delete_file_in_range_cf(handle, from, &last)
             .map_err(|error| io_error("a delete", &self.database, &error))
@@ -271,16 +279,19 @@ impl StateStore for RocksState {
         self.verify(name, &mut from.to_vec(), to)?;
         // The compaction would flush too, but it reports no errors.
         self.flush()?;
-        let mut options = CompactOptions::default();
+        let handle = column(&self.database, name.name());
+        self.database.compact_range_cf(handle, Some(from), Some(&last));
         let files =
             |level: u8| property(&self.database, name.name(), &num_files_at_level(level.into()));
         // A manual compaction ends in the last level that has files.
         if name == Column::Chunks && (RECLAIMED_LEVEL..LEVELS).all(|level| files(level) == 0) {
+            let mut options = CompactOptions::default();
             options.set_change_level(true);
             options.set_target_level(RECLAIMED_LEVEL.into());
+            // The range is compacted already, so deletes only wait for the move.
+            let _level_change = self.level_change.lock();
+            self.database.compact_range_cf_opt(handle, Some(from), Some(last), &options);
         }
-        let handle = column(&self.database, name.name());
-        self.database.compact_range_cf_opt(handle, Some(from), Some(last), &options);
         if name == Column::Chunks && files(1) > CHUNK_LEVEL1_FILES {
             self.move_old_files()?;
         }

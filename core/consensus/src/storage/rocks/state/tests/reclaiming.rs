@@ -54,3 +54,25 @@ fn late_rows_leave_a_limited_number_of_files_in_level_1() {
     assert_eq!(files_after(101), 1);
     assert_eq!(scan(store, Column::Chunks, &(key(1, 0, 0)..key(2, 0, 0)), usize::MAX).len(), 22);
 }
+
+#[test]
+fn files_can_be_deleted_while_the_first_reclaim_moves_their_level() {
+    const WINDOWS: u32 = 6;
+    let subject = Rocks::open(tempfile::tempdir().unwrap());
+    let (store, name) = (&subject.store, Column::Chunks);
+    for id in 0..30 {
+        let start = |window| key(id, window, 0);
+        let delete = |window| store.delete_range(name, &start(window), &start(window + 1)).unwrap();
+        let rows = (0..=WINDOWS).map(|window| Change::Put(name, start(window), (7, 1)));
+        write(store, &rows.collect::<Vec<_>>());
+        subject.settle();
+        std::thread::scope(|scope| {
+            scope.spawn(|| (0..WINDOWS).for_each(delete));
+            store.reclaim(name, &start(WINDOWS), &start(WINDOWS + 1)).unwrap();
+        });
+        assert_eq!(scan(store, name, &(start(0)..start(WINDOWS + 1)), usize::MAX).len(), 1);
+        // Empties the lower levels for the next round.
+        delete(WINDOWS);
+        subject.settle();
+    }
+}
