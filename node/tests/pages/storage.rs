@@ -140,8 +140,7 @@ fn what_the_page_about_archives_shows_happens_to_five_days_of_samples() {
     }
     assert_eq!(commands, 7, "has the form of the page changed?");
     let status = "curl -s 127.0.0.1:9009/api/v1/status/archive".to_owned();
-    let answer =
-        "{\"status\":\"success\",\"data\":{\"archive\":\"s3://metrics/varve\",\"state\":\"used\"}}";
+    let answer = "{\"status\":\"success\",\"data\":{\"archive\":\"s3://metrics/varve\",\"state\":\"used\",…}}";
     reader.ask(&Step { command: status, answer: answer.to_owned() });
     assert_all_there(&reader.terminal.url(), &ledger);
     reader.terminal.stop();

@@ -304,8 +304,17 @@ mod tests {
 
     #[test]
     fn an_arrow_or_a_library_out_of_place_is_named() {
-        let gateway =
-            ["model", "chassis", "client", "cluster", "config", "discovery", "promql", "querier"];
+        let gateway = [
+            "model",
+            "chassis",
+            "client",
+            "cluster",
+            "config",
+            "discovery",
+            "exposition",
+            "promql",
+            "querier",
+        ];
         let gateway = gateway.map(|name| (name, None, true));
         let gateway = manifest("gateway", &gateway);
         let text = "[dependencies]\nmodel.workspace = true\nquerier.workspace = true\n";
@@ -350,9 +359,17 @@ mod tests {
     fn a_new_crate_and_an_arrow_that_is_gone_are_named() {
         let expected = [format!("junk/Cargo.toml:1: junk is a new crate; {DECISION}")];
         assert_eq!(breaches(manifest("junk", &[]), ""), expected);
-        let mut gateway =
-            ["model", "cluster", "discovery", "promql", "chassis", "client", "config"]
-                .map(|name| (name, None, true));
+        let mut gateway = [
+            "model",
+            "cluster",
+            "discovery",
+            "promql",
+            "chassis",
+            "client",
+            "config",
+            "exposition",
+        ]
+        .map(|name| (name, None, true));
         gateway[4].1 = Some("dev");
         let gateway = manifest("gateway", &gateway);
         let expected = [

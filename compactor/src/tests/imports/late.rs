@@ -71,10 +71,17 @@ async fn a_late_sample_splits_a_joined_month_whose_days_have_raw_samples() {
     // Upkeep joins such days only if it has read the raw table before their import.
     let raw = archive(&month.site.store).tables.tier(&TenantId::anonymous(), Tier::Raw);
     let snapshot = raw.snapshot().await.unwrap().unwrap();
-    let imported: Vec<_> =
+    let mut imported: Vec<_> =
         snapshot.files().filter(|file| day_of(file) < Some(DAY)).cloned().collect();
     raw.commit(&replace_rest(&snapshot, &imported, &[])).await.unwrap();
     month.join().await;
+    // A table never reuses the name of a file.
+    for file in &mut imported {
+        let from = raw.locate(&file.path);
+        file.path = file.path.as_ref().replace(".parquet", "0.parquet").into();
+        let to = raw.locate(&file.path);
+        month.site.store.objects().copy_opts(&from, &to, <_>::default()).await.unwrap();
+    }
     raw.commit(&replace_rest(&snapshot, &[], &imported)).await.unwrap();
     month.check_late_samples().await;
     assert_eq!(read(&month.site.store, MIDDLE).await, expected(&month.sent, MIDDLE));

@@ -9,7 +9,11 @@ use crate::testing::RulerSite;
 /// How many of 400 rules of this kind have stored a series with `text` after the time of one write.
 async fn concurrent_writes(kind: &str, text: &str) -> usize {
     let rules: Vec<_> = (0..400).map(|i| format!("{{{kind}: rule{i}, expr: up}}")).collect();
-    let site = RulerSite::start(&format!("groups: [{{name: g, rules: [{}]}}]", rules.join(", ")));
+    // One group evaluates at most 64 rules at a time.
+    let group =
+        |(i, rules): (usize, &[String])| format!("{{name: g{i}, rules: [{}]}}", rules.join(", "));
+    let groups: Vec<_> = rules.chunks(50).enumerate().map(group).collect();
+    let site = RulerSite::start(&format!("groups: [{}]", groups.join(", ")));
     site.samples.add("up a", 0, 200, 1.0);
     *site.samples.write_delay.lock() = Some(Duration::from_secs(100));
     site.at(190).await;
