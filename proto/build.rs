@@ -45,5 +45,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     tonic_prost_build::configure()
         .extern_path(".varve.remote_write.v1", "crate::remote_write")
         .compile_fds(compile(&["remote_read"])?)?;
+    // The client decodes messages itself, to charge their memory first. Tests use the servers.
+    let thanos = generator().bytes(".thanos").build_client(false);
+    thanos.compile_fds(compile(&["thanos", "thanos_info"])?)?;
     Ok(())
 }

@@ -24,7 +24,7 @@ pub mod exposition {
     include!(concat!(env!("OUT_DIR"), "/varve.exposition.v1.rs"));
 }
 
-pub use services::{archive, ha_pairs, ingester, meta, questions, raft, records, scrapers};
+pub use services::{archive, ha_pairs, ingester, meta, questions, raft, records, scrapers, thanos};
 
 #[expect(
     missing_docs,
@@ -76,6 +76,16 @@ mod services {
     /// How gateways that scrape say that they are there, and ask each other about their targets.
     pub mod scrapers {
         include!(concat!(env!("OUT_DIR"), "/varve.scrapers.v1.rs"));
+    }
+
+    /// Thanos' StoreAPI, and its services for metadata and exemplars.
+    pub mod thanos {
+        include!(concat!(env!("OUT_DIR"), "/thanos.rs"));
+
+        /// How a Thanos component describes itself.
+        pub mod info {
+            include!(concat!(env!("OUT_DIR"), "/thanos.info.rs"));
+        }
     }
 }
 

@@ -72,6 +72,15 @@ pub(super) struct Route<'a> {
     pub(super) proxy: Option<&'a Proxy>,
     /// `None` if it is not encrypted.
     pub(super) tls: Option<Arc<ClientConfig>>,
+    /// The server is known to use HTTP/2, with or without TLS.
+    pub(super) is_grpc: bool,
+}
+
+impl Route<'_> {
+    /// Whether an HTTP proxy cannot forward the requests themselves.
+    pub(super) const fn needs_tunnel(&self) -> bool {
+        self.address.is_tls || self.is_grpc
+    }
 }
 
 impl Connected {
@@ -97,7 +106,7 @@ impl Connector {
             (Some(path), _) if self.egress == Egress::Anywhere => (dial_unix(path).await?, None),
             (Some(path), _) => return Err(format!("dial unix {path}: {REFUSAL}")),
             (None, None) => self.dial(address.host(), address.port()).await?,
-            (None, Some(proxy)) => self.dial_through(proxy, address).await?,
+            (None, Some(proxy)) => self.dial_through(proxy, route).await?,
         };
         let Some(client) = &route.tls else {
             return Ok(Connected { stream, ends, is_http2: false });
@@ -155,8 +164,9 @@ impl Connector {
     async fn dial_through(
         &self,
         proxy: &Proxy,
-        address: &Address,
+        route: &Route<'_>,
     ) -> Result<(Stream, Option<Ends>), String> {
+        let address = route.address;
         let failed = |why: String| format!("proxyconnect tcp: {why}");
         let (host, port) = (proxy.address.host(), proxy.address.port());
         let (mut stream, ends) = self.dial(host, port).await.map_err(failed)?;
@@ -166,7 +176,7 @@ impl Connector {
         }
         let stream = match proxy.kind {
             ProxyKind::Socks => through_socks(stream, proxy, address).await?,
-            ProxyKind::Http if address.is_tls => through_http(stream, proxy, address).await?,
+            ProxyKind::Http if route.needs_tunnel() => through_http(stream, proxy, address).await?,
             ProxyKind::Http => stream,
         };
         Ok((stream, ends))

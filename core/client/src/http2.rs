@@ -15,9 +15,9 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, poll_fn};
 use h2::client::{Builder, SendRequest};
 use h2::{Ping, PingPong, Reason, RecvStream};
-use http::header::HOST;
+use http::header::{HOST, TE};
 use http::uri::{Authority, Scheme};
-use http::{HeaderValue, Request, Uri, Version};
+use http::{HeaderMap, HeaderValue, Request, Uri, Version};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::rustls::ClientConfig;
@@ -37,16 +37,17 @@ const STREAMS_MAX: usize = 1_000;
 /// A server that sends nothing for a whole interval gets a ping.
 const SILENCE_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(15);
+/// Ends the errors that a server without HTTP/2 can cause.
+pub(super) const HTTP1_REMEDY: &str = "; to use HTTP/1.1, set enable_http2: false";
 /// Headers that HTTP/2 forbids.
-const CONNECTION_HEADERS: [&str; 5] =
-    ["connection", "keep-alive", "proxy-connection", "te", "upgrade"];
+const CONNECTION_HEADERS: [&str; 4] = ["connection", "keep-alive", "proxy-connection", "upgrade"];
 
 /// A handle to a connection, which closes when the last handle is dropped.
 #[derive(Clone)]
 struct SharedConnection {
     sender: SendRequest<Bytes>,
     usage: watch::Sender<Usage>,
-    tls: Arc<ClientConfig>,
+    tls: Option<Arc<ClientConfig>>,
 }
 
 #[derive(Clone, Copy)]
@@ -67,7 +68,7 @@ pub(super) struct Body {
 /// Starts HTTP/2. Returns the first reservation, and a future that must run for as long as the connection is used.
 async fn handshake(
     stream: Stream,
-    tls: Arc<ClientConfig>,
+    tls: Option<Arc<ClientConfig>>,
     stopping: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(Reservation, BoxFuture<'static, ()>), String> {
     let has_received = Arc::new(AtomicBool::new(false));
@@ -91,8 +92,7 @@ async fn handshake(
         Poll::Pending if connection.max_concurrent_send_streams() > 0 => Poll::Ready(Ok(())),
         Poll::Pending => Poll::Pending,
     });
-    let late =
-        "http2: timeout awaiting the server's settings; to use HTTP/1.1, set enable_http2: false";
+    let late = format!("http2: timeout awaiting the server's settings{HTTP1_REMEDY}");
     timeout(HANDSHAKE_TIMEOUT, settings).await.map_err(|_| late)??;
     let pings = connection.ping_pong().ok_or("http2: cannot send pings")?;
     let usage = watch::Sender::new(Usage { streams: 1, is_closed: false });
@@ -169,7 +169,8 @@ impl Reservation {
         mut self,
         request: &Request<Bytes>,
     ) -> Result<(ResponseHead, Body), SendFailure> {
-        let head = convert(request)
+        let scheme = if self.0.tls.is_some() { Scheme::HTTPS } else { Scheme::HTTP };
+        let head = convert(request, scheme)
             .map_err(|error| SendFailure::Final(format!("http2: invalid request: {error}")))?;
         let opened = self.0.sender.send_request(head, request.body().is_empty());
         let (response, mut upload) =
@@ -212,18 +213,29 @@ impl Body {
         }
         Poll::Ready(Ok(None))
     }
+
+    /// The headers that follow the last piece.
+    pub(super) fn poll_trailers(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Option<HeaderMap>, String>> {
+        self.stream.poll_trailers(cx).map_err(|error| error_text(&error))
+    }
 }
 
 /// Moves `Host` into the URI, and removes what HTTP/2 forbids.
-fn convert(request: &Request<Bytes>) -> http::Result<Request<()>> {
+fn convert(request: &Request<Bytes>, scheme: Scheme) -> http::Result<Request<()>> {
     let (mut parts, _) = request.clone().into_parts();
     let mut uri = parts.uri.into_parts();
-    uri.scheme = Some(Scheme::HTTPS);
+    uri.scheme = Some(scheme);
     uri.authority =
         parts.headers.remove(HOST).map(|host| Authority::try_from(host.as_bytes())).transpose()?;
     (parts.uri, parts.version) = (Uri::from_parts(uri)?, Version::HTTP_2);
     for name in CONNECTION_HEADERS {
         parts.headers.remove(name);
+    }
+    if parts.headers.get_all(TE).iter().any(|value| value != "trailers") {
+        parts.headers.remove(TE);
     }
     for value in parts.headers.values_mut() {
         let (trimmed, is_sensitive) = (value.as_bytes().trim_ascii(), value.is_sensitive());
@@ -245,7 +257,7 @@ fn error_text(error: &h2::Error) -> String {
             if error.is_library()
                 || matches!(reason, Reason::HTTP_1_1_REQUIRED | Reason::PROTOCOL_ERROR) =>
         {
-            format!("http2: {reason}; to use HTTP/1.1, set enable_http2: false")
+            format!("http2: {reason}{HTTP1_REMEDY}")
         }
         (_, Some(reason)) if error.is_go_away() => format!("http2: server sent GOAWAY: {reason}"),
         _ => format!("http2: {error}"),

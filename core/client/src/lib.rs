@@ -19,6 +19,7 @@ mod connect;
 mod credentials;
 mod error;
 mod from_files;
+mod grpc;
 mod http1;
 mod http2;
 pub mod jwt;
@@ -51,6 +52,7 @@ use self::connect::{Channel, Connector, Route};
 use self::credentials::Credentials;
 pub use self::error::ClientError;
 use self::error::{DEADLINE_EXCEEDED, SendFailure, reason};
+pub use self::grpc::GrpcBody;
 use self::http2::origins::Origins;
 use self::pool::Pool;
 use self::proxy::{Proxies, ProxyKind};
@@ -79,8 +81,9 @@ struct Inner {
     credentials: Credentials,
     connector: Connector,
     pool: Arc<Pool>,
-    /// `None` if HTTP/2 is disabled.
-    origins: Option<Origins>,
+    origins: Origins,
+    /// gRPC uses HTTP/2 regardless.
+    offers_http2: bool,
     follows_redirects: bool,
 }
 
@@ -157,9 +160,11 @@ impl HttpClient {
     ) -> Self {
         let pool = Pool::new(context.tasks.clone());
         let follows_redirects = settings.follow_redirects.unwrap_or(true);
-        let origins =
-            settings.enable_http2.unwrap_or(true).then(|| Origins::new(context.tasks.clone()));
-        Self { inner: Arc::new(Inner { credentials, connector, pool, origins, follows_redirects }) }
+        let origins = Origins::new(context.tasks.clone());
+        let offers_http2 = settings.enable_http2.unwrap_or(true);
+        let inner =
+            Inner { credentials, connector, pool, origins, offers_http2, follows_redirects };
+        Self { inner: Arc::new(inner) }
     }
 
     /// Parses a URL as a request would.
@@ -267,14 +272,14 @@ impl Inner {
             return Ok((Channel::Http1(connection), true));
         }
         // The futures that connect are boxed because they are large and rarely needed.
-        let (Some(origins), Some(tls)) = (&self.origins, &route.tls) else {
+        if !self.offers_http2 || route.tls.is_none() {
             let connected = self.connector.connect(route, false).boxed().await?;
             return Ok((connected.into_http1(route.tls.clone()), false));
-        };
-        match origins.reserve(server, tls) {
+        }
+        match self.origins.reserve(server, route) {
             Some(reservation) => Ok((Channel::Http2(reservation), true)),
             None => {
-                Ok((origins.connect(server, tls, &self.connector, route).boxed().await?, false))
+                Ok((self.origins.connect(server, &self.connector, route).boxed().await?, false))
             }
         }
     }
@@ -287,7 +292,7 @@ impl Inner {
         let unix_socket = request.unix_socket.as_deref();
         let proxy = self.connector.proxies.on_way_to(address).filter(|_| unix_socket.is_none());
         let tls = address.is_tls.then(|| self.connector.tls.client()).transpose()?;
-        Ok(Route { address, unix_socket, proxy, tls })
+        Ok(Route { address, unix_socket, proxy, tls, is_grpc: false })
     }
 
     /// What is sent, with all that the settings and the protocol add.
@@ -311,7 +316,7 @@ impl Inner {
         }
         // An HTTP proxy passes on what is not encrypted, and has to know for whom it is.
         let passed_on =
-            route.proxy.filter(|proxy| proxy.kind == ProxyKind::Http && !address.is_tls);
+            route.proxy.filter(|proxy| proxy.kind == ProxyKind::Http && !route.needs_tunnel());
         if let Some((name, login)) = passed_on.and_then(|proxy| proxy.login()) {
             headers.insert(name, login);
         }

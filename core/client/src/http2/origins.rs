@@ -9,7 +9,6 @@ use std::sync::{Arc, Weak};
 
 use chassis::Tasks;
 use parking_lot::Mutex;
-use tokio_rustls::rustls::ClientConfig;
 
 use super::{Reservation, SharedConnection, handshake};
 use crate::connect::{Channel, Connected, Connector, Route};
@@ -47,12 +46,12 @@ impl Origins {
         Self { tasks, entries: Arc::default() }
     }
 
-    /// A stream on an open connection to `server` that was encrypted with `tls`.
-    pub(crate) fn reserve(&self, server: &str, tls: &Arc<ClientConfig>) -> Option<Reservation> {
+    /// A stream on an open connection to `server` that has the TLS settings of `route`.
+    pub(crate) fn reserve(&self, server: &str, route: &Route<'_>) -> Option<Reservation> {
         let mut entries = self.entries.lock();
         let connections = &mut entries.get_mut(server)?.connections;
-        connections
-            .retain_mut(|connection| Arc::ptr_eq(&connection.tls, tls) && connection.is_open());
+        let tls = route.tls.as_ref().map(Arc::as_ptr);
+        connections.retain_mut(|it| it.tls.as_ref().map(Arc::as_ptr) == tls && it.is_open());
         connections.iter().find_map(SharedConnection::reserve)
     }
 
@@ -60,7 +59,6 @@ impl Origins {
     pub(crate) async fn connect(
         &self,
         server: &str,
-        tls: &Arc<ClientConfig>,
         connector: &Connector,
         route: &Route<'_>,
     ) -> Result<Channel, String> {
@@ -71,10 +69,10 @@ impl Origins {
             attempt
         });
         let mut outcome = attempt.lock().await;
-        if let Some(reservation) = self.reserve(server, tls) {
+        if let Some(reservation) = self.reserve(server, route) {
             return Ok(Channel::Http2(reservation));
         }
-        let open = async { self.start(server, tls, connector.connect(route, true).await?).await };
+        let open = async { self.start(server, route, connector.connect(route, true).await?).await };
         match outcome.clone() {
             Some(Outcome::Failed(why)) => Err(why),
             Some(Outcome::Http1) => {
@@ -97,14 +95,14 @@ impl Origins {
     async fn start(
         &self,
         server: &str,
-        tls: &Arc<ClientConfig>,
+        route: &Route<'_>,
         connected: Connected,
     ) -> Result<Channel, String> {
-        if !connected.is_http2 {
-            return Ok(connected.into_http1(Some(Arc::clone(tls))));
+        if !connected.is_http2 && !route.is_grpc {
+            return Ok(connected.into_http1(route.tls.clone()));
         }
         let (first, driver) =
-            handshake(connected.stream, Arc::clone(tls), self.tasks.stopping()).await?;
+            handshake(connected.stream, route.tls.clone(), self.tasks.stopping()).await?;
         self.update(server, |origin| origin.connections.push(first.0.clone()));
         let cleanup = self.cleanup(server);
         self.tasks.spawn("http2-connection", async move {

@@ -101,7 +101,7 @@ async fn waiting_requests_share_a_failure_and_do_not_share_http1() {
         let bodies = join_all((0..5).map(|_| ask(&client, url(&site)))).await;
         assert!(bodies.iter().all(|body| body.is_ok() == succeeds), "{bodies:?}");
         assert_eq!(site.accepted(), accepted);
-        assert!(client.inner.origins.as_ref().unwrap().is_empty());
+        assert!(client.inner.origins.is_empty());
     }
 }
 
@@ -143,7 +143,7 @@ async fn a_connection_that_goes_silent_fails_its_requests_and_is_removed() {
     let client = client(INSECURE);
     let error = ask(&client, url(&site)).await.unwrap_err();
     assert!(error.ends_with("http2: client connection lost"), "{error}");
-    assert!(client.inner.origins.as_ref().unwrap().is_empty());
+    assert!(client.inner.origins.is_empty());
 }
 
 #[tokio::test]
@@ -153,7 +153,7 @@ async fn requests_work_during_shutdown_and_leave_no_connection() {
     for _ in 0..3 {
         assert_eq!(client.send(post(&site)).await.unwrap().status, 200);
         context.tasks.stop();
-        while !client.inner.origins.as_ref().unwrap().is_empty() {
+        while !client.inner.origins.is_empty() {
             tokio::task::yield_now().await;
         }
     }
