@@ -116,7 +116,7 @@ impl HeldGroup {
     fn read(record: &Record, options: &RuleFileOptions) -> Result<Self, String> {
         let id = RuleGroupId::from_unit(&record.key).ok_or("its key does not identify a group")?;
         let value: GroupRecord = unpack(&record.value).map_err(|failure| failure.to_string())?;
-        let rules = RuleGroup::read(&value.yaml, options).map_err(|errors| {
+        let rules = RuleGroup::read(value.yaml(), options).map_err(|errors| {
             errors.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
         })?;
         Ok(Self::new(id, rules, &value))

@@ -27,8 +27,11 @@ const INTERVAL: Period = Period { ms: 60_000 };
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct GroupRecord {
-    /// The group in the form of rule files.
-    pub(crate) yaml: String,
+    /// The group in the form of rule files, as every version can read it.
+    yaml: String,
+    /// A group with `sources: all`. Only earlier versions use `yaml` then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    global_yaml: Option<String>,
     /// What it does not say itself.
     #[serde(flatten)]
     pub(crate) defaults: GroupDefaults,
@@ -69,6 +72,19 @@ impl GroupDefaults {
 }
 
 impl GroupRecord {
+    pub(crate) fn new(group: &RuleGroup, defaults: GroupDefaults, is_from_file: bool) -> Self {
+        let (yaml, global_yaml) = match group.reads_sources {
+            true => (group.to_failing_yaml(), Some(group.to_yaml())),
+            false => (group.to_yaml(), None),
+        };
+        Self { yaml, global_yaml, defaults, is_from_file }
+    }
+
+    /// The group in the form of rule files.
+    pub(crate) fn yaml(&self) -> &str {
+        self.global_yaml.as_ref().unwrap_or(&self.yaml)
+    }
+
     /// The record's value.
     ///
     /// # Errors
@@ -100,7 +116,7 @@ pub(crate) fn propose_rules(
     file.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let (mut records, mut errors) = (BTreeMap::new(), Vec::new());
     for group in &file.groups {
-        let record = GroupRecord { yaml: group.to_yaml(), defaults, is_from_file: true };
+        let record = GroupRecord::new(group, defaults, true);
         let id = RuleGroupId {
             tenant: tenant.clone(),
             namespace: name.to_owned(),

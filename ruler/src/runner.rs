@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use cluster::records::Fence;
 use cluster::{Appended, Evaluation, Expression, TimeSeries};
@@ -35,8 +34,8 @@ pub(crate) struct RuleRunner {
     /// What this process owns, with terms.
     units: watch::Receiver<Arc<BTreeMap<Arc<str>, u64>>>,
     turns: Semaphore,
-    /// Half as many. A rule that may read the archive needs one of each.
-    archive_turns: Semaphore,
+    /// Half as many. A rule that may read the archive or sources needs one of each.
+    remote_turns: Semaphore,
     pending_results: Semaphore,
 }
 
@@ -44,7 +43,7 @@ pub(crate) struct RuleRunner {
 #[derive(Debug)]
 pub(crate) struct Turn<'a> {
     _any: SemaphorePermit<'a>,
-    _archive: Option<SemaphorePermit<'a>>,
+    _remote: Option<SemaphorePermit<'a>>,
 }
 
 impl RuleRunner {
@@ -64,7 +63,7 @@ impl RuleRunner {
             dispatcher: Arc::clone(dispatcher),
             units: parts.lease.units(),
             turns: Semaphore::new(parts.config.evaluations_max),
-            archive_turns: Semaphore::new((parts.config.evaluations_max / 2).max(1)),
+            remote_turns: Semaphore::new((parts.config.evaluations_max / 2).max(1)),
             pending_results: Semaphore::new(PENDING_RESULTS_MAX),
             parts: parts.clone(),
         }
@@ -74,14 +73,14 @@ impl RuleRunner {
         self.parts.context.clock.now_ms()
     }
 
-    /// Waits until fewer than `--rules.max-concurrent-evals` rules are evaluated. Those that may read the archive leave
+    /// Waits until fewer than `--rules.max-concurrent-evals` rules are evaluated. Those that may read the archive or sources leave
     /// turns to the others, so a store that hangs does not stop alerts on recent samples.
-    pub(crate) async fn turn(&self, may_read_archive: bool) -> Turn<'_> {
-        let archive = match may_read_archive {
-            true => Some(self.archive_turns.acquire().await.expect("it is never closed")),
+    pub(crate) async fn turn(&self, may_hang: bool) -> Turn<'_> {
+        let remote = match may_hang {
+            true => Some(self.remote_turns.acquire().await.expect("it is never closed")),
             false => None,
         };
-        Turn { _any: self.turns.acquire().await.expect("it is never closed"), _archive: archive }
+        Turn { _any: self.turns.acquire().await.expect("it is never closed"), _remote: remote }
     }
 
     /// Frees the turn of a rule that only has to write `results` series or alerts. If too many are pending, the rule keeps
@@ -89,7 +88,7 @@ impl RuleRunner {
     pub(crate) fn free_turn<'a>(&'a self, turn: &mut Turn<'a>, results: usize) {
         let permits = u32::try_from(results.max(1)).unwrap_or(u32::MAX);
         if let Ok(pending) = self.pending_results.try_acquire_many(permits) {
-            *turn = Turn { _any: pending, _archive: None };
+            *turn = Turn { _any: pending, _remote: None };
         }
     }
 
@@ -98,31 +97,24 @@ impl RuleRunner {
         self.parts.lease.is_fresh() && self.units.borrow().get(&fence.unit) == Some(&fence.term)
     }
 
-    /// The series that an expression gives.
-    pub(crate) async fn evaluate(
-        &self,
-        tenant: &TenantId,
-        expression: &Arc<Expression>,
-        grid: Grid,
-        timeout: Option<Duration>,
-    ) -> Result<Vec<TimeSeries>, Failure> {
-        let (tenant, expression) = (tenant.clone(), Arc::clone(expression));
-        let evaluation = Evaluation { tenant, expression, grid, timeout };
-        Ok(self.parts.evaluator.evaluate(evaluation).await?.series)
-    }
-
-    /// The same for a text.
+    /// The series that a query gives in this cluster.
     pub(crate) async fn select(
         &self,
         tenant: &TenantId,
         text: String,
         grid: Grid,
     ) -> Result<Vec<TimeSeries>, Failure> {
+        let (tenant, expression) = (tenant.clone(), self.parse(text)?);
+        let evaluation =
+            Evaluation { tenant, expression, grid, timeout: None, reads_sources: false };
+        Ok(self.parts.evaluator.evaluate(evaluation).await?.series)
+    }
+
+    pub(crate) fn parse(&self, text: String) -> Result<Arc<Expression>, Failure> {
         let expression = Expression::parse(text, self.parts.evaluator.parse_options());
-        let expression = expression.map_err(|errors| {
+        expression.map(Arc::new).map_err(|errors| {
             Failure::new(FailureKind::Invalid, "err-varve-invalid-query", errors.to_string())
-        })?;
-        self.evaluate(tenant, &Arc::new(expression), grid, None).await
+        })
     }
 
     /// Stores samples. Returns why some of them are not there, if the storage does not want them.

@@ -64,6 +64,8 @@ pub(crate) struct MemorySamples {
     is_lost: Mutex<bool>,
     /// While it is locked, queries read their samples but do not return.
     pub(crate) gate: tokio::sync::Mutex<()>,
+    /// Whether queries that read sources time out.
+    pub(crate) sources_hang: Mutex<bool>,
     /// How long a write takes.
     pub(crate) write_delay: Mutex<Option<Duration>>,
 }
@@ -161,8 +163,9 @@ impl Evaluate for MemorySamples {
         if let Some(why) = *self.failure.lock() {
             return Err(Failure::new(FailureKind::Unavailable, "err-varve-no-leader", why));
         }
-        let Evaluation { tenant, expression, grid, timeout } = evaluation;
-        if expression.text().contains(HANGING_RANGE) {
+        let Evaluation { tenant, expression, grid, timeout, reads_sources } = evaluation;
+        if expression.text().contains(HANGING_RANGE) || (reads_sources && *self.sources_hang.lock())
+        {
             tokio::time::sleep(timeout.unwrap_or(QUERY_TIMEOUT)).await;
             return Err(Failure::new(FailureKind::Timeout, "err-varve-query-timeout", "timed out"));
         }

@@ -37,6 +37,8 @@ pub struct RuleGroup {
     pub query_offset: Option<Duration>,
     /// The most series that a recording rule may write, and alerts that an alerting rule may hold; 0 for any number.
     pub limit: usize,
+    /// `sources: all`: its rules read `query.sources` as well as their own cluster.
+    pub reads_sources: bool,
     /// In their order, with the labels of the group among their own.
     pub rules: Vec<Rule>,
 }

@@ -45,6 +45,8 @@ pub struct Evaluation {
     pub grid: Grid,
     /// Shortens the time that a query may take.
     pub timeout: Option<Duration>,
+    /// Whether it also reads `query.sources`. Any source that fails then fails the evaluation, even an optional one.
+    pub reads_sources: bool,
 }
 
 /// The result of an expression.

@@ -36,6 +36,7 @@ impl Rules {
             expression: Arc::new(expression.expect("PromQL")),
             grid: Grid::instant(T0_MS),
             timeout: None,
+            reads_sources: false,
         };
         let evaluated = self.evaluator.evaluate(evaluation).await.expect("a result");
         let named = evaluated.series.into_iter().map(|series| {

@@ -12,7 +12,6 @@ use alerting::group::{AlertingRule, Rule};
 use alerting::posted_alert::Fingerprint;
 use model::{Labels, TimestampMs};
 use promql::ast::{Expr, ExprKind, VectorSelector};
-use promql::grid::Grid;
 
 use super::expressions::{is_threshold, selectors, tests_absence, tests_shortage};
 use super::{RuleEvaluation, RuleState};
@@ -93,8 +92,8 @@ impl RuleEvaluation<'_> {
         };
         let mut present: Vec<HashSet<Labels>> = Vec::new();
         for selector in selectors(expr) {
-            let (text, grid) = (instant(selector, expr), Grid::instant(self.sample_ms()));
-            let Ok(series) = self.runner.select(&self.group.id.tenant, text, grid).await else {
+            let Ok(series) = self.query_text(&instant(selector, expr), self.sample_ms()).await
+            else {
                 return;
             };
             present.push(series.iter().map(|it| identity(&it.labels)).collect());
@@ -158,9 +157,7 @@ impl RuleEvaluation<'_> {
     }
 
     async fn count(&self, text: &str, at_ms: TimestampMs) -> Option<f64> {
-        let tenant = &self.group.id.tenant;
-        let series =
-            self.runner.select(tenant, text.to_owned(), Grid::instant(at_ms)).await.ok()?;
+        let series = self.query_text(text, at_ms).await.ok()?;
         Some(series.first().and_then(|it| it.samples.first()).map_or(0.0, |sample| sample.value))
     }
 }

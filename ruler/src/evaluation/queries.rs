@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use alerting::template::QuerySample;
 use chassis::problems::ProblemKind;
-use cluster::{Expression, TimeSeries};
+use cluster::{Evaluation, Expression, TimeSeries};
 use model::TimestampMs;
 use promql::ast::ValueType;
 use promql::grid::Grid;
@@ -27,7 +27,7 @@ impl RuleEvaluation<'_> {
     /// Waits until a rule of the group, by its number, may be evaluated.
     pub(crate) async fn turn(&self, index: usize) -> Turn<'_> {
         let expression = self.group.rules.rules[index].expression();
-        self.runner.turn(self.may_read_archive(expression)).await
+        self.runner.turn(self.group.rules.reads_sources || self.may_read_archive(expression)).await
     }
 
     fn may_read_archive(&self, expression: &Expression) -> bool {
@@ -47,8 +47,23 @@ impl RuleEvaluation<'_> {
         }
         let may_hang = self.runner.parts.context.problems.has(ProblemKind::ArchiveFailing)
             && self.may_read_archive(expression);
-        let (grid, timeout) = (Grid::instant(at_ms), may_hang.then_some(FAILING_ARCHIVE_TIMEOUT));
-        Ok(self.runner.evaluate(&self.group.id.tenant, expression, grid, timeout).await?)
+        let evaluation = Evaluation {
+            tenant: self.group.id.tenant.clone(),
+            expression: Arc::clone(expression),
+            grid: Grid::instant(at_ms),
+            timeout: may_hang.then_some(FAILING_ARCHIVE_TIMEOUT),
+            reads_sources: self.group.rules.reads_sources,
+        };
+        Ok(self.runner.parts.evaluator.evaluate(evaluation).await?.series)
+    }
+
+    /// The same for a text.
+    pub(super) async fn query_text(
+        &self,
+        text: &str,
+        at_ms: TimestampMs,
+    ) -> Result<Vec<TimeSeries>, EvaluationFailure> {
+        self.query(&self.runner.parse(text.to_owned())?, at_ms).await
     }
 
     /// The answer to a query of a template, which is the rule's `number`th at this instant.
@@ -62,9 +77,7 @@ impl RuleEvaluation<'_> {
                 "the rule has more than {TEMPLATE_QUERIES_MAX} queries in templates"
             ));
         }
-        let expression = Expression::parse(query, self.runner.parts.evaluator.parse_options());
-        let expression = Arc::new(expression.map_err(|errors| errors.to_string())?);
-        match self.query(&expression, self.at_ms).await {
+        match self.query_text(query, self.at_ms).await {
             Ok(series) => Ok(series.into_iter().filter_map(query_sample).collect()),
             Err(EvaluationFailure::Failed(text)) => Err(text),
             Err(EvaluationFailure::NotOwned) => Err("another ruler owns the rule".to_owned()),

@@ -77,7 +77,7 @@ async fn group(
 ) -> Edited {
     let id = RuleGroupId { tenant: api.tenant(&request)?, namespace, name };
     let record = api.record(&id).await?.ok_or(EditError::Missing("group does not exist"))?;
-    Ok(yaml_text(record.yaml))
+    Ok(yaml_text(record.yaml().to_owned()))
 }
 
 async fn set(
@@ -102,11 +102,7 @@ async fn set(
         invalid(errors.join(", "))
     })?;
     api.check_limits(&tenant, &namespace, &rules).await?;
-    let record = GroupRecord {
-        yaml: rules.to_yaml(),
-        defaults: api.parts.settings.borrow().defaults,
-        is_from_file: false,
-    };
+    let record = GroupRecord::new(&rules, api.parts.settings.borrow().defaults, false);
     let value = record.pack(&rules.name).map_err(invalid)?;
     let known = api.records_of(&tenant, Some(&namespace)).await?;
     if known.iter().any(|(_, record)| record.is_from_file) {
@@ -227,9 +223,9 @@ impl RulesApi {
         namespace: Option<&str>,
     ) -> Result<BTreeMap<String, Vec<Value>>, Failure> {
         let mut namespaces: BTreeMap<String, Vec<Value>> = BTreeMap::new();
-        for (record, GroupRecord { yaml, .. }) in self.records_of(tenant, namespace).await? {
+        for (record, value) in self.records_of(tenant, namespace).await? {
             let id = RuleGroupId::from_unit(&record.key);
-            let group = config::yaml::read(&yaml);
+            let group = config::yaml::read(value.yaml());
             if let (Some(id), Ok(group)) = (id, group) {
                 namespaces.entry(id.namespace).or_default().push(group);
             }

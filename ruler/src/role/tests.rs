@@ -4,6 +4,7 @@ mod archive;
 mod faults;
 mod holds;
 mod slow_writes;
+mod sources;
 
 use cluster::records::Records;
 use serde_json::json;

@@ -181,10 +181,23 @@ proptest! {
         let rule = RecordingRule { name: name.clone(), expression, labels: texts };
         let rules = vec![Rule::Recording(rule)];
         let (interval, query_offset, limit) = (None, None, 0);
-        let group = RuleGroup { name, interval, query_offset, limit, rules };
+        let group = RuleGroup { name, interval, query_offset, limit, reads_sources: false, rules };
         let again = RuleGroup::read(&group.to_yaml(), &RuleFileOptions::default()).unwrap();
         prop_assert_eq!(&again.name, &group.name);
         prop_assert_eq!(again.rules[0].labels(), group.rules[0].labels());
         prop_assert_eq!(again.rules[0].name(), group.rules[0].name());
     }
+}
+
+#[test]
+fn sources_are_local_or_all() {
+    let read = |text: &str| RuleGroup::read(text, &RuleFileOptions::default());
+    for (value, expected) in [("all", true), ("local", false), ("null", false)] {
+        let group = read(&format!("{{name: g, sources: {value}}}")).unwrap();
+        assert_eq!(read(&group.to_yaml()).unwrap().reads_sources, expected);
+        assert_eq!(group.to_yaml().contains("sources"), expected);
+    }
+    let error = |text| read(text).unwrap_err().remove(0).text;
+    assert_eq!(error("{name: g, sources: eu}"), r#"'sources' must be 'local' or 'all', not "eu""#);
+    assert_eq!(error("{name: g, sources: [eu]}"), "'sources' must be a string, not a list");
 }

@@ -8,6 +8,9 @@ use serde::Serialize;
 
 use super::{Rule, RuleGroup};
 
+/// A PromQL string. Every version parses it, and fails a rule that has it as its expression.
+const UNSUPPORTED: &str = r#""this node does not support sources: all; upgrade it""#;
+
 /// A group with the keys of a file.
 #[derive(Serialize)]
 struct GroupKeys<'a> {
@@ -18,6 +21,8 @@ struct GroupKeys<'a> {
     query_offset: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     limit: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sources: Option<&'static str>,
     rules: Vec<RuleKeys<'a>>,
 }
 
@@ -43,14 +48,36 @@ impl RuleGroup {
     /// The group in the form of rule files. Its labels are among those of its rules.
     #[must_use]
     pub fn to_yaml(&self) -> String {
-        let group = GroupKeys {
+        self.keys().to_yaml()
+    }
+
+    /// What versions without `sources` evaluate instead: the same rules, all of which fail, so their alerts stay as they are.
+    /// These versions would resolve the alerts of a group that they cannot parse, or that they evaluate without its sources.
+    #[must_use]
+    pub fn to_failing_yaml(&self) -> String {
+        let mut group = GroupKeys { sources: None, ..self.keys() };
+        for rule in &mut group.rules {
+            rule.expr = UNSUPPORTED;
+            rule.annotations.clear();
+        }
+        group.to_yaml()
+    }
+
+    fn keys(&self) -> GroupKeys<'_> {
+        GroupKeys {
             name: &self.name,
             interval: self.interval.map(text),
             query_offset: self.query_offset.map(text),
             limit: (self.limit > 0).then_some(self.limit),
+            sources: self.reads_sources.then_some("all"),
             rules: self.rules.iter().map(RuleKeys::new).collect(),
-        };
-        serde_saphyr::to_string(&group).expect("texts and numbers have a form in YAML")
+        }
+    }
+}
+
+impl GroupKeys<'_> {
+    fn to_yaml(&self) -> String {
+        serde_saphyr::to_string(self).expect("texts and numbers have a form in YAML")
     }
 }
 

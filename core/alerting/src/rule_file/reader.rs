@@ -40,6 +40,7 @@ const GROUP: Keys = Keys {
         "limit",
         "rules",
         "labels",
+        "sources",
         "partial_response_strategy",
         "align_evaluation_time_on_interval",
     ],
@@ -108,6 +109,7 @@ impl<'a> Reader<'a> {
         let interval = self.duration(&fields, "interval").filter(|interval| !interval.is_zero());
         let query_offset = self.duration(&fields, "query_offset");
         let limit = self.limit(&fields);
+        let reads_sources = self.reads_sources(&fields);
         let labels = self.texts(&fields, "labels");
         self.check_label_names(&labels);
         let mut rules = vec![];
@@ -119,7 +121,14 @@ impl<'a> Reader<'a> {
             rules.extend(self.rule(rule, &labels));
             self.context.clear();
         }
-        Some(RuleGroup { name: name.to_owned(), interval, query_offset, limit, rules })
+        Some(RuleGroup {
+            name: name.to_owned(),
+            interval,
+            query_offset,
+            limit,
+            reads_sources,
+            rules,
+        })
     }
 
     /// `None` after a mistake that leaves nothing to build a rule from.
@@ -320,6 +329,14 @@ impl Reader<'_> {
                 None
             }
         }
+    }
+
+    fn reads_sources(&mut self, fields: &Fields<'_>) -> bool {
+        let Some((place, text)) = self.text(fields, "sources") else { return false };
+        if !matches!(text, "local" | "all") {
+            self.note(&[place], &format!("'sources' must be 'local' or 'all', not {text:?}"));
+        }
+        text == "all"
     }
 
     /// Any negative number means none, as in Prometheus.

@@ -18,7 +18,9 @@ async fn evaluate(fixture: &Fixture, text: &str, grid: Grid) -> Result<Evaluated
     let evaluator = fixture.querier.evaluator();
     let expression = Expression::parse(text, evaluator.parse_options()).unwrap();
     let (tenant, expression) = (TenantId::anonymous(), Arc::new(expression));
-    evaluator.evaluate(Evaluation { tenant, expression, grid, timeout: None }).await
+    evaluator
+        .evaluate(Evaluation { tenant, expression, grid, timeout: None, reads_sources: false })
+        .await
 }
 
 /// Labels and points, as `{"up"…} 1767225660=1`.
