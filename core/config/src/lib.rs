@@ -7,6 +7,7 @@
 //! ```text
 //!  text ──► outline    what a node starts with: known sections, external labels
 //!       ──► archive    how long the archive keeps samples: refused if it is wrong
+//!       ──► query      other systems that queries read: rejected if it is wrong
 //!       ──► sections   every key that Prometheus knows, typed and checked ─► shown   what /api/v1/status/config answers
 //!       ──► jobs       what is scraped, each by itself; those of other files as well
 //! ```
@@ -86,6 +87,8 @@ pub struct ConfigFile {
     rule_mistakes: Vec<Mistake>,
     /// In `remote_write`.
     forward_mistakes: Vec<Mistake>,
+    /// In `remote_read`.
+    read_mistakes: Vec<Mistake>,
     /// In sections that have no effect.
     mistakes: Vec<Mistake>,
     /// One line for each section that has no effect.
@@ -130,8 +133,16 @@ impl ConfigFile {
         Ok(file)
     }
 
+    /// Reads a configuration from a text, and no other file.
+    ///
+    /// # Errors
+    /// When a node cannot start with it.
+    pub fn from_text(name: &str, text: &str) -> Result<Self, Mistake> {
+        Self::parse(name, text, variable)
+    }
+
     fn read(path: &Path) -> Result<Self, Error> {
-        let file = Self::parse(&path.display().to_string(), &read_text(path)?, variable);
+        let file = Self::from_text(&path.display().to_string(), &read_text(path)?);
         file.map_err(|mistake| Error::invalid(path, [&mistake]))
     }
 
@@ -167,7 +178,7 @@ impl ConfigFile {
 
     fn without_mistakes(self, path: &Path) -> Result<Self, Error> {
         let mistakes =
-            [&self.scrape_mistakes, &self.rule_mistakes, &self.forward_mistakes, &self.mistakes];
+            [&self.scrape_mistakes, &self.rule_mistakes, &self.forward_mistakes, &self.read_mistakes, &self.mistakes];
         match mistakes.iter().all(|mistakes| mistakes.is_empty()) {
             true => Ok(self),
             false => Err(Error::invalid(path, mistakes.into_iter().flatten())),
@@ -202,6 +213,11 @@ impl ConfigFile {
         let archive = sections::read_archive(name, &document)?;
         let present = outline.sections();
         let (mut sections, mistakes) = Sections::read(name, &document, &present);
+        if present.contains(&"query") {
+            sections.query = sections::read_query(name, &document)?;
+        }
+        let (read_mistakes, mistakes): (Vec<_>, Vec<_>) =
+            mistakes.into_iter().partition(|(key, _)| *key == "remote_read");
         let (scrape_mistakes, mistakes): (Vec<_>, Vec<_>) =
             mistakes.into_iter().partition(|(key, _)| SCRAPING.contains(key));
         let (rule_mistakes, mistakes): (Vec<_>, Vec<_>) =
@@ -217,6 +233,7 @@ impl ConfigFile {
             scrape_mistakes: scrape_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
             rule_mistakes: rule_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
             forward_mistakes: forward_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
+            read_mistakes: read_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
             mistakes: mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
             unused: unused::sections(&present, &sections),
             named: NamedFiles::new(&sections),
@@ -329,12 +346,20 @@ impl ConfigFile {
         mistakes.map(|mistake| format!("{}; nothing is forwarded until it is fixed", mistake.line))
     }
 
+    /// The mistake because of which `remote_read` is ignored.
+    #[must_use]
+    pub fn remote_read_mistake(&self) -> Option<&Mistake> {
+        self.read_mistakes.first()
+    }
+
     /// One line for each other mistake, and one for whatever is there and has no effect in this version.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let mistakes = self.mistakes.iter().map(|mistake| {
             format!("{}; a later version that uses this section will reject the file", mistake.line)
         });
+        let ignored = |it: &Mistake| format!("{}; remote_read is ignored until it is fixed", it.line);
+        let mistakes = mistakes.chain(self.read_mistakes.iter().map(ignored));
         let missing = self.missing.iter().map(|mistake| mistake.line.clone());
         let of_jobs = self.jobs.iter().flat_map(|job| unused::discovery(job));
         mistakes.chain(missing).chain(self.unused.iter().cloned()).chain(of_jobs).collect()

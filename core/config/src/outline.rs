@@ -11,7 +11,7 @@ use serde::de::IgnoredAny;
 
 use super::values::Text;
 
-/// Prometheus' sections.
+/// Prometheus' sections, and `query`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Outline {
@@ -23,6 +23,7 @@ pub(super) struct Outline {
     alerting: Option<IgnoredAny>,
     remote_write: Option<IgnoredAny>,
     remote_read: Option<IgnoredAny>,
+    query: Option<IgnoredAny>,
     storage: Option<IgnoredAny>,
     tracing: Option<IgnoredAny>,
     otlp: Option<IgnoredAny>,
@@ -75,6 +76,7 @@ impl Outline {
             ("alerting", self.alerting.is_some()),
             ("remote_write", self.remote_write.is_some()),
             ("remote_read", self.remote_read.is_some()),
+            ("query", self.query.is_some()),
             ("storage", self.storage.is_some()),
             ("tracing", self.tracing.is_some()),
             ("otlp", self.otlp.is_some()),

@@ -13,6 +13,7 @@ pub mod client;
 pub mod discovery;
 pub mod global;
 pub mod otlp;
+pub mod query;
 pub mod relabel;
 pub mod remote;
 pub mod runtime;
@@ -47,6 +48,7 @@ pub struct Sections {
     pub alerting: Option<alerting::Alerting>,
     pub remote_write: Option<Distinct<Http<remote::RemoteWrite>>>,
     pub remote_read: Option<Distinct<Http<remote::RemoteRead>>>,
+    pub query: Option<query::QuerySection>,
     pub storage: Option<Checked<storage::Storage>>,
     pub tracing: Option<Checked<tracing::Tracing>>,
     pub otlp: Option<Checked<otlp::Otlp>>,
@@ -81,6 +83,7 @@ impl Sections {
             alerting: reader.section("alerting"),
             remote_write: reader.section("remote_write"),
             remote_read: reader.section("remote_read"),
+            query: None,
             storage: reader.section("storage"),
             tracing: reader.section("tracing"),
             otlp: reader.section("otlp"),
@@ -133,6 +136,21 @@ pub(super) fn read_archive(
     let storage = document.in_dialect(Dialect::Own).read_key::<ArchiveOf>("storage");
     let storage = storage.map_err(|error| Mistake::new(name, &error))?;
     Ok(storage.and_then(|storage| storage.archive))
+}
+
+/// Reads `query`. A node does not start with a mistake in it, because its results would silently lack sources.
+pub(super) fn read_query(
+    name: &str,
+    document: &YamlDocument<'_>,
+) -> Result<Option<query::QuerySection>, Mistake> {
+    let query = document.in_dialect(Dialect::Own).read_key::<query::QuerySection>("query");
+    let Some(mut query) = query.map_err(|error| Mistake::new(name, &error))? else {
+        return Ok(None);
+    };
+    let folder = Path::new(name).parent().unwrap_or_else(|| Path::new(""));
+    query.sources.iter_mut().flatten().for_each(|source| source.inline.set_folder(folder));
+    name.clone_into(&mut query.file);
+    Ok(Some(query))
 }
 
 struct Reader<'a, 't> {

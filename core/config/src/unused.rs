@@ -6,9 +6,8 @@ use super::sections::Sections;
 use super::sections::discovery::{Discovery, UNSUPPORTED};
 
 /// Sections that have none at all.
-const SECTIONS: [(&str, &str); 4] = [
+const SECTIONS: [(&str, &str); 3] = [
     ("runtime", "it configures the Go runtime"),
-    ("remote_read", "queries read this node only"),
     ("tracing", "no traces are exported yet"),
     ("otlp", "OTLP is not supported yet"),
 ];

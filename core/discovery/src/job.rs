@@ -54,19 +54,35 @@ impl JobGroups {
         groups
     }
 
+    /// The same, unless a provider has not succeeded yet.
+    pub(crate) fn gather_complete(&mut self) -> Result<TargetGroups, String> {
+        let missing = self.found.iter().find_map(|found| {
+            let found = found.borrow();
+            let failure = found.initial_failure().map(|it| format!("service discovery failed: {it}"));
+            let pending = || "service discovery has not completed yet".to_owned();
+            failure.or_else(|| (!found.is_known()).then(pending))
+        });
+        let groups = self.gather();
+        missing.map_or(Ok(groups), Err)
+    }
+
+    /// As [`Self::follow`], once every provider has succeeded.
+    pub(crate) async fn follow_complete(&mut self, sender: &watch::Sender<Result<TargetGroups, String>>) {
+        while sender.borrow().is_err() {
+            // A provider that recovers without finding a target reports no change.
+            _ = tokio::time::timeout(CHANGE_INTERVAL, self.changed()).await;
+            tokio::time::sleep(SETTLE_TIME).await;
+            send_if_changed(sender, self.gather_complete());
+        }
+        self.follow(sender, Ok).await;
+    }
+
     /// Sends all groups whenever any have changed. Never completes.
-    pub(crate) async fn follow(&mut self, sender: &watch::Sender<Arc<TargetGroups>>) {
+    pub(crate) async fn follow<T: PartialEq + Send + Sync>(&mut self, sender: &watch::Sender<T>, wrap: fn(TargetGroups) -> T) {
         loop {
             self.changed().await;
             tokio::time::sleep(SETTLE_TIME).await;
-            let groups = self.gather();
-            sender.send_if_modified(|earlier| {
-                let has_changed = **earlier != groups;
-                if has_changed {
-                    *earlier = Arc::new(groups);
-                }
-                has_changed
-            });
+            send_if_changed(sender, wrap(self.gather()));
             tokio::time::sleep(CHANGE_INTERVAL - SETTLE_TIME).await;
         }
     }
@@ -97,6 +113,16 @@ impl JobGroups {
         }
         drop(select_all(self.found.iter_mut().map(|found| found.changed().boxed())).await);
     }
+}
+
+fn send_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
+    sender.send_if_modified(|earlier| {
+        let has_changed = *earlier != value;
+        if has_changed {
+            *earlier = value;
+        }
+        has_changed
+    });
 }
 
 /// The group that a list stands for, in the configuration or elsewhere.

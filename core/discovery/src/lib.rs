@@ -44,6 +44,9 @@ const RESTART_PAUSE: Duration = Duration::from_secs(5);
 /// The groups of a job, and their changes.
 pub type GroupWatch = watch::Receiver<Arc<TargetGroups>>;
 
+/// The same, or why targets may be missing.
+pub type CompleteGroupWatch = watch::Receiver<Result<TargetGroups, String>>;
+
 /// Finds the targets of all jobs of a process. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Discovery {
@@ -88,15 +91,34 @@ impl Discovery {
     pub fn watch(&self, job: &str, targets: &Arc<Targets>) -> GroupWatch {
         let mut groups = self.groups(job, targets);
         let (sender, receiver) = watch::channel(Arc::new(groups.gather()));
+        self.spawn_job(sender.clone(), async move { groups.follow(&sender, Arc::new).await });
+        receiver
+    }
+
+    /// As [`Self::watch`], for callers that must not take missing targets for none: the watch has an error until every
+    /// section has succeeded once.
+    #[must_use]
+    pub fn watch_complete(&self, job: &str, targets: &Targets) -> CompleteGroupWatch {
+        let mut groups = self.groups(job, targets);
+        let (sender, receiver) = watch::channel(groups.gather_complete());
+        self.spawn_job(sender.clone(), async move { groups.follow_complete(&sender).await });
+        receiver
+    }
+
+    /// Runs `follow` for as long as `sender` has a receiver.
+    fn spawn_job<T: Send + Sync + 'static>(
+        &self,
+        sender: watch::Sender<T>,
+        follow: impl Future<Output = ()> + Send + 'static,
+    ) {
         let stopping = self.environment.context.tasks.stopping();
         self.environment.context.tasks.spawn("discovery-job", async move {
             tokio::select! {
-                () = groups.follow(&sender) => {}
+                () = follow => {}
                 () = sender.closed() => {}
                 () = stopping => {}
             }
         });
-        receiver
     }
 
     /// Looks for the targets of a job once, and waits at most `timeout` for the answers.

@@ -37,6 +37,7 @@ const ARROWS: &[Row] = &[
     ("discovery", &["chassis", "client", "config", "model"], &["hickory-proto", "notify"]),
     ("forward", &["chassis", "client", "config", "model"], &[]),
     ("alerting", &["config", "model", "promql"], &[]),
+    ("sources", &["chassis", "client", "cluster", "config", "discovery", "model", "promql", "proto", "remote-read", "tsdb"], &[]),
     (
         "transfer",
         &[
@@ -75,7 +76,7 @@ const ARROWS: &[Row] = &[
     ),
     (
         "querier",
-        &["archive", "chassis", "cluster", "config", "model", "promql", "proto"],
+        &["archive", "chassis", "cluster", "config", "model", "promql", "proto", "sources"],
         &["datafusion"],
     ),
     ("compactor", &["archive", "chassis", "config", "head", "model", "promql"], &[]),
@@ -98,6 +99,7 @@ const ARROWS: &[Row] = &[
             "promql",
             "querier",
             "ruler",
+            "sources",
             "transfer",
         ],
         &["tikv-jemallocator"],

@@ -1,0 +1,32 @@
+//! Other systems that queries read: Varve clusters, Prometheus servers, query APIs and Thanos stores.
+//!
+//! ```text
+//!  query:, remote_read: ─► SourceSettings ─► Sources ─► SourceSet ─► Source ─► Endpoint ─► protocol client
+//!                          validated            ▲       immutable    failover  permits, health
+//!                                           discovery
+//! ```
+//!
+//! - A request takes one [`SourceSet`], so a reload never changes a running query. Without settings there is none.
+//! - A source whose endpoints are unknown is unavailable, never empty.
+//! - A tenant gets only the sources that list it. Requests carry the source's credentials, never the caller's, and follow
+//!   no redirects.
+//! - Concurrent requests are limited for each endpoint and for the process. Health comes from these requests; there are
+//!   no probes.
+
+mod endpoint;
+mod metrics;
+mod registry;
+mod scope;
+mod settings;
+mod source;
+mod status;
+mod targets;
+
+pub use config::sections::query::SourceType;
+
+pub use self::endpoint::Endpoint;
+pub use self::registry::{SourceSet, Sources};
+pub use self::scope::SeriesScope;
+pub use self::settings::{SourceSettings, StockRemoteRead};
+pub use self::source::{Responses, Source};
+pub use self::status::SourcesStatus;
