@@ -31,6 +31,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         "ha_pairs",
         "ingester",
         "meta",
+        "pushdown",
         "querier",
         "raft",
         "records",

@@ -47,3 +47,4 @@ pub use topology::{
     ArchiveLocation, ClusterArchive, Leader, NodeLocation, PartitionReplicas, Topology,
     TopologyWatch,
 };
+pub use wire::pushdown;

@@ -13,6 +13,7 @@ mod ask;
 mod fragment;
 mod ha_pairs;
 mod locate;
+pub mod pushdown;
 mod read_proof;
 mod records;
 mod resume_point;

@@ -35,9 +35,12 @@ use arrow_array::RecordBatch;
 use model::FailureKind;
 
 mod choose;
+mod combine;
 mod rollups;
 mod stored;
 mod values;
+
+pub use combine::ResultCombiner;
 
 /// About how many samples a block has: 512 KiB of timestamps and as much of values.
 const BLOCK_SAMPLES: usize = 65_536;

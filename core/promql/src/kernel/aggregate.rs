@@ -22,7 +22,7 @@ use smallvec::SmallVec;
 use super::lanes::{LANES, add_finite};
 use crate::ast::AggregateOp;
 use crate::op::{OpError, OperatorRuntime};
-use crate::tile::{ABSENT, STATE_PARTS_MAX, has_absent, is_absent};
+use crate::tile::{ABSENT, STATE_PARTS_MAX, TileView, has_absent, is_absent};
 use histograms::Totals;
 
 mod histograms;
@@ -187,6 +187,27 @@ impl GroupStates {
             let end = self.steps.min(step + GENERAL_STEPS);
             self.merge_steps(group, state, step..end);
             step = end;
+        }
+        Ok(())
+    }
+
+    /// Merges the rows of a state tile into the groups that `group_of` names.
+    pub(crate) fn merge_tile(
+        &mut self,
+        group_of: &[u32],
+        tile: &TileView<'_>,
+        annotations: &mut AggregateAnnotations,
+        rt: &dyn OperatorRuntime,
+    ) -> Result<(), OpError> {
+        let mut histograms = vec![];
+        for (i, group) in tile.series().iter().enumerate() {
+            let (group, parts) = (group_of[*group as usize] as usize, tile.parts(i));
+            self.merge(group, &parts)?;
+            histograms.clear();
+            tile.histograms(i, &mut histograms)?;
+            if !histograms.is_empty() {
+                self.merge_histograms(group, &parts, &histograms, annotations, rt)?;
+            }
         }
         Ok(())
     }

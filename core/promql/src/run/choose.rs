@@ -49,7 +49,7 @@ pub(super) fn run(
     Ok(rows.finish())
 }
 
-fn put(
+pub(super) fn put(
     builder: &mut TileBuilder,
     series: u32,
     row: &mut Row,

@@ -52,29 +52,6 @@ struct RunningNode {
     node: Box<dyn RowNode>,
 }
 
-impl Merging {
-    /// Merges the groups of a state tile into those that `group_of` names.
-    fn merge(
-        &mut self,
-        group_of: &[u32],
-        tile: &TileView<'_>,
-        rt: &dyn OperatorRuntime,
-    ) -> Result<(), OpError> {
-        let mut histograms = vec![];
-        for (i, group) in tile.series().iter().enumerate() {
-            let (group, parts) = (group_of[*group as usize] as usize, tile.parts(i));
-            self.states.merge(group, &parts)?;
-            histograms.clear();
-            tile.histograms(i, &mut histograms)?;
-            if !histograms.is_empty() {
-                let annotations = &mut self.annotations;
-                self.states.merge_histograms(group, &parts, &histograms, annotations, rt)?;
-            }
-        }
-        Ok(())
-    }
-}
-
 impl RunningStage {
     pub(super) fn start(bound: Arc<Bound>, rt: &dyn OperatorRuntime) -> Result<Self, OpError> {
         let steps = bound.grid.steps;
@@ -274,8 +251,10 @@ impl RunningStage {
                     self.push_series(leaf, offsets[partition], &tile, out, rt)?;
                 }
                 LeafKind::Merge { of, .. } => {
-                    if let Some(merging) = &mut self.leaves[leaf].merging {
-                        merging.merge(&of[partition], &tile, rt)?;
+                    if let Some(Merging { states, annotations, .. }) =
+                        &mut self.leaves[leaf].merging
+                    {
+                        states.merge_tile(&of[partition], &tile, annotations, rt)?;
                     }
                 }
                 LeafKind::Vector(_) | LeafKind::Set(_) | LeafKind::Nothing => {}
