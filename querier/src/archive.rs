@@ -34,7 +34,7 @@ mod completeness;
 mod cover;
 mod divided;
 mod local_run;
-mod merge;
+pub(crate) mod merge;
 mod no_ingesters;
 mod partition_answers;
 mod read_ahead;
@@ -55,8 +55,12 @@ use tokio::time::{Instant, timeout_at};
 
 pub(crate) use client::{ArchiveBasis, ArchiveClient, ResumableAnswer};
 pub(crate) use completeness::SAMPLES_ARCHIVED;
-pub(crate) use divided::without_names;
+pub(crate) use cover::thinned_until;
+pub(crate) use divided::{DividedFragment, without_names};
+pub(crate) use local_run::{LocalRuntime, pass_on};
+pub(crate) use partition_answers::PartitionAnswers;
 pub use read_cache::ArchiveCache;
+pub(crate) use scan::BLOCK_SAMPLES_MAX;
 pub(crate) use series_union::SeriesUnion;
 pub(crate) use tiers::shards::{Sharding, serve_shard};
 

@@ -51,6 +51,7 @@ mod engine;
 mod exec;
 mod features;
 mod http;
+mod merged;
 mod metrics;
 mod names;
 mod role;

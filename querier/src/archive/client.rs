@@ -1,5 +1,6 @@
 //! The ingesters' client of a process that has an archive.
 
+mod oldest;
 mod resume;
 
 use std::sync::atomic::{AtomicU64, Ordering};

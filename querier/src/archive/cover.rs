@@ -19,6 +19,9 @@ use model::{Day, Tier, TimeRange, TimestampMs};
 use promql::annotation::Annotation;
 use promql::ast::Span;
 
+/// Other clusters recognize this text ([`thinned_until`]).
+const THINNED: &str = "only the first and the last sample of each";
+
 /// So many days at the end of a range tell whether tiers are of use for it.
 const DAYS_LOOKED_AT: usize = 1_000;
 
@@ -84,6 +87,12 @@ enum Loss {
     Thinned,
 }
 
+/// If `annotation` says that stored samples were taken from rollups: the last day of these.
+pub(crate) fn thinned_until(annotation: &Annotation) -> Option<Day> {
+    let (day, rest) = annotation.text.split_once("up to ")?.1.split_once(", ")?;
+    Day::parse(day).filter(|_| rest.starts_with(THINNED))
+}
+
 impl Cover {
     /// The best that the archive's `days` allow. On `late` days partitions have samples, too, which no rollup knows:
     /// they are joined with the finest tier.
@@ -124,7 +133,7 @@ impl Cover {
         let tier = tier.name();
         let text = match loss {
             Loss::Thinned => {
-                format!("up to {until}, only the first and the last sample of each {tier} are left")
+                format!("up to {until}, {THINNED} {tier} are left")
             }
             Loss::Sketched => format!(
                 "up to {until}, quantiles come from sketches of each {tier}, and may be off by 1 %"

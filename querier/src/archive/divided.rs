@@ -36,7 +36,7 @@ pub(super) use row_writer::RowWriter;
 
 /// A fragment of which the partitions may compute the last steps alone.
 #[derive(Debug)]
-pub(super) struct DividedFragment {
+pub(crate) struct DividedFragment {
     fragment: Fragment,
     /// Of the state of its groups, if it has an aggregation.
     columns: Option<&'static [&'static str]>,
@@ -58,7 +58,7 @@ impl DividedFragment {
     ///
     /// # Errors
     /// When it has an aggregation whose states do not merge, which would be a bug.
-    pub(super) fn new(fragment: &Fragment, complete: TimeRange) -> Result<Self, OpError> {
+    pub(crate) fn new(fragment: &Fragment, complete: TimeRange) -> Result<Self, OpError> {
         let mut fragment = fragment.clone();
         if sends_all_series(&fragment) {
             (fragment.choice, fragment.removal) = (None, NameRemoval::Delayed);
@@ -76,17 +76,17 @@ impl DividedFragment {
     }
 
     /// What this process computes, if anything.
-    pub(super) fn older(&self) -> Option<Fragment> {
+    pub(crate) fn older(&self) -> Option<Fragment> {
         (self.older > 0).then(|| self.fragment.at_steps(0..self.older))
     }
 
     /// What the partitions compute, if anything.
-    pub(super) fn newer(&self) -> Option<Fragment> {
+    pub(crate) fn newer(&self) -> Option<Fragment> {
         (self.older < self.fragment.grid.steps).then(|| self.fragment.after(self.older))
     }
 
     /// Whether its rows are states of groups.
-    pub(super) const fn has_groups(&self) -> bool {
+    pub(crate) const fn has_groups(&self) -> bool {
         self.columns.is_some()
     }
 
@@ -94,7 +94,7 @@ impl DividedFragment {
     ///
     /// # Errors
     /// When the query may not go on.
-    pub(super) async fn join(
+    pub(crate) async fn join(
         &self,
         older: FragmentStream,
         newer: &PartitionAnswers,
@@ -107,7 +107,7 @@ impl DividedFragment {
     }
 
     /// Of groups, the answer at the older steps as one at all steps.
-    pub(super) fn pad_older(
+    pub(crate) fn pad_older(
         &self,
         messages: FragmentStream,
         rt: &Arc<LocalRuntime>,
@@ -116,7 +116,7 @@ impl DividedFragment {
     }
 
     /// The same for the newer steps.
-    pub(super) fn pad_newer(
+    pub(crate) fn pad_newer(
         &self,
         messages: FragmentStream,
         rt: &Arc<LocalRuntime>,

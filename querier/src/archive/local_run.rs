@@ -42,7 +42,7 @@ const MESSAGES_AHEAD: usize = 4;
 
 /// What kernels need from this process: everything is charged to the fragment's query, and given back at the end.
 #[derive(Debug)]
-pub(super) struct LocalRuntime {
+pub(crate) struct LocalRuntime {
     account: Account,
     bytes: AtomicUsize,
     annotations: AnnotationSet,
@@ -146,7 +146,7 @@ pub(super) fn run_over(
 }
 
 /// Passes on messages whose tiles `rt` is charged for. Whoever gets one is charged for it from then on.
-pub(super) fn pass_on(
+pub(crate) fn pass_on(
     messages: impl Stream<Item = Result<FragmentMessage, Failure>> + Send + 'static,
     rt: Arc<LocalRuntime>,
 ) -> FragmentStream {
@@ -236,7 +236,7 @@ impl LocalRuns {
 
 impl LocalRuntime {
     /// What a fragment needs whose query has `account`.
-    pub(super) fn new(account: Account) -> Self {
+    pub(crate) fn new(account: Account) -> Self {
         let (bytes, annotations) = (AtomicUsize::new(0), AnnotationSet::default());
         Self { account, bytes, annotations, _tracked: None }
     }
@@ -248,7 +248,7 @@ impl LocalRuntime {
     }
 
     /// The warnings and infos so far.
-    pub(super) fn take_annotations(&self) -> Vec<Annotation> {
+    pub(crate) fn take_annotations(&self) -> Vec<Annotation> {
         self.annotations.take()
     }
 }

@@ -16,7 +16,7 @@ struct Place {
 
 /// Appends the samples of all `parts` in order of time, without closing the series. Of several for one timestamp that of
 /// the first part counts.
-pub(super) fn append(parts: &[SeriesSamples<'_>], block: &mut SampleBlock) {
+pub(crate) fn append(parts: &[SeriesSamples<'_>], block: &mut SampleBlock) {
     let extents = parts.iter().filter_map(extent);
     if extents.is_sorted_by(|(_, before), (next, _)| before < next) {
         let with_samples = parts.iter().filter(|part| extent(part).is_some());
@@ -46,7 +46,7 @@ pub(super) fn append(parts: &[SeriesSamples<'_>], block: &mut SampleBlock) {
 }
 
 /// The times of the first and the last sample.
-fn extent(samples: &SeriesSamples<'_>) -> Option<(TimestampMs, TimestampMs)> {
+pub(crate) fn extent(samples: &SeriesSamples<'_>) -> Option<(TimestampMs, TimestampMs)> {
     let columns = [samples.timestamps_ms, samples.histograms.timestamps_ms];
     let first = columns.iter().filter_map(|column| column.first()).min()?;
     let last = columns.iter().filter_map(|column| column.last()).max()?;
@@ -54,7 +54,7 @@ fn extent(samples: &SeriesSamples<'_>) -> Option<(TimestampMs, TimestampMs)> {
 }
 
 /// Appends samples that stand together in one part; `follows` tells whether another part has the one before them.
-fn append_run(samples: SeriesSamples<'_>, follows: bool, block: &mut SampleBlock) {
+pub(crate) fn append_run(samples: SeriesSamples<'_>, follows: bool, block: &mut SampleBlock) {
     let SeriesSamples { timestamps_ms, values, starts_ms, histograms, .. } = samples;
     append_starts(&mut block.starts_ms, block.values.len(), values.len(), starts_ms);
     block.timestamps_ms.extend_from_slice(timestamps_ms);

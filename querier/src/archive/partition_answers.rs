@@ -16,10 +16,10 @@ use crate::exec::remote::cut_off;
 
 /// What all partitions have answered.
 #[derive(Debug, Clone, Default)]
-pub(super) struct PartitionAnswers {
+pub(crate) struct PartitionAnswers {
     partitions: Vec<AnsweredPartition>,
     /// Their tiles, each with the place of its partition.
-    pub(super) tiles: Vec<(usize, RecordBatch)>,
+    pub(crate) tiles: Vec<(usize, RecordBatch)>,
 }
 
 /// One partition that has answered.
@@ -51,7 +51,7 @@ impl PartitionAnswers {
     ///
     /// # Errors
     /// When a partition cannot be read, or the query's memory does not suffice.
-    pub(super) async fn receive(
+    pub(crate) async fn receive(
         mut stream: FragmentStream,
         partitions: &[PartitionId],
         rt: &dyn OperatorRuntime,
@@ -68,8 +68,18 @@ impl PartitionAnswers {
     }
 
     /// The series of each partition.
-    pub(super) fn rosters(&self) -> impl Iterator<Item = &SharedRoster> {
+    pub(crate) fn rosters(&self) -> impl Iterator<Item = &SharedRoster> {
         self.partitions.iter().map(|partition| &partition.roster)
+    }
+
+    /// How many samples all of them have read.
+    pub(crate) fn samples_read(&self) -> u64 {
+        self.partitions.iter().map(|partition| partition.samples_read).fold(0, u64::saturating_add)
+    }
+
+    /// The warnings and infos of all of them.
+    pub(crate) fn annotations(&self) -> impl Iterator<Item = &Annotation> {
+        self.partitions.iter().flat_map(|partition| &partition.annotations)
     }
 
     /// Forgets the series of partitions that have sent nothing of any.
@@ -121,7 +131,8 @@ impl PartitionAnswers {
 
     fn add(&mut self, message: FragmentMessage, rt: &dyn OperatorRuntime) -> Result<(), Failure> {
         let place = |partitions: &[AnsweredPartition], source| {
-            partitions.iter().position(|partition| partition.source == source).ok_or_else(cut_off)
+            // Responses of several origins may follow each other, each with the same ids.
+            partitions.iter().rposition(|partition| partition.source == source).ok_or_else(cut_off)
         };
         match message {
             FragmentMessage::Roster { source, roster, .. } => {

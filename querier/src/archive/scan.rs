@@ -23,7 +23,7 @@ use super::read_ahead::PageReader;
 use super::series_union::SeriesUnion;
 
 /// About how many samples a block has at most, so that they are still in the CPU's cache when the kernel reads them.
-pub(super) const BLOCK_SAMPLES_MAX: usize = 8_192;
+pub(crate) const BLOCK_SAMPLES_MAX: usize = 8_192;
 
 /// The samples of one selection, to be scanned once.
 #[derive(Debug)]

@@ -2,6 +2,7 @@
 //! archive. Both answers are equal, to the bit.
 
 mod filled_archive;
+mod merged;
 mod refreshed;
 mod tiers;
 

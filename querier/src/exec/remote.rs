@@ -49,9 +49,9 @@ pub(crate) const STORE_READS: [&str; 3] = ["files", "requests", "bytes"];
 pub(crate) const SOURCE: &str = "source";
 
 /// How often a fragment is sent again because the routes have changed, or samples have moved to the archive.
-const RETRIES_MAX: usize = 3;
+pub(crate) const RETRIES_MAX: usize = 3;
 /// The errors after which it is.
-const REPEATED_FAILURES: [&str; 3] =
+pub(crate) const REPEATED_FAILURES: [&str; 3] =
     ["err-varve-routes-changed", "err-varve-stale-routes", SAMPLES_ARCHIVED];
 
 /// A running fragment of one tenant, of which all rosters have arrived.
