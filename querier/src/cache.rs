@@ -46,6 +46,7 @@ mod source_answer;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use cluster::client::reads::Omissions;
 use cluster::client::{CachedSteps, FragmentStream};
 use cluster::{IngesterClient, RoutingTableWatch};
 use futures::stream::StreamExt;
@@ -70,6 +71,8 @@ pub(crate) struct Cache {
     /// The engine's own client, which knows what has left the partitions even if `client` bypasses it.
     origin: ArchiveClient,
     lru: Arc<LruCache>,
+    /// The partitions that `client` has left out, if it may.
+    omissions: Option<Arc<Omissions>>,
     metrics: Arc<QuerierMetrics>,
 }
 
@@ -97,7 +100,7 @@ impl Cache {
         metrics: Arc<QuerierMetrics>,
     ) -> Self {
         let lru = Arc::new(LruCache::new(bytes_max, Arc::clone(&metrics)));
-        Self { origin: client.clone(), client, lru, metrics }
+        Self { origin: client.clone(), client, lru, omissions: None, metrics }
     }
 
     /// For questions whose answers are never cached.
@@ -116,6 +119,17 @@ impl Cache {
         let bypassing =
             Self::new(ArchiveClient::of_partitions(client), 0, Arc::clone(&self.metrics));
         Self { origin: self.origin.clone(), ..bypassing }
+    }
+
+    /// The same cache for a query that may lack partitions. Once it does, its answers are not kept.
+    pub(crate) fn omitting(&self, omissions: &Arc<Omissions>) -> Self {
+        Self {
+            client: self.client.omitting(omissions),
+            origin: self.origin.clone(),
+            lru: Arc::clone(&self.lru),
+            omissions: Some(Arc::clone(omissions)),
+            metrics: Arc::clone(&self.metrics),
+        }
     }
 
     /// Waits for one of the archive's query slots, if a read from `start_ms` on may need the archive.
@@ -154,7 +168,8 @@ impl Cache {
             return self.client.run(fragment).await;
         };
         let (keyed, mut meter) = (KeyedFragment::new(&fragment), Meter::new(limiter));
-        let resumed = match self.lru.get(&keyed.key) {
+        let resumed = match self.lru.get(&keyed.key).filter(|_| is_whole(self.omissions.as_deref()))
+        {
             Some(extent) => self.resume(&fragment, &keyed, &extent, &mut meter).await?,
             None => None,
         };
@@ -226,7 +241,9 @@ impl Cache {
     /// Caches an answer, and sends it as a source would.
     fn put(&self, keyed: KeyedFragment, resumed: ResumedAnswer) -> ResumableAnswer {
         let ResumedAnswer { answers, basis, .. } = resumed;
-        self.lru.put(CachedExtent { keyed, answers: answers.clone(), basis: basis.clone() });
+        if is_whole(self.omissions.as_deref()) {
+            self.lru.put(CachedExtent { keyed, answers: answers.clone(), basis: basis.clone() });
+        }
         let messages = answers.into_iter().flat_map(SourceAnswer::into_messages);
         ResumableAnswer { messages: futures::stream::iter(messages.map(Ok)).boxed(), basis }
     }
@@ -235,11 +252,13 @@ impl Cache {
     fn keep(&self, keyed: KeyedFragment, answer: ResumableAnswer) -> ResumableAnswer {
         let ResumableAnswer { messages, basis } = answer;
         let (lru, kept_basis) = (Arc::clone(&self.lru), basis.clone());
+        let omissions = self.omissions.clone();
         let mut keeping = Some((keyed, self.collector()));
         let messages = messages.map(move |mut message| {
             if let Some((keyed, mut collector)) = keeping.take()
                 && let Ok(message) = &mut message
                 && collector.add(message)
+                && is_whole(omissions.as_deref())
             {
                 if collector.is_complete() {
                     let (answers, basis) = (collector.into_answers(), kept_basis.clone());
@@ -268,6 +287,10 @@ impl Cache {
         cache_use.known.fetch_add(known, Ordering::Relaxed);
         cache_use.steps.fetch_add(steps, Ordering::Relaxed);
     }
+}
+
+fn is_whole(omissions: Option<&Omissions>) -> bool {
+    omissions.is_none_or(|omissions| omissions.warning().is_none())
 }
 
 /// Whether an answer to `fragment` may be continued later. With statistics it may not: they count what was read for

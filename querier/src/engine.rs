@@ -11,30 +11,31 @@ mod explain;
 mod offload;
 pub(crate) mod read;
 pub(crate) mod report;
+mod request;
 mod served_shards;
 mod shared_runs;
 pub(crate) mod tenant_limits;
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use chassis::memory::ProcessMemory;
-use cluster::IngesterClient;
 use cluster::shards::QuerierPeers;
 use datafusion::error::Result as DataFusionResult;
 use datafusion::execution::TaskContext;
 use datafusion::execution::memory_pool::MemoryPool;
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::prelude::SessionConfig;
-use model::{Failure, FailureKind, Tenants, TimestampMs};
+use model::tenant::TENANT_LABEL;
+use model::{Failure, FailureKind};
 use promql::annotation::render_some;
 use promql::ast::{Expr, ValueType};
-use promql::grid::Grid;
 use promql::observe::StepMapping;
 use promql::op::OperatorRuntime;
 use promql::parse::parse;
 use promql::plan::{PlanContext, Program, Pushdown};
+use sources::Sources;
 use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
 
@@ -45,15 +46,19 @@ use crate::encode::AnswerDetails;
 use crate::exec::limiter::{QueryLimiter, timed_out};
 use crate::exec::query_pool::QueryPool;
 use crate::exec::recorder::QueryRecorder;
+use crate::external_labels::counts_into;
 use crate::features::Features;
+use crate::global::{SourceOptions, SourceView};
+use crate::merged::Merger;
 use crate::metrics::QuerierMetrics;
-use crate::tenant_federation::counts_tenant_labels;
 use crate::value::Value;
 use admission::Admission;
 use execution::{Executed, Execution, SharedResources};
 pub(crate) use explain::{ExplainedStage, Explanation};
 use offload::{Offload, run_offloadable};
-use report::{Statistics, StatisticsWanted, Timings, Trace};
+use report::{Statistics, Timings, Trace};
+pub(crate) use request::QueryRequest;
+use request::RangeQuery;
 use served_shards::SHARDS_QUEUED_MAX;
 use shared_runs::{RunOwner, SharedRuns};
 use tenant_limits::{QueryAllowance, QueryPlace};
@@ -81,48 +86,12 @@ pub(crate) struct QueryEngine {
     /// For the shards of other queriers.
     shard_admission: Admission,
     runs: Arc<SharedRuns<RangeQuery, QueryAnswer>>,
+    sources: Arc<OnceLock<Sources>>,
+    merger: Merger,
 }
 
 /// A query's value with whatever belongs beside it, or why it has none.
 type QueryAnswer = Result<(Value, AnswerDetails), Failure>;
-
-/// All that decides the answer to a range query, as panels ask it.
-#[derive(Debug, PartialEq, Eq, Hash)]
-struct RangeQuery {
-    tenants: Tenants,
-    text: String,
-    start_ms: TimestampMs,
-    end_ms: TimestampMs,
-    step_ms: i64,
-    lookback_ms: Option<i64>,
-    /// So nobody waits for a request that has more time left.
-    timeout: Option<Duration>,
-}
-
-/// One query with all of its parameters.
-#[derive(Debug)]
-pub(crate) struct QueryRequest {
-    /// Whose series.
-    pub(crate) tenants: Tenants,
-    /// The query's text.
-    pub(crate) text: String,
-    /// When it is evaluated.
-    pub(crate) grid: Grid,
-    /// Of a range query, the end of the range, which may lie after the last step; `None` for an instant query.
-    pub(crate) range_end_ms: Option<TimestampMs>,
-    /// Replaces the configured one.
-    pub(crate) lookback_ms: Option<i64>,
-    /// Shortens the configured one.
-    pub(crate) timeout: Option<Duration>,
-    /// Which statistics the answer has, if any.
-    pub(crate) statistics: Option<StatisticsWanted>,
-    /// Whether the answer has a trace.
-    pub(crate) is_traced: bool,
-    /// Whether the result cache may be used.
-    pub(crate) uses_cache: bool,
-    /// Replaces the engine's own client, and bypasses the cache.
-    pub(crate) client: Option<Arc<dyn IngesterClient>>,
-}
 
 /// A query that was admitted and planned.
 struct PlannedQuery {
@@ -133,28 +102,6 @@ struct PlannedQuery {
     _stop: DropGuard,
     /// Counts it until then.
     _place: Option<QueryPlace>,
-}
-
-impl QueryRequest {
-    const fn is_range(&self) -> bool {
-        self.range_end_ms.is_some()
-    }
-
-    /// What other requests must have to share a run with this one. `None` if it asks about its own run, or for a special
-    /// one. Instant queries hardly ever have the same time.
-    fn shared_as(&self) -> Option<RangeQuery> {
-        let is_watched = self.statistics.is_some() || self.is_traced;
-        let is_usual = self.uses_cache && self.client.is_none() && !is_watched;
-        self.range_end_ms.filter(|_| is_usual).map(|end_ms| RangeQuery {
-            tenants: self.tenants.clone(),
-            text: self.text.clone(),
-            start_ms: self.grid.start_ms,
-            end_ms,
-            step_ms: self.grid.step_ms,
-            lookback_ms: self.lookback_ms,
-            timeout: self.timeout,
-        })
-    }
 }
 
 impl QueryEngine {
@@ -196,6 +143,8 @@ impl QueryEngine {
             admission,
             shard_admission,
             runs: Arc::default(),
+            sources: Arc::default(),
+            merger: Merger::default(),
         })
     }
 
@@ -216,6 +165,21 @@ impl QueryEngine {
         if let Some(sharding) = self.shared.cache.origin().sharding.get() {
             sharding.peers.get_or_init(|| peers);
         }
+    }
+
+    /// Reads `sources` from now on.
+    pub(crate) fn read_from(&self, sources: Sources) {
+        self.sources.get_or_init(|| sources);
+    }
+
+    /// The sources of a request that begins now; `None` if it reads only this cluster, as it is stored.
+    pub(crate) fn view(&self, options: &SourceOptions) -> Option<Arc<SourceView>> {
+        self.view_until(options, Instant::now() + self.timeout)
+    }
+
+    fn view_until(&self, options: &SourceOptions, deadline: Instant) -> Option<Arc<SourceView>> {
+        let set = self.sources.get().and_then(Sources::current);
+        SourceView::new(set, options, deadline, &self.shared.cache, &self.merger)
     }
 
     /// What tenants may ask.
@@ -251,8 +215,9 @@ impl QueryEngine {
         let started = Instant::now();
         // Whoever traces a query hears what is read of the archive.
         let query = QueryRequest { is_traced: true, ..query };
+        let view = self.view_until(&query.sources, self.deadline(started, &query));
         let planned = match self.parse(&query.text) {
-            Ok(expr) => self.plan(started, &query, &expr).await,
+            Ok(expr) => self.plan(started, &query, &expr, view).await,
             Err(failure) => Err(failure),
         };
         let explanation = match planned {
@@ -313,8 +278,28 @@ impl QueryEngine {
         query: QueryRequest,
         expr: &Expr,
     ) -> QueryAnswer {
+        let view = self.view_until(&query.sources, self.deadline(started, &query));
+        // Each repetition has at least one source less, and the same deadline.
+        loop {
+            let (value, mut details) = self.run(started, &query, expr, view.clone()).await?;
+            let Some(view) = &view else { return Ok((value, details)) };
+            if !view.discard_incomplete() {
+                details.warnings.extend(view.warnings());
+                details.infos.extend(view.infos());
+                return Ok((value, details));
+            }
+        }
+    }
+
+    async fn run(
+        &self,
+        started: Instant,
+        query: &QueryRequest,
+        expr: &Expr,
+        view: Option<Arc<SourceView>>,
+    ) -> QueryAnswer {
         let PlannedQuery { program, execution, deadline, _stop, _place } =
-            self.plan(started, &query, expr).await?;
+            self.plan(started, query, expr, view).await?;
         let planning = started.elapsed() - execution.timings.queue;
         let limiter = Arc::clone(&execution.limiter);
         let (offload, stop) = (execution.offload.clone(), limiter.stop().clone());
@@ -331,7 +316,7 @@ impl QueryEngine {
             Some(Statistics { archive: recorder.take_archive(), ..statistics })
         });
         let trace = query.is_traced.then(|| {
-            let mut trace = Trace::phase(query.text, timings.total);
+            let mut trace = Trace::phase(&query.text, timings.total);
             trace.children.push(Trace::phase("parse and plan", planning));
             trace.children.push(Trace::phase("wait for a turn", timings.queue));
             trace.children.extend(traces);
@@ -348,6 +333,7 @@ impl QueryEngine {
         started: Instant,
         query: &QueryRequest,
         expr: &Expr,
+        view: Option<Arc<SourceView>>,
     ) -> Result<PlannedQuery, Failure> {
         check_type(query, expr)?;
         let tenants = query.tenants.ids();
@@ -366,7 +352,11 @@ impl QueryEngine {
         let limiter = Arc::new(limiter.with(recorder, cache_use));
         let mut context = self.plan_context(query, &*limiter);
         let mut program = Program::plan(&query.text, expr, &context)?;
-        if query.tenants.single().is_none() && counts_tenant_labels(&program) {
+        let is_external = |name: &str| {
+            (name == TENANT_LABEL && query.tenants.single().is_none())
+                || view.as_ref().is_some_and(|view| view.adds_label(&query.tenants, name))
+        };
+        if counts_into(&program, is_external) {
             context.pushdown = Pushdown::Nothing;
             program = Program::plan(&query.text, expr, &context)?;
         }
@@ -375,10 +365,13 @@ impl QueryEngine {
         let mut shared = self.shared.clone();
         if let Some(client) = &query.client {
             shared.cache = Arc::new(shared.cache.bypass(Arc::clone(client)));
+        } else if let Some(omissions) = &query.omissions {
+            shared.cache = Arc::new(shared.cache.omitting(omissions));
         }
         let execution = Execution {
             shared,
             tenants: query.tenants.clone(),
+            view,
             grid: query.grid,
             is_range: query.is_range(),
             limiter,

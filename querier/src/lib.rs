@@ -18,7 +18,7 @@
 //! ```
 //!
 //! A request can ask several tenants at once. To all of the above these are further partitions, whose series get a
-//! label (`tenant_federation`).
+//! label (`tenant_federation`). So are other clusters and Prometheus servers (`global`).
 //!
 //! In a process with an archive, `archive` stands in front of the partitions, and answers for the days that have left them.
 //! It divides a large read into shards: the partitions of a `ShardExec`, which run in parallel, here and on other queriers.
@@ -49,7 +49,9 @@ mod config;
 mod encode;
 mod engine;
 mod exec;
+mod external_labels;
 mod features;
+mod global;
 mod http;
 mod merged;
 mod metrics;

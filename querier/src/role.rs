@@ -8,6 +8,7 @@ use cluster::shards::{QuerierPeers, ShardRunner};
 use cluster::{Evaluate, IngesterClient};
 use config::RangeError;
 use model::{TenantId, Tier};
+use sources::Sources;
 
 use crate::activity::QueryActivity;
 use crate::archive::{Archive, ArchiveClient};
@@ -81,6 +82,11 @@ impl Querier {
     /// Sends shards of large archive queries to `peers` from now on.
     pub fn spread_over(&self, peers: QuerierPeers) {
         self.api.engine.spread_over(peers);
+    }
+
+    /// Includes `sources` in queries from now on.
+    pub fn read_from(&self, sources: Sources) {
+        self.api.engine.read_from(sources);
     }
 
     /// Computes the shards of other queriers, for as long as this querier or its routes exist.

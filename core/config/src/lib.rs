@@ -177,8 +177,13 @@ impl ConfigFile {
     }
 
     fn without_mistakes(self, path: &Path) -> Result<Self, Error> {
-        let mistakes =
-            [&self.scrape_mistakes, &self.rule_mistakes, &self.forward_mistakes, &self.read_mistakes, &self.mistakes];
+        let mistakes = [
+            &self.scrape_mistakes,
+            &self.rule_mistakes,
+            &self.forward_mistakes,
+            &self.read_mistakes,
+            &self.mistakes,
+        ];
         match mistakes.iter().all(|mistakes| mistakes.is_empty()) {
             true => Ok(self),
             false => Err(Error::invalid(path, mistakes.into_iter().flatten())),
@@ -358,7 +363,8 @@ impl ConfigFile {
         let mistakes = self.mistakes.iter().map(|mistake| {
             format!("{}; a later version that uses this section will reject the file", mistake.line)
         });
-        let ignored = |it: &Mistake| format!("{}; remote_read is ignored until it is fixed", it.line);
+        let ignored =
+            |it: &Mistake| format!("{}; remote_read is ignored until it is fixed", it.line);
         let mistakes = mistakes.chain(self.read_mistakes.iter().map(ignored));
         let missing = self.missing.iter().map(|mistake| mistake.line.clone());
         let of_jobs = self.jobs.iter().flat_map(|job| unused::discovery(job));

@@ -58,7 +58,8 @@ impl JobGroups {
     pub(crate) fn gather_complete(&mut self) -> Result<TargetGroups, String> {
         let missing = self.found.iter().find_map(|found| {
             let found = found.borrow();
-            let failure = found.initial_failure().map(|it| format!("service discovery failed: {it}"));
+            let failure =
+                found.initial_failure().map(|it| format!("service discovery failed: {it}"));
             let pending = || "service discovery has not completed yet".to_owned();
             failure.or_else(|| (!found.is_known()).then(pending))
         });
@@ -67,7 +68,10 @@ impl JobGroups {
     }
 
     /// As [`Self::follow`], once every provider has succeeded.
-    pub(crate) async fn follow_complete(&mut self, sender: &watch::Sender<Result<TargetGroups, String>>) {
+    pub(crate) async fn follow_complete(
+        &mut self,
+        sender: &watch::Sender<Result<TargetGroups, String>>,
+    ) {
         while sender.borrow().is_err() {
             // A provider that recovers without finding a target reports no change.
             _ = tokio::time::timeout(CHANGE_INTERVAL, self.changed()).await;
@@ -78,7 +82,11 @@ impl JobGroups {
     }
 
     /// Sends all groups whenever any have changed. Never completes.
-    pub(crate) async fn follow<T: PartialEq + Send + Sync>(&mut self, sender: &watch::Sender<T>, wrap: fn(TargetGroups) -> T) {
+    pub(crate) async fn follow<T: PartialEq + Send + Sync>(
+        &mut self,
+        sender: &watch::Sender<T>,
+        wrap: fn(TargetGroups) -> T,
+    ) {
         loop {
             self.changed().await;
             tokio::time::sleep(SETTLE_TIME).await;

@@ -8,6 +8,7 @@ use promql::tile::is_absent;
 use tokio::time::Instant;
 
 use super::{QueryEngine, QueryRequest, invalid};
+use crate::global::{SourceOptions, SourceScope};
 use crate::value::{ResultRow, ResultRows, Value};
 
 #[async_trait]
@@ -17,7 +18,8 @@ impl Evaluate for QueryEngine {
     }
 
     async fn evaluate(&self, evaluation: Evaluation) -> Result<Evaluated, Failure> {
-        let Evaluation { tenant, expression, grid, timeout } = evaluation;
+        let Evaluation { tenant, expression, grid, timeout, reads_sources } = evaluation;
+        let scope = if reads_sources { SourceScope::Rules } else { SourceScope::Cluster };
         let query = QueryRequest {
             tenants: tenant.into(),
             text: expression.text().to_owned(),
@@ -29,6 +31,8 @@ impl Evaluate for QueryEngine {
             is_traced: false,
             uses_cache: true,
             client: None,
+            omissions: None,
+            sources: SourceOptions::new(scope),
         };
         let started = Instant::now();
         let answer = self.answer_parsed(started, query, expression.expr()).await;

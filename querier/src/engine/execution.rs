@@ -28,6 +28,7 @@ use crate::exec::limiter::QueryLimiter;
 use crate::exec::remote::RemoteFragmentExec;
 use crate::exec::trace::{trace_plan, trace_shard};
 use crate::exec::{PromqlExec, from_datafusion};
+use crate::global::SourceView;
 use crate::metrics::QuerierMetrics;
 use crate::value::{ResultRows, Value};
 
@@ -53,6 +54,8 @@ pub(super) struct Execution {
     pub(super) shared: SharedResources,
     /// Whose series.
     pub(super) tenants: Tenants,
+    /// `None` if it reads only this cluster, as it is stored.
+    pub(super) view: Option<Arc<SourceView>>,
     /// When the query is evaluated.
     pub(super) grid: Grid,
     pub(super) is_range: bool,
@@ -236,8 +239,8 @@ impl Execution {
         rows
     }
 
-    /// Asks the tenants' partitions, and the archive, for `fragment`.
-    async fn open(
+    /// Asks the tenants' partitions, the archive and the sources for `fragment`.
+    pub(super) async fn open(
         &self,
         fragment: Fragment,
         reads_samples: bool,
@@ -245,7 +248,9 @@ impl Execution {
         let SharedResources { cache, metrics, .. } = &self.shared;
         let (limiter, tenants) = (&self.limiter, &self.tenants);
         let fragment = Fragment { reads_samples, account: limiter.account(), ..fragment };
-        let answers = FragmentAnswers::open(cache, &fragment, tenants, limiter, metrics).await?;
+        let answers =
+            FragmentAnswers::open(cache, self.view.as_ref(), &fragment, tenants, limiter, metrics)
+                .await?;
         Ok((fragment, answers))
     }
 

@@ -21,6 +21,8 @@ pub(crate) struct Explanation {
     pub(crate) program: String,
     /// Its stages in order, the answer last.
     pub(crate) stages: Vec<ExplainedStage>,
+    /// The sources that are missing.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// How a part of a query would be computed.
@@ -92,7 +94,8 @@ impl Execution {
             };
             stages.push(self.explain_body(body, binding).await?.0);
         }
-        Ok(Explanation { program: program.to_string(), stages })
+        let warnings = self.view.map(|view| view.warnings()).unwrap_or_default();
+        Ok(Explanation { program: program.to_string(), stages, warnings })
     }
 
     async fn explain_body(

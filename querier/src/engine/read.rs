@@ -151,6 +151,7 @@ impl QueryEngine {
         let mut execution = Execution {
             shared: self.shared.clone(),
             tenants: tenants.clone(),
+            view: None,
             grid: fragment.grid,
             is_range: true,
             limiter,
@@ -229,7 +230,7 @@ fn in_order(
             let labels = if part.tenant.is_alone() {
                 show(stored)
             } else {
-                let labels = part.tenant.labels(stored, true, &mut buffer);
+                let labels = part.tenant.labels(stored, &mut buffer);
                 show(&labels).map(|labels| Cow::Owned(labels.into_owned()))
             };
             let Some(labels) = labels else { continue };
@@ -344,7 +345,7 @@ impl Pages {
         }
         if !part.tenant.is_alone() {
             let mut buffer = vec![];
-            rows.rename(|labels| part.tenant.labels(labels, true, &mut buffer), limiter)?;
+            rows.rename(|labels| part.tenant.labels(labels, &mut buffer), limiter)?;
         }
         Ok(rows)
     }

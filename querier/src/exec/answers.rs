@@ -1,7 +1,6 @@
-//! The answers to one fragment: one of each tenant that it asks, which is mostly one.
+//! The answers to one fragment: one from each origin of each tenant that it asks, which is mostly one.
 //!
-//! Their sources are numbered one after the other, tenant by tenant. So to whoever binds and reads them, further
-//! tenants are further partitions.
+//! Their sources are numbered consecutively. So to the final stage, further tenants and origins are further partitions.
 
 use std::sync::Arc;
 
@@ -11,53 +10,64 @@ use model::{Failure, Tenants};
 use promql::fragment::Fragment;
 use promql::meter::Meter;
 use promql::op::OpError;
-use promql::roster::{Roster, SharedRoster, labels_bytes};
+use promql::roster::SharedRoster;
 
 use super::limiter::QueryLimiter;
 use super::remote::OpenFragment;
 use crate::cache::Cache;
+use crate::external_labels::ExternalLabels;
+use crate::global::SourceView;
+use crate::global::origins::GlobalFragment;
 use crate::metrics::QuerierMetrics;
-use crate::tenant_federation::{FederatedTenant, TenantFragment};
+use crate::tenant_federation::FederatedTenant;
 
 /// A running fragment of which all rosters have arrived.
 pub(crate) struct FragmentAnswers {
-    answers: Vec<TenantAnswer>,
+    answers: Vec<OriginAnswer>,
     /// The one that is being read.
     current: usize,
     /// How many sources came before it.
     passed: usize,
 }
 
-/// What the sources of one tenant send.
-struct TenantAnswer {
-    tenant: FederatedTenant,
-    /// Whether its series get the tenant's label.
-    is_labeled: bool,
-    open: OpenFragment,
+/// What one origin sends for one tenant.
+pub(crate) struct OriginAnswer {
+    /// Applied to its rosters in this order.
+    pub(crate) labels: Vec<ExternalLabels>,
+    pub(crate) open: OpenFragment,
 }
 
 impl FragmentAnswers {
-    /// Sends `fragment` to those of `tenants` that its matchers choose, and waits for the rosters.
+    /// Sends `fragment` to the tenants and sources that its matchers choose, and waits for the rosters.
     ///
     /// # Errors
-    /// When a partition cannot be read, or the query may not go on.
+    /// When a partition or a required source cannot be read, or the query may not go on.
     pub(crate) async fn open(
-        cache: &Cache,
+        cache: &Arc<Cache>,
+        view: Option<&Arc<SourceView>>,
         fragment: &Fragment,
         tenants: &Tenants,
         limiter: &Arc<QueryLimiter>,
         metrics: &Arc<QuerierMetrics>,
     ) -> Result<Self, Failure> {
         let asked = FederatedTenant::all(tenants).filter_map(|tenant| {
-            let TenantFragment { fragment, is_labeled } = tenant.fragment(fragment)?;
+            let (fragment, label) = tenant.fragment(fragment)?;
             let (limiter, metrics) = (Arc::clone(limiter), Arc::clone(metrics));
             Some(async move {
                 let shown = (!tenant.is_alone()).then(|| tenant.id().clone());
-                let open = OpenFragment::open(cache, fragment, shown, limiter, metrics).await?;
-                Ok::<_, Failure>(TenantAnswer { tenant, is_labeled, open })
+                let Some(view) = view else {
+                    let open = OpenFragment::open(cache, fragment, shown, limiter, metrics).await?;
+                    return Ok(vec![OriginAnswer { labels: label.into_iter().collect(), open }]);
+                };
+                let (view, cache) = (Arc::clone(view), Arc::clone(cache));
+                let global = GlobalFragment { view, cache, fragment, shown, limiter, metrics };
+                let mut answers = global.open().await?;
+                answers.iter_mut().for_each(|answer| answer.labels.extend(label.clone()));
+                Ok::<_, Failure>(answers)
             })
         });
-        Ok(Self { answers: try_join_all(asked).await?, current: 0, passed: 0 })
+        let answers = try_join_all(asked).await?.into_iter().flatten().collect();
+        Ok(Self { answers, current: 0, passed: 0 })
     }
 
     /// How many series, or groups, there are in all rosters.
@@ -73,8 +83,10 @@ impl FragmentAnswers {
     pub(crate) fn rosters(&self, limiter: &QueryLimiter) -> Result<Vec<SharedRoster>, OpError> {
         let (mut rosters, mut meter) = (vec![], Meter::new(limiter));
         for answer in &self.answers {
-            for roster in answer.open.rosters() {
-                rosters.push(answer.shown(roster, &mut meter)?);
+            let first = rosters.len();
+            rosters.extend(answer.open.rosters().cloned());
+            for labels in answer.labels.iter().filter(|labels| !labels.is_empty()) {
+                labels.apply_to_rosters(&mut rosters[first..], &mut meter)?;
             }
         }
         meter.finish()?;
@@ -96,24 +108,8 @@ impl FragmentAnswers {
         Ok(None)
     }
 
-    /// What the tenants send, one after the other.
+    /// What the origins send, one after the other.
     pub(super) fn into_open(self) -> Vec<OpenFragment> {
         self.answers.into_iter().map(|answer| answer.open).collect()
-    }
-}
-
-impl TenantAnswer {
-    /// The series as the query sees them.
-    fn shown(&self, roster: &SharedRoster, meter: &mut Meter<'_>) -> Result<SharedRoster, OpError> {
-        if self.tenant.is_alone() {
-            return Ok(SharedRoster::clone(roster));
-        }
-        let mut buffer = vec![];
-        let series = roster.series.iter().map(|stored| {
-            let labels = self.tenant.labels(stored, self.is_labeled, &mut buffer);
-            meter.series(labels_bytes(&labels))?;
-            Ok(labels)
-        });
-        Ok(Roster::shared(series.collect::<Result<_, OpError>>()?))
     }
 }

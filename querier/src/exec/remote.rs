@@ -60,6 +60,8 @@ pub(crate) struct OpenFragment {
     sources: Vec<Source>,
     /// Whom traces name beside the sources, if the query asks several tenants.
     tenant: Option<TenantId>,
+    /// Its name in plans and traces, unless it comes from the partitions of this cluster.
+    origin: Option<String>,
     /// The source whose tiles are being passed on.
     current: usize,
     limiter: Arc<QueryLimiter>,
@@ -80,7 +82,7 @@ struct Source {
 /// The tiles of [`FragmentAnswers`].
 pub(crate) struct RemoteFragmentExec {
     fragment: Fragment,
-    /// Of each tenant.
+    /// Of each tenant and origin.
     answers: Vec<SharedAnswer>,
     properties: Arc<PlanProperties>,
 }
@@ -90,6 +92,7 @@ struct SharedAnswer {
     /// Absent while a source is being read.
     open: Arc<Mutex<Option<OpenFragment>>>,
     sources: usize,
+    origin: Option<String>,
     report: Option<ExecutionPlanMetricsSet>,
 }
 
@@ -105,7 +108,7 @@ impl OpenFragment {
     /// Sends `fragment` to all sources and waits for their rosters. When a partition is split in the meantime, or gives
     /// samples to the archive, it is sent again: nothing of the answer has been used yet. Traces name `tenant`, if
     /// there is one, beside each source.
-    pub(super) async fn open(
+    pub(crate) async fn open(
         cache: &Cache,
         fragment: Fragment,
         tenant: Option<TenantId>,
@@ -136,10 +139,27 @@ impl OpenFragment {
         let sources = sources.collect();
         let stream = cache.run(fragment, &limiter).await?;
         let report = limiter.recorder().map(|_| ExecutionPlanMetricsSet::new());
-        let mut open = Self { stream, sources, tenant, current: 0, limiter, metrics, report };
+        let mut open =
+            Self { stream, sources, tenant, origin: None, current: 0, limiter, metrics, report };
         while open.sources.iter().any(|source| source.roster.is_none()) {
             open.receive().await?;
         }
+        Ok(open)
+    }
+
+    /// Waits for the roster of a `stream` whose only source is [`SourceId::Archive`], and calls it `origin`.
+    pub(crate) async fn of_origin(
+        stream: FragmentStream,
+        origin: String,
+        tenant: Option<TenantId>,
+        limiter: Arc<QueryLimiter>,
+        metrics: Arc<QuerierMetrics>,
+    ) -> std::result::Result<Self, Failure> {
+        let report = limiter.recorder().map(|_| ExecutionPlanMetricsSet::new());
+        let (sources, origin) = (vec![], Some(origin));
+        let mut open =
+            Self { stream, sources, tenant, origin, current: 0, limiter, metrics, report };
+        open.receive().await?;
         Ok(open)
     }
 
@@ -245,9 +265,10 @@ impl OpenFragment {
         let Some(report) = &self.report else { return };
         let Some(number) = self.sources.iter().position(|source| source.id == id) else { return };
         let size = |count| usize::try_from(count).unwrap_or(usize::MAX);
+        let name = self.origin.clone().unwrap_or_else(|| id.to_string());
         let source = match &self.tenant {
-            Some(tenant) => format!("{id} of tenant {tenant}"),
-            None => id.to_string(),
+            Some(tenant) => format!("{name} of tenant {tenant}"),
+            None => name,
         };
         let metric = || MetricBuilder::new(report).with_new_label(SOURCE, source.clone());
         metric().output_rows(number).add(self.sources[number].rows);
@@ -283,6 +304,7 @@ impl RemoteFragmentExec {
     pub(crate) fn new(fragment: Fragment, answers: FragmentAnswers) -> Result<Self> {
         let answers = answers.into_open().into_iter().map(|open| SharedAnswer {
             sources: open.sources(),
+            origin: open.origin.clone(),
             report: open.report.clone(),
             open: Arc::new(Mutex::new(Some(open))),
         });
@@ -319,7 +341,14 @@ impl fmt::Debug for RemoteFragmentExec {
 
 impl DisplayAs for RemoteFragmentExec {
     fn fmt_as(&self, _kind: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "RemoteFragmentExec: {}", self.fragment)
+        write!(f, "RemoteFragmentExec: {}", self.fragment)?;
+        if self.answers.iter().all(|answer| answer.origin.is_none()) {
+            return Ok(());
+        }
+        let partitions = self.answers.iter().map(|answer| {
+            answer.origin.clone().unwrap_or_else(|| format!("{} local", answer.sources))
+        });
+        write!(f, ", partitions=[{}]", partitions.collect::<Vec<_>>().join(", "))
     }
 }
 

@@ -40,8 +40,8 @@ async fn a_plan_is_one_node_over_its_fragments() {
     let (grid, selector) = (Grid::instant(1_000), Selector::new(vec![]));
     let fragment = Fragment::new(TenantId::anonymous(), grid, selector, window);
     let client = ArchiveClient::of_partitions(Arc::new(MemoryIngesters::new(2, [])));
-    let cache = Cache::new(client, 0, Arc::clone(&metrics));
-    let answers = FragmentAnswers::open(&cache, &fragment, &tenants, &limiter, &metrics);
+    let cache = Arc::new(Cache::new(client, 0, Arc::clone(&metrics)));
+    let answers = FragmentAnswers::open(&cache, None, &fragment, &tenants, &limiter, &metrics);
     let answers = answers.await.unwrap();
     let bind = BindContext {
         grid,

@@ -1,8 +1,8 @@
 //! How fresh and how complete an answer has to be: `read_consistency` and `partial_response`. Beside them,
-//! [`super::resolution`].
+//! [`super::resolution`], and Thanos' `dedup` and `replicaLabels[]`.
 //!
 //! By default it is both, or the request fails. A client that settles for less is told so in the answer's warnings. On
-//! a single node the parameters change nothing: it always gives the whole and newest answer.
+//! a single node without sources the first two change nothing: it always gives the whole and newest answer.
 
 use std::sync::Arc;
 
@@ -12,9 +12,13 @@ use cluster::client::reads::{
     Consistency, ConsistencyError, Omissions, ReadOptions, SourceResolution,
 };
 use model::Failure;
+use model::labels::METRIC_NAME;
+use sources::varve::CALLER_HEADER;
 
 use super::form::Form;
 use super::{QueryApi, bad_data, bad_parameter, resolution};
+use crate::engine::QueryRequest;
+use crate::global::{SourceOptions, SourceScope};
 
 /// Stands for the parameter `read_consistency` where only headers can be set, such as in Grafana's data sources.
 const CONSISTENCY_HEADER: &str = "x-read-consistency";
@@ -22,9 +26,15 @@ const CONSISTENCY_HEADER: &str = "x-read-consistency";
 /// The warning of a stale read.
 const STALE: &str = "stale read: the newest samples may be missing";
 
-/// The header `X-Read-Consistency` of a request, if it has one.
+/// The most values of `replicaLabels[]`.
+const REPLICA_LABELS_MAX: usize = 16;
+
+/// The headers of a request that decide what is read.
 #[derive(Debug)]
-pub(super) struct ConsistencyHeader(Option<HeaderValue>);
+pub(super) struct ConsistencyHeader {
+    value: Option<HeaderValue>,
+    scope: SourceScope,
+}
 
 /// How the ingesters are read for one request.
 #[derive(Debug)]
@@ -33,16 +43,26 @@ pub(super) struct ReadSettings {
     pub(super) client: Option<Arc<dyn IngesterClient>>,
     /// Whether the newest samples may be missing.
     is_stale: bool,
+    /// Whether a complete answer is the same as without options.
+    uses_cache: bool,
+    /// Which sources are read, and how.
+    pub(super) sources: SourceOptions,
     omissions: Option<Arc<Omissions>>,
 }
 
 impl ConsistencyHeader {
     pub(super) fn of(headers: &HeaderMap) -> Self {
-        Self(headers.get(CONSISTENCY_HEADER).cloned())
+        // A cluster that reads this one as a source gets none of its sources, so there can be no loop.
+        let scope = if headers.contains_key(CALLER_HEADER) {
+            SourceScope::Cluster
+        } else {
+            SourceScope::All
+        };
+        Self { value: headers.get(CONSISTENCY_HEADER).cloned(), scope }
     }
 
-    fn parse(self) -> Result<Consistency, Failure> {
-        let Some(value) = self.0.filter(|value| !value.is_empty()) else {
+    fn parse(&self) -> Result<Consistency, Failure> {
+        let Some(value) = self.value.as_ref().filter(|value| !value.is_empty()) else {
             return Ok(Consistency::default());
         };
         let text = String::from_utf8_lossy(value.as_bytes());
@@ -63,23 +83,32 @@ impl ReadSettings {
             "" => header.parse()?,
             text => text.parse().map_err(|error| bad_parameter("read_consistency", error))?,
         };
-        let omissions = match form.first("partial_response") {
-            "" | "0" | "false" => None,
-            "1" | "true" => Some(Arc::<Omissions>::default()),
-            other => {
-                let why = format!("{other:?} is neither true nor false");
-                return Err(bad_parameter("partial_response", why));
-            }
+        let sources = SourceOptions {
+            scope: header.scope,
+            dedup: flag(form, "dedup")?.unwrap_or(true),
+            replica_labels: replica_labels(form)?,
+            partial_response: flag(form, "partial_response")?,
         };
+        let omissions = (sources.partial_response == Some(true)).then(Arc::<Omissions>::default);
         let resolution = resolution::of(form)?;
-        let is_special = consistency != Consistency::default()
-            || omissions.is_some()
-            || resolution != SourceResolution::default();
+        let uses_cache =
+            consistency == Consistency::default() && resolution == SourceResolution::default();
+        let is_special = !uses_cache || omissions.is_some();
         let options = ReadOptions { consistency, omissions: omissions.clone(), resolution };
         let client = is_special.then(|| api.client.reading(options)).flatten();
         let stale = ReadOptions { consistency, ..ReadOptions::default() };
         let is_stale = consistency == Consistency::Stale && api.client.reading(stale).is_some();
-        Ok(Self { client, is_stale, omissions })
+        Ok(Self { client, is_stale, uses_cache, sources, omissions })
+    }
+
+    /// `query` with these settings.
+    pub(super) fn apply(&self, query: QueryRequest) -> QueryRequest {
+        QueryRequest {
+            client: self.client.clone().filter(|_| !self.uses_cache),
+            omissions: self.omissions.clone().filter(|_| self.client.is_some()),
+            sources: self.sources.clone(),
+            ..query
+        }
     }
 
     /// Whom to ask.
@@ -93,4 +122,27 @@ impl ReadSettings {
         let missing = self.omissions.as_ref().and_then(|omissions| omissions.warning());
         stale.into_iter().chain(missing).collect()
     }
+}
+
+/// A boolean parameter, in any spelling that Thanos accepts.
+fn flag(form: &Form, name: &str) -> Result<Option<bool>, Failure> {
+    match form.first(name) {
+        "" => Ok(None),
+        "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(Some(false)),
+        "1" | "t" | "T" | "true" | "True" | "TRUE" => Ok(Some(true)),
+        other => Err(bad_parameter(name, format!("{other:?} is neither true nor false"))),
+    }
+}
+
+fn replica_labels(form: &Form) -> Result<Option<Vec<String>>, Failure> {
+    let parameter = "replicaLabels[]";
+    let names = form.all(parameter).filter(|name| !name.is_empty());
+    let names: Vec<String> = names.take(REPLICA_LABELS_MAX + 1).map(str::to_owned).collect();
+    if names.len() > REPLICA_LABELS_MAX {
+        return Err(bad_parameter(parameter, format!("more than {REPLICA_LABELS_MAX} labels")));
+    }
+    if names.iter().any(|name| name == METRIC_NAME) {
+        return Err(bad_parameter(parameter, "the metric name cannot be a replica label"));
+    }
+    Ok((!names.is_empty()).then_some(names))
 }

@@ -15,7 +15,7 @@ use super::form::Form;
 use super::query::{instant_grid, query_request, range_grid};
 use super::{QueryApi, respond};
 use crate::encode::data_body;
-use crate::engine::{ExplainedStage, Explanation, QueryRequest};
+use crate::engine::{ExplainedStage, Explanation};
 
 pub(super) async fn explain(State(api): State<Arc<QueryApi>>, request: Request) -> Response {
     respond(ask(&api, request).await)
@@ -25,13 +25,14 @@ async fn ask(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let tenants = api.tenants(&request)?;
     let consistency = ConsistencyHeader::of(request.headers());
     let form = Form::read(request).await?;
-    let client = ReadSettings::new(api, consistency, &form)?.client;
+    let reads = ReadSettings::new(api, consistency, &form)?;
     let is_range = ["start", "end", "step"].iter().any(|name| !form.first(name).is_empty());
     let grid_of = if is_range { range_grid } else { instant_grid };
-    let query = QueryRequest { client, ..query_request(api, tenants, form, grid_of)? };
+    let query = reads.apply(query_request(api, tenants, form, grid_of)?);
     let explanation = api.engine.explain(query).await?;
     let text = describe(&explanation).to_string();
-    Ok(Body::from(data_body(&[], |out| out.extend_from_slice(text.as_bytes()))))
+    let warnings: Vec<&str> = explanation.warnings.iter().map(String::as_str).collect();
+    Ok(Body::from(data_body(&warnings, |out| out.extend_from_slice(text.as_bytes()))))
 }
 
 fn describe(explanation: &Explanation) -> Value {

@@ -20,6 +20,7 @@ use crate::activity::Origin;
 use crate::encode::AnswerFormat;
 use crate::engine::QueryRequest;
 use crate::engine::report::StatisticsWanted;
+use crate::global::{SourceOptions, SourceScope};
 
 /// The most steps between the first and the last point of a series.
 const POINTS_MAX: i128 = 11_000;
@@ -45,9 +46,8 @@ async fn ask(api: &QueryApi, request: Request, grid_of: GridOf) -> Result<Respon
     let form = Form::read(request).await?;
     let limit = limit_of(&form)?;
     let reads = ReadSettings::new(api, consistency, &form)?;
-    let client = reads.client.clone();
     let deprecated = deprecated_statistics(&form);
-    let query = QueryRequest { client, ..query_request(api, tenants, form, grid_of)? };
+    let query = reads.apply(query_request(api, tenants, form, grid_of)?);
     let active = api.activity.begin(&query, origin, api.clock.now_ms());
     let (mut value, mut details) = active.finish(api.engine.answer(query)).await?;
     details.warnings.extend(reads.warnings());
@@ -93,6 +93,8 @@ pub(super) fn query_request(
         uses_cache: matches!(form.first("nocache"), "" | "0" | "false"),
         is_traced: form.first("trace") == "1",
         client: None,
+        omissions: None,
+        sources: SourceOptions::new(SourceScope::All),
         text: form.take("query"),
     })
 }

@@ -37,7 +37,7 @@ impl FederatedIndex<'_> {
             if !tenant.is_alone() {
                 let mut buffer = vec![];
                 for labels in &mut series {
-                    *labels = tenant.labels(labels, true, &mut buffer);
+                    *labels = tenant.labels(labels, &mut buffer);
                 }
             }
             Ok(series)
@@ -90,7 +90,7 @@ impl FederatedIndex<'_> {
             if !tenant.is_alone() {
                 let mut buffer = vec![];
                 for of in &mut series {
-                    of.labels = tenant.labels(&of.labels, true, &mut buffer);
+                    of.labels = tenant.labels(&of.labels, &mut buffer);
                 }
             }
             Ok::<_, Failure>(series)

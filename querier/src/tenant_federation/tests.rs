@@ -10,6 +10,7 @@ use chassis::Context;
 use cluster::IngesterClient;
 use cluster::client::{Exemplar, FamilyMetadata, SeriesExemplars};
 use model::clock::ManualClock;
+use model::tenant::{ORIGINAL_TENANT_LABEL, TENANT_LABEL};
 use proptest::prelude::{ProptestConfig, prop_assert, proptest};
 use proptest::test_runner::TestCaseError;
 use prost::Message;
@@ -330,17 +331,18 @@ async fn only_chosen_tenants_are_asked_and_they_send_groups() {
 
 #[test]
 fn a_label_of_that_name_gets_another_one() {
-    let tenant = |is_alone| FederatedTenant { id: TenantId::new("a").unwrap(), is_alone };
+    let id = TenantId::new("a").unwrap();
+    let label = ExternalLabels::of_tenant(&id);
+    let grouped = label.without(&[TENANT_LABEL.to_owned()]);
     let mut buffer = vec![];
     let stored = labels(&[("Z", "1"), ("__name__", "up"), ("__tenant_id__", "x"), ("b", "2")]);
     let plain = labels(&[("Z", "1"), ("__name__", "up"), ("b", "2")]);
-    let mut shown =
-        |stored, is_labeled| tenant(false).labels(stored, is_labeled, &mut buffer).to_string();
+    let mut shown = |stored, label: &ExternalLabels| label.apply(stored, &mut buffer).to_string();
     let renamed = r#"Z="1", __name__="up", b="2", original___tenant_id__="x""#;
-    assert_eq!(shown(&stored, false), format!("{{{renamed}}}"));
+    assert_eq!(shown(&stored, &grouped), format!("{{{renamed}}}"));
     let labeled = r#"Z="1", __name__="up", __tenant_id__="a", b="2", original___tenant_id__="x""#;
-    assert_eq!(shown(&stored, true), format!("{{{labeled}}}"));
-    assert_eq!(shown(&plain, true), r#"{Z="1", __name__="up", __tenant_id__="a", b="2"}"#);
-    assert_eq!(shown(&plain, false), plain.to_string());
-    assert_eq!(tenant(true).labels(&stored, true, &mut buffer), stored);
+    assert_eq!(shown(&stored, &label), format!("{{{labeled}}}"));
+    assert_eq!(shown(&plain, &label), r#"{Z="1", __name__="up", __tenant_id__="a", b="2"}"#);
+    assert_eq!(shown(&plain, &grouped), plain.to_string());
+    assert_eq!(FederatedTenant { id, label: None }.labels(&stored, &mut buffer), stored);
 }

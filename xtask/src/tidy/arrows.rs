@@ -37,7 +37,22 @@ const ARROWS: &[Row] = &[
     ("discovery", &["chassis", "client", "config", "model"], &["hickory-proto", "notify"]),
     ("forward", &["chassis", "client", "config", "model"], &[]),
     ("alerting", &["config", "model", "promql"], &[]),
-    ("sources", &["chassis", "client", "cluster", "config", "discovery", "model", "promql", "proto", "remote-read", "tsdb"], &[]),
+    (
+        "sources",
+        &[
+            "chassis",
+            "client",
+            "cluster",
+            "config",
+            "discovery",
+            "model",
+            "promql",
+            "proto",
+            "remote-read",
+            "tsdb",
+        ],
+        &[],
+    ),
     (
         "transfer",
         &[

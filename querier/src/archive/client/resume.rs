@@ -17,8 +17,11 @@
 //! Steps that the partitions have computed are computed anew when their samples have left. The values would be the same,
 //! but this process adds them up in another order.
 
+use std::sync::Arc;
+
 use ::archive::select::ArchiveVersion;
 use cluster::FragmentMessage;
+use cluster::client::reads::{Omissions, ReadOptions};
 use cluster::client::{CachedSteps, FragmentStream, PartitionVersion, ResumePoint, SourceId};
 use futures::future::try_join;
 use futures::stream::StreamExt;
@@ -60,6 +63,17 @@ struct PartitionStates {
 }
 
 impl ArchiveClient {
+    /// The same client, which records unavailable partitions in `omissions` instead of failing.
+    pub(crate) fn omitting(&self, omissions: &Arc<Omissions>) -> Self {
+        let options =
+            ReadOptions { omissions: Some(Arc::clone(omissions)), ..ReadOptions::default() };
+        let partitions = self.partitions.reading(options);
+        Self {
+            partitions: partitions.unwrap_or_else(|| Arc::clone(&self.partitions)),
+            ..self.clone()
+        }
+    }
+
     /// As [`cluster::IngesterClient::run_since`], also of what the archive has a part in. `earlier` came with the answer
     /// that the caller has.
     ///

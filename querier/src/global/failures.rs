@@ -1,0 +1,149 @@
+//! What the failure of a source means for a request: an error, a warning, or an info if a replica takes its place.
+//!
+//! A source can fail after it has answered another selector of the same query. `errors / requests` would then be wrong, not
+//! just incomplete, so the engine repeats the query without that source.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::once;
+use std::time::Duration;
+
+use model::Failure;
+use sources::{Source, SourceError};
+use tokio::time::{Instant, timeout};
+
+use super::{Member, SourceScope, SourceView};
+
+/// The most warnings, and infos, that are passed on from sources. Missing sources are always named.
+const NOTES_MAX: usize = 50;
+
+/// What has happened to the sources of one request, by name.
+#[derive(Debug, Default)]
+pub(super) struct Outcomes {
+    answered: BTreeSet<String>,
+    failed: BTreeMap<String, SourceError>,
+    /// Those that have failed, and that no replica has replaced.
+    missing: BTreeSet<String>,
+    warnings: BTreeSet<String>,
+    infos: BTreeSet<String>,
+}
+
+impl SourceView {
+    /// Awaits a `call` to `member`, which is read together with `members`. `None` if the request continues without it.
+    ///
+    /// # Errors
+    /// When the source fails and may not be missing, or the query exceeds a limit.
+    pub(crate) async fn read<T>(
+        &self,
+        member: &Member,
+        members: &[Member],
+        call: impl Future<Output = Result<T, SourceError>> + Send,
+    ) -> Result<Option<T>, Failure> {
+        let Some(source) = &member.source else {
+            return call.await.map(Some).map_err(|error| error.into_failure("local"));
+        };
+        let earlier = self.outcomes.lock().failed.get(&source.name).cloned();
+        let limit = self.time_for_call();
+        let response = match earlier {
+            Some(error) => Err(error),
+            None => timeout(limit, call).await.unwrap_or(Err(SourceError::Timeout(limit))),
+        };
+        match response {
+            Ok(response) => {
+                self.outcomes.lock().answered.insert(source.name.clone());
+                Ok(Some(response))
+            }
+            Err(error) if error.is_source_fault() && self.omit(source, member, members, &error) => {
+                Ok(None)
+            }
+            Err(error) => Err(error.into_failure(&source.name)),
+        }
+    }
+
+    /// Passes on the warnings in a response of `member`.
+    ///
+    /// # Errors
+    /// For a rule, because a warning can mean that series are missing.
+    pub(crate) fn warn(&self, member: &Member, warnings: Vec<String>) -> Result<(), Failure> {
+        let name = member.source.as_ref().map_or("local", |source| &source.name);
+        let mut outcomes = self.outcomes.lock();
+        for (i, warning) in warnings.into_iter().enumerate() {
+            if self.options.scope == SourceScope::Rules {
+                let text = format!("its response may be incomplete: {warning}");
+                return Err(SourceError::Unavailable(text).into_failure(name));
+            }
+            // The first one may be all that says that the source is incomplete.
+            if i == 0 || outcomes.warnings.len() < NOTES_MAX {
+                outcomes.warnings.insert(format!("source {name:?}: {warning}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds an info to the response.
+    pub(crate) fn inform(&self, text: String) {
+        let infos = &mut self.outcomes.lock().infos;
+        if infos.len() < NOTES_MAX {
+            infos.insert(text);
+        }
+    }
+
+    /// The warnings for the response.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let outcomes = self.outcomes.lock();
+        let missing = outcomes.failed.iter().filter(|(name, _)| outcomes.missing.contains(*name));
+        let missing = missing.map(|(name, error)| {
+            format!("partial response: series of source {name:?} are missing: {error}")
+        });
+        missing.chain(outcomes.warnings.iter().cloned()).collect()
+    }
+
+    /// The infos for the response.
+    pub(crate) fn infos(&self) -> Vec<String> {
+        let outcomes = self.outcomes.lock();
+        let replaced = outcomes.failed.iter().filter(|(name, _)| !outcomes.missing.contains(*name));
+        let replaced = replaced.map(|(name, error)| {
+            format!("source {name:?} failed, and its replica was used: {error}")
+        });
+        replaced.chain(outcomes.infos.iter().cloned()).collect()
+    }
+
+    /// Ends a run of the query. Returns whether it has used a source only in part, and has to be repeated.
+    pub(crate) fn discard_incomplete(&self) -> bool {
+        let mut outcomes = self.outcomes.lock();
+        let answered = std::mem::take(&mut outcomes.answered);
+        !answered.is_disjoint(&outcomes.missing)
+    }
+
+    /// Leaves a quarter of the remaining time for a response without the source.
+    fn time_for_call(&self) -> Duration {
+        let remaining = self.deadline.saturating_duration_since(Instant::now());
+        Duration::from_millis(u64::try_from(remaining.as_millis() * 3 / 4).unwrap_or(u64::MAX))
+    }
+
+    /// Records a failure, and returns whether the request continues. The last replica that fails decides for all of them.
+    fn omit(
+        &self,
+        source: &Source,
+        member: &Member,
+        members: &[Member],
+        error: &SourceError,
+    ) -> bool {
+        let replicas = members.iter().filter(|other| other.is_replica_of(member));
+        let replicas: Vec<Option<&Source>> =
+            replicas.map(|other| other.source.as_deref()).collect();
+        let mut outcomes = self.outcomes.lock();
+        outcomes.failed.entry(source.name.clone()).or_insert_with(|| error.clone());
+        if replicas.iter().any(|it| it.is_none_or(|it| !outcomes.failed.contains_key(&it.name))) {
+            return true;
+        }
+        let missing: Vec<&Source> = replicas.into_iter().flatten().chain(once(source)).collect();
+        outcomes.missing.extend(missing.iter().map(|source| source.name.clone()));
+        missing.into_iter().all(|source| self.may_be_missing(source))
+    }
+
+    fn may_be_missing(&self, source: &Source) -> bool {
+        let is_allowed = self.options.partial_response.unwrap_or(source.is_optional);
+        // As in Prometheus, `remote_read` never fails a query.
+        self.options.scope != SourceScope::Rules && (is_allowed || source.stock.is_some())
+    }
+}
