@@ -3,6 +3,7 @@
 //! ```text
 //!  SIGHUP, POST /-/reload ──► ┌──────────┐          ┌─► jobs ─► gateway
 //!                             │          │          ├─► rules, alertmanager.yml ─► ruler
+//!                             │          │          ├─► sources ─► querier
 //!  --config.auto-reload ────► │ one task │ ─► file ─┼─► remote storages ─► ingester
 //!                             └──────────┘          └─► /api/v1/status/{config,runtimeinfo}, notifications, metrics
 //!                                  │
@@ -25,10 +26,11 @@ use config::ConfigFile;
 use config::scrape_job::ScrapeSettings;
 use forward::ForwardSettings;
 use futures::future::select;
-use model::{Clock, TimestampMs};
+use model::TimestampMs;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Unit;
 use ruler::RulerSettings;
+use sources::{SourceSettings, Sources};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Interval, MissedTickBehavior, interval_at};
 use tracing::{error, info, warn};
@@ -71,6 +73,7 @@ pub(crate) struct Reloader {
     rules: watch::Receiver<Arc<RulerSettings>>,
     forwarding: watch::Receiver<Arc<ForwardSettings>>,
     limits: LimitsWatch,
+    sources: Sources,
 }
 
 /// Reads the file whenever it is time.
@@ -80,7 +83,8 @@ struct ReloadTask {
     external_url: Option<String>,
     has_tenants: bool,
     retention: RetentionFlags,
-    clock: Arc<dyn Clock>,
+    context: Context,
+    sources: Sources,
     loaded: watch::Sender<LoadedConfig>,
     scraping: watch::Sender<Arc<ScrapeSettings>>,
     rules: watch::Sender<Arc<RulerSettings>>,
@@ -99,6 +103,7 @@ struct NewSettings {
     file: ConfigFile,
     rules: RulerSettings,
     forwarding: ForwardSettings,
+    sources: SourceSettings,
 }
 
 /// Under Prometheus' names, which its alerts ask for.
@@ -110,12 +115,17 @@ struct ReloadMetrics {
 
 impl Reloader {
     /// Begins with `file` and `limits`, which the node starts with.
+    ///
+    /// # Errors
+    /// When `query` is invalid.
     pub(crate) fn start(
         config: &Config,
         file: ConfigFile,
         limits: LimitsSource,
         context: &Context,
-    ) -> Self {
+    ) -> Result<Self, config::Error> {
+        let sources = Sources::default();
+        sources.configure(source_settings(config.config_file.as_deref(), &file, context)?);
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
         let now_ms = context.clock.now_ms();
         // Gateways know their own URL as long as it begins with http.
@@ -145,7 +155,8 @@ impl Reloader {
             external_url,
             has_tenants: config.tenancy_enabled,
             retention: RetentionFlags::of(config),
-            clock: Arc::clone(&context.clock),
+            context: context.clone(),
+sources: sources.clone(),
             loaded: watch::Sender::new(loaded),
             scraping: watch::Sender::new(settings),
             rules: watch::Sender::new(Arc::new(rules)),
@@ -164,7 +175,7 @@ impl Reloader {
             select(std::pin::pin!(task.run(requests, auto)), std::pin::pin!(stopping)).await;
         });
         let limits = current_limits;
-        Self { requests: sender, loaded, scraping, rules, forwarding, limits }
+        Ok(Self { requests: sender, loaded, scraping, rules, forwarding, limits, sources })
     }
 
     /// Reads the file again, and returns once everybody can see what it says.
@@ -201,6 +212,11 @@ impl Reloader {
     /// What each tenant may do, always current.
     pub(crate) const fn limits(&self) -> &LimitsWatch {
         &self.limits
+    }
+
+    /// The other systems that queries read, always current.
+    pub(crate) const fn sources(&self) -> &Sources {
+        &self.sources
     }
 
     /// Who gets a copy of what is stored, and its changes.
@@ -281,16 +297,15 @@ impl ReloadTask {
         let read = blocking::run({
             let (path, rule_source) = (self.path.clone(), self.rule_source.clone());
             let (requests, has_tenants) = (self.requests, self.has_tenants);
-            move || NewSettings::read(path.as_deref(), &rule_source, requests, has_tenants)
+            let context = self.context.clone();
+            move || NewSettings::read(path.as_deref(), &rule_source, requests, has_tenants, &context)
         });
         let read = read.await.unwrap_or_else(|given_up| Err(given_up.to_string()));
-        let read = read.and_then(|new| match self.retention.with(&new.file) {
-            Ok(_) => Ok(new),
-            Err(error) => Err(error.to_string()),
-        });
-        let now_ms = self.clock.now_ms();
+        let read = read.and_then(|new| self.check(&new.file).map(|()| new));
+        let now_ms = self.context.clock.now_ms();
         let result = match read {
-            Ok(NewSettings { file, rules, forwarding }) => {
+            Ok(NewSettings { file, rules, forwarding, sources }) => {
+self.sources.configure(sources);
                 self.digest = digest;
                 self.path.iter().for_each(|path| log_warnings(path, &file, &forwarding));
                 let templates = check_templates(&rules);
@@ -310,6 +325,14 @@ impl ReloadTask {
         };
         self.metrics.note(&self.loaded.borrow());
         result
+    }
+
+    /// Whether `file` can replace the current one.
+    fn check(&self, file: &ConfigFile) -> Result<(), String> {
+        self.retention.with(file).map_err(|error| error.to_string())?;
+        // Earlier versions reloaded with such a mistake, so it is rejected only if it would remove sources.
+        let has_remote_read = self.loaded.borrow().file.sections().remote_read.is_some();
+        file.remote_read_mistake().filter(|_| has_remote_read).map_or(Ok(()), |it| Err(it.to_string()))
     }
 
     fn replace(&self, file: ConfigFile, now_ms: TimestampMs, failed_ms: Option<TimestampMs>) {
@@ -338,19 +361,27 @@ impl NewSettings {
         rule_source: &RuleSource,
         requests: u64,
         has_tenants: bool,
+        context: &Context,
     ) -> Result<Self, String> {
         let file = path.map(ConfigFile::reload).transpose();
         let file = file.map_err(|error| error.to_string())?.unwrap_or_default();
+        let sources = source_settings(path, &file, context).map_err(|error| error.to_string())?;
         let (rules, mistakes) = rule_source.read(&file, requests);
         let forwarding = ForwardSettings::new(&file, has_tenants);
         let name = path.unwrap_or_else(|| Path::new("")).display();
         let refused = forwarding.refused.iter().map(|reason| format!("{name}: {reason}"));
         let mistakes: Vec<String> = mistakes.into_iter().chain(refused).collect();
         match mistakes.is_empty() {
-            true => Ok(Self { file, rules, forwarding }),
+            true => Ok(Self { file, rules, forwarding, sources }),
             false => Err(mistakes.join("\n")),
         }
     }
+}
+
+/// Validates the sources of `file`, which was read from `path`.
+fn source_settings(path: Option<&Path>, file: &ConfigFile, context: &Context) -> Result<SourceSettings, config::Error> {
+    let path = path.unwrap_or_else(|| Path::new(""));
+    SourceSettings::new(file, context).map_err(|mistake| config::Error::invalid(path, [&mistake]))
 }
 
 /// Writes into the audit log what has come of a reload that nobody has asked for over HTTP.

@@ -5,6 +5,7 @@ mod error;
 mod imports;
 mod ingesters;
 mod node_archive;
+mod query_sources;
 mod read_only;
 mod rules;
 mod scraping;
@@ -204,7 +205,7 @@ impl Node {
         let archive = NodeArchive::open(&config, &file, &context)?;
         let limits = LimitsSource::open(&config)?;
         let settings = Settings::of(&config, &file, archive.process.is_wanted(), limits.limits())?;
-        let reloader = Reloader::start(&config, file, limits, &context);
+        let reloader = Reloader::start(&config, file, limits, &context)?;
         let status = Status::new(&config, &reloader, &archive.retention, &context);
         let (lifecycle, quit) = lifecycle_api(&config, &reloader);
         let cluster = &settings.ingester.cluster;
@@ -428,7 +429,10 @@ async fn routes_over(
     }
     if has_rules {
         let querier = Querier::new(parts.querier, context, client, Some(archive.clone()))?;
-        parts.ruler.ingesters.share_queries(&querier, reads);
+        let RulerPlan { ingesters, reloader, discovery, .. } = &parts.ruler;
+        let (id, discovery) = (ingesters.cluster_id(), discovery.clone());
+        routes = routes.merge(query_sources::connect(&querier, reloader, id, discovery, tenancy_enabled, context));
+        ingesters.share_queries(&querier, reads);
         // Rules read and write in their own process, whether others can do that here or not.
         let started = parts.ruler.start(querier.evaluator(), gateway.appender(), context)?;
         clients.ruler = started.0;

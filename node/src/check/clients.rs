@@ -9,6 +9,7 @@ use chassis::Context;
 use client::HttpClient;
 use config::ConfigFile;
 use serde_json::{Value, to_value};
+use sources::SourceSettings;
 
 use super::findings::Findings;
 
@@ -45,7 +46,7 @@ pub(super) struct UnreadableFile {
     error: io::Error,
 }
 
-/// Checks the clients of jobs, Alertmanagers and `remote_write`.
+/// Checks the clients of jobs, Alertmanagers, `remote_write` and query sources.
 pub(super) fn check(
     file: &ConfigFile,
     reads_files: bool,
@@ -84,6 +85,14 @@ pub(super) fn check(
     for (index, entry) in sections.remote_write.iter().flat_map(|it| &it.0).enumerate() {
         check(format!("remote_write[{index}]"), to_value(&entry.inline)?, &entry.inline, &[]);
     }
+    for (index, entry) in sections.remote_read.iter().flat_map(|it| &it.0).enumerate() {
+        check(format!("remote_read[{index}]"), to_value(&entry.inline)?, &entry.inline, &[]);
+    }
+    for entry in sections.query.iter().flat_map(|it| it.sources.iter().flatten()) {
+        let name = format!("source {:?}", entry.own.name.value.0);
+        check(name, to_value(&entry.inline)?, &entry.inline.client, &[]);
+    }
+    findings.errors.extend(SourceSettings::new(file, &context).err().map(|mistake| mistake.line));
     Ok(())
 }
 

@@ -7,14 +7,16 @@ use archive::backup::Backup;
 use archive::store::{self, ArchiveStore};
 use chassis::{Context, Readiness, jitter};
 use compactor::StoredRetention;
+use discovery::Discovery;
 use model::Failure;
 use querier::{ArchiveCache, Querier};
 use tracing::info;
+use uuid::Uuid;
 
 use super::node_archive::CACHE_FOLDER;
 use super::settings::Settings;
 use super::{
-    ClientRoles, Node, Role, StartError, bind_server, lifecycle_api, read_config_file,
+    ClientRoles, Node, Role, StartError, bind_server, lifecycle_api, query_sources, read_config_file,
     register_metrics,
 };
 use crate::config::Config;
@@ -32,7 +34,7 @@ pub(super) async fn start(
     let store = open(&config)?;
     let (file, limits) = (read_config_file(&config)?, LimitsSource::open(&config)?);
     let settings = Settings::of(&config, &file, true, limits.limits())?;
-    let reloader = Reloader::start(&config, file, limits, &context);
+    let reloader = Reloader::start(&config, file, limits, &context)?;
     let retention = StoredRetention::start(None, &context);
     let status = Status::new(&config, &reloader, &retention, &context);
     let (lifecycle, quit) = lifecycle_api(&config, &reloader);
@@ -69,12 +71,15 @@ pub(super) async fn start(
         archive.without_ingesters(),
         Some(archive.clone()),
     )?;
+    // It belongs to no cluster, but has to recognize its own requests.
+    let (id, discovery) = (Uuid::new_v4().to_string(), Discovery::new(&context));
+    let sources = query_sources::connect(&querier, &reloader, id, discovery, config.tenancy_enabled, &context);
     let retention = retention.in_effect();
     let timeline = querier.timeline_router(archive, move |tenant, tier| {
         retention.borrow().config.retention.usual(tenant, tier)
     });
-    server
-        .install(querier.router().merge(timeline).merge(status.router()).merge(lifecycle.router()));
+    let routes = querier.router().merge(timeline).merge(sources);
+    server.install(routes.merge(status.router()).merge(lifecycle.router()));
     readiness.ready();
     let (ingester, registration, clients) = (None, None, ClientRoles::default());
     Ok(Node { context, readiness, server, ingester, registration, clients, reloader, quit })

@@ -1,0 +1,198 @@
+//! A source, and what its several endpoints mean.
+//!
+//! For `varve` and `query_api` they lead to the same data: one response is enough. For the other types all are called, and
+//! a failure is tolerated only if a replica of the failed endpoint has responded.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::future::try_join_all;
+use futures::stream::FuturesUnordered;
+use model::{Labels, Matcher, TimestampMs};
+use tokio::time::{Instant, timeout};
+
+use crate::settings::Definition;
+use crate::{Advertised, Endpoint, SampleProtocol, SeriesScope, SourceError, SourceType, StockRemoteRead};
+
+/// After each such fraction of the timeout without a response, failover also calls the next endpoint.
+const HEDGE_DIVISOR: u32 = 4;
+
+/// Another system that queries read. A discovered entry of the file is one source for each set of target labels.
+#[derive(Debug)]
+pub struct Source {
+    /// Unique. It ends with the discovered labels, if there are any.
+    pub name: String,
+    /// Its protocol.
+    pub kind: SourceType,
+    /// Added to all its series.
+    pub labels: Labels,
+    /// Added to every request.
+    pub matchers: Vec<Matcher>,
+    /// What `labels` and `matchers` prove about its series.
+    pub scope: SeriesScope,
+    /// The labels in which its replicas differ.
+    pub replica_labels: Vec<String>,
+    /// If it has earlier samples of the cluster's series: the last time that it is read for.
+    pub until_ms: Option<TimestampMs>,
+    /// Whether its failure is only a warning.
+    pub is_optional: bool,
+    /// For one call, including the wait for a permit and failover.
+    pub timeout: Duration,
+    /// If it is an entry of `remote_read`.
+    pub stock: Option<StockRemoteRead>,
+    pub(crate) definition: Arc<Definition>,
+    endpoints: Result<Vec<Arc<Endpoint>>, String>,
+}
+
+/// The complete result of a source.
+#[derive(Debug)]
+pub struct Responses<'a, T> {
+    /// In the order of the endpoints.
+    pub answered: Vec<(&'a Endpoint, T)>,
+    /// Each of these has a replica in `answered`.
+    pub failed: Vec<(&'a Endpoint, SourceError)>,
+}
+
+impl Source {
+    /// `discovered` has none of the definition's own labels.
+    pub(crate) fn new(
+        definition: &Arc<Definition>,
+        discovered: &Labels,
+        endpoints: Result<Vec<Arc<Endpoint>>, String>,
+    ) -> Self {
+        let labels = Labels::from_pairs(definition.labels.iter().chain(discovered));
+        let suffix = if discovered.is_empty() { String::new() } else { discovered.to_string() };
+        Self {
+            name: format!("{}{suffix}", definition.name),
+            kind: definition.transport.kind,
+            scope: SeriesScope::new(&labels, &definition.matchers),
+            labels,
+            matchers: definition.matchers.clone(),
+            replica_labels: definition.replica_labels.clone(),
+            until_ms: definition.until_ms,
+            is_optional: definition.is_optional,
+            timeout: definition.timeout,
+            stock: definition.transport.stock.clone(),
+            definition: Arc::clone(definition),
+            endpoints,
+        }
+    }
+
+    /// At least one endpoint, in a stable order.
+    ///
+    /// # Errors
+    /// When discovery has not succeeded yet, or has found nothing usable.
+    pub fn endpoints(&self) -> Result<&[Arc<Endpoint>], SourceError> {
+        self.endpoints.as_deref().map_err(|reason| SourceError::Unavailable(reason.clone()))
+    }
+
+    /// Calls as many endpoints as the source's type needs. `request` must read the whole response.
+    ///
+    /// # Errors
+    /// When data may be missing.
+    pub async fn call<'a, T, F: Future<Output = Result<T, SourceError>>>(
+        &'a self,
+        request: impl Fn(&'a Endpoint) -> F,
+    ) -> Result<Responses<'a, T>, SourceError> {
+        let mut responses = Responses { answered: Vec::new(), failed: Vec::new() };
+        if self.kind.fails_over() {
+            responses.answered.push(self.fail_over(request).await?);
+            return Ok(responses);
+        }
+        let (started, mut calls) = (Instant::now(), Vec::new());
+        for endpoint in self.endpoints()? {
+            calls.push(self.attempt(endpoint, started, request(endpoint)));
+        }
+        for (endpoint, result) in try_join_all(calls).await? {
+            match result {
+                Ok(value) => responses.answered.push((endpoint, value)),
+                Err(error) => responses.failed.push((endpoint, error)),
+            }
+        }
+        for (failed, error) in &responses.failed {
+            if !responses.answered.iter().any(|(other, _)| self.can_replace(other, failed)) {
+                return Err(error.clone());
+            }
+        }
+        Ok(responses)
+    }
+
+    /// Calls endpoints until one succeeds, healthy ones first.
+    ///
+    /// # Errors
+    /// When all have failed, or the timeout has passed.
+    pub async fn call_any<'a, T, F: Future<Output = Result<T, SourceError>>>(
+        &'a self,
+        request: impl Fn(&'a Endpoint) -> F,
+    ) -> Result<T, SourceError> {
+        Ok(self.fail_over(request).await?.1)
+    }
+
+    /// A slow attempt keeps running beside the next one, because the query may simply be expensive.
+    async fn fail_over<'a, T, F: Future<Output = Result<T, SourceError>>>(
+        &'a self,
+        request: impl Fn(&'a Endpoint) -> F,
+    ) -> Result<(&'a Endpoint, T), SourceError> {
+        let mut untried: Vec<&Endpoint> = self.endpoints()?.iter().map(Arc::as_ref).collect();
+        untried.sort_by_cached_key(|endpoint| endpoint.claim_preference());
+        let (started, mut untried) = (Instant::now(), untried.into_iter());
+        let (mut attempts, mut running) = (FuturesUnordered::new(), Vec::<&Endpoint>::new());
+        let mut first_error = None;
+        loop {
+            if let Some(endpoint) = untried.next().filter(|_| started.elapsed() < self.timeout) {
+                attempts.push(self.attempt(endpoint, started, request(endpoint)));
+                running.push(endpoint);
+            }
+            let Ok(ended) = timeout(self.timeout / HEDGE_DIVISOR, attempts.next()).await else { continue };
+            match ended.transpose()? {
+                Some((endpoint, Ok(value))) => {
+                    // Otherwise every query would wait for a hanging endpoint first.
+                    let took = started.elapsed();
+                    for overtaken in running.iter().take_while(|it| !std::ptr::eq(**it, endpoint)) {
+                        overtaken.record(took, Some(&SourceError::Timeout(self.timeout / HEDGE_DIVISOR)));
+                    }
+                    return Ok((endpoint, value));
+                }
+                Some((endpoint, Err(error))) => {
+                    running.retain(|it| !std::ptr::eq(*it, endpoint));
+                    first_error.get_or_insert(error);
+                }
+                None => return Err(first_error.unwrap_or(SourceError::Timeout(self.timeout))),
+            }
+        }
+    }
+
+    /// The outer error is the query's own, and ends all attempts.
+    async fn attempt<'a, T>(
+        &self,
+        endpoint: &'a Endpoint,
+        started: Instant,
+        request: impl Future<Output = Result<T, SourceError>>,
+    ) -> Result<(&'a Endpoint, Result<T, SourceError>), SourceError> {
+        match endpoint.call(started, self.timeout, Box::pin(request)).await {
+            Err(error) if !error.is_source_fault() => Err(error),
+            result => Ok((endpoint, result)),
+        }
+    }
+
+    /// Whether `other` has the series of `failed`.
+    pub(crate) fn can_replace(&self, other: &Endpoint, failed: &Endpoint) -> bool {
+        let advertised = |endpoint: &Endpoint| endpoint.samples().and_then(SampleProtocol::advertised);
+        match self.kind {
+            SourceType::Varve | SourceType::QueryApi => true,
+            SourceType::RemoteRead => !self.replica_labels.is_empty(),
+            SourceType::ThanosStore => (advertised(other).zip(advertised(failed)))
+                .is_some_and(|(other, failed)| is_replica(&other, &failed, &self.replica_labels)),
+        }
+    }
+}
+
+/// Stores with identical labels may be shards. A store gateway and a sidecar differ in the end of their range.
+pub(crate) fn is_replica(a: &Advertised, b: &Advertised, replica_labels: &[String]) -> bool {
+    let is_kept = |name: &str| !replica_labels.iter().any(|label| label == name);
+    let kept = |it: &Advertised| it.label_sets.iter().map(|set| set.retain(is_kept)).collect::<BTreeSet<_>>();
+    let shares_labels = a.label_sets.iter().any(|set| b.label_sets.contains(set));
+    !a.label_sets.is_empty() && !shares_labels && kept(a) == kept(b) && a.range.end_ms == b.range.end_ms
+}

@@ -1,0 +1,142 @@
+//! The response of `/api/v1/status/sources`: the sources that the caller may read, and their health in this process.
+
+use std::collections::BTreeMap;
+
+use model::calendar::rfc3339;
+use model::{Labels, Tenants};
+use serde::Serialize;
+
+use crate::settings::Audience;
+use crate::{Endpoint, Source, SourceError, SourceType, Sources};
+
+/// The labels of this cluster, and its sources.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SourcesStatus {
+    labels: BTreeMap<String, String>,
+    replica_labels: Vec<String>,
+    sources: Vec<SourceStatus>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct SourceStatus {
+    name: String,
+    r#type: SourceType,
+    labels: BTreeMap<String, String>,
+    r#match: String,
+    replica_labels: Vec<String>,
+    until: Option<String>,
+    optional: bool,
+    health: Health,
+    last_error: String,
+    endpoints: Vec<EndpointStatus>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct EndpointStatus {
+    url: String,
+    labels: BTreeMap<String, String>,
+    health: Health,
+    last_error: String,
+    last_request: Option<String>,
+    last_duration_seconds: f64,
+}
+
+/// What the last requests have shown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Health {
+    /// There has been none.
+    Unknown,
+    Up,
+    /// An endpoint has failed, but another one has its series.
+    Degraded,
+    Down,
+}
+
+impl SourcesStatus {
+    /// The status of the sources that any of `tenants` may read.
+    #[must_use]
+    pub fn new(sources: &Sources, tenants: &Tenants) -> Self {
+        let Some(set) = sources.current() else { return Self::default() };
+        let visible = set.sources.iter().filter(|source| {
+            tenants.ids().iter().any(|tenant| source.definition.audience.contains(tenant))
+        });
+        Self {
+            labels: label_map(&set.labels),
+            replica_labels: set.replica_labels.clone(),
+            sources: visible.map(|source| SourceStatus::new(source)).collect(),
+        }
+    }
+}
+
+impl SourceStatus {
+    fn new(source: &Source) -> Self {
+        let is_shared = !matches!(&source.definition.audience, Audience::Listed(tenants) if tenants.len() == 1);
+        let endpoints = source.endpoints().unwrap_or_default().iter();
+        let endpoints: Vec<_> = endpoints.map(|endpoint| EndpointStatus::new(endpoint, is_shared)).collect();
+        let of_endpoint = || endpoints.iter().map(|it| &it.last_error).find(|it| !it.is_empty()).cloned();
+        let error = source.endpoints().err().map(|error| error.to_string()).or_else(of_endpoint);
+        let matchers: Vec<_> = source.matchers.iter().map(ToString::to_string).collect();
+        Self {
+            name: source.name.clone(),
+            r#type: source.kind,
+            labels: label_map(&source.labels),
+            r#match: if matchers.is_empty() { String::new() } else { format!("{{{}}}", matchers.join(", ")) },
+            replica_labels: source.replica_labels.clone(),
+            until: source.until_ms.filter(|_| source.stock.is_none()).map(rfc3339),
+            optional: source.is_optional,
+            health: Health::of(source),
+            last_error: error.unwrap_or_default(),
+            endpoints,
+        }
+    }
+}
+
+impl EndpointStatus {
+    fn new(endpoint: &Endpoint, is_shared: bool) -> Self {
+        let last = endpoint.last_request();
+        let last_error = match last.as_ref().and_then(|last| last.error.as_ref()) {
+            // A server's message may quote the query of another tenant.
+            Some(SourceError::Status { status, .. }) if is_shared => format!("HTTP status {status}"),
+            error => error.map(ToString::to_string).unwrap_or_default(),
+        };
+        Self {
+            url: endpoint.to_string(),
+            labels: label_map(&endpoint.labels),
+            health: Health::of_endpoint(endpoint),
+            last_error,
+            last_request: last.as_ref().map(|last| rfc3339(last.ended_ms)),
+            last_duration_seconds: last.map_or(0.0, |last| last.took.as_secs_f64()),
+        }
+    }
+}
+
+impl Health {
+    pub(crate) fn of(source: &Source) -> Self {
+        let Ok(endpoints) = source.endpoints() else { return Self::Down };
+        let with = |health| endpoints.iter().filter(|it| Self::of_endpoint(it) == health).collect::<Vec<_>>();
+        let (up, down) = (with(Self::Up), with(Self::Down));
+        let is_complete = down.iter().all(|failed| up.iter().any(|other| source.can_replace(other, failed)));
+        match (up.is_empty(), down.is_empty()) {
+            (true, true) => Self::Unknown,
+            (false, true) => Self::Up,
+            _ if is_complete => Self::Degraded,
+            _ => Self::Down,
+        }
+    }
+
+    fn of_endpoint(endpoint: &Endpoint) -> Self {
+        match endpoint.last_request() {
+            None => Self::Unknown,
+            Some(last) if last.error.is_some() => Self::Down,
+            Some(_) => Self::Up,
+        }
+    }
+}
+
+fn label_map(labels: &Labels) -> BTreeMap<String, String> {
+    labels.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+}
