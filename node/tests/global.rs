@@ -1,0 +1,11 @@
+//! The global query endpoint, with real clusters, Prometheus servers and VictoriaMetrics as its sources.
+
+#[path = "global/fixtures.rs"]
+mod fixtures;
+#[path = "cluster/http.rs"]
+mod http;
+#[path = "cluster/samples.rs"]
+#[expect(dead_code, reason = "these tests write their own series")]
+mod samples;
+#[path = "cluster/varve.rs"]
+mod varve;
