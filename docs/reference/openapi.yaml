@@ -38,6 +38,8 @@ paths:
       - { $ref: "#/components/parameters/trace" }
       - { $ref: "#/components/parameters/consistency" }
       - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/dedup" }
+      - { $ref: "#/components/parameters/replicaLabels" }
       - { $ref: "#/components/parameters/resolution" }
       - { $ref: "#/components/parameters/mode" }
     get:
@@ -82,6 +84,8 @@ paths:
       - { $ref: "#/components/parameters/nocache" }
       - { $ref: "#/components/parameters/consistency" }
       - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/dedup" }
+      - { $ref: "#/components/parameters/replicaLabels" }
       - { $ref: "#/components/parameters/resolution" }
       - { $ref: "#/components/parameters/mode" }
     get:
@@ -110,6 +114,8 @@ paths:
       - { $ref: "#/components/parameters/lookback" }
       - { $ref: "#/components/parameters/consistency" }
       - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/dedup" }
+      - { $ref: "#/components/parameters/replicaLabels" }
       - { $ref: "#/components/parameters/resolution" }
       - { $ref: "#/components/parameters/mode" }
     get:
@@ -215,6 +221,8 @@ paths:
       - { $ref: "#/components/parameters/limit" }
       - { $ref: "#/components/parameters/consistency" }
       - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/dedup" }
+      - { $ref: "#/components/parameters/replicaLabels" }
     get:
       tags: [Queries]
       summary: Find series
@@ -239,6 +247,8 @@ paths:
       - { $ref: "#/components/parameters/limit" }
       - { $ref: "#/components/parameters/consistency" }
       - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/dedup" }
+      - { $ref: "#/components/parameters/replicaLabels" }
     get:
       tags: [Queries]
       summary: List label names
@@ -264,6 +274,8 @@ paths:
       - { $ref: "#/components/parameters/limit" }
       - { $ref: "#/components/parameters/consistency" }
       - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/dedup" }
+      - { $ref: "#/components/parameters/replicaLabels" }
     get:
       tags: [Queries]
       summary: List the values of a label
@@ -1595,8 +1607,18 @@ components:
     partial:
       name: partial_response
       in: query
-      description: "Skips unavailable partitions, and lists them in `warnings`."
+      description: "Skips unavailable partitions and sources, and lists them in `warnings`."
       schema: { type: boolean }
+    dedup:
+      name: dedup
+      in: query
+      description: "Merges series that differ only in a replica label. Defaults to `true`."
+      schema: { type: boolean }
+    replicaLabels:
+      name: "replicaLabels[]"
+      in: query
+      description: "Replaces the configured replica labels."
+      schema: { type: array, maxItems: 16, items: { type: string } }
     resolution:
       name: max_source_resolution
       in: query

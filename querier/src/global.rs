@@ -152,3 +152,6 @@ impl SourceView {
         visible.filter(|it| it.stock.is_none() || self.options.scope == SourceScope::All).collect()
     }
 }
+
+#[cfg(test)]
+mod tests;

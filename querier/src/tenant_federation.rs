@@ -80,4 +80,4 @@ impl FederatedTenant {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -24,13 +24,13 @@ use crate::testing::{MemoryIngesters, QUERIES, SERIES, Series, TenantIngesters, 
 use crate::{Config, Querier};
 
 /// 1 January 2026, in seconds.
-const T0: i64 = 1_767_225_600;
+pub(crate) const T0: i64 = 1_767_225_600;
 
 /// Each has [`SERIES`] series, but for one.
 const TENANTS: [&str; 3] = ["a", "b", "c"];
 
 /// More than [`QUERIES`], about the label.
-const TENANT_QUERIES: &[&str] = &[
+pub(crate) const TENANT_QUERIES: &[&str] = &[
     r#"up{__tenant_id__="a"}"#,
     r#"up{__tenant_id__!="a"} + 1"#,
     r#"up{__tenant_id__=~"a|c", instance!="a"}"#,
@@ -110,7 +110,7 @@ impl Sides {
     }
 }
 
-fn querier(client: Arc<dyn IngesterClient>, tenancy_enabled: bool) -> Querier {
+pub(crate) fn querier(client: Arc<dyn IngesterClient>, tenancy_enabled: bool) -> Querier {
     let context = Context::new(Arc::new(ManualClock::new((T0 + 300) * 1000)));
     let features = "promql-experimental-functions,promql-extended-range-selectors";
     let config =
@@ -164,13 +164,13 @@ fn metadata(tenant: &str) -> Vec<FamilyMetadata> {
     vec![record("up", "whether"), record("http_total", tenant)]
 }
 
-async fn answer(querier: &Querier, request: Request) -> (u16, Vec<u8>) {
+pub(crate) async fn answer(querier: &Querier, request: Request) -> (u16, Vec<u8>) {
     let response = querier.router().oneshot(request).await.unwrap();
     let status = response.status().as_u16();
     (status, axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap().to_vec())
 }
 
-fn get(path: &str, parameters: &[(&str, &str)]) -> Request {
+pub(crate) fn get(path: &str, parameters: &[(&str, &str)]) -> Request {
     let escape = |text: &str| text.bytes().map(|byte| format!("%{byte:02x}")).collect::<String>();
     let pairs =
         parameters.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value)));
@@ -179,7 +179,7 @@ fn get(path: &str, parameters: &[(&str, &str)]) -> Request {
 }
 
 /// Whether two answers are equal, but for the last digits of numbers.
-fn are_close(a: &Value, b: &Value) -> bool {
+pub(crate) fn are_close(a: &Value, b: &Value) -> bool {
     let number = |text: &str| text.parse::<f64>().ok();
     match (a, b) {
         (Value::String(a), Value::String(b)) => {
