@@ -1,0 +1,115 @@
+//! `/api/v1/fragment` and `/api/v1/index`: the routes for clusters that have this one as a source ([`cluster::pushdown`]).
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, HeaderValue, header};
+use axum::response::Response;
+use bytes::Bytes;
+use chassis::status::api_error;
+use chassis::tenant;
+use cluster::client::node::IndexQueryKind;
+use cluster::pushdown::{
+    MEDIA_TYPE, REQUEST_BYTES_MAX, ServedBy, decode_fragment_request, decode_index_request,
+    encode_index_response, invalid_request,
+};
+use model::{Failure, FailureKind, TenantId, Tenants};
+use promql::op::OperatorRuntime;
+use promql::roster::labels_bytes;
+use sources::varve::CALLER_HEADER;
+
+use super::{QueryApi, typed};
+use crate::activity::Origin;
+use crate::global::lists::GlobalIndex;
+
+/// The most memory that decoding takes for each byte of a request: an empty message in a list has only two.
+const DECODED_BYTES_PER_BYTE: usize = 64;
+
+pub(super) async fn fragment(State(api): State<Arc<QueryApi>>, request: Request) -> Response {
+    respond(run_fragment(&api, request).await)
+}
+
+pub(super) async fn index(State(api): State<Arc<QueryApi>>, request: Request) -> Response {
+    respond(list(&api, request).await)
+}
+
+/// Rejects a request that this cluster has sent to one of its sources, by whichever protocol.
+pub(super) fn reject_loop(api: &QueryApi, headers: &HeaderMap) -> Result<(), Failure> {
+    let caller = headers.get(CALLER_HEADER).filter(|caller| !caller.is_empty());
+    if caller.is_none_or(|caller| *caller != api.engine.cluster_id()) {
+        return Ok(());
+    }
+    let text = "this source is the cluster itself; remove it from the configuration, or correct its URL";
+    Err(Failure::new(FailureKind::Forbidden, "err-varve-source-loop", text))
+}
+
+async fn run_fragment(api: &QueryApi, request: Request) -> Result<Vec<Bytes>, Failure> {
+    let origin = Origin::of(request.headers());
+    let (fragment, options) = read(api, request, decode_fragment_request).await?;
+    let (text, tenants) = (format!("fragment {fragment}"), Tenants::from(fragment.tenant.clone()));
+    let active = api.activity.begin(&text, &tenants, fragment.grid, origin, api.clock.now_ms());
+    active.finish(Box::pin(api.engine.serve_fragment(fragment, options))).await
+}
+
+async fn list(api: &QueryApi, request: Request) -> Result<Vec<Bytes>, Failure> {
+    let (query, options) = read(api, request, decode_index_request).await?;
+    let by = ServedBy { cluster: api.engine.cluster_id(), tenant: query.request.tenant.clone() };
+    let (tenants, start_ms) = (Tenants::from(by.tenant.clone()), query.request.range.start_ms);
+    let is_archived = !matches!(query.subject, IndexQueryKind::Metadata(_) | IndexQueryKind::Exemplars);
+    let frames = api.engine.as_query(&tenants, |limiter| async move {
+        if is_archived {
+            api.engine.enter_archive_from(start_ms, &limiter).await?;
+        }
+        let restore_warning = api.engine.watch_restore(start_ms);
+        let (view, account) = (api.engine.served_view(options), limiter.account());
+        let index = GlobalIndex { client: &*api.client, view: view.as_deref(), account: &account };
+        let list = api.gather_list(Box::pin(index.list(query))).await?;
+        let texts = list.texts.iter().map(|text| size_of::<String>() + text.len());
+        limiter.reserve(list.series.iter().map(labels_bytes).chain(texts).sum())?;
+        let warning = restore_warning().filter(|_| is_archived).map(str::to_owned);
+        let mut frames = vec![];
+        encode_index_response(&by, list, warning.into_iter().collect(), |frame| {
+            frames.push(limiter.charge_answer(frame)?);
+            Ok(())
+        })?;
+        Ok(frames)
+    });
+    frames.await
+}
+
+/// Decodes the body for the tenant that the login and the header determine.
+async fn read<T>(
+    api: &QueryApi,
+    request: Request,
+    decode: fn(&[u8], &TenantId) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    reject_loop(api, request.headers())?;
+    let tenant = tenant::of(&request, api.config.tenancy_enabled)?;
+    if request.headers().get(header::CONTENT_TYPE).is_none_or(|given| given != MEDIA_TYPE) {
+        let text = format!(
+            "the content type must be {MEDIA_TYPE}; if the caller is a newer version, upgrade the source cluster"
+        );
+        return Err(Failure::new(FailureKind::Unsupported, "err-varve-newer-call", text));
+    }
+    let body = axum::body::to_bytes(request.into_body(), REQUEST_BYTES_MAX).await.map_err(|_| {
+        invalid_request(format_args!("the body is incomplete, or larger than {REQUEST_BYTES_MAX} bytes"))
+    })?;
+    let mut lease = api.memory.lease();
+    lease.cover(body.len() * DECODED_BYTES_PER_BYTE).map_err(|error| {
+        let text = format!("the request is too large for this querier: {error}");
+        Failure::new(FailureKind::Execution, "err-varve-query-memory", text)
+    })?;
+    decode(&body, &tenant)
+}
+
+fn respond(frames: Result<Vec<Bytes>, Failure>) -> Response {
+    match frames {
+        Ok(frames) => {
+            let frames = futures::stream::iter(frames.into_iter().map(Ok::<_, Infallible>));
+            typed(HeaderValue::from_static(MEDIA_TYPE), Body::from_stream(frames))
+        }
+        Err(failure) => api_error(&failure),
+    }
+}
