@@ -316,6 +316,36 @@ paths:
           description: Samples or streamed chunks.
           content: { application/x-protobuf: {}, application/x-streamed-protobuf: {} }
         default: { $ref: "#/components/responses/Error" }
+  /api/v1/fragment:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    post:
+      tags: [Queries]
+      summary: Run part of a query for another Varve cluster
+      x-permission: read
+      requestBody:
+        description: "A `PushdownRequest`; see `docs/formats/pushdown.md`."
+        required: true
+        content: { application/vnd.varve.pushdown.v1: {} }
+      responses:
+        "200":
+          description: Frames with the result, and a trailer.
+          content: { application/vnd.varve.pushdown.v1: {} }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/index:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    post:
+      tags: [Queries]
+      summary: List series, labels, metadata or exemplars for another Varve cluster
+      x-permission: read
+      requestBody:
+        description: "A `PushdownRequest`; see `docs/formats/pushdown.md`."
+        required: true
+        content: { application/vnd.varve.pushdown.v1: {} }
+      responses:
+        "200":
+          description: Frames with the list, and a trailer.
+          content: { application/vnd.varve.pushdown.v1: {} }
+        default: { $ref: "#/components/responses/Error" }
   /federate:
     parameters: [{ $ref: "#/components/parameters/tenant" }, { $ref: "#/components/parameters/match" }]
     get:

@@ -156,7 +156,7 @@ impl Reloader {
             has_tenants: config.tenancy_enabled,
             retention: RetentionFlags::of(config),
             context: context.clone(),
-sources: sources.clone(),
+            sources: sources.clone(),
             loaded: watch::Sender::new(loaded),
             scraping: watch::Sender::new(settings),
             rules: watch::Sender::new(Arc::new(rules)),
@@ -298,14 +298,16 @@ impl ReloadTask {
             let (path, rule_source) = (self.path.clone(), self.rule_source.clone());
             let (requests, has_tenants) = (self.requests, self.has_tenants);
             let context = self.context.clone();
-            move || NewSettings::read(path.as_deref(), &rule_source, requests, has_tenants, &context)
+            move || {
+                NewSettings::read(path.as_deref(), &rule_source, requests, has_tenants, &context)
+            }
         });
         let read = read.await.unwrap_or_else(|given_up| Err(given_up.to_string()));
         let read = read.and_then(|new| self.check(&new.file).map(|()| new));
         let now_ms = self.context.clock.now_ms();
         let result = match read {
             Ok(NewSettings { file, rules, forwarding, sources }) => {
-self.sources.configure(sources);
+                self.sources.configure(sources);
                 self.digest = digest;
                 self.path.iter().for_each(|path| log_warnings(path, &file, &forwarding));
                 let templates = check_templates(&rules);
@@ -332,7 +334,9 @@ self.sources.configure(sources);
         self.retention.with(file).map_err(|error| error.to_string())?;
         // Earlier versions reloaded with such a mistake, so it is rejected only if it would remove sources.
         let has_remote_read = self.loaded.borrow().file.sections().remote_read.is_some();
-        file.remote_read_mistake().filter(|_| has_remote_read).map_or(Ok(()), |it| Err(it.to_string()))
+        file.remote_read_mistake()
+            .filter(|_| has_remote_read)
+            .map_or(Ok(()), |it| Err(it.to_string()))
     }
 
     fn replace(&self, file: ConfigFile, now_ms: TimestampMs, failed_ms: Option<TimestampMs>) {
@@ -379,7 +383,11 @@ impl NewSettings {
 }
 
 /// Validates the sources of `file`, which was read from `path`.
-fn source_settings(path: Option<&Path>, file: &ConfigFile, context: &Context) -> Result<SourceSettings, config::Error> {
+fn source_settings(
+    path: Option<&Path>,
+    file: &ConfigFile,
+    context: &Context,
+) -> Result<SourceSettings, config::Error> {
     let path = path.unwrap_or_else(|| Path::new(""));
     SourceSettings::new(file, context).map_err(|mistake| config::Error::invalid(path, [&mistake]))
 }

@@ -431,7 +431,14 @@ async fn routes_over(
         let querier = Querier::new(parts.querier, context, client, Some(archive.clone()))?;
         let RulerPlan { ingesters, reloader, discovery, .. } = &parts.ruler;
         let (id, discovery) = (ingesters.cluster_id(), discovery.clone());
-        routes = routes.merge(query_sources::connect(&querier, reloader, id, discovery, tenancy_enabled, context));
+        routes = routes.merge(query_sources::connect(
+            &querier,
+            reloader,
+            id,
+            discovery,
+            tenancy_enabled,
+            context,
+        ));
         ingesters.share_queries(&querier, reads);
         // Rules read and write in their own process, whether others can do that here or not.
         let started = parts.ruler.start(querier.evaluator(), gateway.appender(), context)?;

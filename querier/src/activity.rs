@@ -20,7 +20,6 @@ use tracing::warn;
 
 use self::top::TopQueries;
 pub(crate) use self::top::{QueryTotals, TOP_WINDOW};
-use crate::engine::QueryRequest;
 
 /// How much of a query is kept and logged.
 const TEXT_CHARS_MAX: usize = 1_000;
@@ -111,14 +110,16 @@ impl QueryActivity {
     /// Lists a query that begins at `now_ms`.
     pub(crate) fn begin(
         &self,
-        request: &QueryRequest,
+        text: &str,
+        tenants: &Tenants,
+        grid: Grid,
         origin: Origin,
         now_ms: TimestampMs,
     ) -> ActiveQuery<'_> {
-        let text = request.text.chars().take(TEXT_CHARS_MAX).collect();
+        let text = text.chars().take(TEXT_CHARS_MAX).collect();
         let run = Arc::new(QueryRun {
-            query: Arc::new(AskedQuery { text, origin, tenants: request.tenants.clone() }),
-            grid: request.grid,
+            query: Arc::new(AskedQuery { text, origin, tenants: tenants.clone() }),
+            grid,
             since_ms: now_ms,
             started: Instant::now(),
             canceled: Notify::new(),

@@ -12,6 +12,7 @@ mod offload;
 pub(crate) mod read;
 pub(crate) mod report;
 mod request;
+mod served_fragments;
 mod served_shards;
 mod shared_runs;
 pub(crate) mod tenant_limits;

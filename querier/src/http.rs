@@ -15,6 +15,7 @@ mod language;
 mod limit;
 mod list_memory;
 mod metadata;
+mod pushdown;
 mod query;
 mod read;
 mod resolution;
@@ -55,6 +56,7 @@ pub(crate) struct QueryApi {
 impl QueryApi {
     /// Whose series a request is about.
     fn tenants(&self, request: &Request) -> Result<Tenants, Failure> {
+        pushdown::reject_loop(self, request.headers())?;
         tenant::all_of(request, self.config.tenancy_enabled)
     }
 }
@@ -77,6 +79,8 @@ pub(crate) fn router(api: Arc<QueryApi>) -> Routes {
         )
         .route("/api/v1/query_exemplars", Right::Read, get(exemplars::query).post(exemplars::query))
         .route("/api/v1/read", Right::Read, post(read::read))
+        .route("/api/v1/fragment", Right::Read, post(pushdown::fragment))
+        .route("/api/v1/index", Right::Read, post(pushdown::index))
         .route("/federate", Right::Read, get(federate::federate))
         .route("/api/v1/series", Right::Read, get(labels::series).post(labels::series))
         .route("/api/v1/labels", Right::Read, get(labels::names).post(labels::names))

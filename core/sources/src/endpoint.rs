@@ -104,7 +104,9 @@ impl Endpoint {
         let transport = &definition.transport;
         let protocol: Option<Box<dyn SampleProtocol>> = match transport.kind {
             SourceType::Varve => None,
-            SourceType::RemoteRead => Some(Box::new(RemoteReadClient::new(transport.stock.as_ref()))),
+            SourceType::RemoteRead => {
+                Some(Box::new(RemoteReadClient::new(transport.stock.as_ref())))
+            }
             SourceType::QueryApi => Some(Box::<QueryApiClient>::default()),
             SourceType::ThanosStore => Some(Box::<ThanosStoreClient>::default()),
         };
@@ -114,7 +116,18 @@ impl Endpoint {
         }
         let (reserved, additional) = (Semaphore::new(1), Semaphore::new(ENDPOINT_REQUESTS_MAX - 1));
         let history = Mutex::default();
-        Self { labels, url, headers, http, protocol, caller, counters, reserved, additional, history }
+        Self {
+            labels,
+            url,
+            headers,
+            http,
+            protocol,
+            caller,
+            counters,
+            reserved,
+            additional,
+            history,
+        }
     }
 
     /// The client with the source's credentials. It follows no redirects.
@@ -179,7 +192,9 @@ impl Endpoint {
 
     /// The semaphores are never closed.
     async fn acquire(&self) -> [Option<SemaphorePermit<'_>>; 2] {
-        let shared = async { [self.additional.acquire().await.ok(), self.caller.permits.acquire().await.ok()] };
+        let shared = async {
+            [self.additional.acquire().await.ok(), self.caller.permits.acquire().await.ok()]
+        };
         tokio::select! {
             biased;
             permit = self.reserved.acquire() => [permit.ok(), None],
@@ -192,7 +207,8 @@ impl Endpoint {
         self.counters.failures.inc_by(u64::from(error.is_some()));
         self.counters.seconds.inc_by(took.as_secs_f64());
         let (source, mut history) = (self.counters.source.as_str(), self.history.lock());
-        history.last = Some(LastRequest { ended_ms: self.caller.clock.now_ms(), took, error: error.cloned() });
+        history.last =
+            Some(LastRequest { ended_ms: self.caller.clock.now_ms(), took, error: error.cloned() });
         history.retry_at = error.map(|_| Instant::now() + RETRY_INTERVAL);
         let may_log = history.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL);
         match (error, history.is_logged_as_failing) {
@@ -210,8 +226,9 @@ impl Endpoint {
 
     /// Errors quote URLs, and reach users who must not see the source's credentials.
     fn redact(mut error: SourceError) -> SourceError {
-        if let SourceError::Unavailable(text) | SourceError::Invalid(text) | SourceError::Status { message: text, .. } =
-            &mut error
+        if let SourceError::Unavailable(text)
+        | SourceError::Invalid(text)
+        | SourceError::Status { message: text, .. } = &mut error
         {
             *text = without_url_secrets(text);
         }
@@ -221,7 +238,9 @@ impl Endpoint {
 
 /// `text` without the login and the query of each URL in it.
 pub(crate) fn without_url_secrets(text: &str) -> String {
-    let shown = |word: &str| if word.contains("://") { UrlParts::of(word).to_string() } else { word.to_owned() };
+    let shown = |word: &str| {
+        if word.contains("://") { UrlParts::of(word).to_string() } else { word.to_owned() }
+    };
     let words = |quoted: &str| quoted.split(' ').map(shown).collect::<Vec<_>>().join(" ");
     text.split('"').map(words).collect::<Vec<_>>().join("\"")
 }

@@ -21,6 +21,7 @@ mod settings;
 mod source;
 mod status;
 mod targets;
+pub mod varve;
 
 pub use config::sections::query::SourceType;
 

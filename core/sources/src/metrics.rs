@@ -50,20 +50,33 @@ impl Collector for SourceMetrics {
         let help = "Total duration of the requests to a query source.";
         families.add("varve_source_request_seconds", help, |it| it.counters.seconds.clone())?;
         let help = "Bytes received from a query source.";
-        families.add("varve_source_received_bytes", help, |it| it.counters.received_bytes.clone())?;
+        families
+            .add("varve_source_received_bytes", help, |it| it.counters.received_bytes.clone())?;
         let help = "0 if a query source has no endpoints or its last response was incomplete, otherwise 1.";
         families.add("varve_source_up", help, |it| {
-            ConstGauge::new(i64::from(it.sources.iter().all(|source| Health::of(source) != Health::Down)))
+            ConstGauge::new(i64::from(
+                it.sources.iter().all(|source| Health::of(source) != Health::Down),
+            ))
         })?;
-        families.add("varve_source_endpoints", "Listed or discovered endpoints of a query source.", |it| {
-            let endpoints = it.sources.iter().flat_map(|source| source.endpoints().unwrap_or_default());
-            ConstGauge::new(i64::try_from(endpoints.count()).unwrap_or(i64::MAX))
-        })
+        families.add(
+            "varve_source_endpoints",
+            "Listed or discovered endpoints of a query source.",
+            |it| {
+                let endpoints =
+                    it.sources.iter().flat_map(|source| source.endpoints().unwrap_or_default());
+                ConstGauge::new(i64::try_from(endpoints.count()).unwrap_or(i64::MAX))
+            },
+        )
     }
 }
 
 impl Families<'_, '_> {
-    fn add<M: EncodeMetric + TypedMetric>(&mut self, name: &str, help: &str, metric: impl Fn(&Entry) -> M) -> fmt::Result {
+    fn add<M: EncodeMetric + TypedMetric>(
+        &mut self,
+        name: &str,
+        help: &str,
+        metric: impl Fn(&Entry) -> M,
+    ) -> fmt::Result {
         let mut family = self.encoder.encode_descriptor(name, help, None, M::TYPE)?;
         for entry in self.entries {
             let labels = [("source", entry.counters.source.as_str())];

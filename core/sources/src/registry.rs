@@ -124,9 +124,11 @@ impl SourceSet {
 impl Shared {
     fn apply_settings(&self, state: &mut State) {
         let Some((discovery, caller)) = self.started.get() else { return };
-        let mut previous: HashMap<_, _> = state.entries.drain(..).map(|it| (it.definition.name.clone(), it)).collect();
+        let mut previous: HashMap<_, _> =
+            state.entries.drain(..).map(|it| (it.definition.name.clone(), it)).collect();
         for definition in &state.settings.definitions {
-            let mut entry = Entry::new(definition, previous.remove(&definition.name).as_ref(), discovery);
+            let mut entry =
+                Entry::new(definition, previous.remove(&definition.name).as_ref(), discovery);
             entry.refresh(caller);
             state.entries.push(entry);
         }
@@ -188,33 +190,42 @@ impl Entry {
         let (name, targets) = (&definition.name, definition.locations.discovery());
         let same_targets = previous.filter(|it| it.definition.locations.discovery() == targets);
         let same_transport = previous.filter(|it| it.definition.transport == definition.transport);
-        let watch = || targets.map(|targets| discovery.watch_complete(&format!("source/{name}"), targets));
+        let watch =
+            || targets.map(|targets| discovery.watch_complete(&format!("source/{name}"), targets));
         Self {
             definition: Arc::clone(definition),
             groups: same_targets.map_or_else(watch, |it| it.groups.clone()),
-            counters: previous.map_or_else(|| SourceCounters::new(name), |it| Arc::clone(&it.counters)),
+            counters: previous
+                .map_or_else(|| SourceCounters::new(name), |it| Arc::clone(&it.counters)),
             sources: same_transport.map(|it| it.sources.clone()).unwrap_or_default(),
         }
     }
 
     fn refresh(&mut self, caller: &Arc<Caller>) {
         let found = self.endpoints_by_labels(caller);
-        let source = |labels: &Labels, endpoints| Arc::new(Source::new(&self.definition, labels, endpoints));
+        let source =
+            |labels: &Labels, endpoints| Arc::new(Source::new(&self.definition, labels, endpoints));
         self.sources = match found {
             Ok(found) => found.into_iter().map(|(labels, all)| source(&labels, Ok(all))).collect(),
             Err(reason) => vec![source(&Labels::empty(), Err(without_url_secrets(&reason)))],
         };
     }
 
-    fn endpoints_by_labels(&mut self, caller: &Arc<Caller>) -> Result<BTreeMap<Labels, Vec<Arc<Endpoint>>>, String> {
+    fn endpoints_by_labels(
+        &mut self,
+        caller: &Arc<Caller>,
+    ) -> Result<BTreeMap<Labels, Vec<Arc<Endpoint>>>, String> {
         let groups = self.groups.as_mut().map(|groups| groups.borrow_and_update().clone());
         let (definition, groups) = (&self.definition, groups.transpose()?.unwrap_or_default());
         let http = definition.client.clone()?;
-        let previous = self.sources.iter().flat_map(|source| source.endpoints().unwrap_or_default());
-        let previous: HashMap<_, _> = previous.map(|endpoint| (endpoint.url.as_str(), endpoint)).collect();
+        let previous =
+            self.sources.iter().flat_map(|source| source.endpoints().unwrap_or_default());
+        let previous: HashMap<_, _> =
+            previous.map(|endpoint| (endpoint.url.as_str(), endpoint)).collect();
         // Failover reads only one endpoint, so there, replicas have to be sources of their own.
         let stays_with_endpoint = |name: &str| {
-            !definition.transport.kind.fails_over() && definition.replica_labels.iter().any(|label| label == name)
+            !definition.transport.kind.fails_over()
+                && definition.replica_labels.iter().any(|label| label == name)
         };
         let mut found = BTreeMap::<_, Vec<_>>::new();
         for (url, labels) in definition.locations.resolve(&groups)? {
@@ -225,7 +236,10 @@ impl Entry {
                 let (caller, counters) = (Arc::clone(caller), Arc::clone(&self.counters));
                 Arc::new(Endpoint::new((url, own), definition, http.clone(), caller, counters))
             });
-            found.entry(labels.retain(|name| !stays_with_endpoint(name))).or_default().push(endpoint);
+            found
+                .entry(labels.retain(|name| !stays_with_endpoint(name)))
+                .or_default()
+                .push(endpoint);
         }
         Ok(found)
     }

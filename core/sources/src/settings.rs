@@ -115,11 +115,14 @@ impl SourceSettings {
         for section in query.sources.iter().flatten() {
             let definition = reader.source(section)?;
             let scope = definition.exclusive_scope();
-            reader.parse(&section.own.name, |_| settings.check(&definition, scope.as_ref(), &scopes))?;
+            reader.parse(&section.own.name, |_| {
+                settings.check(&definition, scope.as_ref(), &scopes)
+            })?;
             scopes.push(scope);
             settings.definitions.push(Arc::new(definition));
         }
-        for (index, section) in file.sections().remote_read.iter().flat_map(|it| &it.0).enumerate() {
+        for (index, section) in file.sections().remote_read.iter().flat_map(|it| &it.0).enumerate()
+        {
             let name = section.own.name.clone().filter(|name| settings.is_unused(name));
             let name = name.unwrap_or_else(|| format!("remote_read[{index}]"));
             let definition = reader.remote_read(name, section, &settings.external_labels);
@@ -146,13 +149,17 @@ impl SourceSettings {
     ) -> Result<(), String> {
         let name = &new.name;
         if !is_plain_name(name) {
-            return Err(format!("the source name {name:?} must not contain brackets, quotes or backslashes"));
+            return Err(format!(
+                "the source name {name:?} must not contain brackets, quotes or backslashes"
+            ));
         }
         if !self.is_unused(name) {
             return Err(format!("found multiple sources with the name {name:?}"));
         }
         if self.definitions.len() >= SOURCES_MAX {
-            return Err(format!("there are more than {SOURCES_MAX} sources; use service discovery"));
+            return Err(format!(
+                "there are more than {SOURCES_MAX} sources; use service discovery"
+            ));
         }
         let Some(scope) = scope else { return Ok(()) };
         if !scope.is_disjoint(&SeriesScope::new(&self.labels, &[]), &[]) {
@@ -162,7 +169,8 @@ impl SourceSettings {
             ));
         }
         let overlapping = self.definitions.iter().zip(scopes).find(|(other, its)| {
-            its.as_ref().is_some_and(|its| !scope.is_disjoint(its, &[])) && other.audience.intersects(&new.audience)
+            its.as_ref().is_some_and(|its| !scope.is_disjoint(its, &[]))
+                && other.audience.intersects(&new.audience)
         });
         overlapping.map_or(Ok(()), |(other, _)| {
             Err(format!(
@@ -177,8 +185,10 @@ impl SourceSettings {
 impl Definition {
     /// The series that no other source may have; `None` if the querier decides that.
     fn exclusive_scope(&self) -> Option<SeriesScope> {
-        let is_known = self.transport.kind != SourceType::ThanosStore && self.locations.discovery().is_none();
-        (is_known && self.until_ms.is_none()).then(|| SeriesScope::new(&self.labels, &self.matchers))
+        let is_known =
+            self.transport.kind != SourceType::ThanosStore && self.locations.discovery().is_none();
+        (is_known && self.until_ms.is_none())
+            .then(|| SeriesScope::new(&self.labels, &self.matchers))
     }
 }
 
@@ -207,7 +217,8 @@ impl Reader<'_> {
     fn source(&mut self, section: &With<Targets, SourceSection>) -> Result<Definition, Mistake> {
         let With { own, inline: targets } = section;
         let client = self.client(&targets.client);
-        let tenant = own.tenant.as_ref().map(|it| self.parse(it, |id| tenant_header(own.r#type, id)));
+        let tenant =
+            own.tenant.as_ref().map(|it| self.parse(it, |id| tenant_header(own.r#type, id)));
         let matchers = own.r#match.as_ref().map(|it| self.parse(it, |text| parse_match(text)));
         let until_ms = own.until.as_ref().map(|it| self.parse(it, |text| parse_until(text)));
         Ok(Definition {
@@ -230,15 +241,23 @@ impl Reader<'_> {
         })
     }
 
-    fn remote_read(&mut self, name: String, section: &Http<RemoteRead>, external_labels: &Labels) -> Definition {
+    fn remote_read(
+        &mut self,
+        name: String,
+        section: &Http<RemoteRead>,
+        external_labels: &Labels,
+    ) -> Definition {
         let With { own, inline: client } = section;
         let headers = own.headers.iter().flat_map(|headers| &headers.0);
-        let headers: Result<HeaderMap, _> = headers.map(|(name, value)| header(name, &value.0)).collect();
+        let headers: Result<HeaderMap, _> =
+            headers.map(|(name, value)| header(name, &value.0)).collect();
         let required = own.required_matchers.iter().flatten();
         let filters = own.filter_external_labels.unwrap_or(true);
         let stock = StockRemoteRead {
             read_recent: own.read_recent.unwrap_or(false),
-            required_matchers: required.map(|(name, value)| (name.clone(), value.0.clone())).collect(),
+            required_matchers: required
+                .map(|(name, value)| (name.clone(), value.0.clone()))
+                .collect(),
             external_labels: if filters { external_labels.clone() } else { Labels::empty() },
             chunked_read_limit: own.chunked_read_limit.map_or(CHUNKED_READ_LIMIT, |limit| limit.0),
         };
@@ -264,7 +283,9 @@ impl Reader<'_> {
 
     fn client(&mut self, settings: &ClientSettings) -> Result<HttpClient, String> {
         let settings = ClientSettings { follow_redirects: Some(false), ..settings.clone() };
-        let new = |settings: &ClientSettings| HttpClient::new(settings, self.context).map_err(|error| error.to_string());
+        let new = |settings: &ClientSettings| {
+            HttpClient::new(settings, self.context).map_err(|error| error.to_string())
+        };
         self.clients.entry(settings).or_insert_with_key(new).clone()
     }
 
@@ -297,7 +318,11 @@ impl Reader<'_> {
     }
 
     /// Converts a value. An error gets the value's position.
-    fn parse<T, U>(&self, at: &Spanned<T>, parse: impl FnOnce(&T) -> Result<U, String>) -> Result<U, Mistake> {
+    fn parse<T, U>(
+        &self,
+        at: &Spanned<T>,
+        parse: impl FnOnce(&T) -> Result<U, String>,
+    ) -> Result<U, Mistake> {
         parse(&at.value).map_err(|reason| Mistake::at(self.file, at.place, &reason))
     }
 }
@@ -317,18 +342,22 @@ fn label_name(name: &str) -> Result<(), String> {
 }
 
 fn parse_match(text: &str) -> Result<Vec<Matcher>, String> {
-    promql::parse::parse_selector(text).map_err(|error| format!("match is not a series selector: {error}"))
+    promql::parse::parse_selector(text)
+        .map_err(|error| format!("match is not a series selector: {error}"))
 }
 
 fn parse_until(text: &str) -> Result<TimestampMs, String> {
     let parse = chrono::DateTime::parse_from_rfc3339;
     let time = parse(text).or_else(|_| parse(&format!("{text}T00:00:00Z")));
-    time.map(|time| time.timestamp_millis())
-        .map_err(|_| format!("until must be a date, or a time such as 2026-11-01T00:00:00Z, not {text:?}"))
+    time.map(|time| time.timestamp_millis()).map_err(|_| {
+        format!("until must be a date, or a time such as 2026-11-01T00:00:00Z, not {text:?}")
+    })
 }
 
 fn duration(period: Option<Period>) -> Option<Duration> {
-    period.filter(|period| period.ms > 0).map(|period| Duration::from_millis(period.ms.unsigned_abs()))
+    period
+        .filter(|period| period.ms > 0)
+        .map(|period| Duration::from_millis(period.ms.unsigned_abs()))
 }
 
 fn tenant_id(id: &str) -> Result<TenantId, String> {
@@ -341,7 +370,8 @@ fn tenant_header(kind: SourceType, id: &str) -> Result<(HeaderName, HeaderValue)
 }
 
 fn header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), String> {
-    let (Ok(parsed), Ok(mut value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) else {
+    let (Ok(parsed), Ok(mut value)) = (HeaderName::try_from(name), HeaderValue::try_from(value))
+    else {
         return Err(format!("the header {name:?} has an invalid name or value"));
     };
     value.set_sensitive(true);

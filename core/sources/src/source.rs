@@ -14,7 +14,9 @@ use model::{Labels, Matcher, TimestampMs};
 use tokio::time::{Instant, timeout};
 
 use crate::settings::Definition;
-use crate::{Advertised, Endpoint, SampleProtocol, SeriesScope, SourceError, SourceType, StockRemoteRead};
+use crate::{
+    Advertised, Endpoint, SampleProtocol, SeriesScope, SourceError, SourceType, StockRemoteRead,
+};
 
 /// After each such fraction of the timeout without a response, failover also calls the next endpoint.
 const HEDGE_DIVISOR: u32 = 4;
@@ -145,13 +147,18 @@ impl Source {
                 attempts.push(self.attempt(endpoint, started, request(endpoint)));
                 running.push(endpoint);
             }
-            let Ok(ended) = timeout(self.timeout / HEDGE_DIVISOR, attempts.next()).await else { continue };
+            let Ok(ended) = timeout(self.timeout / HEDGE_DIVISOR, attempts.next()).await else {
+                continue;
+            };
             match ended.transpose()? {
                 Some((endpoint, Ok(value))) => {
                     // Otherwise every query would wait for a hanging endpoint first.
                     let took = started.elapsed();
                     for overtaken in running.iter().take_while(|it| !std::ptr::eq(**it, endpoint)) {
-                        overtaken.record(took, Some(&SourceError::Timeout(self.timeout / HEDGE_DIVISOR)));
+                        overtaken.record(
+                            took,
+                            Some(&SourceError::Timeout(self.timeout / HEDGE_DIVISOR)),
+                        );
                     }
                     return Ok((endpoint, value));
                 }
@@ -179,7 +186,8 @@ impl Source {
 
     /// Whether `other` has the series of `failed`.
     pub(crate) fn can_replace(&self, other: &Endpoint, failed: &Endpoint) -> bool {
-        let advertised = |endpoint: &Endpoint| endpoint.samples().and_then(SampleProtocol::advertised);
+        let advertised =
+            |endpoint: &Endpoint| endpoint.samples().and_then(SampleProtocol::advertised);
         match self.kind {
             SourceType::Varve | SourceType::QueryApi => true,
             SourceType::RemoteRead => !self.replica_labels.is_empty(),
@@ -192,7 +200,12 @@ impl Source {
 /// Stores with identical labels may be shards. A store gateway and a sidecar differ in the end of their range.
 pub(crate) fn is_replica(a: &Advertised, b: &Advertised, replica_labels: &[String]) -> bool {
     let is_kept = |name: &str| !replica_labels.iter().any(|label| label == name);
-    let kept = |it: &Advertised| it.label_sets.iter().map(|set| set.retain(is_kept)).collect::<BTreeSet<_>>();
+    let kept = |it: &Advertised| {
+        it.label_sets.iter().map(|set| set.retain(is_kept)).collect::<BTreeSet<_>>()
+    };
     let shares_labels = a.label_sets.iter().any(|set| b.label_sets.contains(set));
-    !a.label_sets.is_empty() && !shares_labels && kept(a) == kept(b) && a.range.end_ms == b.range.end_ms
+    !a.label_sets.is_empty()
+        && !shares_labels
+        && kept(a) == kept(b)
+        && a.range.end_ms == b.range.end_ms
 }

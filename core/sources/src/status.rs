@@ -74,17 +74,24 @@ impl SourcesStatus {
 
 impl SourceStatus {
     fn new(source: &Source) -> Self {
-        let is_shared = !matches!(&source.definition.audience, Audience::Listed(tenants) if tenants.len() == 1);
+        let is_shared =
+            !matches!(&source.definition.audience, Audience::Listed(tenants) if tenants.len() == 1);
         let endpoints = source.endpoints().unwrap_or_default().iter();
-        let endpoints: Vec<_> = endpoints.map(|endpoint| EndpointStatus::new(endpoint, is_shared)).collect();
-        let of_endpoint = || endpoints.iter().map(|it| &it.last_error).find(|it| !it.is_empty()).cloned();
+        let endpoints: Vec<_> =
+            endpoints.map(|endpoint| EndpointStatus::new(endpoint, is_shared)).collect();
+        let of_endpoint =
+            || endpoints.iter().map(|it| &it.last_error).find(|it| !it.is_empty()).cloned();
         let error = source.endpoints().err().map(|error| error.to_string()).or_else(of_endpoint);
         let matchers: Vec<_> = source.matchers.iter().map(ToString::to_string).collect();
         Self {
             name: source.name.clone(),
             r#type: source.kind,
             labels: label_map(&source.labels),
-            r#match: if matchers.is_empty() { String::new() } else { format!("{{{}}}", matchers.join(", ")) },
+            r#match: if matchers.is_empty() {
+                String::new()
+            } else {
+                format!("{{{}}}", matchers.join(", "))
+            },
             replica_labels: source.replica_labels.clone(),
             until: source.until_ms.filter(|_| source.stock.is_none()).map(rfc3339),
             optional: source.is_optional,
@@ -100,7 +107,9 @@ impl EndpointStatus {
         let last = endpoint.last_request();
         let last_error = match last.as_ref().and_then(|last| last.error.as_ref()) {
             // A server's message may quote the query of another tenant.
-            Some(SourceError::Status { status, .. }) if is_shared => format!("HTTP status {status}"),
+            Some(SourceError::Status { status, .. }) if is_shared => {
+                format!("HTTP status {status}")
+            }
             error => error.map(ToString::to_string).unwrap_or_default(),
         };
         Self {
@@ -117,9 +126,12 @@ impl EndpointStatus {
 impl Health {
     pub(crate) fn of(source: &Source) -> Self {
         let Ok(endpoints) = source.endpoints() else { return Self::Down };
-        let with = |health| endpoints.iter().filter(|it| Self::of_endpoint(it) == health).collect::<Vec<_>>();
+        let with = |health| {
+            endpoints.iter().filter(|it| Self::of_endpoint(it) == health).collect::<Vec<_>>()
+        };
         let (up, down) = (with(Self::Up), with(Self::Down));
-        let is_complete = down.iter().all(|failed| up.iter().any(|other| source.can_replace(other, failed)));
+        let is_complete =
+            down.iter().all(|failed| up.iter().any(|other| source.can_replace(other, failed)));
         match (up.is_empty(), down.is_empty()) {
             (true, true) => Self::Unknown,
             (false, true) => Self::Up,

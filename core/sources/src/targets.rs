@@ -25,7 +25,12 @@ const PATH: &str = "__path__";
 /// How the URLs of a source are found.
 pub(crate) enum Locations {
     Listed(Vec<String>),
-    Discovered { kind: SourceType, targets: Box<Targets>, defaults: LabelMap, rules: Arc<[LabelRule]> },
+    Discovered {
+        kind: SourceType,
+        targets: Box<Targets>,
+        defaults: LabelMap,
+        rules: Arc<[LabelRule]>,
+    },
 }
 
 impl Locations {
@@ -63,11 +68,15 @@ impl Locations {
     /// omit its series.
     pub(crate) fn resolve(&self, groups: &TargetGroups) -> Result<Vec<(String, Labels)>, String> {
         let (kind, defaults, rules) = match self {
-            Self::Listed(urls) => return Ok(urls.iter().map(|url| (url.clone(), Labels::empty())).collect()),
+            Self::Listed(urls) => {
+                return Ok(urls.iter().map(|url| (url.clone(), Labels::empty())).collect());
+            }
             Self::Discovered { kind, defaults, rules, .. } => (*kind, defaults, rules),
         };
         let mut found = BTreeMap::new();
-        for (group, target) in groups.iter().flat_map(|it| it.targets.iter().map(move |target| (it, target))) {
+        for (group, target) in
+            groups.iter().flat_map(|it| it.targets.iter().map(move |target| (it, target)))
+        {
             let mut labels = defaults.clone();
             labels.extend(group.labels.clone().into_iter().chain(target.clone()));
             if !relabel(rules, &mut labels) {
@@ -76,7 +85,9 @@ impl Locations {
             let url = complete_url(kind, &target_url(&labels)?)?;
             labels.retain(|name, value| !name.starts_with("__") && !value.is_empty());
             let labels = Labels::from_pairs(labels);
-            if let Some(other) = found.insert(url.clone(), labels.clone()).filter(|other| *other != labels) {
+            if let Some(other) =
+                found.insert(url.clone(), labels.clone()).filter(|other| *other != labels)
+            {
                 return Err(format!(
                     "{} was discovered with both {other} and {labels}, so its series would count twice; drop one in \
                      relabel_configs",
@@ -101,7 +112,9 @@ impl std::fmt::Debug for Locations {
 
 fn check_count(endpoints: usize) -> Result<(), String> {
     match endpoints > ENDPOINTS_MAX {
-        true => Err(format!("a source can have at most {ENDPOINTS_MAX} endpoints; drop some, or divide the source")),
+        true => Err(format!(
+            "a source can have at most {ENDPOINTS_MAX} endpoints; drop some, or divide the source"
+        )),
         false => Ok(()),
     }
 }

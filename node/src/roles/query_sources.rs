@@ -24,7 +24,9 @@ pub(super) fn connect(
     querier.read_from(sources.clone());
     let list = move |request: Request| {
         let tenants = tenant::all_of(&request, tenancy_enabled);
-        std::future::ready(status::api(tenants.map(|tenants| SourcesStatus::new(&sources, &tenants))))
+        std::future::ready(status::api(
+            tenants.map(|tenants| SourcesStatus::new(&sources, &tenants)),
+        ))
     };
     Routes::new().route("/api/v1/status/sources", Right::Read, get(list))
 }

@@ -16,8 +16,8 @@ use uuid::Uuid;
 use super::node_archive::CACHE_FOLDER;
 use super::settings::Settings;
 use super::{
-    ClientRoles, Node, Role, StartError, bind_server, lifecycle_api, query_sources, read_config_file,
-    register_metrics,
+    ClientRoles, Node, Role, StartError, bind_server, lifecycle_api, query_sources,
+    read_config_file, register_metrics,
 };
 use crate::config::Config;
 use crate::reload::{LimitsSource, Reloader};
@@ -73,7 +73,14 @@ pub(super) async fn start(
     )?;
     // It belongs to no cluster, but has to recognize its own requests.
     let (id, discovery) = (Uuid::new_v4().to_string(), Discovery::new(&context));
-    let sources = query_sources::connect(&querier, &reloader, id, discovery, config.tenancy_enabled, &context);
+    let sources = query_sources::connect(
+        &querier,
+        &reloader,
+        id,
+        discovery,
+        config.tenancy_enabled,
+        &context,
+    );
     let retention = retention.in_effect();
     let timeline = querier.timeline_router(archive, move |tenant, tier| {
         retention.borrow().config.retention.usual(tenant, tier)

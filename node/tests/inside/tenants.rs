@@ -18,6 +18,7 @@ use chassis::routes::{Requirement, RouteAccess};
 use loadtest::clock::{await_some, now_ms};
 use node::{Config, Node};
 use prost::Message;
+use proto::ingester as pb;
 use proto::remote_read::label_matcher::Type;
 use proto::remote_read::{LabelMatcher, Query, ReadRequest};
 use proto::remote_write::{Exemplar, Label, MetricMetadata, Sample, TimeSeries, WriteRequest};
@@ -69,9 +70,11 @@ const QUERIES: [&str; 4] = [
 ];
 
 /// Where a tenant finds its own mark. So these would show that of others.
-const TELLING: [&str; 20] = [
+const TELLING: [&str; 22] = [
     "/alertmanager/api/v2/alerts",
     "/api/v1/alerts",
+    "/api/v1/fragment",
+    "/api/v1/index",
     "/api/v1/label/{name}/values",
     "/api/v1/metadata",
     "/api/v1/query",
@@ -189,6 +192,27 @@ fn remote_read() -> Vec<u8> {
     };
     let request = ReadRequest { queries: vec![query], accepted_response_types: vec![1] };
     compressed(&request)
+}
+
+/// A request of another cluster for all series, which names a tenant in its body.
+fn pushdown() -> Vec<u8> {
+    let fragment = pb::Fragment {
+        version: 1,
+        tenant: "bravo".to_owned(),
+        start_ms: now_ms(),
+        step_ms: 1,
+        steps: 1,
+        selector: Some(pb::Selector::default()),
+        window: Some(pb::Window {
+            kind: pb::window::Kind::Instant.into(),
+            width_ms: 600_000,
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let (subject, tenant) = (pb::ask_request::Subject::Series.into(), "bravo".to_owned());
+    let index = Some(pb::AskRequest { subject, tenant, end_ms: i64::MAX, ..Default::default() });
+    pb::PushdownRequest { fragment: Some(fragment), index, ..Default::default() }.encode_to_vec()
 }
 
 fn compressed(message: &impl Message) -> Vec<u8> {
@@ -326,7 +350,10 @@ impl Site {
                     requests.push(Asked { method: "POST", target, media_type, body });
                 }
             }
-            if path.ends_with("/read") {
+            if path.ends_with("/fragment") || path.ends_with("/index") {
+                let (target, media_type) = (path, cluster::pushdown::MEDIA_TYPE);
+                requests.push(Asked { method: "POST", target, media_type, body: pushdown() });
+            } else if path.ends_with("/read") {
                 let (target, media_type) = (path, "application/x-protobuf");
                 requests.push(Asked { method: "POST", target, media_type, body: remote_read() });
             }

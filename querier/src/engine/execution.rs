@@ -36,7 +36,7 @@ use crate::value::{ResultRows, Value};
 pub(super) const LIGHT_SERIES_MAX: usize = 2_000;
 
 /// The same for values that the query looks at.
-const LIGHT_LOOKS_MAX: usize = 1 << 16;
+pub(super) const LIGHT_LOOKS_MAX: usize = 1 << 16;
 
 /// What all queries of an engine share.
 #[derive(Debug, Clone)]

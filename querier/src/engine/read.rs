@@ -26,7 +26,9 @@ use super::execution::{Execution, LIGHT_SERIES_MAX};
 use super::offload::{Offload, run_offloadable};
 use super::report::Timings;
 use super::{QueryEngine, finish_by};
+use crate::cache::CacheUse;
 use crate::exec::limiter::QueryLimiter;
+use crate::exec::recorder::QueryRecorder;
 use crate::tenant_federation::FederatedTenant;
 use crate::value::ResultRows;
 
@@ -100,13 +102,28 @@ impl QueryEngine {
         T: Send,
         F: Future<Output = Result<T, Failure>> + Send,
     {
+        self.as_query_with(tenants, None, None, work).await
+    }
+
+    /// As [`Self::as_query`], with statistics and the result cache if they are wanted.
+    pub(super) async fn as_query_with<T, F>(
+        &self,
+        tenants: &Tenants,
+        recorder: Option<QueryRecorder>,
+        cache_use: Option<CacheUse>,
+        work: impl FnOnce(Arc<QueryLimiter>) -> F + Send,
+    ) -> Result<T, Failure>
+    where
+        T: Send,
+        F: Future<Output = Result<T, Failure>> + Send,
+    {
         let deadline = Instant::now() + self.timeout;
         let outcome = async {
             let _place = self.allowance.begin(tenants.ids())?;
             let permit = self.admission.acquire(tenants, deadline).await?;
             let limits = self.allowance.per_query(tenants.ids());
-            let limiter =
-                Arc::new(QueryLimiter::new(&self.pool, tenants.ids(), limits, deadline, permit));
+            let limiter = QueryLimiter::new(&self.pool, tenants.ids(), limits, deadline, permit);
+            let limiter = Arc::new(limiter.with(recorder, cache_use));
             let _stop = limiter.stop().clone().drop_guard();
             finish_by(deadline, work(limiter)).await
         };

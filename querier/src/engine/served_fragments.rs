@@ -31,7 +31,11 @@ impl QueryEngine {
     /// What another cluster sees of this one: no sources, and stored replicas as `options` say.
     pub(crate) fn served_view(&self, options: ServeOptions) -> Option<Arc<SourceView>> {
         let ServeOptions { dedup, replica_labels, .. } = options;
-        self.view(&SourceOptions { dedup, replica_labels, ..SourceOptions::new(SourceScope::Cluster) })
+        self.view(&SourceOptions {
+            dedup,
+            replica_labels,
+            ..SourceOptions::new(SourceScope::Cluster)
+        })
     }
 
     /// The frames of the response to `fragment`, each charged until it is sent.
@@ -79,7 +83,12 @@ impl QueryEngine {
 }
 
 impl Execution {
-    async fn serve(self, fragment: Fragment, by: ServedBy, started: Instant) -> Result<Vec<Bytes>, Failure> {
+    async fn serve(
+        self,
+        fragment: Fragment,
+        by: ServedBy,
+        started: Instant,
+    ) -> Result<Vec<Bytes>, Failure> {
         let (limiter, reads_samples) = (&*self.limiter, fragment.reads_samples);
         let (fragment, mut answers) = self.open(fragment, reads_samples).await?;
         let series = answers.series();

@@ -76,6 +76,11 @@ impl FragmentAnswers {
         rosters.map(|roster| roster.len()).sum()
     }
 
+    /// The samples read by the sources that have ended.
+    pub(crate) fn samples_read(&self) -> u64 {
+        self.answers.iter().map(|answer| answer.open.samples_read()).sum()
+    }
+
     /// The rosters, in the order of the sources. Labels that are made for them stay charged, as the others do.
     ///
     /// # Errors

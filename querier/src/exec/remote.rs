@@ -76,6 +76,7 @@ struct Source {
     roster: Option<SharedRoster>,
     queued: VecDeque<RecordBatch>,
     rows: usize,
+    samples_read: u64,
     has_ended: bool,
 }
 
@@ -168,6 +169,11 @@ impl OpenFragment {
         self.sources.iter().filter_map(|source| source.roster.as_ref())
     }
 
+    /// The samples read by the sources that have ended.
+    pub(super) fn samples_read(&self) -> u64 {
+        self.sources.iter().map(|source| source.samples_read).sum()
+    }
+
     /// How many sources there are.
     pub(super) const fn sources(&self) -> usize {
         self.sources.len()
@@ -245,7 +251,7 @@ impl OpenFragment {
                     recorder.samples(&counts);
                 }
                 let source = self.source(source)?;
-                source.has_ended = true;
+                (source.samples_read, source.has_ended) = (samples_read, true);
                 if source.roster.is_none() {
                     return Err(cut_off());
                 }
@@ -295,7 +301,14 @@ impl OpenFragment {
 
 impl Source {
     const fn new(id: SourceId) -> Self {
-        Self { id, roster: None, queued: VecDeque::new(), rows: 0, has_ended: false }
+        Self {
+            id,
+            roster: None,
+            queued: VecDeque::new(),
+            rows: 0,
+            samples_read: 0,
+            has_ended: false,
+        }
     }
 }
 

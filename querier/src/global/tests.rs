@@ -108,7 +108,8 @@ fn stored(region: &str) -> Vec<Series> {
     ];
     let with_samples = |(labels, speed): (Labels, i32)| {
         let fraction = f64::from(region.as_bytes()[0]) / 4096.0 + f64::from(speed) / 16.0;
-        let sample = |i: i32| ((T0 + i64::from(i) * 15) * 1000, f64::from(i * speed % 97) + fraction);
+        let sample =
+            |i: i32| ((T0 + i64::from(i) * 15) * 1000, f64::from(i * speed % 97) + fraction);
         (labels, (0..=20).map(sample).collect())
     };
     (0..SERIES).map(series).chain(further).zip(1..).map(with_samples).collect()
@@ -127,9 +128,13 @@ fn shown(region: &str) -> Vec<Series> {
 #[tokio::test]
 async fn sources_are_as_one_cluster_whose_series_have_their_labels() {
     let (b, c) = (Remote::start(stored("b")).await, Remote::start(stored("c")).await);
-    let sources = [b.entry("b", "varve", "labels: {region: b}"), c.entry("c", "remote_read", "labels: {region: c}")];
+    let sources = [
+        b.entry("b", "varve", "labels: {region: b}"),
+        c.entry("c", "remote_read", "labels: {region: c}"),
+    ];
     let global = global(stored("a"), &sources);
-    let one = querier(Arc::new(MemoryIngesters::new(1, ["a", "b", "c"].map(shown).concat())), false);
+    let one =
+        querier(Arc::new(MemoryIngesters::new(1, ["a", "b", "c"].map(shown).concat())), false);
     let further = [
         "up[1m]",
         "up{original_region!=''}",
@@ -141,12 +146,15 @@ async fn sources_are_as_one_cluster_whose_series_have_their_labels() {
     ];
     let [start, end] = [T0, T0 + 300].map(|it| it.to_string());
     // Which series `limitk` chooses is not specified.
-    for query in QUERIES.iter().chain(TENANT_QUERIES).chain(&further).filter(|it| !it.starts_with("limitk")) {
+    for query in
+        QUERIES.iter().chain(TENANT_QUERIES).chain(&further).filter(|it| !it.starts_with("limitk"))
+    {
         let query = query.replace("__tenant_id__", "region");
         let parameters = [("query", &*query), ("start", &start), ("end", &end), ("step", "20")];
         // The second range query comes from the caches.
         for route in ["query", "query_range", "query_range"] {
-            let mut pair = [ask(&global, route, &parameters).await, ask(&one, route, &parameters).await];
+            let mut pair =
+                [ask(&global, route, &parameters).await, ask(&one, route, &parameters).await];
             for response in &mut pair {
                 response["error"].take();
                 if let Some(result) = response["data"]["result"].as_array_mut() {
@@ -161,7 +169,10 @@ async fn sources_are_as_one_cluster_whose_series_have_their_labels() {
 #[tokio::test]
 async fn a_series_stored_with_and_without_an_external_label_stays_two_series() {
     let querier = global([x(&[], 1.0), x(&[("region", "a")], 2.0)].concat(), &[]);
-    assert_eq!(vector(&instant(&querier, "x", &[]).await), ["original_region=a region=a 2", "region=a 1"]);
+    assert_eq!(
+        vector(&instant(&querier, "x", &[]).await),
+        ["original_region=a region=a 2", "region=a 1"]
+    );
     assert_eq!(vector(&instant(&querier, "sum without () (x)", &[]).await), ["region=a 3"]);
 }
 
@@ -185,7 +196,10 @@ async fn labels_match_and_until_prune_a_source() {
 async fn thanos_parameters_choose_the_replica_labels() {
     let remote = Remote::start([x(&[("r", "1")], 2.0), x(&[("r", "2")], 4.0)].concat()).await;
     for kind in ["varve", "remote_read"] {
-        let querier = global(x(&[], 1.0), &[remote.entry("b", kind, "labels: {region: b}, replica_labels: [r]")]);
+        let querier = global(
+            x(&[], 1.0),
+            &[remote.entry("b", kind, "labels: {region: b}, replica_labels: [r]")],
+        );
         for (parameters, expected) in [
             (&[][..], &["region=a 1", "region=b 2"][..]),
             (&[("dedup", "False")], &["r=1 region=b 2", "r=2 region=b 4", "region=a 1"]),
@@ -215,7 +229,10 @@ async fn each_federated_tenant_sees_only_its_own_sources() {
 #[tokio::test]
 async fn explain_and_trace_name_the_sources_and_federate_reads_none() {
     let remote = Remote::start(x(&[], 2.0)).await;
-    let sources = [remote.entry("b", "varve", "labels: {region: b}"), remote.entry("c", "query_api", "labels: {region: c}")];
+    let sources = [
+        remote.entry("b", "varve", "labels: {region: b}"),
+        remote.entry("c", "query_api", "labels: {region: c}"),
+    ];
     let querier = global(x(&[], 1.0), &sources);
     let (status, _) = answer(&querier, get("/federate", &[("match[]", "x")])).await;
     assert_eq!((status, remote.take_requests()), (200, 0));

@@ -41,7 +41,8 @@ pub(super) fn reject_loop(api: &QueryApi, headers: &HeaderMap) -> Result<(), Fai
     if caller.is_none_or(|caller| *caller != api.engine.cluster_id()) {
         return Ok(());
     }
-    let text = "this source is the cluster itself; remove it from the configuration, or correct its URL";
+    let text =
+        "this source is the cluster itself; remove it from the configuration, or correct its URL";
     Err(Failure::new(FailureKind::Forbidden, "err-varve-source-loop", text))
 }
 
@@ -57,7 +58,8 @@ async fn list(api: &QueryApi, request: Request) -> Result<Vec<Bytes>, Failure> {
     let (query, options) = read(api, request, decode_index_request).await?;
     let by = ServedBy { cluster: api.engine.cluster_id(), tenant: query.request.tenant.clone() };
     let (tenants, start_ms) = (Tenants::from(by.tenant.clone()), query.request.range.start_ms);
-    let is_archived = !matches!(query.subject, IndexQueryKind::Metadata(_) | IndexQueryKind::Exemplars);
+    let is_archived =
+        !matches!(query.subject, IndexQueryKind::Metadata(_) | IndexQueryKind::Exemplars);
     let frames = api.engine.as_query(&tenants, |limiter| async move {
         if is_archived {
             api.engine.enter_archive_from(start_ms, &limiter).await?;
@@ -93,9 +95,12 @@ async fn read<T>(
         );
         return Err(Failure::new(FailureKind::Unsupported, "err-varve-newer-call", text));
     }
-    let body = axum::body::to_bytes(request.into_body(), REQUEST_BYTES_MAX).await.map_err(|_| {
-        invalid_request(format_args!("the body is incomplete, or larger than {REQUEST_BYTES_MAX} bytes"))
-    })?;
+    let body =
+        axum::body::to_bytes(request.into_body(), REQUEST_BYTES_MAX).await.map_err(|_| {
+            invalid_request(format_args!(
+                "the body is incomplete, or larger than {REQUEST_BYTES_MAX} bytes"
+            ))
+        })?;
     let mut lease = api.memory.lease();
     lease.cover(body.len() * DECODED_BYTES_PER_BYTE).map_err(|error| {
         let text = format!("the request is too large for this querier: {error}");

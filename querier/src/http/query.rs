@@ -48,7 +48,8 @@ async fn ask(api: &QueryApi, request: Request, grid_of: GridOf) -> Result<Respon
     let reads = ReadSettings::new(api, consistency, &form)?;
     let deprecated = deprecated_statistics(&form);
     let query = reads.apply(query_request(api, tenants, form, grid_of)?);
-    let active = api.activity.begin(&query, origin, api.clock.now_ms());
+    let active =
+        api.activity.begin(&query.text, &query.tenants, query.grid, origin, api.clock.now_ms());
     let (mut value, mut details) = active.finish(api.engine.answer(query)).await?;
     details.warnings.extend(reads.warnings());
     if limit > 0 && value.truncate(limit) {

@@ -9,6 +9,7 @@ mod federate;
 mod forms;
 mod limits;
 mod names;
+mod pushdown;
 mod read;
 mod report;
 

@@ -49,9 +49,11 @@ async fn a_source_that_fails_for_one_selector_is_in_none() {
 async fn a_source_that_hangs_leaves_time_for_a_partial_response() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
-    let source = format!("{{name: b, type: varve, urls: ['{url}'], labels: {{region: b}}, timeout: 1h}}");
+    let source =
+        format!("{{name: b, type: varve, urls: ['{url}'], labels: {{region: b}}, timeout: 1h}}");
     let querier = global(x(&[], 1.0), &[source]);
-    let response = instant(&querier, "sum(x) + scalar(max(x))", &[PARTIAL, ("timeout", "1s")]).await;
+    let response =
+        instant(&querier, "sum(x) + scalar(max(x))", &[PARTIAL, ("timeout", "1s")]).await;
     assert_eq!(vector(&response), ["2"]);
     assert_eq!(named(&response["warnings"]), ["b"]);
 }
@@ -61,7 +63,11 @@ async fn a_replica_replaces_a_failed_source_only_if_both_are_merged() {
     let down = Remote::failing_after(0, vec![]).await;
     let up = Remote::failing_after(1, x(&[], 2.0)).await;
     let entry = |remote: &Remote, r| {
-        remote.entry(r, "remote_read", &format!("labels: {{region: b, r: {r}}}, replica_labels: [r]"))
+        remote.entry(
+            r,
+            "remote_read",
+            &format!("labels: {{region: b, r: {r}}}, replica_labels: [r]"),
+        )
     };
     let querier = global(vec![], &[entry(&down, "one"), entry(&up, "two")]);
     let response = instant(&querier, "x", &[]).await;
@@ -80,8 +86,13 @@ async fn shared_runs_and_the_cache_keep_partial_and_complete_responses_apart() {
     let querier = global(x(&[], 1.0), &[remote.entry("b", "varve", "labels: {region: b}")]);
     let [start, end] = [T0 + 300, T0 + 360].map(|it| it.to_string());
     let range = async |partial: &str| {
-        let parameters =
-            [("query", "sum(x)"), ("start", &start), ("end", &end), ("step", "10"), ("partial_response", partial)];
+        let parameters = [
+            ("query", "sum(x)"),
+            ("start", &start),
+            ("end", &end),
+            ("step", "10"),
+            ("partial_response", partial),
+        ];
         let response = ask(&querier, "query_range", &parameters).await;
         json!([response["data"]["result"][0]["values"][0][1], named(&response["warnings"])])
     };
@@ -97,7 +108,10 @@ async fn rules_read_sources_only_on_request_and_never_in_part() {
     let remote = Remote::failing_after(1, x(&[], 10.0)).await;
     let stock = Remote::failing_after(0, vec![]).await;
     let section = section(&[remote.entry("b", "varve", "labels: {region: b}, optional: true")]);
-    let yaml = format!("{section}\nremote_read: [{{url: '{}/api/v1/read', read_recent: true}}]", stock.url);
+    let yaml = format!(
+        "{section}\nremote_read: [{{url: '{}/api/v1/read', read_recent: true}}]",
+        stock.url
+    );
     let local = querier(Arc::new(MemoryIngesters::new(1, x(&[], 1.0))), false);
     let evaluator = configured(local, &yaml).evaluator();
     let regions = async |reads_sources| {

@@ -20,16 +20,28 @@ fn rates() -> Fragment {
     let selector = Selector::new(vec![Matcher::equal("__name__", "x")]);
     let window = Window::range(RangeFunction::Rate, 300_000);
     let grouping = Grouping { is_without: false, labels: vec!["job".to_owned()] };
-    let sum = PartialAggregate { op: AggregateOp::Sum, grouping, span: Span::default(), value_label: None };
-    Fragment { aggregate: Some(sum), ..Fragment::new(TenantId::anonymous(), grid, selector, window) }
+    let sum = PartialAggregate {
+        op: AggregateOp::Sum,
+        grouping,
+        span: Span::default(),
+        value_label: None,
+    };
+    Fragment {
+        aggregate: Some(sum),
+        ..Fragment::new(TenantId::anonymous(), grid, selector, window)
+    }
 }
 
 /// Ten jobs in eight partitions, with rates that do not compress.
 fn counters() -> MemoryIngesters {
     let series = |i: i64| {
         let (job, instance) = ((i % 10).to_string(), i.to_string());
-        let sample = |k: i64| ((T0 - 3_900 + k * 15) * 1000 + i * k % 97, ((k * (i + 2)) as f64).sqrt());
-        (labels(&[("__name__", "x"), ("job", &job), ("instance", &instance)]), (0..260).map(sample).collect())
+        let sample =
+            |k: i64| ((T0 - 3_900 + k * 15) * 1000 + i * k % 97, ((k * (i + 2)) as f64).sqrt());
+        (
+            labels(&[("__name__", "x"), ("job", &job), ("instance", &instance)]),
+            (0..260).map(sample).collect(),
+        )
     };
     MemoryIngesters::new(8, (0..200).map(series))
 }
@@ -63,10 +75,14 @@ async fn ten_groups_take_less_than_60_kb_and_are_cached() {
 async fn the_limits_of_queries_apply() {
     for (config, flag) in [
         (Config { samples_max: 1_000, ..Config::default() }, "--query.max-samples"),
-        (Config { memory_bytes_max: 1 << 20, ..Config::default() }, "--query.memory-bytes-max"),
+        (
+            Config { query_memory_bytes_max: 1 << 20, ..Config::default() },
+            "--query.memory-bytes-max",
+        ),
     ] {
         let fragment = Fragment { grid: Grid { steps: 20_000, ..rates().grid }, ..rates() };
-        let (status, body) = Fixture::with_config(counters(), config).send(request(&fragment)).await;
+        let (status, body) =
+            Fixture::with_config(counters(), config).send(request(&fragment)).await;
         assert!(status == 422 && body.contains(flag), "{status} {body}");
     }
 }

@@ -76,7 +76,7 @@ pub(super) fn check_fragment(fragment: &Fragment) -> Result<(), MessageError> {
     if let Some(counted) = fragment.counted {
         check_grid(counted.query, COUNTED_STEPS_MAX)?;
         if let StepRelation::Constant(steps) = counted.relation {
-            ensure(steps <= STEPS_MAX, "too many steps")?;
+            ensure(steps <= COUNTED_STEPS_MAX, "too many steps")?;
         }
     }
     let offsets = -DURATION_MS_MAX..=DURATION_MS_MAX;
