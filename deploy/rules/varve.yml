@@ -190,6 +190,17 @@ groups:
           summary: Remote write endpoint {{ $labels.remote_name }} is missing samples.
           description: The endpoint rejects them, or was unavailable for too long. The samples are still stored in Varve.
           runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveforwardinglosessamples"
+      - alert: VarveSourceFailing
+        expr: |
+          varve_source_up == 0
+            and (rate(varve_source_request_failures_total[10m]) > 0 or varve_source_endpoints == 0)
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot read the query source {{ $labels.source }}."
+          description: Queries that need the source fail, or return partial results.
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvesourcefailing"
 
   - name: varve-rules
     rules:

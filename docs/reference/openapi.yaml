@@ -500,6 +500,15 @@ paths:
                 properties:
                   data: { type: array, items: { $ref: "#/components/schemas/Labels" } }
         default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/sources:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    get:
+      tags: [Status]
+      summary: List the tenant's query sources and their health
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
   /api/v1/status/tsdb:
     parameters: [{ $ref: "#/components/parameters/tenant" }, { $ref: "#/components/parameters/limit" }]
     get:

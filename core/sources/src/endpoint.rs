@@ -59,6 +59,8 @@ pub struct Endpoint {
 
 #[derive(Default)]
 struct History {
+    /// How many requests have been built.
+    requests: u64,
     last: Option<LastRequest>,
     /// When failover tries it again; `None` unless the last request failed.
     retry_at: Option<Instant>,
@@ -108,7 +110,9 @@ impl Endpoint {
                 Some(Box::new(RemoteReadClient::new(transport.stock.as_ref())))
             }
             SourceType::QueryApi => Some(Box::<QueryApiClient>::default()),
-            SourceType::ThanosStore => Some(Box::<ThanosStoreClient>::default()),
+            SourceType::ThanosStore => {
+                Some(Box::new(ThanosStoreClient::new(Arc::clone(&caller.clock))))
+            }
         };
         let mut headers = transport.headers.clone();
         if let Ok(id) = HeaderValue::try_from(&caller.cluster_id) {
@@ -139,6 +143,7 @@ impl Endpoint {
     /// A request for `path` below the endpoint's URL, with the source's headers. `path` may have a query.
     #[must_use]
     pub fn request(&self, method: Method, path: &str, body: Bytes) -> ClientRequest {
+        self.history.lock().requests += 1;
         let url = UrlParts::of(&self.url).join(path);
         ClientRequest { method, url, unix_socket: None, headers: self.headers.clone(), body }
     }
@@ -178,14 +183,20 @@ impl Endpoint {
         request: impl Future<Output = Result<T, SourceError>>,
     ) -> Result<T, SourceError> {
         let started = Instant::now();
+        let requests = self.history.lock().requests;
         let permitted = async {
             let _permits = self.acquire().await;
             request.await
         };
         let result = timeout(limit.saturating_sub(since.elapsed()), permitted).await;
         let result = result.unwrap_or(Err(SourceError::Timeout(limit))).map_err(Self::redact);
-        if result.as_ref().err().is_none_or(SourceError::is_source_fault) {
-            self.record(started.elapsed(), result.as_ref().err());
+        // A client that prunes the call sends nothing, which is no evidence of health.
+        let is_sent = self.history.lock().requests != requests;
+        match &result {
+            Ok(_) if is_sent => self.record(started.elapsed(), None),
+            Err(error) if is_rejected_query(error) => self.count(started.elapsed(), true),
+            Err(error) if error.is_source_fault() => self.record(started.elapsed(), Some(error)),
+            _ => {}
         }
         result
     }
@@ -202,10 +213,14 @@ impl Endpoint {
         }
     }
 
-    pub(crate) fn record(&self, took: Duration, error: Option<&SourceError>) {
+    fn count(&self, took: Duration, has_failed: bool) {
         self.counters.requests.inc();
-        self.counters.failures.inc_by(u64::from(error.is_some()));
+        self.counters.failures.inc_by(u64::from(has_failed));
         self.counters.seconds.inc_by(took.as_secs_f64());
+    }
+
+    pub(crate) fn record(&self, took: Duration, error: Option<&SourceError>) {
+        self.count(took, error.is_some());
         let (source, mut history) = (self.counters.source.as_str(), self.history.lock());
         history.last =
             Some(LastRequest { ended_ms: self.caller.clock.now_ms(), took, error: error.cloned() });
@@ -234,6 +249,11 @@ impl Endpoint {
         }
         error
     }
+}
+
+/// Whether a working server has rejected this one query, for example because it exceeds a limit there.
+pub(crate) const fn is_rejected_query(error: &SourceError) -> bool {
+    matches!(error, SourceError::Status { status: 422, .. })
 }
 
 /// `text` without the login and the query of each URL in it.

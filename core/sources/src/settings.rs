@@ -347,7 +347,7 @@ fn parse_match(text: &str) -> Result<Vec<Matcher>, String> {
 }
 
 fn parse_until(text: &str) -> Result<TimestampMs, String> {
-    let parse = chrono::DateTime::parse_from_rfc3339;
+    let parse = |text: &str| chrono::DateTime::parse_from_rfc3339(text);
     let time = parse(text).or_else(|_| parse(&format!("{text}T00:00:00Z")));
     time.map(|time| time.timestamp_millis()).map_err(|_| {
         format!("until must be a date, or a time such as 2026-11-01T00:00:00Z, not {text:?}")

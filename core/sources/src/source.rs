@@ -13,6 +13,7 @@ use futures::stream::FuturesUnordered;
 use model::{Labels, Matcher, TimestampMs};
 use tokio::time::{Instant, timeout};
 
+use crate::endpoint::is_rejected_query;
 use crate::settings::Definition;
 use crate::{
     Advertised, Endpoint, SampleProtocol, SeriesScope, SourceError, SourceType, StockRemoteRead,
@@ -162,6 +163,7 @@ impl Source {
                     }
                     return Ok((endpoint, value));
                 }
+                Some((_, Err(error))) if is_rejected_query(&error) => return Err(error),
                 Some((endpoint, Err(error))) => {
                     running.retain(|it| !std::ptr::eq(*it, endpoint));
                     first_error.get_or_insert(error);

@@ -72,6 +72,12 @@ tests:
       - { series: 'varve_rule_group_iterations_total{rule_group="f;g"}', values: 0+100x120 }
       - { series: 'varve_rule_group_iterations_missed_total{rule_group="f;g"}', values: 0+50x120 }
       - { series: 'varve_rules_file_differs{instance="a", file="f"}', values: 1x120 }
+      - { series: 'varve_source_up{source="failing"}', values: 0x120 }
+      - { series: 'varve_source_request_failures_total{source="failing"}', values: 0+1x120 }
+      - { series: 'varve_source_up{source="undiscovered"}', values: 0x120 }
+      - { series: 'varve_source_endpoints{source="undiscovered"}', values: 0x120 }
+      - { series: 'varve_source_up{source="idle"}', values: 0x120 }
+      - { series: 'varve_source_request_failures_total{source="idle"}', values: 1x120 }
       - { series: 'varve_notifications_failed_total{integration="webhook", reason="serverError"}', values: 0+1x120 }
       - { series: 'varve_notifications_errors_total{alertmanager="d"}', values: 0+1x120 }
       - { series: 'varve_notifications_dropped_total{alertmanager="e"}', values: 0+1x120 }
@@ -98,6 +104,7 @@ tests:
           - { labels: '{alertname="VarveRetentionShortened", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveRuleFileDiffers", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveRulesFail", severity="warning"}', value: 1 }
+          - { labels: '{alertname="VarveSourceFailing", severity="warning"}', value: 2 }
           - { labels: '{alertname="VarveRulesSkipped", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveSamplesDiscarded", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveScrapeJobsDiffer", severity="warning"}', value: 1 }

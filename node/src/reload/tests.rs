@@ -29,7 +29,7 @@ impl Site {
         let context = Context::system();
         let limits = LimitsSource::open(&config).unwrap();
         let file = ConfigFile::load(&path).unwrap();
-        let reloader = Reloader::start(&config, file, limits, &context);
+        let reloader = Reloader::start(&config, file, limits, &context).unwrap();
         Self { folder, context, reloader }
     }
 

@@ -1,1 +1,263 @@
-//! Tests.
+//! From the text of a file to calls of endpoints. Requests are simulated, so no host here is contacted.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use http::Method;
+use model::{Tenants, TimeRange};
+use serde_json::Value;
+use tokio::time::{Instant, advance, timeout};
+
+use super::*;
+use crate::endpoint::{ENDPOINT_REQUESTS_MAX, RETRY_INTERVAL};
+use crate::source::is_replica;
+use crate::status::Health;
+use crate::{Advertised, SourceError, SourcesStatus};
+
+/// A file whose first source is in line 4.
+fn file(sources: &[&str]) -> String {
+    format!("query:\n  labels: {{r: here}}\n  sources:\n  - {{{}}}\n", sources.join("}\n  - {"))
+}
+
+fn start(sources: &[&str]) -> Sources {
+    Sources::fixed(&file(sources), &Context::system()).unwrap()
+}
+
+fn all(sources: &Sources) -> Vec<Arc<Source>> {
+    sources.current().unwrap().sources.clone()
+}
+
+fn pair(settings: &str) -> Arc<Source> {
+    all(&start(&[&format!(
+        "name: s, labels: {{r: s}}, urls: ['http://a', 'http://b'], {settings}"
+    )]))
+    .remove(0)
+}
+
+fn status(sources: &Sources, tenants: &str) -> Value {
+    serde_json::to_value(SourcesStatus::new(sources, &Tenants::parse(tenants).unwrap())).unwrap()
+}
+
+#[derive(Clone, Copy)]
+enum Reply {
+    Success,
+    Status(u16),
+    Hang,
+}
+
+/// The hosts that were called, and whether the call succeeded.
+async fn call(source: &Source, a: Reply, b: Reply) -> (String, bool) {
+    let called = &RefCell::new(String::new());
+    let result = source.call(|endpoint| async move {
+        let is_a = endpoint.request(Method::GET, "", Bytes::new()).url.starts_with("http://a");
+        called.borrow_mut().push(if is_a { 'a' } else { 'b' });
+        match if is_a { a } else { b } {
+            Reply::Success => Ok(()),
+            Reply::Status(status) => {
+                Err(SourceError::Status { status, message: "query text".to_owned() })
+            }
+            Reply::Hang => std::future::pending().await,
+        }
+    });
+    let is_ok = result.await.is_ok();
+    (called.take(), is_ok)
+}
+
+#[tokio::test]
+async fn without_settings_there_is_no_set() {
+    for text in ["", "query:", "query: {sources: []}", "remote_read: []", "remote_read: [{ulr: a}]"]
+    {
+        assert!(Sources::fixed(text, &Context::system()).unwrap().current().is_none(), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn mistakes_are_reported_with_their_line() {
+    let first = "name: a, type: varve, urls: ['http://a'], labels: {r: a}";
+    for (second, expected) in [
+        ("@, lables: {r: b}", "did you mean `labels`"),
+        ("@", "and this cluster could have the same series"),
+        ("@, labels: {s: b}", "and this cluster could have the same series"),
+        ("@, match: '{r=~\"a|b\"}'", "sources \"a\" and \"b\" could have"),
+        ("@, labels: {r: a}, tenants: ['*']", "sources \"a\" and \"b\" could have"),
+        ("@, match: 'rate(x)'", "not a series selector"),
+        ("@, until: yesterday", "until must be a date"),
+        ("@, labels: {r: ''}", "needs a value"),
+        ("@, replica_labels: [__name__]", "cannot be"),
+        ("@, tenants: []", "tenants is empty"),
+        ("@, tenant: 'a/b'", "tenant"),
+        ("@, timeout: 0s", "greater than zero"),
+        ("@, follow_redirects: true", "never follow redirects"),
+        ("@, proxy_url: 'ftp://a'", "proxy"),
+        ("@, scheme: https", "only to service discovery"),
+        ("@, static_configs: []", "not both"),
+        ("name: b, type: varve", "needs urls"),
+        ("name: b, type: varve, nomad_sd_configs: [{server: 'http://a'}]", "not supported"),
+        ("name: b, type: thanos_store, urls: ['b:1'], tls_config: {}", "must start with http"),
+        (first, "multiple sources"),
+    ] {
+        let second = second.replace('@', "name: b, type: varve, urls: ['http://b']");
+        let error = Sources::fixed(&file(&[first, &second]), &Context::system()).unwrap_err();
+        assert!(
+            error.starts_with("prometheus.yml:5:") && error.contains(expected),
+            "{second}: {error}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_tenant_sees_only_the_sources_that_list_it() {
+    let sources = start(&[
+        "name: a, type: varve, urls: ['http://a'], labels: {r: x}, tenants: [a]",
+        "name: b, type: varve, urls: ['http://a'], labels: {r: x}, tenants: [b]",
+        "name: c, type: thanos_store, urls: ['a:1']",
+        "name: d, type: query_api, urls: ['http://a'], until: 2026-01-01, tenants: ['*']",
+    ]);
+    let set = sources.current().unwrap();
+    for (tenant, expected) in [("a", "ad"), ("b", "bd"), ("anonymous", "cd"), ("z", "d")] {
+        let id = TenantId::new(tenant).unwrap();
+        assert_eq!(set.visible_to(&id).map(|it| it.name.as_str()).collect::<String>(), expected);
+        let status = status(&sources, tenant);
+        let names =
+            status["sources"].as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap());
+        assert_eq!(names.collect::<String>(), expected);
+    }
+    call(&set.sources[3], Reply::Status(400), Reply::Hang).await;
+    assert_eq!(status(&sources, "z")["sources"][0]["lastError"], "HTTP status 400");
+}
+
+#[tokio::test]
+async fn discovered_endpoints_are_grouped_by_their_labels() {
+    let sources = start(&[
+        "name: s, type: remote_read, replica_labels: [n], scheme: https, labels: {env: prod}, \
+        relabel_configs: [{source_labels: [__address__], regex: x, action: drop}], static_configs: [\
+        {targets: [a, a, x], labels: {r: one, n: '1', env: test}}, {targets: [b], labels: {r: one, n: '2'}}, \
+        {targets: [c], labels: {r: two, __path__: /read}}]",
+    ]);
+    let mut lines = Vec::new();
+    for source in all(&sources) {
+        let line =
+            |it: &Arc<Endpoint>| format!("{} {} {it} {}", source.name, source.labels, it.labels);
+        lines.extend(source.endpoints().unwrap().iter().map(line));
+    }
+    expect_test::expect![[r#"
+        s{r="one"} {env="prod", r="one"} https://a/api/v1/read {n="1"}
+        s{r="one"} {env="prod", r="one"} https://b/api/v1/read {n="2"}
+        s{r="two"} {env="prod", r="two"} https://c/read {}"#]]
+    .assert_eq(&lines.join("\n"));
+}
+
+#[tokio::test]
+async fn a_source_with_unknown_or_ambiguous_endpoints_is_unavailable() {
+    let many: Vec<_> = (0..=1_000).map(|i| format!("h{i}")).collect();
+    for (discovery, expected) in [
+        ("[{targets: [a]}], file_sd_configs: [{files: [absent.json]}]", "has not completed"),
+        ("[]", "found no endpoints"),
+        ("[{targets: [a]}, {targets: [a], labels: {r: b}}]", "count twice"),
+        ("[{targets: [a, 'b?c']}]", "no host:port"),
+        (&format!("[{{targets: {many:?}}}]"), "at most 1000"),
+    ] {
+        let source =
+            all(&start(&[&format!("name: s, type: varve, static_configs: {discovery}")])).remove(0);
+        let error = source.endpoints().unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+        assert_eq!(Health::of(&source), Health::Down);
+    }
+}
+
+#[tokio::test]
+async fn a_reload_keeps_an_endpoint_unless_its_credentials_change() {
+    let source = "name: s, type: varve, urls: ['http://a'], labels: {r: s}";
+    let sources = start(&[source]);
+    let endpoint = || Arc::clone(&all(&sources)[0].endpoints().unwrap()[0]);
+    for (change, is_kept) in
+        [("optional: true", true), ("tenant: t", false), ("tenant: t, bearer_token: b", false)]
+    {
+        let before = endpoint();
+        let file =
+            ConfigFile::from_text("a.yml", &file(&[&format!("{source}, {change}")])).unwrap();
+        sources.configure(SourceSettings::new(&file, &Context::system()).unwrap());
+        assert_eq!(Arc::ptr_eq(&before, &endpoint()), is_kept, "{change}");
+    }
+}
+
+#[tokio::test]
+async fn secrets_are_sent_but_never_shown() {
+    let sources = start(&[
+        "name: s, type: varve, urls: ['http://hush:hush@a/p/?key=hush'], labels: {r: s}, bearer_token: hush",
+    ]);
+    let source = all(&sources).remove(0);
+    let failed = source.call_any(|endpoint| async move {
+        let url = endpoint.request(Method::GET, "/x?y=1", Bytes::new()).url;
+        assert_eq!(url, "http://hush:hush@a/p/x?y=1&key=hush");
+        Err::<(), _>(SourceError::Unavailable(format!("Get {url:?}: EOF")))
+    });
+    assert_eq!(failed.await, Err(SourceError::Unavailable("Get \"http://a/p/x\": EOF".to_owned())));
+    let shown = format!("{source:?} {}", status(&sources, "anonymous"));
+    assert!(!shown.contains("hush"), "{shown}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn failover_avoids_a_failed_or_hanging_endpoint_until_its_retry() {
+    for fault in [Reply::Status(503), Reply::Hang] {
+        let source = pair("type: varve");
+        assert_eq!(call(&source, fault, Reply::Success).await, ("ab".to_owned(), true));
+        assert_eq!(call(&source, fault, Reply::Success).await, ("b".to_owned(), true));
+        assert_eq!(Health::of(&source), Health::Degraded);
+        advance(RETRY_INTERVAL).await;
+        assert_eq!(call(&source, Reply::Success, fault).await, ("a".to_owned(), true));
+        assert_eq!(call(&source, Reply::Status(422), fault).await, ("a".to_owned(), false));
+        assert_eq!(Health::of(&source), Health::Up);
+        let started = Instant::now();
+        assert_eq!(call(&source, fault, Reply::Hang).await, ("ab".to_owned(), false));
+        assert_eq!((started.elapsed().as_secs(), Health::of(&source)), (30, Health::Down));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_replica_replaces_a_failed_server() {
+    for (settings, is_complete) in [
+        ("type: remote_read", false),
+        ("type: remote_read, replica_labels: [n]", true),
+        ("type: thanos_store, replica_labels: [n]", false),
+    ] {
+        assert_eq!(
+            call(&pair(settings), Reply::Hang, Reply::Success).await,
+            ("ab".to_owned(), is_complete)
+        );
+    }
+    let store = |r, n, end_ms| Advertised {
+        label_sets: vec![Labels::from_pairs([("r", r), ("n", n)])],
+        range: TimeRange::new(0, end_ms),
+    };
+    let others = [store("a", "2", 9), store("b", "2", 9), store("a", "1", 9), store("a", "2", 5)];
+    let replicas = others.map(|other| is_replica(&store("a", "1", 9), &other, &["n".to_owned()]));
+    assert_eq!(replicas, [true, false, false, false]);
+}
+
+#[tokio::test]
+async fn a_call_without_a_request_says_nothing_about_health() {
+    let source = pair("type: remote_read");
+    source.call(|_| async { Ok(()) }).await.unwrap();
+    assert_eq!(Health::of(&source), Health::Unknown);
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_to_200_hanging_sources_are_bounded_and_starve_none() {
+    let entry = |i| format!("name: s{i}, type: varve, urls: ['http://a'], labels: {{r: s{i}}}");
+    let entries: Vec<_> = (0..200).map(entry).collect();
+    let sources = all(&start(&entries.iter().map(String::as_str).collect::<Vec<_>>()));
+    let (running, mut calls) = (vec![Cell::new(0); sources.len()], Vec::new());
+    for (source, count) in sources.iter().zip(&running) {
+        let hang = move |_| async move {
+            count.set(count.get() + 1);
+            std::future::pending::<Result<(), SourceError>>().await
+        };
+        calls.extend((0..20).map(|_| source.call_any(hang)));
+    }
+    timeout(Duration::from_secs(1), tokio::task::unconstrained(join_all(calls))).await.unwrap_err();
+    assert_eq!(running.iter().map(Cell::get).sum::<usize>(), 200 + SHARED_REQUESTS_MAX);
+    assert!(running.iter().all(|count| (1..=ENDPOINT_REQUESTS_MAX).contains(&count.get())));
+}

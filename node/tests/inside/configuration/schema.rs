@@ -13,7 +13,7 @@ use config::sections::client::{HttpClient, OAuth2, TlsConfig};
 use config::sections::discovery::{aws, cloud, docker, kubernetes, lists, registry};
 use config::sections::global::Global;
 use config::sections::scrape::{JobSettings, Targets};
-use config::sections::{otlp, remote, runtime, storage, tracing};
+use config::sections::{otlp, query, remote, runtime, storage, tracing};
 use serde::de::{self, DeserializeOwned, Deserializer, Visitor};
 
 /// These two readers have their keys in private constants.
@@ -27,6 +27,8 @@ pub(super) fn keys(section: &str) -> Vec<&'static str> {
         "scrape-job" => with::<Targets, JobSettings>(),
         "external-alertmanager" => with::<Targets, Alertmanager>(),
         "remote-write-endpoint" => with::<HttpClient, remote::RemoteWrite>(),
+        "remote-read-endpoint" => with::<HttpClient, remote::RemoteRead>(),
+        "query-source" => with::<Targets, query::SourceSection>(),
         "http" => with::<HttpClient, lists::HttpList>(),
         "kubernetes" => with::<HttpClient, kubernetes::Kubernetes>(),
         "consul" => with::<HttpClient, registry::Consul>(),
@@ -65,7 +67,6 @@ pub(super) fn keys(section: &str) -> Vec<&'static str> {
 /// The keys inside a key that has no effect, apart from those of the HTTP client.
 pub(super) fn ignored_keys(key: &str) -> Vec<&'static str> {
     match key.trim_end_matches("_sd_configs") {
-        "remote_read" => fields::<remote::RemoteRead>(),
         "otlp" => fields::<otlp::Otlp>(),
         "tracing" => fields::<tracing::Tracing>(),
         "runtime" => fields::<runtime::Runtime>(),
