@@ -9,3 +9,5 @@ mod http;
 mod samples;
 #[path = "cluster/varve.rs"]
 mod varve;
+#[path = "global/varve_sources.rs"]
+mod varve_sources;

@@ -3,6 +3,7 @@
 //! Kernels, cache and archive rely on what parser and planner guarantee: that functions have their arguments, that steps are
 //! positive, and that times and durations can be added without overflow.
 
+use model::labels::METRIC_NAME;
 use promql::ast::ValueType;
 use promql::fragment::{Edges, Fragment, MapStep, RangeFunction, SampleTime, Window};
 use promql::functions::{Variadic, lookup};
@@ -30,6 +31,9 @@ const COUNTED_STEPS_MAX: usize = 1 << 16;
 /// The most matchers, and the most label names, of a request.
 const NAMES_MAX: usize = 10_000;
 
+/// The most replica labels. Each costs a read of all partitions.
+const REPLICA_LABELS_MAX: usize = 16;
+
 /// Runs before regular expressions are compiled.
 pub(super) fn check_sizes(request: &pb::PushdownRequest) -> Result<(), MessageError> {
     let fragment = request.fragment.as_ref();
@@ -46,10 +50,14 @@ pub(super) fn check_sizes(request: &pb::PushdownRequest) -> Result<(), MessageEr
     let regex_bytes: usize = regexes.map(|matcher| matcher.value.len()).sum();
     ensure(regex_bytes <= QUERY_BYTES_MAX, "the regular expressions are too long")?;
 
+    if let Some(pb::ReplicaLabels { names }) = &request.replica_labels {
+        ensure(names.len() <= REPLICA_LABELS_MAX, "too many replica labels")?;
+        let are_valid = names.iter().all(|name| !name.is_empty() && name != METRIC_NAME);
+        ensure(are_valid, "a replica label is invalid")?;
+    }
     let names = [
         fragment.and_then(|it| Some(&it.aggregate.as_ref()?.grouping.as_ref()?.labels)),
         fragment.and_then(|it| Some(&it.choice.as_ref()?.grouping.as_ref()?.labels)),
-        request.replica_labels.as_ref().map(|labels| &labels.names),
     ];
     ensure(names.into_iter().flatten().all(|it| it.len() <= NAMES_MAX), "too many label names")?;
     // An operator may be followed by a step that drops the name.
