@@ -57,7 +57,7 @@ pub(crate) struct Merger {
 
 /// The result of a fragment, in parts with disjoint series.
 pub(crate) struct MergedAnswer {
-    /// The caller runs this on the only input without `until`, which is a cluster.
+    /// The caller runs this on the first input without `until`, which is a cluster.
     pub(crate) direct: Option<Fragment>,
     /// Each has one source, with the id of the archive.
     pub(crate) streams: Vec<FragmentStream>,
@@ -98,17 +98,19 @@ impl Merger {
         let (current, mut history): (Vec<_>, Vec<_>) =
             inputs.iter().partition(|input| input.until_ms.is_none());
         history.retain(|input| input.until_ms >= Some(start_ms));
-        if let [input] = current[..]
+        let all = [&current[..], &history[..]].concat();
+        if let [input, beside @ ..] = &current[..]
             && let InputReader::Cluster(reader) = &input.reader
+            && beside.iter().all(|input| matches!(input.reader, InputReader::Samples(_)))
         {
-            let mut history = fetch_all(&history, fragment, MARGIN_MS).await?;
-            history.retain(|fetched| !fetched.series.is_empty());
-            if history.is_empty() {
+            // The others first: they often have none of these series, and then the cluster sends no samples.
+            let mut others = fetch_all(&all[1..], fragment, MARGIN_MS).await?;
+            others.retain(|fetched| !fetched.series.is_empty());
+            if others.is_empty() {
                 return Ok(Box::pin(self.open_cluster(input, &**reader, fragment)).await?.into());
             }
-            return Box::pin(self.open_divided(input, &**reader, history, fragment)).await;
+            return Box::pin(self.open_divided(input, &**reader, others, fragment)).await;
         }
-        let all = [current, history].concat();
         let is_alone = matches!(all[..], [input] if input.replica_labels.is_empty());
         let fetched = fetch_all(&all, fragment, if is_alone { 0 } else { MARGIN_MS }).await?;
         Ok(Parts { direct: None, computed: Some(self.compute(fetched, fragment).await?) }.into())
@@ -151,22 +153,22 @@ impl Merger {
         Ok(parts)
     }
 
-    /// Merges a cluster with `history` for the steps that reach back that far, and leaves later steps to the cluster.
+    /// Merges a cluster with `others` for the steps that read their samples, and leaves later steps to the cluster.
     async fn open_divided<'a>(
         &self,
         input: &'a MergeInput<'_>,
         reader: &dyn FragmentReader,
-        mut history: Vec<FetchedInput<'a>>,
+        mut others: Vec<FetchedInput<'a>>,
         fragment: &Fragment,
     ) -> Result<MergedAnswer, Failure> {
-        let until_ms = history.iter().filter_map(|fetched| fetched.series.until_ms).max();
+        let until_ms = others.iter().map(|it| it.series.until_ms.unwrap_or(TimestampMs::MAX)).max();
         let since_ms = until_ms.unwrap_or(TimestampMs::MAX).min(fragment.needs().end_ms);
         let recent = TimeRange::new(since_ms.saturating_add(1), TimestampMs::MAX);
         let divided = DividedFragment::new(fragment, recent)?;
         let halves = divided.older().zip(divided.newer());
         let older = halves.as_ref().map_or(fragment, |(older, _)| older);
-        history.insert(0, input.fetch(older.clone(), MARGIN_MS).await?);
-        let mut older = self.compute(history, older).await?;
+        others.insert(0, input.fetch(older.clone(), MARGIN_MS).await?);
+        let mut older = self.compute(others, older).await?;
         let Some((_, newer)) = halves else {
             return Ok(Parts { direct: None, computed: Some(older) }.into());
         };
