@@ -47,8 +47,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use cluster::client::reads::Omissions;
-use cluster::client::{CachedSteps, FragmentStream};
-use cluster::{IngesterClient, RoutingTableWatch};
+use cluster::client::{CachedSteps, FragmentStream, PartitionVersion, ResumePoint};
+use cluster::{FragmentMessage, IngesterClient, RoutingTableWatch};
 use futures::stream::StreamExt;
 use model::{Failure, TimestampMs};
 use promql::annotation::Annotation;
@@ -168,7 +168,7 @@ impl Cache {
             return self.client.run(fragment).await;
         };
         let (keyed, mut meter) = (KeyedFragment::new(&fragment), Meter::new(limiter));
-        let resumed = match self.lru.get(&keyed.key).filter(|_| is_whole(self.omissions.as_deref()))
+        let resumed = match self.lru.get(&keyed.key)
         {
             Some(extent) => self.resume(&fragment, &keyed, &extent, &mut meter).await?,
             None => None,
@@ -209,6 +209,13 @@ impl Cache {
             let Some(message) = messages.next().await else { return Ok(None) };
             let mut message = message?;
             meter.charge(bytes_of(&message))?;
+            // A missing partition has no version. Sending the fragment again would wait for it a second time.
+            if let FragmentMessage::Roster { resume_point: point @ None, .. } = &mut message
+                && !is_whole(self.omissions.as_deref())
+            {
+                let version = PartitionVersion { incarnation: 0, applied: 0 };
+                *point = Some(ResumePoint { version, skipped: 0, refs: vec![] });
+            }
             if !collector.add(&mut message) {
                 return Ok(None);
             }

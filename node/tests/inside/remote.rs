@@ -360,9 +360,15 @@ async fn what_cannot_be_read_is_a_failure_or_a_warning() {
     let own = Context { metrics: Arc::default(), ..bench.context.clone() };
     let client = Arc::new(bench.remote.clone());
     let querier = Querier::new(querier::Config::default(), &own, client, None).expect("it starts");
+    let times = format!("start={}&end={}&step=10", T0_MS / 1000, T0_MS / 1000 + 120);
+    let range = format!("/api/v1/query_range?query=count(up)&{times}&partial_response=true");
+    answer(&querier, &range).await;
+    let cached = answer(&querier, &range).await;
+    assert!(cached.contains("varve; hit"), "{cached}");
     let address = "127.0.0.1:1".to_owned();
     let gone = NodeLocation { address, zone: String::new() };
-    bench.topology.update(|topology| drop(topology.nodes.insert(2, gone)));
+    let mut location = None;
+    bench.topology.update(|topology| location = topology.nodes.insert(2, gone));
     let query = format!("/api/v1/query?query=count(up)&time={}", T0_MS / 1000 + 120);
     let names = "/api/v1/labels?partial_response=true";
     let (whole, partial, odd) = (
@@ -370,19 +376,22 @@ async fn what_cannot_be_read_is_a_failure_or_a_warning() {
         format!("{query}&partial_response=true"),
         format!("{query}&read_consistency=soon"),
     );
-    let (whole, partial, names, odd) = tokio::join!(
+    let (whole, partial, names, odd, steps) = tokio::join!(
         answer(&querier, &whole),
         answer(&querier, &partial),
         answer(&querier, names),
         answer(&querier, &odd),
+answer(&querier, &range),
     );
     assert!(whole.starts_with("503") && whole.contains("please retry"), "{whole}");
     let warning = r#""warnings":["partial response: series of partitions 1, 3 are missing: "#;
-    for answer in [partial, names] {
+    for answer in [partial, names, steps] {
         assert!(answer.starts_with("200") && answer.contains(warning), "{answer}");
     }
     let expected = "is not a read consistency; expected strong, lease or stale";
     assert!(odd.starts_with("400") && odd.contains(expected), "{odd}");
+    bench.topology.update(|topology| topology.nodes.extend(location.map(|it| (2, it))));
+    assert_eq!(answer(&querier, &range).await, cached, "the partial response was not cached");
     drop(querier);
     bench.stop().await;
 }
