@@ -30,6 +30,9 @@ pub(crate) const SHARED_REQUESTS_MAX: usize = 256;
 /// How long failover avoids an endpoint after a failure.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_mins(5);
 
+/// A call is slow after this fraction of the timeout. Failover then also calls the next endpoint.
+pub(crate) const SLOW_DIVISOR: u32 = 4;
+
 /// The shortest time between two logged failures of an endpoint.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -74,6 +77,15 @@ pub(crate) struct LastRequest {
     pub(crate) ended_ms: TimestampMs,
     pub(crate) took: Duration,
     pub(crate) error: Option<SourceError>,
+}
+
+/// Records a timeout if a slow call is dropped, because another endpoint has responded or the query has ended. Otherwise a
+/// hanging endpoint would stay healthy.
+struct RunningCall<'a> {
+    endpoint: &'a Endpoint,
+    started: Instant,
+    /// `None` once the call has ended.
+    patience: Option<Duration>,
 }
 
 /// The order in which failover tries endpoints.
@@ -188,17 +200,32 @@ impl Endpoint {
             let _permits = self.acquire().await;
             request.await
         };
+        let mut running =
+            RunningCall { endpoint: self, started, patience: Some(limit / SLOW_DIVISOR) };
         let result = timeout(limit.saturating_sub(since.elapsed()), permitted).await;
+        running.patience.take();
         let result = result.unwrap_or(Err(SourceError::Timeout(limit))).map_err(Self::redact);
         // A client that prunes the call sends nothing, which is no evidence of health.
         let is_sent = self.history.lock().requests != requests;
         match &result {
             Ok(_) if is_sent => self.record(started.elapsed(), None),
-            Err(error) if is_rejected_query(error) => self.count(started.elapsed(), true),
+            Err(error) if self.has_rejected_query(error) => self.count(started.elapsed(), true),
             Err(error) if error.is_source_fault() => self.record(started.elapsed(), Some(error)),
             _ => {}
         }
         result
+    }
+
+    /// Whether a working server has rejected this one query, for example because it exceeds a limit there.
+    pub(crate) fn has_rejected_query(&self, error: &SourceError) -> bool {
+        match error {
+            SourceError::Status { status: 413 | 422 | 499, .. } => true,
+            // Also the response to a wrong scheme or a missing header.
+            SourceError::Status { status: 400, .. } => {
+                self.last_request().is_some_and(|last| last.error.is_none())
+            }
+            _ => false,
+        }
     }
 
     /// The semaphores are never closed.
@@ -219,7 +246,7 @@ impl Endpoint {
         self.counters.seconds.inc_by(took.as_secs_f64());
     }
 
-    pub(crate) fn record(&self, took: Duration, error: Option<&SourceError>) {
+    fn record(&self, took: Duration, error: Option<&SourceError>) {
         self.count(took, error.is_some());
         let (source, mut history) = (self.counters.source.as_str(), self.history.lock());
         history.last =
@@ -251,9 +278,13 @@ impl Endpoint {
     }
 }
 
-/// Whether a working server has rejected this one query, for example because it exceeds a limit there.
-pub(crate) const fn is_rejected_query(error: &SourceError) -> bool {
-    matches!(error, SourceError::Status { status: 422, .. })
+impl Drop for RunningCall<'_> {
+    fn drop(&mut self) {
+        let took = self.started.elapsed();
+        if let Some(patience) = self.patience.filter(|patience| took >= *patience) {
+            self.endpoint.record(took, Some(&SourceError::Timeout(patience)));
+        }
+    }
 }
 
 /// `text` without the login and the query of each URL in it.

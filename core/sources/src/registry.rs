@@ -228,7 +228,7 @@ impl Entry {
                 && definition.replica_labels.iter().any(|label| label == name)
         };
         let mut found = BTreeMap::<_, Vec<_>>::new();
-        for (url, labels) in definition.locations.resolve(&groups)? {
+        for (url, labels) in definition.locations.resolve(&groups, &definition.replica_labels)? {
             let labels = labels.retain(|name| definition.labels.get(name).is_none());
             let own = labels.retain(stays_with_endpoint);
             let kept = previous.get(url.as_str()).copied().filter(|it| it.labels == own).cloned();

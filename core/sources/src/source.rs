@@ -13,14 +13,11 @@ use futures::stream::FuturesUnordered;
 use model::{Labels, Matcher, TimestampMs};
 use tokio::time::{Instant, timeout};
 
-use crate::endpoint::is_rejected_query;
+use crate::endpoint::SLOW_DIVISOR;
 use crate::settings::Definition;
 use crate::{
     Advertised, Endpoint, SampleProtocol, SeriesScope, SourceError, SourceType, StockRemoteRead,
 };
-
-/// After each such fraction of the timeout without a response, failover also calls the next endpoint.
-const HEDGE_DIVISOR: u32 = 4;
 
 /// Another system that queries read. A discovered entry of the file is one source for each set of target labels.
 #[derive(Debug)]
@@ -141,33 +138,20 @@ impl Source {
         let mut untried: Vec<&Endpoint> = self.endpoints()?.iter().map(Arc::as_ref).collect();
         untried.sort_by_cached_key(|endpoint| endpoint.claim_preference());
         let (started, mut untried) = (Instant::now(), untried.into_iter());
-        let (mut attempts, mut running) = (FuturesUnordered::new(), Vec::<&Endpoint>::new());
-        let mut first_error = None;
+        let (mut attempts, mut first_error) = (FuturesUnordered::new(), None);
         loop {
             if let Some(endpoint) = untried.next().filter(|_| started.elapsed() < self.timeout) {
                 attempts.push(self.attempt(endpoint, started, request(endpoint)));
-                running.push(endpoint);
             }
-            let Ok(ended) = timeout(self.timeout / HEDGE_DIVISOR, attempts.next()).await else {
+            let Ok(ended) = timeout(self.timeout / SLOW_DIVISOR, attempts.next()).await else {
                 continue;
             };
             match ended.transpose()? {
-                Some((endpoint, Ok(value))) => {
-                    // Otherwise every query would wait for a hanging endpoint first.
-                    let took = started.elapsed();
-                    for overtaken in running.iter().take_while(|it| !std::ptr::eq(**it, endpoint)) {
-                        overtaken.record(
-                            took,
-                            Some(&SourceError::Timeout(self.timeout / HEDGE_DIVISOR)),
-                        );
-                    }
-                    return Ok((endpoint, value));
+                Some((endpoint, Ok(value))) => return Ok((endpoint, value)),
+                Some((endpoint, Err(error))) if endpoint.has_rejected_query(&error) => {
+                    return Err(error);
                 }
-                Some((_, Err(error))) if is_rejected_query(&error) => return Err(error),
-                Some((endpoint, Err(error))) => {
-                    running.retain(|it| !std::ptr::eq(*it, endpoint));
-                    first_error.get_or_insert(error);
-                }
+                Some((_, Err(error))) => first_error = first_error.or(Some(error)),
                 None => return Err(first_error.unwrap_or(SourceError::Timeout(self.timeout))),
             }
         }
@@ -192,7 +176,10 @@ impl Source {
             |endpoint: &Endpoint| endpoint.samples().and_then(SampleProtocol::advertised);
         match self.kind {
             SourceType::Varve | SourceType::QueryApi => true,
-            SourceType::RemoteRead => !self.replica_labels.is_empty(),
+            SourceType::RemoteRead => {
+                !self.replica_labels.is_empty()
+                    && (failed.labels.is_empty() || other.labels != failed.labels)
+            }
             SourceType::ThanosStore => (advertised(other).zip(advertised(failed)))
                 .is_some_and(|(other, failed)| is_replica(&other, &failed, &self.replica_labels)),
         }

@@ -66,7 +66,11 @@ impl Locations {
 
     /// Each URL once, with its labels, in a stable order. One invalid target fails all: skipping it would silently
     /// omit its series.
-    pub(crate) fn resolve(&self, groups: &TargetGroups) -> Result<Vec<(String, Labels)>, String> {
+    pub(crate) fn resolve(
+        &self,
+        groups: &TargetGroups,
+        replica_labels: &[String],
+    ) -> Result<Vec<(String, Labels)>, String> {
         let (kind, defaults, rules) = match self {
             Self::Listed(urls) => {
                 return Ok(urls.iter().map(|url| (url.clone(), Labels::empty())).collect());
@@ -83,7 +87,9 @@ impl Locations {
                 continue;
             }
             let url = complete_url(kind, &target_url(&labels)?)?;
-            labels.retain(|name, value| !name.starts_with("__") && !value.is_empty());
+            labels.retain(|name, value| {
+                (!name.starts_with("__") || replica_labels.contains(name)) && !value.is_empty()
+            });
             let labels = Labels::from_pairs(labels);
             if let Some(other) =
                 found.insert(url.clone(), labels.clone()).filter(|other| *other != labels)
