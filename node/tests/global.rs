@@ -7,6 +7,8 @@ mod http;
 #[path = "cluster/samples.rs"]
 #[expect(dead_code, reason = "these tests write their own series")]
 mod samples;
+#[path = "global/source_config.rs"]
+mod source_config;
 #[path = "cluster/varve.rs"]
 mod varve;
 #[path = "global/varve_sources.rs"]
