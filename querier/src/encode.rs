@@ -110,18 +110,25 @@ fn value_body(value: Value, details: &AnswerDetails) -> Result<Body, Failure> {
     chunks::rows_body(head.into_bytes(), rows, is_list, tail)
 }
 
-/// Writes the body of an answer whose data is a list of texts.
-pub(crate) fn put_texts_body(out: &mut Vec<u8>, texts: &[String], warnings: &[&str]) {
+/// Writes the body of a response whose list `put` writes.
+pub(crate) fn put_list_body(
+    out: &mut Vec<u8>,
+    warnings: &[&str],
+    infos: &[String],
+    put: impl FnOnce(&mut Vec<u8>),
+) {
     out.extend_from_slice(HEAD.as_bytes());
-    put_strings(out, texts.iter().map(String::as_str));
+    put(out);
+    if !infos.is_empty() {
+        out.extend_from_slice(br#","infos":"#);
+        put_texts(out, infos);
+    }
     put_end(out, warnings);
 }
 
-/// Writes the body of an answer whose data is a list of label sets.
-pub(crate) fn put_series_body(out: &mut Vec<u8>, series: &[Labels], warnings: &[&str]) {
-    out.extend_from_slice(HEAD.as_bytes());
-    put_series(out, series);
-    put_end(out, warnings);
+/// Writes a list of strings.
+pub(crate) fn put_texts(out: &mut Vec<u8>, texts: &[String]) {
+    put_strings(out, texts.iter().map(String::as_str));
 }
 
 /// Writes a list of label sets.

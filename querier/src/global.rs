@@ -13,6 +13,7 @@
 //! these series. A source is complete in it, or named in a warning ([`failures`]). Nothing from a source is cached.
 
 mod failures;
+pub(crate) mod lists;
 mod member;
 pub(crate) mod origins;
 mod readers;

@@ -14,6 +14,7 @@ mod labels;
 mod language;
 mod limit;
 mod list_memory;
+mod list_reads;
 mod metadata;
 mod pushdown;
 mod query;

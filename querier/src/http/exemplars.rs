@@ -7,18 +7,20 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use cluster::client::{Exemplar, SeriesExemplars};
+use cluster::client::SeriesExemplars;
 use model::{Failure, Matcher, TimeRange};
 use promql::op::OperatorRuntime;
 use promql::parse::parse;
-use promql::roster::labels_bytes;
 
+use super::consistency::{ConsistencyHeader, ReadSettings};
 use super::form::Form;
+use super::list_reads::ListReads;
 use super::query::time_or;
 use super::{QueryApi, bad_data, respond};
 use crate::encode::number::{put_float, put_timestamp};
-use crate::encode::{data_body, put_comma, put_labels};
-use crate::tenant_federation::{FederatedIndex, SeriesQuery};
+use crate::encode::{put_comma, put_labels};
+use crate::global::lists::exemplars_bytes;
+use crate::tenant_federation::SeriesQuery;
 
 pub(super) async fn query(State(api): State<Arc<QueryApi>>, request: Request) -> Response {
     match find(&api, request).await.transpose() {
@@ -29,7 +31,8 @@ pub(super) async fn query(State(api): State<Arc<QueryApi>>, request: Request) ->
 
 /// `None` for an expression without selectors, which gets an empty answer, as in Prometheus.
 async fn find(api: &QueryApi, request: Request) -> Result<Option<Body>, Failure> {
-    let tenants = api.tenants(&request)?;
+    let tenants = &api.tenants(&request)?;
+    let consistency = ConsistencyHeader::of(request.headers());
     let form = Form::read(request).await?;
     let start_ms = time_or(&form, "start", TimeRange::ALL.start_ms)?;
     let end_ms = time_or(&form, "end", TimeRange::ALL.end_ms)?;
@@ -44,20 +47,16 @@ async fn find(api: &QueryApi, request: Request) -> Result<Option<Body>, Failure>
         return Ok(None);
     }
     let query = SeriesQuery { matcher_sets, range: TimeRange::new(start_ms, end_ms), limit: 0 };
-    let index = FederatedIndex { client: &*api.client, tenants: &tenants };
-    let answer = api.engine.as_query(&tenants, |limiter| async move {
-        let series = index.exemplars(&query).await?;
+    let settings = ReadSettings::new(api, consistency, &form)?;
+    let answer = api.engine.as_query(tenants, |limiter| async move {
+        let reads = ListReads::new(api, &settings, &limiter);
+        let series = reads.index(tenants).exemplars(&query).await?;
         limiter.reserve(series.iter().map(exemplars_bytes).sum())?;
-        let body = data_body(&[], |out| put_exemplars(out, &series));
+        let mut body = vec![];
+        reads.put_body(&mut body, &[], |out| put_exemplars(out, &series));
         Ok(Some(Body::from(limiter.charge_answer(body)?)))
     });
     answer.await
-}
-
-/// About how much memory the exemplars of one series hold, in bytes.
-fn exemplars_bytes(series: &SeriesExemplars) -> usize {
-    let bytes = |exemplar: &Exemplar| size_of::<Exemplar>() + labels_bytes(&exemplar.labels);
-    labels_bytes(&series.labels) + series.exemplars.iter().map(bytes).sum::<usize>()
 }
 
 fn put_exemplars(out: &mut Vec<u8>, series: &[SeriesExemplars]) {

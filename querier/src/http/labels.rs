@@ -18,12 +18,14 @@ use super::consistency::{ConsistencyHeader, ReadSettings};
 use super::form::{Form, unescape_url};
 use super::limit::{limit_of, one_more, truncate};
 use super::list_memory::series_json_bytes;
+use super::list_reads::ListReads;
 use super::query::time_or;
 use super::{QueryApi, bad_data, bad_parameter, respond};
-use crate::encode::{put_series_body, put_texts_body};
+use crate::encode::{put_series, put_texts};
 use crate::exec::limiter::QueryLimiter;
+use crate::global::lists::text_bytes;
 use crate::names::unescape;
-use crate::tenant_federation::{FederatedIndex, SeriesQuery};
+use crate::tenant_federation::SeriesQuery;
 
 /// The series that a request is about, and how many entries it wants of them.
 struct LabelQuery {
@@ -75,16 +77,16 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Body, Failure> 
     }
     let blame = |failure: Failure| bad_parameter("match[]", failure.message);
     let query = LabelQuery::read(&form, blame)?;
-    let reads = ReadSettings::new(api, consistency, &form)?;
+    let settings = ReadSettings::new(api, consistency, &form)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
-        let index = FederatedIndex { client: reads.client(api), tenants };
+        let reads = ListReads::new(api, &settings, &limiter);
         api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
         let restore_warning = api.engine.watch_restore(query.series.range.start_ms);
-        let mut series = api.gather_list(index.series(&query.series)).await?;
+        let mut series = api.gather_list(reads.index(tenants).series(&query.series)).await?;
         limiter.reserve(series.iter().map(labels_bytes).sum())?;
-        let (cut, lacking) =
-            (truncate(&mut series, query.limit), warnings(&reads, restore_warning()));
-        let encode = |out: &mut Vec<u8>| put_series_body(out, &series, &all_of(cut, &lacking));
+        let warnings = [truncate(&mut series, query.limit), restore_warning().as_slice()].concat();
+        let encode =
+            |out: &mut Vec<u8>| reads.put_body(out, &warnings, |out| put_series(out, &series));
         api.encode_list(&limiter, series_json_bytes(&series), encode)
     });
     answer.await
@@ -95,13 +97,13 @@ async fn list_names(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let consistency = ConsistencyHeader::of(request.headers());
     let form = Form::read(request).await?;
     let query = LabelQuery::read(&form, identity)?;
-    let reads = ReadSettings::new(api, consistency, &form)?;
+    let settings = ReadSettings::new(api, consistency, &form)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
-        let index = FederatedIndex { client: reads.client(api), tenants };
+        let reads = ListReads::new(api, &settings, &limiter);
         api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
         let restore_warning = api.engine.watch_restore(query.series.range.start_ms);
-        let names = api.gather_list(index.label_names(&query.series)).await?;
-        list(api, names, query.limit, &warnings(&reads, restore_warning()), &limiter)
+        let names = api.gather_list(reads.index(tenants).label_names(&query.series)).await?;
+        list(api, names, query.limit, &reads, restore_warning(), &limiter)
     });
     answer.await
 }
@@ -115,13 +117,14 @@ async fn list_values(api: &QueryApi, name: &str, request: Request) -> Result<Bod
     }
     let form = Form::read(request).await?;
     let query = LabelQuery::read(&form, identity)?;
-    let reads = ReadSettings::new(api, consistency, &form)?;
+    let settings = ReadSettings::new(api, consistency, &form)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
-        let index = FederatedIndex { client: reads.client(api), tenants };
+        let reads = ListReads::new(api, &settings, &limiter);
         api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
         let restore_warning = api.engine.watch_restore(query.series.range.start_ms);
-        let values = api.gather_list(index.label_values(&name, &query.series)).await?;
-        list(api, values, query.limit, &warnings(&reads, restore_warning()), &limiter)
+        let values =
+            api.gather_list(reads.index(tenants).label_values(&name, &query.series)).await?;
+        list(api, values, query.limit, &reads, restore_warning(), &limiter)
     });
     answer.await
 }
@@ -130,21 +133,16 @@ fn list(
     api: &QueryApi,
     mut texts: Vec<String>,
     limit: usize,
-    lacking: &[String],
+    reads: &ListReads<'_>,
+    restore_warning: Option<&str>,
     limiter: &QueryLimiter,
 ) -> Result<Body, Failure> {
-    limiter.reserve(texts.iter().map(|text| size_of::<String>() + text.len()).sum())?;
-    let cut = truncate(&mut texts, limit);
+    limiter.reserve(texts.iter().map(String::as_str).map(text_bytes).sum())?;
+    let warnings = [truncate(&mut texts, limit), restore_warning.as_slice()].concat();
     let bytes = texts.iter().map(|text| text.len() + r#""","#.len()).sum();
-    api.encode_list(limiter, bytes, |out| put_texts_body(out, &texts, &all_of(cut, lacking)))
-}
-
-fn warnings(reads: &ReadSettings, of_restore: Option<&str>) -> Vec<String> {
-    reads.warnings().into_iter().chain(of_restore.map(str::to_owned)).collect()
-}
-
-fn all_of<'a>(cut: &[&'a str], lacking: &'a [String]) -> Vec<&'a str> {
-    cut.iter().copied().chain(lacking.iter().map(String::as_str)).collect()
+    api.encode_list(limiter, bytes, |out| {
+        reads.put_body(out, &warnings, |out| put_texts(out, &texts))
+    })
 }
 
 impl LabelQuery {

@@ -11,38 +11,37 @@ use cluster::client::FamilyMetadata;
 use model::Failure;
 use promql::op::OperatorRuntime;
 
+use super::consistency::{ConsistencyHeader, ReadSettings};
 use super::form::Form;
 use super::limit::read_integer;
+use super::list_reads::ListReads;
 use super::{QueryApi, bad_data, respond};
+use crate::encode::put_comma;
 use crate::encode::text::put_string;
-use crate::encode::{data_body, put_comma};
-use crate::tenant_federation::FederatedIndex;
+use crate::global::lists::record_bytes;
 
 pub(super) async fn metadata(State(api): State<Arc<QueryApi>>, request: Request) -> Response {
     respond(list(&api, request).await)
 }
 
 async fn list(api: &QueryApi, request: Request) -> Result<Body, Failure> {
-    let tenants = api.tenants(&request)?;
+    let tenants = &api.tenants(&request)?;
+    let consistency = ConsistencyHeader::of(request.headers());
     let form = Form::read(request).await?;
     let families_max = count(&form, "limit")?;
     let per_family_max = count(&form, "limit_per_metric")?;
     let family = Some(form.first("metric")).filter(|metric| !metric.is_empty());
-    let index = FederatedIndex { client: &*api.client, tenants: &tenants };
-    let answer = api.engine.as_query(&tenants, |limiter| async move {
-        let records = index.metadata(family).await?;
+    let settings = ReadSettings::new(api, consistency, &form)?;
+    let answer = api.engine.as_query(tenants, |limiter| async move {
+        let reads = ListReads::new(api, &settings, &limiter);
+        let records = reads.index(tenants).metadata(family).await?;
         limiter.reserve(records.iter().map(record_bytes).sum())?;
         let families = by_family(&records, per_family_max);
-        let body = data_body(&[], |out| put_families(out, &families, families_max));
+        let mut body = vec![];
+        reads.put_body(&mut body, &[], |out| put_families(out, &families, families_max));
         Ok(Body::from(limiter.charge_answer(body)?))
     });
     answer.await
-}
-
-/// About how much memory a record holds, in bytes.
-fn record_bytes(record: &FamilyMetadata) -> usize {
-    let FamilyMetadata { family, kind: _, help, unit } = record;
-    size_of::<FamilyMetadata>() + family.len() + help.len() + unit.len()
 }
 
 /// The records of each family, each once, and at most so many.

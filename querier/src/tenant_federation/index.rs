@@ -1,17 +1,18 @@
 //! What there is of series, labels, exemplars and metadata in all tenants of a request together.
 
-use cluster::IngesterClient;
+use cluster::client::node::{IndexAnswer, IndexQuery, IndexQueryKind};
 use cluster::client::{FamilyMetadata, SeriesExemplars, SeriesRequest};
 use futures::future::try_join_all;
 use model::tenant::{ORIGINAL_TENANT_LABEL, TENANT_LABEL};
 use model::{Failure, Labels, Matcher, Tenants, TimeRange};
 
 use super::FederatedTenant;
+use crate::global::lists::GlobalIndex;
 
-/// Asks `client` for each of `tenants`, and joins what they have.
+/// Asks `stores` for each of `tenants`, and joins what they have.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FederatedIndex<'a> {
-    pub(crate) client: &'a dyn IngesterClient,
+    pub(crate) stores: GlobalIndex<'a>,
     pub(crate) tenants: &'a Tenants,
 }
 
@@ -33,7 +34,7 @@ impl FederatedIndex<'_> {
     /// When a partition cannot be read; so it is with the others.
     pub(crate) async fn series(self, query: &SeriesQuery) -> Result<Vec<Labels>, Failure> {
         let ask = move |tenant: FederatedTenant, request: SeriesRequest| async move {
-            let mut series = self.client.series(request).await?;
+            let mut series = self.list(IndexQueryKind::Series, request).await?.series;
             if !tenant.is_alone() {
                 let mut buffer = vec![];
                 for labels in &mut series {
@@ -48,7 +49,7 @@ impl FederatedIndex<'_> {
     /// Their label names: sorted, each once.
     pub(crate) async fn label_names(self, query: &SeriesQuery) -> Result<Vec<String>, Failure> {
         let ask = move |tenant: FederatedTenant, request: SeriesRequest| async move {
-            let mut names = self.client.label_names(request).await?;
+            let mut names = self.list(IndexQueryKind::LabelNames, request).await?.texts;
             if tenant.is_alone() || names.is_empty() {
                 return Ok(names);
             }
@@ -69,11 +70,12 @@ impl FederatedIndex<'_> {
     ) -> Result<Vec<String>, Failure> {
         let ask = move |tenant: FederatedTenant, request: SeriesRequest| async move {
             if tenant.is_alone() || name != TENANT_LABEL {
-                return self.client.label_values(tenant.stored_name(name), request).await;
+                let subject = IndexQueryKind::LabelValues(tenant.stored_name(name).to_owned());
+                return Ok(self.list(subject, request).await?.texts);
             }
             // The tenant, if it has any such series.
             let any = SeriesRequest { limit: 1, ..request };
-            let has_series = !self.client.label_names(any).await?.is_empty();
+            let has_series = !self.list(IndexQueryKind::LabelNames, any).await?.texts.is_empty();
             Ok(has_series.then(|| tenant.id().to_string()).into_iter().collect())
         };
         self.joined(query, ask).await
@@ -85,8 +87,7 @@ impl FederatedIndex<'_> {
         query: &SeriesQuery,
     ) -> Result<Vec<SeriesExemplars>, Failure> {
         let ask = move |tenant: FederatedTenant, request: SeriesRequest| async move {
-            let SeriesRequest { tenant: id, matcher_sets, range, .. } = request;
-            let mut series = self.client.exemplars(&id, matcher_sets, range).await?;
+            let mut series = self.list(IndexQueryKind::Exemplars, request).await?.exemplars;
             if !tenant.is_alone() {
                 let mut buffer = vec![];
                 for of in &mut series {
@@ -108,8 +109,20 @@ impl FederatedIndex<'_> {
         self,
         family: Option<&str>,
     ) -> Result<Vec<FamilyMetadata>, Failure> {
-        let asked = self.tenants.ids().iter().map(|tenant| self.client.metadata(tenant, family));
-        Ok(try_join_all(asked).await?.into_iter().flatten().collect())
+        let all = SeriesQuery { matcher_sets: vec![], range: TimeRange::ALL, limit: 0 };
+        let ask = move |_: FederatedTenant, request: SeriesRequest| async move {
+            let subject = IndexQueryKind::Metadata(family.map(str::to_owned));
+            Ok::<_, Failure>(self.list(subject, request).await?.families)
+        };
+        Ok(self.ask(&all, ask).await?.into_iter().flatten().collect())
+    }
+
+    async fn list(
+        self,
+        subject: IndexQueryKind,
+        request: SeriesRequest,
+    ) -> Result<IndexAnswer, Failure> {
+        self.stores.list(IndexQuery { subject, request }).await
     }
 
     /// What all tenants answer to `ask`: sorted, each entry once, and at most so many as `query` wants.
