@@ -11,8 +11,8 @@ use clap_complete::Shell;
 use crate::config::Config;
 use crate::config::prometheus::without_negations;
 use crate::{
-    archive, backup, check, cluster, demo, dev, export, hash_password, import, promql, recover,
-    routes, rules, run, test, version,
+    archive, backup, check, cluster, demo, dev, export, hash_password, import, promql, query,
+    recover, routes, rules, run, test, version,
 };
 
 mod completions;
@@ -70,6 +70,9 @@ enum Command {
 
     /// Back up a running node or cluster. Copies only what the destination lacks. The node needs --web.enable-admin-api.
     Backup(backup::BackupArgs),
+
+    /// Run a PromQL query against a running node. With --since, --start, --end or --step it is a range query, by default until now.
+    Query(Box<query::QueryArgs>),
 
     /// PromQL tools. Does not require a running node.
     #[command(subcommand)]
@@ -157,6 +160,7 @@ impl Cli {
             Command::Import(import) => import.run(),
             Command::Export(export) => export.run(),
             Command::Backup(backup) => backup.run(),
+            Command::Query(query) => query.run(),
             Command::Promql(promql) => promql.run(),
             Command::Routes(routes) => routes.run(),
             Command::HashPassword(hash_password) => hash_password.run(),

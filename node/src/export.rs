@@ -13,6 +13,7 @@ use model::{Day, TimeRange, TimestampMs};
 use transfer::export::{ExportCounts, ExportPlan};
 use transfer::source::SourceError;
 
+use crate::cli::output::report;
 use crate::import::parse_time;
 use crate::server::Server;
 
@@ -173,9 +174,4 @@ fn summary(counts: ExportCounts) -> String {
     details.fold(format!("exported {} samples", counts.samples), |text, (what, count)| {
         format!("{text}; {what}: {count}")
     })
-}
-
-fn report(text: &str) {
-    // A closed standard error is no reason to stop.
-    let _ = writeln!(io::stderr(), "{text}");
 }

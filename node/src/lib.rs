@@ -26,6 +26,7 @@ mod hash_password;
 mod import;
 mod pages;
 mod promql;
+mod query;
 mod recover;
 mod reload;
 mod roles;

@@ -44,7 +44,8 @@ impl Format {
     }
 }
 
-fn from_standard_input() -> anyhow::Result<String> {
+/// A query from standard input.
+pub(crate) fn from_standard_input() -> anyhow::Result<String> {
     let mut bytes = Vec::new();
     let input = std::io::stdin().lock();
     input

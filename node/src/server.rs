@@ -11,6 +11,7 @@ use clap::Args;
 use client::{ClientRequest, HttpClient};
 use config::sections::client::HttpClient as ClientSettings;
 use config::values::HttpUrl;
+use model::TimestampMs;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
@@ -52,11 +53,11 @@ struct Envelope<T> {
 
 /// What a node has answered, with success or without.
 #[derive(Debug)]
-struct Response {
+pub(crate) struct Response {
     /// What was asked, for errors.
-    url: String,
-    status: StatusCode,
-    text: String,
+    pub(crate) url: String,
+    pub(crate) status: StatusCode,
+    pub(crate) text: String,
 }
 
 /// What a node is sent.
@@ -175,7 +176,10 @@ impl Server {
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.context("failed to start the async runtime")?;
-        runtime.block_on(send(&settings, request, shown, timeout))
+        runtime.block_on(async {
+            let client = HttpClient::new(&settings, &chassis::Context::system())?;
+            exchange(&client, request, shown, timeout, "is a node running there (--url)?").await
+        })
     }
 }
 
@@ -205,17 +209,16 @@ fn wait(pause: Duration) {
     std::thread::sleep(pause);
 }
 
-/// Sends `request`, whose URL is `shown` in errors, and reads the answer.
-async fn send(
-    settings: &ClientSettings,
+/// Sends `request`, whose URL is `shown` in errors, and reads the response. `hint` says what to check if there is none.
+pub(crate) async fn exchange(
+    client: &HttpClient,
     request: ClientRequest,
     shown: String,
     timeout: Duration,
+    hint: &str,
 ) -> anyhow::Result<Response> {
-    let client = HttpClient::new(settings, &chassis::Context::system())?;
     let answer = client.send_by(request, Instant::now() + timeout).await;
-    let mut answer = answer
-        .with_context(|| format!("no response from {shown}; is a node running there (--url)?"))?;
+    let mut answer = answer.with_context(|| format!("no response from {shown}; {hint}"))?;
     let (status, mut body) = (answer.status, Vec::new());
     let broken = || format!("{shown} returned {status} with an incomplete body");
     while let Some(chunk) = answer.chunk().await.with_context(broken)? {
@@ -256,4 +259,17 @@ impl Response {
             None => bail!(envelope.error),
         }
     }
+}
+
+/// As the API takes times and steps.
+pub(crate) fn seconds(ms: i64) -> String {
+    let sign = if ms < 0 { "-" } else { "" };
+    let ms = ms.unsigned_abs();
+    format!("{sign}{}.{:03}", ms / 1_000, ms % 1_000)
+}
+
+/// A timestamp of the API in milliseconds.
+#[expect(clippy::cast_possible_truncation, reason = "beyond the range it is the nearest number")]
+pub(crate) fn milliseconds(seconds: f64) -> TimestampMs {
+    (seconds * 1e3).round() as i64
 }

@@ -1,5 +1,7 @@
 //! How commands show things: to people as columns, to programs as JSON.
 
+use std::io::{self, Write};
+
 use clap::ValueEnum;
 
 /// For whom something is printed.
@@ -22,4 +24,10 @@ pub(crate) fn table(heads: &[&str], rows: impl Iterator<Item = Vec<String>>) -> 
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     };
     lines.iter().map(padded).collect::<Vec<_>>().join("\n")
+}
+
+/// Writes a message to standard error.
+pub(crate) fn report(text: &str) {
+    // A closed standard error is no reason to stop.
+    let _ = writeln!(io::stderr(), "{text}");
 }

@@ -25,9 +25,9 @@ use model::calendar::rfc3339;
 use model::{TenantId, TimestampMs};
 use tokio::time::Instant;
 
-use self::results::{Matrix, RecordedSample, StoredSamples, results, seconds, selector};
+use self::results::{Matrix, RecordedSample, StoredSamples, results, selector};
 use crate::check::rules::options;
-use crate::server::Server;
+use crate::server::{Server, seconds};
 use crate::test::read_rules;
 
 /// How long ago the last instant is at least: rulers may still be at work on those after it.

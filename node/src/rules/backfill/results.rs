@@ -11,6 +11,8 @@ use model::{Labels, TimestampMs};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use crate::server::milliseconds;
+
 /// What the API answers to a range query, or to a range.
 #[derive(Debug, Deserialize)]
 pub(super) struct Matrix {
@@ -88,16 +90,4 @@ pub(super) fn results(
 pub(super) fn selector(rule: &RecordingRule) -> Labels {
     let labels = rule.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     Labels::from_pairs(labels.chain([(METRIC_NAME, rule.name.as_str())]))
-}
-
-/// As the API takes times and steps.
-pub(super) fn seconds(ms: i64) -> String {
-    let sign = if ms < 0 { "-" } else { "" };
-    let ms = ms.unsigned_abs();
-    format!("{sign}{}.{:03}", ms / 1_000, ms % 1_000)
-}
-
-#[expect(clippy::cast_possible_truncation, reason = "beyond the range it is the nearest number")]
-fn milliseconds(seconds: f64) -> TimestampMs {
-    (seconds * 1e3).round() as i64
 }

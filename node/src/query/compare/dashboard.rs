@@ -1,0 +1,158 @@
+//! Finds dashboard files and their queries. Field types differ between Grafana's versions, so the JSON is read untyped.
+
+use std::collections::HashSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, ensure};
+use serde_json::Value;
+
+const FILE_BYTES_MAX: u64 = 32 << 20;
+
+/// Parts of the names of data source plugins that use PromQL.
+const PROMQL_PLUGINS: [&str; 3] =
+    ["prometheus", "victoriametrics-metrics", "victoriametrics-datasource"];
+
+/// A dashboard in Grafana's classic JSON model.
+#[derive(Debug)]
+pub(super) struct Dashboard(Value);
+
+/// One query of a panel.
+#[derive(Debug)]
+pub(super) struct PanelQuery<'a> {
+    /// The panel's title and the query's letter.
+    pub(super) place: String,
+    /// With variables; or the reason why it is skipped.
+    pub(super) expression: Result<&'a str, String>,
+    pub(super) is_instant: bool,
+}
+
+/// The dashboards at or below `paths`, each once.
+pub(super) fn read_all(paths: &[PathBuf]) -> anyhow::Result<Vec<(PathBuf, Dashboard)>> {
+    let mut pending: Vec<PathBuf> = paths.iter().rev().cloned().collect();
+    let (mut seen, mut dashboards) = (HashSet::new(), vec![]);
+    while let Some(path) = pending.pop() {
+        let failed = || format!("cannot read {}", path.display());
+        // Symbolic links can form a cycle. A pipe has no canonical path.
+        if !seen.insert(path.canonicalize().unwrap_or_else(|_| path.clone())) {
+            continue;
+        }
+        if path.is_dir() {
+            pending.extend(entries(&path).with_context(failed)?.into_iter().rev());
+        } else {
+            let dashboard = read(&path).with_context(failed)?;
+            dashboards.push((path, dashboard));
+        }
+    }
+    ensure!(!dashboards.is_empty(), "found no dashboard files (*.json)");
+    Ok(dashboards)
+}
+
+/// Sorted subdirectories and JSON files, without hidden ones.
+fn entries(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let mut paths = vec![];
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let (path, is_hidden) =
+            (entry.path(), entry.file_name().to_string_lossy().starts_with('.'));
+        if !is_hidden && (path.is_dir() || path.extension().is_some_and(|it| it == "json")) {
+            paths.push(path);
+        }
+    }
+    paths.sort();
+    Ok(paths)
+}
+
+fn read(path: &Path) -> anyhow::Result<Dashboard> {
+    ensure!(path.metadata()?.len() <= FILE_BYTES_MAX, "it is larger than {FILE_BYTES_MAX} bytes");
+    let text = config::decode_text(&fs::read(path)?)?;
+    Ok(Dashboard::new(serde_json::from_str(&text).context("invalid JSON")?))
+}
+
+impl Dashboard {
+    /// Grafana's APIs wrap the model in `dashboard` or `spec`.
+    pub(super) fn new(mut json: Value) -> Self {
+        let wrapper = ["dashboard", "spec"].into_iter().find(|key| json[key].is_object());
+        Self(wrapper.map(|key| json[key].take()).unwrap_or(json))
+    }
+
+    pub(super) fn variables(&self) -> &[Value] {
+        elements(&self.0["templating"]["list"])
+    }
+
+    pub(super) fn queries(&self) -> Vec<PanelQuery<'_>> {
+        let mut queries = vec![];
+        self.collect(&self.0, &mut queries);
+        queries
+    }
+
+    /// The JSON parser limits the depth.
+    fn collect<'a>(&'a self, parent: &'a Value, queries: &mut Vec<PanelQuery<'a>>) {
+        for panel in elements(&parent["rows"]).iter().chain(elements(&parent["panels"])) {
+            // Grafana saves an empty query with these.
+            if panel["type"] != "row" && panel["type"] != "text" {
+                queries.extend(self.panel_queries(panel));
+            }
+            self.collect(panel, queries);
+        }
+    }
+
+    fn panel_queries<'a>(&'a self, mut panel: &'a Value) -> Vec<PanelQuery<'a>> {
+        let library = &panel["libraryPanel"];
+        if library.is_object() && panel["targets"].is_null() {
+            panel = &self.0["__elements"][text(&library["uid"])]["model"];
+            if panel.is_null() {
+                let expression = Err("the library panel is not in the file".to_owned());
+                return vec![PanelQuery {
+                    place: format!("{:?}", text(&library["name"])),
+                    expression,
+                    is_instant: false,
+                }];
+            }
+        }
+        let query = |target: &'a Value| PanelQuery {
+            place: format!("{:?} {}", text(&panel["title"]), text(&target["refId"]))
+                .trim_end()
+                .to_owned(),
+            expression: self.expression(panel, target),
+            is_instant: target["instant"] == true && target["range"] != true,
+        };
+        elements(&panel["targets"]).iter().map(query).collect()
+    }
+
+    fn expression<'a>(&self, panel: &Value, target: &'a Value) -> Result<&'a str, String> {
+        let owner = if target["datasource"].is_null() { panel } else { target };
+        let plugin = self.plugin(&owner["datasource"]);
+        if let Some(plugin) =
+            plugin.filter(|it| !PROMQL_PLUGINS.iter().any(|name| it.contains(name)))
+        {
+            return Err(format!("its data source has the type {plugin:?}"));
+        }
+        match text(&target["expr"]).trim() {
+            "" => Err("it has no PromQL expression".to_owned()),
+            _ if target["hide"] == true => Err("it is hidden".to_owned()),
+            expression => Ok(expression),
+        }
+    }
+
+    /// The type of a data source, if the file has it.
+    fn plugin<'a>(&'a self, source: &'a Value) -> Option<&'a str> {
+        source["type"].as_str().filter(|it| !it.is_empty()).or_else(|| {
+            let reference = source.as_str().or(source["uid"].as_str())?;
+            let name = reference.strip_prefix('$')?.trim_matches(['{', '}']);
+            let mut known = self.variables().iter().chain(elements(&self.0["__inputs"]));
+            let known = known.find(|it| it["name"] == name && it["type"] == "datasource")?;
+            known["query"].as_str().or(known["pluginId"].as_str())
+        })
+    }
+}
+
+/// Empty unless `value` is an array.
+pub(super) fn elements(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// Empty unless `value` is a string.
+pub(super) fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
