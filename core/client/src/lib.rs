@@ -75,6 +75,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 #[derive(Clone)]
 pub struct HttpClient {
     inner: Arc<Inner>,
+    is_read_only: bool,
 }
 
 struct Inner {
@@ -164,7 +165,13 @@ impl HttpClient {
         let offers_http2 = settings.enable_http2.unwrap_or(true);
         let inner =
             Inner { credentials, connector, pool, origins, offers_http2, follows_redirects };
-        Self { inner: Arc::new(inner) }
+        Self { inner: Arc::new(inner), is_read_only: false }
+    }
+
+    /// Declares that no request changes anything, so that a POST is also retried if its idle connection was just closed.
+    #[must_use]
+    pub fn read_only(self) -> Self {
+        Self { is_read_only: true, ..self }
     }
 
     /// Parses a URL as a request would.
@@ -190,7 +197,7 @@ impl HttpClient {
     pub async fn send(&self, mut request: ClientRequest) -> Result<ClientResponse, ClientError> {
         let mut redirects = Redirects::of(&request);
         loop {
-            let sent = self.inner.send(&request, redirects.is_elsewhere()).await;
+            let sent = self.send_once(&request, redirects.is_elsewhere()).await;
             let response = sent.map_err(|why| redirects.failure(&request.url, why))?;
             if !self.inner.follows_redirects || !redirects.follow(&mut request, &response)? {
                 return Ok(response);
@@ -214,36 +221,27 @@ impl HttpClient {
         response.deadline = Some(deadline);
         Ok(response)
     }
-}
 
-impl fmt::Debug for HttpClient {
-    /// Without what it proves itself with.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HttpClient").finish_non_exhaustive()
-    }
-}
-
-impl Inner {
     /// One request and its answer, whatever that is.
-    async fn send(
+    async fn send_once(
         &self,
         request: &ClientRequest,
         is_elsewhere: bool,
     ) -> Result<ClientResponse, String> {
         let address = Address::read(&request.url)?;
-        let route = self.route(request, &address)?;
-        let sent = self.request(request, &route, is_elsewhere).await?;
+        let route = self.inner.route(request, &address)?;
+        let sent = self.inner.request(request, &route, is_elsewhere).await?;
         let server = match route.unix_socket {
             Some(path) => format!("{path} {}", address.server()),
             None => address.server(),
         };
         let mut retries = 0;
         loop {
-            let (channel, is_reused) = self.channel(&server, &route).await?;
+            let (channel, is_reused) = self.inner.channel(&server, &route).await?;
             let failure = match channel {
                 Channel::Http1(mut connection) => match connection.send(&sent).await {
                     Ok(head) => {
-                        let pool = Arc::clone(&self.pool);
+                        let pool = Arc::clone(&self.inner.pool);
                         return Ok(head.with(UnreadBody::Http1 { connection, pool, server }));
                     }
                     Err(failure) => failure,
@@ -255,7 +253,8 @@ impl Inner {
             };
             match failure {
                 // The server may have closed an idle connection just as the request was sent.
-                SendFailure::Disconnected(_) if is_reused && request.method.is_safe() => {}
+                SendFailure::Disconnected(_)
+                    if is_reused && (self.is_read_only || request.method.is_safe()) => {}
                 SendFailure::Unprocessed(_) if retries < RETRIES_MAX => {
                     tokio::time::sleep(RETRY_DELAY * retries).await;
                     retries += 1;
@@ -264,7 +263,16 @@ impl Inner {
             }
         }
     }
+}
 
+impl fmt::Debug for HttpClient {
+    /// Without what it proves itself with.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HttpClient").finish_non_exhaustive()
+    }
+}
+
+impl Inner {
     /// A connection for one request, and whether it was open already.
     async fn channel(&self, server: &str, route: &Route<'_>) -> Result<(Channel, bool), String> {
         let idle = poll_fn(|cx| Poll::Ready(self.pool.take(server, route.tls.as_ref(), cx)));

@@ -216,6 +216,15 @@ impl Endpoint {
         result
     }
 
+    /// The error for a call with `limit` that was dropped after `took`. [`RunningCall`] has already recorded a slow one.
+    pub(crate) fn abandon(&self, took: Duration, limit: Duration) -> SourceError {
+        let error = SourceError::Timeout(took);
+        if took < limit / SLOW_DIVISOR {
+            self.record(took, Some(&error));
+        }
+        error
+    }
+
     /// Whether a working server has rejected this one query, for example because it exceeds a limit there.
     pub(crate) fn has_rejected_query(&self, error: &SourceError) -> bool {
         match error {

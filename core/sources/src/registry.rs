@@ -34,8 +34,6 @@ pub struct SourceSet {
     pub replica_labels: Vec<String>,
     /// What `labels` prove about the series of this cluster.
     pub scope: SeriesScope,
-    /// `global.external_labels`.
-    pub external_labels: Labels,
     pub(crate) sources: Vec<Arc<Source>>,
 }
 
@@ -144,7 +142,6 @@ impl Shared {
             labels: settings.labels.clone(),
             replica_labels: settings.replica_labels.clone(),
             scope: SeriesScope::new(&settings.labels, &[]),
-            external_labels: settings.external_labels.clone(),
             sources: state.entries.iter().flat_map(|entry| entry.sources.clone()).collect(),
         });
         *self.current.write() = set.map(Arc::new);

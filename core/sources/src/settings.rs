@@ -39,7 +39,6 @@ const CHUNKED_READ_LIMIT: u64 = 50_000_000;
 pub struct SourceSettings {
     pub(crate) labels: Labels,
     pub(crate) replica_labels: Vec<String>,
-    pub(crate) external_labels: Labels,
     pub(crate) definitions: Vec<Arc<Definition>>,
 }
 
@@ -108,7 +107,6 @@ impl SourceSettings {
         let mut settings = Self {
             labels: reader.labels(query.labels.as_ref())?,
             replica_labels: reader.label_names(query.replica_labels.as_deref())?,
-            external_labels: file.external_labels(),
             definitions: Vec::new(),
         };
         let mut scopes = Vec::new();
@@ -125,7 +123,7 @@ impl SourceSettings {
         {
             let name = section.own.name.clone().filter(|name| settings.is_unused(name));
             let name = name.unwrap_or_else(|| format!("remote_read[{index}]"));
-            let definition = reader.remote_read(name, section, &settings.external_labels);
+            let definition = reader.remote_read(name, section, &file.external_labels());
             settings.definitions.push(Arc::new(definition));
         }
         Ok(settings)
@@ -284,7 +282,9 @@ impl Reader<'_> {
     fn client(&mut self, settings: &ClientSettings) -> Result<HttpClient, String> {
         let settings = ClientSettings { follow_redirects: Some(false), ..settings.clone() };
         let new = |settings: &ClientSettings| {
-            HttpClient::new(settings, self.context).map_err(|error| error.to_string())
+            HttpClient::new(settings, self.context)
+                .map(HttpClient::read_only)
+                .map_err(|error| error.to_string())
         };
         self.clients.entry(settings).or_insert_with_key(new).clone()
     }

@@ -3,21 +3,25 @@
 //! For `varve` and `query_api` they lead to the same data: one response is enough. For the other types all are called, and
 //! a failure is tolerated only if a replica of the failed endpoint has responded.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::try_join_all;
+use futures::future::{join, ready};
 use futures::stream::FuturesUnordered;
 use model::{Labels, Matcher, TimestampMs};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::endpoint::SLOW_DIVISOR;
 use crate::settings::Definition;
 use crate::{
     Advertised, Endpoint, SampleProtocol, SeriesScope, SourceError, SourceType, StockRemoteRead,
 };
+
+/// Further replicas only fill gaps, so they may take only this many times as long as the first complete result.
+const REPLICA_WAIT_FACTOR: u32 = 3;
+const REPLICA_WAIT_MIN: Duration = Duration::from_secs(2);
 
 /// Another system that queries read. A discovered entry of the file is one source for each set of target labels.
 #[derive(Debug)]
@@ -101,19 +105,36 @@ impl Source {
             responses.answered.push(self.fail_over(request).await?);
             return Ok(responses);
         }
-        let (started, mut calls) = (Instant::now(), Vec::new());
-        for endpoint in self.endpoints()? {
-            calls.push(self.attempt(endpoint, started, request(endpoint)));
+        let (started, endpoints) = (Instant::now(), self.endpoints()?);
+        let (mut attempts, mut results) = (FuturesUnordered::new(), BTreeMap::new());
+        for (index, endpoint) in endpoints.iter().enumerate() {
+            attempts.push(join(ready(index), self.attempt(endpoint, started, request(endpoint))));
         }
-        for (endpoint, result) in try_join_all(calls).await? {
-            match result {
-                Ok(value) => responses.answered.push((endpoint, value)),
-                Err(error) => responses.failed.push((endpoint, error)),
+        // Those for which neither they nor a replica have responded.
+        let mut missing: BTreeSet<usize> = (0..endpoints.len()).collect();
+        while !missing.is_empty() {
+            let Some((index, ended)) = attempts.next().await else { break };
+            let (endpoint, result) = ended?;
+            if result.is_ok() {
+                missing.retain(|other| {
+                    *other != index && !self.can_replace(endpoint, &endpoints[*other])
+                });
             }
+            results.insert(index, result);
         }
-        for (failed, error) in &responses.failed {
-            if !responses.answered.iter().any(|(other, _)| self.can_replace(other, failed)) {
-                return Err(error.clone());
+        let limit = (started.elapsed() * REPLICA_WAIT_FACTOR).max(REPLICA_WAIT_MIN);
+        while let Ok(Some((index, ended))) = timeout_at(started + limit, attempts.next()).await {
+            results.insert(index, ended?.1);
+        }
+        drop(attempts);
+        for (index, endpoint) in endpoints.iter().map(Arc::as_ref).enumerate() {
+            match results
+                .remove(&index)
+                .unwrap_or_else(|| Err(endpoint.abandon(limit, self.timeout)))
+            {
+                Ok(value) => responses.answered.push((endpoint, value)),
+                Err(error) if missing.contains(&index) => return Err(error),
+                Err(error) => responses.failed.push((endpoint, error)),
             }
         }
         Ok(responses)

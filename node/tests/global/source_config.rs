@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 use std::fs;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -28,7 +28,8 @@ fn remote() -> Server {
 
 fn mock(respond: impl Fn(&str) -> ServedPage + Send + Sync + 'static) -> PageListener {
     let address = free_address().parse().expect("an address");
-    PageListener::start(vec![address], move |_, request| respond(request)).expect("the port is free")
+    PageListener::start(vec![address], move |_, request| respond(request))
+        .expect("the port is free")
 }
 
 fn first_source(server: &Server) -> Value {
@@ -42,7 +43,10 @@ fn wait_until(what: &str, holds: impl Fn() -> bool) {
 #[test]
 fn a_reload_applies_at_once_and_an_invalid_file_keeps_the_sources() {
     let (remote, global) = (remote(), Server::varve(""));
-    let valid = file(&format!("type: varve, urls: ['http://127.0.0.1:1', '{}'], labels: {{region: us}}", remote.url()));
+    let valid = file(&format!(
+        "type: varve, urls: ['http://127.0.0.1:1', '{}'], labels: {{region: us}}",
+        remote.url()
+    ));
     assert_eq!(global.reload(&valid).status, 200);
     assert_eq!(first_source(&global)["health"], "unknown");
     for invalid in [valid.replace("urls", "ulrs"), valid.replace("region: us", "region: here")] {
@@ -70,7 +74,11 @@ fn a_source_is_unavailable_until_discovery_succeeds_and_then_follows_it() {
     let (remote, directory) = (remote(), tempfile::tempdir().unwrap());
     let path = directory.path().join("targets.json");
     let list = |region: &str| {
-        fs::write(&path, json!([{"targets": [remote.address()], "labels": {"region": region}}]).to_string()).unwrap();
+        fs::write(
+            &path,
+            json!([{"targets": [remote.address()], "labels": {"region": region}}]).to_string(),
+        )
+        .unwrap();
     };
     list("us");
     let is_up = Arc::new(AtomicBool::new(false));
@@ -87,7 +95,11 @@ fn a_source_is_unavailable_until_discovery_succeeds_and_then_follows_it() {
         registry.addresses[0]
     )));
     let response = global.query(QUERY, T0_MS);
-    assert!(response.status == 503 && response.error().contains("service discovery"), "{}", response.text);
+    assert!(
+        response.status == 503 && response.error().contains("service discovery"),
+        "{}",
+        response.text
+    );
     assert_eq!(global.metric("varve_source_up{source=\"s\"}"), Some(0.0));
     is_up.store(true, Ordering::Relaxed);
     for region in ["us", "asia"] {
@@ -108,7 +120,11 @@ fn a_source_gets_only_its_own_credentials_for_its_own_tenants_and_cannot_redirec
     });
     let global = Server::varve_with("", &["--tenancy.enabled"]);
     let get = |tenant, path| {
-        global.get_as(&[("X-Scope-OrgID", tenant), ("Authorization", "Bearer caller")], path, &[("query", QUERY)])
+        global.get_as(
+            &[("X-Scope-OrgID", tenant), ("Authorization", "Bearer caller")],
+            path,
+            &[("query", QUERY)],
+        )
     };
     for kind in ["varve", "remote_read", "query_api"] {
         let config = file(&format!(
@@ -131,7 +147,9 @@ fn a_source_gets_only_its_own_credentials_for_its_own_tenants_and_cannot_redirec
         }
         let status = get("a", STATUS);
         assert_eq!(status.json["data"]["sources"][0]["health"], "down");
-        let shown = [response.text, status.text, get("a", "/api/v1/status/config").text, global.log()].concat();
+        let shown =
+            [response.text, status.text, get("a", "/api/v1/status/config").text, global.log()]
+                .concat();
         assert!(!shown.contains("hush"), "{shown}");
     }
 }
@@ -141,28 +159,65 @@ fn standalone_queriers_and_rulers_read_sources() {
     let (remote, address) = (Server::varve(""), free_address());
     remote.write(&[series("__name__=x", this_second_ms() - 10_000, 1, [7])]);
     let peers = format!("--cluster.peers={address}");
-    let store = Server::varve_with("", &["--target=ingester", &format!("--cluster.listen-address={address}")]);
+    let store = Server::varve_with(
+        "",
+        &[
+            "--target=ingester",
+            "--insecure-internal",
+            "--cluster.replication-factor=1",
+            &peers,
+            &format!("--cluster.listen-address={address}"),
+        ],
+    );
     let rules = store.directory().join("rules.yml");
-    fs::write(&rules, "groups: [{name: g, interval: 1s, sources: all, rules: [{record: total, expr: sum(x)}]}]").unwrap();
+    fs::write(
+        &rules,
+        "groups: [{name: g, interval: 1s, sources: all, rules: [{record: total, expr: sum(x)}]}]",
+    )
+    .unwrap();
     let config = file(&format!("type: varve, urls: ['{}'], labels: {{region: us}}", remote.url()));
-    let querier = Server::varve_with(&config, &["--target=querier", &peers]);
-    let ruler = Server::varve_with(&format!("{config}rule_files: ['{}']", rules.display()), &["--target=ruler", &peers]);
+    let querier = Server::varve_with(&config, &["--target=querier", "--insecure-internal", &peers]);
+    let ruler = Server::varve_with(
+        &format!("{config}rule_files: ['{}']", rules.display()),
+        &["--target=ruler", "--insecure-internal", &peers],
+    );
     assert_eq!(querier.query(QUERY, this_second_ms()).rows(), ["region=us 7"]);
-    wait_until("the recorded total", || querier.query("sum(total)", this_second_ms()).rows() == ["7"]);
+    wait_until("the recorded total", || {
+        querier.query("sum(total)", this_second_ms()).rows() == ["7"]
+    });
     assert_eq!(first_source(&ruler)["health"], "up");
+}
+
+#[test]
+fn a_request_is_repeated_if_the_source_closes_a_reused_connection() {
+    let requests = AtomicUsize::new(0);
+    let source = mock(move |_| {
+        let body = r#"{"status": "success", "data": {"resultType": "matrix", "result": []}}"#;
+        match requests.fetch_add(1, Ordering::Relaxed) {
+            1 => ServedPage { bytes: Arc::default(), is_last: true },
+            _ => ServedPage::new("200 OK", "application/json", body),
+        }
+    });
+    let address = source.addresses[0];
+    let global = Server::varve(&file(&format!(
+        "type: query_api, urls: ['http://{address}'], labels: {{region: us}}"
+    )));
+    assert_eq!([0, 1].map(|i| global.query(QUERY, T0_MS + i).status), [200, 200]);
 }
 
 #[test]
 fn two_hundred_sources_reuse_their_connections() {
     let result = json!([{"metric": {"__name__": "x"}, "values": [[T0_MS / 1_000, "1"]]}]);
-    let body = json!({"status": "success", "data": {"resultType": "matrix", "result": result}}).to_string();
+    let body = json!({"status": "success", "data": {"resultType": "matrix", "result": result}})
+        .to_string();
     let (sender, threads) = mpsc::sync_channel(10_000);
     let source = mock(move |_| {
         // The mock has one thread for each connection.
         sender.send(std::thread::current().id()).unwrap();
         ServedPage::new("200 OK", "application/json", &body)
     });
-    let (mut config, address) = ("query:\n  labels: {region: here}\n  sources:\n".to_owned(), source.addresses[0]);
+    let (mut config, address) =
+        ("query:\n  labels: {region: here}\n  sources:\n".to_owned(), source.addresses[0]);
     for i in 0..200 {
         writeln!(config, "  - {{name: s{i}, type: query_api, urls: ['http://{address}/{i}'], labels: {{region: r{i}}}}}").unwrap();
     }

@@ -237,6 +237,13 @@ async fn only_a_replica_replaces_a_failed_server() {
     assert_eq!(replicas, [true, false, false, false]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_hanging_replica_delays_a_query_only_briefly() {
+    let (source, started) = (pair("type: remote_read, replica_labels: [n]"), Instant::now());
+    assert!(call(&source, Reply::Hang, Reply::Success).await.1);
+    assert_eq!((started.elapsed().as_secs(), Health::of(&source)), (2, Health::Degraded));
+}
+
 #[tokio::test]
 async fn a_call_without_a_request_says_nothing_about_health() {
     let source = pair("type: remote_read");
