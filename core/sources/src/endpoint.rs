@@ -175,6 +175,10 @@ impl Endpoint {
         self.history.lock().last.clone()
     }
 
+    pub(crate) fn has_failed(&self) -> bool {
+        self.history.lock().retry_at.is_some()
+    }
+
     /// Returns [`Preference::Retry`] to only one caller in each interval.
     pub(crate) fn claim_preference(&self) -> Preference {
         match &mut self.history.lock().retry_at {
@@ -219,7 +223,7 @@ impl Endpoint {
     /// The error for a call with `limit` that was dropped after `took`. [`RunningCall`] has already recorded a slow one.
     pub(crate) fn abandon(&self, took: Duration, limit: Duration) -> SourceError {
         let error = SourceError::Timeout(took);
-        if took < limit / SLOW_DIVISOR {
+        if took < limit / SLOW_DIVISOR || !self.has_failed() {
             self.record(took, Some(&error));
         }
         error

@@ -122,7 +122,11 @@ impl Source {
             }
             results.insert(index, result);
         }
-        let limit = (started.elapsed() * REPLICA_WAIT_FACTOR).max(REPLICA_WAIT_MIN);
+        // A healthy replica may be slower because it has more samples.
+        let awaits_healthy = (endpoints.iter().enumerate())
+            .any(|(index, it)| !results.contains_key(&index) && !it.has_failed());
+        let patience = if awaits_healthy { self.timeout / SLOW_DIVISOR } else { Duration::ZERO };
+        let limit = (started.elapsed() * REPLICA_WAIT_FACTOR).max(REPLICA_WAIT_MIN).max(patience);
         while let Ok(Some((index, ended))) = timeout_at(started + limit, attempts.next()).await {
             results.insert(index, ended?.1);
         }

@@ -240,8 +240,10 @@ async fn only_a_replica_replaces_a_failed_server() {
 #[tokio::test(start_paused = true)]
 async fn a_hanging_replica_delays_a_query_only_briefly() {
     let (source, started) = (pair("type: remote_read, replica_labels: [n]"), Instant::now());
-    assert!(call(&source, Reply::Hang, Reply::Success).await.1);
-    assert_eq!((started.elapsed().as_secs(), Health::of(&source)), (2, Health::Degraded));
+    for total_s in [7, 9] {
+        assert!(call(&source, Reply::Hang, Reply::Success).await.1);
+        assert_eq!((started.elapsed().as_secs(), Health::of(&source)), (total_s, Health::Degraded));
+    }
 }
 
 #[tokio::test]
