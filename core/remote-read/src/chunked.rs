@@ -1,12 +1,9 @@
 //! Streamed chunks. A frame is a varint length, a big-endian CRC-32C and a message. A series may continue in the next frame.
 
-use bytes::Buf;
-use model::Histogram;
-use prost::Message;
-use proto::remote_read::{Chunk, ChunkedReadResponse, ChunkedSeries};
-use tsdb::ChunkSamples;
+use bytes::Bytes;
 
-use crate::{Input, ReadResponseError, RemoteSeries, invalid, labels};
+use crate::part::{Field, next_element, next_field};
+use crate::{Input, ReadResponseError, RemoteSeriesPart, invalid};
 
 const VARINT_BYTES_MAX: usize = 10;
 
@@ -18,62 +15,24 @@ pub(crate) struct Chunked {
     /// Of the next frame in the response.
     offset: u64,
     /// The rest of the current frame.
-    frame: std::vec::IntoIter<ChunkedSeries>,
+    frame: Bytes,
     query: usize,
-    /// The series that the next frame may continue.
-    open: Option<RemoteSeries>,
-    histogram_bytes: usize,
 }
 
 impl Chunked {
-    pub(crate) fn next(
-        &mut self,
-        input: &mut Input,
-    ) -> Result<Option<RemoteSeries>, ReadResponseError> {
+    pub(crate) fn next(&mut self, input: &mut Input) -> Result<Option<RemoteSeriesPart>, ReadResponseError> {
         loop {
-            let Some(part) = self.frame.next() else {
-                if self.read_frame(input)? {
-                    continue;
-                }
-                if input.is_complete && !input.bytes.is_empty() {
-                    return Err(self.damaged(&input.bytes));
-                }
-                return Ok(self.open.take_if(|_| input.is_complete));
-            };
-            let (query, labels) = (self.query, labels(&part.labels)?);
-            let complete = self.open.take_if(|open| open.query != query || open.labels != labels);
-            let mut open = self.open.take().unwrap_or_else(|| {
-                self.histogram_bytes = 0;
-                RemoteSeries { query, labels, samples: ChunkSamples::default() }
-            });
-            for chunk in &part.chunks {
-                self.decode(chunk, &mut open, input.bytes_max)?;
+            if let Some(message) = next_element(&mut self.frame)? {
+                return Ok(Some(RemoteSeriesPart { query: self.query, message, is_chunked: true }));
             }
-            self.open = Some(open);
-            if complete.is_some() {
-                return Ok(complete);
+            if self.read_frame(input)? {
+                continue;
             }
+            if input.is_complete && !input.bytes.is_empty() {
+                return Err(self.damaged(&input.bytes));
+            }
+            return Ok(None);
         }
-    }
-
-    fn decode(
-        &mut self,
-        chunk: &Chunk,
-        series: &mut RemoteSeries,
-        bytes_max: usize,
-    ) -> Result<(), ReadResponseError> {
-        let RemoteSeries { labels, samples, .. } = series;
-        let before = samples.histograms.len();
-        let decoded = samples.decode(u8::try_from(chunk.r#type).unwrap_or(0), &chunk.data);
-        decoded.map_err(|problem| invalid(format!("series {labels}: {problem}")))?;
-        for histogram in &samples.histograms[before..] {
-            let buckets = histogram.positive.counts.len() + histogram.negative.counts.len();
-            self.histogram_bytes += size_of::<Histogram>() + buckets * size_of::<f64>();
-        }
-        if self.histogram_bytes + samples.values.len() * size_of::<model::Sample>() > bytes_max {
-            return Err(ReadResponseError::TooLarge(bytes_max));
-        }
-        Ok(())
     }
 
     /// Returns whether the input had a whole frame.
@@ -92,12 +51,9 @@ impl Chunked {
         if u32::from_be_bytes(*checksum) != crc32c::crc32c(message) {
             return Err(self.damaged(&input.bytes));
         }
-        let frame = ChunkedReadResponse::decode(message).map_err(invalid)?;
-        self.query =
-            usize::try_from(frame.query_index).map_err(|_| invalid("negative query index"))?;
-        self.frame = frame.chunked_series.into_iter();
+        self.query = query_index(message)?;
         let used = input.bytes.len() - rest.len();
-        input.bytes.advance(used);
+        self.frame = input.bytes.split_to(used).freeze().slice(used - len..);
         self.offset += used as u64;
         Ok(true)
     }
@@ -112,4 +68,14 @@ impl Chunked {
             None => ReadResponseError::Frame(self.offset),
         }
     }
+}
+
+fn query_index(mut frame: &[u8]) -> Result<usize, ReadResponseError> {
+    let mut index = 0;
+    while let Some(field) = next_field(&mut frame)? {
+        if let (2, Field::Varint(number)) = field {
+            index = number.cast_signed();
+        }
+    }
+    usize::try_from(index).map_err(|_| invalid("negative query index"))
 }

@@ -1,25 +1,26 @@
 //! The client side of remote read, without IO: the body of a request, and a decoder for both kinds of response.
 //!
 //! The caller pushes bytes as they arrive, and takes whole series. Streamed chunks need memory for one frame and one
-//! series. A sampled response is a single Snappy block, so it is buffered.
+//! series. A sampled response is a single Snappy block, so it is buffered. A caller that keeps chunks compressed takes
+//! [`RemoteSeriesPart`]s instead.
 //!
 //! Invariant: a series is returned only when it is complete. Its samples are within the requested range and strictly
 //! ascending, although servers send whole chunks, which may overlap.
 
 mod chunked;
+mod part;
 mod sampled;
 
 use bytes::BytesMut;
-use model::labels::LABEL_BYTES_MAX;
-use model::{Labels, MatchOp, Matcher, TimeRange};
+use model::{Histogram, Labels, MatchOp, Matcher, TimeRange};
 use prost::Message;
 use proto::remote_read::label_matcher::Type;
 use proto::remote_read::read_request::ResponseType;
 use proto::remote_read::{LabelMatcher, Query, ReadRequest};
-use proto::remote_write::Label;
 use tsdb::ChunkSamples;
 
 use self::chunked::Chunked;
+pub use self::part::{RemoteSamples, RemoteSeriesPart};
 use self::sampled::Sampled;
 
 /// The headers of a request.
@@ -71,6 +72,9 @@ pub struct ReadResponseDecoder {
     input: Input,
     range: TimeRange,
     kind: Kind,
+    /// The series that the next part may continue.
+    open: Option<RemoteSeries>,
+    histogram_bytes: usize,
 }
 
 /// Bytes that have not been decoded yet.
@@ -83,7 +87,7 @@ struct Input {
 
 #[derive(Debug)]
 enum Kind {
-    Chunked(Box<Chunked>),
+    Chunked(Chunked),
     Sampled(Sampled),
 }
 
@@ -113,8 +117,8 @@ fn label_matcher(matcher: &Matcher) -> LabelMatcher {
 }
 
 impl ReadResponseDecoder {
-    /// A decoder for the response to a request for `range`. `bytes_max` limits a frame, a decoded series of a streamed
-    /// response, and a whole sampled response.
+    /// A decoder for the response to a request for `range`. `bytes_max` limits a frame, a decoded series,
+    /// and a whole sampled response.
     ///
     /// # Errors
     /// When the content type is not one of remote read.
@@ -125,7 +129,7 @@ impl ReadResponseDecoder {
     ) -> Result<Self, ReadResponseError> {
         let media_type = content_type.split(';').next().unwrap_or_default();
         let kind = match media_type.trim().to_ascii_lowercase().as_str() {
-            "application/x-streamed-protobuf" => Kind::Chunked(Box::default()),
+            "application/x-streamed-protobuf" => Kind::Chunked(Chunked::default()),
             // Adapters that predate streaming often set no content type.
             "application/x-protobuf" | "application/octet-stream" | "" => {
                 Kind::Sampled(Sampled::default())
@@ -136,6 +140,7 @@ impl ReadResponseDecoder {
             input: Input { bytes: BytesMut::new(), is_complete: false, bytes_max },
             range,
             kind,
+ open: None, histogram_bytes: 0,
         })
     }
 
@@ -161,11 +166,7 @@ impl ReadResponseDecoder {
     /// When the response is damaged, invalid or too large.
     pub fn next_series(&mut self) -> Result<Option<RemoteSeries>, ReadResponseError> {
         loop {
-            let series = match &mut self.kind {
-                Kind::Chunked(chunked) => chunked.next(&mut self.input)?,
-                Kind::Sampled(sampled) => sampled.next(&mut self.input)?,
-            };
-            let Some(mut series) = series else { return Ok(None) };
+            let Some(mut series) = self.join_parts()? else { return Ok(None) };
             series.samples.retain(|t| self.range.contains(t));
             series.samples.sort();
             if !series.samples.is_empty() {
@@ -173,13 +174,84 @@ impl ReadResponseDecoder {
             }
         }
     }
-}
 
-fn labels(pairs: &[Label]) -> Result<Labels, ReadResponseError> {
-    if pairs.iter().any(|label| label.name.len().max(label.value.len()) > LABEL_BYTES_MAX) {
-        return Err(invalid(format!("a label is longer than {LABEL_BYTES_MAX} bytes")));
+    /// As [`Self::next_series`], without decoding samples. Use only one of the two for a response.
+    ///
+    /// # Errors
+    /// When the response is damaged, invalid or too large.
+    pub fn next_part(&mut self) -> Result<Option<RemoteSeriesPart>, ReadResponseError> {
+        match &mut self.kind {
+            Kind::Chunked(chunked) => chunked.next(&mut self.input),
+            Kind::Sampled(sampled) => sampled.next(&mut self.input),
+        }
     }
-    Ok(Labels::from_pairs(pairs.iter().map(|label| (&label.name, &label.value))))
+
+    /// Whether the response has streamed chunks.
+    #[must_use]
+    pub const fn is_streamed(&self) -> bool {
+        matches!(self.kind, Kind::Chunked(_))
+    }
+
+    /// Replaces the size limit if the response is streamed.
+    pub const fn limit_frames(&mut self, bytes_max: usize) {
+        if self.is_streamed() {
+            self.input.bytes_max = bytes_max;
+        }
+    }
+
+    /// The memory that [`Self::next_part`] needs for the pending input.
+    #[must_use]
+    pub fn buffer_bytes(&self) -> usize {
+        let pending = &self.input.bytes;
+        pending.capacity() + if self.is_streamed() { 0 } else { sampled::decompressed_bytes(pending) }
+    }
+
+    fn join_parts(&mut self) -> Result<Option<RemoteSeries>, ReadResponseError> {
+        while let Some(part) = self.next_part()? {
+            let (query, labels) = (part.query, Labels::from_pairs(part.labels()?));
+            let complete = self.open.take_if(|open| open.query != query || open.labels != labels);
+            let mut open = self.open.take().unwrap_or_else(|| {
+                self.histogram_bytes = 0;
+                RemoteSeries { query, labels, samples: ChunkSamples::default() }
+            });
+            for next in part.samples() {
+                let appended = next.and_then(|next| self.append(next, &mut open.samples));
+                appended.map_err(|error| match error {
+                    ReadResponseError::Invalid(why) => invalid(format!("series {}: {why}", open.labels)),
+                    error => error,
+                })?;
+            }
+            self.open = Some(open);
+            if complete.is_some() {
+                return Ok(complete);
+            }
+        }
+        Ok(self.open.take_if(|_| self.input.is_complete))
+    }
+
+    fn append(&mut self, next: RemoteSamples<'_>, samples: &mut ChunkSamples) -> Result<(), ReadResponseError> {
+        let before = samples.histograms.len();
+        match next {
+            RemoteSamples::Chunk(encoding, chunk) => samples.decode(encoding, chunk).map_err(invalid)?,
+            RemoteSamples::Float(t, value) => {
+                samples.timestamps_ms.push(t);
+                samples.values.push(value);
+            }
+            RemoteSamples::Histogram(t, histogram) => {
+                samples.histogram_timestamps_ms.push(t);
+                samples.histograms.push(histogram);
+            }
+        }
+        for histogram in &samples.histograms[before..] {
+            let buckets = histogram.positive.counts.len() + histogram.negative.counts.len();
+            self.histogram_bytes += size_of::<Histogram>() + buckets * size_of::<f64>();
+        }
+        let bytes_max = self.input.bytes_max;
+        if self.histogram_bytes + samples.values.len() * size_of::<model::Sample>() > bytes_max {
+            return Err(ReadResponseError::TooLarge(bytes_max));
+        }
+        Ok(())
+    }
 }
 
 fn invalid(why: impl ToString) -> ReadResponseError {

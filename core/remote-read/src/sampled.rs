@@ -3,70 +3,58 @@
 use bytes::Bytes;
 use model::Histogram;
 use model::histogram::{BucketSpan, DeltaSide, HistogramError, IntegerHistogram, ResetHint, Side};
-use prost::Message;
+use proto::remote_write;
 use proto::remote_write::histogram::{Count, ZeroCount};
-use proto::remote_write::{self, TimeSeries};
-use tsdb::ChunkSamples;
 
-use crate::{Input, ReadResponseError, RemoteSeries, invalid, labels};
+use crate::part::next_element;
+use crate::{Input, ReadResponseError, RemoteSeriesPart, invalid};
 
-/// A `ReadResponse` or a `QueryResult` whose elements are still encoded.
-#[derive(Message)]
-struct List {
-    #[prost(bytes = "bytes", repeated, tag = "1")]
-    elements: Vec<Bytes>,
-}
+/// Snappy needs at least 3 bytes for 64.
+const EXPANSION_MAX: usize = 22;
 
 #[derive(Debug, Default)]
 pub(crate) struct Sampled {
-    /// Each with the index of its query. `None` until the response is complete.
-    series: Option<std::vec::IntoIter<(usize, Bytes)>>,
+    /// The remaining results. `None` until the response is complete.
+    results: Option<Bytes>,
+    /// The rest of the current result.
+    series: Bytes,
+    results_started: usize,
 }
 
 impl Sampled {
-    pub(crate) fn next(
-        &mut self,
-        input: &mut Input,
-    ) -> Result<Option<RemoteSeries>, ReadResponseError> {
+    pub(crate) fn next(&mut self, input: &mut Input) -> Result<Option<RemoteSeriesPart>, ReadResponseError> {
         // The header has the decompressed size, so an oversized response is rejected before it is downloaded.
-        let decompressed = snap::raw::decompress_len(&input.bytes).unwrap_or(0);
-        if input.bytes.len().max(decompressed) > input.bytes_max {
+        let stated = snap::raw::decompress_len(&input.bytes).unwrap_or(0);
+        if input.bytes.len().max(stated) > input.bytes_max {
             return Err(ReadResponseError::TooLarge(input.bytes_max));
         }
-        if input.is_complete && self.series.is_none() {
-            self.series = Some(split(&std::mem::take(&mut input.bytes))?.into_iter());
+        if input.is_complete && self.results.is_none() {
+            let compressed = std::mem::take(&mut input.bytes);
+            if stated > decompressed_bytes(&compressed) {
+                return Err(invalid(format!("the Snappy block is too short for {stated} bytes")));
+            }
+            let results = snap::raw::Decoder::new().decompress_vec(&compressed).map_err(invalid)?;
+            self.results = Some(results.into());
         }
-        let next = self.series.as_mut().and_then(Iterator::next);
-        next.map(|(query, encoded)| decode(query, encoded)).transpose()
+        let Some(results) = &mut self.results else { return Ok(None) };
+        loop {
+            if let Some(message) = next_element(&mut self.series)? {
+                let query = self.results_started - 1;
+                return Ok(Some(RemoteSeriesPart { query, message, is_chunked: false }));
+            }
+            let Some(series) = next_element(results)? else { return Ok(None) };
+            self.series = series;
+            self.results_started += 1;
+        }
     }
 }
 
-fn split(compressed: &[u8]) -> Result<Vec<(usize, Bytes)>, ReadResponseError> {
-    let response = snap::raw::Decoder::new().decompress_vec(compressed).map_err(invalid)?;
-    let results = List::decode(Bytes::from(response)).map_err(invalid)?.elements;
-    let mut series = Vec::new();
-    for (query, result) in results.into_iter().enumerate() {
-        let elements = List::decode(result).map_err(invalid)?.elements;
-        series.extend(elements.into_iter().map(|encoded| (query, encoded)));
-    }
-    Ok(series)
+/// The most that the beginning of a block can expand to.
+pub(crate) fn decompressed_bytes(compressed: &[u8]) -> usize {
+    snap::raw::decompress_len(compressed).unwrap_or(0).min(compressed.len() * EXPANSION_MAX)
 }
 
-fn decode(query: usize, encoded: Bytes) -> Result<RemoteSeries, ReadResponseError> {
-    let series = TimeSeries::decode(encoded).map_err(invalid)?;
-    let labels = labels(&series.labels)?;
-    let (timestamps_ms, values) = series.samples.iter().map(|it| (it.timestamp, it.value)).unzip();
-    let mut samples = ChunkSamples { timestamps_ms, values, ..ChunkSamples::default() };
-    for message in series.histograms {
-        samples.histogram_timestamps_ms.push(message.timestamp);
-        let histogram =
-            histogram(message).map_err(|why| invalid(format!("series {labels}: {why}")));
-        samples.histograms.push(histogram?);
-    }
-    Ok(RemoteSeries { query, labels, samples })
-}
-
-fn histogram(message: remote_write::Histogram) -> Result<Histogram, HistogramError> {
+pub(crate) fn histogram(message: remote_write::Histogram) -> Result<Histogram, HistogramError> {
     let remote_write::Histogram { schema, zero_threshold, sum, .. } = message;
     let hint = match message.reset_hint() {
         remote_write::histogram::ResetHint::Unknown => ResetHint::Unknown,

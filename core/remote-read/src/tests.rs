@@ -4,7 +4,7 @@ use model::chunk::prometheus::encode_series;
 use proptest::prelude::{any, prop, prop_assert, proptest};
 use proto::remote_read::{Chunk, ChunkedReadResponse, ChunkedSeries, QueryResult, ReadResponse};
 use proto::remote_write::histogram::Count;
-use proto::remote_write::{BucketSpan, Histogram, Sample, TimeSeries};
+use proto::remote_write::{BucketSpan, Histogram, Label, Sample, TimeSeries};
 
 use super::*;
 

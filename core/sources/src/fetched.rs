@@ -1,0 +1,155 @@
+//! The series of one response, as compressed chunks that are charged to the query.
+//!
+//! They are buffered because kernels need all labels before the first sample, and the protocols interleave the two.
+//!
+//! Invariant: decoding cannot fail. Each chunk is validated when it arrives, while a bad one can still be treated as a
+//! failure of its source. Later, other series of that source would already be part of the result.
+
+mod builder;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use model::chunk::xor;
+use model::{Labels, TimeRange};
+use promql::source::SampleBlock;
+use tsdb::ChunkSamples;
+
+pub use self::builder::FetchedSeriesBuilder;
+use crate::charge::Charge;
+
+/// The validated series of one response.
+#[derive(Debug)]
+pub struct FetchedSeries {
+    /// The endpoint's own warnings. Data may be missing if there is one.
+    pub warnings: Vec<String>,
+    /// The size of the response.
+    pub response_bytes: u64,
+    range: TimeRange,
+    labels: Vec<Labels>,
+    /// The positions in `parts` of each series.
+    series: Vec<Range<usize>>,
+    parts: Vec<Part>,
+    chunks: Vec<ChunkPosition>,
+    /// The bytes of all chunks. A page is never reallocated.
+    pages: Vec<Vec<u8>>,
+    samples: u64,
+    charge: Charge,
+}
+
+/// Chunks of one series that arrived consecutively.
+#[derive(Debug)]
+struct Part {
+    chunks: Range<usize>,
+    decoded_bytes: usize,
+    /// Whether all are XOR chunks, in order and without overlap.
+    is_plain: bool,
+}
+
+#[derive(Debug)]
+struct ChunkPosition {
+    bytes: Range<usize>,
+    page: u32,
+    encoding: u8,
+}
+
+impl Default for FetchedSeries {
+    fn default() -> Self {
+        Self {
+            warnings: vec![], response_bytes: 0, range: TimeRange::ALL, labels: vec![], series: vec![], parts: vec![],
+            chunks: vec![], pages: vec![], samples: 0, charge: Charge::default(),
+        }
+    }
+}
+
+impl FetchedSeries {
+    /// The labels of the series, sorted and distinct. All satisfy the request's matchers.
+    #[must_use]
+    pub fn labels(&self) -> &[Labels] {
+        &self.labels
+    }
+
+    /// The number of series.
+    #[must_use]
+    pub const fn len(&self) -> usize {
+        self.labels.len()
+    }
+
+    /// Whether there is no series.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.labels.is_empty()
+    }
+
+    /// The number of samples in the requested range, including duplicates.
+    #[must_use]
+    pub const fn samples(&self) -> u64 {
+        self.samples
+    }
+
+    /// An upper bound of what [`Self::decode`] appends.
+    #[must_use]
+    pub fn decoded_bytes(&self, series: usize) -> usize {
+        self.parts[self.series[series].clone()].iter().map(|part| part.decoded_bytes).sum()
+    }
+
+    /// Appends the samples of a series that are in the requested range, strictly ascending. Does not close the series.
+    pub fn decode(&self, series: usize, block: &mut SampleBlock) {
+        match &self.parts[self.series[series].clone()] {
+            [part] if part.is_plain => self.decode_plain(part, block),
+            parts => self.decode_mixed(parts, block),
+        }
+        if !block.starts_ms.is_empty() {
+            block.starts_ms.resize(block.values.len(), 0);
+        }
+        if !block.histograms.starts_ms.is_empty() {
+            block.histograms.starts_ms.resize(block.histograms.values.len(), 0);
+        }
+    }
+
+    fn decode_plain(&self, part: &Part, block: &mut SampleBlock) {
+        let SampleBlock { timestamps_ms, values, .. } = block;
+        for (_, chunk) in self.chunks_of(part) {
+            let start = values.len();
+            xor::decode(chunk, timestamps_ms, values).expect("the chunk was validated");
+            let kept = within(&timestamps_ms[start..], self.range);
+            timestamps_ms.truncate(start + kept.end);
+            values.truncate(start + kept.end);
+            timestamps_ms.drain(start..start + kept.start);
+            values.drain(start..start + kept.start);
+        }
+    }
+
+    fn decode_mixed(&self, parts: &[Part], block: &mut SampleBlock) {
+        let mut samples = ChunkSamples::default();
+        for (encoding, chunk) in parts.iter().flat_map(|part| self.chunks_of(part)) {
+            samples.decode(encoding, chunk).expect("the chunk was validated");
+        }
+        samples.retain(|t| self.range.contains(t));
+        samples.sort();
+        let histogram_times = std::mem::take(&mut samples.histogram_timestamps_ms);
+        block.histograms.timestamps_ms.extend_from_slice(&histogram_times);
+        block.histograms.values.extend(samples.histograms.drain(..).map(Arc::new));
+        // A timestamp has one sample. Dropping the float keeps the histograms' reset hints valid.
+        samples.retain(|t| histogram_times.binary_search(&t).is_err());
+        if !samples.starts_ms.is_empty() {
+            block.starts_ms.resize(block.values.len(), 0);
+            block.starts_ms.extend_from_slice(&samples.starts_ms);
+        }
+        block.timestamps_ms.extend_from_slice(&samples.timestamps_ms);
+        block.values.extend_from_slice(&samples.values);
+    }
+
+    fn chunks_of(&self, part: &Part) -> impl Iterator<Item = (u8, &[u8])> {
+        let chunks = self.chunks[part.chunks.clone()].iter();
+        chunks.map(|it| (it.encoding, &self.pages[it.page as usize][it.bytes.clone()]))
+    }
+}
+
+/// The positions of the ascending timestamps that are in `range`.
+fn within(times: &[i64], range: TimeRange) -> Range<usize> {
+    times.partition_point(|t| *t < range.start_ms)..times.partition_point(|t| *t <= range.end_ms)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,197 @@
+//! Validates and stores the series of a response as they arrive.
+
+use std::fmt::Display;
+
+use model::chunk::histogram::BUCKETS_MAX;
+use model::chunk::prometheus::{Encoding, encode_series};
+use model::{Histogram, Labels, Matcher, TimestampMs};
+use promql::roster::labels_bytes;
+use promql::row::histogram_bytes;
+use tsdb::ChunkSamples;
+
+use super::{ChunkPosition, FetchedSeries, Part, within};
+use crate::charge::Charge;
+use crate::protocol::{add_warning, satisfies};
+use crate::{SampleRequest, SourceError};
+
+/// Pages double in size, so that the small responses of many sources stay small.
+const PAGE_BYTES_MIN: usize = 1 << 10;
+const PAGE_BYTES_MAX: usize = 256 << 10;
+
+/// The entries of a part in all lists, with their spare capacity.
+const PART_BYTES: usize = 3 * size_of::<(Labels, Part)>();
+
+const OUT_OF_ORDER: &str = "samples are out of order";
+
+/// Builds [`FetchedSeries`]. A series may come several times, and its chunks may overlap.
+#[derive(Debug)]
+pub struct FetchedSeriesBuilder {
+    fetched: FetchedSeries,
+    matchers: Vec<Matcher>,
+    reads_samples: bool,
+    parts: Vec<(Labels, Part)>,
+    /// `None` while a series is ignored.
+    open: Option<OpenPart>,
+    scratch: ChunkSamples,
+}
+
+#[derive(Debug)]
+struct OpenPart {
+    labels: Labels,
+    part: Part,
+    last_ms: Option<TimestampMs>,
+    is_kept: bool,
+}
+
+impl FetchedSeriesBuilder {
+    /// A builder for the response to `request`.
+    #[must_use]
+    pub fn new(request: SampleRequest<'_>) -> Self {
+        let SampleRequest { matchers, range, reads_samples, account } = request;
+        Self {
+            fetched: FetchedSeries { range, charge: Charge::new(account), ..FetchedSeries::default() },
+            matchers: matchers.to_vec(), reads_samples, parts: vec![], open: None, scratch: ChunkSamples::default(),
+        }
+    }
+
+    /// Starts a series. Returns whether it satisfies the matchers; otherwise its samples are ignored.
+    ///
+    /// # Errors
+    /// When the query exceeds its memory limit.
+    pub fn begin(&mut self, labels: Labels) -> Result<bool, SourceError> {
+        if self.open.as_ref().is_some_and(|open| open.labels == labels) {
+            return Ok(true);
+        }
+        self.close();
+        if !satisfies(&labels, &self.matchers) {
+            return Ok(false);
+        }
+        self.fetched.charge.grow(labels_bytes(&labels) + PART_BYTES)?;
+        let next = self.fetched.chunks.len();
+        let part = Part { chunks: next..next, decoded_bytes: 0, is_plain: true };
+        self.open = Some(OpenPart { labels, part, last_ms: None, is_kept: false });
+        Ok(true)
+    }
+
+    /// Adds a chunk to the current series. `encoding` is Prometheus' number.
+    ///
+    /// # Errors
+    /// When the chunk is invalid, or the query exceeds its memory limit.
+    pub fn push_chunk(&mut self, encoding: u8, chunk: &[u8]) -> Result<(), SourceError> {
+        let Self { open: Some(open), scratch, fetched, reads_samples, .. } = self else { return Ok(()) };
+        scratch.clear();
+        scratch.decode(encoding, chunk).map_err(|why| open.invalid(why))?;
+        scratch.histograms.iter().try_for_each(|histogram| open.check(histogram))?;
+        let times = if scratch.values.is_empty() { &scratch.histogram_timestamps_ms } else { &scratch.timestamps_ms };
+        // VictoriaMetrics can store a timestamp twice.
+        let is_distinct = times.is_sorted_by(|a, b| a < b);
+        if !is_distinct && !times.is_sorted() {
+            return Err(open.invalid(OUT_OF_ORDER));
+        }
+        let samples = within(times, fetched.range).len();
+        open.is_kept |= samples > 0;
+        if samples == 0 || !*reads_samples {
+            return Ok(());
+        }
+        fetched.store(encoding, chunk)?;
+        fetched.samples += samples as u64;
+        open.part.chunks.end += 1;
+        open.part.decoded_bytes += decoded_bytes(scratch);
+        open.part.is_plain &= encoding == Encoding::Xor as u8 && is_distinct && open.last_ms < Some(times[0]);
+        open.last_ms = times.last().copied();
+        Ok(())
+    }
+
+    /// Compresses samples, and adds them to the current series.
+    ///
+    /// # Errors
+    /// When they are invalid or out of order, or the query exceeds its memory limit.
+    pub fn push_samples(
+        &mut self,
+        timestamps_ms: &[TimestampMs],
+        values: &[f64],
+        histograms: &[(TimestampMs, Histogram)],
+    ) -> Result<(), SourceError> {
+        let Some(open) = &self.open else { return Ok(()) };
+        if !timestamps_ms.is_sorted() || !histograms.is_sorted_by_key(|(t, _)| *t) {
+            return Err(open.invalid(OUT_OF_ORDER));
+        }
+        histograms.iter().try_for_each(|(_, histogram)| open.check(histogram))?;
+        let chunks = encode_series(timestamps_ms, values, histograms);
+        chunks.iter().try_for_each(|chunk| self.push_chunk(chunk.encoding as u8, &chunk.bytes))
+    }
+
+    /// Keeps the current series even if it has no sample in the requested range.
+    pub const fn keep_series(&mut self) {
+        if let Some(open) = &mut self.open {
+            open.is_kept = true;
+        }
+    }
+
+    /// Adds a warning of the endpoint. Only the first few are kept.
+    pub fn warn(&mut self, warning: &str) {
+        add_warning(&mut self.fetched.warnings, warning);
+    }
+
+    /// Sorts the series. Of samples with equal timestamps, the first one counts.
+    #[must_use]
+    pub fn finish(mut self) -> FetchedSeries {
+        self.close();
+        let Self { mut fetched, mut parts, .. } = self;
+        parts.sort_by(|a, b| a.0.cmp(&b.0));
+        for (position, (labels, part)) in parts.into_iter().enumerate() {
+            fetched.parts.push(part);
+            match fetched.series.last_mut() {
+                Some(series) if fetched.labels.last() == Some(&labels) => series.end += 1,
+                _ => {
+                    fetched.series.push(position..position + 1);
+                    fetched.labels.push(labels);
+                }
+            }
+        }
+        fetched
+    }
+
+    fn close(&mut self) {
+        let kept = self.open.take().filter(|open| open.is_kept);
+        self.parts.extend(kept.map(|open| (open.labels, open.part)));
+    }
+}
+
+impl OpenPart {
+    fn check(&self, histogram: &Histogram) -> Result<(), SourceError> {
+        if histogram.custom_bounds.len() > BUCKETS_MAX {
+            return Err(self.invalid(format!("a histogram has more than {BUCKETS_MAX} bounds")));
+        }
+        histogram.validate().map_err(|why| self.invalid(why))
+    }
+
+    fn invalid(&self, why: impl Display) -> SourceError {
+        SourceError::invalid(format!("{why}, in series {}", self.labels))
+    }
+}
+
+impl FetchedSeries {
+    fn store(&mut self, encoding: u8, chunk: &[u8]) -> Result<(), SourceError> {
+        self.charge.grow(2 * size_of::<ChunkPosition>())?;
+        let (len, capacity) = self.pages.last().map_or((0, 0), |it| (it.len(), it.capacity()));
+        if len + chunk.len() > capacity {
+            let bytes = (2 * capacity).clamp(PAGE_BYTES_MIN, PAGE_BYTES_MAX).max(chunk.len());
+            self.charge.grow(bytes)?;
+            self.pages.push(Vec::with_capacity(bytes));
+        }
+        let page = self.pages.len() - 1;
+        let start = self.pages[page].len();
+        self.pages[page].extend_from_slice(chunk);
+        let page = u32::try_from(page).map_err(SourceError::invalid)?;
+        self.chunks.push(ChunkPosition { bytes: start..start + chunk.len(), page, encoding });
+        Ok(())
+    }
+}
+
+fn decoded_bytes(chunk: &ChunkSamples) -> usize {
+    // The histograms of a chunk share their bounds.
+    let bounds = chunk.histograms.first().map_or(0, |it| it.custom_bounds.len());
+    (2 * chunk.len() + chunk.starts_ms.len() + bounds) * size_of::<f64>()
+        + chunk.histograms.iter().map(histogram_bytes).sum::<usize>()
+}
