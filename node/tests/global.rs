@@ -4,6 +4,8 @@
 mod fixtures;
 #[path = "cluster/http.rs"]
 mod http;
+#[path = "global/sample_protocols.rs"]
+mod sample_protocols;
 #[path = "cluster/samples.rs"]
 #[expect(dead_code, reason = "these tests write their own series")]
 mod samples;

@@ -168,8 +168,7 @@ impl Cache {
             return self.client.run(fragment).await;
         };
         let (keyed, mut meter) = (KeyedFragment::new(&fragment), Meter::new(limiter));
-        let resumed = match self.lru.get(&keyed.key)
-        {
+        let resumed = match self.lru.get(&keyed.key) {
             Some(extent) => self.resume(&fragment, &keyed, &extent, &mut meter).await?,
             None => None,
         };

@@ -20,7 +20,10 @@ pub(crate) struct Chunked {
 }
 
 impl Chunked {
-    pub(crate) fn next(&mut self, input: &mut Input) -> Result<Option<RemoteSeriesPart>, ReadResponseError> {
+    pub(crate) fn next(
+        &mut self,
+        input: &mut Input,
+    ) -> Result<Option<RemoteSeriesPart>, ReadResponseError> {
         loop {
             if let Some(message) = next_element(&mut self.frame)? {
                 return Ok(Some(RemoteSeriesPart { query: self.query, message, is_chunked: true }));

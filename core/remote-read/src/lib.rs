@@ -140,7 +140,8 @@ impl ReadResponseDecoder {
             input: Input { bytes: BytesMut::new(), is_complete: false, bytes_max },
             range,
             kind,
- open: None, histogram_bytes: 0,
+            open: None,
+            histogram_bytes: 0,
         })
     }
 
@@ -203,7 +204,8 @@ impl ReadResponseDecoder {
     #[must_use]
     pub fn buffer_bytes(&self) -> usize {
         let pending = &self.input.bytes;
-        pending.capacity() + if self.is_streamed() { 0 } else { sampled::decompressed_bytes(pending) }
+        pending.capacity()
+            + if self.is_streamed() { 0 } else { sampled::decompressed_bytes(pending) }
     }
 
     fn join_parts(&mut self) -> Result<Option<RemoteSeries>, ReadResponseError> {
@@ -217,7 +219,9 @@ impl ReadResponseDecoder {
             for next in part.samples() {
                 let appended = next.and_then(|next| self.append(next, &mut open.samples));
                 appended.map_err(|error| match error {
-                    ReadResponseError::Invalid(why) => invalid(format!("series {}: {why}", open.labels)),
+                    ReadResponseError::Invalid(why) => {
+                        invalid(format!("series {}: {why}", open.labels))
+                    }
                     error => error,
                 })?;
             }
@@ -229,10 +233,16 @@ impl ReadResponseDecoder {
         Ok(self.open.take_if(|_| self.input.is_complete))
     }
 
-    fn append(&mut self, next: RemoteSamples<'_>, samples: &mut ChunkSamples) -> Result<(), ReadResponseError> {
+    fn append(
+        &mut self,
+        next: RemoteSamples<'_>,
+        samples: &mut ChunkSamples,
+    ) -> Result<(), ReadResponseError> {
         let before = samples.histograms.len();
         match next {
-            RemoteSamples::Chunk(encoding, chunk) => samples.decode(encoding, chunk).map_err(invalid)?,
+            RemoteSamples::Chunk(encoding, chunk) => {
+                samples.decode(encoding, chunk).map_err(invalid)?
+            }
             RemoteSamples::Float(t, value) => {
                 samples.timestamps_ms.push(t);
                 samples.values.push(value);

@@ -135,7 +135,9 @@ pub(crate) fn next_field<'a>(
         WireType::LengthDelimited => prost::decode_length_delimiter(&mut *rest).map_err(invalid)?,
         WireType::SixtyFourBit => 8,
         WireType::ThirtyTwoBit => 4,
-        WireType::StartGroup | WireType::EndGroup => return Err(invalid("unexpected protobuf group")),
+        WireType::StartGroup | WireType::EndGroup => {
+            return Err(invalid("unexpected protobuf group"));
+        }
     };
     let bytes = rest.split_off(..len).ok_or_else(|| invalid("a protobuf field is truncated"))?;
     let is_delimited = wire_type == WireType::LengthDelimited;

@@ -22,7 +22,10 @@ pub(crate) struct Sampled {
 }
 
 impl Sampled {
-    pub(crate) fn next(&mut self, input: &mut Input) -> Result<Option<RemoteSeriesPart>, ReadResponseError> {
+    pub(crate) fn next(
+        &mut self,
+        input: &mut Input,
+    ) -> Result<Option<RemoteSeriesPart>, ReadResponseError> {
         // The header has the decompressed size, so an oversized response is rejected before it is downloaded.
         let stated = snap::raw::decompress_len(&input.bytes).unwrap_or(0);
         if input.bytes.len().max(stated) > input.bytes_max {

@@ -47,6 +47,8 @@ impl Charge {
 
 impl Drop for Charge {
     fn drop(&mut self) {
-        if self.reserved > 0 { self.account.release(self.reserved); }
+        if self.reserved > 0 {
+            self.account.release(self.reserved);
+        }
     }
 }

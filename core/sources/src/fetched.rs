@@ -56,8 +56,16 @@ struct ChunkPosition {
 impl Default for FetchedSeries {
     fn default() -> Self {
         Self {
-            warnings: vec![], response_bytes: 0, range: TimeRange::ALL, labels: vec![], series: vec![], parts: vec![],
-            chunks: vec![], pages: vec![], samples: 0, charge: Charge::default(),
+            warnings: vec![],
+            response_bytes: 0,
+            range: TimeRange::ALL,
+            labels: vec![],
+            series: vec![],
+            parts: vec![],
+            chunks: vec![],
+            pages: vec![],
+            samples: 0,
+            charge: Charge::default(),
         }
     }
 }

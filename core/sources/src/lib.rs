@@ -13,19 +13,31 @@
 //! - Concurrent requests are limited for each endpoint and for the process. Health comes from these requests; there are
 //!   no probes.
 
+mod charge;
 mod endpoint;
+mod error;
+mod fetched;
 mod metrics;
+mod protocol;
+mod query_api;
 mod registry;
+mod remote_read_client;
+mod response;
 mod scope;
 mod settings;
 mod source;
 mod status;
 mod targets;
+#[cfg(test)]
+mod test_server;
 pub mod varve;
 
 pub use config::sections::query::SourceType;
 
 pub use self::endpoint::Endpoint;
+pub use self::error::SourceError;
+pub use self::fetched::{FetchedSeries, FetchedSeriesBuilder};
+pub use self::protocol::{Advertised, FetchedList, SampleProtocol, SampleRequest};
 pub use self::registry::{SourceSet, Sources};
 pub use self::scope::SeriesScope;
 pub use self::settings::{SourceSettings, StockRemoteRead};

@@ -20,10 +20,19 @@ const WARNINGS_MAX: usize = 10;
 #[async_trait]
 pub trait SampleProtocol: Debug + Send + Sync {
     /// Fetches stored samples.
-    async fn samples(&self, endpoint: &Endpoint, request: SampleRequest<'_>) -> Result<FetchedSeries, SourceError>;
+    async fn samples(
+        &self,
+        endpoint: &Endpoint,
+        request: SampleRequest<'_>,
+    ) -> Result<FetchedSeries, SourceError>;
 
     /// Fetches series, labels, metadata or exemplars. A list that the protocol lacks is empty.
-    async fn list(&self, endpoint: &Endpoint, query: &IndexQuery, account: &Account) -> Result<FetchedList, SourceError>;
+    async fn list(
+        &self,
+        endpoint: &Endpoint,
+        query: &IndexQuery,
+        account: &Account,
+    ) -> Result<FetchedList, SourceError>;
 
     /// What the endpoint last advertised, if the protocol supports that.
     fn advertised(&self) -> Option<Advertised> {
@@ -78,7 +87,10 @@ impl Endpoint {
     ///
     /// # Errors
     /// When the endpoint fails, or the query exceeds a limit.
-    pub async fn fetch_samples(&self, request: SampleRequest<'_>) -> Result<FetchedSeries, SourceError> {
+    pub async fn fetch_samples(
+        &self,
+        request: SampleRequest<'_>,
+    ) -> Result<FetchedSeries, SourceError> {
         if request.range.is_empty() {
             return Ok(FetchedSeries::default());
         }
@@ -89,7 +101,11 @@ impl Endpoint {
     ///
     /// # Errors
     /// When the endpoint fails, or the request exceeds a limit.
-    pub async fn fetch_list(&self, query: &IndexQuery, account: &Account) -> Result<FetchedList, SourceError> {
+    pub async fn fetch_list(
+        &self,
+        query: &IndexQuery,
+        account: &Account,
+    ) -> Result<FetchedList, SourceError> {
         self.samples().ok_or_else(no_protocol)?.list(self, query, account).await
     }
 }

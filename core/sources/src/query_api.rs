@@ -23,15 +23,22 @@ use self::histograms::HistogramLayouts;
 use self::json::{Envelope, MatrixSeries};
 use self::selector::{NameSyntax, has_quoted_names};
 use self::splitter::{ListPosition, Splitter};
+use crate::endpoint::UrlParts;
 use crate::response::Response;
-use crate::{Endpoint, FetchedList, FetchedSeries, FetchedSeriesBuilder, SampleProtocol, SampleRequest, SourceError};
+use crate::{
+    Endpoint, FetchedList, FetchedSeries, FetchedSeriesBuilder, SampleProtocol, SampleRequest,
+    SourceError,
+};
 
 /// Servers hold times and durations as 64-bit nanoseconds, which last for 292 years.
 const SECONDS_MAX: i64 = 9_000_000_000;
 
 /// Makes Thanos and VictoriaMetrics fail instead of omitting data, and Thanos skip downsampled blocks. Others ignore these.
-const COMPLETE_AND_RAW: [(&str, &str); 3] =
-    [("partial_response", "false"), ("deny_partial_response", "1"), ("max_source_resolution", "0s")];
+const COMPLETE_AND_RAW: [(&str, &str); 3] = [
+    ("partial_response", "false"),
+    ("deny_partial_response", "1"),
+    ("max_source_resolution", "0s"),
+];
 
 /// A header that VictoriaMetrics sets. It stores no NaN except staleness markers, which it returns.
 const VICTORIA_METRICS_HEADER: &str = "x-server-hostname";
@@ -40,8 +47,7 @@ type Parameters = Vec<(&'static str, String)>;
 
 /// The query API client of one endpoint.
 #[derive(Debug, Default)]
-#[non_exhaustive]
-pub struct QueryApiClient {}
+pub(crate) struct QueryApiClient;
 
 /// The query API of an endpoint, for one query.
 #[derive(Clone, Copy)]
@@ -54,7 +60,11 @@ pub(crate) struct Api<'a> {
 
 #[async_trait]
 impl SampleProtocol for QueryApiClient {
-    async fn samples(&self, endpoint: &Endpoint, request: SampleRequest<'_>) -> Result<FetchedSeries, SourceError> {
+    async fn samples(
+        &self,
+        endpoint: &Endpoint,
+        request: SampleRequest<'_>,
+    ) -> Result<FetchedSeries, SourceError> {
         let api = Api { endpoint, account: request.account, base_url: None };
         let (start, end) = seconds(request.range);
         let window = (end - start + 1).clamp(1, SECONDS_MAX);
@@ -73,7 +83,8 @@ impl SampleProtocol for QueryApiClient {
             if !builder.begin(metric.0.clone())? {
                 return Ok(());
             }
-            let marked = |value: f64| if has_markers && value.is_nan() { stale_nan() } else { value };
+            let marked =
+                |value: f64| if has_markers && value.is_nan() { stale_nan() } else { value };
             let (times, values): (Vec<_>, Vec<_>) =
                 values.into_iter().flatten().map(|(t, value)| (t.0, marked(value.0))).unzip();
             builder.push_samples(&times, &values, &[])?;
@@ -90,15 +101,28 @@ impl SampleProtocol for QueryApiClient {
         Ok(fetched)
     }
 
-    async fn list(&self, endpoint: &Endpoint, query: &IndexQuery, account: &Account) -> Result<FetchedList, SourceError> {
+    async fn list(
+        &self,
+        endpoint: &Endpoint,
+        query: &IndexQuery,
+        account: &Account,
+    ) -> Result<FetchedList, SourceError> {
         Api { endpoint, account, base_url: None }.list(query).await
     }
 }
 
 impl<'a> Api<'a> {
     /// Sends a request to `route`, which is relative to `/api/v1/`.
-    pub(crate) async fn send(self, method: Method, route: &str, parameters: &[(&'static str, String)]) -> Result<Response<'a>, SourceError> {
-        let form = Serializer::new(String::new()).extend_pairs(parameters).extend_pairs(COMPLETE_AND_RAW).finish();
+    pub(crate) async fn send(
+        self,
+        method: Method,
+        route: &str,
+        parameters: &[(&'static str, String)],
+    ) -> Result<Response<'a>, SourceError> {
+        let form = Serializer::new(String::new())
+            .extend_pairs(parameters)
+            .extend_pairs(COMPLETE_AND_RAW)
+            .finish();
         let (path, body) = if method == Method::GET {
             (format!("/api/v1/{route}?{form}"), Bytes::new())
         } else {
@@ -106,10 +130,16 @@ impl<'a> Api<'a> {
         };
         let mut request = self.endpoint.request(method, &path, body);
         if let Some(base_url) = self.base_url {
-            request.url = format!("{base_url}{path}");
+            request.url = UrlParts::of(base_url).join(&path);
         }
-        let headers = [(CONTENT_TYPE, "application/x-www-form-urlencoded"), (ACCEPT, "application/json"), (ACCEPT_ENCODING, "gzip")];
-        request.headers.extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+        let headers = [
+            (CONTENT_TYPE, "application/x-www-form-urlencoded"),
+            (ACCEPT, "application/json"),
+            (ACCEPT_ENCODING, "gzip"),
+        ];
+        request
+            .headers
+            .extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
         Response::send(self.endpoint, request).await
     }
 
@@ -121,11 +151,16 @@ impl<'a> Api<'a> {
         sets: &[Vec<Matcher>],
         parameters: impl Fn(Vec<String>) -> Parameters + Send + Sync,
     ) -> Result<Option<Response<'a>>, SourceError> {
-        let error = match self.send(method.clone(), route, &parameters(NameSyntax::Quoted.selectors(sets))).await {
+        let error = match self
+            .send(method.clone(), route, &parameters(NameSyntax::Quoted.selectors(sets)))
+            .await
+        {
             Ok(response) => return Ok(Some(response)),
             Err(error) => error,
         };
-        let Some(syntax) = NameSyntax::after(&error).filter(|_| has_quoted_names(sets)) else { return Err(error) };
+        let Some(syntax) = NameSyntax::after(&error).filter(|_| has_quoted_names(sets)) else {
+            return Err(error);
+        };
         let selectors = syntax.selectors(sets);
         if selectors.is_empty() {
             return Ok(None);
@@ -141,7 +176,9 @@ impl<'a> Api<'a> {
         mut push: impl FnMut(&[u8]) -> Result<(), SourceError> + Send,
     ) -> Result<Envelope, SourceError> {
         if response.content_type().starts_with("text/html") {
-            return Err(SourceError::invalid("it has content type text/html instead of JSON; check the URL and the authentication"));
+            return Err(SourceError::invalid(
+                "it has content type text/html instead of JSON; check the URL and the authentication",
+            ));
         }
         let mut splitter = Splitter::new(position, self.account);
         while let Some(piece) = response.chunk().await? {

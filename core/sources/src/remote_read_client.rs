@@ -11,14 +11,19 @@ use model::labels::METRIC_NAME;
 use model::{Labels, MatchOp, Matcher};
 use promql::account::Account;
 use promql::row::histogram_bytes;
-use remote_read::{REQUEST_HEADERS, ReadResponseDecoder, RemoteSamples, RemoteSeriesPart, request_body};
+use remote_read::{
+    REQUEST_HEADERS, ReadResponseDecoder, RemoteSamples, RemoteSeriesPart, request_body,
+};
 use std::collections::BTreeSet;
 
 use self::server_labels::ServerLabelsCache;
 use crate::charge::Charge;
 use crate::protocol::{checked_labels, non_empty_matchers};
 use crate::response::{Response, YIELD_BYTES};
-use crate::{Endpoint, FetchedList, FetchedSeries, FetchedSeriesBuilder, SampleProtocol, SampleRequest, SourceError, StockRemoteRead};
+use crate::{
+    Endpoint, FetchedList, FetchedSeries, FetchedSeriesBuilder, SampleProtocol, SampleRequest,
+    SourceError, StockRemoteRead,
+};
 
 /// Prometheus' default `chunked_read_limit`.
 const FRAME_BYTES_MAX: usize = 50_000_000;
@@ -28,15 +33,14 @@ const SAMPLED_BYTES_MAX: usize = 1 << 30;
 
 /// The remote read client of one endpoint.
 #[derive(Debug)]
-pub struct RemoteReadClient {
+pub(crate) struct RemoteReadClient {
     stock: Option<StockRemoteRead>,
     server_labels: ServerLabelsCache,
 }
 
 impl RemoteReadClient {
-    /// With `stock`, it behaves as that entry of `remote_read:` does in Prometheus.
-    #[must_use]
-    pub fn new(stock: Option<&StockRemoteRead>) -> Self {
+    /// With `stock`, it behaves as that entry of `remote_read:` does in Prometheus. The querier checks `required_matchers`.
+    pub(crate) fn new(stock: Option<&StockRemoteRead>) -> Self {
         Self { stock: stock.cloned(), server_labels: ServerLabelsCache::default() }
     }
 
@@ -50,13 +54,15 @@ impl RemoteReadClient {
     ) -> Result<FetchedSeries, SourceError> {
         let mut matchers = non_empty_matchers(matchers);
         matchers.extend(filter.iter().map(|(name, value)| Matcher::equal(name, value)));
-        let mut sent = endpoint.request(Method::POST, "", request_body(&[matchers], request.range).into());
+        let mut sent =
+            endpoint.request(Method::POST, "", request_body(&[matchers], request.range).into());
         for (name, value) in REQUEST_HEADERS {
             sent.headers.insert(name, HeaderValue::from_static(value));
         }
         let mut response = Response::send(endpoint, sent).await?;
         let mut decoder = self.decoder(&response, request)?;
-        let (mut builder, mut input) = (FetchedSeriesBuilder::new(request), Charge::new(request.account));
+        let (mut builder, mut input) =
+            (FetchedSeriesBuilder::new(request), Charge::new(request.account));
         let (mut buffer, mut bytes_since_yield) = (vec![], 0);
         while !decoder.is_finished() {
             match response.chunk().await? {
@@ -81,8 +87,13 @@ impl RemoteReadClient {
         Ok(fetched)
     }
 
-    fn decoder(&self, response: &Response<'_>, request: SampleRequest<'_>) -> Result<ReadResponseDecoder, SourceError> {
-        let mut decoder = ReadResponseDecoder::new(response.content_type(), request.range, SAMPLED_BYTES_MAX)?;
+    fn decoder(
+        &self,
+        response: &Response<'_>,
+        request: SampleRequest<'_>,
+    ) -> Result<ReadResponseDecoder, SourceError> {
+        let mut decoder =
+            ReadResponseDecoder::new(response.content_type(), request.range, SAMPLED_BYTES_MAX)?;
         let limit = self.stock.as_ref().and_then(|it| usize::try_from(it.chunked_read_limit).ok());
         decoder.limit_frames(limit.unwrap_or(FRAME_BYTES_MAX));
         // The stream has no end marker. Prometheus takes that risk, so its section does too.
@@ -95,7 +106,12 @@ impl RemoteReadClient {
     }
 
     /// Lists series or labels by reading their samples, which is all that the protocol offers.
-    async fn list_by_reading(&self, endpoint: &Endpoint, query: &IndexQuery, account: &Account) -> Result<FetchedList, SourceError> {
+    async fn list_by_reading(
+        &self,
+        endpoint: &Endpoint,
+        query: &IndexQuery,
+        account: &Account,
+    ) -> Result<FetchedList, SourceError> {
         let (all, sets, range) = ([vec![]], &query.request.matcher_sets, query.request.range);
         let mut responses = vec![];
         for matchers in if sets.is_empty() { &all[..] } else { &sets[..] } {
@@ -116,13 +132,15 @@ impl RemoteReadClient {
 
 #[async_trait]
 impl SampleProtocol for RemoteReadClient {
-    async fn samples(&self, endpoint: &Endpoint, request: SampleRequest<'_>) -> Result<FetchedSeries, SourceError> {
+    async fn samples(
+        &self,
+        endpoint: &Endpoint,
+        request: SampleRequest<'_>,
+    ) -> Result<FetchedSeries, SourceError> {
         let (mut matchers, mut filter) = (request.matchers.to_vec(), Labels::empty());
         if let Some(stock) = &self.stock {
-            if !stock.required_matchers.iter().all(|(name, value)| matchers.contains(&Matcher::equal(name, value))) {
-                return Ok(FetchedSeries::default());
-            }
-            filter = stock.external_labels.retain(|name| matchers.iter().all(|it| it.name() != name));
+            filter =
+                stock.external_labels.retain(|name| matchers.iter().all(|it| it.name() != name));
         } else if matchers.iter().any(misses_external_label)
             && let Some(server) = self.server_labels.get(endpoint, request.account).await?
         {
@@ -131,7 +149,12 @@ impl SampleProtocol for RemoteReadClient {
         self.read(endpoint, request, &matchers, &filter).await
     }
 
-    async fn list(&self, endpoint: &Endpoint, query: &IndexQuery, account: &Account) -> Result<FetchedList, SourceError> {
+    async fn list(
+        &self,
+        endpoint: &Endpoint,
+        query: &IndexQuery,
+        account: &Account,
+    ) -> Result<FetchedList, SourceError> {
         if self.stock.is_none()
             && let Some(server) = self.server_labels.get(endpoint, account).await?
         {
@@ -139,7 +162,8 @@ impl SampleProtocol for RemoteReadClient {
         }
         match query.subject {
             IndexQueryKind::Series => {}
-            IndexQueryKind::LabelNames | IndexQueryKind::LabelValues(_) if self.stock.is_none() => {}
+            IndexQueryKind::LabelNames | IndexQueryKind::LabelValues(_) if self.stock.is_none() => {
+            }
             _ => return Ok(FetchedList::default()),
         }
         self.list_by_reading(endpoint, query, account).await
@@ -151,7 +175,12 @@ fn misses_external_label(matcher: &Matcher) -> bool {
     matcher.op() != MatchOp::Equal && matcher.name() != METRIC_NAME && !matcher.matches_empty()
 }
 
-fn labels(part: &RemoteSeriesPart, is_streamed: bool, filter: &Labels, buffer: &mut Vec<u8>) -> Result<Labels, SourceError> {
+fn labels(
+    part: &RemoteSeriesPart,
+    is_streamed: bool,
+    filter: &Labels,
+    buffer: &mut Vec<u8>,
+) -> Result<Labels, SourceError> {
     if part.query != 0 {
         return Err(SourceError::invalid("it has results for a query that was not sent"));
     }
@@ -166,7 +195,11 @@ fn labels(part: &RemoteSeriesPart, is_streamed: bool, filter: &Labels, buffer: &
     checked_labels(pairs.iter().copied(), buffer)
 }
 
-fn push_part(part: &RemoteSeriesPart, builder: &mut FetchedSeriesBuilder, account: &Account) -> Result<(), SourceError> {
+fn push_part(
+    part: &RemoteSeriesPart,
+    builder: &mut FetchedSeriesBuilder,
+    account: &Account,
+) -> Result<(), SourceError> {
     let (mut times, mut values, mut histograms) = (vec![], vec![], vec![]);
     let mut charge = Charge::new(account);
     for samples in part.samples() {
@@ -178,7 +211,9 @@ fn push_part(part: &RemoteSeriesPart, builder: &mut FetchedSeriesBuilder, accoun
                 values.push(value);
             }
             RemoteSamples::Histogram(t, histogram) => {
-                charge.grow(2 * (histogram_bytes(&histogram) + size_of_val(&*histogram.custom_bounds)))?;
+                charge.grow(
+                    2 * (histogram_bytes(&histogram) + size_of_val(&*histogram.custom_bounds)),
+                )?;
                 histograms.push((t, histogram));
             }
         }

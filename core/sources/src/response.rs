@@ -34,10 +34,20 @@ struct ErrorBody {
 }
 
 impl<'a> Response<'a> {
-    pub(crate) async fn send(endpoint: &'a Endpoint, request: ClientRequest) -> Result<Self, SourceError> {
+    pub(crate) async fn send(
+        endpoint: &'a Endpoint,
+        request: ClientRequest,
+    ) -> Result<Self, SourceError> {
         let inner = endpoint.http().send(request).await?;
         let status = inner.status;
-        let mut response = Self { endpoint, inner, gzip: None, compressed: Bytes::new(), bytes_since_yield: 0, bytes: 0 };
+        let mut response = Self {
+            endpoint,
+            inner,
+            gzip: None,
+            compressed: Bytes::new(),
+            bytes_since_yield: 0,
+            bytes: 0,
+        };
         if response.header("content-encoding") == Some("gzip") {
             response.gzip = Some(Box::new(GzDecoder::new(vec![])));
         }
@@ -87,7 +97,10 @@ impl<'a> Response<'a> {
 
     async fn receive(&mut self) -> Result<Option<Bytes>, SourceError> {
         let piece = self.inner.chunk().await.map_err(|error| {
-            SourceError::Unavailable(format!("the response ended early, after {} bytes: {error}", self.bytes))
+            SourceError::Unavailable(format!(
+                "the response ended early, after {} bytes: {error}",
+                self.bytes
+            ))
         })?;
         let bytes = piece.as_ref().map_or(0, Bytes::len) as u64;
         self.bytes += bytes;
@@ -125,7 +138,9 @@ impl<'a> Response<'a> {
         }
         match serde_json::from_slice(&body) {
             Ok(ErrorBody { error }) => excerpt(&error),
-            Err(_) if body.is_empty() => self.inner.status.canonical_reason().unwrap_or("no message").into(),
+            Err(_) if body.is_empty() => {
+                self.inner.status.canonical_reason().unwrap_or("no message").into()
+            }
             Err(_) => excerpt(&String::from_utf8_lossy(&body)),
         }
     }

@@ -47,7 +47,11 @@ impl Server {
 
     /// Debian's Prometheus, which accepts remote write.
     pub(crate) fn prometheus(config: &str) -> Self {
-        Self::start(Product::Prometheus, "prometheus".into(), config, &[])
+        Self::prometheus_with(config, &[])
+    }
+
+    pub(crate) fn prometheus_with(config: &str, flags: &[&str]) -> Self {
+        Self::start(Product::Prometheus, "prometheus".into(), config, flags)
     }
 
     /// Debian's VictoriaMetrics, which keeps the last month.

@@ -381,7 +381,7 @@ async fn what_cannot_be_read_is_a_failure_or_a_warning() {
         answer(&querier, &partial),
         answer(&querier, names),
         answer(&querier, &odd),
-answer(&querier, &range),
+        answer(&querier, &range),
     );
     assert!(whole.starts_with("503") && whole.contains("please retry"), "{whole}");
     let warning = r#""warnings":["partial response: series of partitions 1, 3 are missing: "#;

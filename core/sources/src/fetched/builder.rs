@@ -49,8 +49,16 @@ impl FetchedSeriesBuilder {
     pub fn new(request: SampleRequest<'_>) -> Self {
         let SampleRequest { matchers, range, reads_samples, account } = request;
         Self {
-            fetched: FetchedSeries { range, charge: Charge::new(account), ..FetchedSeries::default() },
-            matchers: matchers.to_vec(), reads_samples, parts: vec![], open: None, scratch: ChunkSamples::default(),
+            fetched: FetchedSeries {
+                range,
+                charge: Charge::new(account),
+                ..FetchedSeries::default()
+            },
+            matchers: matchers.to_vec(),
+            reads_samples,
+            parts: vec![],
+            open: None,
+            scratch: ChunkSamples::default(),
         }
     }
 
@@ -78,11 +86,17 @@ impl FetchedSeriesBuilder {
     /// # Errors
     /// When the chunk is invalid, or the query exceeds its memory limit.
     pub fn push_chunk(&mut self, encoding: u8, chunk: &[u8]) -> Result<(), SourceError> {
-        let Self { open: Some(open), scratch, fetched, reads_samples, .. } = self else { return Ok(()) };
+        let Self { open: Some(open), scratch, fetched, reads_samples, .. } = self else {
+            return Ok(());
+        };
         scratch.clear();
         scratch.decode(encoding, chunk).map_err(|why| open.invalid(why))?;
         scratch.histograms.iter().try_for_each(|histogram| open.check(histogram))?;
-        let times = if scratch.values.is_empty() { &scratch.histogram_timestamps_ms } else { &scratch.timestamps_ms };
+        let times = if scratch.values.is_empty() {
+            &scratch.histogram_timestamps_ms
+        } else {
+            &scratch.timestamps_ms
+        };
         // VictoriaMetrics can store a timestamp twice.
         let is_distinct = times.is_sorted_by(|a, b| a < b);
         if !is_distinct && !times.is_sorted() {
@@ -97,7 +111,8 @@ impl FetchedSeriesBuilder {
         fetched.samples += samples as u64;
         open.part.chunks.end += 1;
         open.part.decoded_bytes += decoded_bytes(scratch);
-        open.part.is_plain &= encoding == Encoding::Xor as u8 && is_distinct && open.last_ms < Some(times[0]);
+        open.part.is_plain &=
+            encoding == Encoding::Xor as u8 && is_distinct && open.last_ms < Some(times[0]);
         open.last_ms = times.last().copied();
         Ok(())
     }

@@ -8,7 +8,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::histogram::{BucketSpan, CUSTOM_SCHEMA, SCHEMA_MAX, SCHEMA_MIN, Side, exponential_bound};
+use model::histogram::{
+    BucketSpan, CUSTOM_SCHEMA, SCHEMA_MAX, SCHEMA_MIN, Side, exponential_bound,
+};
 use model::{Histogram, Labels, TimestampMs};
 use promql::account::Account;
 use serde::Deserialize;
@@ -60,13 +62,21 @@ impl HistogramLayouts {
     }
 
     /// Adds the histograms of the builder's current series.
-    pub(super) fn push(&mut self, labels: Labels, histograms: Vec<(Time, JsonHistogram)>, builder: &mut FetchedSeriesBuilder) -> Result<(), SourceError> {
+    pub(super) fn push(
+        &mut self,
+        labels: Labels,
+        histograms: Vec<(Time, JsonHistogram)>,
+        builder: &mut FetchedSeriesBuilder,
+    ) -> Result<(), SourceError> {
         if histograms.is_empty() {
             return Ok(());
         }
         let samples = fit_exponential(histograms);
-        if samples.iter().all(|it| it.exponential.is_some()) && !samples.iter().all(Sample::may_be_custom) {
-            let histograms: Vec<_> = samples.into_iter().filter_map(|it| Some((it.t, it.exponential?))).collect();
+        if samples.iter().all(|it| it.exponential.is_some())
+            && !samples.iter().all(Sample::may_be_custom)
+        {
+            let histograms: Vec<_> =
+                samples.into_iter().filter_map(|it| Some((it.t, it.exponential?))).collect();
             return builder.push_samples(&[], &[], &histograms);
         }
         let buckets: usize = samples.iter().map(|it| it.json.buckets.len()).sum();
@@ -81,9 +91,12 @@ impl HistogramLayouts {
             let has_custom = all.clone().any(|it| it.exponential.is_none());
             let of_metric = bounds(all);
             for (labels, samples) in series {
-                let histograms = convert(samples, has_custom.then_some(&of_metric)).ok_or_else(|| {
-                    SourceError::invalid(format!("histogram buckets overlap or are out of order, in series {labels}"))
-                })?;
+                let histograms =
+                    convert(samples, has_custom.then_some(&of_metric)).ok_or_else(|| {
+                        SourceError::invalid(format!(
+                            "histogram buckets overlap or are out of order, in series {labels}"
+                        ))
+                    })?;
                 builder.begin(labels.clone())?;
                 builder.push_samples(&[], &[], &histograms)?;
             }
@@ -93,12 +106,16 @@ impl HistogramLayouts {
 }
 
 /// The histograms of a series. `of_metric` is given if some series of its metric has custom buckets.
-fn convert(samples: &[Sample], of_metric: Option<&Arc<[f64]>>) -> Option<Vec<(TimestampMs, Histogram)>> {
+fn convert(
+    samples: &[Sample],
+    of_metric: Option<&Arc<[f64]>>,
+) -> Option<Vec<(TimestampMs, Histogram)>> {
     let fits = |bounds: &Arc<[f64]>| {
         let mut custom = samples.iter().filter(|it| it.may_be_custom());
         bounds.len() <= SHARED_BOUNDS_MAX && custom.all(|it| it.json.custom(bounds).is_some())
     };
-    let shared = of_metric.and_then(|it| [Arc::clone(it), bounds(samples.iter())].into_iter().find(fits));
+    let shared =
+        of_metric.and_then(|it| [Arc::clone(it), bounds(samples.iter())].into_iter().find(fits));
     let histogram = |sample: &Sample| match &shared {
         _ if of_metric.is_none() || !sample.may_be_custom() => sample.exponential.clone(),
         Some(shared) => sample.json.custom(shared),
@@ -110,7 +127,8 @@ fn convert(samples: &[Sample], of_metric: Option<&Arc<[f64]>>) -> Option<Vec<(Ti
 /// The finite bounds of the samples that may have custom buckets.
 fn bounds<'a>(samples: impl Iterator<Item = &'a Sample>) -> Arc<[f64]> {
     let buckets = samples.filter(|it| it.may_be_custom()).flat_map(|it| &it.json.buckets);
-    let mut bounds: Vec<f64> = buckets.flat_map(|it| [it.lower.0, it.upper.0]).filter(|it| it.is_finite()).collect();
+    let mut bounds: Vec<f64> =
+        buckets.flat_map(|it| [it.lower.0, it.upper.0]).filter(|it| it.is_finite()).collect();
     bounds.sort_unstable_by(f64::total_cmp);
     bounds.dedup();
     bounds.into()
@@ -138,7 +156,9 @@ impl Sample {
     /// Powers of two are plausible custom bounds; their roots are not.
     fn may_be_custom(&self) -> bool {
         self.exponential.as_ref().is_none_or(|it| {
-            it.negative.is_empty() && it.zero_count == 0.0 && (it.schema <= 0 || it.positive.is_empty())
+            it.negative.is_empty()
+                && it.zero_count == 0.0
+                && (it.schema <= 0 || it.positive.is_empty())
         })
     }
 }
@@ -178,7 +198,8 @@ impl JsonHistogram {
 
     /// `None` unless each bucket is between adjacent `bounds`.
     fn custom(&self, bounds: &Arc<[f64]>) -> Option<Histogram> {
-        let layout = Histogram { schema: CUSTOM_SCHEMA, custom_bounds: Arc::clone(bounds), ..self.totals() };
+        let layout =
+            Histogram { schema: CUSTOM_SCHEMA, custom_bounds: Arc::clone(bounds), ..self.totals() };
         let positive = side(self.buckets.iter().map(|it| {
             let index = i32::try_from(bounds.partition_point(|bound| *bound < it.upper.0)).ok()?;
             let fits = (layout.bound(index - 1), layout.bound(index)) == (it.lower.0, it.upper.0);
@@ -194,12 +215,18 @@ impl JsonHistogram {
 
 impl JsonBucket {
     fn is_zero(&self) -> bool {
-        self.rule == CLOSED && self.lower.0 == -self.upper.0 && (0.0..f64::INFINITY).contains(&self.upper.0)
+        self.rule == CLOSED
+            && self.lower.0 == -self.upper.0
+            && (0.0..f64::INFINITY).contains(&self.upper.0)
     }
 
     /// The bound that is nearer to zero and the other one, mirrored for a negative bucket.
     fn magnitudes(&self) -> (f64, f64) {
-        if self.rule == RIGHT_OPEN { (-self.upper.0, -self.lower.0) } else { (self.lower.0, self.upper.0) }
+        if self.rule == RIGHT_OPEN {
+            (-self.upper.0, -self.lower.0)
+        } else {
+            (self.lower.0, self.upper.0)
+        }
     }
 
     fn schema(&self) -> Option<i32> {

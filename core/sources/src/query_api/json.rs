@@ -48,7 +48,8 @@ struct LabelsVisitor;
 struct FloatVisitor;
 
 pub(super) fn parse<T: DeserializeOwned>(text: &[u8]) -> Result<T, SourceError> {
-    serde_json::from_slice(text).map_err(|why| SourceError::invalid(format!("unexpected JSON: {why}")))
+    serde_json::from_slice(text)
+        .map_err(|why| SourceError::invalid(format!("unexpected JSON: {why}")))
 }
 
 impl Envelope {
@@ -59,7 +60,9 @@ impl Envelope {
             return Err(SourceError::Unavailable(format!("the server reports an error: {why}")));
         }
         if self.is_partial {
-            return Err(SourceError::Unavailable("the server reports that its response is partial".into()));
+            return Err(SourceError::Unavailable(
+                "the server reports that its response is partial".into(),
+            ));
         }
         Ok(self)
     }

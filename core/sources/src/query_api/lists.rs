@@ -46,16 +46,22 @@ impl Api<'_> {
         let (sets, everything) = (&query.request.matcher_sets[..], [vec![]]);
         let is_all = sets.is_empty() || sets.iter().any(Vec::is_empty);
         // Labels are much cheaper without a selector. Series and exemplars need one.
-        let (optional, required) = if is_all { (&sets[..0], &everything[..]) } else { (sets, sets) };
+        let (optional, required) =
+            if is_all { (&sets[..0], &everything[..]) } else { (sets, sets) };
         let (method, route, sets) = match &query.subject {
             IndexQueryKind::Series => (Method::POST, "series".to_owned(), required),
             IndexQueryKind::LabelNames => (Method::POST, "labels".into(), optional),
-            IndexQueryKind::LabelValues(name) => (Method::GET, format!("label/{}/values", path_segment(name)), optional),
+            IndexQueryKind::LabelValues(name) => {
+                (Method::GET, format!("label/{}/values", path_segment(name)), optional)
+            }
             IndexQueryKind::Metadata(_) => (Method::GET, "metadata".into(), &sets[..0]),
             IndexQueryKind::Exemplars => (Method::POST, "query_exemplars".into(), required),
-            IndexQueryKind::Cardinality(_) | IndexQueryKind::LabelCardinality(_) => return Ok(FetchedList::default()),
+            IndexQueryKind::Cardinality(_) | IndexQueryKind::LabelCardinality(_) => {
+                return Ok(FetchedList::default());
+            }
         };
-        let mut response = match self.select(method, &route, sets, |it| parameters(query, it)).await {
+        let mut response = match self.select(method, &route, sets, |it| parameters(query, it)).await
+        {
             Ok(Some(response)) => response,
             Err(error) if !is_unsupported(&query.subject, &error) => return Err(error),
             _ => return Ok(FetchedList::default()),
@@ -77,13 +83,16 @@ impl Api<'_> {
 
 fn parameters(query: &IndexQuery, selectors: Vec<String>) -> Parameters {
     let mut parameters: Parameters = match &query.subject {
-        IndexQueryKind::Metadata(family) => return family.iter().map(|it| ("metric", it.clone())).collect(),
+        IndexQueryKind::Metadata(family) => {
+            return family.iter().map(|it| ("metric", it.clone())).collect();
+        }
         IndexQueryKind::Exemplars => vec![("query", selectors.join(" or "))],
         _ => selectors.into_iter().map(|selector| ("match[]", selector)).collect(),
     };
     // An open end is left to the server's default, because Mimir rejects very long ranges.
     let (start, end) = seconds(query.request.range);
-    let bounds = [("start", start), ("end", end)].into_iter().filter(|(_, t)| t.abs() < SECONDS_MAX);
+    let bounds =
+        [("start", start), ("end", end)].into_iter().filter(|(_, t)| t.abs() < SECONDS_MAX);
     parameters.extend(bounds.map(|(name, t)| (name, t.to_string())));
     if query.request.limit > 0 {
         parameters.push(("limit", query.request.limit.to_string()));
@@ -96,7 +105,9 @@ fn is_unsupported(subject: &IndexQueryKind, error: &SourceError) -> bool {
     let SourceError::Status { status, message } = error else { return false };
     match subject {
         IndexQueryKind::Metadata(_) | IndexQueryKind::Exemplars => matches!(status, 404 | 501),
-        IndexQueryKind::LabelValues(_) => *status == 400 && message.starts_with("invalid label name"),
+        IndexQueryKind::LabelValues(_) => {
+            *status == 400 && message.starts_with("invalid label name")
+        }
         _ => false,
     }
 }
@@ -109,18 +120,27 @@ fn add(query: &IndexQuery, element: &[u8], answer: &mut IndexAnswer) -> Result<(
             answer.series.extend(satisfies_any(&labels, sets).then_some(labels));
         }
         IndexQueryKind::Metadata(wanted) => {
-            let member: BTreeMap<String, Vec<JsonMetadata>> = parse(&[&b"{"[..], element, &b"}"[..]].concat())?;
+            let member: BTreeMap<String, Vec<JsonMetadata>> =
+                parse(&[&b"{"[..], element, &b"}"[..]].concat())?;
             let families = member.into_iter().filter_map(|(family, variants)| {
                 let JsonMetadata { r#type, help, unit } = variants.into_iter().next()?;
-                let kind = FAMILY_KINDS.into_iter().find(|it| *it == r#type).unwrap_or(FAMILY_KINDS[0]);
+                let kind =
+                    FAMILY_KINDS.into_iter().find(|it| *it == r#type).unwrap_or(FAMILY_KINDS[0]);
                 Some(FamilyMetadata { family, kind, help, unit })
             });
-            answer.families.extend(families.filter(|it| wanted.as_ref().is_none_or(|name| *name == it.family)));
+            answer.families.extend(
+                families.filter(|it| wanted.as_ref().is_none_or(|name| *name == it.family)),
+            );
         }
         IndexQueryKind::Exemplars => {
             let JsonExemplars { series_labels: JsonLabels(labels), exemplars } = parse(element)?;
-            let exemplars = exemplars.into_iter().flatten().map(|it| Exemplar { labels: it.labels.0, value: it.value.0, timestamp_ms: it.timestamp.0 });
-            let exemplars: Vec<_> = exemplars.filter(|it| query.request.range.contains(it.timestamp_ms)).collect();
+            let exemplars = exemplars.into_iter().flatten().map(|it| Exemplar {
+                labels: it.labels.0,
+                value: it.value.0,
+                timestamp_ms: it.timestamp.0,
+            });
+            let exemplars: Vec<_> =
+                exemplars.filter(|it| query.request.range.contains(it.timestamp_ms)).collect();
             if !exemplars.is_empty() && satisfies_any(&labels, sets) {
                 answer.exemplars.push(SeriesExemplars { labels, exemplars });
             }

@@ -56,7 +56,8 @@ pub(super) fn has_quoted_names(sets: &[Vec<Matcher>]) -> bool {
 }
 
 fn escape(name: &str) -> String {
-    let escaped = |char: char| (!char.is_ascii_alphabetic()).then_some('\\').into_iter().chain([char]);
+    let escaped =
+        |char: char| (!char.is_ascii_alphabetic()).then_some('\\').into_iter().chain([char]);
     name.chars().flat_map(escaped).collect()
 }
 

@@ -48,11 +48,23 @@ impl ListPosition {
 
 impl Splitter {
     pub(super) fn new(position: ListPosition, account: &Account) -> Self {
-        Self { position, envelope: vec![], element: vec![], depth: 0, token: Token::Other, is_in_list: false, charge: Charge::new(account) }
+        Self {
+            position,
+            envelope: vec![],
+            element: vec![],
+            depth: 0,
+            token: Token::Other,
+            is_in_list: false,
+            charge: Charge::new(account),
+        }
     }
 
     /// Calls `each` with the elements that end in `piece`.
-    pub(super) fn push(&mut self, mut piece: &[u8], each: &mut impl FnMut(&[u8]) -> Result<(), SourceError>) -> Result<(), SourceError> {
+    pub(super) fn push(
+        &mut self,
+        mut piece: &[u8],
+        each: &mut impl FnMut(&[u8]) -> Result<(), SourceError>,
+    ) -> Result<(), SourceError> {
         while let Some(at) = piece.iter().position(|byte| self.is_delimiter(*byte)) {
             self.append(&piece[..at])?;
             let delimiter = piece[at];

@@ -14,6 +14,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::charge::Charge;
+use crate::endpoint::UrlParts;
 use crate::protocol::{checked_labels, satisfies_any};
 use crate::query_api::Api;
 use crate::{Endpoint, FetchedList, SourceError};
@@ -53,7 +54,11 @@ struct GlobalSection {
 
 impl ServerLabelsCache {
     /// `None` if the server does not show its configuration.
-    pub(super) async fn get(&self, endpoint: &Endpoint, account: &Account) -> Result<Option<ServerLabels>, SourceError> {
+    pub(super) async fn get(
+        &self,
+        endpoint: &Endpoint,
+        account: &Account,
+    ) -> Result<Option<ServerLabels>, SourceError> {
         let mut cached = self.0.lock().await;
         if let Some((at, labels)) = &*cached
             && at.elapsed() < REFRESH_INTERVAL
@@ -68,16 +73,18 @@ impl ServerLabelsCache {
 
 impl ServerLabels {
     async fn fetch(endpoint: &Endpoint, account: &Account) -> Result<Option<Self>, SourceError> {
-        let url = endpoint.request(Method::GET, "", bytes::Bytes::new()).url;
-        let Some(base_url) = url.strip_suffix("/api/v1/read") else { return Ok(None) };
-        let api = Api { endpoint, account, base_url: Some(base_url) };
+        let mut url = UrlParts::of(&endpoint.url);
+        let Some(prefix) = url.path.strip_suffix("/api/v1/read") else { return Ok(None) };
+        url.path = prefix;
+        let base_url = url.join("");
+        let api = Api { endpoint, account, base_url: Some(&base_url) };
         let mut response = match api.send(Method::GET, "status/config", &[]).await {
             Err(SourceError::Status { status: 300..=407 | 501, .. }) => return Ok(None),
             response => response?,
         };
         let mut charge = Charge::new(account);
         let labels = external_labels(&response.body(&mut charge).await?);
-        Ok(labels.map(|labels| Self { base_url: base_url.to_owned(), labels }))
+        Ok(labels.map(|labels| Self { base_url: base_url.clone(), labels }))
     }
 
     /// Matchers on stored labels that select at least the series that satisfy `asked`.
@@ -98,7 +105,12 @@ impl ServerLabels {
     }
 
     /// A list from the query API, with the labels that remote read would add.
-    pub(super) async fn list(&self, endpoint: &Endpoint, asked: &IndexQuery, account: &Account) -> Result<FetchedList, SourceError> {
+    pub(super) async fn list(
+        &self,
+        endpoint: &Endpoint,
+        asked: &IndexQuery,
+        account: &Account,
+    ) -> Result<FetchedList, SourceError> {
         let api = Api { endpoint, account, base_url: Some(&self.base_url) };
         let (sets, mut stored) = (&asked.request.matcher_sets, asked.clone());
         stored.request.matcher_sets = sets.iter().map(|set| self.matchers(set)).collect();
@@ -109,6 +121,12 @@ impl ServerLabels {
         if let IndexQueryKind::LabelValues(name) = &asked.subject
             && let Some(value) = self.labels.get(name)
         {
+            let accepts = |set: &[Matcher], text: &str| {
+                set.iter().all(|it| it.name() != name || it.matches(text))
+            };
+            answer
+                .texts
+                .retain(|text| sets.is_empty() || sets.iter().any(|set| accepts(set, text)));
             stored.subject = IndexQueryKind::LabelNames;
             for set in &mut stored.request.matcher_sets {
                 // An empty set is much cheaper for the server.
