@@ -75,7 +75,11 @@ pub(crate) fn read(text: &str) -> TimeSeries {
             continue;
         }
         let (value, timestamp) = word.split_once('@').expect("value@timestamp");
-        let value = value.parse().expect("a value");
+        let value = if value == "stale" {
+            model::sample::stale_nan()
+        } else {
+            value.parse().expect("a value")
+        };
         let timestamp = timestamp.parse().expect("milliseconds");
         series.samples.push(Sample { value, timestamp });
     }
