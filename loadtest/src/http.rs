@@ -68,6 +68,16 @@ pub struct HttpResponse {
     pub is_kept: bool,
 }
 
+impl Protocol {
+    /// The values of `Content-Type` and `X-Prometheus-Remote-Write-Version`.
+    pub(crate) const fn headers(self) -> (&'static str, &'static str) {
+        match self {
+            Self::V1 => ("application/x-protobuf", "0.1.0"),
+            Self::V2 => ("application/x-protobuf;proto=io.prometheus.write.v2.Request", "2.0.0"),
+        }
+    }
+}
+
 impl Endpoint {
     /// Reads `http://host:port[/base]` and appends `path`.
     ///
@@ -117,15 +127,12 @@ impl HttpConnection {
     /// # Errors
     /// The connection broke or timed out: whether the server stored anything is unknown.
     pub fn post(&mut self, endpoint: &Endpoint, body: &[u8]) -> anyhow::Result<HttpResponse> {
-        let (message, version) = match endpoint.protocol {
-            Protocol::V1 => ("", "0.1.0"),
-            Protocol::V2 => (";proto=io.prometheus.write.v2.Request", "2.0.0"),
-        };
+        let (content_type, version) = endpoint.protocol.headers();
         let mut head = String::with_capacity(256);
         write!(
             head,
             "POST {} HTTP/1.1\r\nHost: {}\r\nUser-Agent: varve-loadtest\r\n\
-             Content-Type: application/x-protobuf{message}\r\nContent-Encoding: snappy\r\n\
+             Content-Type: {content_type}\r\nContent-Encoding: snappy\r\n\
              X-Prometheus-Remote-Write-Version: {version}\r\n{}Content-Length: {}\r\n\r\n",
             endpoint.path,
             endpoint.authority,

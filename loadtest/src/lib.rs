@@ -18,6 +18,7 @@
 //!  growth: how costs grow with series, churn, partitions and the days of the archive
 //!  peers: the same load, targets and queries for Varve, Prometheus and VictoriaMetrics in one run
 //!  ranges: queries over hours, days and a week, beside VictoriaMetrics
+//!  global: several servers behind one endpoint against one cluster, an HA pair, and the cost of sources
 //!  promqltest, fuzz: the commands of the PromQL oracle (`core/promql/oracle`), which servers are engines to, too
 //! ```
 //!
@@ -40,6 +41,7 @@ mod comparison;
 mod counters;
 pub mod fleet;
 pub mod fuzz;
+pub mod global;
 pub mod growth;
 mod history;
 pub mod http;
@@ -72,4 +74,5 @@ pub mod verify;
 pub mod webhooks;
 mod wires;
 mod witness;
+mod write_request;
 pub mod year;

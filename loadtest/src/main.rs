@@ -16,6 +16,8 @@ use loadtest::clock::now_ms;
 use loadtest::cluster::ClusterArgs;
 use loadtest::fleet::{Fleet, SERIES_MAX, Shape};
 use loadtest::fuzz::FuzzArgs;
+use loadtest::global::GlobalArgs;
+use loadtest::global::bench::GlobalBenchArgs;
 use loadtest::growth::GrowthArgs;
 use loadtest::http::Protocol;
 use loadtest::identity::Cadence;
@@ -76,6 +78,10 @@ enum Command {
     Ranges(RangesArgs),
     /// Measure imports beside vmctl and promtool, recovery copies, and a restore.
     Import(ImportBenchArgs),
+    /// Check the results of a global query endpoint over real clusters and Prometheus servers.
+    Global(GlobalArgs),
+    /// Measure pushdown to other clusters, remote read, pruning, and 200 sources.
+    GlobalBench(GlobalBenchArgs),
     /// Run Prometheus' test scripts through an engine.
     Promqltest(SuiteArgs),
     /// Ask engines random queries over random series, and compare what they say.
@@ -178,6 +184,8 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Growth(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Peers(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Import(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
+        Command::Global(args) => args.run(&mut out).map(verdict),
+        Command::GlobalBench(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Ranges(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Promqltest(args) => args.run(
             &[&["reference"], &engines::LOCAL[..], &engines::HEADS].concat(),

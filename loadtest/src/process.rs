@@ -71,6 +71,15 @@ fn status_bytes(pid: u32, field: &str) -> anyhow::Result<u64> {
     Ok(kib.with_context(|| format!("{path} has no {field}"))?? * 1024)
 }
 
+/// The number of sockets that `pid` has open.
+pub(crate) fn sockets(pid: u32) -> anyhow::Result<usize> {
+    let path = format!("/proc/{pid}/fd");
+    let files = fs::read_dir(&path).with_context(|| format!("read {path}"))?;
+    // A file may be closed meanwhile.
+    let targets = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok());
+    Ok(targets.filter(|target| target.to_string_lossy().starts_with("socket:")).count())
+}
+
 /// Sends `pid` a signal, such as `-TERM`.
 ///
 /// # Errors

@@ -8,6 +8,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::http::Protocol;
+
 /// Without it, Varve and `VictoriaMetrics` answer repetitions from their caches of results.
 pub(crate) const NO_CACHE: (&str, &str) = ("nocache", "1");
 
@@ -20,7 +22,7 @@ const ANSWER_BYTES_MAX: u64 = 1 << 30;
 pub struct QueryClient {
     agent: ureq::Agent,
     url: String,
-    tenant: Option<&'static str>,
+    tenant: Option<String>,
 }
 
 /// One series of a matrix, as it was sent: seconds, and values as text.
@@ -84,10 +86,10 @@ impl QueryClient {
         Self { agent: config.into(), url: url.trim_end_matches('/').to_owned(), tenant: None }
     }
 
-    /// The same client, which names this tenant in what it GETs.
+    /// The same client, which names this tenant in GETs and writes.
     #[must_use]
-    pub fn of_tenant(self, tenant: &'static str) -> Self {
-        Self { tenant: Some(tenant), ..self }
+    pub fn of_tenant(self, tenant: &str) -> Self {
+        Self { tenant: Some(tenant.to_owned()), ..self }
     }
 
     /// GETs `path` with `params`: status and body.
@@ -96,7 +98,7 @@ impl QueryClient {
     /// No answer.
     pub fn get(&self, path: &str, params: &[(&str, &str)]) -> anyhow::Result<(u16, String)> {
         let mut request = self.agent.get(format!("{}{path}", self.url));
-        if let Some(tenant) = self.tenant {
+        if let Some(tenant) = &self.tenant {
             request = request.header("x-scope-orgid", tenant);
         }
         for (name, value) in params {
@@ -122,6 +124,27 @@ impl QueryClient {
         let request = self.agent.post(format!("{}{path}", self.url));
         let sent = request.send_form(params.iter().copied());
         read(sent.with_context(|| format!("POST {}{path}", self.url))?)
+    }
+
+    /// Compresses and sends a remote-write request: status and body.
+    pub(crate) fn write(
+        &self,
+        protocol: Protocol,
+        message: &[u8],
+    ) -> anyhow::Result<(u16, String)> {
+        let (url, (content_type, version)) =
+            (format!("{}/api/v1/write", self.url), protocol.headers());
+        let mut request = self
+            .agent
+            .post(&url)
+            .header("content-type", content_type)
+            .header("content-encoding", "snappy")
+            .header("x-prometheus-remote-write-version", version);
+        if let Some(tenant) = &self.tenant {
+            request = request.header("x-scope-orgid", tenant);
+        }
+        let body = snap::raw::Encoder::new().compress_vec(message)?;
+        read(request.send(&body[..]).with_context(|| format!("POST {url}"))?)
     }
 
     /// POSTs JSON to `path`: status and body.

@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
+use promql_oracle::promqltest::script::EvalTime;
 use promql_oracle::{Engine, QueryRange, QueryResult, Series};
 use tempfile::TempDir;
 
-use crate::answer;
-use crate::http::{Endpoint, HttpConnection};
+use crate::http::Protocol;
 use crate::query::{QueryClient, seconds};
 use crate::server::{Product, ServerProcess};
-use crate::snappy::put_varint;
+use crate::{answer, write_request};
 
 /// A server that takes remote write; it runs from the first load on.
 #[derive(Debug)]
@@ -32,10 +32,10 @@ impl ServedEngine {
         Self::new(Product::Prometheus, PathBuf::from("prometheus"))
     }
 
-    fn ask(&self, path: &str, params: &[(&str, &str)]) -> Result<QueryResult, String> {
+    fn ask(&self, query: &str, time: EvalTime) -> Result<QueryResult, String> {
         let (server, _) = self.running.as_ref().ok_or("nothing was loaded")?;
         let client = QueryClient::new(&server.url);
-        let (_, body) = client.get(path, params).map_err(|error| error.to_string())?;
+        let (_, body) = evaluate(&client, query, time).map_err(|error| error.to_string())?;
         answer::read(&body)
     }
 }
@@ -52,10 +52,9 @@ impl Engine for ServedEngine {
             let (binary, own) = (self.binary.clone(), folder.path().to_path_buf());
             let mut server = ServerProcess::new(self.product, binary, own)?;
             server.start()?;
-            let endpoint = Endpoint::new(&server.url, "/api/v1/write")?;
-            let body = snap::raw::Encoder::new().compress_vec(&write_request(series))?;
-            let response = HttpConnection::open(&endpoint)?.post(&endpoint, &body)?;
-            anyhow::ensure!(response.status == 204, "{} {}", response.status, response.text);
+            let (status, text) =
+                QueryClient::new(&server.url).write(Protocol::V1, &write_request::v1(series))?;
+            anyhow::ensure!(status == 204, "{status} {text}");
             Ok((server, folder))
         };
         let running = start().map_err(|error| format!("{error:#}"))?;
@@ -64,43 +63,28 @@ impl Engine for ServedEngine {
     }
 
     fn instant(&mut self, query: &str, at_ms: i64) -> Result<QueryResult, String> {
-        self.ask("/api/v1/query", &[("query", query), ("time", &seconds(at_ms))])
+        self.ask(query, EvalTime::Instant(at_ms))
     }
 
     fn range(&mut self, query: &str, range: QueryRange) -> Result<QueryResult, String> {
-        let [start, end, step] = [range.start_ms, range.end_ms, range.step_ms].map(seconds);
-        let params = [("query", query), ("start", &start), ("end", &end), ("step", &step)];
-        self.ask("/api/v1/query_range", &params)
+        self.ask(query, EvalTime::Range(range))
     }
 }
 
-/// `prometheus.WriteRequest` with all samples of all series; numbers only.
-fn write_request(series: &[Series]) -> Vec<u8> {
-    let mut request = Vec::new();
-    for series in series {
-        let mut timeseries = Vec::new();
-        for (name, value) in series.labels.iter() {
-            let mut label = Vec::new();
-            put_bytes(&mut label, 1, name.as_bytes());
-            put_bytes(&mut label, 2, value.as_bytes());
-            put_bytes(&mut timeseries, 1, &label);
+/// Sends an instant or a range query: status and body.
+pub(crate) fn evaluate(
+    client: &QueryClient,
+    query: &str,
+    time: EvalTime,
+) -> anyhow::Result<(u16, String)> {
+    match time {
+        EvalTime::Instant(at_ms) => {
+            client.get("/api/v1/query", &[("query", query), ("time", &seconds(at_ms))])
         }
-        for point in &series.points {
-            let value = point.value.float().expect("Prometheus 2.42 knows no histograms");
-            let mut sample = vec![0x09];
-            sample.extend(value.to_le_bytes());
-            sample.push(0x10);
-            put_varint(&mut sample, point.timestamp_ms.cast_unsigned());
-            put_bytes(&mut timeseries, 2, &sample);
+        EvalTime::Range(range) => {
+            let [start, end, step] = [range.start_ms, range.end_ms, range.step_ms].map(seconds);
+            let params = [("query", query), ("start", &start), ("end", &end), ("step", &step)];
+            client.get("/api/v1/query_range", &params)
         }
-        put_bytes(&mut request, 1, &timeseries);
     }
-    request
-}
-
-/// A length-delimited protobuf field.
-fn put_bytes(out: &mut Vec<u8>, field: u8, bytes: &[u8]) {
-    out.push((field << 3) | 2);
-    put_varint(out, bytes.len() as u64);
-    out.extend_from_slice(bytes);
 }

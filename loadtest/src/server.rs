@@ -306,7 +306,7 @@ impl ServerProcess {
         Ok(fs::remove_dir_all(&self.folder)?)
     }
 
-    fn configuration_path(&self) -> PathBuf {
+    pub(crate) fn configuration_path(&self) -> PathBuf {
         self.folder.join("prometheus.yml")
     }
 

@@ -1,5 +1,7 @@
 //! The global query endpoint, with real clusters, Prometheus servers and VictoriaMetrics as its sources.
 
+#[path = "global/campaigns.rs"]
+mod campaigns;
 #[path = "global/fixtures.rs"]
 mod fixtures;
 #[path = "cluster/http.rs"]

@@ -41,6 +41,9 @@ struct Subject {
     /// Imports beside `vmctl` and `promtool`, the cost of recovery copies, and the time of a restore.
     #[arg(long)]
     import: bool,
+    /// The global query endpoint: pushdown to three clusters, remote read, pruning, and 200 sources.
+    #[arg(long)]
+    global: bool,
     /// Rules, alerts and notifications.
     #[arg(long)]
     alerts: bool,
@@ -86,6 +89,7 @@ impl Bench {
             }
             Subject { ranges: true, .. } => command.arg("ranges"),
             Subject { cluster: true, .. } => command.arg("cluster"),
+            Subject { global: true, .. } => command.arg("global-bench"),
             Subject { alerts: true, .. } => command.arg("alerts"),
             Subject { access: true, .. } => command.arg("access"),
             Subject { neighbors: true, .. } => command.arg("neighbors"),

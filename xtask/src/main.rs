@@ -120,6 +120,12 @@ enum Command {
     Retention,
     /// Have two Prometheus servers send the same samples for ten minutes, while first one and then the other is killed.
     HaPairs,
+    /// Check a global query endpoint over real clusters and Prometheus servers; `global -- --help` lists the campaigns.
+    Global {
+        /// Arguments for `varve-loadtest global`.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
+        args: Vec<String>,
+    },
     /// Load nodes with k6; `k6 -- --help` lists all arguments.
     K6 {
         /// Use the quick build, which only the profile `ci` accepts. Must come first.
@@ -189,6 +195,7 @@ fn run(Cli { command, cargo }: Cli) -> Result<()> {
         Command::Scrape { args } => up::scrape(&cargo, &args),
         Command::Retention => tiers::retention(&cargo),
         Command::HaPairs => up::ha_pairs(&cargo),
+        Command::Global { args } => up::global(&cargo, &args),
         Command::K6 { quick, args } => {
             let varve = if quick { cargo.quick() } else { cargo.shipped() }?.program("varve")?;
             up::k6(&varve, &args)

@@ -234,6 +234,17 @@ pub(crate) fn ha_pairs(cargo: &Cargo) -> Result<()> {
     build.run(build.command(&["test"]).args(test).env("HA_PAIRS_CAMPAIGN", "1"))
 }
 
+/// Runs a campaign of the global query endpoint.
+///
+/// # Errors
+/// When something does not compile or cannot be installed, or a result is wrong.
+pub(crate) fn global(cargo: &Cargo, args: &[String]) -> Result<()> {
+    machine::provide(&[SCRAPED])?;
+    let varve = cargo.shipped()?.program("varve")?;
+    let mut global = Command::new(cargo.shipped()?.program("varve-loadtest")?);
+    succeed(global.arg("global").arg("--varve").arg(varve).args(args))
+}
+
 /// Has k6 run its scenarios.
 ///
 /// # Errors

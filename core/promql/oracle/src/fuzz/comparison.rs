@@ -15,13 +15,19 @@ pub type EngineAnswer = Result<QueryResult, String>;
 /// Nothing, or where what was found differs from what was wanted.
 pub type Comparison = fn(&EngineAnswer, &EngineAnswer) -> Result<(), String>;
 
-/// Asks an engine, and puts what it says into a form in which it can be compared: annotations and series
-/// are sorted. Where the query itself puts series in order, only those that it finds equal are.
+/// Asks an engine, and returns the [`normalized`] result.
 pub fn ask(engine: &mut dyn Engine, TimedQuery { expr, time }: &TimedQuery) -> EngineAnswer {
-    let mut result = match time {
+    let result = match time {
         EvalTime::Instant(at_ms) => engine.instant(expr, *at_ms)?,
         EvalTime::Range(range) => engine.range(expr, *range)?,
     };
+    Ok(normalized(expr, result))
+}
+
+/// The result of `expr` in a form that can be compared: annotations and series are sorted. Where the query itself puts
+/// series in order, only those that it finds equal are.
+#[must_use]
+pub fn normalized(expr: &str, mut result: QueryResult) -> QueryResult {
     result.annotations = comparable(&result.annotations);
     if let QueryValue::Vector(vector) = &mut result.value {
         let is_equal =
@@ -31,7 +37,7 @@ pub fn ask(engine: &mut dyn Engine, TimedQuery { expr, time }: &TimedQuery) -> E
             false => sort(vector),
         }
     }
-    Ok(result)
+    result
 }
 
 /// The answer with "unknown" for the hint "no counter reset", which depends on where chunks begin.

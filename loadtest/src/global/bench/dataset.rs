@@ -1,0 +1,111 @@
+//! An hour of counters with scrape offsets, jitter, missed scrapes and resets, and the query over them.
+
+use anyhow::{bail, ensure};
+use promql_oracle::promqltest::script::EvalTime;
+use promql_oracle::{LabelSet, Point, QueryRange, QueryValue, SampleValue, Series};
+
+use crate::backfill::Backfill;
+use crate::clock::{Stopwatch, now_ms};
+use crate::global::instance::Instance;
+use crate::identity::mix;
+use crate::{answer, served, write_request};
+
+const QUERY: &str = "sum by (job) (rate(x[5m]))";
+const JOBS: u32 = 10;
+const SERIES_PER_TARGET: u32 = 100;
+const INTERVAL_MS: i64 = 15_000;
+const HOUR_MS: i64 = 3_600_000;
+/// The hour, and the window of its first step.
+const SCRAPES: i64 = 260;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Dataset {
+    pub(super) end_ms: i64,
+}
+
+/// One run of the query.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Timing {
+    pub(super) ms: f64,
+    /// The sum of all values of the result.
+    pub(super) total: f64,
+}
+
+impl Dataset {
+    pub(super) fn new() -> Self {
+        Self { end_ms: now_ms() / INTERVAL_MS * INTERVAL_MS }
+    }
+
+    /// Writes the series, which differ for each `seed`. Returns the number of samples.
+    pub(super) fn load(self, server: &Instance, series: u32, seed: u32) -> anyhow::Result<usize> {
+        let (mut connection, mut samples) = (Backfill::open(server.url())?, 0);
+        let ids: Vec<_> = (seed * series..(seed + 1) * series).collect();
+        for ids in ids.chunks(500) {
+            let series: Vec<_> = ids.iter().map(|id| self.series(*id)).collect();
+            samples += series.iter().map(|series| series.points.len()).sum::<usize>();
+            connection
+                .deliver(&snap::raw::Encoder::new().compress_vec(&write_request::v1(&series))?)?;
+        }
+        Ok(samples)
+    }
+
+    fn series(self, id: u32) -> Series {
+        let target = id / SERIES_PER_TARGET;
+        let random = |of: u32, key: i64, bound: i64| {
+            mix(mix(of.into()) ^ key.cast_unsigned()).cast_signed().rem_euclid(bound)
+        };
+        // No sample is on the edge of a window, which Prometheus 2 includes.
+        let first_ms =
+            self.end_ms - SCRAPES * INTERVAL_MS + 1 + random(target, -1, INTERVAL_MS - 50);
+        let (restart, increase_max) = (random(target, -2, 20 * SCRAPES), 2 << random(!id, -1, 12));
+        let (mut value, mut points) = (random(!id, -2, 10_000_000), Vec::new());
+        for scrape in 0..SCRAPES {
+            value = if scrape == restart { 0 } else { value + random(!id, scrape, increase_max) };
+            let delay_ms = match random(target, scrape, 200) {
+                0 => continue,
+                draw @ 1..=20 => 2 + draw,
+                _ => 0,
+            };
+            let timestamp_ms = first_ms + scrape * INTERVAL_MS + delay_ms;
+            points.push(Point {
+                timestamp_ms,
+                value: SampleValue::Float(value as f64),
+                start_ms: 0,
+            });
+        }
+        let labels = LabelSet::from_pairs([
+            ("__name__", "x".to_owned()),
+            ("job", format!("service-{}", target % JOBS)),
+            ("instance", format!("host-{target}.example.com:9100")),
+            ("handler", format!("/api/v1/resource-{}", id % SERIES_PER_TARGET)),
+        ]);
+        Series { labels, points }
+    }
+
+    /// Runs the query over the hour, in 241 steps.
+    pub(super) fn query(self, server: &Instance) -> anyhow::Result<Timing> {
+        let range = QueryRange {
+            start_ms: self.end_ms - HOUR_MS,
+            end_ms: self.end_ms,
+            step_ms: INTERVAL_MS,
+        };
+        let watch = Stopwatch::start();
+        let (_, body) = served::evaluate(&server.client, QUERY, EvalTime::Range(range))?;
+        let ms = watch.seconds() * 1e3;
+        let result = answer::read(&body).map_err(anyhow::Error::msg)?;
+        ensure!(!result.annotations.iter().any(|it| it.is_warning), "{:?}", result.annotations);
+        let QueryValue::Matrix(matrix) = result.value else { bail!("{QUERY} returns no matrix") };
+        let values =
+            matrix.iter().flat_map(|series| &series.points).filter_map(|it| it.value.float());
+        Ok(Timing { ms, total: values.sum() })
+    }
+}
+
+impl Timing {
+    /// The milliseconds, if the result is right. Prometheus 2 extrapolates slightly differently after a reset.
+    pub(super) fn checked_ms(self, total: f64) -> anyhow::Result<f64> {
+        let is_right = total > 0.0 && (self.total / total - 1.0).abs() < 1e-5;
+        ensure!(is_right, "the result adds up to {}, expected {total}", self.total);
+        Ok(self.ms)
+    }
+}
