@@ -142,6 +142,7 @@ impl Deduplicator {
             let peer = if is_preferred { &self.other } else { &self.preferred };
             let is_near = |other_ms: TimestampMs| other_ms.abs_diff(t) <= reach_ms.unsigned_abs();
             let is_overruled = match peer.next(t) {
+                Some((next_ms, _)) if is_preferred && next_ms > other.until_ms => false,
                 // If both end, the preferred replica says when.
                 Some((next_ms, is_marker)) => is_near(next_ms) && !(is_marker && is_preferred),
                 // The peer's next scrape may not have happened yet.
@@ -156,20 +157,17 @@ impl Deduplicator {
 
     /// The scrape interval around `t`: the lower median of the distances within each replica.
     fn interval_ms(&self, t: TimestampMs) -> i64 {
-        let (mut distances_ms, mut count) = ([0; 2 * DISTANCES], 0);
-        for values_ms in [&self.preferred.values_ms, &self.other.values_ms] {
-            let middle = values_ms.partition_point(|value_ms| *value_ms < t);
-            let last_start = values_ms.len().saturating_sub(DISTANCES + 1);
-            let start = middle.saturating_sub(DISTANCES / 2).min(last_start);
-            for pair in values_ms[start..].windows(2).take(DISTANCES) {
-                distances_ms[count] = pair[1].saturating_sub(pair[0]);
-                count += 1;
-            }
+        let mut distances_ms = [0; 2 * DISTANCES];
+        let own = self.preferred.distances_near(t, &mut distances_ms);
+        // If the preferred replica scrapes less often, its regular distances are not gaps.
+        let regular_ms = match own {
+            DISTANCES => *distances_ms[..own].select_nth_unstable(DISTANCES / 4).1,
+            _ => 0,
+        };
+        match own + self.other.distances_near(t, &mut distances_ms[own..]) {
+            0 => DEFAULT_INTERVAL_MS,
+            all => regular_ms.max(*distances_ms[..all].select_nth_unstable((all - 1) / 2).1),
         }
-        if count == 0 {
-            return DEFAULT_INTERVAL_MS;
-        }
-        *distances_ms[..count].select_nth_unstable((count - 1) / 2).1
     }
 
     fn write(&self, preferred: SeriesSamples<'_>, other: SeriesSamples<'_>, out: &mut SampleBlock) {
@@ -216,6 +214,18 @@ impl Timeline {
         ascend(&self.values_ms, &later.values_ms)
             && ascend(&self.markers_ms, &later.values_ms)
             && ascend(&self.values_ms, &later.markers_ms)
+    }
+
+    /// Writes up to [`DISTANCES`] distances between the values around `t`, and returns how many.
+    fn distances_near(&self, t: TimestampMs, distances_ms: &mut [i64]) -> usize {
+        let middle = self.values_ms.partition_point(|value_ms| *value_ms < t);
+        let last_start = self.values_ms.len().saturating_sub(DISTANCES + 1);
+        let start = middle.saturating_sub(DISTANCES / 2).min(last_start);
+        let pairs = self.values_ms[start..].windows(2).take(DISTANCES);
+        for (distance_ms, pair) in distances_ms.iter_mut().zip(pairs.clone()) {
+            *distance_ms = pair[1].saturating_sub(pair[0]);
+        }
+        pairs.len()
     }
 
     /// The shortest distance between two values.

@@ -92,6 +92,7 @@ impl MergeInput<'_> {
         fragment: Fragment,
         margin_ms: i64,
     ) -> Result<FetchedInput<'_>, Failure> {
+        let margin_ms = if fragment.reads_samples { margin_ms } else { 0 };
         let TimeRange { start_ms, end_ms } = fragment.needs();
         let end_ms = end_ms.min(self.until_ms.unwrap_or(TimestampMs::MAX));
         let range =

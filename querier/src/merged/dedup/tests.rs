@@ -78,6 +78,10 @@ a change of the interval doubles nothing
 a       a       a       a       a       a       a       a a a a a a a a a a a a a a a a
     b       b       b       b       b       b       b    b b b b b b b b b b b b b b b
 a       a       a       a       a       a       a       a a a a a a a a a a a a a a a a
+a replica that scrapes more often adds nothing
+a     a     a     a     a     a     a     a     a
+ b b b x b b b b b b b b b b b b b b b b b b b b
+a     a     a     a     a     a     a     a     a
 a failed scrape of one replica does not end the series
 a   a   x   a   a   a   a
   b   b   b   b   x   b
@@ -119,6 +123,12 @@ fn an_older_system_that_also_scraped_keeps_its_distance_and_ends_at_until() {
     let lines = ["         a   a", "b   b   b   b   b   b   b", "b   b    a   a"];
     let [new, old, expected] = lines.map(|line| drawn(line, false));
     assert_eq!(merged(&new, &old, Some(9_000)), expected);
+}
+
+#[test]
+fn samples_after_until_do_not_keep_a_series_alive() {
+    let [new, old] = ["a   a   x", "  b   b   b   x"].map(|line| drawn(line, false));
+    assert_eq!(merged(&new, &old, Some(9_000)), new);
 }
 
 #[test]
