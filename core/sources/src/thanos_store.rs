@@ -1,0 +1,183 @@
+//! The client of Thanos' StoreAPI, for sidecars, receivers, rulers, store gateways and queriers
+//! (`docs/decisions/0062-thanos.md`).
+//!
+//! A store advertises its external labels and times ([`info`]), and gets no request that these exclude. It is asked to
+//! fail rather than to omit series. Only raw samples are read; a request for times at which a store has nothing but
+//! downsampled ones fails ([`downsampled`]).
+
+mod call;
+mod downsampled;
+mod info;
+mod lists;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use cluster::client::node::IndexQuery;
+use model::{Clock, Labels, MatchOp, Matcher, TimeRange};
+use promql::op::Account;
+use proto::thanos as pb;
+use proto::thanos::series_response::Result as SeriesPart;
+
+use self::call::Call;
+use self::downsampled::RawCoverage;
+use self::info::InfoCache;
+use crate::protocol::checked_labels;
+use crate::{
+    Advertised, Endpoint, FetchedList, FetchedSeries, FetchedSeriesBuilder, SampleProtocol,
+    SampleRequest, SourceError,
+};
+
+const SERIES: &str = "/thanos.Store/Series";
+
+const ABORT: i32 = pb::PartialResponseStrategy::Abort as i32;
+
+/// A sidecar passes times on as floats, which must not overflow when Prometheus parses them.
+const TIME_MS_MAX: i64 = 1 << 53;
+
+/// Reads one endpoint of a `thanos_store` source.
+#[derive(Debug)]
+pub(crate) struct ThanosStoreClient {
+    clock: Arc<dyn Clock>,
+    info: InfoCache,
+}
+
+impl ThanosStoreClient {
+    pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
+        Self { clock, info: InfoCache::default() }
+    }
+}
+
+#[async_trait]
+impl SampleProtocol for ThanosStoreClient {
+    async fn samples(
+        &self,
+        endpoint: &Endpoint,
+        request: SampleRequest<'_>,
+    ) -> Result<FetchedSeries, SourceError> {
+        let SampleRequest { matchers, range, reads_samples, account } = request;
+        let store = self.info.get(endpoint, &[matchers], account).await?;
+        if !store.may_have(matchers, range) {
+            return Ok(FetchedSeries::default());
+        }
+        let mut coverage = RawCoverage::new(range, self.clock.now_ms(), account)
+            .filter(|_| reads_samples && store.may_downsample);
+        let read = clamp(coverage.as_ref().map_or(range, RawCoverage::raw_range));
+        let sent = pb::SeriesRequest {
+            min_time: read.start_ms,
+            max_time: read.end_ms,
+            matchers: store.matchers(matchers),
+            max_resolution_window: if reads_samples { 0 } else { downsampled::WINDOW_MS },
+            aggregates: vec![],
+            partial_response_disabled: true,
+            partial_response_strategy: ABORT,
+            skip_chunks: !reads_samples,
+        };
+        let mut call = Call::start(endpoint, SERIES, &sent, account).await?;
+        let (mut builder, mut buffer) = (FetchedSeriesBuilder::new(request), vec![]);
+        while let Some(batch) = next_series(&mut call, &mut builder).await? {
+            for mut series in batch {
+                let labels = labels(&series.labels, &mut buffer)?;
+                series.chunks.sort_by_key(|chunk| chunk.min_time);
+                if let Some(coverage) = &mut coverage {
+                    coverage.add(&labels, &series.chunks)?;
+                }
+                match builder.begin(labels)? {
+                    true if reads_samples => push_chunks(&series.chunks, range, &mut builder)?,
+                    true => builder.keep_series(),
+                    false => {}
+                }
+            }
+        }
+        let mut response_bytes = call.into_received_bytes();
+        if let Some(coverage) = coverage {
+            let mut call = Call::start(endpoint, SERIES, &coverage.request(sent), account).await?;
+            coverage.check(&mut call, &mut builder).await?;
+            response_bytes += call.into_received_bytes();
+        }
+        let mut fetched = builder.finish();
+        fetched.response_bytes = response_bytes;
+        Ok(fetched)
+    }
+
+    async fn list(
+        &self,
+        endpoint: &Endpoint,
+        query: &IndexQuery,
+        account: &Account,
+    ) -> Result<FetchedList, SourceError> {
+        lists::list(self, endpoint, query, account).await
+    }
+
+    fn advertised(&self) -> Option<Advertised> {
+        self.info.last().map(|store| store.advertised.clone())
+    }
+}
+
+/// The series of the next message that has any. Warnings go to `builder`.
+async fn next_series(
+    call: &mut Call<'_>,
+    builder: &mut FetchedSeriesBuilder,
+) -> Result<Option<Vec<pb::Series>>, SourceError> {
+    while let Some(pb::SeriesResponse { result }) = call.next().await? {
+        match result.ok_or_else(unknown_message)? {
+            SeriesPart::Series(series) => return Ok(Some(vec![series])),
+            SeriesPart::Batch(batch) => return Ok(Some(batch.series)),
+            SeriesPart::Warning(warning) => builder.warn(&warning),
+            SeriesPart::Hints(_) => {}
+        }
+    }
+    Ok(None)
+}
+
+fn push_chunks(
+    chunks: &[pb::TimedChunk],
+    range: TimeRange,
+    builder: &mut FetchedSeriesBuilder,
+) -> Result<(), SourceError> {
+    for chunk in chunks {
+        let Some(raw) = &chunk.raw else {
+            return Err(SourceError::invalid("a chunk has no raw samples"));
+        };
+        let encoding = u8::try_from(i64::from(raw.r#type) + 1)
+            .map_err(|_| SourceError::invalid(format!("unknown chunk encoding {}", raw.r#type)))?;
+        if chunk.min_time <= range.end_ms && chunk.max_time >= range.start_ms {
+            builder.push_chunk(encoding, &raw.data)?;
+        }
+    }
+    Ok(())
+}
+
+/// Skipping such a message could omit series.
+fn unknown_message() -> SourceError {
+    SourceError::invalid("the store sent an unknown kind of message; use type: query_api for it")
+}
+
+fn labels(pairs: &[pb::Label], buffer: &mut Vec<u8>) -> Result<Labels, SourceError> {
+    checked_labels(pairs.iter().map(|it| (it.name.as_str(), it.value.as_str())), buffer)
+}
+
+/// Only the labels of series are guaranteed to be sorted.
+fn label_set(mut set: pb::LabelSet) -> Result<Labels, SourceError> {
+    set.labels.sort_by(|a, b| a.name.cmp(&b.name));
+    labels(&set.labels, &mut vec![])
+}
+
+fn label_matcher(matcher: &Matcher) -> pb::LabelMatcher {
+    let op = match matcher.op() {
+        MatchOp::Equal => pb::label_matcher::Type::Eq,
+        MatchOp::NotEqual => pb::label_matcher::Type::Neq,
+        MatchOp::Regex => pb::label_matcher::Type::Re,
+        MatchOp::NotRegex => pb::label_matcher::Type::Nre,
+    };
+    let (name, value) = (matcher.name().to_owned(), matcher.value().to_owned());
+    pb::LabelMatcher { r#type: op.into(), name, value }
+}
+
+fn clamp(range: TimeRange) -> TimeRange {
+    let clamp = |t: i64| t.clamp(-TIME_MS_MAX, TIME_MS_MAX);
+    TimeRange::new(clamp(range.start_ms), clamp(range.end_ms))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,167 @@
+//! Series, labels, metadata and exemplars of a store. A request has one selector, so several take a call each.
+
+use cluster::client::node::{IndexQuery, IndexQueryKind};
+use cluster::client::{FamilyMetadata, SeriesExemplars};
+use model::exemplar::Exemplar;
+use model::metadata::FAMILY_KINDS;
+use model::{Matcher, TimeRange};
+use promql::op::Account;
+use promql::roster::labels_bytes;
+use proto::thanos as pb;
+use proto::thanos::exemplars_response::Result as ExemplarsPart;
+use proto::thanos::metadata_response::Result as MetadataPart;
+
+use super::call::Call;
+use super::info::StoreDescription;
+use super::{ABORT, ThanosStoreClient, clamp, label_set, unknown_message};
+use crate::charge::Charge;
+use crate::{Endpoint, FetchedList, SampleProtocol, SampleRequest, SourceError};
+
+/// Collects the responses to one query.
+struct Listing<'a> {
+    endpoint: &'a Endpoint,
+    account: &'a Account,
+    store: &'a StoreDescription,
+    range: TimeRange,
+    found: FetchedList,
+    charge: Charge,
+}
+
+pub(super) async fn list(
+    client: &ThanosStoreClient,
+    endpoint: &Endpoint,
+    query: &IndexQuery,
+    account: &Account,
+) -> Result<FetchedList, SourceError> {
+    let mut selectors: Vec<_> = query.request.matcher_sets.iter().map(Vec::as_slice).collect();
+    if selectors.is_empty() || matches!(query.subject, IndexQueryKind::Metadata(_)) {
+        selectors = vec![&[]];
+    }
+    let store = &*client.info.get(endpoint, &selectors, account).await?;
+    let (range, charge) = (clamp(query.request.range), Charge::new(account));
+    let found = FetchedList::default();
+    let mut listing = Listing { endpoint, account, store, range, found, charge };
+    selectors.retain(|matchers| store.may_match(matchers));
+    for matchers in selectors {
+        match &query.subject {
+            IndexQueryKind::Series => listing.series(client, matchers).await?,
+            IndexQueryKind::LabelNames => listing.labels(None, matchers).await?,
+            IndexQueryKind::LabelValues(name) => listing.labels(Some(name), matchers).await?,
+            IndexQueryKind::Metadata(family) if store.services.has_metadata => {
+                listing.metadata(family.as_deref()).await?;
+            }
+            IndexQueryKind::Exemplars if store.services.has_exemplars => {
+                listing.exemplars(matchers).await?;
+            }
+            _ => {}
+        }
+    }
+    let FetchedList { answer, warnings } = listing.found;
+    Ok(FetchedList::new(answer, warnings, query.request.limit))
+}
+
+impl Listing<'_> {
+    async fn series(&mut self, client: &ThanosStoreClient, matchers: &[Matcher]) -> Result<(), SourceError> {
+        let request = SampleRequest { matchers, range: self.range, reads_samples: false, account: self.account };
+        let fetched = client.samples(self.endpoint, request).await?;
+        self.charge.grow(fetched.labels().iter().map(labels_bytes).sum())?;
+        self.found.answer.series.extend_from_slice(fetched.labels());
+        self.warn(fetched.warnings.clone())
+    }
+
+    /// The values of the label `name`, or else the label names.
+    async fn labels(&mut self, name: Option<&str>, matchers: &[Matcher]) -> Result<(), SourceError> {
+        if !self.store.may_have(matchers, self.range) {
+            return Ok(());
+        }
+        let matchers = if matchers.is_empty() { vec![] } else { self.store.matchers(matchers) };
+        let TimeRange { start_ms: start, end_ms: end } = self.range;
+        let mut call = if let Some(name) = name {
+            let sent = pb::LabelValuesRequest { label: name.to_owned(), partial_response_disabled: true, partial_response_strategy: ABORT, start, end, matchers };
+            Call::start(self.endpoint, "/thanos.Store/LabelValues", &sent, self.account).await?
+        } else {
+            let sent = pb::LabelNamesRequest { partial_response_disabled: true, partial_response_strategy: ABORT, start, end, matchers };
+            Call::start(self.endpoint, "/thanos.Store/LabelNames", &sent, self.account).await?
+        };
+        let pb::LabelsResponse { items, warnings } = call.single().await?;
+        drop(call);
+        self.charge.grow(texts_bytes(&items))?;
+        self.found.answer.texts.extend(items);
+        self.warn(warnings)
+    }
+
+    async fn metadata(&mut self, family: Option<&str>) -> Result<(), SourceError> {
+        let metric = family.unwrap_or_default().to_owned();
+        let sent = pb::MetadataRequest { metric, limit: -1, partial_response_strategy: ABORT };
+        let method = "/thanos.Metadata/MetricMetadata";
+        let mut call = Call::start(self.endpoint, method, &sent, self.account).await?;
+        while let Some(pb::MetadataResponse { result }) = call.next().await? {
+            match result.ok_or_else(unknown_message)? {
+                MetadataPart::Metadata(families) => self.add_families(families)?,
+                MetadataPart::Warning(warning) => self.warn(vec![warning])?,
+            }
+        }
+        Ok(())
+    }
+
+    fn add_families(&mut self, received: pb::Families) -> Result<(), SourceError> {
+        for (family, pb::Descriptions { descriptions }) in received.families {
+            let Some(pb::Description { r#type, help, unit }) = descriptions.into_iter().next() else {
+                continue;
+            };
+            self.charge.grow(texts_bytes([&family, &help, &unit]))?;
+            let kind = FAMILY_KINDS.into_iter().find(|kind| *kind == r#type).unwrap_or("unknown");
+            self.found.answer.families.push(FamilyMetadata { family, kind, help, unit });
+        }
+        Ok(())
+    }
+
+    async fn exemplars(&mut self, matchers: &[Matcher]) -> Result<(), SourceError> {
+        // A sidecar passes the query to Prometheus unchanged, where no series has the external labels.
+        let stored: Vec<_> = self.store.stored_matchers(matchers).iter().map(ToString::to_string).collect();
+        let sent = pb::ExemplarsRequest {
+            query: format!("{{{}}}", stored.join(",")),
+            start: self.range.start_ms,
+            end: self.range.end_ms,
+            partial_response_strategy: ABORT,
+        };
+        let method = "/thanos.Exemplars/Exemplars";
+        let mut call = Call::start(self.endpoint, method, &sent, self.account).await?;
+        while let Some(pb::ExemplarsResponse { result }) = call.next().await? {
+            match result.ok_or_else(unknown_message)? {
+                ExemplarsPart::Series(series) => self.add_exemplars(series, matchers)?,
+                ExemplarsPart::Warning(warning) => self.warn(vec![warning])?,
+            }
+        }
+        Ok(())
+    }
+
+    fn add_exemplars(&mut self, series: pb::ExemplarSeries, matchers: &[Matcher]) -> Result<(), SourceError> {
+        let labels = label_set(series.labels.unwrap_or_default())?;
+        if !matchers.iter().all(|it| it.matches(labels.get(it.name()).unwrap_or_default())) {
+            return Ok(());
+        }
+        let mut exemplars = vec![];
+        for it in series.exemplars.into_iter().filter(|it| self.range.contains(it.timestamp)) {
+            let labels = label_set(it.labels.unwrap_or_default())?;
+            self.charge.grow(size_of::<Exemplar>() + labels_bytes(&labels))?;
+            exemplars.push(Exemplar { labels, value: it.value, timestamp_ms: it.timestamp });
+        }
+        if !exemplars.is_empty() {
+            exemplars.sort_by_key(|it| it.timestamp_ms);
+            self.charge.grow(size_of::<SeriesExemplars>() + labels_bytes(&labels))?;
+            self.found.answer.exemplars.push(SeriesExemplars { labels, exemplars });
+        }
+        Ok(())
+    }
+
+    fn warn(&mut self, warnings: Vec<String>) -> Result<(), SourceError> {
+        self.charge.grow(texts_bytes(&warnings))?;
+        self.found.warnings.extend(warnings);
+        Ok(())
+    }
+}
+
+fn texts_bytes<'a>(texts: impl IntoIterator<Item = &'a String>) -> usize {
+    texts.into_iter().map(|text| size_of::<String>() + text.len()).sum()
+}
