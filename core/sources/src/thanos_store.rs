@@ -15,7 +15,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use cluster::client::node::IndexQuery;
 use model::{Clock, Labels, MatchOp, Matcher, TimeRange};
-use promql::op::Account;
+use promql::account::Account;
 use proto::thanos as pb;
 use proto::thanos::series_response::Result as SeriesPart;
 

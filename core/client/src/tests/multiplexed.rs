@@ -159,3 +159,15 @@ async fn requests_work_during_shutdown_and_leave_no_connection() {
     }
     assert_eq!(site.accepted(), 3);
 }
+
+#[tokio::test]
+async fn grpc_calls_verify_the_server_and_share_a_connection_even_without_enable_http2() {
+    let site = site(|_, stream| respond_to_all(stream)).await;
+    let trusting = client(&format!("{INSECURE}\nenable_http2: false"));
+    for response in join_all((0..8).map(|_| trusting.send_grpc(post(&site)))).await {
+        assert_eq!(response.unwrap().status(), 200);
+    }
+    assert_eq!(site.accepted(), 1);
+    let error = client("{}").send_grpc(post(&site)).await.unwrap_err().to_string();
+    assert!(error.contains("certificate"), "{error}");
+}

@@ -11,7 +11,7 @@ use futures::StreamExt;
 use http::header::{CONTENT_TYPE, TE};
 use http::{HeaderValue, Method};
 use http_body_util::BodyExt;
-use promql::op::Account;
+use promql::account::Account;
 use prost::Message;
 use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 use tonic::codec::{DecodeBuf, Decoder};

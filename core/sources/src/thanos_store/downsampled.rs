@@ -8,7 +8,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use model::chunk::xor;
 use model::{Day, Labels, TimeRange, TimestampMs};
-use promql::op::Account;
+use promql::account::Account;
 use proto::thanos as pb;
 
 use super::call::Call;

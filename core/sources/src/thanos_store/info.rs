@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use model::{Labels, Matcher, TimeRange};
 use parking_lot::Mutex;
-use promql::op::Account;
+use promql::account::Account;
 use proto::thanos as pb;
 use proto::thanos::info::{ComponentInfo, StoreInfo};
 use tokio::time::{Instant, timeout};

@@ -5,7 +5,7 @@ use cluster::client::{FamilyMetadata, SeriesExemplars};
 use model::exemplar::Exemplar;
 use model::metadata::FAMILY_KINDS;
 use model::{Matcher, TimeRange};
-use promql::op::Account;
+use promql::account::Account;
 use promql::roster::labels_bytes;
 use proto::thanos as pb;
 use proto::thanos::exemplars_response::Result as ExemplarsPart;

@@ -1,0 +1,180 @@
+//! The client against a generated gRPC server.
+
+mod server;
+mod wire;
+
+use axum::Router;
+use chassis::Context;
+use cluster::client::SeriesRequest;
+use cluster::client::node::IndexQueryKind;
+use model::{Histogram, TenantId};
+use promql::source::SampleBlock;
+use tonic::Status;
+
+use self::server::{TestStore, series, serve};
+use super::*;
+use crate::Sources;
+
+const HOUR_MS: i64 = 3_600_000;
+const UP: &str = "__name__=up,region=eu";
+
+/// A configured source with one endpoint.
+struct Reader {
+    endpoint: Arc<Endpoint>,
+    account: Account,
+    context: Context,
+}
+
+impl Reader {
+    async fn of(router: Router) -> Self {
+        let yaml = format!(
+            "query: {{sources: [{{name: t, type: thanos_store, urls: ['{}'], tenant: team, authorization: {{credentials: secret}}}}]}}",
+            serve(router).await
+        );
+        let (context, tenant) = (Context::system(), TenantId::anonymous());
+        let set = Sources::fixed(&yaml, &context).unwrap().current().unwrap();
+        let endpoint = Arc::clone(&set.visible_to(&tenant).next().unwrap().endpoints().unwrap()[0]);
+        Self { endpoint, account: Account::nobody(), context }
+    }
+
+    async fn fetch(&self, region: &str, start_ms: i64, end_ms: i64) -> Result<FetchedSeries, SourceError> {
+        let (matchers, range) = (&[Matcher::equal("region", region)], TimeRange::new(start_ms, end_ms));
+        let request = SampleRequest { matchers, range, reads_samples: true, account: &self.account };
+        self.endpoint.fetch_samples(request).await
+    }
+
+    async fn error(&self) -> String {
+        self.fetch("eu", 1, 100).await.unwrap_err().to_string()
+    }
+
+    async fn list(&self, subject: IndexQueryKind) -> FetchedList {
+        let request = SeriesRequest {
+            tenant: TenantId::anonymous(),
+            matcher_sets: vec![vec![Matcher::equal("region", "eu")]],
+            range: TimeRange::new(1, 100),
+            limit: 0,
+        };
+        self.endpoint.fetch_list(&IndexQuery { subject, request }, &self.account).await.unwrap()
+    }
+}
+
+fn floats(labels: &str, times: impl IntoIterator<Item = i64>) -> pb::Series {
+    series(labels, times.into_iter().map(|t| (t, t as f64)), &[])
+}
+
+fn decoded(fetched: &FetchedSeries, series: usize) -> SampleBlock {
+    let mut block = SampleBlock::default();
+    fetched.decode(series, &mut block);
+    block
+}
+
+async fn expire_info() {
+    tokio::time::pause();
+    tokio::time::advance(info::AGE_MAX).await;
+    tokio::time::resume();
+}
+
+#[tokio::test]
+async fn overlapping_chunks_in_several_messages_and_batches_form_one_series() {
+    let mut late = floats(UP, 300..900);
+    late.chunks.reverse();
+    let store = TestStore::new("receive", "region=eu", vec![late.clone(), floats(UP, 0..400)]);
+    let batch = vec![late, floats("__name__=up,region=us", 0..90), floats("__name__=z,region=eu", [50])];
+    store.0.lock().raw.extend([
+        SeriesPart::Warning("a block is missing".to_owned()),
+        SeriesPart::Batch(pb::SeriesBatch { series: batch }),
+        SeriesPart::Hints("statistics".into()),
+    ]);
+    let reader = Reader::of(store.router()).await;
+    let fetched = reader.fetch("eu", 10, 700).await.unwrap();
+    assert_eq!(fetched.labels().iter().map(Labels::metric_name).collect::<Vec<_>>(), ["up", "z"]);
+    assert_eq!(decoded(&fetched, 0).values, (10..=700).map(f64::from).collect::<Vec<_>>());
+    assert_eq!(fetched.warnings, ["a block is missing"]);
+    let listed = reader.list(IndexQueryKind::Series).await;
+    assert_eq!((&listed.answer.series[..], &listed.warnings), (fetched.labels(), &fetched.warnings));
+    // It advertises neither service.
+    assert!(reader.list(IndexQueryKind::Metadata(None)).await.answer.families.is_empty());
+    assert!(reader.list(IndexQueryKind::Exemplars).await.answer.exemplars.is_empty());
+}
+
+#[tokio::test]
+async fn integer_and_float_histograms_are_read() {
+    let parts = [(1, 2.0), (2, 2.5)].map(|(t, count)| {
+        series(UP, [], &[(t, Histogram { count, zero_count: count, ..Histogram::default() })])
+    });
+    let reader = Reader::of(TestStore::new("sidecar", "", parts.to_vec()).router()).await;
+    let block = decoded(&reader.fetch("eu", 0, 9).await.unwrap(), 0);
+    assert_eq!(block.histograms.iter().map(|it| it.count).collect::<Vec<_>>(), [2.0, 2.5]);
+}
+
+#[tokio::test]
+async fn advertised_labels_and_times_prune_requests() {
+    let store = TestStore::new("sidecar", "region=eu", vec![floats("__name__=up,region=us", [5])]);
+    let reader = Reader::of(store.router()).await;
+    assert!(reader.fetch("us", 0, 9).await.unwrap().is_empty());
+    assert!(reader.fetch("eu", -9, -1).await.unwrap().is_empty());
+    assert_eq!(store.0.lock().requests, []);
+
+    // A store that is down fails only the queries that may need it.
+    store.0.lock().info = None;
+    expire_info().await;
+    assert!(reader.fetch("us", 0, 9).await.unwrap().is_empty());
+    assert!(reader.error().await.contains("not ready"));
+
+    store.0.lock().info = TestStore::new("sidecar", "region=us", vec![]).0.lock().info.take();
+    expire_info().await;
+    assert_eq!(reader.fetch("us", 0, 9).await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn times_with_only_downsampled_data_fail() {
+    let minutes = |from: i64, to: i64| (from * HOUR_MS..to * HOUR_MS).step_by(60_000);
+    let windows = |labels, from: i64, to: i64| {
+        let mut series = floats(labels, (from + 1..=to).map(|hour| hour * HOUR_MS - 1));
+        series.chunks.iter_mut().for_each(|chunk| chunk.count = chunk.raw.take());
+        SeriesPart::Series(series)
+    };
+    // One series has lost its raw samples before hour 48. The other has all of them, and ends early.
+    let other = "__name__=other,region=eu";
+    let raw = vec![floats(other, minutes(0, 60)), floats(UP, minutes(48, 96))];
+    let store = TestStore::new("store", "region=eu", raw);
+    store.0.lock().downsampled = vec![windows(other, 0, 60), windows(UP, 10, 96)];
+    let reader = Reader::of(store.router()).await;
+    for (start_ms, end_ms) in [(0, 96 * HOUR_MS), (30 * HOUR_MS, 30 * HOUR_MS + 1)] {
+        let error = reader.fetch("eu", start_ms, end_ms).await.unwrap_err().to_string();
+        assert!(error.contains(r#"only downsampled data of {__name__="up", region="eu"} on 1970-01-02"#), "{error}");
+    }
+    for (start_ms, end_ms, series) in [(0, HOUR_MS, 1), (48 * HOUR_MS, i64::MAX, 2), (60 * HOUR_MS - 9, 70 * HOUR_MS, 1)] {
+        assert_eq!(reader.fetch("eu", start_ms, end_ms).await.unwrap().len(), series);
+    }
+    store.0.lock().requests.clear();
+    let now_ms = reader.context.clock.now_ms();
+    reader.fetch("eu", now_ms - HOUR_MS, now_ms).await.unwrap();
+    assert_eq!(store.0.lock().requests.len(), 1, "recent times are not checked");
+}
+
+#[tokio::test]
+async fn an_invalid_series_or_a_late_error_fails_the_whole_response() {
+    let with_chunk = |raw: Option<(i32, &'static [u8])>| {
+        let mut series = floats(UP, [5]);
+        series.chunks[0].raw = raw.map(|(r#type, data)| pb::Chunk { r#type, data: data.into() });
+        series
+    };
+    let store = TestStore::new("sidecar", "region=eu", vec![floats(UP, [1])]);
+    let reader = Reader::of(store.router()).await;
+    for invalid in [
+        floats("region=eu,a=1", [5]),
+        floats("a=1,a=2,region=eu", [5]),
+        with_chunk(None),
+        with_chunk(Some((0, b"\x00\x09\x01"))),
+        with_chunk(Some((77, b""))),
+        with_chunk(Some((i32::MAX, b""))),
+    ] {
+        store.0.lock().raw.push(SeriesPart::Series(invalid));
+        let fetched = reader.fetch("eu", 0, 9).await;
+        let invalid = store.0.lock().raw.pop();
+        assert!(matches!(fetched, Err(SourceError::Invalid(_))), "{invalid:?}: {fetched:?}");
+    }
+    store.0.lock().failure = Some(Status::resource_exhausted("too many chunks"));
+    assert!(reader.error().await.contains("ResourceExhausted: too many chunks"));
+}
