@@ -112,7 +112,7 @@ impl Server {
         self.call(Method::POST, path, Sent::default(), TIMEOUT)?.data()
     }
 
-    /// What the API answers at `path` to a form, which may ask for much.
+    /// What the API answers at `path` to a form, which may ask for much. Without `reads_sources`, from its own cluster only.
     ///
     /// # Errors
     /// As [`Server::get`].
@@ -120,9 +120,13 @@ impl Server {
         &self,
         path: &str,
         form: &[(&str, &str)],
+        reads_sources: bool,
     ) -> anyhow::Result<T> {
         let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
-        let headers = vec![(header::CONTENT_TYPE, "application/x-www-form-urlencoded")];
+        let mut headers = vec![(header::CONTENT_TYPE, "application/x-www-form-urlencoded")];
+        if !reads_sources {
+            headers.push((HeaderName::from_static(sources::varve::CALLER_HEADER), "command"));
+        }
         let sent = Sent { headers, body: body.into() };
         self.call(Method::POST, path, sent, WORK_TIMEOUT)?.data()
     }

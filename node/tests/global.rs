@@ -6,13 +6,16 @@ mod campaigns;
 mod fixtures;
 #[path = "cluster/http.rs"]
 mod http;
+#[path = "global/rules.rs"]
+mod rules;
 #[path = "global/sample_protocols.rs"]
 mod sample_protocols;
 #[path = "cluster/samples.rs"]
-#[expect(dead_code, reason = "these tests write their own series")]
 mod samples;
 #[path = "global/source_config.rs"]
 mod source_config;
+#[path = "global/thanos.rs"]
+mod thanos;
 #[path = "cluster/varve.rs"]
 mod varve;
 #[path = "global/varve_sources.rs"]

@@ -144,6 +144,11 @@ impl SourceView {
             || sources.any(|source| source.labels.get(name).is_some())
     }
 
+    /// Whether `tenant` sees any source.
+    pub(crate) fn has_sources(&self, tenant: &TenantId) -> bool {
+        !self.sources(tenant).is_empty()
+    }
+
     fn global_set(&self) -> Option<&SourceSet> {
         self.set.as_deref().filter(|_| self.options.scope != SourceScope::Cluster)
     }

@@ -53,6 +53,7 @@ mod external_labels;
 mod features;
 mod global;
 mod http;
+mod lowest_timestamp;
 mod merged;
 mod metrics;
 mod names;

@@ -16,6 +16,7 @@ use crate::config::Config;
 use crate::engine::QueryEngine;
 use crate::exec::node_fan_in::NodeFanIn;
 use crate::http::{self, QueryApi};
+use crate::lowest_timestamp;
 use crate::metrics::QuerierMetrics;
 
 /// The querier of one node. Cheap to clone; all clones are the same querier.
@@ -60,6 +61,7 @@ impl Querier {
         ingesters.set_fan_in(Arc::new(NodeFanIn(Arc::clone(engine.memory_pool()))));
         let clock = Arc::clone(&context.clock);
         let (engine, client) = (Arc::new(engine), Arc::new(client));
+        lowest_timestamp::register(&config, context, &client);
         let activity = QueryActivity::new(config.slow());
         Ok(Self { api: Arc::new(QueryApi { config, engine, client, activity, clock, memory }) })
     }

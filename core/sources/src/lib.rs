@@ -30,6 +30,7 @@ mod status;
 mod targets;
 #[cfg(test)]
 mod test_server;
+mod thanos_store;
 pub mod varve;
 
 pub use config::sections::query::SourceType;

@@ -6,7 +6,7 @@
 mod histograms;
 mod json;
 mod lists;
-mod selector;
+pub(crate) mod selector;
 mod splitter;
 
 use async_trait::async_trait;

@@ -136,7 +136,7 @@ impl Backfill {
                 continue;
             };
             let name = format!("{id}: {}", rule.name);
-            let filled = self.fill_rule(&name, rule, instants.earlier_by(offset_ms), out);
+            let filled = self.fill_rule(&name, group, rule, instants.earlier_by(offset_ms), out);
             let Filled { stored, known, refusal } = filled.with_context(|| name.clone())?;
             writeln!(out, "{name} has {stored} new samples, and had {known}")?;
             if let Some(refusal) = refusal {
@@ -150,6 +150,7 @@ impl Backfill {
     fn fill_rule(
         &self,
         name: &str,
+        group: &RuleGroup,
         rule: &RecordingRule,
         instants: Instants,
         out: &mut impl Write,
@@ -158,7 +159,8 @@ impl Backfill {
         let (mut rest, mut steps) = (Some(instants), FIRST_STEPS);
         while let Some(all) = rest {
             let piece = all.first(steps);
-            let (series, samples) = results(rule, self.matrix(rule.expression.text(), piece)?)?;
+            let (series, samples) =
+                results(rule, self.matrix(group, rule.expression.text(), piece)?)?;
             self.store(rule, piece, samples, &mut filled)?;
             rest = all.after(piece);
             steps = (QUERY_SAMPLES_MAX / i64::try_from(series.max(1))?).clamp(1, STEPS_MAX);
@@ -207,11 +209,16 @@ impl Backfill {
     }
 
     /// The values of an expression at all instants of a piece.
-    fn matrix(&self, query: &str, piece: Instants) -> anyhow::Result<Matrix> {
+    fn matrix(&self, group: &RuleGroup, query: &str, piece: Instants) -> anyhow::Result<Matrix> {
         let [start, end, step] = [piece.first_ms, piece.last_ms, piece.step_ms].map(seconds);
-        let form: [(&str, &str); 4] =
-            [("query", query), ("start", &start), ("end", &end), ("step", &step)];
-        self.server.ask("/api/v1/query_range", &form)
+        let form: [(&str, &str); 5] = [
+            ("query", query),
+            ("start", &start),
+            ("end", &end),
+            ("step", &step),
+            ("partial_response", "false"),
+        ];
+        self.server.ask("/api/v1/query_range", &form, group.reads_sources)
     }
 
     /// What is stored of a rule in the time of a piece.
@@ -220,7 +227,7 @@ impl Backfill {
         let range_ms = piece.last_ms - piece.first_ms + 1;
         let query = format!("{}[{range_ms}ms]", selector(rule));
         let form: [(&str, &str); 2] = [("query", &query), ("time", &seconds(piece.last_ms))];
-        Ok(StoredSamples::new(self.server.ask("/api/v1/query", &form)?))
+        Ok(StoredSamples::new(self.server.ask("/api/v1/query", &form, false)?))
     }
 }
 

@@ -34,7 +34,10 @@ fn await_counts(node: &ArchivingNode, counts: &[u64]) {
 
 fn read_only(url: &str) -> ArchivingNode {
     ArchivingNode::start_with("{}", |node| {
+        let file = node.data.with_file_name("labeled.yml");
+        fs::write(&file, "global: {external_labels: {cluster: eu}}").expect("there is room");
         node.with_variable("VARVE_ARCHIVE_URL", url)
+            .with_variable("VARVE_CONFIG_FILE", &file.display().to_string())
             .with_variable("VARVE_TARGET", "querier")
             .with_variable("VARVE_ARCHIVE_READ_ONLY", "true")
     })
@@ -73,6 +76,10 @@ fn a_backup_is_updated_verified_queried_and_restored_while_its_node_runs() {
     node.archive_days(&["up"], 0..=1);
     let follower = read_only(&node.archive.display().to_string());
     assert_eq!([1, 2].map(|day| follower.count("up", day, "auto")), [Ok(24), Ok(0)]);
+    follower.await_that("the gauge for Thanos' sidecar", || {
+        let lowest = follower.node.own_metric("prometheus_tsdb_lowest_timestamp_seconds");
+        lowest.cast_signed() * 1_000 == start_ms(0)
+    });
     back_up(&node.node, &backup);
     node.archive_days(&["up"], 2..=2);
     assert_eq!(follower.count("up", 2, "auto"), Ok(24));

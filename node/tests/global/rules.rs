@@ -35,7 +35,10 @@ fn await_rule(node: &Server, field: &str, text: &str) -> Value {
 #[test]
 fn only_global_groups_read_sources_and_a_missing_source_resolves_no_alert() {
     let mut us = Server::varve("");
-    let source = format!("{{name: us, type: varve, urls: ['{}'], labels: {{region: us}}, optional: true}}", us.url());
+    let source = format!(
+        "{{name: us, type: varve, urls: ['{}'], labels: {{region: us}}, optional: true}}",
+        us.url()
+    );
     let query = format!("query: {{labels: {{region: eu}}, sources: [{source}]}}");
     let (eu, start_ms) = (Server::varve(&query), now_ms() - 60_000);
     us.write(&[format!("__name__=queue 9@{start_ms}")]);
@@ -54,7 +57,9 @@ fn only_global_groups_read_sources_and_a_missing_source_resolves_no_alert() {
     assert_eq!(eu.reload(&format!("{rule_files}\n{query}")).status, 200);
     assert_eq!(await_rule(&eu, "state", "firing")["alerts"][0]["labels"]["region"], "us");
     let recorded = || eu.query("last_over_time({__name__=~'.+_sum'}[30s])", now_ms()).rows();
-    let recorded = await_for("both sums", Duration::from_secs(60), || Some(recorded()).filter(|it| it.len() == 2));
+    let recorded = await_for("both sums", Duration::from_secs(60), || {
+        Some(recorded()).filter(|it| it.len() == 2)
+    });
     assert_eq!(recorded.unwrap(), SUMS);
 
     us.process.kill().unwrap();

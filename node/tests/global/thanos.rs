@@ -27,11 +27,13 @@ fn a_pair_of_sidecars_and_their_store_gateway_count_once() {
         let series = series(&format!("__name__=x,{external}"), samples, &[]);
         TestStore::new(component, &external, vec![series])
     };
-    let stores = [store("store", "a", 0..30), store("sidecar", "a", 20..50), store("sidecar", "b", 20..60)];
+    let stores =
+        [store("store", "a", 0..30), store("sidecar", "a", 20..50), store("sidecar", "b", 20..60)];
     stores[0].0.lock().info.as_mut().unwrap().store.as_mut().unwrap().max_time = T0_MS + 450_000;
     let runtime = Runtime::new().unwrap();
     let urls = stores.each_ref().map(|store| runtime.block_on(serve(store.router())));
-    let source = format!("{{name: us, type: thanos_store, urls: {urls:?}, replica_labels: [replica]}}");
+    let source =
+        format!("{{name: us, type: thanos_store, urls: {urls:?}, replica_labels: [replica]}}");
     let node = Server::varve(&format!("query: {{labels: {{region: eu}}, sources: [{source}]}}"));
     node.write(&[format!("__name__=x 1@{T0_MS}")]);
     let count = || node.query("count_over_time(x[1h])", T0_MS + 900_000);
@@ -49,8 +51,11 @@ fn a_pair_of_sidecars_and_their_store_gateway_count_once() {
 #[test]
 fn all_requests_of_a_sidecar_are_served_from_the_cluster_alone() {
     let source = format!("{{name: down, type: thanos_store, urls: ['{}']}}", free_address());
-    let node = Server::varve(&format!("global: {{external_labels: {{cluster: eu}}}}\nquery: {{sources: [{source}]}}"));
-    let written = node.request("POST", "/api/v1/write", &[], &samples::compressed(&samples::request()));
+    let node = Server::varve(&format!(
+        "global: {{external_labels: {{cluster: eu}}}}\nquery: {{sources: [{source}]}}"
+    ));
+    let written =
+        node.request("POST", "/api/v1/write", &[], &samples::compressed(&samples::write_request()));
     assert_eq!(written.status, 204);
     let get = |path: &str, params: &[(&str, &str)]| {
         let response = node.get_as(&[AGENT], &format!("/api/v1/{path}"), params);
@@ -60,15 +65,22 @@ fn all_requests_of_a_sidecar_are_served_from_the_cluster_alone() {
     // The sidecar passes matchers to the label routes only from version 2.24 on.
     let version = get("status/buildinfo", &[])["version"].as_str().unwrap().to_owned();
     assert!(version.split('.').map(|it| it.parse::<u32>().unwrap()).ge([2, 24, 0]));
-    let file: Value = config::yaml::read(get("status/config", &[])["yaml"].as_str().unwrap()).unwrap();
+    let file: Value =
+        config::yaml::read(get("status/config", &[])["yaml"].as_str().unwrap()).unwrap();
     assert_eq!(file["global"]["external_labels"], json!({"cluster": "eu"}));
     let gauge = || node.metric("prometheus_tsdb_lowest_timestamp_seconds").expect("it is exported");
-    let lowest = await_for("the gauge", Duration::from_secs(30), || Some(gauge()).filter(|it| *it > 0.0));
+    let lowest =
+        await_for("the gauge", Duration::from_secs(30), || Some(gauge()).filter(|it| *it > 0.0));
     assert!((0.0..=86_400.0).contains(&(T0_MS as f64 / 1e3 - lowest.unwrap())), "{lowest:?}");
 
     let range = TimeRange::new(T0_MS, i64::MAX);
     let body = request_body(&[vec![Matcher::equal("__name__", "up")]], range);
-    let headers = [AGENT, ("Content-Encoding", "snappy"), ("Content-Type", "application/x-stream-protobuf"), ("X-Prometheus-Remote-Read-Version", "0.1.0")];
+    let headers = [
+        AGENT,
+        ("Content-Encoding", "snappy"),
+        ("Content-Type", "application/x-stream-protobuf"),
+        ("X-Prometheus-Remote-Read-Version", "0.1.0"),
+    ];
     let read = node.request("POST", "/api/v1/read", &headers, &body);
     let content_type = "application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse";
     assert_eq!(read.header("content-type"), Some(content_type));

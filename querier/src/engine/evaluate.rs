@@ -20,6 +20,13 @@ impl Evaluate for QueryEngine {
     async fn evaluate(&self, evaluation: Evaluation) -> Result<Evaluated, Failure> {
         let Evaluation { tenant, expression, grid, timeout, reads_sources } = evaluation;
         let scope = if reads_sources { SourceScope::Rules } else { SourceScope::Cluster };
+        let sources = SourceOptions::new(scope);
+        // Groups move between nodes. One with another configuration file must not resolve their alerts.
+        if reads_sources && !self.view(&sources).is_some_and(|view| view.has_sources(&tenant)) {
+            let text = "the group has sources: all, but this node has no query.sources for its tenant; \
+                        configure them on every node that evaluates rules";
+            return Err(invalid(text.to_owned()));
+        }
         let query = QueryRequest {
             tenants: tenant.into(),
             text: expression.text().to_owned(),
@@ -32,7 +39,7 @@ impl Evaluate for QueryEngine {
             uses_cache: true,
             client: None,
             omissions: None,
-            sources: SourceOptions::new(scope),
+            sources,
         };
         let started = Instant::now();
         let answer = self.answer_parsed(started, query, expression.expr()).await;

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, HeaderValue};
 use cluster::IngesterClient;
 use cluster::client::reads::{
@@ -59,6 +60,16 @@ impl ConsistencyHeader {
             SourceScope::All
         };
         Self { value: headers.get(CONSISTENCY_HEADER).cloned(), scope }
+    }
+
+    /// The same for series, labels, metadata and exemplars. A Thanos sidecar gets only those of this cluster, like its samples.
+    /// Otherwise a source that reads the sidecar would form a loop.
+    pub(super) fn of_list(headers: &HeaderMap) -> Self {
+        let mut header = Self::of(headers);
+        if headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Thanos/")) {
+            header.scope = SourceScope::Cluster;
+        }
+        header
     }
 
     fn parse(&self) -> Result<Consistency, Failure> {

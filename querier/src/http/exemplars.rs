@@ -32,7 +32,7 @@ pub(super) async fn query(State(api): State<Arc<QueryApi>>, request: Request) ->
 /// `None` for an expression without selectors, which gets an empty answer, as in Prometheus.
 async fn find(api: &QueryApi, request: Request) -> Result<Option<Body>, Failure> {
     let tenants = &api.tenants(&request)?;
-    let consistency = ConsistencyHeader::of(request.headers());
+    let consistency = ConsistencyHeader::of_list(request.headers());
     let form = Form::read(request).await?;
     let start_ms = time_or(&form, "start", TimeRange::ALL.start_ms)?;
     let end_ms = time_or(&form, "end", TimeRange::ALL.end_ms)?;

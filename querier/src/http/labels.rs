@@ -70,7 +70,7 @@ fn quoted_name(request: &Request) -> String {
 
 async fn list_series(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let tenants = &api.tenants(&request)?;
-    let consistency = ConsistencyHeader::of(request.headers());
+    let consistency = ConsistencyHeader::of_list(request.headers());
     let form = Form::read(request).await?.whole()?;
     if form.all("match[]").next().is_none() {
         return Err(bad_data("no match[] parameter provided"));
@@ -94,7 +94,7 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Body, Failure> 
 
 async fn list_names(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let tenants = &api.tenants(&request)?;
-    let consistency = ConsistencyHeader::of(request.headers());
+    let consistency = ConsistencyHeader::of_list(request.headers());
     let form = Form::read(request).await?;
     let query = LabelQuery::read(&form, identity)?;
     let settings = ReadSettings::new(api, consistency, &form)?;
@@ -110,7 +110,7 @@ async fn list_names(api: &QueryApi, request: Request) -> Result<Body, Failure> {
 
 async fn list_values(api: &QueryApi, name: &str, request: Request) -> Result<Body, Failure> {
     let tenants = &api.tenants(&request)?;
-    let consistency = ConsistencyHeader::of(request.headers());
+    let consistency = ConsistencyHeader::of_list(request.headers());
     let name = unescape(name);
     if name.is_empty() {
         return Err(bad_data("invalid label name: \"\""));

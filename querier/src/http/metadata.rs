@@ -26,7 +26,7 @@ pub(super) async fn metadata(State(api): State<Arc<QueryApi>>, request: Request)
 
 async fn list(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let tenants = &api.tenants(&request)?;
-    let consistency = ConsistencyHeader::of(request.headers());
+    let consistency = ConsistencyHeader::of_list(request.headers());
     let form = Form::read(request).await?;
     let families_max = count(&form, "limit")?;
     let per_family_max = count(&form, "limit_per_metric")?;

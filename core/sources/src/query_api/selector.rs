@@ -9,7 +9,7 @@ use crate::protocol::non_empty_matchers;
 
 /// How to write a label name that is not an identifier.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum NameSyntax {
+pub(crate) enum NameSyntax {
     /// `"service.name"`, as in Prometheus 3.
     Quoted,
     /// `service\.name`, as in VictoriaMetrics.
@@ -31,7 +31,7 @@ impl NameSyntax {
     }
 
     /// A selector for each set that the server can have series for.
-    pub(super) fn selectors(self, sets: &[Vec<Matcher>]) -> Vec<String> {
+    pub(crate) fn selectors(self, sets: &[Vec<Matcher>]) -> Vec<String> {
         sets.iter().filter_map(|set| self.selector(set)).collect()
     }
 

@@ -18,6 +18,7 @@ use tonic::codec::{DecodeBuf, Decoder};
 use tonic::{Code, Status, Streaming};
 
 use crate::charge::Charge;
+use crate::error::excerpt;
 use crate::{Endpoint, SourceError};
 
 const GRPC: &str = "application/grpc";
@@ -33,9 +34,6 @@ const FIELD_BYTES: usize = size_of::<proto::thanos::TimedChunk>();
 
 /// No response has repeated fields on a deeper level.
 const DEPTH_MAX: usize = 4;
-
-/// Longer error messages of servers are truncated.
-const ERROR_CHARS_MAX: usize = 500;
 
 /// A call whose response is being read. Dropping it cancels the call.
 pub(super) struct Call<'a> {
@@ -60,7 +58,9 @@ impl<'a> Call<'a> {
         account: &'a Account,
     ) -> Result<Self, SourceError> {
         Self::start_if_implemented(endpoint, method, message, account).await?.ok_or_else(|| {
-            SourceError::invalid(format!("the server has no {method}; check that it is a Thanos component"))
+            SourceError::invalid(format!(
+                "the server has no {method}; check that it is a Thanos component"
+            ))
         })
     }
 
@@ -71,7 +71,8 @@ impl<'a> Call<'a> {
         message: &impl Message,
         account: &'a Account,
     ) -> Result<Option<Self>, SourceError> {
-        let length = u32::try_from(message.encoded_len()).expect("selectors are smaller than 4 GiB");
+        let length =
+            u32::try_from(message.encoded_len()).expect("selectors are smaller than 4 GiB");
         let body = [&[0][..], &length.to_be_bytes(), &message.encode_to_vec()].concat();
         let mut request = endpoint.request(Method::POST, method, body.into());
         request.headers.insert(CONTENT_TYPE, HeaderValue::from_static(GRPC));
@@ -89,9 +90,13 @@ impl<'a> Call<'a> {
             Some(status) if status.code() == Code::Ok => None,
             Some(status) if status.code() == Code::Unimplemented => return Ok(None),
             Some(status) => return Err(error(&status)),
-            None if is_grpc && head.status.is_success() => {
-                Some(Streaming::new_response(Undecoded, body, head.status, None, Some(MESSAGE_BYTES_MAX)))
-            }
+            None if is_grpc && head.status.is_success() => Some(Streaming::new_response(
+                Undecoded,
+                body,
+                head.status,
+                None,
+                Some(MESSAGE_BYTES_MAX),
+            )),
             None => {
                 let message = "not a gRPC response; check the port and the credentials".to_owned();
                 return Err(SourceError::Status { status: head.status.as_u16(), message });
@@ -120,7 +125,8 @@ impl<'a> Call<'a> {
             };
         };
         self.consumed_bytes += PREFIX_BYTES + message.len();
-        self.charge.grow_to(buffered + message.len() + FIELD_BYTES * fields(&message, DEPTH_MAX))?;
+        self.charge
+            .grow_to(buffered + message.len() + FIELD_BYTES * fields(&message, DEPTH_MAX))?;
         M::decode(message).map(Some).map_err(SourceError::invalid)
     }
 
@@ -172,6 +178,6 @@ fn fields(mut message: &[u8], depth: usize) -> usize {
 }
 
 fn error(status: &Status) -> SourceError {
-    let message: String = status.message().chars().take(ERROR_CHARS_MAX).collect();
+    let message = excerpt(status.message());
     SourceError::Unavailable(format!("gRPC status {:?}: {message}", status.code()))
 }

@@ -51,14 +51,21 @@ impl RawCoverage {
 
     /// The raw chunks to request: the samples of a window at the edge may all be outside the range.
     pub(super) fn raw_range(&self) -> TimeRange {
-        TimeRange::new(self.range.start_ms - WINDOW_MS, self.range.end_ms.max(self.window_ends().end_ms))
+        TimeRange::new(
+            self.range.start_ms - WINDOW_MS,
+            self.range.end_ms.max(self.window_ends().end_ms),
+        )
     }
 
     const fn window_ends(&self) -> TimeRange {
         TimeRange::new(self.old.start_ms, self.old.end_ms + WINDOW_MS)
     }
 
-    pub(super) fn add(&mut self, labels: &Labels, chunks: &[pb::TimedChunk]) -> Result<(), SourceError> {
+    pub(super) fn add(
+        &mut self,
+        labels: &Labels,
+        chunks: &[pb::TimedChunk],
+    ) -> Result<(), SourceError> {
         let series = self.hasher.hash_one(labels.encoded());
         for chunk in chunks {
             let end_ms = chunk.max_time.saturating_add(WINDOW_MS);
@@ -123,7 +130,8 @@ impl RawCoverage {
 impl Span {
     /// Merges `next` into this span if it starts within it.
     fn extend(&mut self, next: Self) -> bool {
-        let is_joined = self.series == next.series && (self.start_ms..=self.end_ms).contains(&next.start_ms);
+        let is_joined =
+            self.series == next.series && (self.start_ms..=self.end_ms).contains(&next.start_ms);
         if is_joined {
             self.end_ms = self.end_ms.max(next.end_ms);
         }

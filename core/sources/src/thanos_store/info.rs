@@ -62,7 +62,11 @@ impl InfoCache {
     ) -> Result<Arc<StoreDescription>, SourceError> {
         let current = self.current(endpoint, account);
         match self.last().filter(|last| !selectors.iter().any(|it| last.may_match(it))) {
-            Some(last) => Ok(timeout(EXCLUDED_TIMEOUT, current).await.ok().and_then(Result::ok).unwrap_or(last)),
+            Some(last) => Ok(timeout(EXCLUDED_TIMEOUT, current)
+                .await
+                .ok()
+                .and_then(Result::ok)
+                .unwrap_or(last)),
             None => current.await,
         }
     }
@@ -103,7 +107,8 @@ impl StoreDescription {
             let text = "the Thanos component is not ready, or does not serve the StoreAPI";
             return Err(SourceError::Unavailable(text.to_owned()));
         };
-        let mut label_sets = info.label_sets.into_iter().map(label_set).collect::<Result<Vec<_>, _>>()?;
+        let mut label_sets =
+            info.label_sets.into_iter().map(label_set).collect::<Result<Vec<_>, _>>()?;
         let bytes = label_sets.iter().map(|set| size_of::<Labels>() + set.encoded().len());
         if bytes.sum::<usize>() > LABELS_BYTES_MAX {
             label_sets = vec![];

@@ -4,7 +4,7 @@ use cluster::client::node::{IndexQuery, IndexQueryKind};
 use cluster::client::{FamilyMetadata, SeriesExemplars};
 use model::exemplar::Exemplar;
 use model::metadata::FAMILY_KINDS;
-use model::{Matcher, TimeRange};
+use model::{Labels, Matcher, TimeRange};
 use promql::account::Account;
 use promql::roster::labels_bytes;
 use proto::thanos as pb;
@@ -15,6 +15,8 @@ use super::call::Call;
 use super::info::StoreDescription;
 use super::{ABORT, ThanosStoreClient, clamp, label_set, unknown_message};
 use crate::charge::Charge;
+use crate::protocol::satisfies;
+use crate::query_api::selector::NameSyntax;
 use crate::{Endpoint, FetchedList, SampleProtocol, SampleRequest, SourceError};
 
 /// Collects the responses to one query.
@@ -42,7 +44,7 @@ pub(super) async fn list(
     let found = FetchedList::default();
     let mut listing = Listing { endpoint, account, store, range, found, charge };
     selectors.retain(|matchers| store.may_match(matchers));
-    for matchers in selectors {
+    for (i, matchers) in selectors.iter().enumerate() {
         match &query.subject {
             IndexQueryKind::Series => listing.series(client, matchers).await?,
             IndexQueryKind::LabelNames => listing.labels(None, matchers).await?,
@@ -51,7 +53,7 @@ pub(super) async fn list(
                 listing.metadata(family.as_deref()).await?;
             }
             IndexQueryKind::Exemplars if store.services.has_exemplars => {
-                listing.exemplars(matchers).await?;
+                listing.exemplars(matchers, &selectors[..i]).await?;
             }
             _ => {}
         }
@@ -61,8 +63,17 @@ pub(super) async fn list(
 }
 
 impl Listing<'_> {
-    async fn series(&mut self, client: &ThanosStoreClient, matchers: &[Matcher]) -> Result<(), SourceError> {
-        let request = SampleRequest { matchers, range: self.range, reads_samples: false, account: self.account };
+    async fn series(
+        &mut self,
+        client: &ThanosStoreClient,
+        matchers: &[Matcher],
+    ) -> Result<(), SourceError> {
+        let request = SampleRequest {
+            matchers,
+            range: self.range,
+            reads_samples: false,
+            account: self.account,
+        };
         let fetched = client.samples(self.endpoint, request).await?;
         self.charge.grow(fetched.labels().iter().map(labels_bytes).sum())?;
         self.found.answer.series.extend_from_slice(fetched.labels());
@@ -70,17 +81,34 @@ impl Listing<'_> {
     }
 
     /// The values of the label `name`, or else the label names.
-    async fn labels(&mut self, name: Option<&str>, matchers: &[Matcher]) -> Result<(), SourceError> {
+    async fn labels(
+        &mut self,
+        name: Option<&str>,
+        matchers: &[Matcher],
+    ) -> Result<(), SourceError> {
         if !self.store.may_have(matchers, self.range) {
             return Ok(());
         }
         let matchers = if matchers.is_empty() { vec![] } else { self.store.matchers(matchers) };
         let TimeRange { start_ms: start, end_ms: end } = self.range;
         let mut call = if let Some(name) = name {
-            let sent = pb::LabelValuesRequest { label: name.to_owned(), partial_response_disabled: true, partial_response_strategy: ABORT, start, end, matchers };
+            let sent = pb::LabelValuesRequest {
+                label: name.to_owned(),
+                partial_response_disabled: true,
+                partial_response_strategy: ABORT,
+                start,
+                end,
+                matchers,
+            };
             Call::start(self.endpoint, "/thanos.Store/LabelValues", &sent, self.account).await?
         } else {
-            let sent = pb::LabelNamesRequest { partial_response_disabled: true, partial_response_strategy: ABORT, start, end, matchers };
+            let sent = pb::LabelNamesRequest {
+                partial_response_disabled: true,
+                partial_response_strategy: ABORT,
+                start,
+                end,
+                matchers,
+            };
             Call::start(self.endpoint, "/thanos.Store/LabelNames", &sent, self.account).await?
         };
         let pb::LabelsResponse { items, warnings } = call.single().await?;
@@ -106,7 +134,8 @@ impl Listing<'_> {
 
     fn add_families(&mut self, received: pb::Families) -> Result<(), SourceError> {
         for (family, pb::Descriptions { descriptions }) in received.families {
-            let Some(pb::Description { r#type, help, unit }) = descriptions.into_iter().next() else {
+            let Some(pb::Description { r#type, help, unit }) = descriptions.into_iter().next()
+            else {
                 continue;
             };
             self.charge.grow(texts_bytes([&family, &help, &unit]))?;
@@ -116,11 +145,16 @@ impl Listing<'_> {
         Ok(())
     }
 
-    async fn exemplars(&mut self, matchers: &[Matcher]) -> Result<(), SourceError> {
+    /// Skips the series of `earlier` selectors.
+    async fn exemplars(
+        &mut self,
+        matchers: &[Matcher],
+        earlier: &[&[Matcher]],
+    ) -> Result<(), SourceError> {
         // A sidecar passes the query to Prometheus unchanged, where no series has the external labels.
-        let stored: Vec<_> = self.store.stored_matchers(matchers).iter().map(ToString::to_string).collect();
+        let stored = self.store.stored_matchers(matchers);
         let sent = pb::ExemplarsRequest {
-            query: format!("{{{}}}", stored.join(",")),
+            query: NameSyntax::Quoted.selectors(&[stored]).concat(),
             start: self.range.start_ms,
             end: self.range.end_ms,
             partial_response_strategy: ABORT,
@@ -129,26 +163,31 @@ impl Listing<'_> {
         let mut call = Call::start(self.endpoint, method, &sent, self.account).await?;
         while let Some(pb::ExemplarsResponse { result }) = call.next().await? {
             match result.ok_or_else(unknown_message)? {
-                ExemplarsPart::Series(series) => self.add_exemplars(series, matchers)?,
+                ExemplarsPart::Series(series) => {
+                    let labels = label_set(series.labels.unwrap_or_default())?;
+                    let is_known = earlier.iter().any(|it| satisfies(&labels, it));
+                    if satisfies(&labels, matchers) && !is_known {
+                        self.add_exemplars(labels, series.exemplars)?;
+                    }
+                }
                 ExemplarsPart::Warning(warning) => self.warn(vec![warning])?,
             }
         }
         Ok(())
     }
 
-    fn add_exemplars(&mut self, series: pb::ExemplarSeries, matchers: &[Matcher]) -> Result<(), SourceError> {
-        let labels = label_set(series.labels.unwrap_or_default())?;
-        if !matchers.iter().all(|it| it.matches(labels.get(it.name()).unwrap_or_default())) {
-            return Ok(());
-        }
+    fn add_exemplars(
+        &mut self,
+        labels: Labels,
+        received: Vec<pb::Exemplar>,
+    ) -> Result<(), SourceError> {
         let mut exemplars = vec![];
-        for it in series.exemplars.into_iter().filter(|it| self.range.contains(it.timestamp)) {
+        for it in received.into_iter().filter(|it| self.range.contains(it.timestamp)) {
             let labels = label_set(it.labels.unwrap_or_default())?;
             self.charge.grow(size_of::<Exemplar>() + labels_bytes(&labels))?;
             exemplars.push(Exemplar { labels, value: it.value, timestamp_ms: it.timestamp });
         }
         if !exemplars.is_empty() {
-            exemplars.sort_by_key(|it| it.timestamp_ms);
             self.charge.grow(size_of::<SeriesExemplars>() + labels_bytes(&labels))?;
             self.found.answer.exemplars.push(SeriesExemplars { labels, exemplars });
         }

@@ -37,9 +37,16 @@ impl Reader {
         Self { endpoint, account: Account::nobody(), context }
     }
 
-    async fn fetch(&self, region: &str, start_ms: i64, end_ms: i64) -> Result<FetchedSeries, SourceError> {
-        let (matchers, range) = (&[Matcher::equal("region", region)], TimeRange::new(start_ms, end_ms));
-        let request = SampleRequest { matchers, range, reads_samples: true, account: &self.account };
+    async fn fetch(
+        &self,
+        region: &str,
+        start_ms: i64,
+        end_ms: i64,
+    ) -> Result<FetchedSeries, SourceError> {
+        let (matchers, range) =
+            (&[Matcher::equal("region", region)], TimeRange::new(start_ms, end_ms));
+        let request =
+            SampleRequest { matchers, range, reads_samples: true, account: &self.account };
         self.endpoint.fetch_samples(request).await
     }
 
@@ -79,7 +86,8 @@ async fn overlapping_chunks_in_several_messages_and_batches_form_one_series() {
     let mut late = floats(UP, 300..900);
     late.chunks.reverse();
     let store = TestStore::new("receive", "region=eu", vec![late.clone(), floats(UP, 0..400)]);
-    let batch = vec![late, floats("__name__=up,region=us", 0..90), floats("__name__=z,region=eu", [50])];
+    let batch =
+        vec![late, floats("__name__=up,region=us", 0..90), floats("__name__=z,region=eu", [50])];
     store.0.lock().raw.extend([
         SeriesPart::Warning("a block is missing".to_owned()),
         SeriesPart::Batch(pb::SeriesBatch { series: batch }),
@@ -91,7 +99,10 @@ async fn overlapping_chunks_in_several_messages_and_batches_form_one_series() {
     assert_eq!(decoded(&fetched, 0).values, (10..=700).map(f64::from).collect::<Vec<_>>());
     assert_eq!(fetched.warnings, ["a block is missing"]);
     let listed = reader.list(IndexQueryKind::Series).await;
-    assert_eq!((&listed.answer.series[..], &listed.warnings), (fetched.labels(), &fetched.warnings));
+    assert_eq!(
+        (&listed.answer.series[..], &listed.warnings),
+        (fetched.labels(), &fetched.warnings)
+    );
     // It advertises neither service.
     assert!(reader.list(IndexQueryKind::Metadata(None)).await.answer.families.is_empty());
     assert!(reader.list(IndexQueryKind::Exemplars).await.answer.exemplars.is_empty());
@@ -104,7 +115,7 @@ async fn integer_and_float_histograms_are_read() {
     });
     let reader = Reader::of(TestStore::new("sidecar", "", parts.to_vec()).router()).await;
     let block = decoded(&reader.fetch("eu", 0, 9).await.unwrap(), 0);
-    assert_eq!(block.histograms.iter().map(|it| it.count).collect::<Vec<_>>(), [2.0, 2.5]);
+    assert_eq!(block.histograms.values.iter().map(|it| it.count).collect::<Vec<_>>(), [2.0, 2.5]);
 }
 
 #[tokio::test]
@@ -142,9 +153,15 @@ async fn times_with_only_downsampled_data_fail() {
     let reader = Reader::of(store.router()).await;
     for (start_ms, end_ms) in [(0, 96 * HOUR_MS), (30 * HOUR_MS, 30 * HOUR_MS + 1)] {
         let error = reader.fetch("eu", start_ms, end_ms).await.unwrap_err().to_string();
-        assert!(error.contains(r#"only downsampled data of {__name__="up", region="eu"} on 1970-01-02"#), "{error}");
+        assert!(
+            error
+                .contains(r#"only downsampled data of {__name__="up", region="eu"} on 1970-01-02"#),
+            "{error}"
+        );
     }
-    for (start_ms, end_ms, series) in [(0, HOUR_MS, 1), (48 * HOUR_MS, i64::MAX, 2), (60 * HOUR_MS - 9, 70 * HOUR_MS, 1)] {
+    for (start_ms, end_ms, series) in
+        [(0, HOUR_MS, 1), (48 * HOUR_MS, i64::MAX, 2), (60 * HOUR_MS - 9, 70 * HOUR_MS, 1)]
+    {
         assert_eq!(reader.fetch("eu", start_ms, end_ms).await.unwrap().len(), series);
     }
     store.0.lock().requests.clear();

@@ -56,7 +56,10 @@ impl TestStore {
             SeriesPart::Series(series) => series.labels,
             _ => vec![],
         });
-        Response::new(pb::LabelsResponse { items: labels.filter_map(pick).collect(), warnings: vec![] })
+        Response::new(pb::LabelsResponse {
+            items: labels.filter_map(pick).collect(),
+            warnings: vec![],
+        })
     }
 }
 
@@ -117,7 +120,9 @@ impl Store for TestStore {
         for part in &mut parts {
             let SeriesPart::Series(series) = part else { continue };
             series.chunks.retain(|it| {
-                !request.skip_chunks && it.min_time <= request.max_time && it.max_time >= request.min_time
+                !request.skip_chunks
+                    && it.min_time <= request.max_time
+                    && it.max_time >= request.min_time
             });
         }
         contents.requests.push(request);
@@ -130,7 +135,10 @@ impl Store for TestStore {
         Ok(self.labels(|label| Some(label.name)))
     }
 
-    async fn label_values(&self, request: Request<pb::LabelValuesRequest>) -> Reply<pb::LabelsResponse> {
+    async fn label_values(
+        &self,
+        request: Request<pb::LabelValuesRequest>,
+    ) -> Reply<pb::LabelsResponse> {
         Ok(self.labels(|label| (label.name == request.get_ref().label).then_some(label.value)))
     }
 }

@@ -9,7 +9,7 @@ use axum::routing::{MethodRouter, post};
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body_util::{BodyExt, Full};
-use model::{Failure, FailureKind};
+use model::FailureKind;
 use promql::op::{OpError, OperatorRuntime};
 
 use super::*;
@@ -61,7 +61,8 @@ fn exchange(request: &[&[u8]], response: Vec<u8>) -> MethodRouter {
 /// A sidecar that has the times from 1 to 100, metadata and exemplars.
 fn sidecar() -> Router {
     let labels = field(1, &[&field(1, &[LABEL])]);
-    let info = message(&[&labels, b"\x12\x07sidecar\x1a\x06\x08\x01\x10\x64\x18\x01\x2a\x00\x3a\x00"]);
+    let info =
+        message(&[&labels, b"\x12\x07sidecar\x1a\x06\x08\x01\x10\x64\x18\x01\x2a\x00\x3a\x00"]);
     Router::new().route(INFO, exchange(&[], info))
 }
 
@@ -75,8 +76,10 @@ fn encoded_series(column: u8) -> Vec<u8> {
 async fn series_have_the_field_numbers_of_thanos() {
     for series in [encoded_series(3), field(4, &[&encoded_series(3)])] {
         let response = [message(&[&series]), message(&[b"\x12\x01w"]), message(&[b"\x1a\x00"])];
-        let method = exchange(&[b"\x08\x01\x10\x64", &matchers(3), b"\x30\x01\x38\x01"], response.concat());
-        let fetched = Reader::of(sidecar().route(SERIES, method)).await.fetch("eu", 1, 100).await.unwrap();
+        let method =
+            exchange(&[b"\x08\x01\x10\x64", &matchers(3), b"\x30\x01\x38\x01"], response.concat());
+        let fetched =
+            Reader::of(sidecar().route(SERIES, method)).await.fetch("eu", 1, 100).await.unwrap();
         let block = decoded(&fetched, 0);
         assert_eq!((block.timestamps_ms, block.values), (vec![5], vec![1.0]));
         assert_eq!(fetched.warnings, ["w"]);
@@ -97,7 +100,10 @@ async fn an_old_store_gateway_has_the_field_numbers_of_thanos() {
     let reader = Reader::of(router).await;
     assert!(reader.error().await.contains("only downsampled data"));
     let Advertised { label_sets, range } = reader.endpoint.samples().unwrap().advertised().unwrap();
-    assert_eq!((label_sets, range), (vec![Labels::from_pairs([("region", "eu")])], TimeRange::new(1, 100)));
+    assert_eq!(
+        (label_sets, range),
+        (vec![Labels::from_pairs([("region", "eu")])], TimeRange::new(1, 100))
+    );
 }
 
 #[tokio::test]
@@ -119,7 +125,8 @@ async fn lists_have_the_field_numbers_of_thanos() {
     let exemplars = exchange(
         &[&field(1, &[br#"{__name__=~".+"}"#]), b"\x10\x01\x18\x64\x20\x01"],
         // The second series does not match.
-        [message(&[&field(1, &[&labels, &exemplar])]), message(&[&field(1, &[&exemplar])])].concat(),
+        [message(&[&field(1, &[&labels, &exemplar])]), message(&[&field(1, &[&exemplar])])]
+            .concat(),
     );
     let router = sidecar()
         .route(SERIES, series)
@@ -139,7 +146,8 @@ async fn lists_have_the_field_numbers_of_thanos() {
     assert_eq!([&*up.family, up.kind, &up.help, &up.unit], ["up", "gauge", "h", "u"]);
     let listed = reader.list(IndexQueryKind::Exemplars).await.answer.exemplars;
     let found = listed.iter().flat_map(|series| &series.exemplars);
-    let found: Vec<_> = found.map(|it| (it.labels.get("region"), it.value, it.timestamp_ms)).collect();
+    let found: Vec<_> =
+        found.map(|it| (it.labels.get("region"), it.value, it.timestamp_ms)).collect();
     assert_eq!(found, [(Some("eu"), 1.0, 5)]);
 }
 
@@ -170,8 +178,8 @@ struct SmallQuery;
 
 impl OperatorRuntime for SmallQuery {
     fn reserve(&self, bytes: usize) -> Result<(), OpError> {
-        let failure = Failure::new(FailureKind::Internal, "err-varve-internal", "no memory");
-        if bytes > 4 << 20 { Err(failure.into()) } else { Ok(()) }
+        let error = OpError::new(FailureKind::Internal, "err-varve-internal", "no memory");
+        if bytes > 4 << 20 { Err(error) } else { Ok(()) }
     }
 
     fn release(&self, _: usize) {}
@@ -188,7 +196,8 @@ impl OperatorRuntime for SmallQuery {
 #[tokio::test]
 async fn a_small_message_of_many_chunks_is_charged_before_it_is_decoded() {
     let response = message(&[&field(1, &[&b"\x12\x00".repeat(100_000)])]);
-    let mut reader = Reader::of(sidecar().route(SERIES, post(move || ready(success(response))))).await;
+    let mut reader =
+        Reader::of(sidecar().route(SERIES, post(move || ready(success(response))))).await;
     reader.account = Account::of(Arc::new(SmallQuery));
     assert!(matches!(reader.fetch("eu", 1, 9).await, Err(SourceError::Query(_))));
 }
