@@ -62,12 +62,14 @@ impl SourceView {
     /// Passes on the warnings in a response of `member`.
     ///
     /// # Errors
-    /// For a rule, because a warning can mean that series are missing.
+    /// For a rule, or with `partial_response=false`, because a warning can mean that series are missing.
     pub(crate) fn warn(&self, member: &Member, warnings: Vec<String>) -> Result<(), Failure> {
         let name = member.source.as_ref().map_or("local", |source| &source.name);
+        let is_stock = member.source.as_ref().is_some_and(|source| source.stock.is_some());
+        let is_strict = self.options.partial_response == Some(false) && !is_stock;
         let mut outcomes = self.outcomes.lock();
         for (i, warning) in warnings.into_iter().enumerate() {
-            if self.options.scope == SourceScope::Rules {
+            if is_strict || self.options.scope == SourceScope::Rules {
                 let text = format!("its response may be incomplete: {warning}");
                 return Err(SourceError::Unavailable(text).into_failure(name));
             }

@@ -115,7 +115,7 @@ async fn rules_read_sources_only_on_request_and_never_in_part() {
     let local = querier(Arc::new(MemoryIngesters::new(1, x(&[], 1.0))), false);
     let evaluator = configured(local, &yaml).evaluator();
     let regions = async |reads_sources| {
-        let expression = Arc::new(Expression::parse("x + 0", &evaluator.parse_options()).unwrap());
+        let expression = Arc::new(Expression::parse("x + 0", evaluator.parse_options()).unwrap());
         let (tenant, grid) = (TenantId::anonymous(), Grid::instant((T0 + 300) * 1000));
         let evaluation = Evaluation { tenant, expression, grid, timeout: None, reads_sources };
         let evaluated = evaluator.evaluate(evaluation).await.map_err(|failure| failure.id);
