@@ -1546,6 +1546,7 @@ paths:
   /rules: { $ref: "#/components/pathItems/Page" }
   /targets: { $ref: "#/components/pathItems/Page" }
   /cluster: { $ref: "#/components/pathItems/Page" }
+  /sources: { $ref: "#/components/pathItems/Page" }
   /archive: { $ref: "#/components/pathItems/Page" }
   /status: { $ref: "#/components/pathItems/Page" }
   /assets/app.js: { $ref: "#/components/pathItems/Asset" }

@@ -35,6 +35,7 @@ const PAGES: &[&str] = &[
     "/rules",
     "/targets",
     "/cluster",
+    "/sources",
     "/archive",
     "/status",
 ];

@@ -9,7 +9,7 @@ export const POLICY =
   "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; object-src 'none'";
 
 const PAGE =
-  /^(\/[\w-]+)?\/(query|graph|explore|cardinality|queries|alerts|silences|rules|targets|cluster|archive|status)$/;
+  /^(\/[\w-]+)?\/(query|graph|explore|cardinality|queries|alerts|silences|rules|targets|cluster|sources|archive|status)$/;
 const ASSET = /\/(assets\/(app\.js|app\.css|editor\.js|plot\.js|icon\.svg|licenses\.txt))$/;
 const TYPES = {
   ".html": "text/html",

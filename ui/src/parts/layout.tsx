@@ -27,7 +27,7 @@ export function Badge({ tone, children }: { tone: Tone; children: ComponentChild
   return <span class={`badge ${tone}`}>{children}</span>;
 }
 
-type Fact = readonly [name: string, value: ComponentChildren];
+export type Fact = readonly [name: string, value: ComponentChildren];
 
 /** Names with their values; as `tiles`, the few numbers at the top of a page. */
 export function Facts({ facts, tiles }: { facts: Fact[]; tiles?: boolean }) {

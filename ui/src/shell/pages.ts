@@ -10,6 +10,7 @@ import { ClusterPage } from "../pages/cluster/cluster";
 import { ExplorePage } from "../pages/explore";
 import { QueriesPage } from "../pages/queries";
 import { QueryPage } from "../pages/query/query";
+import { SourcesPage } from "../pages/sources";
 import { StatusPage } from "../pages/status";
 import { TargetsPage } from "../pages/targets/targets";
 
@@ -41,6 +42,7 @@ const SECTIONS: Record<string, Entry[]> = {
   Operations: [
     ["Targets", "t", TargetsPage, "M8 2a6 6 0 1 0 0 12A6 6 0 0 0 8 2m0 4a2 2 0 1 0 0 4 2 2 0 0 0 0-4"],
     ["Cluster", "n", ClusterPage, "M6 2h4v4H6zM1.5 10h4v4h-4zm9 0h4v4h-4zM7 6l-3 4m5-4 3 4"],
+    ["Sources", "o", SourcesPage, "M8 2a6 6 0 1 0 0 12A6 6 0 0 0 8 2M2 8h12M8 2c-3 3-3 9 0 12 3-3 3-9 0-12"],
     ["Archive", "v", ArchivePage, "M2 3h12v3H2zm1 3v7h10V6M6.5 9h3"],
     ["Status", "i", StatusPage, "M8 2a6 6 0 1 0 0 12A6 6 0 0 0 8 2m0 5.5V11m0-6v.1"],
   ],

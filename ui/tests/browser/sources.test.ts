@@ -1,0 +1,42 @@
+// The sources page of a node that reads another one, which is then killed.
+
+import { assertAccessible, card, haveTexts, queryPath, shows, visit } from "../rig/browser";
+import { Varve } from "../rig/varve";
+
+visit("a source is unknown, then up, then down with its error", {}, async (page) => {
+  const us = await Varve.run([]);
+  const urls = [`http://${us.address}`];
+  const sources = [
+    { name: "us-east", type: "varve", urls, labels: { region: "<b>us</b>" }, optional: true },
+    { name: "history", type: "query_api", urls, match: '{job="api"}', until: "2020-01-02T12:00:00Z" },
+  ];
+  const eu = await Varve.run(["--config.file=varve.yml"], { "varve.yml": { query: { labels: { region: "eu" }, sources } } });
+  const badges = card(page, "us-east").locator(".card-head .badge");
+
+  await page.goto(`${us.pages}/sources`);
+  await shows(page, "Queries read only this cluster.");
+
+  await page.goto(`${eu.pages}/sources`);
+  await haveTexts(badges, ["varve", "optional", "unknown"]);
+  await shows(card(page, "This cluster"), 'region="eu"');
+  await shows(card(page, "us-east"), 'region="<b>us</b>"');
+  await shows(card(page, "history"), '{job="api"}');
+  await shows(card(page, "history"), "2020-01-0");
+
+  await eu.ask("api/v1/query?query=up");
+  await page.goto(`${eu.pages}/sources?search=east`);
+  await haveTexts(badges, ["varve", "optional", "up"]);
+  await haveTexts(page.locator(".card h2"), ["This cluster", "us-east"]);
+
+  await us.kill();
+  await page.goto(`${eu.pages}/${queryPath("up")}`);
+  await shows(page, 'source "us-east"');
+  await page.goto(`${eu.pages}/sources?state=failing`);
+  await haveTexts(badges, ["varve", "optional", "down"]);
+  await haveTexts(page.locator(".card h2"), ["This cluster", "us-east"]);
+  await shows(page.locator("table"), (await eu.ask("api/v1/status/sources")).sources[0].endpoints[0].lastError);
+  await assertAccessible(page);
+  await page.emulateMedia({ colorScheme: "dark" });
+  await page.setViewportSize({ width: 360, height: 800 });
+  await assertAccessible(page);
+});
