@@ -6,6 +6,8 @@ mod campaigns;
 mod fixtures;
 #[path = "cluster/http.rs"]
 mod http;
+#[path = "global/lists.rs"]
+mod lists;
 #[path = "global/rules.rs"]
 mod rules;
 #[path = "global/sample_protocols.rs"]
@@ -14,6 +16,8 @@ mod sample_protocols;
 mod samples;
 #[path = "global/source_config.rs"]
 mod source_config;
+#[path = "global/terminal.rs"]
+mod terminal;
 #[path = "global/thanos.rs"]
 mod thanos;
 #[path = "cluster/varve.rs"]

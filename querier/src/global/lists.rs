@@ -91,13 +91,19 @@ impl GlobalIndex<'_> {
         query: &IndexQuery,
     ) -> Result<Vec<ChargedList>, SourceError> {
         if source.kind == SourceType::Varve {
-            let client = VarveClient { source, tenant: &query.request.tenant };
+            let client = VarveClient { source };
             let store = Store::Varve(client, view.serve_options(member));
             return Ok(vec![self.labeled(store, member).list(query).await?]);
         }
         let responses = source.call(|endpoint| self.list_endpoint(member, endpoint, query)).await?;
-        for (endpoint, error) in &responses.failed {
-            view.inform(format!("replica {endpoint} of source {:?} failed: {error}", source.name));
+        for (endpoint, error) in responses.failed {
+            if !member.has_equivalent_endpoints(&query.request.matcher_sets.concat()) {
+                return Err(error);
+            }
+            let name = &source.name;
+            view.inform(format!(
+                "source {name:?}: {endpoint} failed, and its replica was used: {error}"
+            ));
         }
         Ok(responses.answered.into_iter().filter_map(|(_, list)| list).collect())
     }
