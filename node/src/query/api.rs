@@ -9,6 +9,7 @@ use client::ClientRequest;
 use config::parse_duration;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use sources::varve::CALLER_HEADER;
 use tokio::runtime::Handle;
 use transfer::endpoint::HttpEndpoint;
 use url::form_urlencoded;
@@ -27,6 +28,9 @@ pub(super) struct RequestFlags {
     /// Extra parameter for Varve, such as `dedup=false` or `partial_response=true`. Can be repeated.
     #[arg(long = "param", value_name = "NAME=VALUE", value_parser = parse_pair)]
     parameters: Vec<(String, String)>,
+    /// Read only the data that the cluster stores, without its sources and `query.labels`.
+    #[arg(long)]
+    local: bool,
     /// How long to wait for a response.
     #[arg(long, default_value = "150s", value_name = "DURATION", value_parser = parse_duration)]
     pub(super) timeout: Duration,
@@ -77,8 +81,12 @@ struct Envelope<T> {
 
 impl<'a> ApiClient<'a> {
     pub(super) fn varve(flags: &'a RequestFlags, runtime: &Handle) -> anyhow::Result<Self> {
+        let mut endpoint = flags.server.endpoint(flags.tenant.as_deref(), runtime)?;
+        if flags.local {
+            endpoint.headers.insert(CALLER_HEADER, HeaderValue::from_static("varve-query"));
+        }
         Ok(Self {
-            endpoint: flags.server.endpoint(flags.tenant.as_deref(), runtime)?,
+            endpoint,
             parameters: &flags.parameters,
             timeout: flags.timeout,
             url_hint: "check --url and --timeout",

@@ -198,6 +198,10 @@ impl Comparison<'_> {
     fn record(&mut self, place: &str, (verdict, lines): &Outcome) -> anyhow::Result<()> {
         *self.counts.entry(*verdict).or_default() += 1;
         if *verdict == Verdict::Equal {
+            // The expression is followed only by warnings and infos.
+            for annotation in lines.iter().skip(1) {
+                report(&format!("{place}: {annotation}"));
+            }
             return Ok(());
         }
         let details = lines.join("\n").replace('\n', "\n  ");

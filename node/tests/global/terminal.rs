@@ -43,6 +43,9 @@ fn results_go_to_standard_output_and_warnings_to_standard_error() {
     let (_, out, errors) = query(&node, &[&["x{region='eu'}", "-o", "csv"][..], &RANGE].concat());
     expect![[""]].assert_eq(&(out + &errors));
 
+    let (_, out, errors) = query(&node, &["x", "--local", "--time=2026-01-01"]);
+    assert!(out.contains(r#"x{job="a"}"#) && errors.is_empty(), "{out}{errors}");
+
     let (_, out, _) = query(&node, &["--output=json", "--", "-1"]);
     assert_eq!(serde_json::from_str::<Value>(&out).unwrap()["data"]["result"][1], "-1");
 
