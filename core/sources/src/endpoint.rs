@@ -156,6 +156,16 @@ impl Endpoint {
     #[must_use]
     pub fn request(&self, method: Method, path: &str, body: Bytes) -> ClientRequest {
         self.history.lock().requests += 1;
+        self.preliminary_request(method, path, body)
+    }
+
+    /// The same for a request that may fail in a successful call, which is then no evidence of health.
+    pub(crate) fn preliminary_request(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> ClientRequest {
         let url = UrlParts::of(&self.url).join(path);
         ClientRequest { method, url, unix_socket: None, headers: self.headers.clone(), body }
     }
@@ -232,7 +242,7 @@ impl Endpoint {
     /// Whether a working server has rejected this one query, for example because it exceeds a limit there.
     pub(crate) fn has_rejected_query(&self, error: &SourceError) -> bool {
         match error {
-            SourceError::Status { status: 413 | 422 | 499, .. } => true,
+            SourceError::Status { status: 413 | 422 | 499, .. } | SourceError::Rejected(_) => true,
             // Also the response to a wrong scheme or a missing header.
             SourceError::Status { status: 400, .. } => {
                 self.last_request().is_some_and(|last| last.error.is_none())
@@ -282,6 +292,7 @@ impl Endpoint {
     /// Errors quote URLs, and reach users who must not see the source's credentials.
     fn redact(mut error: SourceError) -> SourceError {
         if let SourceError::Unavailable(text)
+        | SourceError::Rejected(text)
         | SourceError::Invalid(text)
         | SourceError::Status { message: text, .. } = &mut error
         {

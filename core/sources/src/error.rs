@@ -27,6 +27,9 @@ pub enum SourceError {
         /// The server's explanation.
         message: String,
     },
+    /// The server works, but cannot serve this request.
+    #[error("{0}")]
+    Rejected(String),
     /// The response violates the protocol.
     #[error("invalid response: {0}")]
     Invalid(String),

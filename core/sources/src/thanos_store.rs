@@ -46,14 +46,13 @@ impl ThanosStoreClient {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, info: InfoCache::default() }
     }
-}
 
-#[async_trait]
-impl SampleProtocol for ThanosStoreClient {
-    async fn samples(
+    /// With a `limit` other than 0, stops when it has at least that many series. Stores send them in order.
+    async fn series(
         &self,
         endpoint: &Endpoint,
         request: SampleRequest<'_>,
+        limit: usize,
     ) -> Result<FetchedSeries, SourceError> {
         let SampleRequest { matchers, range, reads_samples, account } = request;
         let store = self.info.get(endpoint, &[matchers], account).await?;
@@ -75,16 +74,23 @@ impl SampleProtocol for ThanosStoreClient {
         };
         let mut call = Call::start(endpoint, SERIES, &sent, account).await?;
         let (mut builder, mut buffer) = (FetchedSeriesBuilder::new(request), vec![]);
-        while let Some(batch) = next_series(&mut call, &mut builder).await? {
+        let (mut listed, mut previous) = (0, None);
+        while (limit == 0 || listed < limit)
+            && let Some(batch) = next_series(&mut call, &mut builder).await?
+        {
             for mut series in batch {
                 let labels = labels(&series.labels, &mut buffer)?;
                 series.chunks.sort_by_key(|chunk| chunk.min_time);
                 if let Some(coverage) = &mut coverage {
                     coverage.add(&labels, &series.chunks)?;
                 }
-                match builder.begin(labels)? {
+                match builder.begin(labels.clone())? {
                     true if reads_samples => push_chunks(&series.chunks, range, &mut builder)?,
-                    true => builder.keep_series(),
+                    true => {
+                        builder.keep_series();
+                        listed += usize::from(previous.as_ref() < Some(&labels));
+                        previous = previous.max(Some(labels));
+                    }
                     false => {}
                 }
             }
@@ -98,6 +104,17 @@ impl SampleProtocol for ThanosStoreClient {
         let mut fetched = builder.finish();
         fetched.response_bytes = response_bytes;
         Ok(fetched)
+    }
+}
+
+#[async_trait]
+impl SampleProtocol for ThanosStoreClient {
+    async fn samples(
+        &self,
+        endpoint: &Endpoint,
+        request: SampleRequest<'_>,
+    ) -> Result<FetchedSeries, SourceError> {
+        self.series(endpoint, request, 0).await
     }
 
     async fn list(

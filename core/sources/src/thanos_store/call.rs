@@ -74,7 +74,10 @@ impl<'a> Call<'a> {
         let length =
             u32::try_from(message.encoded_len()).expect("selectors are smaller than 4 GiB");
         let body = [&[0][..], &length.to_be_bytes(), &message.encode_to_vec()].concat();
-        let mut request = endpoint.request(Method::POST, method, body.into());
+        let mut request = match method.ends_with("/Info") {
+            true => endpoint.preliminary_request(Method::POST, method, body.into()),
+            false => endpoint.request(Method::POST, method, body.into()),
+        };
         request.headers.insert(CONTENT_TYPE, HeaderValue::from_static(GRPC));
         request.headers.insert(TE, HeaderValue::from_static("trailers"));
         let (head, body) = endpoint.http().send_grpc(request).await?.into_parts();
@@ -179,5 +182,11 @@ fn fields(mut message: &[u8], depth: usize) -> usize {
 
 fn error(status: &Status) -> SourceError {
     let message = excerpt(status.message());
-    SourceError::Unavailable(format!("gRPC status {:?}: {message}", status.code()))
+    let text = format!("gRPC status {:?}: {message}", status.code());
+    match status.code() {
+        Code::InvalidArgument | Code::ResourceExhausted | Code::OutOfRange => {
+            SourceError::Rejected(text)
+        }
+        _ => SourceError::Unavailable(text),
+    }
 }

@@ -120,7 +120,7 @@ impl RawCoverage {
             newest_ms = newest_ms.max(ends_ms.drain(..).rfind(is_missing));
         }
         let Some(day) = newest_ms.map(Day::of) else { return Ok(()) };
-        Err(SourceError::Unavailable(format!(
+        Err(SourceError::Rejected(format!(
             "the store has only downsampled data of {labels} on {day}, which thanos_store does not read; \
              query later times, or load the blocks with varve import"
         )))

@@ -28,6 +28,8 @@ const LABELS_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(super) struct InfoCache {
     last: Mutex<Option<Arc<StoreDescription>>>,
+    /// When a query that the labels exclude last failed to refresh them.
+    failed: Mutex<Option<Instant>>,
     /// Concurrent queries share one request.
     refreshing: tokio::sync::Mutex<()>,
 }
@@ -61,14 +63,16 @@ impl InfoCache {
         account: &Account,
     ) -> Result<Arc<StoreDescription>, SourceError> {
         let current = self.current(endpoint, account);
-        match self.last().filter(|last| !selectors.iter().any(|it| last.may_match(it))) {
-            Some(last) => Ok(timeout(EXCLUDED_TIMEOUT, current)
-                .await
-                .ok()
-                .and_then(Result::ok)
-                .unwrap_or(last)),
-            None => current.await,
+        let excluding = self.last().filter(|last| !selectors.iter().any(|it| last.may_match(it)));
+        let Some(last) = excluding else { return current.await };
+        if self.failed.lock().is_some_and(|failed| failed.elapsed() < AGE_MAX) {
+            return Ok(last);
         }
+        if let Ok(Ok(store)) = timeout(EXCLUDED_TIMEOUT, current).await {
+            return Ok(store);
+        }
+        *self.failed.lock() = Some(Instant::now());
+        Ok(last)
     }
 
     async fn current(

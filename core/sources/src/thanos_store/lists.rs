@@ -17,7 +17,7 @@ use super::{ABORT, ThanosStoreClient, clamp, label_set, unknown_message};
 use crate::charge::Charge;
 use crate::protocol::satisfies;
 use crate::query_api::selector::NameSyntax;
-use crate::{Endpoint, FetchedList, SampleProtocol, SampleRequest, SourceError};
+use crate::{Endpoint, FetchedList, SampleRequest, SourceError};
 
 /// Collects the responses to one query.
 struct Listing<'a> {
@@ -46,7 +46,7 @@ pub(super) async fn list(
     selectors.retain(|matchers| store.may_match(matchers));
     for (i, matchers) in selectors.iter().enumerate() {
         match &query.subject {
-            IndexQueryKind::Series => listing.series(client, matchers).await?,
+            IndexQueryKind::Series => listing.series(client, matchers, query.request.limit).await?,
             IndexQueryKind::LabelNames => listing.labels(None, matchers).await?,
             IndexQueryKind::LabelValues(name) => listing.labels(Some(name), matchers).await?,
             IndexQueryKind::Metadata(family) if store.services.has_metadata => {
@@ -67,6 +67,7 @@ impl Listing<'_> {
         &mut self,
         client: &ThanosStoreClient,
         matchers: &[Matcher],
+        limit: usize,
     ) -> Result<(), SourceError> {
         let request = SampleRequest {
             matchers,
@@ -74,7 +75,7 @@ impl Listing<'_> {
             reads_samples: false,
             account: self.account,
         };
-        let fetched = client.samples(self.endpoint, request).await?;
+        let fetched = client.series(self.endpoint, request, limit).await?;
         self.charge.grow(fetched.labels().iter().map(labels_bytes).sum())?;
         self.found.answer.series.extend_from_slice(fetched.labels());
         self.warn(fetched.warnings.clone())

@@ -16,6 +16,7 @@ use super::*;
 use crate::Sources;
 
 const HOUR_MS: i64 = 3_600_000;
+const LIMIT: usize = 3;
 const UP: &str = "__name__=up,region=eu";
 
 /// A configured source with one endpoint.
@@ -59,7 +60,7 @@ impl Reader {
             tenant: TenantId::anonymous(),
             matcher_sets: vec![vec![Matcher::equal("region", "eu")]],
             range: TimeRange::new(1, 100),
-            limit: 0,
+            limit: LIMIT,
         };
         self.endpoint.fetch_list(&IndexQuery { subject, request }, &self.account).await.unwrap()
     }
@@ -129,7 +130,9 @@ async fn advertised_labels_and_times_prune_requests() {
     // A store that is down fails only the queries that may need it.
     store.0.lock().info = None;
     expire_info().await;
-    assert!(reader.fetch("us", 0, 9).await.unwrap().is_empty());
+    let (now, timeout) = (tokio::time::Instant::now(), info::AGE_MAX);
+    assert!(reader.endpoint.call(now, timeout, reader.fetch("us", 0, 9)).await.unwrap().is_empty());
+    assert!(reader.endpoint.last_request().is_none(), "it does not count as healthy");
     assert!(reader.error().await.contains("not ready"));
 
     store.0.lock().info = TestStore::new("sidecar", "region=us", vec![]).0.lock().info.take();
@@ -194,4 +197,12 @@ async fn an_invalid_series_or_a_late_error_fails_the_whole_response() {
     }
     store.0.lock().failure = Some(Status::resource_exhausted("too many chunks"));
     assert!(reader.error().await.contains("ResourceExhausted: too many chunks"));
+}
+
+#[tokio::test]
+async fn a_list_of_series_is_read_only_up_to_its_limit() {
+    let sent = ["a=1", "a=1", "a=2", "a=3", "unsorted=1"]
+        .map(|it| floats(&format!("{it},region=eu"), [5]));
+    let reader = Reader::of(TestStore::new("store", "", sent.to_vec()).router()).await;
+    assert_eq!(reader.list(IndexQueryKind::Series).await.answer.series.len(), LIMIT);
 }
