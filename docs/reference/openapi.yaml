@@ -38,6 +38,8 @@ paths:
       - { $ref: "#/components/parameters/trace" }
       - { $ref: "#/components/parameters/consistency" }
       - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/dedup" }
+      - { $ref: "#/components/parameters/replicaLabels" }
       - { $ref: "#/components/parameters/resolution" }
       - { $ref: "#/components/parameters/mode" }
     get:
@@ -82,6 +84,8 @@ paths:
       - { $ref: "#/components/parameters/nocache" }
       - { $ref: "#/components/parameters/consistency" }
       - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/dedup" }
+      - { $ref: "#/components/parameters/replicaLabels" }
       - { $ref: "#/components/parameters/resolution" }
       - { $ref: "#/components/parameters/mode" }
     get:
@@ -110,6 +114,8 @@ paths:
       - { $ref: "#/components/parameters/lookback" }
       - { $ref: "#/components/parameters/consistency" }
       - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/dedup" }
+      - { $ref: "#/components/parameters/replicaLabels" }
       - { $ref: "#/components/parameters/resolution" }
       - { $ref: "#/components/parameters/mode" }
     get:
@@ -215,6 +221,8 @@ paths:
       - { $ref: "#/components/parameters/limit" }
       - { $ref: "#/components/parameters/consistency" }
       - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/dedup" }
+      - { $ref: "#/components/parameters/replicaLabels" }
     get:
       tags: [Queries]
       summary: Find series
@@ -239,6 +247,8 @@ paths:
       - { $ref: "#/components/parameters/limit" }
       - { $ref: "#/components/parameters/consistency" }
       - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/dedup" }
+      - { $ref: "#/components/parameters/replicaLabels" }
     get:
       tags: [Queries]
       summary: List label names
@@ -264,6 +274,8 @@ paths:
       - { $ref: "#/components/parameters/limit" }
       - { $ref: "#/components/parameters/consistency" }
       - { $ref: "#/components/parameters/partial" }
+      - { $ref: "#/components/parameters/dedup" }
+      - { $ref: "#/components/parameters/replicaLabels" }
     get:
       tags: [Queries]
       summary: List the values of a label
@@ -303,6 +315,36 @@ paths:
         "200":
           description: Samples or streamed chunks.
           content: { application/x-protobuf: {}, application/x-streamed-protobuf: {} }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/fragment:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    post:
+      tags: [Queries]
+      summary: Run part of a query for another Varve cluster
+      x-permission: read
+      requestBody:
+        description: "A `PushdownRequest`; see `docs/formats/pushdown.md`."
+        required: true
+        content: { application/vnd.varve.pushdown.v1: {} }
+      responses:
+        "200":
+          description: Frames with the result, and a trailer.
+          content: { application/vnd.varve.pushdown.v1: {} }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/index:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    post:
+      tags: [Queries]
+      summary: List series, labels, metadata or exemplars for another Varve cluster
+      x-permission: read
+      requestBody:
+        description: "A `PushdownRequest`; see `docs/formats/pushdown.md`."
+        required: true
+        content: { application/vnd.varve.pushdown.v1: {} }
+      responses:
+        "200":
+          description: Frames with the list, and a trailer.
+          content: { application/vnd.varve.pushdown.v1: {} }
         default: { $ref: "#/components/responses/Error" }
   /federate:
     parameters: [{ $ref: "#/components/parameters/tenant" }, { $ref: "#/components/parameters/match" }]
@@ -457,6 +499,15 @@ paths:
                 required: [data]
                 properties:
                   data: { type: array, items: { $ref: "#/components/schemas/Labels" } }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/sources:
+    parameters: [{ $ref: "#/components/parameters/tenant" }]
+    get:
+      tags: [Status]
+      summary: List the tenant's query sources and their health
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
         default: { $ref: "#/components/responses/Error" }
   /api/v1/status/tsdb:
     parameters: [{ $ref: "#/components/parameters/tenant" }, { $ref: "#/components/parameters/limit" }]
@@ -1495,6 +1546,7 @@ paths:
   /rules: { $ref: "#/components/pathItems/Page" }
   /targets: { $ref: "#/components/pathItems/Page" }
   /cluster: { $ref: "#/components/pathItems/Page" }
+  /sources: { $ref: "#/components/pathItems/Page" }
   /archive: { $ref: "#/components/pathItems/Page" }
   /status: { $ref: "#/components/pathItems/Page" }
   /assets/app.js: { $ref: "#/components/pathItems/Asset" }
@@ -1595,8 +1647,18 @@ components:
     partial:
       name: partial_response
       in: query
-      description: "Skips unavailable partitions, and lists them in `warnings`."
+      description: "Skips unavailable partitions and sources, and lists them in `warnings`."
       schema: { type: boolean }
+    dedup:
+      name: dedup
+      in: query
+      description: "Merges series that differ only in a replica label. Defaults to `true`."
+      schema: { type: boolean }
+    replicaLabels:
+      name: "replicaLabels[]"
+      in: query
+      description: "Replaces the configured replica labels."
+      schema: { type: array, maxItems: 16, items: { type: string } }
     resolution:
       name: max_source_resolution
       in: query

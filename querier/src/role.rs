@@ -8,6 +8,7 @@ use cluster::shards::{QuerierPeers, ShardRunner};
 use cluster::{Evaluate, IngesterClient};
 use config::RangeError;
 use model::{TenantId, Tier};
+use sources::Sources;
 
 use crate::activity::QueryActivity;
 use crate::archive::{Archive, ArchiveClient};
@@ -15,6 +16,7 @@ use crate::config::Config;
 use crate::engine::QueryEngine;
 use crate::exec::node_fan_in::NodeFanIn;
 use crate::http::{self, QueryApi};
+use crate::lowest_timestamp;
 use crate::metrics::QuerierMetrics;
 
 /// The querier of one node. Cheap to clone; all clones are the same querier.
@@ -59,6 +61,7 @@ impl Querier {
         ingesters.set_fan_in(Arc::new(NodeFanIn(Arc::clone(engine.memory_pool()))));
         let clock = Arc::clone(&context.clock);
         let (engine, client) = (Arc::new(engine), Arc::new(client));
+        lowest_timestamp::register(&config, context, &client);
         let activity = QueryActivity::new(config.slow());
         Ok(Self { api: Arc::new(QueryApi { config, engine, client, activity, clock, memory }) })
     }
@@ -81,6 +84,11 @@ impl Querier {
     /// Sends shards of large archive queries to `peers` from now on.
     pub fn spread_over(&self, peers: QuerierPeers) {
         self.api.engine.spread_over(peers);
+    }
+
+    /// Includes `sources` in queries from now on.
+    pub fn read_from(&self, sources: Sources) {
+        self.api.engine.read_from(sources);
     }
 
     /// Computes the shards of other queriers, for as long as this querier or its routes exist.

@@ -19,6 +19,7 @@ mod connect;
 mod credentials;
 mod error;
 mod from_files;
+mod grpc;
 mod http1;
 mod http2;
 pub mod jwt;
@@ -51,6 +52,7 @@ use self::connect::{Channel, Connector, Route};
 use self::credentials::Credentials;
 pub use self::error::ClientError;
 use self::error::{DEADLINE_EXCEEDED, SendFailure, reason};
+pub use self::grpc::GrpcBody;
 use self::http2::origins::Origins;
 use self::pool::Pool;
 use self::proxy::{Proxies, ProxyKind};
@@ -73,14 +75,16 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 #[derive(Clone)]
 pub struct HttpClient {
     inner: Arc<Inner>,
+    is_read_only: bool,
 }
 
 struct Inner {
     credentials: Credentials,
     connector: Connector,
     pool: Arc<Pool>,
-    /// `None` if HTTP/2 is disabled.
-    origins: Option<Origins>,
+    origins: Origins,
+    /// gRPC uses HTTP/2 regardless.
+    offers_http2: bool,
     follows_redirects: bool,
 }
 
@@ -157,9 +161,17 @@ impl HttpClient {
     ) -> Self {
         let pool = Pool::new(context.tasks.clone());
         let follows_redirects = settings.follow_redirects.unwrap_or(true);
-        let origins =
-            settings.enable_http2.unwrap_or(true).then(|| Origins::new(context.tasks.clone()));
-        Self { inner: Arc::new(Inner { credentials, connector, pool, origins, follows_redirects }) }
+        let origins = Origins::new(context.tasks.clone());
+        let offers_http2 = settings.enable_http2.unwrap_or(true);
+        let inner =
+            Inner { credentials, connector, pool, origins, offers_http2, follows_redirects };
+        Self { inner: Arc::new(inner), is_read_only: false }
+    }
+
+    /// Declares that no request changes anything, so that a POST is also retried if its idle connection was just closed.
+    #[must_use]
+    pub fn read_only(self) -> Self {
+        Self { is_read_only: true, ..self }
     }
 
     /// Parses a URL as a request would.
@@ -185,7 +197,7 @@ impl HttpClient {
     pub async fn send(&self, mut request: ClientRequest) -> Result<ClientResponse, ClientError> {
         let mut redirects = Redirects::of(&request);
         loop {
-            let sent = self.inner.send(&request, redirects.is_elsewhere()).await;
+            let sent = self.send_once(&request, redirects.is_elsewhere()).await;
             let response = sent.map_err(|why| redirects.failure(&request.url, why))?;
             if !self.inner.follows_redirects || !redirects.follow(&mut request, &response)? {
                 return Ok(response);
@@ -209,36 +221,27 @@ impl HttpClient {
         response.deadline = Some(deadline);
         Ok(response)
     }
-}
 
-impl fmt::Debug for HttpClient {
-    /// Without what it proves itself with.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HttpClient").finish_non_exhaustive()
-    }
-}
-
-impl Inner {
     /// One request and its answer, whatever that is.
-    async fn send(
+    async fn send_once(
         &self,
         request: &ClientRequest,
         is_elsewhere: bool,
     ) -> Result<ClientResponse, String> {
         let address = Address::read(&request.url)?;
-        let route = self.route(request, &address)?;
-        let sent = self.request(request, &route, is_elsewhere).await?;
+        let route = self.inner.route(request, &address)?;
+        let sent = self.inner.request(request, &route, is_elsewhere).await?;
         let server = match route.unix_socket {
             Some(path) => format!("{path} {}", address.server()),
             None => address.server(),
         };
         let mut retries = 0;
         loop {
-            let (channel, is_reused) = self.channel(&server, &route).await?;
+            let (channel, is_reused) = self.inner.channel(&server, &route).await?;
             let failure = match channel {
                 Channel::Http1(mut connection) => match connection.send(&sent).await {
                     Ok(head) => {
-                        let pool = Arc::clone(&self.pool);
+                        let pool = Arc::clone(&self.inner.pool);
                         return Ok(head.with(UnreadBody::Http1 { connection, pool, server }));
                     }
                     Err(failure) => failure,
@@ -250,7 +253,8 @@ impl Inner {
             };
             match failure {
                 // The server may have closed an idle connection just as the request was sent.
-                SendFailure::Disconnected(_) if is_reused && request.method.is_safe() => {}
+                SendFailure::Disconnected(_)
+                    if is_reused && (self.is_read_only || request.method.is_safe()) => {}
                 SendFailure::Unprocessed(_) if retries < RETRIES_MAX => {
                     tokio::time::sleep(RETRY_DELAY * retries).await;
                     retries += 1;
@@ -259,7 +263,16 @@ impl Inner {
             }
         }
     }
+}
 
+impl fmt::Debug for HttpClient {
+    /// Without what it proves itself with.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HttpClient").finish_non_exhaustive()
+    }
+}
+
+impl Inner {
     /// A connection for one request, and whether it was open already.
     async fn channel(&self, server: &str, route: &Route<'_>) -> Result<(Channel, bool), String> {
         let idle = poll_fn(|cx| Poll::Ready(self.pool.take(server, route.tls.as_ref(), cx)));
@@ -267,14 +280,14 @@ impl Inner {
             return Ok((Channel::Http1(connection), true));
         }
         // The futures that connect are boxed because they are large and rarely needed.
-        let (Some(origins), Some(tls)) = (&self.origins, &route.tls) else {
+        if !self.offers_http2 || route.tls.is_none() {
             let connected = self.connector.connect(route, false).boxed().await?;
             return Ok((connected.into_http1(route.tls.clone()), false));
-        };
-        match origins.reserve(server, tls) {
+        }
+        match self.origins.reserve(server, route) {
             Some(reservation) => Ok((Channel::Http2(reservation), true)),
             None => {
-                Ok((origins.connect(server, tls, &self.connector, route).boxed().await?, false))
+                Ok((self.origins.connect(server, &self.connector, route).boxed().await?, false))
             }
         }
     }
@@ -287,7 +300,7 @@ impl Inner {
         let unix_socket = request.unix_socket.as_deref();
         let proxy = self.connector.proxies.on_way_to(address).filter(|_| unix_socket.is_none());
         let tls = address.is_tls.then(|| self.connector.tls.client()).transpose()?;
-        Ok(Route { address, unix_socket, proxy, tls })
+        Ok(Route { address, unix_socket, proxy, tls, is_grpc: false })
     }
 
     /// What is sent, with all that the settings and the protocol add.
@@ -311,7 +324,7 @@ impl Inner {
         }
         // An HTTP proxy passes on what is not encrypted, and has to know for whom it is.
         let passed_on =
-            route.proxy.filter(|proxy| proxy.kind == ProxyKind::Http && !address.is_tls);
+            route.proxy.filter(|proxy| proxy.kind == ProxyKind::Http && !route.needs_tunnel());
         if let Some((name, login)) = passed_on.and_then(|proxy| proxy.login()) {
             headers.insert(name, login);
         }

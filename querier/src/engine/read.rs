@@ -26,7 +26,9 @@ use super::execution::{Execution, LIGHT_SERIES_MAX};
 use super::offload::{Offload, run_offloadable};
 use super::report::Timings;
 use super::{QueryEngine, finish_by};
+use crate::cache::CacheUse;
 use crate::exec::limiter::QueryLimiter;
+use crate::exec::recorder::QueryRecorder;
 use crate::tenant_federation::FederatedTenant;
 use crate::value::ResultRows;
 
@@ -100,13 +102,28 @@ impl QueryEngine {
         T: Send,
         F: Future<Output = Result<T, Failure>> + Send,
     {
+        self.as_query_with(tenants, None, None, work).await
+    }
+
+    /// As [`Self::as_query`], with statistics and the result cache if they are wanted.
+    pub(super) async fn as_query_with<T, F>(
+        &self,
+        tenants: &Tenants,
+        recorder: Option<QueryRecorder>,
+        cache_use: Option<CacheUse>,
+        work: impl FnOnce(Arc<QueryLimiter>) -> F + Send,
+    ) -> Result<T, Failure>
+    where
+        T: Send,
+        F: Future<Output = Result<T, Failure>> + Send,
+    {
         let deadline = Instant::now() + self.timeout;
         let outcome = async {
             let _place = self.allowance.begin(tenants.ids())?;
             let permit = self.admission.acquire(tenants, deadline).await?;
             let limits = self.allowance.per_query(tenants.ids());
-            let limiter =
-                Arc::new(QueryLimiter::new(&self.pool, tenants.ids(), limits, deadline, permit));
+            let limiter = QueryLimiter::new(&self.pool, tenants.ids(), limits, deadline, permit);
+            let limiter = Arc::new(limiter.with(recorder, cache_use));
             let _stop = limiter.stop().clone().drop_guard();
             finish_by(deadline, work(limiter)).await
         };
@@ -151,6 +168,7 @@ impl QueryEngine {
         let mut execution = Execution {
             shared: self.shared.clone(),
             tenants: tenants.clone(),
+            view: None,
             grid: fragment.grid,
             is_range: true,
             limiter,
@@ -229,7 +247,7 @@ fn in_order(
             let labels = if part.tenant.is_alone() {
                 show(stored)
             } else {
-                let labels = part.tenant.labels(stored, true, &mut buffer);
+                let labels = part.tenant.labels(stored, &mut buffer);
                 show(&labels).map(|labels| Cow::Owned(labels.into_owned()))
             };
             let Some(labels) = labels else { continue };
@@ -344,7 +362,7 @@ impl Pages {
         }
         if !part.tenant.is_alone() {
             let mut buffer = vec![];
-            rows.rename(|labels| part.tenant.labels(labels, true, &mut buffer), limiter)?;
+            rows.rename(|labels| part.tenant.labels(labels, &mut buffer), limiter)?;
         }
         Ok(rows)
     }

@@ -10,6 +10,7 @@ use chassis::Context;
 use cluster::IngesterClient;
 use cluster::client::{Exemplar, FamilyMetadata, SeriesExemplars};
 use model::clock::ManualClock;
+use model::tenant::{ORIGINAL_TENANT_LABEL, TENANT_LABEL};
 use proptest::prelude::{ProptestConfig, prop_assert, proptest};
 use proptest::test_runner::TestCaseError;
 use prost::Message;
@@ -23,13 +24,13 @@ use crate::testing::{MemoryIngesters, QUERIES, SERIES, Series, TenantIngesters, 
 use crate::{Config, Querier};
 
 /// 1 January 2026, in seconds.
-const T0: i64 = 1_767_225_600;
+pub(crate) const T0: i64 = 1_767_225_600;
 
 /// Each has [`SERIES`] series, but for one.
 const TENANTS: [&str; 3] = ["a", "b", "c"];
 
 /// More than [`QUERIES`], about the label.
-const TENANT_QUERIES: &[&str] = &[
+pub(crate) const TENANT_QUERIES: &[&str] = &[
     r#"up{__tenant_id__="a"}"#,
     r#"up{__tenant_id__!="a"} + 1"#,
     r#"up{__tenant_id__=~"a|c", instance!="a"}"#,
@@ -109,7 +110,7 @@ impl Sides {
     }
 }
 
-fn querier(client: Arc<dyn IngesterClient>, tenancy_enabled: bool) -> Querier {
+pub(crate) fn querier(client: Arc<dyn IngesterClient>, tenancy_enabled: bool) -> Querier {
     let context = Context::new(Arc::new(ManualClock::new((T0 + 300) * 1000)));
     let features = "promql-experimental-functions,promql-extended-range-selectors";
     let config =
@@ -163,13 +164,13 @@ fn metadata(tenant: &str) -> Vec<FamilyMetadata> {
     vec![record("up", "whether"), record("http_total", tenant)]
 }
 
-async fn answer(querier: &Querier, request: Request) -> (u16, Vec<u8>) {
+pub(crate) async fn answer(querier: &Querier, request: Request) -> (u16, Vec<u8>) {
     let response = querier.router().oneshot(request).await.unwrap();
     let status = response.status().as_u16();
     (status, axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap().to_vec())
 }
 
-fn get(path: &str, parameters: &[(&str, &str)]) -> Request {
+pub(crate) fn get(path: &str, parameters: &[(&str, &str)]) -> Request {
     let escape = |text: &str| text.bytes().map(|byte| format!("%{byte:02x}")).collect::<String>();
     let pairs =
         parameters.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value)));
@@ -178,7 +179,7 @@ fn get(path: &str, parameters: &[(&str, &str)]) -> Request {
 }
 
 /// Whether two answers are equal, but for the last digits of numbers.
-fn are_close(a: &Value, b: &Value) -> bool {
+pub(crate) fn are_close(a: &Value, b: &Value) -> bool {
     let number = |text: &str| text.parse::<f64>().ok();
     match (a, b) {
         (Value::String(a), Value::String(b)) => {
@@ -330,17 +331,18 @@ async fn only_chosen_tenants_are_asked_and_they_send_groups() {
 
 #[test]
 fn a_label_of_that_name_gets_another_one() {
-    let tenant = |is_alone| FederatedTenant { id: TenantId::new("a").unwrap(), is_alone };
+    let id = TenantId::new("a").unwrap();
+    let label = ExternalLabels::of_tenant(&id);
+    let grouped = label.without(&[TENANT_LABEL.to_owned()]);
     let mut buffer = vec![];
     let stored = labels(&[("Z", "1"), ("__name__", "up"), ("__tenant_id__", "x"), ("b", "2")]);
     let plain = labels(&[("Z", "1"), ("__name__", "up"), ("b", "2")]);
-    let mut shown =
-        |stored, is_labeled| tenant(false).labels(stored, is_labeled, &mut buffer).to_string();
+    let mut shown = |stored, label: &ExternalLabels| label.apply(stored, &mut buffer).to_string();
     let renamed = r#"Z="1", __name__="up", b="2", original___tenant_id__="x""#;
-    assert_eq!(shown(&stored, false), format!("{{{renamed}}}"));
+    assert_eq!(shown(&stored, &grouped), format!("{{{renamed}}}"));
     let labeled = r#"Z="1", __name__="up", __tenant_id__="a", b="2", original___tenant_id__="x""#;
-    assert_eq!(shown(&stored, true), format!("{{{labeled}}}"));
-    assert_eq!(shown(&plain, true), r#"{Z="1", __name__="up", __tenant_id__="a", b="2"}"#);
-    assert_eq!(shown(&plain, false), plain.to_string());
-    assert_eq!(tenant(true).labels(&stored, true, &mut buffer), stored);
+    assert_eq!(shown(&stored, &label), format!("{{{labeled}}}"));
+    assert_eq!(shown(&plain, &label), r#"{Z="1", __name__="up", __tenant_id__="a", b="2"}"#);
+    assert_eq!(shown(&plain, &grouped), plain.to_string());
+    assert_eq!(FederatedTenant { id, label: None }.labels(&stored, &mut buffer), stored);
 }

@@ -38,6 +38,22 @@ const ARROWS: &[Row] = &[
     ("forward", &["chassis", "client", "config", "model"], &[]),
     ("alerting", &["config", "model", "promql"], &[]),
     (
+        "sources",
+        &[
+            "chassis",
+            "client",
+            "cluster",
+            "config",
+            "discovery",
+            "model",
+            "promql",
+            "proto",
+            "remote-read",
+            "tsdb",
+        ],
+        &[],
+    ),
+    (
         "transfer",
         &[
             "archive",
@@ -75,7 +91,7 @@ const ARROWS: &[Row] = &[
     ),
     (
         "querier",
-        &["archive", "chassis", "cluster", "config", "model", "promql", "proto"],
+        &["archive", "chassis", "cluster", "config", "model", "promql", "proto", "sources"],
         &["datafusion"],
     ),
     ("compactor", &["archive", "chassis", "config", "head", "model", "promql"], &[]),
@@ -98,6 +114,7 @@ const ARROWS: &[Row] = &[
             "promql",
             "querier",
             "ruler",
+            "sources",
             "transfer",
         ],
         &["tikv-jemallocator"],

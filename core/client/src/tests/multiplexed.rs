@@ -101,7 +101,7 @@ async fn waiting_requests_share_a_failure_and_do_not_share_http1() {
         let bodies = join_all((0..5).map(|_| ask(&client, url(&site)))).await;
         assert!(bodies.iter().all(|body| body.is_ok() == succeeds), "{bodies:?}");
         assert_eq!(site.accepted(), accepted);
-        assert!(client.inner.origins.as_ref().unwrap().is_empty());
+        assert!(client.inner.origins.is_empty());
     }
 }
 
@@ -143,7 +143,7 @@ async fn a_connection_that_goes_silent_fails_its_requests_and_is_removed() {
     let client = client(INSECURE);
     let error = ask(&client, url(&site)).await.unwrap_err();
     assert!(error.ends_with("http2: client connection lost"), "{error}");
-    assert!(client.inner.origins.as_ref().unwrap().is_empty());
+    assert!(client.inner.origins.is_empty());
 }
 
 #[tokio::test]
@@ -153,9 +153,21 @@ async fn requests_work_during_shutdown_and_leave_no_connection() {
     for _ in 0..3 {
         assert_eq!(client.send(post(&site)).await.unwrap().status, 200);
         context.tasks.stop();
-        while !client.inner.origins.as_ref().unwrap().is_empty() {
+        while !client.inner.origins.is_empty() {
             tokio::task::yield_now().await;
         }
     }
     assert_eq!(site.accepted(), 3);
+}
+
+#[tokio::test]
+async fn grpc_calls_verify_the_server_and_share_a_connection_even_without_enable_http2() {
+    let site = site(|_, stream| respond_to_all(stream)).await;
+    let trusting = client(&format!("{INSECURE}\nenable_http2: false"));
+    for response in join_all((0..8).map(|_| trusting.send_grpc(post(&site)))).await {
+        assert_eq!(response.unwrap().status(), 200);
+    }
+    assert_eq!(site.accepted(), 1);
+    let error = client("{}").send_grpc(post(&site)).await.unwrap_err().to_string();
+    assert!(error.contains("certificate"), "{error}");
 }
