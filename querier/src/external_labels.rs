@@ -89,7 +89,7 @@ impl ExternalLabels {
                 (Some(_), _) => return None,
                 (None, None) => stored.push(matcher.clone()),
                 (None, Some(_)) if self.renames_equal => {
-                    stored.push(matcher.clone().on_label(name))
+                    stored.push(matcher.clone().on_label(name));
                 }
                 (None, Some(value)) => stored.extend(on_original(matcher, name, value)),
             }

@@ -127,7 +127,7 @@ async fn changes_are_taken_up_soon_but_at_most_once_a_second() {
     tokio::select! {
         () = sending => {}
         () = watching => {}
-        () = job.follow(&sender) => {}
+        () = job.follow(&sender, Arc::new) => {}
     }
     let counts: Vec<_> = seen.iter().map(|(_, groups)| *groups).collect();
     let times: Vec<_> = seen.iter().map(|(tenths, _)| *tenths).collect();

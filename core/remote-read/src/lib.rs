@@ -241,7 +241,7 @@ impl ReadResponseDecoder {
         let before = samples.histograms.len();
         match next {
             RemoteSamples::Chunk(encoding, chunk) => {
-                samples.decode(encoding, chunk).map_err(invalid)?
+                samples.decode(encoding, chunk).map_err(invalid)?;
             }
             RemoteSamples::Float(t, value) => {
                 samples.timestamps_ms.push(t);

@@ -141,7 +141,7 @@ fn list(
     let warnings = [truncate(&mut texts, limit), restore_warning.as_slice()].concat();
     let bytes = texts.iter().map(|text| text.len() + r#""","#.len()).sum();
     api.encode_list(limiter, bytes, |out| {
-        reads.put_body(out, &warnings, |out| put_texts(out, &texts))
+        reads.put_body(out, &warnings, |out| put_texts(out, &texts));
     })
 }
 

@@ -110,7 +110,7 @@ async fn older_samples_come_from_a_source_and_later_steps_stay_in_the_partitions
     };
     tokio::select! {
         () = compare => {}
-        ended = axum::serve(listener, old.router()).into_future() => panic!("{ended:?}"),
+        ended = axum::serve(listener, axum::Router::new().fallback_service(old.router())).into_future() => panic!("{ended:?}"),
     }
 }
 

@@ -161,7 +161,7 @@ pub(super) async fn list_local(
         IndexQueryKind::Series => answer.series = client.series(request).await?,
         IndexQueryKind::LabelNames => answer.texts = client.label_names(request).await?,
         IndexQueryKind::LabelValues(name) => {
-            answer.texts = client.label_values(&name, request).await?
+            answer.texts = client.label_values(&name, request).await?;
         }
         IndexQueryKind::Metadata(family) => {
             answer.families = client.metadata(&request.tenant, family.as_deref()).await?;
