@@ -118,18 +118,6 @@ impl Server {
         self.get("/api/v1/query", &[&[("query", expr), ("time", time.as_str())], params].concat())
     }
 
-    pub(crate) fn query_range(
-        &self,
-        expr: &str,
-        start_ms: i64,
-        end_ms: i64,
-        step_ms: i64,
-    ) -> ApiResponse {
-        let [start, end, step] = [start_ms, end_ms, step_ms].map(seconds);
-        let params = [("query", expr), ("start", &start), ("end", &end), ("step", &step)];
-        self.get("/api/v1/query_range", &params)
-    }
-
     /// One of its own metrics, with the labels as `/metrics` shows them.
     pub(crate) fn metric(&self, series: &str) -> Option<f64> {
         let page = self.get("/metrics", &[]).text;
@@ -178,10 +166,6 @@ impl ApiResponse {
 
     pub(crate) fn warnings(&self) -> Vec<String> {
         elements(&self.json["warnings"]).map(|warning| text(warning).to_owned()).collect()
-    }
-
-    pub(crate) fn infos(&self) -> Vec<String> {
-        elements(&self.json["infos"]).map(|info| text(info).to_owned()).collect()
     }
 
     /// Empty without an error.
