@@ -125,6 +125,15 @@ fn shown(region: &str) -> Vec<Series> {
     stored(region).into_iter().map(label).collect()
 }
 
+/// Removes what depends on the order of series.
+fn normalized(mut response: Value) -> Value {
+    response["error"].take();
+    if let Some(result) = response["data"]["result"].as_array_mut() {
+        result.sort_by_key(|series| series["metric"].to_string());
+    }
+    response
+}
+
 #[tokio::test]
 async fn sources_are_as_one_cluster_whose_series_have_their_labels() {
     let (b, c) = (Remote::start(stored("b")).await, Remote::start(stored("c")).await);
@@ -153,14 +162,9 @@ async fn sources_are_as_one_cluster_whose_series_have_their_labels() {
         let parameters = [("query", &*query), ("start", &start), ("end", &end), ("step", "20")];
         // The second range query comes from the caches.
         for route in ["query", "query_range", "query_range"] {
-            let mut pair =
-                [ask(&global, route, &parameters).await, ask(&one, route, &parameters).await];
-            for response in &mut pair {
-                response["error"].take();
-                if let Some(result) = response["data"]["result"].as_array_mut() {
-                    result.sort_by_key(|series| series["metric"].to_string());
-                }
-            }
+            let pair =
+                [ask(&global, route, &parameters).await, ask(&one, route, &parameters).await]
+                    .map(normalized);
             assert!(are_close(&pair[0], &pair[1]), "{route} {query}:\n{}\n{}", pair[0], pair[1]);
         }
     }
