@@ -8,8 +8,10 @@ import { ROOT } from "./bundle.mjs";
 export const POLICY =
   "default-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; object-src 'none'";
 
-const PAGE =
-  /^(\/[\w-]+)?\/(query|graph|explore|cardinality|queries|alerts|silences|rules|targets|cluster|sources|archive|status)$/;
+const PAGE_NAMES =
+  "query|graph|explore|cardinality|queries|alerts|silences|rules|targets|cluster|sources|archive|status";
+
+const PAGE = new RegExp(`^(/[\\w-]+)?/(${PAGE_NAMES})$`);
 const ASSET = /\/(assets\/(app\.js|app\.css|editor\.js|plot\.js|icon\.svg|licenses\.txt))$/;
 const TYPES = {
   ".html": "text/html",

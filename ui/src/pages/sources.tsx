@@ -46,7 +46,12 @@ interface SourcesStatus extends Labeled {
 const TONES: Record<Health, Tone> = { up: "good", degraded: "warn", down: "bad", unknown: "plain" };
 
 const COLUMNS: Column<Endpoint>[] = [
-  { title: "State", kind: "tight", order: ({ health }) => health, cell: ({ health }) => <Badge tone={TONES[health]}>{health}</Badge> },
+  {
+    title: "State",
+    kind: "tight",
+    order: ({ health }) => health,
+    cell: ({ health }) => <Badge tone={TONES[health]}>{health}</Badge>,
+  },
   {
     title: "Endpoint",
     kind: "wide",
@@ -60,7 +65,12 @@ const COLUMNS: Column<Endpoint>[] = [
     ),
   },
   { title: "Last request", kind: "number", cell: ({ lastRequest }) => <Time at={lastRequest ?? 0} isRelative /> },
-  { title: "Duration", kind: "number", order: (it) => it.lastDurationSeconds, cell: (it) => (it.lastRequest ? formatElapsed(it.lastDurationSeconds) : "–") },
+  {
+    title: "Duration",
+    kind: "number",
+    order: (it) => it.lastDurationSeconds,
+    cell: (it) => (it.lastRequest ? formatElapsed(it.lastDurationSeconds) : "–"),
+  },
 ];
 
 export function SourcesPage() {
@@ -69,7 +79,14 @@ export function SourcesPage() {
     <>
       <div class="row">
         <Search label="Search sources, URLs and labels" />
-        <ParameterSwitch name="state" label="State" options={[["", "All"], ["failing", "Failing"]]} />
+        <ParameterSwitch
+          name="state"
+          label="State"
+          options={[
+            ["", "All"],
+            ["failing", "Failing"],
+          ]}
+        />
       </div>
       <Loaded asked={asked}>
         {(status) => (
@@ -88,7 +105,9 @@ export function SourcesPage() {
 function SourceList({ sources }: { sources: Source[] }) {
   const [search, state] = [useParameter("search"), useParameter("state")];
   if (sources.length === 0) {
-    return <Empty>Queries read only this cluster. To add other systems, set query.sources in the configuration file.</Empty>;
+    return (
+      <Empty>Queries read only this cluster. To add other systems, set query.sources in the configuration file.</Empty>
+    );
   }
   const found = sources
     .filter(({ health }) => state !== "failing" || health === "down" || health === "degraded")

@@ -10,7 +10,9 @@ visit("a source is unknown, then up, then down with its error", {}, async (page)
     { name: "us-east", type: "varve", urls, labels: { region: "<b>us</b>" }, optional: true },
     { name: "history", type: "query_api", urls, match: '{job="api"}', until: "2020-01-02T12:00:00Z" },
   ];
-  const eu = await Varve.run(["--config.file=varve.yml"], { "varve.yml": { query: { labels: { region: "eu" }, sources } } });
+  const eu = await Varve.run(["--config.file=varve.yml"], {
+    "varve.yml": { query: { labels: { region: "eu" }, sources } },
+  });
   const badges = card(page, "us-east").locator(".card-head .badge");
 
   await page.goto(`${us.pages}/sources`);
