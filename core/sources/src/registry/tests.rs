@@ -1,6 +1,6 @@
 //! From the text of a file to calls of endpoints. Requests are simulated, so no host here is contacted.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -49,10 +49,10 @@ enum Reply {
 
 /// The hosts that were called, and whether the call succeeded.
 async fn call(source: &Source, a: Reply, b: Reply) -> (String, bool) {
-    let called = &RefCell::new(String::new());
+    let called = &Mutex::new(String::new());
     let result = source.call(|endpoint| async move {
         let is_a = endpoint.request(Method::GET, "", Bytes::new()).url.starts_with("http://a");
-        called.borrow_mut().push(if is_a { 'a' } else { 'b' });
+        called.lock().push(if is_a { 'a' } else { 'b' });
         match if is_a { a } else { b } {
             Reply::Success => Ok(()),
             Reply::Status(status) => {
@@ -62,7 +62,7 @@ async fn call(source: &Source, a: Reply, b: Reply) -> (String, bool) {
         }
     });
     let is_ok = result.await.is_ok();
-    (called.take(), is_ok)
+    (called.lock().clone(), is_ok)
 }
 
 #[tokio::test]
