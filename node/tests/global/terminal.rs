@@ -37,11 +37,19 @@ fn results_go_to_standard_output_and_warnings_to_standard_error() {
     let (code, out, errors) =
         query(&node, &["x", "--time=2026-01-01T00:01:00Z", "--param=partial_response=true"]);
     assert_eq!(code, 0, "{errors}");
-    expect![[""]].assert_eq(&out);
+    expect![[r#"
+        SERIES                   TIME                      VALUE
+        x{job="a", region="eu"}  2026-01-01T00:01:00.000Z  60
+    "#]].assert_eq(&out);
     assert!(errors.starts_with("warning: ") && errors.contains("\"us\""), "{errors}");
 
     let (_, out, errors) = query(&node, &[&["x{region='eu'}", "-o", "csv"][..], &RANGE].concat());
-    expect![[""]].assert_eq(&(out + &errors));
+    expect![[r#"
+        timestamp,value,__name__,job,region
+        2026-01-01T00:00:00.000Z,0,x,a,eu
+        2026-01-01T00:00:30.000Z,30,x,a,eu
+        2026-01-01T00:01:00.000Z,60,x,a,eu
+    "#]].assert_eq(&(out + &errors));
 
     let (_, out, errors) = query(&node, &["x", "--local", "--time=2026-01-01"]);
     assert!(out.contains(r#"x{job="a"}"#) && errors.is_empty(), "{out}{errors}");
@@ -93,7 +101,19 @@ fn a_comparison_with_prometheus_names_all_that_is_not_equal() {
 
     let (code, out, errors) = compare(prometheus.url(), &["boards"]);
     assert_eq!(code, 3, "{errors}");
-    expect![[""]].assert_eq(&out);
+    expect![[r#"
+        DIFFERENT boards/a.json: "Panel" A
+          y
+          y: 1 of 3 points differ, first at 2026-01-01T00:01:00.000Z: Varve 60, other 61
+        EMPTY boards/b.json: "Panel" A
+          missing
+        SKIPPED boards/b.json: "Panel" A
+          cannot expand $nothing: it is not defined; set --var nothing=VALUE
+        SKIPPED boards/b.json: "Panel" A
+          sum(
+          both systems reject it: invalid parameter "query": 1:5: parse error: unclosed left parenthesis
+        1 equal, 1 different, 1 empty, 2 skipped
+    "#]].assert_eq(&out);
 
     fs::write(node.directory().join("a.yml"), "http_headers: {X-Scope-OrgID: {values: [a]}}")
         .unwrap();

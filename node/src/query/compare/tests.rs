@@ -31,7 +31,15 @@ fn queries_are_found_in_rows_and_library_panels_or_skipped_with_a_reason() {
     let queries = dashboard.queries().into_iter();
     let lines: Vec<_> =
         queries.map(|it| format!("{} {:?} {}", it.place, it.expression, it.is_instant)).collect();
-    expect![[""]].assert_eq(&lines.join("\n"));
+    expect![[r#"
+        "old" A Ok("old") false
+        "collapsed" A Ok("collapsed") false
+        "library" A Ok("library") false
+        "absent" Err("the library panel is not in the file") false
+        "logs" Err("its data source has the type \"loki\"") false
+        "mixed" A Ok("up") true
+        "mixed" B Err("it is hidden") false
+        "mixed" C Err("it has no PromQL expression") false"#]].assert_eq(&lines.join("\n"));
     assert!(Dashboard::new(json!([1])).queries().is_empty());
 }
 
@@ -148,5 +156,9 @@ fn an_ignored_label_hides_no_missing_or_duplicate_series() {
         series("late", "c", 1),
         series("equal", "c", 1)
     ]);
-    expect![[""]].assert_eq(&differences(varve, other).join("\n"));
+    expect![[r#"
+        late: 2 of 2 points differ, first at 1970-01-01T00:00:01.000Z: Varve no value, other 1
+        ours: only in Varve
+        theirs: only in the other system
+        twice: 2 series in Varve, 1 in the other system"#]].assert_eq(&differences(varve, other).join("\n"));
 }
