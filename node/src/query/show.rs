@@ -118,7 +118,8 @@ mod tests {
             a:b{value="x,\"y\""}  1970-01-01T00:00:02.000Z  {count:3, sum:4, (1,2]:3}
             a:b{value="x,\"y\""}  1970-01-01T00:00:03.000Z  1e-9
             {__name__="c.d"}      1970-01-01T00:00:01.000Z  +Inf
-        "#]].assert_eq(&written(MATRIX, write_table));
+        "#]]
+        .assert_eq(&written(MATRIX, write_table));
     }
 
     #[test]

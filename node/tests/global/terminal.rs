@@ -40,7 +40,8 @@ fn results_go_to_standard_output_and_warnings_to_standard_error() {
     expect![[r#"
         SERIES                   TIME                      VALUE
         x{job="a", region="eu"}  2026-01-01T00:01:00.000Z  60
-    "#]].assert_eq(&out);
+    "#]]
+    .assert_eq(&out);
     assert!(errors.starts_with("warning: ") && errors.contains("\"us\""), "{errors}");
 
     let (_, out, errors) = query(&node, &[&["x{region='eu'}", "-o", "csv"][..], &RANGE].concat());
@@ -49,7 +50,8 @@ fn results_go_to_standard_output_and_warnings_to_standard_error() {
         2026-01-01T00:00:00.000Z,0,x,a,eu
         2026-01-01T00:00:30.000Z,30,x,a,eu
         2026-01-01T00:01:00.000Z,60,x,a,eu
-    "#]].assert_eq(&(out + &errors));
+    "#]]
+    .assert_eq(&(out + &errors));
 
     let (_, out, errors) = query(&node, &["x", "--local", "--time=2026-01-01"]);
     assert!(out.contains(r#"x{job="a"}"#) && errors.is_empty(), "{out}{errors}");

@@ -39,7 +39,8 @@ fn queries_are_found_in_rows_and_library_panels_or_skipped_with_a_reason() {
         "logs" Err("its data source has the type \"loki\"") false
         "mixed" A Ok("up") true
         "mixed" B Err("it is hidden") false
-        "mixed" C Err("it has no PromQL expression") false"#]].assert_eq(&lines.join("\n"));
+        "mixed" C Err("it has no PromQL expression") false"#]]
+    .assert_eq(&lines.join("\n"));
     assert!(Dashboard::new(json!([1])).queries().is_empty());
 }
 
@@ -160,5 +161,6 @@ fn an_ignored_label_hides_no_missing_or_duplicate_series() {
         late: 2 of 2 points differ, first at 1970-01-01T00:00:01.000Z: Varve no value, other 1
         ours: only in Varve
         theirs: only in the other system
-        twice: 2 series in Varve, 1 in the other system"#]].assert_eq(&differences(varve, other).join("\n"));
+        twice: 2 series in Varve, 1 in the other system"#]]
+    .assert_eq(&differences(varve, other).join("\n"));
 }

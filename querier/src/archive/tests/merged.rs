@@ -151,6 +151,8 @@ async fn downsampled_replicas_have_the_graph_of_one_replica_and_say_that_it_is_a
     // The preferred replica starts five hours after the other one.
     let replicas = [("1", -18_000), ("2", -36_000)]
         .map(|(name, from)| copy(&counter, ("replica", name), from..99_999));
+    let preferred = copy(&counter, ("replica", ""), -18_000..99_999);
+    let preferred = downsampled(&history_of([preferred])).await;
     let (pair, single) =
         (downsampled(&history_of(replicas)).await, downsampled(&history_of([counter])).await);
     configure(&pair, REPLICAS);
@@ -160,13 +162,18 @@ async fn downsampled_replicas_have_the_graph_of_one_replica_and_say_that_it_is_a
         "2 * count_over_time(http_total[10m] offset 1m)",
     ] {
         let request = || range(query, -26_400, 10, 3_600);
-        let (found, expected) =
+        let (found, mut expected) =
             (json(&answer(&pair, request()).await), json(&answer(&single, request()).await));
         assert_eq!(
             found["data"]["result"][0]["values"].as_array().map(Vec::len),
             Some(10),
             "{found}"
         );
+        // From the fourth step on, the values are the preferred replica's own estimates.
+        let late = json(&answer(&preferred, request()).await);
+        let values = expected["data"]["result"][0]["values"].as_array_mut().unwrap();
+        values.truncate(3);
+        values.extend_from_slice(late["data"]["result"][0]["values"].as_array().unwrap());
         assert_eq!(found["data"], expected["data"], "{query}");
         assert!(found["infos"].to_string().contains("deduplication is approximate"), "{found}");
     }
