@@ -118,7 +118,7 @@ async fn post(
         error => error,
     })?;
     if response.content_type() != MEDIA_TYPE {
-        return Err(SourceError::Invalid(format!(
+        return Err(SourceError::invalid(format!(
             "the content type is {:?}, so this is not a Varve querier",
             response.content_type()
         )));
@@ -132,7 +132,7 @@ async fn post(
 impl From<PushdownError> for SourceError {
     fn from(error: PushdownError) -> Self {
         match error {
-            PushdownError::Invalid(why) => Self::Invalid(why),
+            PushdownError::Invalid(why) => Self::invalid(why),
             PushdownError::Query(failure) => Self::Query(failure),
         }
     }

@@ -2,6 +2,7 @@
 
 use cluster::pushdown::{MEDIA_TYPE, ServeOptions, encode_fragment_request};
 use loadtest::listener::{PageListener, ServedPage};
+use loadtest::server::free_address;
 use model::{Matcher, TenantId};
 use promql::fragment::{Fragment, RangeFunction, Selector, SeriesPage, StoredPart, Window};
 use promql::grid::Grid;
@@ -103,8 +104,8 @@ fn a_bad_url_is_explained_or_replaced_by_the_next() {
         (unfinished(true), "source \"us\""),
         (unfinished(false), "2s"),
     ] {
-        let bad = PageListener::start(vec![([127, 0, 0, 1], 0).into()], move |_, _| page.clone())
-            .unwrap();
+        let bad =
+            PageListener::start(vec![free_address().unwrap()], move |_, _| page.clone()).unwrap();
         let url = format!("http://{}", bad.addresses[0]);
         configure(
             &eu,

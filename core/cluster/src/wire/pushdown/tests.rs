@@ -148,7 +148,13 @@ fn fragments_that_no_query_has_are_rejected() {
         (|it| it.maps[0].operands.clear(), "wrong number of arguments"),
         (|it| it.maps = vec![it.maps[0].clone(); 3_000], "too many operators"),
         (
-            |it| selector(it).matchers = vec![selector(it).matchers[0].clone(); 300],
+            |it| {
+                selector(it).matchers =
+                    vec![
+                        pb::Matcher { op: pb::matcher::Op::Regex.into(), ..pb::Matcher::default() };
+                        300
+                    ]
+            },
             "regular expressions",
         ),
         (
@@ -157,8 +163,7 @@ fn fragments_that_no_query_has_are_rejected() {
         ),
     ];
     for (change, problem) in changes {
-        let mut sent =
-            encode_fragment(&fragment("clamp(quantile_over_time(1, {a=~'b.+'}[5m]), 1, 2)"));
+        let mut sent = encode_fragment(&fragment("clamp(quantile_over_time(1, x[5m]), 1, 2)"));
         change(&mut sent);
         let failure = accept(sent).unwrap_err();
         assert!(failure.message.ends_with(problem), "{problem}: {failure}");
