@@ -93,7 +93,7 @@ fn a_node_tells_about_itself() {
     let folder = tempfile::tempdir().expect("there is room");
     let file = folder.path().join("prometheus.yml");
     let text = "global: { scrape_interval: 15s, external_labels: { country: no, version: 1.10, price: 5$$ } }\n\
-                remote_read: [{ url: 'http://a:b@c/' }]\n\
+                remote_read: [{ url: 'http://a:b@127.0.0.1:1/' }]\n\
                 tracing: { pasword: b }\n";
     fs::write(&file, text).expect("the folder is writable");
     let (node, _folder) = node(&[("VARVE_CONFIG_FILE", &file.display().to_string())]);

@@ -25,8 +25,13 @@ fn mistakes(text: &str) -> Vec<String> {
 }
 
 fn all_mistakes(file: &ConfigFile) -> Vec<String> {
-    let lists =
-        [&file.scrape_mistakes, &file.rule_mistakes, &file.forward_mistakes, &file.mistakes];
+    let lists = [
+        &file.scrape_mistakes,
+        &file.rule_mistakes,
+        &file.forward_mistakes,
+        &file.read_mistakes,
+        &file.mistakes,
+    ];
     lists.into_iter().flatten().map(|mistake| mistake.line.clone()).collect()
 }
 

@@ -17,7 +17,7 @@ use tokio::sync::{Notify, Semaphore};
 use crate::endpoint::{Caller, SHARED_REQUESTS_MAX, without_url_secrets};
 use crate::metrics::{SourceCounters, SourceMetrics};
 use crate::settings::Definition;
-use crate::{Endpoint, SeriesScope, Source, SourceSettings};
+use crate::{Endpoint, Source, SourceSettings};
 
 /// The sources of a process. Clones share them. There are none before [`Sources::start`].
 #[derive(Debug, Clone, Default)]
@@ -26,14 +26,10 @@ pub struct Sources(Arc<Shared>);
 /// The sources at one moment.
 #[derive(Debug)]
 pub struct SourceSet {
-    /// Differs between any two sets of a process.
-    pub generation: u64,
     /// Added to the series of this cluster.
     pub labels: Labels,
     /// The labels in which replicas that are stored in this cluster differ.
     pub replica_labels: Vec<String>,
-    /// What `labels` prove about the series of this cluster.
-    pub scope: SeriesScope,
     pub(crate) sources: Vec<Arc<Source>>,
 }
 
@@ -49,7 +45,6 @@ pub(crate) struct Shared {
 pub(crate) struct State {
     settings: SourceSettings,
     pub(crate) entries: Vec<Entry>,
-    generation: u64,
 }
 
 /// An entry of the file, and what has been found for it.
@@ -134,14 +129,11 @@ impl Shared {
         self.reconfigured.notify_one();
     }
 
-    fn publish(&self, state: &mut State) {
-        state.generation += 1;
+    fn publish(&self, state: &State) {
         let settings = &state.settings;
         let set = (!settings.is_empty()).then(|| SourceSet {
-            generation: state.generation,
             labels: settings.labels.clone(),
             replica_labels: settings.replica_labels.clone(),
-            scope: SeriesScope::new(&settings.labels, &[]),
             sources: state.entries.iter().flat_map(|entry| entry.sources.clone()).collect(),
         });
         *self.current.write() = set.map(Arc::new);
@@ -168,7 +160,7 @@ impl Shared {
             }
         }
         if has_changed {
-            self.publish(&mut state);
+            self.publish(&state);
         }
         state.entries.iter().filter_map(|entry| entry.groups.clone()).collect()
     }

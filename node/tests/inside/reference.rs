@@ -32,7 +32,7 @@ scrape_configs:
     relabel_configs:
       - {source_labels: [__address__], regex: .*:2, target_label: __scrape_interval__, replacement: soon}
 rule_files: [rules.yml]
-query: {sources: [{name: a, type: varve, urls: [\"http://127.0.0.1:1\"], until: 2020-01-01}]}
+query: {sources: [{name: a, type: varve, urls: [\"http://127.0.0.1:1\"], until: 2020-01-01, tenants: [b]}]}
 alerting: {alertmanagers: [{static_configs: [{targets: [\"127.0.0.1:1\"]}]}]}
 ";
 
