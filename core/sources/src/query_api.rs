@@ -75,6 +75,10 @@ impl SampleProtocol for QueryApiClient {
         let Some(mut response) = api.select(Method::POST, "query", &sets, parameters).await? else {
             return Ok(FetchedSeries::default());
         };
+        if let Some(range) = corrected_range(&response, request.range) {
+            drop(response);
+            return endpoint.fetch_samples(SampleRequest { range, ..request }).await;
+        }
         let has_markers = response.header(VICTORIA_METRICS_HEADER).is_some();
         let mut builder = FetchedSeriesBuilder::new(request);
         let mut layouts = HistogramLayouts::new(request.account);
@@ -187,6 +191,14 @@ impl<'a> Api<'a> {
         }
         json::parse::<Envelope>(&splitter.finish()?)?.checked()
     }
+}
+
+/// The range to request instead, if the server is VictoriaMetrics. It returns nothing for a range that starts before 1970,
+/// and only recent series for one without a start.
+fn corrected_range(response: &Response<'_>, range: TimeRange) -> Option<TimeRange> {
+    const START_MS_MIN: i64 = 1000;
+    (range.start_ms < START_MS_MIN && response.header(VICTORIA_METRICS_HEADER).is_some())
+        .then_some(TimeRange::new(START_MS_MIN, range.end_ms))
 }
 
 /// The whole seconds around `range`.

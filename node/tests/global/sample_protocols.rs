@@ -59,11 +59,10 @@ fn assert_same(global: &Server, reference: &Server, start_ms: i64, more: &[&str]
             assert_eq!(global.query(expr, at_ms).json, expected.json, "{expr} at {at_ms}");
         }
     }
-    let start = (start_ms / 1000).to_string();
     for path in
         ["/api/v1/series", "/api/v1/labels", "/api/v1/label/job/values", "/api/v1/label/a.b/values"]
     {
-        let params = [("match[]", "{job!=''}"), ("start", &start)];
+        let params = [("match[]", "{job!=''}")];
         assert_eq!(global.get(path, &params).json, reference.get(path, &params).json, "{path}");
     }
 }

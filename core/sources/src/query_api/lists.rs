@@ -11,7 +11,7 @@ use serde::Deserialize;
 use super::json::{Float, JsonLabels, Time, parse};
 use super::selector::path_segment;
 use super::splitter::ListPosition;
-use super::{Api, Parameters, SECONDS_MAX, seconds};
+use super::{Api, Parameters, SECONDS_MAX, corrected_range, seconds};
 use crate::charge::Charge;
 use crate::protocol::satisfies_any;
 use crate::{FetchedList, SourceError};
@@ -60,11 +60,19 @@ impl Api<'_> {
                 return Ok(FetchedList::default());
             }
         };
-        let mut response = match self.select(method, &route, sets, |it| parameters(query, it)).await
-        {
-            Ok(Some(response)) => response,
-            Err(error) if !is_unsupported(&query.subject, &error) => return Err(error),
-            _ => return Ok(FetchedList::default()),
+        let mut sent = query.clone();
+        let mut response = loop {
+            let selected =
+                self.select(method.clone(), &route, sets, |it| parameters(&sent, it)).await;
+            let response = match selected {
+                Ok(Some(response)) => response,
+                Err(error) if !is_unsupported(&query.subject, &error) => return Err(error),
+                _ => return Ok(FetchedList::default()),
+            };
+            match corrected_range(&response, sent.request.range) {
+                Some(range) => sent.request.range = range,
+                None => break response,
+            }
         };
         let (mut answer, mut charge) = (IndexAnswer::default(), Charge::new(self.account));
         let push = |element: &[u8]| {
