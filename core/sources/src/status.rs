@@ -110,6 +110,11 @@ impl EndpointStatus {
             Some(SourceError::Status { status, .. }) if is_shared => {
                 format!("HTTP status {status}")
             }
+            Some(SourceError::Unavailable(text))
+                if is_shared && text.starts_with("gRPC status") =>
+            {
+                text.split(':').next().unwrap_or_default().to_owned()
+            }
             error => error.map(ToString::to_string).unwrap_or_default(),
         };
         Self {

@@ -40,9 +40,9 @@ fn only_global_groups_read_sources_and_a_missing_source_resolves_no_alert() {
         us.url()
     );
     let query = format!("query: {{labels: {{region: eu}}, sources: [{source}]}}");
-    let (eu, start_ms) = (Server::varve(&query), now_ms() - 60_000);
-    us.write(&[format!("__name__=queue 9@{start_ms}")]);
-    eu.write(&[format!("__name__=queue 1@{start_ms}")]);
+    let (eu, start_ms) = (Server::varve(&query), now_ms() - 600_000);
+    us.write(&[format!("__name__=queue 9@{start_ms} 9@{}", now_ms())]);
+    eu.write(&[format!("__name__=queue 1@{start_ms} 1@{}", now_ms())]);
     let file = eu.directory().join("rules.yml");
     fs::write(&file, RULES).unwrap();
 
