@@ -20,7 +20,7 @@ pub(super) fn page(command: &Command) -> String {
 fn sections(command: &Command, parents: &str, page: &mut String) {
     let name = format!("{parents}{}", command.get_name());
     let flags: Vec<&Arg> = command.get_arguments().filter(|arg| is_ours(arg)).collect();
-    if !command.has_subcommands() {
+    if !command.has_subcommands() || !flags.is_empty() {
         let about = command.get_about().map(ToString::to_string).unwrap_or_default();
         let end = if about.ends_with('?') { "" } else { "." };
         write!(page, "\n## `{name}`\n\n{about}{end}\n").expect("a String takes any text");

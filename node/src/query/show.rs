@@ -124,7 +124,14 @@ mod tests {
 
     #[test]
     fn csv_has_a_distinct_column_for_each_label() {
-        expect![[""]].assert_eq(&written(MATRIX, write_csv));
+        expect![[r#"
+            timestamp,value,__name__,label_value
+            1970-01-01T00:00:01.000Z,NaN,a:b,"x,""y"""
+            1970-01-01T00:00:02.000Z,"{count:3, sum:4, (1,2]:3}",a:b,"x,""y"""
+            1970-01-01T00:00:03.000Z,1e-9,a:b,"x,""y"""
+            1970-01-01T00:00:01.000Z,+Inf,c.d,
+        "#]]
+        .assert_eq(&written(MATRIX, write_csv));
     }
 
     #[test]
