@@ -8,7 +8,7 @@ use promql_oracle::fuzz::{CaseGenerator, Language, TimedQuery};
 use promql_oracle::promqltest::script::EvalTime;
 use promql_oracle::promqltest::suite::{complaints, run_file, scripts};
 use promql_oracle::{
-    Engine, LabelSet, MetricNameRemoval, Point, QueryRange, QueryResult, ReferenceEngine, Series,
+    Engine, LabelSet, MetricNameRemoval, Point, QueryRange, QueryResult, Series, engines,
 };
 
 /// Series, and the queries that run over them.
@@ -25,7 +25,8 @@ pub struct QueryCase {
 /// Notes what the script runner loads and asks, including its variants of each statement.
 #[derive(Debug)]
 struct Recorder {
-    reference: ReferenceEngine,
+    /// The runner tries variants only after a correct result.
+    engine: Box<dyn Engine>,
     name: String,
     loaded: BTreeMap<LabelSet, Vec<Point>>,
     queries: Vec<TimedQuery>,
@@ -46,12 +47,12 @@ pub fn random(first_seed: u64, queries: usize) -> impl Iterator<Item = QueryCase
 /// The cases of all scripts in a directory.
 ///
 /// # Errors
-/// There are no scripts, or the reference evaluator fails one.
+/// There are no scripts, or one fails in a single partition.
 pub fn of_scripts(directory: &Path) -> anyhow::Result<Vec<QueryCase>> {
     let mut cases = Vec::new();
     for path in scripts(directory)? {
         let mut recorder = Recorder {
-            reference: ReferenceEngine::new(MetricNameRemoval::Delayed),
+            engine: engines::start("local:1", MetricNameRemoval::Delayed)?,
             name: path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
             loaded: BTreeMap::new(),
             queries: Vec::new(),
@@ -85,7 +86,7 @@ impl Engine for Recorder {
     fn clear(&mut self) -> Result<(), String> {
         self.finish_case();
         self.loaded.clear();
-        self.reference.clear()
+        self.engine.clear()
     }
 
     fn load(&mut self, series: &[Series]) -> Result<(), String> {
@@ -93,16 +94,16 @@ impl Engine for Recorder {
         for Series { labels, points } in series {
             self.loaded.entry(labels.clone()).or_default().extend_from_slice(points);
         }
-        self.reference.load(series)
+        self.engine.load(series)
     }
 
     fn instant(&mut self, query: &str, at_ms: i64) -> Result<QueryResult, String> {
         self.queries.push(TimedQuery { expr: query.to_owned(), time: EvalTime::Instant(at_ms) });
-        self.reference.instant(query, at_ms)
+        self.engine.instant(query, at_ms)
     }
 
     fn range(&mut self, query: &str, range: QueryRange) -> Result<QueryResult, String> {
         self.queries.push(TimedQuery { expr: query.to_owned(), time: EvalTime::Range(range) });
-        self.reference.range(query, range)
+        self.engine.range(query, range)
     }
 }

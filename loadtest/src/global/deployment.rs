@@ -74,31 +74,26 @@ impl Deployment {
         Ok(Self { layout, single: varve()?, endpoint: varve()?, sources, cases: 0 })
     }
 
-    /// Replaces all series. The inner error is the reason why the single cluster rejects them.
-    pub(super) fn load(
-        &mut self,
-        case: &QueryCase,
-    ) -> anyhow::Result<Result<Distribution, String>> {
+    /// Replaces all series. Also returns whether the single cluster rejects a sample: some scripts have invalid histograms.
+    pub(super) fn load(&mut self, case: &QueryCase) -> anyhow::Result<(Distribution, bool)> {
         self.cases += 1;
         let distribution = match self.layout {
             SourceLayout::Dealt => self.dealt(case),
             SourceLayout::Regions => self.regions(case),
             SourceLayout::Cut => self.cut(case),
         };
-        if let Some(rejection) = self.write(&self.single, &distribution.all)? {
-            return Ok(Err(rejection));
-        }
+        let has_invalid = self.write(&self.single, &distribution.all)?.is_some();
         let remote = self.sources.iter().zip(&distribution.remote);
         for (server, series) in remote.chain([(&self.endpoint, &distribution.local)]) {
             let rejection = self.write(server, series)?;
             ensure!(
-                rejection.is_none(),
+                has_invalid || rejection.is_none(),
                 "{} rejects its part: {rejection:?}",
                 server.process.product
             );
         }
         self.endpoint.reload(&config(&distribution.section))?;
-        Ok(Ok(distribution))
+        Ok((distribution, has_invalid))
     }
 
     /// Clients of the endpoint and of the single cluster, for the current case.

@@ -1,6 +1,6 @@
 //! Compares a global endpoint with one cluster that has all series: values, order, errors and annotations.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::{fmt, thread};
 
@@ -25,8 +25,10 @@ pub struct EquivalenceReport {
     /// Compared queries that fail there.
     with_errors: usize,
     differing: usize,
-    /// Queries by reason.
-    skipped: BTreeMap<String, usize>,
+    /// Queries whose results differ, but depend on rounding.
+    skipped: usize,
+    /// Cases with samples that remote write rejects. Their queries run over the other samples.
+    incomplete: BTreeSet<String>,
     samples: usize,
     /// Those that only a source has.
     remote_samples: usize,
@@ -46,14 +48,10 @@ pub fn compare(
     let mut deployment = Deployment::start(varve, layout)?;
     let mut report = EquivalenceReport::default();
     for case in cases {
-        match deployment.load(&case).with_context(|| format!("load {}", case.name))? {
-            Ok(distribution) => report.compare(&case, &distribution, &deployment.clients())?,
-            Err(rejection) => {
-                let reason =
-                    format!("one cluster rejects samples of {}: {}", case.name, rejection.trim());
-                *report.skipped.entry(reason).or_default() += case.queries.len();
-            }
-        }
+        let (distribution, has_invalid) =
+            deployment.load(&case).with_context(|| format!("load {}", case.name))?;
+        report.compare(&case, &distribution, &deployment.clients())?;
+        report.incomplete.extend(has_invalid.then_some(case.name));
     }
     Ok(report)
 }
@@ -73,9 +71,7 @@ impl EquivalenceReport {
     #[must_use]
     pub fn is_clean(&self) -> bool {
         let is_meaningful = self.with_series > 0 && self.remote_samples > 0;
-        is_meaningful
-            && self.differing == 0
-            && self.skipped.values().sum::<usize>() * 9 < self.compared
+        is_meaningful && self.differing == 0 && self.skipped * 9 < self.compared
     }
 
     fn compare(
@@ -98,10 +94,7 @@ impl EquivalenceReport {
                 if found.0 < 500
                     && hangs_on_last_bits(&suspect, MetricNameRemoval::Delayed, comparison::same)?
                 {
-                    *self
-                        .skipped
-                        .entry("the result depends on rounding".to_owned())
-                        .or_default() += 1;
+                    self.skipped += 1;
                     continue;
                 }
                 self.differing += 1;
@@ -143,12 +136,15 @@ impl fmt::Display for EquivalenceReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { compared, with_series, with_errors, differing, samples, remote_samples, .. } =
             self;
-        let skipped: usize = self.skipped.values().sum();
-        writeln!(f, "{compared} compared, {skipped} skipped, {differing} differing")?;
+        let skipped = self.skipped;
+        writeln!(
+            f,
+            "{compared} compared, {skipped} skipped (they depend on rounding), {differing} differing"
+        )?;
         writeln!(f, "  {with_series} return series, {with_errors} an error")?;
         write!(f, "  {remote_samples} of {samples} samples are in sources")?;
-        for (reason, count) in &self.skipped {
-            write!(f, "\n  {count} skipped: {reason}")?;
+        for name in &self.incomplete {
+            write!(f, "\n  {name} is compared without the samples that remote write rejects")?;
         }
         self.examples.iter().try_for_each(|example| write!(f, "\n\n{example}"))
     }
