@@ -80,7 +80,12 @@ async fn a_late_sample_splits_a_joined_month_whose_days_have_raw_samples() {
         let from = raw.locate(&file.path);
         file.path = file.path.as_ref().replace(".parquet", "0.parquet").into();
         let to = raw.locate(&file.path);
-        month.site.store.objects().copy_opts(&from, &to, <_>::default()).await.unwrap();
+        archive(&month.site.store)
+            .store
+            .objects()
+            .copy_opts(&from, &to, <_>::default())
+            .await
+            .unwrap();
     }
     raw.commit(&replace_rest(&snapshot, &[], &imported)).await.unwrap();
     month.check_late_samples().await;
