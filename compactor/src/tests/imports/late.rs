@@ -78,6 +78,7 @@ async fn a_late_sample_splits_a_joined_month_whose_days_have_raw_samples() {
     // A table never reuses the name of a file.
     for file in &mut imported {
         let from = raw.locate(&file.path);
+        let file = Arc::make_mut(file);
         file.path = file.path.as_ref().replace(".parquet", "0.parquet").into();
         let to = raw.locate(&file.path);
         archive(&month.site.store)
