@@ -1,6 +1,6 @@
 //! Compares a global endpoint with one cluster that has all series: values, order, errors and annotations.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::{fmt, thread};
 
@@ -14,6 +14,7 @@ use super::deployment::{Deployment, Distribution, SourceLayout};
 use crate::query::QueryClient;
 use crate::{answer, served};
 
+/// For each pair of statuses, so that a frequent fault does not hide the others.
 const EXAMPLES_MAX: usize = 20;
 
 /// The outcome of a comparison.
@@ -32,8 +33,8 @@ pub struct EquivalenceReport {
     samples: usize,
     /// Those that only a source has.
     remote_samples: usize,
-    /// The first difference of each case.
-    examples: Vec<String>,
+    /// The first difference of each case, by the found and the expected status.
+    examples: BTreeMap<[u16; 2], Vec<String>>,
 }
 
 /// Starts the servers of `layout`, and runs all cases.
@@ -87,7 +88,7 @@ impl EquivalenceReport {
             let wanted = scope.spawn(|| run_queries(single, case));
             (run_queries(endpoint, case), wanted.join().expect("queries do not panic"))
         });
-        let mut example = None;
+        let mut seen = BTreeSet::new();
         for (query, (found, wanted)) in case.queries.iter().zip(found?.iter().zip(&wanted?)) {
             if let Err(difference) = same(found, wanted) {
                 let suspect = FuzzCase { series: distribution.all.clone(), query: query.clone() };
@@ -99,12 +100,14 @@ impl EquivalenceReport {
                 }
                 self.differing += 1;
                 let (name, section) = (&case.name, &distribution.section);
-                example.get_or_insert_with(|| {
-                    format!(
+                let statuses = [found.0, wanted.0];
+                let examples = self.examples.entry(statuses).or_default();
+                if seen.insert(statuses) && examples.len() < EXAMPLES_MAX {
+                    examples.push(format!(
                         "{name}: {} at {:?}\n{section}\n{difference:.1000}",
                         query.expr, query.time
-                    )
-                });
+                    ));
+                }
             }
             self.compared += 1;
             match wanted.1.as_ref().map(|result| &result.value) {
@@ -114,8 +117,6 @@ impl EquivalenceReport {
                 Err(_) => self.with_errors += 1,
             }
         }
-        self.examples.extend(example);
-        self.examples.truncate(EXAMPLES_MAX);
         Ok(())
     }
 }
@@ -146,6 +147,6 @@ impl fmt::Display for EquivalenceReport {
         for name in &self.incomplete {
             write!(f, "\n  {name} is compared without the samples that remote write rejects")?;
         }
-        self.examples.iter().try_for_each(|example| write!(f, "\n\n{example}"))
+        self.examples.values().flatten().try_for_each(|example| write!(f, "\n\n{example}"))
     }
 }
