@@ -33,7 +33,7 @@ pub enum SourceError {
     /// The response violates the protocol.
     #[error("invalid response: {0}")]
     Invalid(String),
-    /// The query exceeded one of its own limits, or was canceled.
+    /// The query cannot be evaluated, exceeded one of its own limits, or was canceled.
     #[error("{0}")]
     Query(Failure),
 }

@@ -17,7 +17,7 @@ const ERROR_BYTES_MAX: usize = 16 << 10;
 /// After so many bytes the task yields, so that timeouts and other connections are served.
 pub(crate) const YIELD_BYTES: usize = 128 << 10;
 
-/// A response with a 2xx status.
+/// A response whose body is being read.
 pub(crate) struct Response<'a> {
     endpoint: &'a Endpoint,
     inner: ClientResponse,
@@ -34,12 +34,19 @@ struct ErrorBody {
 }
 
 impl<'a> Response<'a> {
+    /// Fails unless the status is 2xx.
     pub(crate) async fn send(
         endpoint: &'a Endpoint,
         request: ClientRequest,
     ) -> Result<Self, SourceError> {
+        Self::send_unchecked(endpoint, request).await?.check_status().await
+    }
+
+    pub(crate) async fn send_unchecked(
+        endpoint: &'a Endpoint,
+        request: ClientRequest,
+    ) -> Result<Self, SourceError> {
         let inner = endpoint.http().send(request).await?;
-        let status = inner.status;
         let mut response = Self {
             endpoint,
             inner,
@@ -51,10 +58,15 @@ impl<'a> Response<'a> {
         if response.header("content-encoding") == Some("gzip") {
             response.gzip = Some(Box::new(GzDecoder::new(vec![])));
         }
+        Ok(response)
+    }
+
+    pub(crate) async fn check_status(mut self) -> Result<Self, SourceError> {
+        let status = self.inner.status;
         if status.is_success() {
-            return Ok(response);
+            return Ok(self);
         }
-        Err(SourceError::Status { status: status.as_u16(), message: response.message().await })
+        Err(SourceError::Status { status: status.as_u16(), message: self.message().await })
     }
 
     pub(crate) fn header(&self, name: &str) -> Option<&str> {

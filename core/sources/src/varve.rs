@@ -4,6 +4,7 @@
 //! the whole response is validated.
 
 use bytes::Bytes;
+use chassis::status::ERROR_ID;
 use cluster::client::node::{IndexAnswer, IndexQuery};
 pub use cluster::pushdown::{FragmentResult, ServeOptions, Served, ServedBy};
 use cluster::pushdown::{
@@ -22,6 +23,11 @@ use crate::{Endpoint, SeriesScope, Source, SourceError};
 /// clusters that name each other do not loop.
 pub const CALLER_HEADER: &str = "x-varve-source-of";
 
+/// Errors of PromQL that a fragment can raise. The query would also fail in one cluster, so the source is not at fault. Its
+/// limits are not listed: a user needs to know which source has them, and can do without that source.
+const EVALUATION_ERRORS: [&str; 3] =
+    ["err-varve-parameter", "err-varve-same-labelset", "err-varve-smoothing-factor"];
+
 /// Reads a source of type `varve`.
 #[derive(Debug, Clone, Copy)]
 pub struct VarveClient<'a> {
@@ -33,7 +39,7 @@ impl VarveClient<'_> {
     /// Runs `fragment` in the source, and charges its account for the result.
     ///
     /// # Errors
-    /// When no URL returns a valid response in time, or the query exceeds a limit.
+    /// When no URL returns a valid response in time, the evaluation fails, or the query exceeds a limit.
     pub async fn run(
         self,
         fragment: &Fragment,
@@ -107,15 +113,22 @@ async fn post(
 ) -> Result<(), SourceError> {
     let mut request = endpoint.request(Method::POST, path, body.clone());
     request.headers.insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
-    let mut response = Response::send(endpoint, request).await.map_err(|error| match error {
-        SourceError::Status { status: status @ (404 | 405), .. } => {
+    let response = Response::send_unchecked(endpoint, request).await?;
+    let id_header = ERROR_ID;
+    let id =
+        EVALUATION_ERRORS.into_iter().find(|id| response.header(id_header.as_str()) == Some(*id));
+    let mut response = response.check_status().await.map_err(|error| match (error, id) {
+        (SourceError::Status { status: 422, message }, Some(id)) => {
+            SourceError::Query(Failure::new(FailureKind::Execution, id, message))
+        }
+        (SourceError::Status { status: status @ (404 | 405), .. }, _) => {
             let message = format!(
                 "the server has no {path}; the URL must lead to a Varve querier without a path of the API. If that is an \
                  older version, upgrade it or use type: remote_read"
             );
             SourceError::Status { status, message }
         }
-        error => error,
+        (error, _) => error,
     })?;
     if response.content_type() != MEDIA_TYPE {
         return Err(SourceError::invalid(format!(

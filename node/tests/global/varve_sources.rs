@@ -89,6 +89,26 @@ fn the_series_of_a_cluster_count_once() {
 }
 
 #[test]
+fn an_evaluation_error_is_not_a_failure_of_the_source() {
+    let (eu, us) = (Server::varve(""), cluster_with("", &["job=a"]));
+    us.write(&[series("__name__=y job=a", T0_MS, 15_000, 1..=5)]);
+    for optional in ["optional: false", "optional: true"] {
+        configure(&eu, "eu", &[source("us", "varve", us.url(), optional)]);
+        assert_eq!(eu.query("sum(x)", END_MS).rows(), ["5"]);
+        for query in [
+            "topk(scalar(y) / 0, x{region!='eu'})",
+            "rate({job='a'}[1m])",
+            "sum(rate({job='a'}[1m]))",
+        ] {
+            let [global, own] = [&eu, &us].map(|server| server.query(query, END_MS));
+            assert_eq!((global.status, global.text), (422, own.text), "{query}");
+        }
+        let status = eu.get("/api/v1/status/sources", &[]);
+        assert_eq!(status.json["data"]["sources"][0]["health"], "up");
+    }
+}
+
+#[test]
 fn a_bad_url_is_explained_or_replaced_by_the_next() {
     let (eu, us) = (Server::varve(""), cluster_with("", &["job=a"]));
     let head =
