@@ -82,7 +82,7 @@ fn variables_expand_as_in_grafana() {
 
 #[test]
 fn all_queries_of_the_shipped_dashboards_expand_to_promql() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/grafana/dashboards");
+    let directory = Path::new("../deploy/grafana/dashboards").to_owned();
     for (path, dashboard) in dashboard::read_all(&[directory]).unwrap() {
         let mut variables = Variables::new(STEPS, 15_000, &[]);
         variables.define(dashboard.variables(), &|_, _| Ok(vec!["x".to_owned()]));
