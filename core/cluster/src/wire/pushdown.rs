@@ -4,6 +4,7 @@
 //! read can send a request, and a URL can lead anywhere. So both directions are validated further ([`request_checks`],
 //! [`result_checks`]). `docs/formats/pushdown.md` describes the format.
 
+mod frame_memory;
 mod frames;
 mod request;
 mod request_checks;

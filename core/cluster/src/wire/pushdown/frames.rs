@@ -5,8 +5,8 @@ use model::{Failure, FailureKind};
 use prost::Message;
 use proto::ingester as pb;
 
-use super::ensure;
-use crate::wire::{MessageError, wrong};
+use super::{PushdownError, ResponseCharge, ensure};
+use crate::wire::wrong;
 
 /// The largest message, before and after compression. Rosters, tiles and lists are sent in much smaller pieces.
 const FRAME_BYTES_MAX: u32 = 8 << 20;
@@ -25,8 +25,11 @@ pub(super) fn encode_frame(frame: &pb::PushdownFrame) -> Result<Vec<u8>, Failure
     Ok([&length.to_le_bytes()[..], &crc32c::crc32c(&block).to_le_bytes(), &block].concat())
 }
 
-/// Removes the first frame from `received`, if it is complete, and returns its decompressed message.
-pub(super) fn take_frame(received: &mut BytesMut) -> Result<Option<Bytes>, MessageError> {
+/// Removes the first frame from `received`, if it is complete, and returns its decompressed message, which it charges.
+pub(super) fn take_frame(
+    received: &mut BytesMut,
+    charge: &mut ResponseCharge,
+) -> Result<Option<Bytes>, PushdownError> {
     let Some((mut header, rest)) = received.split_at_checked(HEADER_BYTES) else { return Ok(None) };
     let (length, checksum) = (header.get_u32_le(), header.get_u32_le());
     ensure(length <= FRAME_BYTES_MAX, "a frame is larger than 8 MiB")?;
@@ -35,6 +38,7 @@ pub(super) fn take_frame(received: &mut BytesMut) -> Result<Option<Bytes>, Messa
     let corrupt = |error: snap::Error| wrong(error.to_string());
     let message_bytes = snap::raw::decompress_len(block).map_err(corrupt)?;
     ensure(message_bytes <= FRAME_BYTES_MAX as usize, "a frame is larger than 8 MiB")?;
+    charge.reserve(message_bytes)?;
     let message = snap::raw::Decoder::new().decompress_vec(block).map_err(corrupt)?;
     received.advance(HEADER_BYTES + length as usize);
     Ok(Some(message.into()))

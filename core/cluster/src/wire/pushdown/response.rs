@@ -9,6 +9,7 @@ use prost::Message;
 use proto::ingester as pb;
 use proto::ingester::run_reply::Part;
 
+use super::frame_memory::decoded_bytes;
 use super::frames::{encode_frame, take_frame};
 use super::result_checks::{ResultChecker, check_list};
 use super::{FragmentResult, PushdownError, ResponseCharge, Served, ServedBy, ensure};
@@ -135,7 +136,9 @@ impl<'a> PushdownDecoder<'a> {
         self.received.extend_from_slice(chunk);
         let buffered = self.received.len();
         while self.trailer.is_none() {
-            let Some(message) = take_frame(&mut self.received)? else { break };
+            let Some(message) = take_frame(&mut self.received, &mut self.result.charge)? else {
+                break;
+            };
             self.add_frame(message)?;
         }
         self.result.charge.release(buffered - self.received.len());
@@ -178,9 +181,10 @@ impl<'a> PushdownDecoder<'a> {
     }
 
     fn add_frame(&mut self, message: Bytes) -> Result<(), PushdownError> {
-        self.result.charge.reserve(message.len() + FRAME_OVERHEAD_BYTES)?;
+        let mut decoding = ResponseCharge::new(&self.result.charge.account);
+        decoding.reserve(decoded_bytes(&message)?)?;
         let frame = pb::PushdownFrame::decode(message).map_err(|error| wrong(error.to_string()))?;
-        self.result.charge.reserve(entries(&frame) * ENTRY_BYTES)?;
+        self.result.charge.reserve(FRAME_OVERHEAD_BYTES + entries(&frame) * ENTRY_BYTES)?;
         self.frames += u64::from(frame.trailer.is_none());
         match (frame.run, frame.list, frame.trailer, &mut self.run) {
             (Some(reply), None, None, Some((replies, checker))) => {

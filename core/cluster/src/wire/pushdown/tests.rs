@@ -231,6 +231,42 @@ fn an_endless_response_ends_at_the_memory_limit_and_is_released() {
     account.reserve(60 << 20).unwrap();
 }
 
+/// A frame with `content` in the field that `tags` lead to.
+fn nested_frame(tags: &[u8], content: Vec<u8>) -> Vec<u8> {
+    let message = tags.iter().rev().fold(content, |content, tag| {
+        let mut field = vec![tag * 8 + 2];
+        prost::encoding::encode_varint(content.len() as u64, &mut field);
+        [field, content].concat()
+    });
+    framed(&snap::raw::Encoder::new().compress_vec(&message).unwrap())
+}
+
+#[test]
+fn a_frame_with_too_many_entries_is_not_decoded() {
+    let empty = |tag: u8, count: usize| [tag * 8 + 2, 0].repeat(count);
+    for (what, frame) in [
+        ("series", nested_frame(&[1, 2], empty(1, 1 << 20))),
+        ("counts", nested_frame(&[1, 4, 4], vec![0; 4 << 20])),
+        ("voters", nested_frame(&[1, 7, 2], empty(4, 400_000))),
+        ("families", nested_frame(&[2], empty(3, 400_000))),
+        ("exemplars", nested_frame(&[2, 4], empty(2, 400_000))),
+        ("census", nested_frame(&[2, 5, 5], empty(3, 400_000))),
+    ] {
+        let error = PushdownDecoder::for_list(&Account::nobody()).push(&frame).unwrap_err();
+        assert_eq!(error.to_string(), "a frame has too many entries", "{what}");
+    }
+}
+
+#[test]
+fn a_frame_is_charged_before_it_is_decoded() {
+    let account = Account::of(std::sync::Arc::new(Limited::default()));
+    account.reserve(63 << 20).unwrap();
+    // Only decoding finds that these label values are not UTF-8.
+    let frame = nested_frame(&[2], [0x12, 1, 0xff].repeat(50_000));
+    let error = PushdownDecoder::for_list(&account).push(&frame).unwrap_err();
+    assert!(matches!(error, PushdownError::Query(_)), "{error}");
+}
+
 #[test]
 fn version_1_has_the_bytes_of_the_golden_file() {
     let fragment = fragment("sum by (job) (requests_total)");
@@ -319,7 +355,7 @@ proptest! {
         let mut encoded = frames_of(result_of(&fragment));
         for (frame, at, byte) in flips {
             let frame = frame.get_mut(&mut encoded);
-            let mut message = frames::take_frame(&mut BytesMut::from(&frame[..])).unwrap().unwrap().to_vec();
+            let mut message = frames::take_frame(&mut BytesMut::from(&frame[..]), &mut ResponseCharge::default()).unwrap().unwrap().to_vec();
             *at.get_mut(&mut message) = byte;
             *frame = framed(&snap::raw::Encoder::new().compress_vec(&message).unwrap());
         }
