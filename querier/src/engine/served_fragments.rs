@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster::pushdown::{FragmentResult, ServeOptions, ServedBy, encode_fragment_response};
-use model::{Failure, Tenants};
+use model::{Failure, TenantId, Tenants};
 use promql::fragment::{Fragment, Window};
 use promql::op::OperatorRuntime;
 use promql::run::ResultCombiner;
@@ -19,6 +19,7 @@ use super::offload::{Offload, run_offloadable};
 use super::report::Timings;
 use crate::cache::CacheUse;
 use crate::exec::limiter::QueryLimiter;
+use crate::exec::query_pool::QueryMemory;
 use crate::exec::recorder::QueryRecorder;
 use crate::global::{SourceOptions, SourceScope, SourceView};
 
@@ -26,6 +27,11 @@ impl QueryEngine {
     /// The id of this cluster; empty if it is not known yet.
     pub(crate) fn cluster_id(&self) -> String {
         self.sources.get().map(Sources::cluster_id).unwrap_or_default()
+    }
+
+    /// Query memory for a request that is still arriving, and therefore has no query slot.
+    pub(crate) fn request_memory(&self, tenant: &TenantId) -> QueryMemory {
+        self.pool.register(std::slice::from_ref(tenant))
     }
 
     /// What another cluster sees of this one: no sources, and stored replicas as `options` say.

@@ -36,7 +36,7 @@ pub(crate) struct QueryPool {
 
 /// The memory of one query.
 #[derive(Debug)]
-pub(super) struct QueryMemory {
+pub(crate) struct QueryMemory {
     /// What is split off stays charged to the same tenants.
     pub(super) reservation: MemoryReservation,
     pool: Arc<dyn MemoryPool>,
@@ -72,7 +72,7 @@ impl QueryPool {
     }
 
     /// The memory of a new query of `tenants`.
-    pub(super) fn register(&self, tenants: &[TenantId]) -> QueryMemory {
+    pub(crate) fn register(&self, tenants: &[TenantId]) -> QueryMemory {
         let mut pool = Arc::clone(&self.total);
         if let Some(by_tenant) = &self.held {
             let held = tenants.iter().map(|tenant| held_by(by_tenant, tenant)).collect();
@@ -99,7 +99,7 @@ impl QueryMemory {
     ///
     /// # Errors
     /// When the pool, the share of a tenant, or the process has no room for them.
-    pub(super) fn grow(&self, bytes: usize) -> Result<(), Failure> {
+    pub(crate) fn grow(&self, bytes: usize) -> Result<(), Failure> {
         self.reservation.try_grow(bytes).map_err(|error| match error {
             DataFusionError::External(_) => from_datafusion(&error),
             _ => pool_exhausted(),

@@ -15,6 +15,7 @@ use cluster::pushdown::{
     MEDIA_TYPE, REQUEST_BYTES_MAX, ServedBy, decode_fragment_request, decode_index_request,
     encode_index_response, invalid_request,
 };
+use futures::StreamExt;
 use model::{Failure, FailureKind, TenantId, Tenants};
 use promql::op::OperatorRuntime;
 use promql::roster::labels_bytes;
@@ -22,6 +23,7 @@ use sources::varve::CALLER_HEADER;
 
 use super::{QueryApi, typed};
 use crate::activity::Origin;
+use crate::exec::query_pool::QueryMemory;
 use crate::global::lists::GlobalIndex;
 
 /// The most memory that decoding takes for each byte of a request: an empty message in a list has only two.
@@ -95,18 +97,36 @@ async fn read<T>(
         );
         return Err(Failure::new(FailureKind::Unsupported, "err-varve-newer-call", text));
     }
-    let body =
-        axum::body::to_bytes(request.into_body(), REQUEST_BYTES_MAX).await.map_err(|_| {
-            invalid_request(format_args!(
-                "the body is incomplete, or larger than {REQUEST_BYTES_MAX} bytes"
-            ))
-        })?;
+    let memory = api.engine.request_memory(&tenant);
+    let body = read_body(request.into_body(), &memory).await?;
     let mut lease = api.memory.lease();
     lease.cover(body.len() * DECODED_BYTES_PER_BYTE).map_err(|error| {
         let text = format!("the request is too large for this querier: {error}");
         Failure::new(FailureKind::Execution, "err-varve-query-memory", text)
     })?;
     decode(&body, &tenant)
+}
+
+/// Charges the buffer before it grows. A lease would not limit concurrent bodies, because each is smaller than its step.
+async fn read_body(body: Body, memory: &QueryMemory) -> Result<Vec<u8>, Failure> {
+    let (mut chunks, mut buffer) = (body.into_data_stream(), Vec::<u8>::new());
+    while let Some(chunk) = chunks.next().await {
+        let chunk =
+            chunk.map_err(|error| invalid_request(format!("the body is incomplete: {error}")))?;
+        let length = buffer.len() + chunk.len();
+        if length > REQUEST_BYTES_MAX {
+            return Err(invalid_request(format!(
+                "the body is larger than {REQUEST_BYTES_MAX} bytes"
+            )));
+        }
+        if length > buffer.capacity() {
+            let capacity = length.next_power_of_two();
+            memory.grow(capacity - buffer.capacity())?;
+            buffer.reserve_exact(capacity - buffer.len());
+        }
+        buffer.extend_from_slice(&chunk);
+    }
+    Ok(buffer)
 }
 
 fn respond(frames: Result<Vec<Bytes>, Failure>) -> Response {

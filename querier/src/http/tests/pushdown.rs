@@ -5,6 +5,7 @@ use std::pin::pin;
 use cluster::pushdown::{
     FragmentResult, MEDIA_TYPE, PushdownDecoder, ServeOptions, Served, encode_fragment_request,
 };
+use futures::{StreamExt, stream};
 use model::{Matcher, TenantId};
 use promql::ast::{AggregateOp, Grouping, Span};
 use promql::fragment::{Fragment, PartialAggregate, RangeFunction, Selector, Window};
@@ -98,6 +99,30 @@ async fn a_running_fragment_is_listed_and_can_be_canceled() {
     let path = format!("/api/v1/status/active_queries/{}", listed["id"].as_str().unwrap());
     fixture.send(Request::delete(path).body(Body::empty()).unwrap()).await;
     assert_eq!(running.await.0, 499);
+}
+
+#[tokio::test]
+async fn bodies_are_charged_while_they_arrive() {
+    let config = Config {
+        query_memory_bytes_max: 3 << 20,
+        total_memory_bytes_max: 3 << 20,
+        ..Config::default()
+    };
+    let fixture = Fixture::with_config(counters(), config);
+    for path in ["/api/v1/fragment", "/api/v1/index"] {
+        let send = |body: Body| {
+            let request = Request::post(path).header(header::CONTENT_TYPE, MEDIA_TYPE);
+            fixture.send(request.body(body).unwrap())
+        };
+        let zeros = || vec![0_u8; 2 << 20];
+        let chunks = stream::iter([Ok::<_, std::io::Error>(zeros())]).chain(stream::pending());
+        let mut unfinished = Box::pin(send(Body::from_stream(chunks)));
+        assert!(futures::poll!(&mut unfinished).is_pending());
+        let (status, body) = send(Body::from(zeros())).await;
+        assert!(status == 503 && body.contains("--query.total-memory-bytes-max"), "{body}");
+        drop(unfinished);
+        assert_eq!(send(Body::from(zeros())).await.0, 400);
+    }
 }
 
 #[tokio::test]
