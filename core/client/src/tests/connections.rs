@@ -66,6 +66,27 @@ async fn a_server_that_hangs_up_between_requests_costs_none() {
 }
 
 #[tokio::test]
+async fn only_a_read_only_post_is_retried_when_its_idle_connection_closes() {
+    for (client, is_retried) in [(client("{}").read_only(), true), (client("{}"), false)] {
+        let (context, listener) =
+            (Context::system(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        context.tasks.spawn("closes", async move {
+            loop {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                read_head(&mut stream).await;
+                stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n1").await.unwrap();
+                // Closes only when the next request begins, so the pool cannot detect it earlier.
+                drop(stream.read_u8().await);
+            }
+        });
+        assert_eq!(ask(&client, url.clone()).await.unwrap(), "1");
+        let post = ClientRequest { method: Method::POST, ..get(url) };
+        assert_eq!(client.send(post).await.is_ok(), is_retried);
+    }
+}
+
+#[tokio::test]
 async fn idle_connections_end() {
     let (site, client) = (Site::start(mirror(&[])).await, client("{}"));
     ask(&client, site.url("/")).await.unwrap();
