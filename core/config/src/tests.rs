@@ -487,3 +487,12 @@ fn the_files_that_a_configuration_names_are_checked_with_it() {
     std::fs::remove_file(folder.path().join("jobs.yml")).unwrap();
     assert!(check().unwrap().warnings()[0].contains("job?.yml: cannot read"));
 }
+
+#[test]
+fn source_urls_are_shown_without_tokens() {
+    let text = "remote_read: [{url: 'http://me:hidden@a/read?p=hidden'}]
+query: {sources: [{name: b, type: varve, urls: ['https://hidden@b:1?hidden', 'http://c/@d']}]}";
+    let shown = parse(text).unwrap().shown().to_owned();
+    let urls = ["http://me:xxxxx@a/read?xxxxx", "https://xxxxx@b:1?xxxxx", "http://c/@d"];
+    assert!(urls.iter().all(|url| shown.contains(url)) && !shown.contains("hidden"), "{shown}");
+}

@@ -273,6 +273,26 @@ impl Serialize for Url {
     }
 }
 
+impl HttpUrl {
+    /// Also hides the query, and a user name without a password. Either may be a token.
+    pub(crate) fn serialize_redacted<S: Serializer>(
+        &self,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        let mut url = self.to_string();
+        if let Some(at) = url.find('?') {
+            url.replace_range(at + 1.., URL_COVER);
+        }
+        let start = self.0.scheme().len() + "://".len();
+        let authority = url[start..].split(['/', '?', '#']).next().unwrap_or_default();
+        let token_bytes = authority.rfind('@').filter(|at| !authority[..*at].contains(':'));
+        if let Some(bytes) = token_bytes {
+            url.replace_range(start..start + bytes, URL_COVER);
+        }
+        serializer.serialize_str(&url)
+    }
+}
+
 impl fmt::Display for HttpUrl {
     /// With its password covered.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

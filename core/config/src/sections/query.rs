@@ -62,6 +62,7 @@ pub enum SourceType {
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub struct SourceUrl {
+    #[serde(serialize_with = "HttpUrl::serialize_redacted")]
     pub url: HttpUrl,
     #[serde(skip)]
     lacks_scheme: bool,

@@ -118,6 +118,7 @@ pub struct GoogleIam {
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct RemoteRead {
+    #[serde(serialize_with = "HttpUrl::serialize_redacted")]
     pub url: HttpUrl,
     pub name: Option<String>,
     /// A minute unless given.
