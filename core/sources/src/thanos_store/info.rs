@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use super::call::Call;
 use super::{label_matcher, label_set};
+use crate::endpoint::RETRY_INTERVAL;
 use crate::protocol::non_empty_matchers;
 use crate::{Advertised, Endpoint, SourceError};
 
@@ -28,8 +29,8 @@ const LABELS_BYTES_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(super) struct InfoCache {
     last: Mutex<Option<Arc<StoreDescription>>>,
-    /// When a query that the labels exclude last failed to refresh them.
-    failed: Mutex<Option<Instant>>,
+    /// After a failure: when a query that the labels exclude next tries to refresh them.
+    retry_at: Mutex<Option<Instant>>,
     /// Concurrent queries share one request.
     refreshing: tokio::sync::Mutex<()>,
 }
@@ -65,14 +66,29 @@ impl InfoCache {
         let current = self.current(endpoint, account);
         let excluding = self.last().filter(|last| !selectors.iter().any(|it| last.may_match(it)));
         let Some(last) = excluding else { return current.await };
-        if self.failed.lock().is_some_and(|failed| failed.elapsed() < AGE_MAX) {
+        if !self.claim_refresh() {
             return Ok(last);
         }
-        if let Ok(Ok(store)) = timeout(EXCLUDED_TIMEOUT, current).await {
-            return Ok(store);
-        }
-        *self.failed.lock() = Some(Instant::now());
+        let pause = match timeout(EXCLUDED_TIMEOUT, current).await {
+            Ok(Ok(store)) => return Ok(store),
+            Ok(Err(_)) => AGE_MAX,
+            // Each attempt delays a query that does not need the store.
+            Err(_) => RETRY_INTERVAL,
+        };
+        *self.retry_at.lock() = Some(Instant::now() + pause);
         Ok(last)
+    }
+
+    /// After a failure, only one caller in each interval gets `true`.
+    fn claim_refresh(&self) -> bool {
+        match &mut *self.retry_at.lock() {
+            None => true,
+            Some(at) if *at > Instant::now() => false,
+            Some(at) => {
+                *at = Instant::now() + AGE_MAX;
+                true
+            }
+        }
     }
 
     async fn current(
@@ -86,6 +102,7 @@ impl InfoCache {
         }
         let store = Arc::new(StoreDescription::new(Box::pin(request(endpoint, account)).await?)?);
         *self.last.lock() = Some(Arc::clone(&store));
+        *self.retry_at.lock() = None;
         Ok(store)
     }
 }

@@ -7,6 +7,7 @@ use axum::Router;
 use chassis::Context;
 use cluster::client::SeriesRequest;
 use cluster::client::node::IndexQueryKind;
+use futures::FutureExt;
 use model::{Histogram, TenantId};
 use promql::source::SampleBlock;
 use tonic::Status;
@@ -77,8 +78,12 @@ fn decoded(fetched: &FetchedSeries, series: usize) -> SampleBlock {
 }
 
 async fn expire_info() {
+    advance(info::AGE_MAX).await;
+}
+
+async fn advance(duration: std::time::Duration) {
     tokio::time::pause();
-    tokio::time::advance(info::AGE_MAX).await;
+    tokio::time::advance(duration).await;
     tokio::time::resume();
 }
 
@@ -141,7 +146,29 @@ async fn advertised_labels_and_times_prune_requests() {
 }
 
 #[tokio::test]
-async fn times_with_only_downsampled_data_fail() {
+async fn pruned_selectors_do_not_wait_for_a_store_that_is_known_to_hang() {
+    let store = TestStore::new("sidecar", "region=eu", vec![floats("__name__=up,region=us", [5])]);
+    let reader = Reader::of(store.router()).await;
+    assert!(reader.fetch("us", 0, 9).await.unwrap().is_empty());
+    store.0.lock().is_hanging = true;
+    expire_info().await;
+    assert!(reader.fetch("us", 0, 9).await.unwrap().is_empty());
+    expire_info().await;
+    assert!(reader.fetch("us", 0, 9).now_or_never().unwrap().unwrap().is_empty());
+
+    // One selector retries, and the others do not wait for it.
+    advance(crate::endpoint::RETRY_INTERVAL).await;
+    assert!(reader.fetch("us", 0, 9).now_or_never().is_none());
+    assert!(reader.fetch("us", 0, 9).now_or_never().is_some());
+
+    store.0.lock().is_hanging = false;
+    store.0.lock().info = TestStore::new("sidecar", "region=us", vec![]).0.lock().info.take();
+    expire_info().await;
+    assert_eq!(reader.fetch("us", 0, 9).await.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn times_with_only_downsampled_data_fail_the_query_but_not_the_store() {
     let minutes = |from: i64, to: i64| (from * HOUR_MS..to * HOUR_MS).step_by(60_000);
     let windows = |labels, from: i64, to: i64| {
         let mut series = floats(labels, (from + 1..=to).map(|hour| hour * HOUR_MS - 1));
@@ -155,7 +182,9 @@ async fn times_with_only_downsampled_data_fail() {
     store.0.lock().downsampled = vec![windows(other, 0, 60), windows(UP, 10, 96)];
     let reader = Reader::of(store.router()).await;
     for (start_ms, end_ms) in [(0, 96 * HOUR_MS), (30 * HOUR_MS, 30 * HOUR_MS + 1)] {
-        let error = reader.fetch("eu", start_ms, end_ms).await.unwrap_err().to_string();
+        let (now, fetch) = (tokio::time::Instant::now(), reader.fetch("eu", start_ms, end_ms));
+        let error = reader.endpoint.call(now, info::AGE_MAX, fetch).await.unwrap_err().to_string();
+        assert!(!reader.endpoint.has_failed() && reader.endpoint.last_request().is_none());
         assert!(
             error
                 .contains(r#"only downsampled data of {__name__="up", region="eu"} on 1970-01-02"#),

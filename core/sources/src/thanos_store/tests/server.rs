@@ -25,6 +25,8 @@ pub(crate) struct TestStore(pub(crate) Arc<Mutex<Contents>>);
 pub(crate) struct Contents {
     /// `None` while it is not ready.
     pub(crate) info: Option<ComponentInfo>,
+    /// Whether requests for `info` get no response.
+    pub(crate) is_hanging: bool,
     /// The response for raw samples. Only chunks that overlap a request are sent.
     pub(crate) raw: Vec<SeriesPart>,
     pub(crate) downsampled: Vec<SeriesPart>,
@@ -99,6 +101,10 @@ pub(crate) fn series(
 #[tonic::async_trait]
 impl Info for TestStore {
     async fn info(&self, _: Request<pb::InfoRequest>) -> Reply<ComponentInfo> {
+        let is_hanging = self.0.lock().is_hanging;
+        if is_hanging {
+            std::future::pending::<()>().await;
+        }
         self.0.lock().info.clone().map(Response::new).ok_or_else(|| Status::unknown("not ready"))
     }
 }
