@@ -94,7 +94,7 @@ impl SampleProtocol for QueryApiClient {
             builder.push_samples(&times, &values, &[])?;
             layouts.push(metric.0, histograms.unwrap_or_default(), &mut builder)
         };
-        let envelope = api.read(&mut response, ListPosition::RESULT, push).await?;
+        let envelope = api.read_result(&mut response, push).await?;
         if envelope.data["resultType"] != "matrix" {
             return Err(SourceError::invalid("the result is not a matrix"));
         }
@@ -172,24 +172,31 @@ impl<'a> Api<'a> {
         self.send(method, route, &parameters(selectors)).await.map(Some)
     }
 
-    /// Passes each element of the list at `position` to `push`, and returns the rest of a successful response.
-    async fn read(
+    /// Passes each series of a query result to `push`, and returns the rest of a successful response.
+    async fn read_result(
         self,
         response: &mut Response<'_>,
-        position: ListPosition,
         mut push: impl FnMut(&[u8]) -> Result<(), SourceError> + Send,
     ) -> Result<Envelope, SourceError> {
-        if response.content_type().starts_with("text/html") {
-            return Err(SourceError::invalid(
-                "it has content type text/html instead of JSON; check the URL and the authentication",
-            ));
-        }
-        let mut splitter = Splitter::new(position, self.account);
+        let mut splitter = self.splitter(response, ListPosition::RESULT)?;
         while let Some(piece) = response.chunk().await? {
             self.account.check()?;
             splitter.push(&piece, &mut push)?;
         }
         json::parse::<Envelope>(&splitter.finish()?)?.checked()
+    }
+
+    fn splitter(
+        self,
+        response: &Response<'_>,
+        position: ListPosition,
+    ) -> Result<Splitter, SourceError> {
+        if response.content_type().starts_with("text/html") {
+            return Err(SourceError::invalid(
+                "it has content type text/html instead of JSON; check the URL and the authentication",
+            ));
+        }
+        Ok(Splitter::new(position, self.account))
     }
 }
 

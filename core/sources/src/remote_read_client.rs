@@ -44,6 +44,25 @@ impl RemoteReadClient {
         Self { stock: stock.cloned(), server_labels: ServerLabelsCache::default() }
     }
 
+    /// With a `limit` other than 0, a sorted stream is dropped after that many series.
+    async fn series(
+        &self,
+        endpoint: &Endpoint,
+        request: SampleRequest<'_>,
+        limit: usize,
+    ) -> Result<FetchedSeries, SourceError> {
+        let (mut matchers, mut filter) = (request.matchers.to_vec(), Labels::empty());
+        if let Some(stock) = &self.stock {
+            filter =
+                stock.external_labels.retain(|name| matchers.iter().all(|it| it.name() != name));
+        } else if matchers.iter().any(misses_external_label)
+            && let Some(server) = self.server_labels.get(endpoint, request.account).await?
+        {
+            matchers = server.matchers(&matchers);
+        }
+        self.read(endpoint, request, &matchers, &filter, limit).await
+    }
+
     /// Sends `matchers` instead of the request's. The labels in `filter` are required, and removed from the result.
     async fn read(
         &self,
@@ -51,6 +70,7 @@ impl RemoteReadClient {
         request: SampleRequest<'_>,
         matchers: &[Matcher],
         filter: &Labels,
+        limit: usize,
     ) -> Result<FetchedSeries, SourceError> {
         let mut matchers = non_empty_matchers(matchers);
         matchers.extend(filter.iter().map(|(name, value)| Matcher::equal(name, value)));
@@ -64,7 +84,7 @@ impl RemoteReadClient {
         let (mut builder, mut input) =
             (FetchedSeriesBuilder::new(request), Charge::new(request.account));
         let (mut buffer, mut bytes_since_yield) = (vec![], 0);
-        while !decoder.is_finished() {
+        'response: while !decoder.is_finished() {
             match response.chunk().await? {
                 Some(piece) => decoder.push(&piece),
                 None => decoder.finish(),
@@ -73,6 +93,9 @@ impl RemoteReadClient {
             while let Some(part) = decoder.next_part()? {
                 if builder.begin(labels(&part, decoder.is_streamed(), filter, &mut buffer)?)? {
                     push_part(&part, &mut builder, request.account)?;
+                }
+                if limit > 0 && decoder.is_streamed() && builder.has_sorted_series(limit) {
+                    break 'response;
                 }
                 bytes_since_yield += part.bytes() + 1;
                 if bytes_since_yield >= YIELD_BYTES {
@@ -113,10 +136,12 @@ impl RemoteReadClient {
         account: &Account,
     ) -> Result<FetchedList, SourceError> {
         let (all, sets, range) = ([vec![]], &query.request.matcher_sets, query.request.range);
+        // Any further series may have the first label name or value.
+        let limit = if query.subject == IndexQueryKind::Series { query.request.limit } else { 0 };
         let mut responses = vec![];
         for matchers in if sets.is_empty() { &all[..] } else { &sets[..] } {
             let request = SampleRequest { matchers, range, reads_samples: false, account };
-            responses.push(self.samples(endpoint, request).await?);
+            responses.push(self.series(endpoint, request, limit).await?);
         }
         let series = responses.iter().flat_map(FetchedSeries::labels);
         let (mut answer, mut texts) = (IndexAnswer::default(), BTreeSet::<&str>::new());
@@ -137,16 +162,7 @@ impl SampleProtocol for RemoteReadClient {
         endpoint: &Endpoint,
         request: SampleRequest<'_>,
     ) -> Result<FetchedSeries, SourceError> {
-        let (mut matchers, mut filter) = (request.matchers.to_vec(), Labels::empty());
-        if let Some(stock) = &self.stock {
-            filter =
-                stock.external_labels.retain(|name| matchers.iter().all(|it| it.name() != name));
-        } else if matchers.iter().any(misses_external_label)
-            && let Some(server) = self.server_labels.get(endpoint, request.account).await?
-        {
-            matchers = server.matchers(&matchers);
-        }
-        self.read(endpoint, request, &matchers, &filter).await
+        self.series(endpoint, request, 0).await
     }
 
     async fn list(

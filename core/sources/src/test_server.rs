@@ -84,11 +84,19 @@ impl TestServer {
     }
 
     pub(crate) async fn list(&self, subject: IndexQueryKind) -> Result<FetchedList, SourceError> {
+        self.list_up_to(subject, 0).await
+    }
+
+    pub(crate) async fn list_up_to(
+        &self,
+        subject: IndexQueryKind,
+        limit: usize,
+    ) -> Result<FetchedList, SourceError> {
         let request = SeriesRequest {
             tenant: TenantId::anonymous(),
             matcher_sets: vec![],
             range: RANGE,
-            limit: 0,
+            limit,
         };
         self.source.endpoints()?[0]
             .fetch_list(&IndexQuery { subject, request }, &Account::nobody())

@@ -143,6 +143,11 @@ impl FetchedSeriesBuilder {
         }
     }
 
+    /// Whether exactly `count` series have ended, in ascending order and therefore distinct.
+    pub(crate) fn has_sorted_series(&self, count: usize) -> bool {
+        self.parts.len() == count && self.parts.is_sorted_by(|a, b| a.0 < b.0)
+    }
+
     /// Adds a warning of the endpoint. Only the first few are kept.
     pub fn warn(&mut self, warning: &str) {
         add_warning(&mut self.fetched.warnings, warning);

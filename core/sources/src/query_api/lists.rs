@@ -8,16 +8,20 @@ use model::exemplar::{Exemplar, SeriesExemplars};
 use model::metadata::{FAMILY_KINDS, FamilyMetadata};
 use serde::Deserialize;
 
-use super::json::{Float, JsonLabels, Time, parse};
+use super::json::{Envelope, Float, JsonLabels, Time, parse};
 use super::selector::path_segment;
 use super::splitter::ListPosition;
 use super::{Api, Parameters, SECONDS_MAX, corrected_range, seconds};
 use crate::charge::Charge;
 use crate::protocol::satisfies_any;
+use crate::response::Response;
 use crate::{FetchedList, SourceError};
 
 /// The memory of an entry in addition to its text.
 const ENTRY_BYTES: usize = 96;
+
+/// At most so much of a response is parsed beyond the limit of its list.
+const LIMIT_CHECK_BYTES: usize = 16 << 10;
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
@@ -74,19 +78,47 @@ impl Api<'_> {
                 None => break response,
             }
         };
-        let (mut answer, mut charge) = (IndexAnswer::default(), Charge::new(self.account));
-        let push = |element: &[u8]| {
-            charge.grow(element.len() + ENTRY_BYTES)?;
-            add(query, element, &mut answer)
-        };
-        let mut warnings = self.read(&mut response, ListPosition::DATA, push).await?.warnings();
-        // The caller knows about its own limit, but not about a lower one of the server.
+        self.read_list(&mut response, query).await
+    }
+
+    /// Older servers ignore `limit`. Their response is dropped once it has enough entries.
+    async fn read_list(
+        self,
+        response: &mut Response<'_>,
+        query: &IndexQuery,
+    ) -> Result<FetchedList, SourceError> {
+        let mut splitter = self.splitter(response, ListPosition::DATA)?;
         let limit = query.request.limit;
+        let (mut answer, mut charge) = (IndexAnswer::default(), Charge::new(self.account));
+        while let Some(piece) = response.chunk().await? {
+            self.account.check()?;
+            for part in piece.chunks(LIMIT_CHECK_BYTES) {
+                if exceeds(&mut answer.series, limit) || exceeds(&mut answer.texts, limit) {
+                    return Ok(FetchedList::new(answer, vec![], limit));
+                }
+                splitter.push(part, &mut |element: &[u8]| {
+                    charge.grow(element.len() + ENTRY_BYTES)?;
+                    add(query, element, &mut answer)
+                })?;
+            }
+        }
+        let mut warnings = parse::<Envelope>(&splitter.finish()?)?.checked()?.warnings();
+        // The caller knows about its own limit, but not about a lower one of the server.
         if limit > 0 && answer.series.len() + answer.texts.len() >= limit {
             warnings.retain(|warning| warning != "results truncated due to limit");
         }
         Ok(FetchedList::new(answer, warnings, limit))
     }
+}
+
+/// Whether there are more than `limit` distinct entries; 0 is no limit.
+fn exceeds<T: Ord>(entries: &mut Vec<T>, limit: usize) -> bool {
+    if limit == 0 || entries.len() <= limit {
+        return false;
+    }
+    entries.sort();
+    entries.dedup();
+    entries.len() > limit
 }
 
 fn parameters(query: &IndexQuery, selectors: Vec<String>) -> Parameters {

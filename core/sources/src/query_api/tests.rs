@@ -178,3 +178,15 @@ async fn lists_are_sorted_and_a_missing_optional_route_is_empty() {
     assert!(list(IndexQueryKind::Exemplars).await.exemplars.is_empty());
     assert!(server.list(IndexQueryKind::LabelNames).await.is_err());
 }
+
+#[tokio::test]
+async fn a_list_is_read_only_up_to_a_limit_that_the_server_ignores() {
+    // Duplicates do not count. The end is missing, which only a reader of the whole list notices.
+    let names: Vec<_> = (0..20_000).map(|i| format!(r#""n{}""#, i / 4000)).collect();
+    let sent = ok(&format!(r#"{{"status":"success","data":[{}"#, names.join(",")));
+    let server = TestServer::start(TYPE, vec![sent; 2]).await;
+    assert!(server.list_up_to(IndexQueryKind::LabelNames, 9).await.is_err());
+    let listed = server.list_up_to(IndexQueryKind::LabelNames, 2).await.unwrap();
+    assert_eq!(listed.answer.texts, ["n0", "n1"]);
+    assert!(server.requests.lock()[1].contains(" limit=2"));
+}

@@ -127,3 +127,14 @@ async fn a_server_without_a_query_api_lists_labels_by_remote_read() {
     );
     assert!(server.list(IndexQueryKind::Metadata(None)).await.unwrap().answer.families.is_empty());
 }
+
+#[tokio::test]
+async fn a_stream_is_read_only_up_to_the_limit_of_a_series_list() {
+    // `b` is outside the range, and `e` is invalid.
+    let frames =
+        [("a", 1000), ("a", 2000), ("b", 1), ("c", 1000), ("d", 1000), ("e z=1 y=1", 1000)];
+    let sent = response(200, STREAMED, frames.map(|(labels, t)| frame(labels, xor(&[t]))).concat());
+    let server = TestServer::start(TYPE, vec![response(404, "", ""), sent]).await;
+    let listed = server.list_up_to(IndexQueryKind::Series, 2).await.unwrap().answer.series;
+    assert_eq!(listed.iter().map(Labels::metric_name).collect::<Vec<_>>(), ["a", "c"]);
+}

@@ -25,6 +25,8 @@ struct Listing<'a> {
     account: &'a Account,
     store: &'a StoreDescription,
     range: TimeRange,
+    /// 0 for all.
+    limit: usize,
     found: FetchedList,
     charge: Charge,
 }
@@ -41,12 +43,12 @@ pub(super) async fn list(
     }
     let store = &*client.info.get(endpoint, &selectors, account).await?;
     let (range, charge) = (clamp(query.request.range), Charge::new(account));
-    let found = FetchedList::default();
-    let mut listing = Listing { endpoint, account, store, range, found, charge };
+    let (found, limit) = (FetchedList::default(), query.request.limit);
+    let mut listing = Listing { endpoint, account, store, range, limit, found, charge };
     selectors.retain(|matchers| store.may_match(matchers));
     for (i, matchers) in selectors.iter().enumerate() {
         match &query.subject {
-            IndexQueryKind::Series => listing.series(client, matchers, query.request.limit).await?,
+            IndexQueryKind::Series => listing.series(client, matchers).await?,
             IndexQueryKind::LabelNames => listing.labels(None, matchers).await?,
             IndexQueryKind::LabelValues(name) => listing.labels(Some(name), matchers).await?,
             IndexQueryKind::Metadata(family) if store.services.has_metadata => {
@@ -59,7 +61,7 @@ pub(super) async fn list(
         }
     }
     let FetchedList { answer, warnings } = listing.found;
-    Ok(FetchedList::new(answer, warnings, query.request.limit))
+    Ok(FetchedList::new(answer, warnings, limit))
 }
 
 impl Listing<'_> {
@@ -67,7 +69,6 @@ impl Listing<'_> {
         &mut self,
         client: &ThanosStoreClient,
         matchers: &[Matcher],
-        limit: usize,
     ) -> Result<(), SourceError> {
         let request = SampleRequest {
             matchers,
@@ -75,7 +76,7 @@ impl Listing<'_> {
             reads_samples: false,
             account: self.account,
         };
-        let fetched = client.series(self.endpoint, request, limit).await?;
+        let fetched = client.series(self.endpoint, request, self.limit).await?;
         self.charge.grow(fetched.labels().iter().map(labels_bytes).sum())?;
         self.found.answer.series.extend_from_slice(fetched.labels());
         self.warn(fetched.warnings.clone())
@@ -92,6 +93,7 @@ impl Listing<'_> {
         }
         let matchers = if matchers.is_empty() { vec![] } else { self.store.matchers(matchers) };
         let TimeRange { start_ms: start, end_ms: end } = self.range;
+        let limit = i64::try_from(self.limit).unwrap_or(0);
         let mut call = if let Some(name) = name {
             let sent = pb::LabelValuesRequest {
                 label: name.to_owned(),
@@ -100,6 +102,7 @@ impl Listing<'_> {
                 start,
                 end,
                 matchers,
+                limit,
             };
             Call::start(self.endpoint, "/thanos.Store/LabelValues", &sent, self.account).await?
         } else {
@@ -109,6 +112,7 @@ impl Listing<'_> {
                 start,
                 end,
                 matchers,
+                limit,
             };
             Call::start(self.endpoint, "/thanos.Store/LabelNames", &sent, self.account).await?
         };

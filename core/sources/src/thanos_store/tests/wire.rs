@@ -109,8 +109,12 @@ async fn an_old_store_gateway_has_the_field_numbers_of_thanos() {
 #[tokio::test]
 async fn lists_have_the_field_numbers_of_thanos() {
     let texts = message(&[b"\x0a\x01b\x0a\x01a\x12\x01w"]);
-    let names = exchange(&[b"\x08\x01\x10\x01\x18\x01\x20\x64", &matchers(6)], texts.clone());
-    let values = exchange(&[b"\x0a\x03job\x10\x01\x18\x01\x20\x01\x28\x64", &matchers(7)], texts);
+    let names =
+        exchange(&[b"\x08\x01\x10\x01\x18\x01\x20\x64", &matchers(6), b"\x40\x03"], texts.clone());
+    let values = exchange(
+        &[b"\x0a\x03job\x10\x01\x18\x01\x20\x01\x28\x64", &matchers(7), b"\x48\x03"],
+        texts,
+    );
     let series = exchange(
         &[b"\x08\x01\x10\x64", &matchers(3), b"\x20\x80\xdd\xdb\x01\x30\x01\x38\x01\x40\x01"],
         message(&[&field(1, &[&field(1, &[LABEL])])]),
