@@ -70,6 +70,18 @@ an outage is filled
 a   a   a                   a   a
   b   b   b   b   b   b   b   b   b
 a   a   a     b   b   b     a   a
+one missed scrape is not filled
+a   a   a       a   a   a
+ b   b   b   b   b   b   b
+a   a   a       a   a   a
+unless the other replica scraped at exactly that time
+a   a   a       a   a   a
+b   b   b   b   b   b   b
+a   a   a   b   a   a   a
+two missed scrapes get one sample
+a   a   a           a   a
+ b   b   b   b   b   b   b
+a   a   a    b      a   a
 a new series is not doubled
 a
   b
