@@ -3,7 +3,7 @@
 use std::mem::swap;
 use std::sync::Arc;
 
-use ::archive::raw::compare_series;
+use ::archive::raw::sort_key;
 use arrow_array::RecordBatch;
 use model::{Failure, Labels, TimeRange, TimestampMs};
 use promql::fragment::Fragment;
@@ -177,10 +177,14 @@ impl SampleSource for MergedSamples<'_> {
             }
         }
         // In the archive's order, which the join with newer steps expects. Replicas of an input are preferred by name.
+        let keys: Vec<_> = shown.iter().map(sort_key).collect();
+        meter.charge(size_of_val(keys.as_slice()))?;
         meter.sort_by(&mut replicas, |a, b| {
-            let order = compare_series(&shown[a.series], &shown[b.series]);
+            let order = keys[a.series].cmp(&keys[b.series]);
             order.then(a.input.cmp(&b.input)).then_with(|| a.labels().cmp(b.labels()))
         })?;
+        meter.refund(size_of_val(keys.as_slice()));
+        drop(keys);
         meter.finish()?;
         let mut series: Vec<Labels> = vec![];
         for replica in &mut replicas {

@@ -139,7 +139,8 @@ pub fn compare_series(a: &Labels, b: &Labels) -> Ordering {
 }
 
 /// A key with the order of [`compare_series`], for sorting many series: it searches the labels only once.
-pub(crate) fn sort_key(labels: &Labels) -> impl Ord {
+#[must_use]
+pub fn sort_key(labels: &Labels) -> impl Ord {
     (labels.get(METRIC_NAME), SORT_LABELS.map(|name| labels.get(name)), labels)
 }
 
