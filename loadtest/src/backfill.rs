@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 
 use crate::clock::await_some;
 use crate::fleet::Fleet;
-use crate::http::{Endpoint, HttpConnection};
+use crate::http::{HttpConnection, PostTarget};
 use crate::identity::Cadence;
 use crate::template::{Compression, RequestTemplate};
 
@@ -20,13 +20,13 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// A connection to a server.
 #[derive(Debug)]
 pub(crate) struct Backfill {
-    endpoint: Endpoint,
+    endpoint: PostTarget,
     connection: HttpConnection,
 }
 
 impl Backfill {
     pub(crate) fn open(url: &str) -> anyhow::Result<Self> {
-        let endpoint = Endpoint::new(url, "/api/v1/write")?;
+        let endpoint = PostTarget::new(url, "/api/v1/write")?;
         Ok(Self { connection: HttpConnection::open(&endpoint)?, endpoint })
     }
 

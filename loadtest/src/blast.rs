@@ -17,7 +17,7 @@ use anyhow::bail;
 use serde::Serialize;
 
 use crate::clock::{Stopwatch, pause};
-use crate::http::{Endpoint, HttpConnection, Protocol};
+use crate::http::{HttpConnection, PostTarget, Protocol};
 use crate::ledger::{LedgerWriter, LoadPlan, RequestOutcome, RequestSpan, outcome_of};
 use crate::process;
 use crate::template::{Compression, RequestTemplate};
@@ -136,7 +136,7 @@ struct GroupState {
 /// What the threads share.
 struct Run<'a> {
     blast: &'a Blast,
-    endpoint: Endpoint,
+    endpoint: PostTarget,
     groups: Vec<Group>,
     ledger: Option<LedgerWriter>,
     /// Next (tick, group) pair: `tick × groups + group`.
@@ -209,7 +209,7 @@ impl Blast {
         let Pace { protocol, headers, .. } = self.pace;
         let run = Run {
             blast: self,
-            endpoint: Endpoint { protocol, headers, ..Endpoint::new(&self.url, &self.path)? },
+            endpoint: PostTarget { protocol, headers, ..PostTarget::new(&self.url, &self.path)? },
             groups: self.groups(),
             ledger: self
                 .ledger

@@ -32,7 +32,7 @@ pub enum Protocol {
 
 /// Where requests go.
 #[derive(Debug, Clone)]
-pub struct Endpoint {
+pub struct PostTarget {
     /// `host:port`.
     pub authority: String,
     /// Path, beginning with a slash.
@@ -78,7 +78,7 @@ impl Protocol {
     }
 }
 
-impl Endpoint {
+impl PostTarget {
     /// Reads `http://host:port[/base]` and appends `path`.
     ///
     /// # Errors
@@ -106,7 +106,7 @@ impl HttpConnection {
     ///
     /// # Errors
     /// Nobody listens.
-    pub fn open(endpoint: &Endpoint) -> anyhow::Result<Self> {
+    pub fn open(endpoint: &PostTarget) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(&endpoint.authority)
             .with_context(|| format!("connect to {}", endpoint.authority))?;
         stream.set_nodelay(true)?;
@@ -126,7 +126,7 @@ impl HttpConnection {
     ///
     /// # Errors
     /// The connection broke or timed out: whether the server stored anything is unknown.
-    pub fn post(&mut self, endpoint: &Endpoint, body: &[u8]) -> anyhow::Result<HttpResponse> {
+    pub fn post(&mut self, endpoint: &PostTarget, body: &[u8]) -> anyhow::Result<HttpResponse> {
         let (content_type, version) = endpoint.protocol.headers();
         let mut head = String::with_capacity(256);
         write!(
@@ -200,17 +200,17 @@ impl HttpConnection {
 
 #[cfg(test)]
 mod tests {
-    use super::Endpoint;
+    use super::PostTarget;
 
     #[test]
     fn an_endpoint_is_authority_and_path() {
         let check = |url: &str, authority: &str, path: &str| {
-            let endpoint = Endpoint::new(url, "/api/v1/write").unwrap();
+            let endpoint = PostTarget::new(url, "/api/v1/write").unwrap();
             assert_eq!((endpoint.authority.as_str(), endpoint.path.as_str()), (authority, path));
         };
         check("http://127.0.0.1:9009", "127.0.0.1:9009", "/api/v1/write");
         check("http://127.0.0.1:9009/", "127.0.0.1:9009", "/api/v1/write");
         check("http://a:1/prometheus/", "a:1", "/prometheus/api/v1/write");
-        assert!(Endpoint::new("https://a", "/").is_err());
+        assert!(PostTarget::new("https://a", "/").is_err());
     }
 }

@@ -11,7 +11,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use model::{Day, TimeRange, TimestampMs};
 use transfer::export::{ExportCounts, ExportPlan};
-use transfer::source::SourceError;
+use transfer::source::InputError;
 
 use crate::cli::output::report;
 use crate::import::parse_time;
@@ -111,7 +111,7 @@ impl Selection {
 
 fn each_day(
     plan: &ExportPlan,
-    mut write: impl FnMut(Day) -> Result<ExportCounts, SourceError>,
+    mut write: impl FnMut(Day) -> Result<ExportCounts, InputError>,
 ) -> anyhow::Result<ExportCounts> {
     let (mut total, days) = (ExportCounts::default(), plan.days().count());
     for (index, day) in plan.days().enumerate() {
@@ -154,7 +154,7 @@ fn write_text(plan: &ExportPlan, out: impl Write) -> anyhow::Result<ExportCounts
 }
 
 fn is_closed_pipe(error: &anyhow::Error) -> bool {
-    matches!(error.downcast_ref::<SourceError>(), Some(SourceError::Stopped))
+    matches!(error.downcast_ref::<InputError>(), Some(InputError::Stopped))
         || error
             .downcast_ref::<io::Error>()
             .is_some_and(|it| it.kind() == io::ErrorKind::BrokenPipe)

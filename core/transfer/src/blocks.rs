@@ -18,7 +18,7 @@ use self::listing::{DELETION_MARK, ListedBlock};
 use self::reading::ReadError;
 use self::storage::{Storage, exists};
 use crate::source::{
-    ImportSource, SeriesSink, SourceError, SourceFilter, SourceListing, SourceUnit,
+    ImportSource, InputError, SeriesSink, SourceFilter, SourceListing, SourceUnit,
 };
 
 /// Blocks in a directory or a bucket. Each is a unit.
@@ -38,7 +38,7 @@ impl BlockSource {
         location: &str,
         config: &store::Config,
         runtime: Handle,
-    ) -> Result<Self, SourceError> {
+    ) -> Result<Self, InputError> {
         if !location.contains("://") {
             return Ok(Self::new(Storage::Directory(location.into())));
         }
@@ -46,7 +46,7 @@ impl BlockSource {
         let bucket = ForeignBucket::open(location, config, |name| {
             std::env::var_os(name)?.into_string().ok()
         });
-        let bucket = bucket.map_err(|error| SourceError::Failed(error.to_string()))?;
+        let bucket = bucket.map_err(|error| InputError::Failed(error.to_string()))?;
         Ok(Self::new(Storage::Bucket(bucket, runtime.clone())))
     }
 
@@ -55,7 +55,7 @@ impl BlockSource {
     }
 
     /// Whether the source's compactor has started to delete a block.
-    fn is_deleted(&self, block: &ListedBlock) -> Result<bool, SourceError> {
+    fn is_deleted(&self, block: &ListedBlock) -> Result<bool, InputError> {
         let files = self.storage.block(&block.directory);
         let has = |file| {
             exists(&*files, file).map_err(|it| explain(&self.storage, &block.directory, &it))
@@ -65,7 +65,7 @@ impl BlockSource {
 }
 
 impl ImportSource for BlockSource {
-    fn list(&self) -> Result<SourceListing, SourceError> {
+    fn list(&self) -> Result<SourceListing, InputError> {
         let (listing, blocks) = listing::list(&self.storage)?;
         *self.blocks.lock() =
             listing.units.iter().map(|unit| unit.id.clone()).zip(blocks).collect();
@@ -77,9 +77,9 @@ impl ImportSource for BlockSource {
         unit: &SourceUnit,
         filter: &SourceFilter,
         sink: &mut dyn SeriesSink,
-    ) -> Result<(), SourceError> {
+    ) -> Result<(), InputError> {
         let vanished = || {
-            SourceError::Vanished(format!(
+            InputError::Vanished(format!(
                 "{} was compacted, changed or deleted during the import",
                 unit.name
             ))
@@ -99,23 +99,23 @@ impl ImportSource for BlockSource {
 }
 
 /// Adds the block and the remedy to an error.
-fn explain(storage: &Storage, directory: &str, error: &TsdbError) -> SourceError {
+fn explain(storage: &Storage, directory: &str, error: &TsdbError) -> InputError {
     let path = format!("{}/{directory}", storage.to_string().trim_end_matches('/'));
     let block = format!("block {}", path.trim_end_matches('/'));
     let damaged = |cause: &str| {
-        SourceError::Damaged(format!("{block} is damaged: {cause}; replace it with an intact copy"))
+        InputError::Damaged(format!("{block} is damaged: {cause}; replace it with an intact copy"))
     };
     match error {
         TsdbError::Io { file, .. } if error.is_not_found() => {
             damaged(&format!("{file} is missing"))
         }
-        TsdbError::Io { .. } => SourceError::Failed(format!(
+        TsdbError::Io { .. } => InputError::Failed(format!(
             "{block}: {error}; make it readable, and run the import again"
         )),
         TsdbError::Format {
             problem: FormatProblem::Version(_) | FormatProblem::Encoding(_),
             ..
-        } => SourceError::Damaged(format!(
+        } => InputError::Damaged(format!(
             "{block}: {error}; import its time range with `varve import remote-read`"
         )),
         TsdbError::Format { .. } => damaged(&error.to_string()),

@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::endpoint::HttpEndpoint;
 use crate::fetch::json;
 use crate::remote_read::{intersection, read_varve};
-use crate::source::SourceError;
+use crate::source::InputError;
 
 /// What an export reads.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ impl ExportPlan {
         varve: HttpEndpoint,
         selectors: Vec<Vec<Matcher>>,
         mut range: TimeRange,
-    ) -> Result<Self, SourceError> {
+    ) -> Result<Self, InputError> {
         let timeline: Timeline = json(&varve, "/api/v1/status/archive/timeline", &[])?;
         let archived = timeline.tiers.iter().flat_map(|tier| &tier.spans);
         let archived_ms = archived.map(|span| span.start * 1000).min().unwrap_or(range.end_ms);
@@ -99,7 +99,7 @@ impl ExportPlan {
     ///
     /// # Errors
     /// When Varve cannot be read, or the block cannot be written.
-    pub fn write_block(&self, day: Day, directory: &Path) -> Result<ExportCounts, SourceError> {
+    pub fn write_block(&self, day: Day, directory: &Path) -> Result<ExportCounts, InputError> {
         let range = intersection(self.range, bounds(day));
         let selectors: Vec<Vec<String>> =
             self.selectors.iter().map(|it| it.iter().map(Matcher::to_string).collect()).collect();
@@ -110,7 +110,7 @@ impl ExportPlan {
             return Ok(ExportCounts { existing_blocks: 1, ..ExportCounts::default() });
         }
         let failed = |error: io::Error| {
-            SourceError::Failed(format!(
+            InputError::Failed(format!(
                 "failed to write the block of {day}: {error}; fix that, and run the command again to resume"
             ))
         };
@@ -139,12 +139,12 @@ impl ExportPlan {
     /// Writes the lines of a day. The caller ends the output with `# EOF`.
     ///
     /// # Errors
-    /// When Varve cannot be read, or `out` fails. [`SourceError::Stopped`] if it is a closed pipe.
+    /// When Varve cannot be read, or `out` fails. [`InputError::Stopped`] if it is a closed pipe.
     pub fn write_openmetrics(
         &self,
         day: Day,
         out: &mut dyn Write,
-    ) -> Result<ExportCounts, SourceError> {
+    ) -> Result<ExportCounts, InputError> {
         let mut counts = ExportCounts::default();
         read_varve(
             &self.varve,
@@ -153,8 +153,8 @@ impl ExportPlan {
             &mut |series| {
                 counts += openmetrics::write_series(&series.labels, &series.samples, out).map_err(
                     |error| match error.kind() {
-                        io::ErrorKind::BrokenPipe => SourceError::Stopped,
-                        _ => SourceError::Failed(format!(
+                        io::ErrorKind::BrokenPipe => InputError::Stopped,
+                        _ => InputError::Failed(format!(
                             "failed to write the samples of {day}: {error}"
                         )),
                     },
@@ -188,7 +188,7 @@ impl Timeline {
 }
 
 /// The first day of `range` with a series, or its last day. Nodes may have samples that are older than the archive.
-fn first_day(varve: &HttpEndpoint, range: TimeRange) -> Result<Day, SourceError> {
+fn first_day(varve: &HttpEndpoint, range: TimeRange) -> Result<Day, InputError> {
     let (mut low, mut high) = (day_of(range.start_ms).0, day_of(range.end_ms).0);
     while low < high {
         let middle = low.midpoint(high);

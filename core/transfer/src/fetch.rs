@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use url::form_urlencoded;
 
 use crate::endpoint::HttpEndpoint;
-use crate::source::SourceError;
+use crate::source::InputError;
 
 /// The longest silence of a server. A whole response may take any time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -30,7 +30,7 @@ pub(crate) enum FetchError {
     TooLarge(String),
     /// Neither.
     #[error(transparent)]
-    Permanent(#[from] SourceError),
+    Permanent(#[from] InputError),
 }
 
 /// A successful response whose body is still to be read.
@@ -47,7 +47,7 @@ struct Envelope<T> {
     data: T,
 }
 
-impl From<FetchError> for SourceError {
+impl From<FetchError> for InputError {
     fn from(error: FetchError) -> Self {
         match error {
             FetchError::Temporary(text) | FetchError::TooLarge(text) => Self::Failed(text),
@@ -73,7 +73,7 @@ impl<'a> Fetched<'a> {
         let body = fetched.body(ERROR_BYTES_MAX).unwrap_or_default();
         let body = String::from_utf8_lossy(&body);
         let text = format!("{} returned {status}: {}", fetched.url, body.trim_end());
-        let failed = |remedy: &str| SourceError::Failed(format!("{text}{remedy}")).into();
+        let failed = |remedy: &str| InputError::Failed(format!("{text}{remedy}")).into();
         Err(match status {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
                 failed("; check the tenant, and the credentials in the HTTP configuration file")
@@ -166,7 +166,7 @@ pub(crate) fn json<T: DeserializeOwned>(
     let mut fetched = Fetched::send(endpoint, path, request)?;
     let envelope: Envelope<T> =
         serde_json::from_slice(&fetched.body(JSON_BYTES_MAX)?).map_err(|error| {
-            SourceError::Failed(format!(
+            InputError::Failed(format!(
                 "unexpected response from {}: {error}; check --url",
                 fetched.url
             ))

@@ -47,7 +47,7 @@ use self::sink::{SpilledUnit, UnitSink};
 use self::spill::SpilledDay;
 use self::work_directory::WorkDirectory;
 use crate::endpoint::HttpEndpoint;
-use crate::source::{ImportSource, SourceError, SourceFilter, SourceUnit};
+use crate::source::{ImportSource, InputError, SourceFilter, SourceUnit};
 
 /// How often in a row the plan is made again without any day being uploaded.
 const REPLANS_MAX: usize = 5;
@@ -263,7 +263,7 @@ impl<'a> Importer<'a> {
                 }
                 Ok(Some(spilled))
             }
-            Err(ImportFailure::Source(SourceError::Damaged(error))) => {
+            Err(ImportFailure::Source(InputError::Damaged(error))) => {
                 self.skip_damaged(error).map(|()| None)
             }
             Err(error) => Err(error),

@@ -13,7 +13,7 @@ use remote_read::{
 use crate::endpoint::HttpEndpoint;
 use crate::fetch::{FetchError, Fetched, with_retries};
 use crate::source::{
-    ImportSource, SeriesSink, SourceError, SourceFilter, SourceListing, SourceUnit,
+    ImportSource, InputError, SeriesSink, SourceFilter, SourceListing, SourceUnit,
 };
 
 /// Varve's route for series with their stored labels, without the node's external labels.
@@ -38,7 +38,7 @@ pub struct RemoteReadSource {
 }
 
 /// Receives series.
-pub(crate) type EachSeries<'a> = dyn FnMut(RemoteSeries) -> Result<(), SourceError> + 'a;
+pub(crate) type EachSeries<'a> = dyn FnMut(RemoteSeries) -> Result<(), InputError> + 'a;
 
 impl RemoteReadSource {
     /// The samples of `range` at `path` of a server. The range must not end in the future.
@@ -49,10 +49,10 @@ impl RemoteReadSource {
 }
 
 impl ImportSource for RemoteReadSource {
-    fn list(&self) -> Result<SourceListing, SourceError> {
+    fn list(&self) -> Result<SourceListing, InputError> {
         let (first, last) = (Day::of(self.range.start_ms), Day::of(self.range.end_ms));
         if last.0 - first.0 > DAYS_MAX {
-            return Err(SourceError::Failed(
+            return Err(InputError::Failed(
                 "the time range is longer than 100 years; set --start and --end".into(),
             ));
         }
@@ -72,7 +72,7 @@ impl ImportSource for RemoteReadSource {
             // An error has the URL, and may have this hint already.
             Err(error) if !error.to_string().contains(USUAL_PATH) => {
                 let text = format!("{error}; a remote read URL usually ends in {USUAL_PATH}");
-                return Err(SourceError::Failed(text));
+                return Err(InputError::Failed(text));
             }
             Err(error) => return Err(error.into()),
         }
@@ -96,7 +96,7 @@ impl ImportSource for RemoteReadSource {
         unit: &SourceUnit,
         filter: &SourceFilter,
         sink: &mut dyn SeriesSink,
-    ) -> Result<(), SourceError> {
+    ) -> Result<(), InputError> {
         let range = intersection(unit.range.unwrap_or(self.range), filter.range);
         let mut each = |series| pass(series, sink);
         for selector in or_all(&filter.selectors) {
@@ -110,7 +110,7 @@ impl ImportSource for RemoteReadSource {
     }
 }
 
-fn pass(series: RemoteSeries, sink: &mut dyn SeriesSink) -> Result<(), SourceError> {
+fn pass(series: RemoteSeries, sink: &mut dyn SeriesSink) -> Result<(), InputError> {
     let RemoteSeries { labels, samples, .. } = series;
     if !sink.series(&labels)? {
         return Ok(());
@@ -140,7 +140,7 @@ pub(crate) fn read_varve(
     selectors: &[Vec<Matcher>],
     range: TimeRange,
     each: &mut EachSeries<'_>,
-) -> Result<(), SourceError> {
+) -> Result<(), InputError> {
     let selectors = or_all(selectors);
     for (index, selector) in selectors.iter().enumerate() {
         // Varve sorts series. For the end of each requested range, this has the last series that was passed.
@@ -172,7 +172,7 @@ pub(crate) fn read_varve(
 fn in_parts(
     mut range: TimeRange,
     mut read: impl FnMut(TimeRange) -> Result<(), FetchError>,
-) -> Result<(), SourceError> {
+) -> Result<(), InputError> {
     let mut length_ms = range.end_ms.saturating_sub(range.start_ms);
     while !range.is_empty() {
         let end_ms = range.start_ms.saturating_add(length_ms).min(range.end_ms);
@@ -181,7 +181,7 @@ fn in_parts(
             Ok(()) => range.start_ms = end_ms + 1,
             Err(FetchError::TooLarge(_)) if length_ms > SPLIT_MIN_MS => length_ms /= 2,
             Err(FetchError::TooLarge(text)) => {
-                return Err(SourceError::Failed(format!(
+                return Err(InputError::Failed(format!(
                     "{text}; raise the limit, or select fewer series with --match"
                 )));
             }
@@ -213,8 +213,8 @@ fn read_once(
             ReadResponseError::Server(_) | ReadResponseError::Frame(_) => {
                 FetchError::Temporary(text)
             }
-            ReadResponseError::Invalid(_) => SourceError::Damaged(text).into(),
-            ReadResponseError::ContentType(_) => SourceError::Failed(text).into(),
+            ReadResponseError::Invalid(_) => InputError::Damaged(text).into(),
+            ReadResponseError::ContentType(_) => InputError::Failed(text).into(),
         }
     };
     let mut decoder = ReadResponseDecoder::new(fetched.content_type(), range, RESPONSE_BYTES_MAX)

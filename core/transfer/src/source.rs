@@ -10,11 +10,11 @@ use model::{Histogram, Labels, Matcher, Rollup, Tier, TimeRange};
 
 /// A source of history. Its methods block, and are called from several threads, none of which belongs to a runtime.
 pub trait ImportSource: Send + Sync {
-    /// Lists the units without reading samples. It is called again after [`SourceError::Vanished`].
+    /// Lists the units without reading samples. It is called again after [`InputError::Vanished`].
     ///
     /// # Errors
     /// When the source cannot be listed.
-    fn list(&self) -> Result<SourceListing, SourceError>;
+    fn list(&self) -> Result<SourceListing, InputError>;
 
     /// Passes the samples of a unit to `sink`. Samples that `filter` excludes may be skipped.
     ///
@@ -25,7 +25,7 @@ pub trait ImportSource: Send + Sync {
         unit: &SourceUnit,
         filter: &SourceFilter,
         sink: &mut dyn SeriesSink,
-    ) -> Result<(), SourceError>;
+    ) -> Result<(), InputError>;
 }
 
 /// What a source has.
@@ -75,17 +75,17 @@ pub trait SeriesSink {
     /// Starts a series, to which the following samples belong. Returns `false` if they are not needed.
     ///
     /// # Errors
-    /// [`SourceError::Stopped`], as for all methods.
-    fn series(&mut self, labels: &Labels) -> Result<bool, SourceError>;
+    /// [`InputError::Stopped`], as for all methods.
+    fn series(&mut self, labels: &Labels) -> Result<bool, InputError>;
 
     /// Adds float samples.
-    fn floats(&mut self, samples: DaySamples<'_, f64>) -> Result<(), SourceError>;
+    fn floats(&mut self, samples: DaySamples<'_, f64>) -> Result<(), InputError>;
 
     /// Adds native histograms.
-    fn histograms(&mut self, samples: DaySamples<'_, Arc<Histogram>>) -> Result<(), SourceError>;
+    fn histograms(&mut self, samples: DaySamples<'_, Arc<Histogram>>) -> Result<(), InputError>;
 
     /// Adds estimated rollups at the unit's resolution. Each timestamp is the end of a window, and a multiple of its width.
-    fn rollups(&mut self, rollups: DaySamples<'_, Rollup>) -> Result<(), SourceError>;
+    fn rollups(&mut self, rollups: DaySamples<'_, Rollup>) -> Result<(), InputError>;
 
     /// Counts what cannot be imported. `what` is a plural, such as `downsampled native histograms`.
     fn skipped(&mut self, what: &'static str, count: u64, example: &str);
@@ -93,7 +93,7 @@ pub trait SeriesSink {
 
 /// Why a source could not be read. The text names the place, the cause and the remedy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum SourceError {
+pub enum InputError {
     /// The unit is corrupt, or has an unsupported format. `--skip-damaged` continues without it.
     #[error("{0}")]
     Damaged(String),

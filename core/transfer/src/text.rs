@@ -17,7 +17,7 @@ use model::{Labels, Tier, TimestampMs};
 
 use self::input::Input;
 use crate::source::{
-    ImportSource, SeriesSink, SourceError, SourceFilter, SourceListing, SourceUnit,
+    ImportSource, InputError, SeriesSink, SourceFilter, SourceListing, SourceUnit,
 };
 
 /// The years 2000 to 9999. A current timestamp in the wrong unit is outside.
@@ -50,9 +50,9 @@ impl FileSource {
 }
 
 impl ImportSource for FileSource {
-    fn list(&self) -> Result<SourceListing, SourceError> {
+    fn list(&self) -> Result<SourceListing, InputError> {
         if self.paths.iter().filter(|path| is_stdin(path)).count() > 1 {
-            return Err(SourceError::Failed("standard input (-) can be read only once".into()));
+            return Err(InputError::Failed("standard input (-) can be read only once".into()));
         }
         let mut units = Vec::new();
         for (index, path) in self.paths.iter().enumerate() {
@@ -61,7 +61,7 @@ impl ImportSource for FileSource {
             if !is_stdin(path)
                 && path.metadata().map_err(|error| unreadable(&name, &error))?.is_dir()
             {
-                return Err(SourceError::Failed(format!(
+                return Err(InputError::Failed(format!(
                     "{name} is a directory; name the files in it, or use `varve import blocks`"
                 )));
             }
@@ -82,7 +82,7 @@ impl ImportSource for FileSource {
         unit: &SourceUnit,
         _: &SourceFilter,
         sink: &mut dyn SeriesSink,
-    ) -> Result<(), SourceError> {
+    ) -> Result<(), InputError> {
         let path = &self.paths[unit.id.parse::<usize>().expect("the unit is from the listing")];
         let reader: Box<dyn Read> = match is_stdin(path) {
             true => Box::new(io::stdin().lock()),
@@ -93,7 +93,7 @@ impl ImportSource for FileSource {
 }
 
 impl FileFormat {
-    fn read(self, mut input: Input<'_>, sink: &mut dyn SeriesSink) -> Result<(), SourceError> {
+    fn read(self, mut input: Input<'_>, sink: &mut dyn SeriesSink) -> Result<(), InputError> {
         match self {
             Self::OpenMetrics => samples::read(&mut input, Syntax::OpenMetrics, sink),
             Self::Text => samples::read(&mut input, Syntax::Text, sink),
@@ -106,8 +106,8 @@ fn is_stdin(path: &Path) -> bool {
     path.as_os_str() == "-"
 }
 
-fn unreadable(name: &str, error: &io::Error) -> SourceError {
-    SourceError::Failed(format!("failed to read {name}: {error}"))
+fn unreadable(name: &str, error: &io::Error) -> InputError {
+    InputError::Failed(format!("failed to read {name}: {error}"))
 }
 
 #[cold]

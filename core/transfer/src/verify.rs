@@ -21,7 +21,7 @@ use self::compare::{GAP_MS, Outcome, Totals, compare_samples};
 use crate::endpoint::HttpEndpoint;
 use crate::fetch::{json, with_retries};
 use crate::remote_read::read_varve;
-use crate::source::SourceError;
+use crate::source::InputError;
 
 const BATCH_BYTES_MAX: usize = 32 << 20;
 const BATCH_SERIES_MAX: usize = 10_000;
@@ -104,7 +104,7 @@ impl DayVerifier {
         labels: &Labels,
         floats: DaySamples<'_, f64>,
         histograms: DaySamples<'_, Arc<Histogram>>,
-    ) -> Result<(), SourceError> {
+    ) -> Result<(), InputError> {
         let buckets =
             histograms.values.iter().map(|it| it.positive.counts.len() + it.negative.counts.len());
         let histogram_bytes: usize =
@@ -128,7 +128,7 @@ impl DayVerifier {
         labels: &Labels,
         floats: DaySamples<'_, Rollup>,
         histograms: DaySamples<'_, HistogramRollup>,
-    ) -> Result<(), SourceError> {
+    ) -> Result<(), InputError> {
         let totals = Totals::new(floats.values, histograms.values);
         self.begin(labels, totals.count, size_of_val(&totals.windows[..]))?;
         self.totals.push((labels.clone(), totals));
@@ -136,12 +136,12 @@ impl DayVerifier {
     }
 
     /// Compares the remaining series.
-    pub fn finish(mut self) -> Result<VerifiedDay, SourceError> {
+    pub fn finish(mut self) -> Result<VerifiedDay, InputError> {
         self.flush()?;
         Ok(self.result)
     }
 
-    fn begin(&mut self, labels: &Labels, samples: u64, bytes: usize) -> Result<(), SourceError> {
+    fn begin(&mut self, labels: &Labels, samples: u64, bytes: usize) -> Result<(), InputError> {
         let metrics =
             self.metrics.len() + usize::from(!self.metrics.contains(labels.metric_name()));
         let series = self.raw.len() + self.totals.len();
@@ -157,7 +157,7 @@ impl DayVerifier {
         Ok(())
     }
 
-    fn flush(&mut self) -> Result<(), SourceError> {
+    fn flush(&mut self) -> Result<(), InputError> {
         let (raw, mut totals) = (std::mem::take(&mut self.raw), std::mem::take(&mut self.totals));
         (self.metrics, self.bytes) = (BTreeSet::new(), 0);
         for ((labels, source), stored) in raw.iter().zip(self.read(&raw)?) {
@@ -201,7 +201,7 @@ impl DayVerifier {
     }
 
     /// Varve's samples of each series, with those of adjacent days that can close a gap.
-    fn read<T>(&self, batch: &[(Labels, T)]) -> Result<Vec<ChunkSamples>, SourceError> {
+    fn read<T>(&self, batch: &[(Labels, T)]) -> Result<Vec<ChunkSamples>, InputError> {
         let mut stored = vec![ChunkSamples::default(); batch.len()];
         if batch.is_empty() {
             return Ok(stored);
@@ -228,7 +228,7 @@ impl DayVerifier {
         &self,
         function: &str,
         matchers: &[Matcher],
-    ) -> Result<HashMap<Labels, f64>, SourceError> {
+    ) -> Result<HashMap<Labels, f64>, InputError> {
         // PromQL has all escapes that JSON writes.
         let quoted = |text: &str| serde_json::Value::from(text).to_string();
         let text = |it: &Matcher| quoted(it.name()) + it.op().symbol() + &quoted(it.value());
@@ -249,7 +249,7 @@ impl DayVerifier {
 }
 
 /// Matches all series of a batch, and few others.
-fn selector<T>(batch: &[(Labels, T)]) -> Result<Vec<Matcher>, SourceError> {
+fn selector<T>(batch: &[(Labels, T)]) -> Result<Vec<Matcher>, InputError> {
     let (mut matchers, mut bytes_left) = (Vec::new(), SELECTOR_BYTES_MAX);
     for (name, first) in &batch[0].0 {
         let values: BTreeSet<&str> =
@@ -269,7 +269,7 @@ fn selector<T>(batch: &[(Labels, T)]) -> Result<Vec<Matcher>, SourceError> {
         match matcher {
             Ok(matcher) => matchers.push(matcher),
             Err(error) if name == METRIC_NAME => {
-                return Err(SourceError::Failed(error.to_string()));
+                return Err(InputError::Failed(error.to_string()));
             }
             // Other labels only narrow the selection.
             Err(_) => {}

@@ -18,7 +18,7 @@ use super::start_node;
 use crate::blast::join;
 use crate::clock::now_ms;
 use crate::fleet::{Fleet, Shape};
-use crate::http::{Endpoint, HttpConnection};
+use crate::http::{HttpConnection, PostTarget};
 use crate::identity::Cadence;
 use crate::process;
 use crate::report::Report;
@@ -38,7 +38,7 @@ const LOGIN: &str = "Authorization: Basic YmVuY2g6YmVuY2g=\r\n";
 /// A node that is measured, and a sender's connections to it.
 struct MeasuredNode {
     node: ServerProcess,
-    endpoint: Endpoint,
+    endpoint: PostTarget,
     connections: Vec<HttpConnection>,
 }
 
@@ -127,8 +127,8 @@ fn with_tls(varve: &Path, folder: &Path) -> anyhow::Result<MeasuredNode> {
     let tls = tls.with_no_client_auth();
     let node = ServerProcess::new(Product::Varve, varve.to_owned(), folder.join("tls"))?;
     let mut node = node.with_arguments(&[&format!("--web.config.file={}", path.display())]);
-    let endpoint = Endpoint::new(&node.url, "/api/v1/write")?;
-    let endpoint = Endpoint { tls: Some(Arc::new(tls)), ..endpoint };
+    let endpoint = PostTarget::new(&node.url, "/api/v1/write")?;
+    let endpoint = PostTarget { tls: Some(Arc::new(tls)), ..endpoint };
     // A node that is not ready refuses every write with 503.
     let write = || HttpConnection::open(&endpoint)?.post(&endpoint, &[]);
     node.start_until(|| write().is_ok_and(|answer| answer.status != 503))?;
@@ -137,11 +137,11 @@ fn with_tls(varve: &Path, folder: &Path) -> anyhow::Result<MeasuredNode> {
 
 impl MeasuredNode {
     fn plain(node: ServerProcess, headers: &'static str) -> anyhow::Result<Self> {
-        let endpoint = Endpoint { headers, ..Endpoint::new(&node.url, "/api/v1/write")? };
+        let endpoint = PostTarget { headers, ..PostTarget::new(&node.url, "/api/v1/write")? };
         Self::connect(node, endpoint)
     }
 
-    fn connect(node: ServerProcess, endpoint: Endpoint) -> anyhow::Result<Self> {
+    fn connect(node: ServerProcess, endpoint: PostTarget) -> anyhow::Result<Self> {
         let connections = (0..CONNECTIONS).map(|_| HttpConnection::open(&endpoint));
         Ok(Self { connections: connections.collect::<anyhow::Result<_>>()?, node, endpoint })
     }

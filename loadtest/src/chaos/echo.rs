@@ -9,7 +9,7 @@ use super::breaches::Breaches;
 use crate::acks::Acks;
 use crate::blast::Blast;
 use crate::clock::pause;
-use crate::http::{Endpoint, HttpConnection};
+use crate::http::{HttpConnection, PostTarget};
 use crate::identity::{Cadence, mix};
 use crate::ledger::{LoadPlan, RequestSpan};
 use crate::template::{Compression, RequestTemplate};
@@ -22,8 +22,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub(super) fn echo(loads: &[Blast], seed: u64, stop: &AtomicBool) -> anyhow::Result<Breaches> {
     let ledgers = loads.iter().filter_map(|load| load.ledger.as_deref());
     let mut acks: Vec<Acks> = ledgers.map(Acks::new).collect();
-    let gateways = loads.iter().map(|load| Endpoint::new(&load.url, &load.path));
-    let gateways: Vec<Endpoint> = gateways.collect::<anyhow::Result<_>>()?;
+    let gateways = loads.iter().map(|load| PostTarget::new(&load.url, &load.path));
+    let gateways: Vec<PostTarget> = gateways.collect::<anyhow::Result<_>>()?;
     let mut breaches = Breaches::default();
     let mut random = seed;
     while !stop.load(Ordering::Relaxed) {
@@ -64,7 +64,7 @@ fn send(
     load: &LoadPlan,
     span: RequestSpan,
     differs: bool,
-    to: &Endpoint,
+    to: &PostTarget,
 ) -> anyhow::Result<Option<u16>> {
     let series = span.series_from..span.series_to;
     let mut template = RequestTemplate::new(&load.fleet, series, Compression::Patched);

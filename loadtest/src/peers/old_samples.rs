@@ -15,7 +15,7 @@ use crate::archive::object_store::{ObjectStore, StoreProduct};
 use crate::archive::verdict;
 use crate::clock::{Stopwatch, now_ms, pause};
 use crate::fleet::{Fleet, Shape};
-use crate::http::{Endpoint, HttpConnection, HttpResponse};
+use crate::http::{HttpConnection, HttpResponse, PostTarget};
 use crate::identity::Cadence;
 use crate::peers::archiving::{self, ArchiveFigure};
 use crate::peers::{queries, writes};
@@ -198,7 +198,7 @@ impl OldSamplesBench<'_> {
         let fleet = Fleet { hosts: 1, series_per_host: SERIES, run: "old".to_owned(), shape };
         let compression = Compression::Patched;
         let mut requests = RequestTemplate::of_ticks(&fleet, 0..SERIES, REQUEST_TICKS, compression);
-        let endpoint = Endpoint::new(&server.url, "/api/v1/write")?;
+        let endpoint = PostTarget::new(&server.url, "/api/v1/write")?;
         let mut connection = HttpConnection::open(&endpoint)?;
         for q in (0..TICKS).step_by(REQUEST_TICKS as usize) {
             let HttpResponse { status, text, .. } =

@@ -11,7 +11,7 @@ use tsdb::{BlockMeta, Tombstones, TsdbError, Ulid};
 
 use super::explain;
 use super::storage::{Storage, exists};
-use crate::source::{SourceError, SourceListing, SourceUnit};
+use crate::source::{InputError, SourceListing, SourceUnit};
 
 pub(super) const DELETION_MARK: &str = "deletion-mark.json";
 
@@ -41,7 +41,7 @@ enum State {
 }
 
 /// The listing, and the block of each unit.
-pub(super) fn list(storage: &Storage) -> Result<(SourceListing, Vec<ListedBlock>), SourceError> {
+pub(super) fn list(storage: &Storage) -> Result<(SourceListing, Vec<ListedBlock>), InputError> {
     let mut states: BTreeMap<String, State> = BTreeMap::new();
     for pass in 0..PASSES_MAX {
         let root = names(storage, "")?;
@@ -71,14 +71,14 @@ pub(super) fn list(storage: &Storage) -> Result<(SourceListing, Vec<ListedBlock>
             return Ok(summarize(states, has("wal")));
         }
     }
-    Err(SourceError::Failed(format!(
+    Err(InputError::Failed(format!(
         "the blocks in {storage} changed during each of {PASSES_MAX} listings; stop its compactor during the import"
     )))
 }
 
-fn names(storage: &Storage, directory: &str) -> Result<Vec<String>, SourceError> {
+fn names(storage: &Storage, directory: &str) -> Result<Vec<String>, InputError> {
     storage.names(directory).map_err(|error| {
-        SourceError::Failed(format!("cannot list the blocks in {storage}: {error}"))
+        InputError::Failed(format!("cannot list the blocks in {storage}: {error}"))
     })
 }
 
@@ -86,12 +86,12 @@ fn inspect_all(
     storage: &Storage,
     directories: &[&str],
     markers: &[String],
-) -> Result<Vec<State>, SourceError> {
+) -> Result<Vec<State>, InputError> {
     let state = |directory: &&str| match inspect(storage, directory, markers) {
         Ok(state) => Ok(state),
         Err(error) if error.is_not_found() => Ok(State::Unfinished),
         Err(error) => match explain(storage, directory, &error) {
-            SourceError::Damaged(message) => Ok(State::Damaged(message)),
+            InputError::Damaged(message) => Ok(State::Damaged(message)),
             error => Err(error),
         },
     };
@@ -214,7 +214,7 @@ fn only_in_wal(since: &str) -> String {
     )
 }
 
-fn no_blocks(storage: &Storage, root: &[String]) -> SourceError {
+fn no_blocks(storage: &Storage, root: &[String]) -> InputError {
     const SEARCHED_MAX: usize = 20;
     let has_blocks = |name: &&String| {
         storage.names(name).is_ok_and(|names| names.iter().any(|it| it.parse::<Ulid>().is_ok()))
@@ -232,5 +232,5 @@ fn no_blocks(storage: &Storage, root: &[String]) -> SourceError {
             nested.join(", ")
         )
     };
-    SourceError::Failed(format!("no blocks in {storage}: {remedy}"))
+    InputError::Failed(format!("no blocks in {storage}: {remedy}"))
 }

@@ -10,7 +10,7 @@ use tsdb::{
 };
 
 use super::listing::ListedBlock;
-use crate::source::{SeriesSink, SourceError};
+use crate::source::{InputError, SeriesSink};
 
 /// The floats after which the sink is called. They fit into the processor's cache.
 const BATCH_SAMPLES: usize = 8192;
@@ -20,7 +20,7 @@ pub(super) enum ReadError {
     #[error(transparent)]
     Block(#[from] TsdbError),
     #[error(transparent)]
-    Sink(#[from] SourceError),
+    Sink(#[from] InputError),
     #[error("the tombstones have changed since the block was listed")]
     TombstonesChanged,
 }
@@ -97,7 +97,7 @@ impl Reading<'_> {
         Ok(self.flush(series)?)
     }
 
-    fn flush(&mut self, series: &Series<'_>) -> Result<(), SourceError> {
+    fn flush(&mut self, series: &Series<'_>) -> Result<(), InputError> {
         let Self { samples, sink, .. } = self;
         if !series.deleted.is_empty() {
             samples.retain(|t| !series.deleted.iter().any(|range| range.contains(t)));

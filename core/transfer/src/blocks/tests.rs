@@ -23,27 +23,27 @@ struct Calls {
 }
 
 impl Calls {
-    fn add(&mut self, kind: &str, timestamps_ms: &[i64]) -> Result<(), SourceError> {
+    fn add(&mut self, kind: &str, timestamps_ms: &[i64]) -> Result<(), InputError> {
         self.lines.push(format!("{kind} {timestamps_ms:?}"));
         Ok(())
     }
 }
 
 impl SeriesSink for Calls {
-    fn series(&mut self, labels: &Labels) -> Result<bool, SourceError> {
+    fn series(&mut self, labels: &Labels) -> Result<bool, InputError> {
         self.lines.push(labels.metric_name().to_owned());
         Ok(self.needs_samples)
     }
 
-    fn floats(&mut self, samples: DaySamples<'_, f64>) -> Result<(), SourceError> {
+    fn floats(&mut self, samples: DaySamples<'_, f64>) -> Result<(), InputError> {
         self.add("floats", samples.timestamps_ms)
     }
 
-    fn histograms(&mut self, samples: DaySamples<'_, Arc<Histogram>>) -> Result<(), SourceError> {
+    fn histograms(&mut self, samples: DaySamples<'_, Arc<Histogram>>) -> Result<(), InputError> {
         self.add("histograms", samples.timestamps_ms)
     }
 
-    fn rollups(&mut self, rollups: DaySamples<'_, Rollup>) -> Result<(), SourceError> {
+    fn rollups(&mut self, rollups: DaySamples<'_, Rollup>) -> Result<(), InputError> {
         self.add("rollups", rollups.timestamps_ms)
     }
 
@@ -83,7 +83,7 @@ impl Blocks {
         BlockSource::new(Storage::Directory(self.0.path().to_owned()))
     }
 
-    fn show(&self, error: &SourceError) -> String {
+    fn show(&self, error: &InputError) -> String {
         format!("{error:?}\n").replace(self.0.path().to_str().unwrap(), "DIR")
     }
 }
@@ -93,13 +93,13 @@ fn read_some(
     unit: &SourceUnit,
     range: TimeRange,
     needs_samples: bool,
-) -> Result<String, SourceError> {
+) -> Result<String, InputError> {
     let mut calls = Calls { needs_samples, lines: Vec::new() };
     source.read(unit, &SourceFilter { range, selectors: Vec::new() }, &mut calls)?;
     Ok(calls.lines.join("; "))
 }
 
-fn read(source: &BlockSource, unit: &SourceUnit) -> Result<String, SourceError> {
+fn read(source: &BlockSource, unit: &SourceUnit) -> Result<String, InputError> {
     read_some(source, unit, TimeRange::ALL, true)
 }
 
@@ -218,7 +218,7 @@ fn a_delete_makes_a_block_another_unit_without_those_samples() {
     let body = [2, 40, 40];
     let file = [&b"\x01\x30\xba\x30\x01"[..], &body, &crc32c::crc32c(&body).to_be_bytes()].concat();
     fs::write(block.join("tombstones"), file).unwrap();
-    assert!(matches!(read(&source, &before), Err(SourceError::Vanished(_))));
+    assert!(matches!(read(&source, &before), Err(InputError::Vanished(_))));
     let after = first_unit(&source);
     assert_ne!(before.id, after.id);
     assert_eq!(read(&source, &after).unwrap(), "up; floats [10, 300000]; histograms [400000]");

@@ -14,7 +14,7 @@ use super::Importer;
 use super::error::ImportFailure;
 use super::options::{ImportOptions, NUMBER_LABELS, normalized};
 use super::plan::{ImportPlan, intersection, part_of, valid_range};
-use crate::source::{SeriesSink, SourceError, SourceFilter};
+use crate::source::{InputError, SeriesSink, SourceFilter};
 
 /// How many series are compared.
 const SERIES_MAX: usize = 100;
@@ -162,22 +162,22 @@ impl SeriesSampler<'_> {
 }
 
 impl SeriesSink for SeriesSampler<'_> {
-    fn series(&mut self, labels: &Labels) -> Result<bool, SourceError> {
+    fn series(&mut self, labels: &Labels) -> Result<bool, InputError> {
         if let Some(series) = self.options.map_labels(labels, &self.external) {
             self.add(series.labels);
         }
         Ok(false)
     }
 
-    fn floats(&mut self, _: DaySamples<'_, f64>) -> Result<(), SourceError> {
+    fn floats(&mut self, _: DaySamples<'_, f64>) -> Result<(), InputError> {
         Ok(())
     }
 
-    fn histograms(&mut self, _: DaySamples<'_, Arc<Histogram>>) -> Result<(), SourceError> {
+    fn histograms(&mut self, _: DaySamples<'_, Arc<Histogram>>) -> Result<(), InputError> {
         Ok(())
     }
 
-    fn rollups(&mut self, _: DaySamples<'_, Rollup>) -> Result<(), SourceError> {
+    fn rollups(&mut self, _: DaySamples<'_, Rollup>) -> Result<(), InputError> {
         Ok(())
     }
 

@@ -18,7 +18,7 @@ use super::plan::{ImportPlan, PlannedDay, range_of, with_margin};
 use super::sink::UnitSink;
 use super::spill::SpilledDay;
 use crate::remote_read::{RemoteReadSource, VARVE_READ_PATH};
-use crate::source::{ImportSource, SourceError, SourceFilter, SourceUnit};
+use crate::source::{ImportSource, InputError, SourceFilter, SourceUnit};
 use crate::verify::DayVerifier;
 
 impl Importer<'_> {
@@ -91,7 +91,7 @@ impl Importer<'_> {
         let mut writer = PieceWriter::new(directory, options);
         while let Some(series) = join.next_series().map_err(failure)? {
             if stop.load(Ordering::Relaxed) {
-                return Err(SourceError::Stopped.into());
+                return Err(InputError::Stopped.into());
             }
             push(&mut writer, &series).map_err(|error| self.piece_failure(error))?;
         }
@@ -102,7 +102,7 @@ impl Importer<'_> {
         match error {
             PieceError::Write { reason, .. } => self.work.failure(reason),
             PieceError::Series { .. } => {
-                SourceError::Failed(format!("{error}; exclude it with --match")).into()
+                InputError::Failed(format!("{error}; exclude it with --match")).into()
             }
         }
     }

@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use crate::source::SourceError;
+use crate::source::InputError;
 
 /// Why an import has stopped. The days that it has uploaded stay.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportFailure {
     /// The source cannot be read.
     #[error(transparent)]
-    Source(#[from] SourceError),
+    Source(#[from] InputError),
     /// A part of the source is damaged, and the user has not allowed to skip it.
     #[error("{0}; to import the rest, add --skip-damaged")]
     Damaged(String),
@@ -35,6 +35,6 @@ pub enum ImportFailure {
 
 impl ImportFailure {
     pub(super) const fn needs_new_plan(&self) -> bool {
-        matches!(self, Self::Source(SourceError::Vanished(_)) | Self::LostUpload(_))
+        matches!(self, Self::Source(InputError::Vanished(_)) | Self::LostUpload(_))
     }
 }

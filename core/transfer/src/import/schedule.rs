@@ -11,7 +11,7 @@ use parking_lot::{Condvar, Mutex};
 use tokio::runtime::Handle;
 
 use super::error::ImportFailure;
-use crate::source::SourceError;
+use crate::source::InputError;
 
 /// Each takes up to about 200 MB.
 const THREADS_MAX: usize = 4;
@@ -109,7 +109,7 @@ impl Scheduler<'_> {
 impl Drop for PanicGuard<'_, '_> {
     fn drop(&mut self) {
         if thread::panicking() {
-            self.0.end_job(Err(SourceError::Stopped.into()));
+            self.0.end_job(Err(InputError::Stopped.into()));
         }
     }
 }

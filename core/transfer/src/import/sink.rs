@@ -19,7 +19,7 @@ use super::record::{LIVE, RecordKind, SpillValue, put_record};
 use super::report::SkippedSamples;
 use super::spill::{RunWriter, SpilledDay};
 use super::work_directory::WorkDirectory;
-use crate::source::{SeriesSink, SourceError, SourceUnit};
+use crate::source::{InputError, SeriesSink, SourceUnit};
 
 /// The most samples of a series that are buffered, and that a record has.
 const SAMPLES_MAX: usize = 1 << 14;
@@ -114,7 +114,7 @@ impl<'a> UnitSink<'a> {
     /// Ends the unit, whose source has returned `read`.
     pub(super) fn finish(
         mut self,
-        read: Result<(), SourceError>,
+        read: Result<(), InputError>,
     ) -> Result<SpilledUnit, ImportFailure> {
         let read = read.and_then(|()| self.flush());
         if let Some(error) = self.error {
@@ -129,23 +129,23 @@ impl<'a> UnitSink<'a> {
         self.floats.values.len() + self.histograms.values.len() + self.rollups.values.len()
     }
 
-    fn flush_if_full(&mut self) -> Result<(), SourceError> {
+    fn flush_if_full(&mut self) -> Result<(), InputError> {
         if self.buffered() >= SAMPLES_MAX { self.flush() } else { Ok(()) }
     }
 
-    fn flush(&mut self) -> Result<(), SourceError> {
+    fn flush(&mut self) -> Result<(), InputError> {
         let continues = (self.on_samples)(self.buffered() as u64);
         let (tier, days) = (self.days.unit.tier, &mut self.days);
         let written = (days.write(RecordKind::Floats(Tier::Raw), &mut self.floats))
             .and_then(|()| days.write(RecordKind::Histograms, &mut self.histograms))
             .and_then(|()| days.write(RecordKind::Floats(tier), &mut self.rollups));
         self.error = self.error.take().or(written.err());
-        if continues && self.error.is_none() { Ok(()) } else { Err(SourceError::Stopped) }
+        if continues && self.error.is_none() { Ok(()) } else { Err(InputError::Stopped) }
     }
 }
 
 impl SeriesSink for UnitSink<'_> {
-    fn series(&mut self, labels: &Labels) -> Result<bool, SourceError> {
+    fn series(&mut self, labels: &Labels) -> Result<bool, InputError> {
         self.flush()?;
         self.days.series = match self.options {
             Some(options) => options.map_labels(labels, &self.days.unit.labels),
@@ -158,12 +158,12 @@ impl SeriesSink for UnitSink<'_> {
         Ok(self.days.series.is_some())
     }
 
-    fn floats(&mut self, samples: DaySamples<'_, f64>) -> Result<(), SourceError> {
+    fn floats(&mut self, samples: DaySamples<'_, f64>) -> Result<(), InputError> {
         self.floats.append(samples);
         self.flush_if_full()
     }
 
-    fn histograms(&mut self, samples: DaySamples<'_, Arc<Histogram>>) -> Result<(), SourceError> {
+    fn histograms(&mut self, samples: DaySamples<'_, Arc<Histogram>>) -> Result<(), InputError> {
         for (at, histogram) in samples.values.iter().enumerate() {
             match check_histogram(histogram) {
                 Ok(()) => self.histograms.append(samples.slice(at, at + 1)),
@@ -173,7 +173,7 @@ impl SeriesSink for UnitSink<'_> {
         self.flush_if_full()
     }
 
-    fn rollups(&mut self, rollups: DaySamples<'_, Rollup>) -> Result<(), SourceError> {
+    fn rollups(&mut self, rollups: DaySamples<'_, Rollup>) -> Result<(), InputError> {
         self.rollups.append(rollups);
         self.flush_if_full()
     }

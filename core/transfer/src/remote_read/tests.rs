@@ -29,7 +29,7 @@ fn frame(name: &str) -> Vec<u8> {
 }
 
 /// The samples of a server that gives these responses, and then repeats the last one.
-fn read(script: &'static [Response]) -> Result<Vec<(String, i64)>, SourceError> {
+fn read(script: &'static [Response]) -> Result<Vec<(String, i64)>, InputError> {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let requests = Arc::new(AtomicUsize::new(0));
     let router = axum::Router::new().fallback(move |_: Bytes| {

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use archive::raw::DaySamples;
 use model::{Labels, Sample, TimestampMs};
 
-use crate::source::{SeriesSink, SourceError};
+use crate::source::{InputError, SeriesSink};
 
 const SAMPLES_MAX: usize = 2 << 20;
 const SERIES_BYTES_MAX: usize = 128 << 20;
@@ -80,7 +80,7 @@ impl Grouped {
         self.samples >= SAMPLES_MAX || self.series_bytes >= SERIES_BYTES_MAX
     }
 
-    pub(super) fn flush(&mut self, sink: &mut dyn SeriesSink) -> Result<(), SourceError> {
+    pub(super) fn flush(&mut self, sink: &mut dyn SeriesSink) -> Result<(), InputError> {
         for series in self.series.iter_mut().filter(|series| !series.values.is_empty()) {
             let (timestamps_ms, values) =
                 (std::mem::take(&mut series.timestamps_ms), std::mem::take(&mut series.values));

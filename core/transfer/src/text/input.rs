@@ -7,7 +7,7 @@ use flate2::read::MultiGzDecoder;
 use memchr::{memchr, memchr_iter, memmem, memrchr};
 
 use super::unreadable;
-use crate::source::SourceError;
+use crate::source::InputError;
 
 /// Fits the L2 cache.
 pub(super) const READ_BYTES: usize = 256 << 10;
@@ -36,7 +36,7 @@ impl<'a> Input<'a> {
         name: &'a str,
         reader: Box<dyn Read + 'a>,
         read_bytes: usize,
-    ) -> Result<Self, SourceError> {
+    ) -> Result<Self, InputError> {
         let mut input = Self {
             name,
             reader,
@@ -85,7 +85,7 @@ impl<'a> Input<'a> {
     }
 
     /// Drops the first `used` bytes of the page, and adds more lines. Returns `false` after the last page.
-    pub(super) fn advance(&mut self, used: usize) -> Result<bool, SourceError> {
+    pub(super) fn advance(&mut self, used: usize) -> Result<bool, InputError> {
         if self.is_last {
             return Ok(false);
         }
@@ -132,7 +132,7 @@ impl<'a> Input<'a> {
         self.page_len -= found.len();
     }
 
-    fn fill(&mut self, bytes: usize) -> Result<usize, SourceError> {
+    fn fill(&mut self, bytes: usize) -> Result<usize, InputError> {
         self.buffer.reserve(bytes);
         let read = self.reader.by_ref().take(bytes as u64).read_to_end(&mut self.buffer);
         read.map_err(|error| match error.raw_os_error() {
@@ -146,11 +146,11 @@ impl<'a> Input<'a> {
 
     /// An error at a byte of the page.
     #[cold]
-    pub(super) fn error(&self, at: usize, what: impl Display) -> SourceError {
+    pub(super) fn error(&self, at: usize, what: impl Display) -> InputError {
         let before = &self.buffer[..at.min(self.buffer.len())];
         let line = self.lines_before + memchr_iter(b'\n', before).count() + 1;
         let column = before.len() - memrchr(b'\n', before).map_or(0, |end| end + 1) + 1;
         let what: String = what.to_string().chars().take(MESSAGE_CHARS_MAX).collect();
-        SourceError::Damaged(format!("{}, line {line}, column {column}: {what}", self.name))
+        InputError::Damaged(format!("{}, line {line}, column {column}: {what}", self.name))
     }
 }

@@ -9,7 +9,7 @@ use model::Sample;
 use super::grouped::Grouped;
 use super::input::Input;
 use super::{PLAUSIBLE_MS, checked_labels, implausible};
-use crate::source::{SeriesSink, SourceError};
+use crate::source::{InputError, SeriesSink};
 
 const EOF: &[u8] = b"# EOF\n";
 
@@ -28,7 +28,7 @@ pub(super) fn read(
     input: &mut Input<'_>,
     syntax: Syntax,
     sink: &mut dyn SeriesSink,
-) -> Result<(), SourceError> {
+) -> Result<(), InputError> {
     let mut reader = Reader { syntax, sink, grouped: Grouped::default(), is_terminated: false };
     let mut used = 0;
     while input.advance(used)? {
@@ -45,7 +45,7 @@ pub(super) fn read(
 
 impl Reader<'_> {
     /// Returns the bytes that it has read.
-    fn read_page(&mut self, input: &Input<'_>) -> Result<usize, SourceError> {
+    fn read_page(&mut self, input: &Input<'_>) -> Result<usize, InputError> {
         let page = input.page();
         // For a scrape, a zero byte ends the page. Here that would drop the rest silently.
         if self.syntax == Syntax::Text

@@ -22,12 +22,12 @@ struct Collected {
 }
 
 impl SeriesSink for Collected {
-    fn series(&mut self, labels: &Labels) -> Result<bool, SourceError> {
+    fn series(&mut self, labels: &Labels) -> Result<bool, InputError> {
         self.current = labels.to_string();
         Ok(true)
     }
 
-    fn floats(&mut self, samples: DaySamples<'_, f64>) -> Result<(), SourceError> {
+    fn floats(&mut self, samples: DaySamples<'_, f64>) -> Result<(), InputError> {
         for (t, value) in samples.timestamps_ms.iter().zip(samples.values) {
             let value = if is_stale(*value) { "stale".into() } else { format!("{value:?}") };
             *self.series.entry(self.current.clone()).or_default() +=
@@ -36,11 +36,11 @@ impl SeriesSink for Collected {
         Ok(())
     }
 
-    fn histograms(&mut self, _: DaySamples<'_, Arc<Histogram>>) -> Result<(), SourceError> {
+    fn histograms(&mut self, _: DaySamples<'_, Arc<Histogram>>) -> Result<(), InputError> {
         panic!("text has no histograms")
     }
 
-    fn rollups(&mut self, _: DaySamples<'_, Rollup>) -> Result<(), SourceError> {
+    fn rollups(&mut self, _: DaySamples<'_, Rollup>) -> Result<(), InputError> {
         panic!("text has no rollups")
     }
 

@@ -13,7 +13,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::input::Input;
 use super::{PLAUSIBLE_MS, checked_labels, implausible};
-use crate::source::{SeriesSink, SourceError};
+use crate::source::{InputError, SeriesSink};
 
 /// The unread part of a line.
 struct Line<'a>(&'a [u8]);
@@ -24,7 +24,7 @@ struct Row {
     values: Vec<f64>,
 }
 
-pub(super) fn read(input: &mut Input<'_>, sink: &mut dyn SeriesSink) -> Result<(), SourceError> {
+pub(super) fn read(input: &mut Input<'_>, sink: &mut dyn SeriesSink) -> Result<(), InputError> {
     let mut start = 0;
     while input.advance(std::mem::take(&mut start))? {
         for end in memchr_iter(b'\n', input.page()) {
