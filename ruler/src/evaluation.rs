@@ -194,7 +194,7 @@ impl RuleEvaluation<'_> {
         if evidence == Evidence::Unusable {
             result.clear();
         }
-        let mut evaluated = match self.step(rule, &state.alerts, &result).await {
+        let mut evaluated = match self.step(rule, &state.alerts, &result).await? {
             Ok(evaluated) => evaluated,
             Err(error @ EvaluationError::TooManyAlerts { .. })
                 if evidence == Evidence::Complete =>
@@ -237,13 +237,14 @@ impl RuleEvaluation<'_> {
         self.store(series.collect(), state).await
     }
 
-    /// What the result comes to, with the answers to all that the templates of the rule ask.
+    /// What the result comes to, with the answers to all that the templates of the rule ask. The outer error is that
+    /// of a query in a label template.
     async fn step(
         &self,
         rule: &AlertingRule,
         known: &BTreeMap<Fingerprint, Alert>,
         result: &[(Labels, f64)],
-    ) -> Result<EvaluatedAlerts, EvaluationError> {
+    ) -> Result<Result<EvaluatedAlerts, EvaluationError>, EvaluationFailure> {
         let settings = Arc::clone(&self.runner.parts.settings.borrow());
         let mut answers = QueryAnswers::default();
         let mut asked = 0;
@@ -259,10 +260,21 @@ impl RuleEvaluation<'_> {
                 local_zone: &settings.local_zone,
                 answers: &answers,
             };
-            let queries = match step.run()? {
-                StepOutcome::Done(evaluated) => return Ok(evaluated),
-                StepOutcome::Queries(queries) => queries,
+            let queries = match step.run() {
+                Ok(StepOutcome::Queries(queries)) => queries,
+                Ok(StepOutcome::Done(evaluated)) => return Ok(Ok(evaluated)),
+                Err(error) => return Ok(Err(error)),
             };
+            // Labels come first, so that they never reuse a failure that an annotation has tolerated.
+            let of_labels = self.group.rules.reads_sources.then(|| step.label_queries());
+            if let Some(queries) = of_labels.filter(|queries| !queries.is_empty()) {
+                for query in queries {
+                    asked += 1;
+                    let answer = self.answer_for_label(&query, asked).await?;
+                    answers.insert(query, answer);
+                }
+                continue;
+            }
             for query in queries {
                 asked += 1;
                 let answer = self.answer(&query, asked).await;

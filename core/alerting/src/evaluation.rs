@@ -213,6 +213,21 @@ impl AlertingStep<'_> {
         Ok(StepOutcome::Done(EvaluatedAlerts { alerts, changed, series }))
     }
 
+    /// The unanswered queries of label templates. The identity of alerts depends on them.
+    #[must_use]
+    pub fn label_queries(&self) -> BTreeSet<String> {
+        let mut queries = BTreeSet::new();
+        for (series, value) in self.result {
+            self.expand(&self.rule.labels, &self.scope(series, *value), &mut queries);
+        }
+        queries
+    }
+
+    const fn scope<'s>(&'s self, labels: &'s Labels, value: f64) -> RuleScope<'s> {
+        let Self { external_labels, external_url, local_zone, at_ms, .. } = *self;
+        RuleScope { labels, value, external_labels, external_url, local_zone, at_ms }
+    }
+
     /// An alert for each series of the result, less those whose templates have `queries`.
     fn alerts_of_result(
         &self,
@@ -225,14 +240,7 @@ impl AlertingStep<'_> {
         }
         let generator_url = self.generator_url();
         for (series, value) in self.result {
-            let scope = RuleScope {
-                labels: series,
-                value: *value,
-                external_labels: self.external_labels,
-                external_url: self.external_url,
-                local_zone: self.local_zone,
-                at_ms: self.at_ms,
-            };
+            let scope = self.scope(series, *value);
             let labels = self.expand(&self.rule.labels, &scope, queries);
             let annotations = self.expand(&self.rule.annotations, &scope, queries);
             let (Some(labels), Some(annotations)) = (labels, annotations) else { continue };

@@ -83,6 +83,24 @@ impl RuleEvaluation<'_> {
             Err(EvaluationFailure::NotOwned) => Err("another ruler owns the rule".to_owned()),
         }
     }
+
+    /// The same for a label in a group with sources. A failed query fails the rule: its error text would change the label,
+    /// and so resolve the alert. A syntax error or too many queries do not depend on a source, and stay template errors.
+    pub(super) async fn answer_for_label(
+        &self,
+        query: &str,
+        number: usize,
+    ) -> Result<Result<Vec<QuerySample>, String>, EvaluationFailure> {
+        let was_run =
+            || number <= TEMPLATE_QUERIES_MAX && self.runner.parse(query.to_owned()).is_ok();
+        match self.answer(query, number).await {
+            Err(error) if was_run() => {
+                let text = format!("query {query:?} in a label template failed: {error}");
+                Err(EvaluationFailure::Failed(text))
+            }
+            answer => Ok(answer),
+        }
+    }
 }
 
 fn query_sample(series: TimeSeries) -> Option<QuerySample> {
