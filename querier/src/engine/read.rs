@@ -155,7 +155,10 @@ impl QueryEngine {
         limiter: Arc<QueryLimiter>,
     ) -> Result<ResultRows, Failure> {
         let fragment = selection.fragment(StoredPart::Newest);
-        self.run_stored(fragment, &selection.tenants, limiter).await
+        let restore_warning = self.watch_restore(selection.range.start_ms);
+        let rows = self.run_stored(fragment, &selection.tenants, limiter).await?;
+        check_restored(restore_warning())?;
+        Ok(rows)
     }
 
     async fn run_stored(
@@ -202,12 +205,7 @@ impl QueryEngine {
             let asked = parts.iter().map(|part| client.series(part.request()));
             let restore_warning = self.watch_restore(selection.range.start_ms);
             let answers = try_join_all(asked).await?;
-            // Remote read has no warnings.
-            if let Some(warning) = restore_warning() {
-                let text = format!("{warning}; retry when it is complete");
-                let id = "err-varve-restore-in-progress";
-                return Err(Failure::new(FailureKind::Unavailable, id, text));
-            }
+            check_restored(restore_warning())?;
             for (part, series) in parts.iter_mut().zip(answers) {
                 part.series = stored.len()..stored.len() + series.len();
                 stored.extend(series);
@@ -231,6 +229,13 @@ impl QueryEngine {
         };
         run_offloadable(list, offload, stop).await
     }
+}
+
+/// Remote read and federation have no warnings, so they fail instead.
+fn check_restored(warning: Option<&str>) -> Result<(), Failure> {
+    let Some(warning) = warning else { return Ok(()) };
+    let text = format!("{warning}; retry when it is complete");
+    Err(Failure::new(FailureKind::Unavailable, "err-varve-restore-in-progress", text))
 }
 
 /// The series that the reader sees, in the order in which it sees them.

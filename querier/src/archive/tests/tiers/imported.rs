@@ -146,3 +146,18 @@ async fn during_a_restore_lists_of_earlier_times_have_a_warning_and_remote_read_
         }
     }
 }
+
+#[tokio::test]
+async fn during_a_restore_federation_fails_if_the_lookback_reaches_restored_times() {
+    for (reach_ms, status_during) in [((MIDNIGHT - 60) * 1000, 503), (REACH_MS, 200)] {
+        let mut sides = reaching(&History::new(4), reach_ms, 0);
+        for (is_restoring, expected) in [(true, status_during), (false, 200)] {
+            sides.archive.is_restoring = is_restoring;
+            sides.archive.merge(Day::NONE, &[]).await;
+            let request = get("/federate", &[("match[]", "up".to_owned())]);
+            let (status, body) = answer(&sides.divided, request).await;
+            assert_eq!(status, expected, "{}", text(&body));
+            assert_eq!(text(&body).contains("a restore from"), expected == 503);
+        }
+    }
+}
