@@ -55,7 +55,15 @@ impl SourceView {
             Err(error) if error.is_source_fault() && self.omit(source, member, members, &error) => {
                 Ok(None)
             }
-            Err(error) => Err(error.into_failure(&source.name)),
+            // The call has released its memory, so the query may fit without this source.
+            Err(error)
+                if is_too_large(&error)
+                    && self.may_be_missing(source)
+                    && self.omit(source, member, members, &error) =>
+            {
+                Ok(None)
+            }
+            Err(error) => Err(self.failure(source, error)),
         }
     }
 
@@ -143,9 +151,28 @@ impl SourceView {
         missing.into_iter().all(|source| self.may_be_missing(source))
     }
 
+    /// Thanos Ruler relies on `partial_response=false`, so that overrides `optional`. Users may not know that their client sends it.
+    fn failure(&self, source: &Source, error: SourceError) -> Failure {
+        let is_overridden = source.is_optional && self.options.partial_response == Some(false);
+        if !(is_overridden && error.is_source_fault()) {
+            return error.into_failure(&source.name);
+        }
+        let text = format!(
+            "{error}; the source is optional, but the request has partial_response=false; \
+             remove that parameter to get a warning instead"
+        );
+        SourceError::Unavailable(text).into_failure(&source.name)
+    }
+
     fn may_be_missing(&self, source: &Source) -> bool {
         let is_allowed = self.options.partial_response.unwrap_or(source.is_optional);
         // As in Prometheus, `remote_read` never fails a query.
         self.options.scope != SourceScope::Rules && (is_allowed || source.stock.is_some())
     }
+}
+
+/// Whether the response did not fit into the memory that the query had left.
+fn is_too_large(error: &SourceError) -> bool {
+    let ids = ["err-varve-query-memory", "err-varve-total-query-memory"];
+    matches!(error, SourceError::Query(failure) if ids.contains(&failure.id))
 }

@@ -30,6 +30,31 @@ async fn a_failed_source_is_an_error_unless_it_is_optional_or_the_caller_allows_
         } else {
             assert_eq!(response["errorType"], "unavailable");
             assert_eq!(named(&json!([response["error"]])), ["b"]);
+            assert_eq!(response["error"].to_string().contains("partial_response=false"), optional);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_response_that_is_too_large_is_a_warning_if_its_source_is_optional() {
+    let large = (0..3000).flat_map(|i| x(&[("id", format!("{i:01000}").as_str())], 2.0));
+    let remote = Remote::start(large.collect()).await;
+    for (kind, optional) in
+        [("varve", true), ("query_api", true), ("remote_read", true), ("remote_read", false)]
+    {
+        let context = Context::new(Arc::new(ManualClock::new((T0 + 300) * 1000)));
+        let config = crate::Config { query_memory_bytes_max: 2 << 20, ..crate::Config::default() };
+        let local = Arc::new(MemoryIngesters::new(1, x(&[], 1.0)));
+        let settings = format!("labels: {{region: b}}, optional: {optional}");
+        let yaml = section(&[remote.entry("b", kind, &settings)]);
+        let querier = configured(Querier::new(config, &context, local, None).unwrap(), &yaml);
+        let response = instant(&querier, "x", &[]).await;
+        assert!(response.to_string().contains("bytes of memory"), "{kind}");
+        if optional {
+            assert_eq!(vector(&response), ["region=a 1"]);
+            assert_eq!(named(&response["warnings"]), ["b"]);
+        } else {
+            assert_eq!(response["errorType"], "execution");
         }
     }
 }
