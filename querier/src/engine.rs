@@ -280,7 +280,7 @@ impl QueryEngine {
         expr: &Expr,
     ) -> QueryAnswer {
         let view = self.view_until(&query.sources, self.deadline(started, &query));
-        // Each repetition has at least one source less, and the same deadline.
+        // Each repetition has at least one source less or no longer uses advertised labels, and has the same deadline.
         loop {
             let (value, mut details) = self.run(started, &query, expr, view.clone()).await?;
             let Some(view) = &view else { return Ok((value, details)) };

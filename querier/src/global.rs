@@ -12,6 +12,7 @@
 //! Origins have disjoint series, and are partitions of the fragment's plan node. The result is that of one cluster with all
 //! these series. A source is complete in it, or named in a warning ([`failures`]). Nothing from a source is cached.
 
+mod advertised;
 mod failures;
 pub(crate) mod lists;
 mod member;

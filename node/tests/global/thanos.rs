@@ -49,6 +49,30 @@ fn a_pair_of_sidecars_and_their_store_gateway_count_once() {
 }
 
 #[test]
+fn advertised_labels_allow_pushdown_until_a_series_contradicts_them() {
+    let x = |region: &str| series(&format!("__name__=x,region={region}"), [(T0_MS, 1.0)], &[]);
+    let store = TestStore::new("sidecar", "region=us", vec![x("us")]);
+    let runtime = Runtime::new().unwrap();
+    let url = runtime.block_on(serve(store.router()));
+    let source = format!("{{name: us, type: thanos_store, urls: ['{url}']}}");
+    let node = Server::varve(&format!("query: {{labels: {{region: eu}}, sources: [{source}]}}"));
+    node.write(&[format!("__name__=x 1@{T0_MS}")]);
+    assert_eq!(node.query("sum(x)", T0_MS).rows(), ["2"]);
+    let time = (T0_MS / 1000 + 1).to_string();
+    for (replica_label, is_merged) in [("replica", false), ("region", true)] {
+        let params =
+            [("query", "sum(x)"), ("time", time.as_str()), ("replicaLabels[]", replica_label)];
+        let plan = node.get("/api/v1/query_explain", &params).text;
+        assert_eq!(plan.contains("local, samples of source us"), !is_merged, "{plan}");
+        assert_eq!(plan.contains("no label separates source us from local"), is_merged, "{plan}");
+    }
+
+    let grown = TestStore::new("sidecar", "", vec![x("ap"), x("eu"), x("us")]);
+    std::mem::swap(&mut store.0.lock().raw, &mut grown.0.lock().raw);
+    assert_eq!(node.query("sum(x)", T0_MS).rows(), ["3"]);
+}
+
+#[test]
 fn all_requests_of_a_sidecar_are_served_from_the_cluster_alone() {
     let source = format!("{{name: down, type: thanos_store, urls: ['{}']}}", free_address());
     let node = Server::varve(&format!(

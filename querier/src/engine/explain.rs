@@ -21,7 +21,7 @@ pub(crate) struct Explanation {
     pub(crate) program: String,
     /// Its stages in order, the answer last.
     pub(crate) stages: Vec<ExplainedStage>,
-    /// The sources that are missing.
+    /// The sources that are missing, or that prevent pushdown.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -94,7 +94,7 @@ impl Execution {
             };
             stages.push(self.explain_body(body, binding).await?.0);
         }
-        let warnings = self.view.map(|view| view.warnings()).unwrap_or_default();
+        let warnings = self.view.map(|view| view.plan_warnings()).unwrap_or_default();
         Ok(Explanation { program: program.to_string(), stages, warnings })
     }
 

@@ -25,6 +25,11 @@ pub(super) struct Outcomes {
     missing: BTreeSet<String>,
     warnings: BTreeSet<String>,
     infos: BTreeSet<String>,
+    plan_warnings: BTreeSet<String>,
+    /// Whether a response has contradicted advertised labels.
+    distrusts_advertised: bool,
+    /// Whether that happened in the current run.
+    is_run_invalid: bool,
 }
 
 impl SourceView {
@@ -97,6 +102,33 @@ impl SourceView {
         }
     }
 
+    /// Adds a warning that only the explanation of the query shows.
+    pub(super) fn warn_in_plan(&self, text: String) {
+        let warnings = &mut self.outcomes.lock().plan_warnings;
+        if warnings.len() < NOTES_MAX {
+            warnings.insert(text);
+        }
+    }
+
+    /// The warnings for an explanation.
+    pub(crate) fn plan_warnings(&self) -> Vec<String> {
+        let mut warnings = self.warnings();
+        warnings.extend(self.outcomes.lock().plan_warnings.iter().cloned());
+        warnings
+    }
+
+    /// Whether advertised labels may separate members.
+    pub(super) fn trusts_advertised(&self) -> bool {
+        !self.outcomes.lock().distrusts_advertised
+    }
+
+    /// Makes the query run again, without advertised labels.
+    pub(super) fn distrust_advertised(&self) {
+        let mut outcomes = self.outcomes.lock();
+        outcomes.distrusts_advertised = true;
+        outcomes.is_run_invalid = true;
+    }
+
     /// The warnings for the response.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let outcomes = self.outcomes.lock();
@@ -121,7 +153,7 @@ impl SourceView {
     pub(crate) fn discard_incomplete(&self) -> bool {
         let mut outcomes = self.outcomes.lock();
         let answered = std::mem::take(&mut outcomes.answered);
-        !answered.is_disjoint(&outcomes.missing)
+        std::mem::take(&mut outcomes.is_run_invalid) || !answered.is_disjoint(&outcomes.missing)
     }
 
     /// Leaves a quarter of the remaining time for a response without the source.

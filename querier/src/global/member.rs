@@ -7,6 +7,7 @@ use model::{Labels, LabelsBuilder, Matcher, TimestampMs};
 use promql::fragment::Fragment;
 use sources::{SeriesScope, Source, SourceType};
 
+use super::advertised::AdvertisedLabel;
 use crate::external_labels::{ExternalLabels, rewrite_sets};
 
 /// This cluster or a source, as a request sees it.
@@ -20,6 +21,8 @@ pub(crate) struct Member {
     /// Its samples count up to this time.
     pub(crate) until_ms: Option<TimestampMs>,
     scope: SeriesScope,
+    /// The advertised labels that separate it from another member.
+    advertised: Vec<AdvertisedLabel>,
 }
 
 impl Member {
@@ -30,6 +33,7 @@ impl Member {
             labels: ExternalLabels::new(labels),
             replica_labels: replica_labels.to_vec(),
             until_ms: None,
+            advertised: vec![],
         }
     }
 
@@ -50,6 +54,7 @@ impl Member {
             labels: ExternalLabels::new(labels),
             replica_labels,
             until_ms: source.until_ms,
+            advertised: vec![],
         }
     }
 
@@ -118,6 +123,11 @@ impl Member {
             && self.until_ms == other.until_ms
     }
 
+    /// Whether all `series` have the advertised labels that separate it from other members.
+    pub(super) fn is_as_advertised(&self, series: &[Labels]) -> bool {
+        self.advertised.iter().all(|label| series.iter().all(|it| label.matches(it)))
+    }
+
     fn selector(&self) -> &[Matcher] {
         self.source.as_ref().map_or(&[], |source| &source.matchers)
     }
@@ -126,7 +136,20 @@ impl Member {
         self.replica_labels.iter().any(|it| it == name)
     }
 
+    /// A label proves nothing if a configured one replaces it, or deduplication removes it.
+    fn is_separated_by(&self, label: &AdvertisedLabel, other: &Self) -> bool {
+        self.labels.get(&label.name).is_none()
+            && !self.is_replica_label(&label.name)
+            && !other.is_replica_label(&label.name)
+            && label.contradicts(&other.scope)
+    }
+
     fn may_overlap(&self, other: &Self) -> bool {
+        let is_separated =
+            |a: &Self, b: &Self| a.advertised.iter().any(|it| a.is_separated_by(it, b));
+        if is_separated(self, other) || is_separated(other, self) {
+            return false;
+        }
         let (own, others) = (&self.replica_labels[..], &other.replica_labels[..]);
         if own == others {
             return !self.scope.is_disjoint(&other.scope, own);
@@ -142,6 +165,36 @@ impl fmt::Display for Member {
             None => f.write_str("local cluster"),
         }
     }
+}
+
+/// Gives each member the advertised labels that separate it from another one.
+pub(super) fn add_advertised(members: &mut [Member]) {
+    let needed = |member: &Member| {
+        let mut labels = member.source.as_deref().map(AdvertisedLabel::all).unwrap_or_default();
+        labels.retain(|label| {
+            members
+                .iter()
+                .any(|other| member.may_overlap(other) && member.is_separated_by(label, other))
+        });
+        labels
+    };
+    let needed: Vec<_> = members.iter().map(needed).collect();
+    for (member, labels) in members.iter_mut().zip(needed) {
+        member.advertised = labels;
+    }
+}
+
+/// Why a cluster in `group` has no pushdown, if a label would help. Replicas and history are meant to be merged.
+pub(super) fn overlap_warning(group: &[Member]) -> Option<String> {
+    let mut clusters = group.iter().filter(|member| member.runs_fragments());
+    clusters.find_map(|cluster| {
+        let mut others = group.iter().filter(|it| !std::ptr::eq(*it, cluster) && it.until_ms.is_none());
+        let other = others.find(|it| it.may_overlap(cluster) && !it.is_replica_of(cluster))?;
+        Some(format!(
+            "no label separates {other} from {cluster}, so their samples are merged without pushdown; if they have \
+             different series, give them different values of one label, in query.labels and a source's labels or match"
+        ))
+    })
 }
 
 /// Divides `members` into as many groups with disjoint series as possible, and keeps their order.

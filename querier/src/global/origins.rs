@@ -14,7 +14,7 @@ use promql::fragment::Fragment;
 use sources::Source;
 use sources::varve::{ServedBy, check_distinct};
 
-use super::member::disjoint_groups;
+use super::member::{add_advertised, disjoint_groups, overlap_warning};
 use super::readers::MemberReader;
 use super::{Member, SourceView};
 use crate::cache::Cache;
@@ -51,9 +51,18 @@ impl GlobalFragment {
 
     async fn open_origins(self: Arc<Self>) -> Result<Vec<OriginAnswer>, Failure> {
         let sets = std::slice::from_ref(&self.fragment.selector.matchers);
-        let members = self.view.members(&self.fragment.tenant, sets, self.fragment.needs()).await;
+        let mut members =
+            self.view.members(&self.fragment.tenant, sets, self.fragment.needs()).await;
+        if members.len() > 1 && self.view.trusts_advertised() {
+            add_advertised(&mut members);
+        }
         let (mut origins, mut opening) = (vec![], vec![]);
         for members in disjoint_groups(members) {
+            if self.limiter.recorder().is_some()
+                && let Some(warning) = overlap_warning(&members)
+            {
+                self.view.warn_in_plan(warning);
+            }
             let is_local = members.iter().all(|member| member.source.is_none());
             let global = Arc::clone(&self);
             let origin = Arc::new(SeriesOrigin { global, members, served: Mutex::default() });

@@ -127,6 +127,11 @@ impl SampleReader for MemberReader<'_> {
             .boxed();
         let mut responses =
             view.read(member, &self.origin.members, call).await?.unwrap_or_default();
+        if !responses.iter().all(|response| member.is_as_advertised(&response.labels)) {
+            // This run is discarded. Series that another origin has too could fail it before that.
+            view.distrust_advertised();
+            return Ok(vec![]);
+        }
         for response in &mut responses {
             view.warn(member, std::mem::take(&mut response.samples.warnings))?;
         }
