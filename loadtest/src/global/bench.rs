@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{anyhow, ensure};
 use serde_json::{Value, json};
 
-use self::dataset::Dataset;
+use self::dataset::{Dataset, SERIES_PER_TARGET, instance};
 use super::instance::Instance;
 use crate::clock::{Stopwatch, pause};
 use crate::listener::{PageListener, ServedPage};
@@ -95,10 +95,12 @@ impl GlobalBenchArgs {
     }
 
     /// A node whose sources are named by their index, which is also their region.
-    fn endpoint(&self, kind: &str, urls: &[&str]) -> anyhow::Result<Instance> {
-        let sources = urls.iter().enumerate().map(|(index, url)| {
+    fn endpoint(&self, sources: impl IntoIterator<Item = Value>) -> anyhow::Result<Instance> {
+        let sources = sources.into_iter().enumerate().map(|(index, mut source)| {
             let name = format!("r{index}");
-            json!({"name": name, "type": kind, "urls": [url], "labels": {"region": name}})
+            source["labels"] = json!({"region": name});
+            source["name"] = Value::String(name);
+            source
         });
         let sources: Vec<_> = sources.collect();
         self.node(&json!({"query": {"labels": {"region": "local"}, "sources": sources}}))
@@ -111,8 +113,7 @@ impl GlobalBenchArgs {
             dataset.load(&cluster, series, seed)?;
             Ok(cluster)
         })?;
-        let endpoint =
-            self.endpoint("varve", &clusters.iter().map(Instance::url).collect::<Vec<_>>())?;
+        let endpoint = self.endpoint(clusters.iter().map(|it| varve_source(it.url())))?;
         report.tell(&format!("querying process {}", endpoint.process.pid()?))?;
         dataset.query(&endpoint)?;
         let mut rounds = Vec::new();
@@ -184,7 +185,7 @@ impl GlobalBenchArgs {
             counted.fetch_add(1, Ordering::Relaxed);
             ServedPage::new("503 Service Unavailable", "text/plain", "unavailable\n")
         })?;
-        let endpoint = self.endpoint("varve", &[&format!("http://{}", source.addresses[0])])?;
+        let endpoint = self.endpoint([varve_source(&format!("http://{}", source.addresses[0]))])?;
         let mut nodes = vec![
             ("with a pruned source", "", endpoint),
             ("without sources", "as in the earlier version", self.node(&json!({}))?),
@@ -222,38 +223,53 @@ impl GlobalBenchArgs {
     }
 
     fn many(&self, report: &mut Report) -> anyhow::Result<()> {
-        let dataset = Dataset::new();
-        let servers =
-            [("varve", self.node(&json!({}))?), ("remote_read", Instance::prometheus(&json!({}))?)];
-        for (kind, server) in servers {
-            dataset.load(&server, self.scale_percent, 0)?;
-            for count in [20, 200] {
-                let endpoint = self.endpoint(kind, &vec![server.url(); count])?;
-                let pid = endpoint.process.pid()?;
-                let (idle, idle_mb) =
-                    (process::sockets(pid)?, process::memory_bytes(pid)? / 1_000_000);
-                let client = |client: i64| {
-                    // Equal queries would share one run.
-                    let own = Dataset { end_ms: dataset.end_ms - client * 15_000 };
-                    let total = own.query(&server)?.total * count as f64;
-                    let times = (0..self.rounds).map(|_| own.query(&endpoint)?.checked_ms(total));
-                    times.collect::<anyhow::Result<Vec<_>>>()
-                };
-                let (times, peak) = with_peak_sockets(pid, || in_parallel(0..CLIENTS, client))?;
-                let (ms, mb) =
-                    (median(&times.concat()), process::peak_memory_bytes(pid)? / 1_000_000);
-                report.add(
-                    &format!("{count} `{kind}` sources, {CLIENTS} queries at a time"),
-                    "bounded",
-                    format!(
-                        "{} connections, {mb} MB ({idle_mb} MB idle), {ms:.0} ms",
-                        peak.saturating_sub(idle)
-                    ),
-                );
-            }
+        for count in [20, 200] {
+            self.many_of("varve", count, &self.node(&json!({}))?, report)?;
+            self.many_of("remote_read", count, &Instance::prometheus(&json!({}))?, report)?;
         }
         Ok(())
     }
+
+    /// Each source is one target of `server`: Varve rejects sources that read the same series of a cluster.
+    fn many_of(
+        &self,
+        kind: &str,
+        count: u32,
+        server: &Instance,
+        report: &mut Report,
+    ) -> anyhow::Result<()> {
+        let dataset = Dataset::new();
+        dataset.load(server, count * SERIES_PER_TARGET * self.scale_percent.min(100) / 100, 0)?;
+        let endpoint = self.endpoint((0..count).map(|target| {
+            let selector = format!("{{instance={:?}}}", instance(target));
+            json!({"type": kind, "urls": [server.url()], "match": selector})
+        }))?;
+        let pid = endpoint.process.pid()?;
+        let (idle, idle_mb) = (process::sockets(pid)?, process::memory_bytes(pid)? / 1_000_000);
+        let mut queries = Vec::new();
+        for client in 0..CLIENTS {
+            // Equal queries would share one run.
+            let own = Dataset { end_ms: dataset.end_ms - client * 15_000 };
+            queries.push((own, own.query(server)?.total));
+        }
+        let client = |(own, total): (Dataset, f64)| {
+            let times = (0..self.rounds).map(|_| own.query(&endpoint)?.checked_ms(total));
+            times.collect::<anyhow::Result<Vec<_>>>()
+        };
+        let (times, peak) = with_peak_sockets(pid, || in_parallel(queries, client))?;
+        let (ms, mb) = (median(&times.concat()), process::peak_memory_bytes(pid)? / 1_000_000);
+        let connections = peak.saturating_sub(idle);
+        report.add(
+            &format!("{count} `{kind}` sources, {CLIENTS} queries at a time"),
+            "bounded",
+            format!("{connections} connections, {mb} MB ({idle_mb} MB idle), {ms:.0} ms"),
+        );
+        Ok(())
+    }
+}
+
+fn varve_source(url: &str) -> Value {
+    json!({"type": "varve", "urls": [url]})
 }
 
 /// Runs `work`, and returns the most sockets that process `pid` was seen to have meanwhile.

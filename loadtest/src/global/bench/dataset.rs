@@ -12,7 +12,7 @@ use crate::{answer, served, write_request};
 
 const QUERY: &str = "sum by (job) (rate(x[5m]))";
 const JOBS: u32 = 10;
-const SERIES_PER_TARGET: u32 = 100;
+pub(super) const SERIES_PER_TARGET: u32 = 100;
 const INTERVAL_MS: i64 = 15_000;
 const HOUR_MS: i64 = 3_600_000;
 /// The hour, and the window of its first step.
@@ -29,6 +29,11 @@ pub(super) struct Timing {
     pub(super) ms: f64,
     /// The sum of all values of the result.
     pub(super) total: f64,
+}
+
+/// The `instance` label of a target.
+pub(super) fn instance(target: u32) -> String {
+    format!("host-{target}.example.com:9100")
 }
 
 impl Dataset {
@@ -76,7 +81,7 @@ impl Dataset {
         let labels = LabelSet::from_pairs([
             ("__name__", "x".to_owned()),
             ("job", format!("service-{}", target % JOBS)),
-            ("instance", format!("host-{target}.example.com:9100")),
+            ("instance", instance(target)),
             ("handler", format!("/api/v1/resource-{}", id % SERIES_PER_TARGET)),
         ]);
         Series { labels, points }
