@@ -1,14 +1,15 @@
-// The sources page of a node that reads another one, which is then killed.
+// The sources page of a node that reads two others, one of which is then killed.
 
 import { assertAccessible, card, haveTexts, queryPath, shows, visit } from "../rig/browser";
 import { Varve } from "../rig/varve";
 
 visit("a source is unknown, then up, then down with its error", {}, async (page) => {
-  const us = await Varve.run([]);
-  const urls = [`http://${us.address}`];
+  // The query page lists the metric names of all time, so the required source of history must stay up.
+  const [us, old] = await Promise.all([Varve.run([]), Varve.run([])]);
+  const urls = (varve: Varve) => [`http://${varve.address}`];
   const sources = [
-    { name: "us-east", type: "varve", urls, labels: { region: "<b>us</b>" }, optional: true },
-    { name: "history", type: "query_api", urls, match: '{job="api"}', until: "2020-01-02T12:00:00Z" },
+    { name: "us-east", type: "varve", urls: urls(us), labels: { region: "<b>us</b>" }, optional: true },
+    { name: "history", type: "query_api", urls: urls(old), match: '{job="api"}', until: "2020-01-02T12:00:00Z" },
   ];
   const eu = await Varve.run(["--config.file=varve.yml"], {
     "varve.yml": { query: { labels: { region: "eu" }, sources } },
