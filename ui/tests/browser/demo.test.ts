@@ -19,11 +19,22 @@ import { Varve } from "../rig/varve";
 
 const METRIC = "project_ai_requests_total";
 const RATES = `sum by (endpoint) (rate(${METRIC}[5m]))`;
+const SILENCE_COMMENT = "Planned maintenance of the staging database";
 
 let demo: Varve;
 
 before(async () => {
   demo = await (await Varve.prepare(["demo"])).start().says("Ctrl-C");
+  // The demo has no silences, so their page would be empty.
+  const body = JSON.stringify({
+    matchers: [{ name: "environment", value: "staging", isRegex: false }],
+    startsAt: new Date(),
+    endsAt: new Date(Date.now() + 7_200_000),
+    createdBy: "on-call",
+    comment: SILENCE_COMMENT,
+  });
+  const headers = { "content-type": "application/json" };
+  await eventually(() => demo.ask("api/v2/silences", { method: "POST", headers, body }));
 });
 
 visit(
@@ -195,16 +206,13 @@ const PAGES: [string, string | RegExp][] = [
   ["cardinality", "Label pairs with the most series"],
   ["queries", "Slow queries"],
   ["alerts?search=plugin", "of the calls of the plugin"],
-  ["silences", "New silence"],
+  ["silences", SILENCE_COMMENT],
   ["rules?search=assistant", "PluginFails"],
   ["targets", /\d+ of \d+ up/],
   ["cluster", "3 of 3"],
   ["archive", "Days are in UTC"],
   ["status?search=web", "--web.listen-address"],
 ];
-
-/** The pages that the manual has a picture of. */
-const IN_MANUAL = ["query", "explore", "cardinality", "alerts", "rules", "targets", "cluster", "archive"];
 
 for (const [path, text] of PAGES) {
   const [name] = path.split("?");
@@ -214,7 +222,7 @@ for (const [path, text] of PAGES) {
     await hasLoaded(page);
     await haveTexts(page.locator(".error-id"), []);
     const folder = process.env.VARVE_SCREENSHOTS;
-    if (folder && IN_MANUAL.includes(name!)) {
+    if (folder) {
       const mask = [page.getByText(demo.folder)];
       await page.screenshot({ path: `${folder}/${name}.png`, mask, maskColor: "#eee" });
     }
