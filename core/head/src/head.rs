@@ -9,7 +9,7 @@ use model::machine::{Checkpointed, CommandLog, GroupId, Machine};
 use model::records::RecordMap;
 use model::storage::{Column, PoisonedEntry, StateBatch, StateStore, StorageError};
 use model::{Labels, PartitionId, SeriesRef, SlotSet, TenantId, TimestampMs};
-use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 
 use crate::blocks::CompactionLock;
 use crate::checkpoint::restore::HeadError;
@@ -266,6 +266,29 @@ impl Head {
         }
         self.state.write().sealed.spilled(stored.is_ok());
     }
+
+    /// Deletes the windows that a durable checkpoint no longer has. Tests run concurrent work in `before_delete`.
+    pub(crate) fn finish_checkpoint(
+        &self,
+        checkpointed: Checkpointed,
+        before_delete: impl FnOnce(),
+    ) {
+        let mut state = self.state.write();
+        let gone = state.end_epoch(checkpointed);
+        state.evict();
+        let Some(hours) = gone else { return };
+        let [from, to] = [hours.start, hours.end].map(|hour| ChunkKey::first(hour, 0));
+        let (from, to) = (from.encode(self.state_id()), to.encode(self.state_id()));
+        // The store flushes, and unlinks a file for each window. That can take seconds, so only a readmission waits for it.
+        let deleting = Arc::clone(&state.deleting);
+        let _deleting = deleting.lock();
+        drop(state);
+        before_delete();
+        if let Err(error) = self.store.delete_range(Column::Chunks, &from, &to) {
+            let partition = self.partition.0;
+            tracing::error!(partition, %error, "dropped windows remain on disk until a restart");
+        }
+    }
 }
 
 impl Machine for Head {
@@ -344,18 +367,7 @@ impl Machine for Head {
     }
 
     fn checkpoint_done(&self, checkpointed: Checkpointed) {
-        let mut state = self.state.write();
-        let gone = state.end_epoch(checkpointed);
-        state.evict();
-        // Held until the windows are deleted: the next command may readmit samples to them.
-        let _state = RwLockWriteGuard::downgrade(state);
-        let Some(hours) = gone else { return };
-        let [from, to] = [hours.start, hours.end].map(|hour| ChunkKey::first(hour, 0));
-        let (from, to) = (from.encode(self.state_id()), to.encode(self.state_id()));
-        if let Err(error) = self.store.delete_range(Column::Chunks, &from, &to) {
-            let partition = self.partition.0;
-            tracing::error!(partition, %error, "dropped windows remain on disk until a restart");
-        }
+        self.finish_checkpoint(checkpointed, || {});
     }
 
     fn reload(&self, state_id: u64) -> Result<(), StorageError> {

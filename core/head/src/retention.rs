@@ -74,6 +74,8 @@ impl State {
         if from_ms >= self.counters.dropped_before_ms {
             return Ok(());
         }
+        // A deletion in progress would also remove the new chunks.
+        drop(self.deleting.lock());
         // A replica that has had no checkpoint since the drop still stores these chunks, and must not read them again.
         let hours = [from_ms, self.counters.dropped_before_ms].map(window_hour);
         let [from, to] = hours.map(|hour| ChunkKey::first(hour, 0).encode(store.state_id));

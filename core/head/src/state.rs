@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use hashbrown::HashTable;
@@ -11,6 +12,7 @@ use model::frame::{FrameRef, FrameView};
 use model::machine::Checkpointed;
 use model::storage::{StateStore, StorageError};
 use model::{PartitionId, TenantId, TimestampMs};
+use parking_lot::Mutex;
 
 use crate::applied_frame::AppliedFrame;
 use crate::changes::Changes;
@@ -62,6 +64,8 @@ pub(crate) struct State {
     /// Pages in which series came or went.
     pub(crate) series_dirty: DirtyPages,
     pub(crate) progress: Progress,
+    /// Locked while dropped windows are deleted from the store. Taken with the state's lock, and held beyond it.
+    pub(crate) deleting: Arc<Mutex<()>>,
 }
 
 /// How far the disk is behind.
@@ -147,6 +151,7 @@ impl Default for State {
                 deleted_hour: i32::MIN,
                 last_unseen: 0,
             },
+            deleting: Arc::default(),
         }
     }
 }

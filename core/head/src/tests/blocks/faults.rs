@@ -153,6 +153,31 @@ fn a_step_does_not_restore_a_window_that_was_dropped_and_readmitted() {
 }
 
 #[test]
+fn only_a_readmission_waits_for_the_deletion_of_dropped_windows() {
+    let mut rig = checkpointed(&scrapes([0], 0..20));
+    rig.write(&scrapes([0], 500..501));
+    rig.apply(encode_retention(BASE_MS + WINDOW_MS));
+    let (head, mut batch) = (Arc::clone(&rig.head), rig.store.batch());
+    let checkpoint = head.checkpoint(&mut batch);
+    rig.store.write(batch).unwrap();
+    std::thread::scope(|scope| {
+        let rig = &mut rig;
+        head.finish_checkpoint(checkpoint, move || {
+            assert!(!rig.head.state.is_locked());
+            assert!(rig.head.read().deleting.is_locked());
+            rig.write(&scrapes([0], 501..502));
+            scope.spawn(move || {
+                rig.apply(encode_readmit(BASE_MS));
+                write_sealed(rig, &scrapes([1], 0..5));
+                rig.spill();
+            });
+        });
+    });
+    let expected = by_series([scrapes([0], 500..502), scrapes([1], 0..5)].concat());
+    assert_eq!(rig.read(&[], TimeRange::ALL), expected);
+}
+
+#[test]
 fn nothing_is_written_after_compaction_is_stopped() {
     let mut rig = checkpointed(&scrapes([0], 0..600));
     let before = rows(&rig);
