@@ -1,9 +1,11 @@
-//! Eight weeks in half a minute: memory and disk of a node follow what it keeps, not what ever was.
+//! Eight weeks of samples: memory and disk of a node follow what it keeps, not what ever was.
 //!
 //! Everything is real, the Raft log, the checkpoints, the state store and retention; only the clock
 //! is driven. Every day a tenth of the fleet is replaced, as deployments do.
+//!
+//! Background work runs in real time, in which a week passes in a second. So the disk is measured only after that work has caught up.
 
-#![expect(clippy::print_stdout, reason = "the figures of each day belong into the test's output")]
+#![expect(clippy::print_stdout, reason = "the figures of each week belong into the test's output")]
 #![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
 
 use std::path::Path;
@@ -18,26 +20,30 @@ use ingester::{Config, Ingester};
 use model::clock::ManualClock;
 use model::shard::slot_of;
 use model::{Labels, PartitionId, SeriesRef, SlotMap, TenantId, TimeRange, TimestampMs};
+use tempfile::TempDir;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 const START_MS: TimestampMs = 1_699_920_000_000;
 const HOUR_MS: i64 = 3_600_000;
 const SCRAPE_MS: i64 = 300_000;
-const DAYS: i64 = 56;
+const WEEK_HOURS: i64 = 7 * 24;
 const KEPT_DAYS: u32 = 7;
 const FLEET: u32 = 1_000;
 /// Every how many days an instance is replaced.
 const LIFE_DAYS: i64 = 10;
 const PARTITIONS: u32 = 4;
-/// The fleet and a tenth of it for each kept day, of which the first and the last are cut.
-const ALIVE_MAX: usize = (FLEET * (10 + KEPT_DAYS + 2) / 10) as usize;
+/// The fleet and a tenth of it for each kept day.
+const ALIVE_MAX: usize = (FLEET * (10 + KEPT_DAYS) / 10) as usize;
 /// What the fleet stores in about 38 hours.
 const KEPT_BYTES: u64 = 2 << 20;
 /// About what the fleet adds to the log in a week.
 const WEEK_LOG_BYTES: u64 = 32 << 20;
-/// How long a write is retried before the test fails with its error.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
+/// RocksDB rewrites a manifest at half of this size.
+const MANIFEST_BYTES_MAX: u64 = 2 << 20;
+/// How long the test waits for a write or for background work before it fails.
+const TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Memory is that of the whole process, so one test runs after the other.
 static TURN: Mutex<()> = Mutex::const_new(());
 
@@ -48,14 +54,15 @@ struct Sender {
     known: Vec<(i64, Option<SeriesRef>)>,
 }
 
-/// Bytes that the node holds at some moment.
+/// Bytes that the node has on disk.
 #[derive(Debug, Clone, Copy)]
-struct Held {
-    memory: u64,
+struct DiskUsage {
     /// The Raft log, which checkpoints cut.
     log: u64,
-    /// Checkpoints and sealed chunks, which retention cuts.
+    /// Checkpoints, chunks and blocks, which retention cuts.
     state: u64,
+    /// The state's manifest, which grows and shrinks regardless of the samples.
+    manifest: u64,
 }
 
 impl Sender {
@@ -96,7 +103,8 @@ impl Sender {
         }
         let frame = builder.finish();
         let to = routes.destination(&routes.partitions[self.partition.0 as usize]);
-        let deadline = Instant::now() + RETRY_TIMEOUT;
+        let deadline = Instant::now() + TIMEOUT;
+        let mut is_retry = false;
         let ack = loop {
             match client.append(to, frame.clone()).await {
                 Ok(ack) => break ack,
@@ -104,34 +112,40 @@ impl Sender {
                     assert!(failure.is_retryable() && Instant::now() < deadline, "{failure}");
                 }
             }
-            tokio::task::yield_now().await;
+            is_retry = true;
+            tokio::time::sleep(POLL_INTERVAL).await;
         };
-        assert_eq!(u64::from(ack.accepted), refs.len() as u64 * (HOUR_MS / SCRAPE_MS) as u64);
+        // An attempt that timed out may have been stored.
+        let stored = ack.accepted + if is_retry { ack.duplicates } else { 0 };
+        assert_eq!(u64::from(stored), refs.len() as u64 * (HOUR_MS / SCRAPE_MS) as u64);
         for (place, series) in new.into_iter().zip(ack.new_refs) {
             self.known[place].1 = Some(series);
         }
     }
 }
 
-impl Held {
-    fn now(folder: &Path) -> Self {
-        let status = std::fs::read_to_string("/proc/self/status").unwrap();
-        let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
-        let kib: u64 = line.split_whitespace().nth(1).unwrap().parse().unwrap();
-        let [log, state] = ["raft", "state"].map(|name| disk_bytes(&folder.join(name)));
-        Self { memory: kib << 10, log, state }
+impl DiskUsage {
+    fn of(folder: &Path) -> Self {
+        let state = folder.join("state");
+        Self {
+            log: disk_bytes(&folder.join("raft"), |_| true),
+            state: disk_bytes(&state, |name| !name.starts_with("MANIFEST")),
+            manifest: disk_bytes(&state, |name| name.starts_with("MANIFEST")),
+        }
     }
+}
 
-    /// The most memory of these moments, and the least disk. Files go some at a time, so their peaks depend on how busy the machine
-    /// is; what is never cut is still there afterwards.
-    fn throughout(moments: &[Self]) -> Self {
-        let join = |a: Self, b: Self| Self {
-            memory: a.memory.max(b.memory),
-            log: a.log.min(b.log),
-            state: a.state.min(b.state),
-        };
-        moments.iter().copied().reduce(join).unwrap()
-    }
+fn resident_bytes() -> u64 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
+    line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() << 10
+}
+
+/// On tmpfs if that has enough space: the node syncs and unlinks thousands of files, which takes minutes on a busy disk.
+fn data_directory() -> TempDir {
+    let free_bytes = rustix::fs::statvfs("/dev/shm").map_or(0, |it| it.f_bavail * it.f_frsize);
+    let parent = if free_bytes >= 4 << 30 { "/dev/shm".into() } else { std::env::temp_dir() };
+    tempfile::tempdir_in(parent).unwrap()
 }
 
 /// The labels of an instance, with a name by which they belong to `partition`: the node would copy others to their own
@@ -146,11 +160,12 @@ fn labels_of(slots: &SlotMap, partition: PartitionId, instance: i64, generation:
     (0..).map(named).find(is_own).unwrap()
 }
 
-fn disk_bytes(folder: &Path) -> u64 {
+fn disk_bytes(folder: &Path, is_counted: fn(&str) -> bool) -> u64 {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let entries = entries.filter(|entry| is_counted(&entry.file_name().to_string_lossy()));
     // A file may be gone by the time it is looked at.
     let bytes = entries.map(|entry| match entry.metadata() {
-        Ok(found) if found.is_dir() => disk_bytes(&entry.path()),
+        Ok(found) if found.is_dir() => disk_bytes(&entry.path(), is_counted),
         Ok(found) => found.len(),
         Err(_) => 0,
     });
@@ -165,9 +180,12 @@ async fn start(
     let context = Context::new(Arc::<ManualClock>::clone(clock));
     let config = Config {
         partitions: PARTITIONS,
+        checkpoint_interval_ms: 1_000,
         checkpoint_log_bytes: 1 << 20,
         retention_time: Duration::from_hours(24) * KEPT_DAYS,
         retention_size,
+        // Blocks are smaller than chunks, so what fits a size would depend on how far compaction is.
+        disable_block_compaction: retention_size > 0,
         ..Config::default()
     };
     let node = Ingester::start(config, &context, folder, Readiness::new()).await.unwrap();
@@ -191,44 +209,71 @@ async fn pass_hour(hour: i64, clock: &ManualClock, node: &Arc<Ingester>, senders
     join_all(senders.iter_mut().map(|sender| sender.send(node, from_ms))).await;
 }
 
-/// Waits for retention, which looks once a second, a time in which weeks pass here: of all instances
-/// only those that run and those of what is kept are left.
-async fn retention_caught_up(node: &Arc<Ingester>, alive_max: usize) {
-    let caught_up = async {
-        while living_series(node).await > alive_max {
-            tokio::task::yield_now().await;
+/// Polls until `read` returns a value that `is_reached`. The pauses leave the cores to the work that is awaited.
+async fn await_value<T: std::fmt::Debug>(
+    what: &str,
+    read: impl AsyncFn() -> T,
+    is_reached: impl Fn(&T) -> bool,
+) {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let value = read().await;
+        if is_reached(&value) {
+            return;
         }
-    };
-    tokio::time::timeout(Duration::from_secs(30), caught_up).await.unwrap();
+        assert!(Instant::now() < deadline, "timed out waiting for {what}: {value:?}");
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Waits until only the instances that run and those with retained samples are left.
+async fn retention_caught_up(node: &Arc<Ingester>, alive_max: usize) {
+    await_value("retention", async || living_series(node).await, |alive| *alive <= alive_max).await;
+}
+
+/// The filled windows that wait for a checkpoint or for block compaction.
+fn pending_windows(context: &Context) -> u64 {
+    let mut text = String::new();
+    prometheus_client::encoding::text::encode(&mut text, &context.metrics.lock()).unwrap();
+    let name = "varve_ingester_block_compaction_pending_windows ";
+    text.lines().find_map(|line| line.strip_prefix(name)).unwrap().parse().unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn eight_weeks_of_churn_leave_memory_and_disk_flat() {
     let _turn = TURN.lock().await;
-    let folder = tempfile::tempdir().unwrap();
+    let folder = data_directory();
     let clock = Arc::new(ManualClock::new(START_MS));
     let (context, node) = start(folder.path(), &clock, 0).await;
     let mut senders: Vec<Sender> = (0..PARTITIONS).map(Sender::new).collect();
-    let mut hours: Vec<Held> = Vec::new();
-    for hour in 0..DAYS * 24 {
+    let (mut memory, mut states) = ([0_u64; 4], Vec::new());
+    for hour in 0..=8 * WEEK_HOURS + 2 {
         pass_hour(hour, &clock, &node, &mut senders).await;
-        let held = Held::now(folder.path());
-        if hour % (7 * 24) == 0 {
-            println!("day {}: {held:?}, {} series", hour / 24, living_series(&node).await);
+        let fortnight = usize::try_from((hour - 3) / (2 * WEEK_HOURS)).unwrap();
+        match (hour / WEEK_HOURS, hour % WEEK_HOURS) {
+            // This hour expires a day's series, so their absence proves that retention has seen it.
+            (_, 0) => retention_caught_up(&node, ALIVE_MAX).await,
+            // A window was filled since then. Its compaction needs a checkpoint, which also deletes the expired windows.
+            (week @ (3 | 4 | 7 | 8), 2) => {
+                await_value("compaction", async || pending_windows(&context), |it| *it == 0).await;
+                let disk = DiskUsage::of(folder.path());
+                println!("week {week}: {disk:?}, {} bytes of memory", resident_bytes());
+                states.push(disk.state);
+            }
+            _ => {}
         }
-        hours.push(held);
-        if hour % (4 * 24) == 0 {
-            retention_caught_up(&node, ALIVE_MAX).await;
-        }
+        memory[fortnight] = memory[fortnight].max(resident_bytes());
     }
-    let fortnights: Vec<Held> = hours.chunks(14 * 24).map(Held::throughout).collect();
-    let (early, late) = (fortnights[1], fortnights[3]);
-    println!("weeks 3 and 4: {early:?}; weeks 7 and 8: {late:?}");
     // Growth would show as × 2 or more.
-    assert!(late.memory * 100 < early.memory * 115, "memory grows: {fortnights:?}");
-    assert!(late.state * 100 < early.state * 140, "the state grows: {fortnights:?}");
-    assert!(late.log.min(fortnights[2].log) < WEEK_LOG_BYTES, "the log grows: {fortnights:?}");
-    retention_caught_up(&node, ALIVE_MAX).await;
+    assert!(memory[3] * 100 < memory[1] * 115, "memory grows: {memory:?}");
+    let state_max = states[0].min(states[1]) * 140 / 100;
+    // The last files may still be about to be unlinked, whereas a leak stays.
+    let is_flat = |disk: &DiskUsage| {
+        disk.state.min(states[2]) < state_max
+            && disk.log < WEEK_LOG_BYTES
+            && disk.manifest < MANIFEST_BYTES_MAX
+    };
+    await_value("disk usage to stay flat", async || DiskUsage::of(folder.path()), is_flat).await;
     let alive = living_series(&node).await;
     node.drain().await.unwrap();
     drop(node);
@@ -242,7 +287,7 @@ async fn eight_weeks_of_churn_leave_memory_and_disk_flat() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_does_not_fit_the_size_goes_early_and_the_rest_stays() {
     let _turn = TURN.lock().await;
-    let folder = tempfile::tempdir().unwrap();
+    let folder = data_directory();
     let clock = Arc::new(ManualClock::new(START_MS));
     let (_context, node) = start(folder.path(), &clock, KEPT_BYTES).await;
     let mut senders: Vec<Sender> = (0..PARTITIONS).map(Sender::new).collect();
