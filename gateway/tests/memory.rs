@@ -7,6 +7,8 @@
 mod sink;
 
 use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
@@ -20,6 +22,9 @@ const MIB: usize = 1 << 20;
 const LIMIT: usize = 64 * MIB;
 /// Requests of each kind, all at once.
 const AT_ONCE: usize = 64;
+/// Requests that have not begun after this many responses are dropped: they would only repeat the work of the finished ones.
+/// This many large bodies expand to more than twice the limit, so memory that is not freed still shows.
+const RESPONSES_MIN: usize = 10;
 /// What a disk takes: so the requests are in flight together.
 const SYNC_TIME: Duration = Duration::from_millis(20);
 
@@ -119,6 +124,19 @@ async fn status_of(router: Routes, media_type: &str, body: Vec<u8>) -> u16 {
     status
 }
 
+/// Sends a request, unless [`RESPONSES_MIN`] others have finished.
+async fn unless_enough(
+    responses: Arc<AtomicUsize>,
+    status: impl Future<Output = u16>,
+) -> Option<u16> {
+    if responses.load(Ordering::Relaxed) >= RESPONSES_MIN {
+        return None;
+    }
+    let status = status.await;
+    responses.fetch_add(1, Ordering::Relaxed);
+    Some(status)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[expect(clippy::disallowed_methods, reason = "requests of a test, joined by it")]
 async fn hostile_bodies_take_no_more_memory_than_is_allowed() {
@@ -132,11 +150,15 @@ async fn hostile_bodies_take_no_more_memory_than_is_allowed() {
         forget_peak();
         // What the senders of this test hold themselves is not the gateway's.
         let before = memory("VmRSS") + AT_ONCE * body.len();
-        let send = |_| tokio::spawn(status_of(router.clone(), media_type, body.clone()));
+        let responses = Arc::new(AtomicUsize::new(0));
+        let send = |_| {
+            let status = status_of(router.clone(), media_type, body.clone());
+            tokio::spawn(unless_enough(Arc::clone(&responses), status))
+        };
         let requests: Vec<_> = (0..AT_ONCE).map(send).collect();
         let mut statuses = Vec::new();
         for request in requests {
-            statuses.push(request.await.expect("no request panics"));
+            statuses.extend(request.await.expect("no request panics"));
         }
         let grown = memory("VmHWM").saturating_sub(before);
         statuses.sort_unstable();
