@@ -45,14 +45,16 @@ fn a_bucket_with_several_pages_of_nested_objects_is_listed_and_backed_up_complet
     let flags = bucket.flags();
     let [url, credentials] = flags.each_ref().map(|flag| flag.split_once('=').unwrap().1);
     let [live, backup] = ["/eu/live?", "/eu/backup?"].map(|prefix| url.replace('?', prefix));
+    let (names, agent) = (nested_names(), ureq::agent());
+    let endpoint = url.split_once("endpoint=").unwrap().1;
+    // Skips the probe of conditional writes, in which SeaweedFS waits for its own locks for half a minute.
+    agent.put(format!("{endpoint}/varve/eu/live/nodes/probed")).send("{}").unwrap();
     let node = ArchivingNode::start_with("{}", |node| {
         node.with_variable("VARVE_ARCHIVE_URL", &live)
             .with_variable("VARVE_ARCHIVE_CREDENTIALS_FILE", credentials)
             .with_variable("VARVE_WEB_ENABLE_ADMIN_API", "true")
     });
     node.archive_days(&["up"], 0..=1);
-    let (names, agent) = (nested_names(), ureq::agent());
-    let endpoint = url.split_once("endpoint=").unwrap().1;
     for name in &names {
         agent.put(format!("{endpoint}/varve/eu/live/{name}")).send_empty().unwrap();
     }
