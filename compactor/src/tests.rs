@@ -230,7 +230,7 @@ async fn a_compactor_may_be_killed_at_every_step() {
         while let Ok(true) = looked {
             looked = killed.look().await;
         }
-        store.mend();
+        store.reconnect();
         // Whoever had claimed something is taken for dead.
         store.advance(Duration::from_secs(61));
         merge_all(&store).await;

@@ -121,7 +121,7 @@ async fn late_samples_are_added_to_rollups_once_wherever_the_merge_is_interrupte
         let store = days.store.copy();
         store.cut_off_after(requests);
         let looked = compactor(&store).look().await;
-        store.mend();
+        store.reconnect();
         store.advance(Duration::from_secs(61));
         merge_all(&store).await;
         check_rollups(&store, &days.sent, days.archived).await;

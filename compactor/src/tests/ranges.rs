@@ -232,7 +232,7 @@ async fn play(rounds: Vec<Round>) {
         store.cut_off_after(requests);
         let second = Merger { range_bytes, ..merger(&store) };
         let _ = tokio::join!(run(merger(&store)), run(second), expire);
-        store.mend();
+        store.reconnect();
         if !before.is_empty() {
             let found = read(&store, DAY).await;
             assert!(before.iter().all(|(at, value)| found.get(at) == Some(value)), "{found:?}");

@@ -112,7 +112,7 @@ async fn a_restore_that_is_killed_at_any_request_is_continued_by_a_compactor_or_
         while let Ok(true) = looked {
             looked = killed.look().await;
         }
-        store.mend();
+        store.reconnect();
         store.advance(Duration::from_secs(61));
         let mut hours = vec![1, 3, 5, 25];
         if first.is_err() {

@@ -81,7 +81,7 @@ impl TestStore {
     }
 
     /// Answers again, however many requests come.
-    pub fn mend(&self) {
+    pub fn reconnect(&self) {
         self.cut_off_after(u64::MAX);
     }
 

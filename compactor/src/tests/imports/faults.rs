@@ -23,7 +23,7 @@ async fn interrupt(site: &Site, counts: [u64; 3], check: impl AsyncFn(&Site)) {
         site.store.cut_off_after(requests);
         let mut killed = site.compactor();
         while let Ok(true) = Box::pin(killed.look()).await {}
-        site.store.mend();
+        site.store.reconnect();
         let is_done = objects(&site, "imports/waiting").await.is_empty();
         let mut state = objects(&site, "").await;
         state.retain(|path| !(path.starts_with("tenants/") && path.ends_with(".parquet")));

@@ -191,7 +191,7 @@ async fn an_interrupted_run_leaves_the_previous_backup_or_the_new_one() {
         let to = first.copy();
         to.cut_off_after(requests);
         let taken = take(&source(&archive), &to).await;
-        to.mend();
+        to.reconnect();
         let found = contents(&open(&to).await.archive()).await;
         assert!(found == new || (found == old && taken.is_err()), "{requests}: {found:?}");
         take(&source(&archive), &to).await.unwrap();
@@ -286,7 +286,7 @@ async fn the_restore_of_a_damaged_backup_can_be_repeated_wherever_it_was_killed(
         let to = empty().await;
         to.cut_off_after(requests);
         let first = Box::pin(restore(&to.open(), 1)).await;
-        to.mend();
+        to.reconnect();
         assert_eq!(Box::pin(restore(&to.open(), 2)).await.unwrap().archived, Day(20_779));
         assert_eq!(to.open().owner().await.unwrap(), Some(Uuid::from_u128(2)));
         if first.is_ok() {

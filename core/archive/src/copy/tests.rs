@@ -55,7 +55,7 @@ proptest! {
                 }
                 to.cut_off_after(requests);
                 _ = copy.copy_new().await;
-                to.mend();
+                to.reconnect();
                 let there = contents(&to).await;
                 for number in 1..=newest {
                     let [file, commit, record] = names(number).map(|name| there.contains_key(&name));

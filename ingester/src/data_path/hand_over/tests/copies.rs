@@ -84,7 +84,7 @@ async fn run(steps: Vec<Step>) {
             Step::FailedCopy(requests) => {
                 store.cut_off_after(requests);
                 _ = copying.copy_all(&node.ingester).await;
-                store.mend();
+                store.reconnect();
             }
             Step::RaiseGeneration => {
                 let command = MetaCommand::RaiseGeneration { partition: PartitionId(0) };
