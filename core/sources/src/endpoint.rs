@@ -30,9 +30,6 @@ pub(crate) const SHARED_REQUESTS_MAX: usize = 256;
 /// How long failover avoids an endpoint after a failure.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_mins(5);
 
-/// A call is slow after this fraction of the timeout. Failover then also calls the next endpoint.
-pub(crate) const SLOW_DIVISOR: u32 = 4;
-
 /// The shortest time between two logged failures of an endpoint.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -201,11 +198,13 @@ impl Endpoint {
         }
     }
 
-    /// Runs `request` under a permit until `limit` after `since`, and records the outcome.
+    /// Runs `request` under a permit until `limit` after `since`, and records the outcome: a timeout, if it is dropped
+    /// after `patience`.
     pub(crate) async fn call<T>(
         &self,
         since: Instant,
         limit: Duration,
+        patience: Duration,
         request: impl Future<Output = Result<T, SourceError>>,
     ) -> Result<T, SourceError> {
         let started = Instant::now();
@@ -214,8 +213,7 @@ impl Endpoint {
             let _permits = self.acquire().await;
             request.await
         };
-        let mut running =
-            RunningCall { endpoint: self, started, patience: Some(limit / SLOW_DIVISOR) };
+        let mut running = RunningCall { endpoint: self, started, patience: Some(patience) };
         let result = timeout(limit.saturating_sub(since.elapsed()), permitted).await;
         running.patience.take();
         let result = result.unwrap_or(Err(SourceError::Timeout(limit))).map_err(Self::redact);
@@ -230,10 +228,10 @@ impl Endpoint {
         result
     }
 
-    /// The error for a call with `limit` that was dropped after `took`. [`RunningCall`] has already recorded a slow one.
-    pub(crate) fn abandon(&self, took: Duration, limit: Duration) -> SourceError {
+    /// The error for a call with `patience` that was dropped after `took`. [`RunningCall`] has already recorded a slow one.
+    pub(crate) fn abandon(&self, took: Duration, patience: Duration) -> SourceError {
         let error = SourceError::Timeout(took);
-        if took < limit / SLOW_DIVISOR || !self.has_failed() {
+        if took < patience || !self.has_failed() {
             self.record(took, Some(&error));
         }
         error

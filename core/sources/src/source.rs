@@ -4,6 +4,7 @@
 //! a failure is tolerated only if a replica of the failed endpoint has responded.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ptr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,11 +14,16 @@ use futures::stream::FuturesUnordered;
 use model::{Labels, Matcher, TimestampMs};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::endpoint::SLOW_DIVISOR;
 use crate::settings::Definition;
 use crate::{
     Advertised, Endpoint, SampleProtocol, SeriesScope, SourceError, SourceType, StockRemoteRead,
 };
+
+/// A call is slow after this fraction of its time. Failover then also calls the next endpoint.
+const SLOW_DIVISOR: u32 = 4;
+
+/// A query that ends sooner is no evidence that an endpoint hangs.
+const HANGING_MIN: Duration = Duration::from_secs(1);
 
 /// Further replicas only fill gaps, so they may take only this many times as long as the first complete result.
 const REPLICA_WAIT_FACTOR: u32 = 3;
@@ -94,21 +100,29 @@ impl Source {
 
     /// Calls as many endpoints as the source's type needs. `request` must read the whole response.
     ///
+    /// The caller drops the call after `time_left`, so a hanging endpoint is replaced before that. Replicas replace each other
+    /// only with `merges_replicas`.
+    ///
     /// # Errors
     /// When data may be missing.
     pub async fn call<'a, T, F: Future<Output = Result<T, SourceError>>>(
         &'a self,
+        time_left: Duration,
+        merges_replicas: bool,
         request: impl Fn(&'a Endpoint) -> F,
     ) -> Result<Responses<'a, T>, SourceError> {
         let mut responses = Responses { answered: Vec::new(), failed: Vec::new() };
         if self.kind.fails_over() {
-            responses.answered.push(self.fail_over(request).await?);
+            responses.answered.push(self.fail_over(time_left, request).await?);
             return Ok(responses);
         }
         let (started, endpoints) = (Instant::now(), self.endpoints()?);
         let (mut attempts, mut results) = (FuturesUnordered::new(), BTreeMap::new());
         for (index, endpoint) in endpoints.iter().enumerate() {
-            attempts.push(join(ready(index), self.attempt(endpoint, started, request(endpoint))));
+            attempts.push(join(
+                ready(index),
+                self.attempt(endpoint, started, time_left, request(endpoint)),
+            ));
         }
         // Those for which neither they nor a replica have responded.
         let mut missing: BTreeSet<usize> = (0..endpoints.len()).collect();
@@ -117,7 +131,9 @@ impl Source {
             let (endpoint, result) = ended?;
             if result.is_ok() {
                 missing.retain(|other| {
-                    *other != index && !self.can_replace(endpoint, &endpoints[*other])
+                    let is_replaced =
+                        merges_replicas && self.can_replace(endpoint, &endpoints[*other]);
+                    *other != index && !is_replaced
                 });
             }
             results.insert(index, result);
@@ -126,7 +142,8 @@ impl Source {
         let awaits_healthy = (endpoints.iter().enumerate())
             .any(|(index, it)| !results.contains_key(&index) && !it.has_failed());
         let patience = if awaits_healthy { self.timeout / SLOW_DIVISOR } else { Duration::ZERO };
-        let limit = (started.elapsed() * REPLICA_WAIT_FACTOR).max(REPLICA_WAIT_MIN).max(patience);
+        let patience = patience.max(REPLICA_WAIT_MIN).min(time_left / SLOW_DIVISOR);
+        let limit = (started.elapsed() * REPLICA_WAIT_FACTOR).max(patience).min(time_left / 2);
         while let Ok(Some((index, ended))) = timeout_at(started + limit, attempts.next()).await {
             results.insert(index, ended?.1);
         }
@@ -134,7 +151,7 @@ impl Source {
         for (index, endpoint) in endpoints.iter().map(Arc::as_ref).enumerate() {
             match results
                 .remove(&index)
-                .unwrap_or_else(|| Err(endpoint.abandon(limit, self.timeout)))
+                .unwrap_or_else(|| Err(endpoint.abandon(limit, self.hanging_after(time_left))))
             {
                 Ok(value) => responses.answered.push((endpoint, value)),
                 Err(error) if missing.contains(&index) => return Err(error),
@@ -144,42 +161,62 @@ impl Source {
         Ok(responses)
     }
 
-    /// Calls endpoints until one succeeds, healthy ones first.
+    /// Calls endpoints until one succeeds, healthy ones first. `time_left` is as in [`Self::call`].
     ///
     /// # Errors
     /// When all have failed, or the timeout has passed.
     pub async fn call_any<'a, T, F: Future<Output = Result<T, SourceError>>>(
         &'a self,
+        time_left: Duration,
         request: impl Fn(&'a Endpoint) -> F,
     ) -> Result<T, SourceError> {
-        Ok(self.fail_over(request).await?.1)
+        Ok(self.fail_over(time_left, request).await?.1)
     }
 
     /// A slow attempt keeps running beside the next one, because the query may simply be expensive.
     async fn fail_over<'a, T, F: Future<Output = Result<T, SourceError>>>(
         &'a self,
+        time_left: Duration,
         request: impl Fn(&'a Endpoint) -> F,
     ) -> Result<(&'a Endpoint, T), SourceError> {
         let mut untried: Vec<&Endpoint> = self.endpoints()?.iter().map(Arc::as_ref).collect();
         untried.sort_by_cached_key(|endpoint| endpoint.claim_preference());
         let (started, mut untried) = (Instant::now(), untried.into_iter());
         let (mut attempts, mut first_error) = (FuturesUnordered::new(), None);
+        let patience = (self.timeout.min(time_left) / SLOW_DIVISOR).max(Duration::from_millis(1));
+        let mut running: Vec<(&Endpoint, Instant)> = Vec::new();
         loop {
             if let Some(endpoint) = untried.next().filter(|_| started.elapsed() < self.timeout) {
-                attempts.push(self.attempt(endpoint, started, request(endpoint)));
+                running.push((endpoint, Instant::now()));
+                attempts.push(self.attempt(endpoint, started, time_left, request(endpoint)));
             }
-            let Ok(ended) = timeout(self.timeout / SLOW_DIVISOR, attempts.next()).await else {
+            let Ok(ended) = timeout(patience, attempts.next()).await else {
                 continue;
             };
             match ended.transpose()? {
-                Some((endpoint, Ok(value))) => return Ok((endpoint, value)),
+                Some((endpoint, Ok(value))) => {
+                    drop(attempts);
+                    // The next query starts with the endpoint that has overtaken these.
+                    for (slow, since) in running.iter().take_while(|it| !ptr::eq(it.0, endpoint)) {
+                        slow.abandon(since.elapsed(), self.hanging_after(time_left));
+                    }
+                    return Ok((endpoint, value));
+                }
                 Some((endpoint, Err(error))) if endpoint.has_rejected_query(&error) => {
                     return Err(error);
                 }
-                Some((_, Err(error))) => first_error = first_error.or(Some(error)),
+                Some((endpoint, Err(error))) => {
+                    running.retain(|it| !ptr::eq(it.0, endpoint));
+                    first_error = first_error.or(Some(error));
+                }
                 None => return Err(first_error.unwrap_or(SourceError::Timeout(self.timeout))),
             }
         }
+    }
+
+    /// A call that is dropped after this time counts as a failure of its endpoint.
+    fn hanging_after(&self, time_left: Duration) -> Duration {
+        (time_left / 2).max(HANGING_MIN).min(self.timeout / SLOW_DIVISOR)
     }
 
     /// The outer error is the query's own, and ends all attempts.
@@ -187,9 +224,11 @@ impl Source {
         &self,
         endpoint: &'a Endpoint,
         started: Instant,
+        time_left: Duration,
         request: impl Future<Output = Result<T, SourceError>>,
     ) -> Result<(&'a Endpoint, Result<T, SourceError>), SourceError> {
-        match endpoint.call(started, self.timeout, Box::pin(request)).await {
+        let patience = self.hanging_after(time_left);
+        match endpoint.call(started, self.timeout, patience, Box::pin(request)).await {
             Err(error) if !error.is_source_fault() => Err(error),
             result => Ok((endpoint, result)),
         }

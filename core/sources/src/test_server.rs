@@ -80,7 +80,7 @@ impl TestServer {
     pub(crate) async fn samples(&self, matchers: &[Matcher]) -> Result<FetchedSeries, SourceError> {
         let account = &Account::of(Arc::<Memory>::clone(&self.memory));
         let request = SampleRequest { matchers, range: RANGE, reads_samples: true, account };
-        self.source.call_any(|endpoint| endpoint.fetch_samples(request)).await
+        self.source.call_any(self.source.timeout, |endpoint| endpoint.fetch_samples(request)).await
     }
 
     pub(crate) async fn list(&self, subject: IndexQueryKind) -> Result<FetchedList, SourceError> {

@@ -3,6 +3,8 @@
 //! All URLs of a source lead to the same cluster, so a failed request is repeated at the next one. Nothing is returned until
 //! the whole response is validated.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use chassis::status::ERROR_ID;
 use cluster::client::node::{IndexAnswer, IndexQuery};
@@ -33,6 +35,8 @@ const EVALUATION_ERRORS: [&str; 3] =
 pub struct VarveClient<'a> {
     /// Its settings determine the tenant and the login.
     pub source: &'a Source,
+    /// How long the caller waits for a response.
+    pub time_left: Duration,
 }
 
 impl VarveClient<'_> {
@@ -46,7 +50,7 @@ impl VarveClient<'_> {
         options: &ServeOptions,
     ) -> Result<Served<FragmentResult>, SourceError> {
         let body = &encode_fragment_request(fragment, options);
-        let served = self.source.call_any(|endpoint| async move {
+        let served = self.source.call_any(self.time_left, |endpoint| async move {
             let mut decoder = PushdownDecoder::for_fragment(fragment)?;
             post(endpoint, "/api/v1/fragment", body, &mut decoder).await?;
             Ok(decoder.into_result()?)
@@ -65,7 +69,7 @@ impl VarveClient<'_> {
         account: &Account,
     ) -> Result<Served<IndexAnswer>, SourceError> {
         let body = &encode_index_request(query, options);
-        let served = self.source.call_any(|endpoint| async move {
+        let served = self.source.call_any(self.time_left, |endpoint| async move {
             let mut decoder = PushdownDecoder::for_list(account);
             post(endpoint, "/api/v1/index", body, &mut decoder).await?;
             Ok(decoder.into_list()?)

@@ -28,7 +28,7 @@ impl AdvertisedLabel {
         for endpoint in source.endpoints().unwrap_or_default() {
             match endpoint.samples().and_then(SampleProtocol::advertised) {
                 Some(advertised) if !advertised.label_sets.is_empty() => {
-                    sets.extend(advertised.label_sets)
+                    sets.extend(advertised.label_sets);
                 }
                 _ => return vec![],
             }

@@ -157,7 +157,7 @@ impl SourceView {
     }
 
     /// Leaves a quarter of the remaining time for a response without the source.
-    fn time_for_call(&self) -> Duration {
+    pub(super) fn time_for_call(&self) -> Duration {
         let remaining = self.deadline.saturating_duration_since(Instant::now());
         Duration::from_millis(u64::try_from(remaining.as_millis() * 3 / 4).unwrap_or(u64::MAX))
     }

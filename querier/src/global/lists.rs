@@ -91,15 +91,17 @@ impl GlobalIndex<'_> {
         query: &IndexQuery,
     ) -> Result<Vec<ChargedList>, SourceError> {
         if source.kind == SourceType::Varve {
-            let client = VarveClient { source };
+            let client = VarveClient { source, time_left: view.time_for_call() };
             let store = Store::Varve(client, view.serve_options(member));
             return Ok(vec![self.labeled(store, member).list(query).await?]);
         }
-        let responses = source.call(|endpoint| self.list_endpoint(member, endpoint, query)).await?;
+        let merges = member.has_equivalent_endpoints(&query.request.matcher_sets.concat());
+        let responses = source
+            .call(view.time_for_call(), merges, |endpoint| {
+                self.list_endpoint(member, endpoint, query)
+            })
+            .await?;
         for (endpoint, error) in responses.failed {
-            if !member.has_equivalent_endpoints(&query.request.matcher_sets.concat()) {
-                return Err(error);
-            }
             let name = &source.name;
             view.inform(format!(
                 "source {name:?}: {endpoint} failed, and its replica was used: {error}"

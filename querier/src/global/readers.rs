@@ -50,7 +50,8 @@ impl<'a> MemberReader<'a> {
         if !self.origin.is_direct() && options.replica_labels.take().is_some() {
             options.dedup = false;
         }
-        let call = VarveClient { source }.run(fragment, &options).boxed();
+        let call =
+            VarveClient { source, time_left: view.time_for_call() }.run(fragment, &options).boxed();
         let Some(served) = view.read(self.member, &self.origin.members, call).await? else {
             return Ok(None);
         };
@@ -67,12 +68,12 @@ impl<'a> MemberReader<'a> {
         source: &Source,
         request: SampleRequest<'_>,
     ) -> Result<Vec<EndpointSamples>, SourceError> {
-        let Responses { answered, failed } =
-            source.call(|endpoint| fetch_endpoint(source, endpoint, request)).await?;
+        let time_left = self.origin.global.view.time_for_call();
+        let merges = self.member.has_equivalent_endpoints(request.matchers);
+        let Responses { answered, failed } = source
+            .call(time_left, merges, |endpoint| fetch_endpoint(source, endpoint, request))
+            .await?;
         for (endpoint, error) in failed {
-            if !self.member.has_equivalent_endpoints(request.matchers) {
-                return Err(error);
-            }
             let name = &source.name;
             let text =
                 format!("source {name:?}: {endpoint} failed, and its replica was used: {error}");

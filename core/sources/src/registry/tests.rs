@@ -49,8 +49,12 @@ enum Reply {
 
 /// The hosts that were called, and whether the call succeeded.
 async fn call(source: &Source, a: Reply, b: Reply) -> (String, bool) {
+    call_within(Duration::from_secs(90), source, a, b).await
+}
+
+async fn call_within(time_left: Duration, source: &Source, a: Reply, b: Reply) -> (String, bool) {
     let called = &Mutex::new(String::new());
-    let result = source.call(|endpoint| async move {
+    let result = source.call(time_left, true, |endpoint| async move {
         let is_a = endpoint.request(Method::GET, "", Bytes::new()).url.starts_with("http://a");
         called.lock().push(if is_a { 'a' } else { 'b' });
         match if is_a { a } else { b } {
@@ -61,7 +65,7 @@ async fn call(source: &Source, a: Reply, b: Reply) -> (String, bool) {
             Reply::Hang => std::future::pending().await,
         }
     });
-    let is_ok = result.await.is_ok();
+    let is_ok = matches!(timeout(time_left, result).await, Ok(Ok(_)));
     (called.lock().clone(), is_ok)
 }
 
@@ -189,7 +193,7 @@ async fn secrets_are_sent_but_never_shown() {
         "name: s, type: varve, urls: ['http://hush:hush@a/p/?key=hush'], labels: {r: s}, bearer_token: hush",
     ]);
     let source = all(&sources).remove(0);
-    let failed = source.call_any(|endpoint| async move {
+    let failed = source.call_any(Duration::MAX, |endpoint| async move {
         let url = endpoint.request(Method::GET, "/x?y=1", Bytes::new()).url;
         assert_eq!(url, "http://hush:hush@a/p/x?y=1&key=hush");
         Err::<(), _>(SourceError::Unavailable(format!("Get {url:?}: EOF")))
@@ -249,7 +253,7 @@ async fn a_hanging_replica_delays_a_query_only_briefly() {
 #[tokio::test]
 async fn a_call_without_a_request_says_nothing_about_health() {
     let source = pair("type: remote_read");
-    source.call(|_| async { Ok(()) }).await.unwrap();
+    source.call(Duration::MAX, true, |_| async { Ok(()) }).await.unwrap();
     assert_eq!(Health::of(&source), Health::Unknown);
 }
 
@@ -264,9 +268,48 @@ async fn requests_to_200_hanging_sources_are_bounded_and_starve_none() {
             count.set(count.get() + 1);
             std::future::pending::<Result<(), SourceError>>().await
         };
-        calls.extend((0..20).map(|_| source.call_any(hang)));
+        calls.extend((0..20).map(|_| source.call_any(Duration::MAX, hang)));
     }
     timeout(Duration::from_secs(1), tokio::task::unconstrained(join_all(calls))).await.unwrap_err();
     assert_eq!(running.iter().map(Cell::get).sum::<usize>(), 200 + SHARED_REQUESTS_MAX);
     assert!(running.iter().all(|count| (1..=ENDPOINT_REQUESTS_MAX).contains(&count.get())));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hanging_endpoint_is_replaced_before_the_deadline_of_the_query() {
+    for settings in ["type: varve", "type: query_api", "type: remote_read, replica_labels: [n]"] {
+        for time_left in [100, 1500, 3750, 6000].map(Duration::from_millis) {
+            let source = pair(settings);
+            for _ in 0..2 {
+                let (_, is_ok) = call_within(time_left, &source, Reply::Hang, Reply::Success).await;
+                assert_eq!((is_ok, Health::of(&source)), (true, Health::Degraded), "{settings}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missed_deadline_changes_health_unless_it_is_very_short() {
+    for (ms, health) in [(100, Health::Unknown), (1500, Health::Down)] {
+        let source = pair("type: remote_read");
+        call_within(Duration::from_millis(ms), &source, Reply::Hang, Reply::Hang).await;
+        assert_eq!(Health::of(&source), health);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_replica_is_awaited_if_replicas_are_not_merged() {
+    for (merges_replicas, answered) in [(true, 1), (false, 2)] {
+        let source = pair("type: remote_read, replica_labels: [n]");
+        let responses =
+            source.call(Duration::from_secs(6), merges_replicas, |endpoint| async move {
+                if endpoint.url.starts_with("http://a") {
+                    timeout(Duration::from_secs(5), std::future::pending::<()>())
+                        .await
+                        .unwrap_err();
+                }
+                Ok(())
+            });
+        assert_eq!(responses.await.unwrap().answered.len(), answered);
+    }
 }
