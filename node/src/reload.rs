@@ -125,7 +125,8 @@ impl Reloader {
         context: &Context,
     ) -> Result<Self, config::Error> {
         let sources = Sources::default();
-        sources.configure(source_settings(config.config_file.as_deref(), &file, context)?);
+        let path = config.config_file.as_deref();
+        sources.configure(source_settings(path, &file, config.tenancy_enabled, context)?);
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
         let now_ms = context.clock.now_ms();
         // Gateways know their own URL as long as it begins with http.
@@ -369,7 +370,8 @@ impl NewSettings {
     ) -> Result<Self, String> {
         let file = path.map(ConfigFile::reload).transpose();
         let file = file.map_err(|error| error.to_string())?.unwrap_or_default();
-        let sources = source_settings(path, &file, context).map_err(|error| error.to_string())?;
+        let sources = source_settings(path, &file, has_tenants, context)
+            .map_err(|error| error.to_string())?;
         let (rules, mistakes) = rule_source.read(&file, requests);
         let forwarding = ForwardSettings::new(&file, has_tenants);
         let name = path.unwrap_or_else(|| Path::new("")).display();
@@ -386,10 +388,19 @@ impl NewSettings {
 fn source_settings(
     path: Option<&Path>,
     file: &ConfigFile,
+    has_tenants: bool,
     context: &Context,
 ) -> Result<SourceSettings, config::Error> {
     let path = path.unwrap_or_else(|| Path::new(""));
-    SourceSettings::new(file, context).map_err(|mistake| config::Error::invalid(path, [&mistake]))
+    let settings = SourceSettings::new(file, context)
+        .map_err(|mistake| config::Error::invalid(path, [&mistake]))?;
+    for source in settings.needing_tenancy().filter(|_| !has_tenants) {
+        warn!(
+            source,
+            "no query can read this source; remove its tenants, or set --tenancy.enabled"
+        );
+    }
+    Ok(settings)
 }
 
 /// Writes into the audit log what has come of a reload that nobody has asked for over HTTP.

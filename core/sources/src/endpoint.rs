@@ -216,7 +216,8 @@ impl Endpoint {
         let mut running = RunningCall { endpoint: self, started, patience: Some(patience) };
         let result = timeout(limit.saturating_sub(since.elapsed()), permitted).await;
         running.patience.take();
-        let result = result.unwrap_or(Err(SourceError::Timeout(limit))).map_err(Self::redact);
+        let result = result.unwrap_or(Err(SourceError::Timeout(limit)));
+        let result = result.map_err(|error| self.locate(Self::redact(error)));
         // A client that prunes the call sends nothing, which is no evidence of health.
         let is_sent = self.history.lock().requests != requests;
         match &result {
@@ -285,6 +286,14 @@ impl Endpoint {
             }
             _ => {}
         }
+    }
+
+    /// Adds the URL to an error about a response. Connection errors already have it.
+    fn locate(&self, mut error: SourceError) -> SourceError {
+        if let SourceError::Invalid(text) | SourceError::Status { message: text, .. } = &mut error {
+            *text = format!("{text} (from {self})");
+        }
+        error
     }
 
     /// Errors quote URLs, and reach users who must not see the source's credentials.

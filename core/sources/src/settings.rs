@@ -129,6 +129,13 @@ impl SourceSettings {
         Ok(settings)
     }
 
+    /// The names of the sources that no request can read unless tenancy is enabled.
+    pub fn needing_tenancy(&self) -> impl Iterator<Item = &str> {
+        let hidden =
+            self.definitions.iter().filter(|it| !it.audience.contains(&TenantId::anonymous()));
+        hidden.map(|it| it.name.as_str())
+    }
+
     /// Whether queries behave as without a file.
     pub(crate) fn is_empty(&self) -> bool {
         self.definitions.is_empty() && self.labels.is_empty() && self.replica_labels.is_empty()

@@ -143,7 +143,7 @@ fn complete_url(kind: SourceType, url: &str) -> Result<String, String> {
     parts.path = match (kind, parts.path) {
         (SourceType::RemoteRead, "" | "/") => "/api/v1/read",
         (SourceType::RemoteRead, path) => path,
-        (_, path) => path.trim_end_matches('/'),
+        (_, path) => path.trim_end_matches('/').trim_end_matches("/api/v1"),
     };
     Ok(parts.join(""))
 }

@@ -313,3 +313,26 @@ async fn a_slow_replica_is_awaited_if_replicas_are_not_merged() {
         assert_eq!(responses.await.unwrap().answered.len(), answered);
     }
 }
+
+#[tokio::test]
+async fn an_http_error_names_the_base_url_without_secrets() {
+    for path in ["p", "p/api/v1", "p/api/v1/"] {
+        let urls = format!("urls: ['http://hush:hush@a/{path}?key=hush']");
+        let sources = start(&[&format!("name: s, type: query_api, labels: {{r: s}}, {urls}")]);
+        call(&all(&sources)[0], Reply::Status(500), Reply::Hang).await;
+        assert_eq!(
+            status(&sources, "anonymous")["sources"][0]["lastError"],
+            "HTTP status 500: query text (from http://a/p)"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_source_needs_tenancy_unless_the_anonymous_tenant_may_read_it() {
+    for (tenants, expected) in [("a", "s"), ("a, anonymous", ""), ("'*'", "")] {
+        let source = format!("name: s, type: thanos_store, urls: ['a:1'], tenants: [{tenants}]");
+        let file = ConfigFile::from_text("a.yml", &file(&[&source])).unwrap();
+        let settings = SourceSettings::new(&file, &Context::system()).unwrap();
+        assert_eq!(settings.needing_tenancy().collect::<String>(), expected);
+    }
+}
