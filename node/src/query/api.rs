@@ -9,6 +9,7 @@ use client::ClientRequest;
 use config::parse_duration;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::Value;
 use sources::varve::CALLER_HEADER;
 use tokio::runtime::Handle;
 use transfer::endpoint::HttpEndpoint;
@@ -30,7 +31,7 @@ pub(super) struct RequestFlags {
     parameters: Vec<(String, String)>,
     /// Read only the data that the cluster stores, without its sources and `query.labels`.
     #[arg(long)]
-    local: bool,
+    pub(super) local: bool,
     /// How long to wait for a response.
     #[arg(long, default_value = "150s", value_name = "DURATION", value_parser = parse_duration)]
     pub(super) timeout: Duration,
@@ -129,6 +130,12 @@ impl<'a> ApiClient<'a> {
         );
         let request = self.endpoint.request(Method::GET, &format!("{path}?{form}"), Bytes::new());
         Ok(self.send(&path, request).await?.data)
+    }
+
+    /// Varve's sources and their endpoints.
+    pub(super) async fn sources(&self) -> Result<Value, QueryError> {
+        let path = "/api/v1/status/sources";
+        Ok(self.send(path, self.endpoint.request(Method::GET, path, Bytes::new())).await?.data)
     }
 
     fn form(&self, text: Option<(&str, &str)>, times: &[(&str, i64)]) -> String {

@@ -7,7 +7,7 @@ mod dashboard;
 mod difference;
 mod variables;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
@@ -17,9 +17,11 @@ use futures::future::join;
 use model::TimestampMs;
 use model::calendar::rfc3339;
 use model::time::format_duration;
+use serde_json::Value;
 use tokio::runtime::Runtime;
+use url::Url;
 
-use self::dashboard::{Dashboard, PanelQuery};
+use self::dashboard::{Dashboard, PanelQuery, elements, text};
 use self::difference::Equality;
 use self::variables::Variables;
 use super::api::{ApiClient, QueryError, RequestFlags};
@@ -86,6 +88,8 @@ struct Comparison<'a> {
     /// Panels often repeat a query.
     outcomes: HashMap<(String, Times), Outcome>,
     counts: BTreeMap<Verdict, usize>,
+    /// Names in `--var` that no dashboard has used yet.
+    unused: BTreeSet<&'a str>,
 }
 
 impl Compare {
@@ -110,11 +114,21 @@ impl Compare {
             let probe = client.query("vector(1)", Times::Range(steps));
             runtime.block_on(probe).with_context(|| format!("cannot query {name}"))?;
         }
+        // Only for a warning, so it does not matter if the route is not accessible.
+        if !self.request.local
+            && let Ok(status) = runtime.block_on(varve.sources())
+            && let Some(name) = source_at(&status, &other.endpoint.shown(""))
+        {
+            report(&format!(
+                "warning: the other system is Varve's source {name:?}, so it is compared with itself; add --local"
+            ));
+        }
         let (start, end) = (rfc3339(steps.start_ms), rfc3339(steps.end_ms));
         report(&format!("comparing {start} to {end}, step {}", format_duration(steps.step_ms)));
         let (outcomes, counts) = (HashMap::new(), BTreeMap::new());
+        let unused = self.variables.iter().map(|(name, _)| name.as_str()).collect();
         let mut comparison =
-            Comparison { flags: self, runtime, varve, other, steps, outcomes, counts };
+            Comparison { flags: self, runtime, varve, other, steps, outcomes, counts, unused };
         for (path, dashboard) in &dashboards {
             comparison.compare_dashboard(path, dashboard)?;
         }
@@ -147,12 +161,13 @@ impl Comparison<'_> {
             } else {
                 Times::Range(self.steps)
             };
-            let outcome = match expression.and_then(|text| variables.expand(text)) {
+            let outcome = match expression.and_then(|it| variables.expand(it)) {
                 Ok(expression) => self.outcome(expression, times),
                 Err(reason) => skipped(reason),
             };
             self.record(&format!("{file}: {place}"), &outcome)?;
         }
+        self.unused.retain(|name| !variables.is_used(name));
         Ok(())
     }
 
@@ -209,6 +224,9 @@ impl Comparison<'_> {
     }
 
     fn finish(self) -> anyhow::Result<()> {
+        for name in &self.unused {
+            report(&format!("warning: no compared query uses --var {name}; check its name"));
+        }
         let counts =
             self.counts.iter().map(|(verdict, count)| format!("{count} {}", verdict.name()));
         print(&counts.collect::<Vec<_>>().join(", "))?;
@@ -234,6 +252,19 @@ impl Verdict {
             Self::Skipped => "skipped",
         }
     }
+}
+
+/// The name of the source in `status` that has an endpoint at `url`.
+fn source_at<'a>(status: &'a Value, url: &str) -> Option<&'a str> {
+    let base = |url: &str| {
+        let url = Url::parse(url).ok()?;
+        let path = url.path().trim_end_matches('/').trim_end_matches("/api/v1/read");
+        Some((url.origin(), path.to_owned()))
+    };
+    let wanted = base(url)?;
+    let is_wanted = |endpoint: &Value| base(text(&endpoint["url"])).as_ref() == Some(&wanted);
+    let mut sources = elements(&status["sources"]).iter();
+    sources.find(|it| elements(&it["endpoints"]).iter().any(is_wanted)).map(|it| text(&it["name"]))
 }
 
 fn skipped(reason: String) -> Outcome {

@@ -145,3 +145,23 @@ fn a_comparison_with_prometheus_names_all_that_is_not_equal() {
         query(&node, &["compare", node.url(), "boards", "--http.config.file=a.yml"]);
     assert!(errors.contains("cannot query the other system"), "{errors}");
 }
+
+#[test]
+fn a_comparison_warns_about_a_source_and_an_unused_variable() {
+    let old = Server::prometheus("global: {external_labels: {replica: b}}");
+    let settings = "name: old, type: remote_read, until: 2026-01-02, replica_labels: [replica]";
+    let node =
+        Server::varve(&format!("query: {{sources: [{{{settings}, urls: ['{}']}}]}}", old.url()));
+    for server in [&old, &node] {
+        server.write(&[counter("__name__=x job=a", 60)]);
+    }
+    let dashboard = json!({"panels": [{"targets": [{"expr": "x{job='$job'}"}]}]});
+    fs::write(node.directory().join("a.json"), dashboard.to_string()).unwrap();
+    for (flag, warns) in [("--var=jbo=a", true), ("--local", false)] {
+        let args = ["compare", old.url(), "a.json", "--var=job=a", flag];
+        let (code, out, errors) = query(&node, &[&args[..], &RANGE].concat());
+        assert_eq!(code, 0, "{out}{errors}");
+        let found = ["add --local", "--var jbo", "--var job"].map(|it| errors.contains(it));
+        assert_eq!(found, [warns, warns, false], "{errors}");
+    }
+}

@@ -1,6 +1,7 @@
 //! Grafana's template variables: their values, and how its Prometheus data source inserts them into a query.
 
-use std::collections::HashMap;
+use std::cell::RefCell;
+use std::collections::{HashMap, HashSet};
 
 use anyhow::{Context, bail, ensure};
 use model::time::format_duration;
@@ -36,6 +37,8 @@ enum Selection {
 #[derive(Debug)]
 pub(super) struct Variables {
     selections: HashMap<String, Selection>,
+    /// The names that expanded texts have referred to.
+    used: RefCell<HashSet<String>>,
     interval: String,
     reference: Regex,
     label_values: Regex,
@@ -73,7 +76,7 @@ impl Variables {
         }
         let [reference, label_values] =
             [REFERENCE, LABEL_VALUES].map(|it| Regex::new(it).expect("a valid constant"));
-        Self { selections, interval, reference, label_values }
+        Self { selections, used: RefCell::default(), interval, reference, label_values }
     }
 
     /// Adds a dashboard's variables. Each can use those before it.
@@ -97,6 +100,7 @@ impl Variables {
             let (Some(whole), Some(inner)) = (groups.next(), groups.next()) else { continue };
             let inner = inner.as_str();
             let (name, format) = inner.split_once(':').unwrap_or((inner, ""));
+            self.used.borrow_mut().extend([inner, name].map(str::to_owned));
             let value = match self.selections.get(inner).or_else(|| self.selections.get(name)) {
                 Some(selection) => selection.formatted(format),
                 // A capture group of `label_replace`.
@@ -114,6 +118,10 @@ impl Variables {
             copied = whole.end();
         }
         Ok(expanded + &query[copied..])
+    }
+
+    pub(super) fn is_used(&self, name: &str) -> bool {
+        self.used.borrow().contains(name)
     }
 
     /// The saved selection. Without one, "All" or the first option, as in Grafana.
