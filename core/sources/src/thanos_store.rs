@@ -8,6 +8,7 @@
 mod call;
 mod downsampled;
 mod info;
+mod layout;
 mod lists;
 
 use std::sync::Arc;

@@ -13,10 +13,10 @@ use http::{HeaderValue, Method};
 use http_body_util::BodyExt;
 use promql::account::Account;
 use prost::Message;
-use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 use tonic::codec::{DecodeBuf, Decoder};
 use tonic::{Code, Status, Streaming};
 
+use super::layout::ResponseMessage;
 use crate::charge::Charge;
 use crate::error::excerpt;
 use crate::{Endpoint, SourceError};
@@ -31,9 +31,6 @@ const PREFIX_BYTES: usize = 5;
 
 /// The most memory that a decoded string or nested message takes, without its content.
 const FIELD_BYTES: usize = size_of::<proto::thanos::TimedChunk>();
-
-/// No response has repeated fields on a deeper level.
-const DEPTH_MAX: usize = 4;
 
 /// A call whose response is being read. Dropping it cancels the call.
 pub(super) struct Call<'a> {
@@ -110,7 +107,7 @@ impl<'a> Call<'a> {
     }
 
     /// The next message. `None` only after the server has reported success.
-    pub(super) async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, SourceError> {
+    pub(super) async fn next<M: ResponseMessage>(&mut self) -> Result<Option<M>, SourceError> {
         let Some(messages) = &mut self.messages else { return Ok(None) };
         tokio::task::coop::consume_budget().await;
         self.account.check()?;
@@ -129,12 +126,12 @@ impl<'a> Call<'a> {
         };
         self.consumed_bytes += PREFIX_BYTES + message.len();
         self.charge
-            .grow_to(buffered + message.len() + FIELD_BYTES * fields(&message, DEPTH_MAX))?;
+            .grow_to(buffered + message.len() + FIELD_BYTES * M::LAYOUT.fields(&message)?)?;
         M::decode(message).map(Some).map_err(SourceError::invalid)
     }
 
     /// The response of a unary call. It stays charged until the call is dropped.
-    pub(super) async fn single<M: Message + Default>(&mut self) -> Result<M, SourceError> {
+    pub(super) async fn single<M: ResponseMessage>(&mut self) -> Result<M, SourceError> {
         match (self.next().await?, self.next::<()>().await?) {
             (Some(message), None) => Ok(message),
             _ => Err(SourceError::invalid("the response does not have exactly one message")),
@@ -159,25 +156,6 @@ impl Decoder for Undecoded {
     fn decode(&mut self, message: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
         Ok(Some(message.copy_to_bytes(message.remaining())))
     }
-}
-
-/// At least the number of strings and nested messages, down to `depth`. Each can take fifty times its encoded size.
-fn fields(mut message: &[u8], depth: usize) -> usize {
-    let mut count = 0;
-    while depth > 0
-        && !message.is_empty()
-        && let Ok((tag, wire_type)) = decode_key(&mut message)
-    {
-        if wire_type == WireType::LengthDelimited {
-            let Ok(length) = prost::decode_length_delimiter(&mut message) else { break };
-            let Some((content, rest)) = message.split_at_checked(length) else { break };
-            count += 1 + fields(content, depth - 1);
-            message = rest;
-        } else if skip_field(wire_type, tag, &mut message, DecodeContext::default()).is_err() {
-            break;
-        }
-    }
-    count
 }
 
 fn error(status: &Status) -> SourceError {

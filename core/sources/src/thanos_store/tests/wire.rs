@@ -168,7 +168,10 @@ async fn damaged_responses_fail() {
         (body(b"\0\0\0\0\x09\x0a"), "truncated"),
         (body(b"\0\xff\xff\xff\xff"), "too large"),
         (body(b"\x01\0\0\0\0"), "compressed"),
-        (body(&message(&[b"\x0a\x7f"])), "failed to decode"),
+        (body(&message(&[b"\x0a\x7f"])), "longer than its message"),
+        // The chunks of a series are outside its batch.
+        (body(&message(&[b"\x22\x02\x0a\x04\x12\x00\x12\x00"])), "longer than its message"),
+        (body(&message(&[b"\x0a\x01\x0a"])), "failed to decode"),
         (body(&message(&[b"\x7a\x00"])), "unknown kind of message"),
     ] {
         let error = Reader::of(sidecar().route(SERIES, method)).await.error().await;
