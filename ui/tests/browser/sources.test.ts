@@ -1,10 +1,10 @@
 // The sources page of a node that reads two others, one of which is then killed.
 
+import assert from "node:assert/strict";
 import { assertAccessible, card, haveTexts, queryPath, shows, visit } from "../rig/browser";
 import { Varve } from "../rig/varve";
 
 visit("a source is unknown, then up, then down with its error", {}, async (page) => {
-  // The query page lists the metric names of all time, so the required source of history must stay up.
   const [us, old] = await Promise.all([Varve.run([]), Varve.run([])]);
   const urls = (varve: Varve) => [`http://${varve.address}`];
   const sources = [
@@ -32,8 +32,11 @@ visit("a source is unknown, then up, then down with its error", {}, async (page)
   await haveTexts(page.locator(".card h2"), ["This cluster", "us-east"]);
 
   await us.kill();
+  const requested: string[] = [];
+  page.on("request", (request) => requested.push(request.url()));
   await page.goto(`${eu.pages}/${queryPath("up")}`);
   await shows(page, 'source "us-east"');
+  assert.ok(!requested.some((url) => url.endsWith("/values?limit=1")));
   await page.goto(`${eu.pages}/sources?state=failing`);
   await haveTexts(badges, ["varve", "optional", "down"]);
   await haveTexts(page.locator(".card h2"), ["This cluster", "us-east"]);

@@ -12,7 +12,9 @@ const EVERY_MS = 3000;
 
 export function FirstSamples() {
   const [round, setRound] = useState(0);
-  const { answer } = useAnswer<string[]>("api/v1/label/__name__/values?limit=1", { round });
+  // A node with sources needs no samples of its own, and a source may have to send all its samples to list one name.
+  const isAlone = useAnswer<{ sources: unknown[] }>("api/v1/status/sources").answer?.value.sources.length === 0;
+  const { answer } = useAnswer<string[]>(isAlone ? "api/v1/label/__name__/values?limit=1" : undefined, { round });
   const isEmpty = answer?.value.length === 0;
   useEffect(() => {
     if (!isEmpty) return;
