@@ -47,8 +47,8 @@ fn a_bucket_with_several_pages_of_nested_objects_is_listed_and_backed_up_complet
     let [live, backup] = ["/eu/live?", "/eu/backup?"].map(|prefix| url.replace('?', prefix));
     let (names, agent) = (nested_names(), ureq::agent());
     let endpoint = url.split_once("endpoint=").unwrap().1;
-    // Skips the probe of conditional writes, in which SeaweedFS waits for its own locks for half a minute.
-    agent.put(format!("{endpoint}/varve/eu/live/nodes/probed")).send("{}").unwrap();
+    // Skips the probe of conditional writes, in which SeaweedFS waits for its own locks.
+    agent.put(format!("{endpoint}/varve/eu/live/nodes/probed")).send_empty().unwrap();
     let node = ArchivingNode::start_with("{}", |node| {
         node.with_variable("VARVE_ARCHIVE_URL", &live)
             .with_variable("VARVE_ARCHIVE_CREDENTIALS_FILE", credentials)
