@@ -143,7 +143,9 @@ impl Source {
             .any(|(index, it)| !results.contains_key(&index) && !it.has_failed());
         let patience = if awaits_healthy { self.timeout / SLOW_DIVISOR } else { Duration::ZERO };
         let patience = patience.max(REPLICA_WAIT_MIN).min(time_left / SLOW_DIVISOR);
-        let limit = (started.elapsed() * REPLICA_WAIT_FACTOR).max(patience).min(time_left / 2);
+        let took = started.elapsed();
+        let halfway = took + time_left.saturating_sub(took) / 2;
+        let limit = (took * REPLICA_WAIT_FACTOR).max(patience).min(halfway);
         while let Ok(Some((index, ended))) = timeout_at(started + limit, attempts.next()).await {
             results.insert(index, ended?.1);
         }

@@ -136,7 +136,14 @@ async fn advertised_labels_and_times_prune_requests() {
     store.0.lock().info = None;
     expire_info().await;
     let (now, timeout) = (tokio::time::Instant::now(), info::AGE_MAX);
-    assert!(reader.endpoint.call(now, timeout, reader.fetch("us", 0, 9)).await.unwrap().is_empty());
+    assert!(
+        reader
+            .endpoint
+            .call(now, timeout, timeout, reader.fetch("us", 0, 9))
+            .await
+            .unwrap()
+            .is_empty()
+    );
     assert!(reader.endpoint.last_request().is_none(), "it does not count as healthy");
     assert!(reader.error().await.contains("not ready"));
 
@@ -183,7 +190,12 @@ async fn times_with_only_downsampled_data_fail_the_query_but_not_the_store() {
     let reader = Reader::of(store.router()).await;
     for (start_ms, end_ms) in [(0, 96 * HOUR_MS), (30 * HOUR_MS, 30 * HOUR_MS + 1)] {
         let (now, fetch) = (tokio::time::Instant::now(), reader.fetch("eu", start_ms, end_ms));
-        let error = reader.endpoint.call(now, info::AGE_MAX, fetch).await.unwrap_err().to_string();
+        let error = reader
+            .endpoint
+            .call(now, info::AGE_MAX, info::AGE_MAX, fetch)
+            .await
+            .unwrap_err()
+            .to_string();
         assert!(!reader.endpoint.has_failed() && reader.endpoint.last_request().is_none());
         assert!(
             error
