@@ -25,7 +25,7 @@ groups:
 const SUMS: [&str; 2] = ["__name__=global_sum region=eu 10", "__name__=local_sum region=eu 1"];
 
 fn await_rule(node: &Server, field: &str, text: &str) -> Value {
-    let rule = || node.get("/api/v1/rules", &[]).json["data"]["groups"][0]["rules"][0].take();
+    let rule = || node.get("/api/v1/rules", &[]).json["data"]["groups"][0]["rules"][0].clone();
     let has_text = |rule: &Value| rule[field].as_str().is_some_and(|it| it.contains(text));
     let found = await_for(text, Duration::from_secs(60), || Some(rule()).filter(has_text));
     assert!(found.is_some(), "{text}: {}\n{}", rule(), node.log());

@@ -150,6 +150,12 @@ fn the_remote_read_section_behaves_as_in_prometheus() {
     for reader in &readers {
         reader.write(&[series("__name__=x job=local", now_ms - 43_200_000, 43_200_000, [3, 4])]);
     }
+    // Until Prometheus has a block, it reads all times from the remote server.
+    let has_block = await_for("a block", std::time::Duration::from_secs(90), || {
+        let metrics = readers[1].get("/metrics", &[]).text;
+        metrics.contains("\nprometheus_tsdb_blocks_loaded 1").then_some(())
+    });
+    has_block.expect("the old sample is compacted");
     let cases = [
         ("", 4),
         ("read_recent: true", 7),

@@ -319,7 +319,7 @@ async fn an_http_error_names_the_base_url_without_secrets() {
     for path in ["p", "p/api/v1", "p/api/v1/"] {
         let urls = format!("urls: ['http://hush:hush@a/{path}?key=hush']");
         let sources = start(&[&format!("name: s, type: query_api, labels: {{r: s}}, {urls}")]);
-        call(&all(&sources)[0], Reply::Status(500), Reply::Hang).await;
+        call(&all(&sources)[0], Reply::Status(500), Reply::Status(500)).await;
         assert_eq!(
             status(&sources, "anonymous")["sources"][0]["lastError"],
             "HTTP status 500: query text (from http://a/p)"

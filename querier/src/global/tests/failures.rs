@@ -122,7 +122,7 @@ async fn shared_runs_and_the_cache_keep_partial_and_complete_responses_apart() {
         json!([response["data"]["result"][0]["values"][0][1], named(&response["warnings"])])
     };
     assert_eq!(range("true").await, json!(["11", []]));
-    let together = join_all(["true", "true", "", "true"].map(|partial| range(partial))).await;
+    let together = join_all(["true", "true", "", "true"].map(&range)).await;
     assert_eq!(json!(together), json!([["1", ["b"]], ["1", ["b"]], [null, []], ["1", ["b"]]]));
     remote.take_requests();
     assert_eq!(range("true").await, json!(["11", []]));

@@ -153,7 +153,7 @@ fn fragments_that_no_query_has_are_rejected() {
                     vec![
                         pb::Matcher { op: pb::matcher::Op::Regex.into(), ..pb::Matcher::default() };
                         300
-                    ]
+                    ];
             },
             "regular expressions",
         ),
