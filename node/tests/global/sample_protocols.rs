@@ -152,8 +152,7 @@ fn the_remote_read_section_behaves_as_in_prometheus() {
     }
     // Until Prometheus has a block, it reads all times from the remote server.
     let has_block = await_for("a block", std::time::Duration::from_secs(90), || {
-        let metrics = readers[1].get("/metrics", &[]).text;
-        metrics.contains("\nprometheus_tsdb_blocks_loaded 1").then_some(())
+        readers[1].metric("prometheus_tsdb_blocks_loaded").filter(|blocks| *blocks > 0.0)
     });
     has_block.expect("the old sample is compacted");
     let cases = [
