@@ -14,6 +14,8 @@
 //! | 10 | readmission: `readmit` and unordered frames in the logs of partitions. Reuse of refs: its steps, frames with their generations, and `RaiseGenerationFrom` |
 //! | 11 | blocks in the state store, and so in snapshots |
 //! | 12 | imports and restores: receipts with a reach in the logs of partitions, and merge records of format 2 |
+//! | 13 | deltas: frames that the leader of a partition sums before the log |
+//! | 14 | deletes: their list in the meta group's table, and their commands in the logs of partitions |
 //!
 //! Nodes are upgraded one after the other. A replica that does not know a command skips it, and has another state
 //! than the others from then on. So whatever needs a level is refused until every node has it. Each tells its own
@@ -64,8 +66,12 @@ pub(crate) const REF_REUSE: u32 = 10;
 pub(crate) const BLOCKS: u32 = 11;
 /// The archive can have samples that no partition has shipped.
 pub(crate) const REACH: u32 = 12;
+/// Every node that may lead a partition can sum deltas.
+pub(crate) const DELTAS: u32 = 13;
+/// Samples can be deleted.
+pub(crate) const DELETES: u32 = 14;
 /// What this version knows.
-pub(crate) const NEWEST: u32 = REACH;
+pub(crate) const NEWEST: u32 = DELETES;
 
 /// After a failure to store the level.
 const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
