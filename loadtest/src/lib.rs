@@ -54,6 +54,7 @@ pub mod native;
 pub mod neighbors;
 mod nodes;
 pub mod old_graphs;
+pub mod otlp_request;
 mod overview;
 pub mod pages;
 pub mod peers;

@@ -101,19 +101,19 @@ fn put_histogram(out: &mut Vec<u8>, histogram: &Histogram) {
     put_bytes(out, 16, &packed(&histogram.custom_bounds));
 }
 
-fn put_integer(out: &mut Vec<u8>, field: u64, value: i64) {
+pub(crate) fn put_integer(out: &mut Vec<u8>, field: u64, value: i64) {
     if value != 0 {
         put_varint(out, field << 3);
         put_varint(out, value.cast_unsigned());
     }
 }
 
-fn put_double(out: &mut Vec<u8>, field: u64, value: f64) {
+pub(crate) fn put_double(out: &mut Vec<u8>, field: u64, value: f64) {
     put_varint(out, (field << 3) | 1);
     out.extend_from_slice(&value.to_le_bytes());
 }
 
-fn put_bytes(out: &mut Vec<u8>, field: u64, bytes: &[u8]) {
+pub(crate) fn put_bytes(out: &mut Vec<u8>, field: u64, bytes: &[u8]) {
     put_varint(out, (field << 3) | 2);
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
