@@ -6,16 +6,15 @@
 pub(crate) mod first_series;
 pub(crate) mod front;
 pub(crate) mod histogram;
-pub(crate) mod protobuf;
 pub(crate) mod recent_metadata;
 mod sample;
 pub(crate) mod v1;
 pub(crate) mod v2;
 
+use exposition::protobuf::ProtobufError;
 use model::{Failure, FailureKind};
 
 use crate::batch::BatchSource;
-use protobuf::ProtobufError;
 use recent_metadata::RecentMetadata;
 use v1::DecoderV1;
 use v2::{BuffersV2, DecoderV2};

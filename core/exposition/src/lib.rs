@@ -3,11 +3,13 @@
 //! [`Lines`] reads a page in place. An entry refers to its series by position, so that a caller can look the text up in a
 //! cache, and parse the [`labels`] of new series only. It accepts and rejects what Prometheus does.
 //!
-//! The gateway adds the protobuf format, and tests whole pages of all formats.
+//! The gateway adds the protobuf format, and tests whole pages of all formats. [`protobuf`] is the wire format reader
+//! that it shares with remote write and OTLP.
 
 mod lines;
 mod number;
 mod openmetrics;
+pub mod protobuf;
 mod series;
 mod text;
 

@@ -15,6 +15,7 @@ mod histogram;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use exposition::protobuf::{MessageReader, ProtobufError};
 use exposition::{Fault, check_unit, put_label, put_series};
 use model::TimestampMs;
 use model::histogram::OpenMetricsFloat;
@@ -25,7 +26,6 @@ use super::{
 };
 use crate::batch::ByteRange;
 use crate::exemplar::SentExemplar;
-use crate::remote_write::protobuf::{MessageReader, ProtobufError};
 
 /// How much longer than a page the texts of its series may be. A histogram of 200 buckets with 1,000 bytes of labels comes
 /// to 60.

@@ -1,9 +1,9 @@
 //! The first series of a request: it tells from which replica of an HA pair all of them are, as in Mimir.
 
+use exposition::protobuf::{MessageReader, ProtobufError, Tag, low32};
 use model::TimestampMs;
 use smallvec::SmallVec;
 
-use super::protobuf::{MessageReader, ProtobufError, Tag, low32};
 use super::v1::read_label;
 use super::{Version, sample};
 use crate::labels::SentLabel;

@@ -17,12 +17,12 @@
 
 use std::sync::Arc;
 
+use exposition::protobuf::{FIXED64, MessageReader, ProtobufError, Tag, VARINT, low32};
 use model::TimestampMs;
 use model::histogram::{
     BucketSpan, DeltaSide, Histogram, HistogramError, IntegerHistogram, ResetHint, Side,
 };
 
-use super::protobuf::{FIXED64, MessageReader, ProtobufError, Tag, VARINT, low32};
 use crate::batch::SentHistogram;
 use crate::rejections::InvalidHistogram;
 

@@ -5,9 +5,8 @@
 //!  Sample  1 value double  2 timestamp int64  3 start_timestamp int64
 //! ```
 
+use exposition::protobuf::{MessageReader, ProtobufError, varint_of_word};
 use model::TimestampMs;
-
-use super::protobuf::{MessageReader, ProtobufError, varint_of_word};
 
 /// The tag of a sample in its series.
 pub(super) const SAMPLE_TAG: u8 = 0x12;

@@ -1,12 +1,12 @@
 //! The decoder of remote write 1.0 against prost, in both directions: what prost writes, and what nobody would.
 
 use cluster::RoutingTable;
+use exposition::protobuf::varint_of_word;
 use model::{SlotMap, TenantId};
 use proptest::prelude::{Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest};
 use prost::Message;
 use std::sync::Arc;
 
-use super::protobuf::varint_of_word;
 use super::v1::DecoderV1;
 use super::*;
 use crate::batch::{Batch, BatchMetadata, BatchSeries, BatchSource, ByteRange};

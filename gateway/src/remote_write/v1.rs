@@ -17,9 +17,9 @@
 //! knows has proved the guess, because a run of whole label fields is not the beginning of another
 //! message's labels and something else ([`DecoderV1::guessed_right`] looks at the others).
 
+use exposition::protobuf::{MessageReader, ProtobufError};
 use model::Failure;
 
-use super::protobuf::{MessageReader, ProtobufError};
 use super::sample::{self, SAMPLE_TAG, plain_sample};
 use super::{DecodeError, RequestLimits, histogram};
 use crate::batch::{

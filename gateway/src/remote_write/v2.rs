@@ -17,9 +17,9 @@ mod invalid_series;
 mod symbols;
 
 use cluster::Written;
+use exposition::protobuf::{LEN, MessageReader, ProtobufError, low32};
 use model::{Failure, shard};
 
-use super::protobuf::{LEN, MessageReader, ProtobufError, low32};
 use super::recent_metadata::{MetadataPrint, RecentMetadata, RecentView};
 use super::sample::{self, plain_sample};
 use super::{DecodeError, RequestLimits, Reserve, histogram};

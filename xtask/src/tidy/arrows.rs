@@ -24,6 +24,7 @@ const ARROWS: &[Row] = &[
     ("archive", &["aws", "model", "x509"], &["parquet", "object_store"]),
     ("config", &["model"], &[]),
     ("exposition", &["model"], &[]),
+    ("otlp", &["config", "exposition", "model"], &[]),
     ("remote-read", &["model", "proto", "tsdb"], &[]),
     (
         "chassis",
@@ -70,7 +71,17 @@ const ARROWS: &[Row] = &[
     ),
     (
         "gateway",
-        &["chassis", "client", "cluster", "config", "discovery", "exposition", "model", "promql"],
+        &[
+            "chassis",
+            "client",
+            "cluster",
+            "config",
+            "discovery",
+            "exposition",
+            "model",
+            "otlp",
+            "promql",
+        ],
         &[],
     ),
     (
@@ -329,6 +340,7 @@ mod tests {
             "config",
             "discovery",
             "exposition",
+            "otlp",
             "promql",
             "querier",
         ];
@@ -385,6 +397,7 @@ mod tests {
             "client",
             "config",
             "exposition",
+            "otlp",
         ]
         .map(|name| (name, None, true));
         gateway[4].1 = Some("dev");

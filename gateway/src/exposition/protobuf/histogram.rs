@@ -11,13 +11,13 @@
 use std::sync::Arc;
 
 use exposition::Fault;
+use exposition::protobuf::MessageReader;
 use model::histogram::ResetHint;
 
 use super::{Metric, Part, Point, given, timestamp};
 use crate::batch::ByteRange;
 use crate::exposition::{HistogramEntry, HistogramForms, MetricKind, SeriesText};
 use crate::remote_write::histogram::{Bounded, RawHistogram, sint32, span};
-use crate::remote_write::protobuf::MessageReader;
 
 /// Points before the buckets: count and sum.
 const TOTALS: usize = 2;

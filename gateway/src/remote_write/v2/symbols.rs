@@ -1,9 +1,9 @@
 //! The texts of a request of remote write 2.0, and the numbers that stand for them.
 
+use exposition::protobuf::{MessageReader, ProtobufError, low32};
 use model::Failure;
 use model::labels::METRIC_NAME;
 
-use super::super::protobuf::{MessageReader, ProtobufError, low32};
 use super::super::{DecodeError, Reserve};
 use crate::batch::ByteRange;
 use crate::labels::SentLabels;

@@ -1,12 +1,12 @@
 //! The protobuf wire format, read in place: tags, varints, and borrowed slices.
 //!
 //! Invariant: nothing here allocates or reads past the slice it was given; whatever does not fit is
-//! an error that names the byte. Groups are refused: remote write has none, and skipping nested
+//! an error that names the byte. Groups are rejected: no supported protocol has any, and skipping nested
 //! ones needs a recursion limit.
 //!
 //! Source of the format: <https://protobuf.dev/programming-guides/encoding/>.
 
-use crate::batch::ByteRange;
+use crate::ByteRange;
 
 /// The longest varint: ten bytes of seven bits.
 const VARINT_BYTES_MAX: usize = 10;
@@ -14,7 +14,8 @@ const VARINT_BYTES_MAX: usize = 10;
 /// Why bytes are not the message that they should be. Offsets count from the start of the
 /// decompressed body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ProtobufError {
+#[expect(missing_docs, reason = "the messages explain the fields")]
+pub enum ProtobufError {
     /// A length or a fixed-size value goes past the end of its message.
     #[error("byte {offset}: field {field} needs {needed} bytes, {left} are left")]
     Truncated { offset: usize, field: u32, needed: u64, left: usize },
@@ -32,15 +33,17 @@ pub(crate) enum ProtobufError {
     Unsupported { offset: usize, field: u32, wire_type: u8 },
 }
 
-/// Wire types of the fields that remote write has.
-pub(crate) const VARINT: u8 = 0;
-pub(crate) const FIXED64: u8 = 1;
-pub(crate) const LEN: u8 = 2;
+/// The wire type of varints.
+pub const VARINT: u8 = 0;
+/// The wire type of doubles and fixed 64-bit integers.
+pub const FIXED64: u8 = 1;
+/// The wire type of strings, messages and packed lists.
+pub const LEN: u8 = 2;
 const FIXED32: u8 = 5;
 
 /// Reads one message from front to back.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct MessageReader<'a> {
+pub struct MessageReader<'a> {
     bytes: &'a [u8],
     at: usize,
     /// Where `bytes` begins in the body; only for errors.
@@ -49,45 +52,48 @@ pub(crate) struct MessageReader<'a> {
 
 /// A field's number and wire type, and where its tag stood.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Tag {
-    pub(crate) field: u32,
-    pub(crate) wire_type: u8,
+pub struct Tag {
+    /// The field number.
+    pub field: u32,
+    /// How the value is encoded.
+    pub wire_type: u8,
     offset: usize,
 }
 
 impl<'a> MessageReader<'a> {
     /// A reader of `bytes`, which begin at `base` of the body.
     #[inline]
-    pub(crate) const fn new(bytes: &'a [u8], base: usize) -> Self {
+    pub const fn new(bytes: &'a [u8], base: usize) -> Self {
         Self { bytes, at: 0, base }
     }
 
     /// Where the next byte stands in the body.
     #[inline]
-    pub(crate) const fn offset(&self) -> usize {
+    pub const fn offset(&self) -> usize {
         self.base + self.at
     }
 
     /// The bytes that are left.
     #[inline]
-    pub(crate) fn rest(&self) -> &'a [u8] {
+    pub fn rest(&self) -> &'a [u8] {
         self.bytes.get(self.at..).unwrap_or_default()
     }
 
     /// Where the bytes that are left stand in the body.
-    pub(crate) fn range(&self) -> ByteRange {
+    #[inline]
+    pub fn range(&self) -> ByteRange {
         ByteRange::new(self.offset(), self.base + self.bytes.len())
     }
 
     /// Goes past `n` bytes of [`MessageReader::rest`].
     #[inline]
-    pub(crate) fn advance(&mut self, n: usize) {
+    pub fn advance(&mut self, n: usize) {
         self.at = (self.at + n).min(self.bytes.len());
     }
 
     /// The next tag; `None` at the end of the message.
     #[inline]
-    pub(crate) fn tag(&mut self) -> Result<Option<Tag>, ProtobufError> {
+    pub fn tag(&mut self) -> Result<Option<Tag>, ProtobufError> {
         let offset = self.offset();
         let key = match self.bytes.get(self.at) {
             None => return Ok(None),
@@ -109,7 +115,7 @@ impl<'a> MessageReader<'a> {
     /// The next field if it is this one, which MUST be below 16, and is a message of less than 128 bytes. The same as
     /// [`MessageReader::tag`] and [`MessageReader::message`], whose results are too large for registers.
     #[inline]
-    pub(crate) fn short_message(&mut self, field: u8) -> Option<Self> {
+    pub fn short_message(&mut self, field: u8) -> Option<Self> {
         let [key, len @ 0..0x80, rest @ ..] = self.rest() else { return None };
         let bytes = rest.get(..usize::from(*len)).filter(|_| *key == field << 3 | LEN)?;
         let message = Self::new(bytes, self.offset() + 2);
@@ -119,7 +125,7 @@ impl<'a> MessageReader<'a> {
 
     /// A varint of at most 64 bits.
     #[inline]
-    pub(crate) fn varint(&mut self) -> Result<u64, ProtobufError> {
+    pub fn varint(&mut self) -> Result<u64, ProtobufError> {
         let rest = self.rest();
         if let Some(short @ 0..0x80) = rest.first() {
             self.at += 1;
@@ -151,14 +157,14 @@ impl<'a> MessageReader<'a> {
 
     /// The contents of a length-delimited field, as a reader.
     #[inline]
-    pub(crate) fn message(&mut self, tag: Tag) -> Result<Self, ProtobufError> {
+    pub fn message(&mut self, tag: Tag) -> Result<Self, ProtobufError> {
         let bytes = self.bytes(tag)?;
         Ok(Self::new(bytes, self.offset() - bytes.len()))
     }
 
     /// The contents of a length-delimited field.
     #[inline]
-    pub(crate) fn bytes(&mut self, tag: Tag) -> Result<&'a [u8], ProtobufError> {
+    pub fn bytes(&mut self, tag: Tag) -> Result<&'a [u8], ProtobufError> {
         tag.expect(LEN)?;
         let needed = self.varint()?;
         let rest = self.rest();
@@ -172,13 +178,14 @@ impl<'a> MessageReader<'a> {
     }
 
     /// The next message of a list in which each stands behind its length, without a tag.
-    pub(crate) fn delimited(&mut self) -> Result<Option<Self>, ProtobufError> {
+    pub fn delimited(&mut self) -> Result<Option<Self>, ProtobufError> {
         let tag = Tag { field: 0, wire_type: LEN, offset: self.offset() };
         if self.rest().is_empty() { Ok(None) } else { self.message(tag).map(Some) }
     }
 
     /// The numbers of a repeated varint field, whether they come packed or one by one.
-    pub(crate) fn packed(&mut self, tag: Tag) -> Result<&'a [u8], ProtobufError> {
+    #[inline]
+    pub fn packed(&mut self, tag: Tag) -> Result<&'a [u8], ProtobufError> {
         if tag.wire_type != VARINT {
             return self.bytes(tag);
         }
@@ -190,20 +197,21 @@ impl<'a> MessageReader<'a> {
 
     /// A fixed 64-bit field.
     #[inline]
-    pub(crate) fn fixed64(&mut self, tag: Tag) -> Result<u64, ProtobufError> {
+    pub fn fixed64(&mut self, tag: Tag) -> Result<u64, ProtobufError> {
         tag.expect(FIXED64)?;
         Ok(u64::from_le_bytes(self.chunk(tag)?))
     }
 
     /// A varint field.
     #[inline]
-    pub(crate) fn varint_field(&mut self, tag: Tag) -> Result<u64, ProtobufError> {
+    pub fn varint_field(&mut self, tag: Tag) -> Result<u64, ProtobufError> {
         tag.expect(VARINT)?;
         self.varint()
     }
 
     /// Goes past a field that this reader does not know.
-    pub(crate) fn skip(&mut self, tag: Tag) -> Result<(), ProtobufError> {
+    #[inline]
+    pub fn skip(&mut self, tag: Tag) -> Result<(), ProtobufError> {
         match tag.wire_type {
             VARINT => self.varint().map(drop),
             FIXED64 => self.chunk::<8>(tag).map(drop),
@@ -234,7 +242,8 @@ impl<'a> MessageReader<'a> {
 
 impl Tag {
     /// As the tag that each item of a packed list of fixed 64-bit numbers would have alone.
-    pub(crate) const fn of_fixed64(self) -> Self {
+    #[inline]
+    pub const fn of_fixed64(self) -> Self {
         Self { wire_type: FIXED64, ..self }
     }
 
@@ -256,7 +265,7 @@ impl Tag {
 /// Today's timestamps take six bytes. Seven bits of every byte are pushed together in three steps
 /// (1 × 8 → 2 × 7 → 4 × 14 → 8 × 28 bits), which costs no branch a byte.
 #[inline]
-pub(crate) const fn varint_of_word(word: u64) -> Option<(u64, usize)> {
+pub const fn varint_of_word(word: u64) -> Option<(u64, usize)> {
     const CONTINUES: u64 = 0x8080_8080_8080_8080;
     let ends = !word & CONTINUES;
     if ends == 0 {
@@ -272,7 +281,8 @@ pub(crate) const fn varint_of_word(word: u64) -> Option<(u64, usize)> {
 
 /// Protobuf drops what is beyond 32 bits.
 #[expect(clippy::cast_possible_truncation, reason = "as every protobuf library does")]
-pub(crate) const fn low32(varint: u64) -> u32 {
+#[inline]
+pub const fn low32(varint: u64) -> u32 {
     varint as u32
 }
 
