@@ -10,6 +10,7 @@
 //!  sample, rollup ──► block: the compact encoding of a series' two-hour window
 //!  frame ──► append: what is written, and what became of it
 //!  relabel: rules that change labels
+//!  matcher ──► deletes: samples that are hidden, and later purged
 //!  records: small things that are replicated beside samples, such as alerts
 //!  machine ──► storage: what a Raft group replicates, and where that keeps its state
 //! ```
@@ -23,6 +24,7 @@ pub mod clock;
 pub mod closed_days;
 pub mod codec;
 mod day;
+pub mod deletes;
 pub mod exemplar;
 pub mod failure;
 pub mod forwarded;

@@ -1,0 +1,171 @@
+//! The encoding of the list, described in `docs/formats/delete_list.md`.
+
+use std::sync::Arc;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{ArchivePurge, Delete, DeleteList, DeleteState, PurgeCounts};
+use crate::codec::{CodecError, FieldReader};
+use crate::{MatchOp, Matcher, TenantId, Tier, TimeRange};
+
+const FORMAT: u8 = 1;
+
+impl DeleteList {
+    /// The list as logs, checkpoints and the archive store it.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = vec![FORMAT];
+        out.extend(self.version.to_le_bytes());
+        out.extend(self.last_id.to_le_bytes());
+        put_count(&mut out, self.deletes.len());
+        self.deletes.iter().for_each(|delete| put_delete(&mut out, delete));
+        let sum = checksum(&out);
+        out.extend(sum.to_le_bytes());
+        out
+    }
+
+    /// Reads exactly what [`Self::encode`] has written.
+    ///
+    /// # Errors
+    /// When it is damaged, or of a newer format.
+    pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
+        let (body, found) = bytes.split_last_chunk::<4>().ok_or(CodecError::Cut)?;
+        let (found, computed) = (u32::from_le_bytes(*found), checksum(body));
+        if found != computed {
+            return Err(CodecError::Checksum { found, computed });
+        }
+        let mut fields = FieldReader(body);
+        let [format] = fields.take()?;
+        if format != FORMAT {
+            return Err(CodecError::Version(format));
+        }
+        Ok(Self {
+            version: fields.u64()?,
+            last_id: fields.u64()?,
+            deletes: take_all(&mut fields, |fields| take_delete(fields).map(Arc::new))?,
+        })
+    }
+}
+
+impl Delete {
+    pub(super) fn encoded_bytes(&self) -> usize {
+        let mut out = Vec::new();
+        put_delete(&mut out, self);
+        out.len()
+    }
+}
+
+fn checksum(bytes: &[u8]) -> u32 {
+    let [a, b, c, d, ..] = xxh3_64(bytes).to_le_bytes();
+    u32::from_le_bytes([a, b, c, d])
+}
+
+fn put_delete(out: &mut Vec<u8>, delete: &Delete) {
+    out.extend(delete.id.to_le_bytes());
+    put_variant(out, &DeleteState::ALL, &delete.state);
+    put_text(out, delete.tenant.as_str());
+    put_text(out, &delete.user);
+    put_count(out, delete.selectors.len());
+    for selector in &delete.selectors {
+        put_count(out, selector.len());
+        for matcher in selector {
+            put_variant(out, &MatchOp::ALL, &matcher.op());
+            put_text(out, matcher.name());
+            put_text(out, matcher.value());
+        }
+    }
+    for range in [delete.range, delete.requested_range] {
+        out.extend(range.start_ms.to_le_bytes());
+        out.extend(range.end_ms.to_le_bytes());
+    }
+    let ended_ms = delete.ended_ms.unwrap_or(i64::MIN);
+    for ms in [delete.requested_ms, delete.purge_at_ms, delete.changed_ms, ended_ms] {
+        out.extend(ms.to_le_bytes());
+    }
+    for version in [delete.heads_clean_version, delete.ended_version] {
+        out.extend(version.unwrap_or(0).to_le_bytes());
+    }
+    put_purge_counts(out, delete.heads);
+    out.extend(delete.archive.files.to_le_bytes());
+    put_count(out, delete.archive.tiers.len());
+    for (tier, counts) in &delete.archive.tiers {
+        put_variant(out, &Tier::ALL, tier);
+        put_purge_counts(out, *counts);
+    }
+}
+
+fn take_delete(fields: &mut FieldReader<'_>) -> Result<Delete, CodecError> {
+    Ok(Delete {
+        id: fields.u64()?,
+        state: take_variant(fields, &DeleteState::ALL)?,
+        tenant: TenantId::new(take_text(fields)?).map_err(|_| CodecError::Cut)?,
+        user: take_text(fields)?.to_owned(),
+        selectors: take_all(fields, |fields| take_all(fields, take_matcher))?,
+        range: TimeRange::new(take_time(fields)?, take_time(fields)?),
+        requested_range: TimeRange::new(take_time(fields)?, take_time(fields)?),
+        requested_ms: take_time(fields)?,
+        purge_at_ms: take_time(fields)?,
+        changed_ms: take_time(fields)?,
+        ended_ms: Some(take_time(fields)?).filter(|ms| *ms != i64::MIN),
+        heads_clean_version: Some(fields.u64()?).filter(|version| *version != 0),
+        ended_version: Some(fields.u64()?).filter(|version| *version != 0),
+        heads: take_purge_counts(fields)?,
+        archive: ArchivePurge {
+            files: fields.u64()?,
+            tiers: take_all(fields, |fields| {
+                Ok((take_variant(fields, &Tier::ALL)?, take_purge_counts(fields)?))
+            })?,
+        },
+    })
+}
+
+fn take_matcher(fields: &mut FieldReader<'_>) -> Result<Matcher, CodecError> {
+    let op = take_variant(fields, &MatchOp::ALL)?;
+    Matcher::new(take_text(fields)?, op, take_text(fields)?).map_err(|_| CodecError::Cut)
+}
+
+fn take_time(fields: &mut FieldReader<'_>) -> Result<i64, CodecError> {
+    fields.take().map(i64::from_le_bytes)
+}
+
+fn put_purge_counts(out: &mut Vec<u8>, counts: PurgeCounts) {
+    out.extend(counts.series.to_le_bytes());
+    out.extend(counts.samples.to_le_bytes());
+}
+
+fn take_purge_counts(fields: &mut FieldReader<'_>) -> Result<PurgeCounts, CodecError> {
+    Ok(PurgeCounts { series: fields.u64()?, samples: fields.u64()? })
+}
+
+fn put_variant<T: PartialEq>(out: &mut Vec<u8>, all: &[T], variant: &T) {
+    out.extend((0_u8..).zip(all).find(|(_, it)| *it == variant).map(|(number, _)| number));
+}
+
+fn take_variant<T: Copy>(fields: &mut FieldReader<'_>, all: &[T]) -> Result<T, CodecError> {
+    let [number] = fields.take()?;
+    all.get(usize::from(number)).copied().ok_or(CodecError::Kind(number))
+}
+
+fn put_count(out: &mut Vec<u8>, count: usize) {
+    out.extend(u32::try_from(count).unwrap_or(u32::MAX).to_le_bytes());
+}
+
+fn take_all<T>(
+    fields: &mut FieldReader<'_>,
+    take: impl Fn(&mut FieldReader<'_>) -> Result<T, CodecError>,
+) -> Result<Vec<T>, CodecError> {
+    let count = fields.u32()?;
+    (0..count).map(|_| take(fields)).collect()
+}
+
+fn put_text(out: &mut Vec<u8>, text: &str) {
+    put_count(out, text.len());
+    out.extend_from_slice(text.as_bytes());
+}
+
+fn take_text<'a>(fields: &mut FieldReader<'a>) -> Result<&'a str, CodecError> {
+    let bytes = fields.u32()? as usize;
+    let (text, rest) = fields.0.split_at_checked(bytes).ok_or(CodecError::Cut)?;
+    fields.0 = rest;
+    std::str::from_utf8(text).map_err(|_| CodecError::Cut)
+}
