@@ -6,9 +6,11 @@
 mod admin;
 mod body;
 mod buffers;
+mod gzip;
 mod ha_pairs;
 mod media_type;
 mod permanent;
+mod plain;
 mod rate;
 mod rejection_log;
 mod response;
@@ -44,6 +46,7 @@ use crate::remote_write::{RequestLimits, Version, decoder};
 use buffers::{BufferPool, RequestBuffers};
 use ha_pairs::{Admission, ElectedReplica};
 use media_type::MediaError;
+use plain::Received;
 use rate::Rates;
 use rejection_log::{RejectionLog, Sender};
 use response::RequestError;
@@ -104,6 +107,13 @@ impl WriteApi {
         let version = version.map_err(|error| error.failure())?;
         let tenant = tenant?;
         self.check_origin(request.headers())?;
+        let mut received = self.read(request, tenant).await?;
+        let Received { tenant, buffers, lease } = &mut received;
+        Ok(self.store(version, tenant, lease, buffers).await?)
+    }
+
+    /// Reads the body as it is sent, unless the tenant has exceeded its rate.
+    async fn read(&self, request: Request, tenant: TenantId) -> Result<Received<'_>, RequestError> {
         self.rates.check(&tenant).map_err(|too_fast| {
             self.metrics.count_limited(&tenant, rate::TOO_FAST);
             RequestError::TooFast(too_fast)
@@ -116,7 +126,7 @@ impl WriteApi {
             timeout: Duration::from_millis(self.config.body_timeout_ms),
         };
         body::read(request, limits, &mut lease, &mut buffers.compressed).await?;
-        Ok(self.store(version, &tenant, &mut lease, &mut buffers).await?)
+        Ok(Received { tenant, buffers, lease })
     }
 
     /// Refuses what this cluster has forwarded: it would go round for ever, as a duplicate of itself.
@@ -213,6 +223,15 @@ impl WriteApi {
         }
     }
 
+    /// Logs why a request, or a part of it, was rejected.
+    fn log_result(&self, sender: &Sender, result: Result<&WriteOutcome, &RequestError>) {
+        match result.map_err(RequestError::reason) {
+            Ok(outcome) => self.log(sender, outcome),
+            Err(Some((reason, text))) => self.rejections.note(sender, reason, 0, &text),
+            Err(None) => {}
+        }
+    }
+
     fn too_slow(&self) -> Failure {
         let text = format!(
             "write was not acknowledged within {} ms (--gateway.write-timeout-ms); some of it may \
@@ -255,17 +274,11 @@ async fn write(State(handler): State<Arc<WriteApi>>, request: Request) -> Respon
     let version = media_type::version(request.headers());
     // Who sends something else is answered as senders of 1.0 are.
     let answered_as = version.as_ref().copied().unwrap_or(Version::V1);
-    let response = match handler.write(request, version, tenant).await {
-        Ok(outcome) => {
-            handler.log(&sender, &outcome);
-            response::of_outcome(&outcome, answered_as)
-        }
-        Err(error) => {
-            if let Some((reason, text)) = error.reason() {
-                handler.rejections.note(&sender, reason, 0, &text);
-            }
-            response::of_error(error, answered_as)
-        }
+    let result = handler.write(request, version, tenant).await;
+    handler.log_result(&sender, result.as_ref());
+    let response = match result {
+        Ok(outcome) => response::of_outcome(&outcome, answered_as),
+        Err(error) => response::of_error(error, answered_as),
     };
     handler.metrics.count_request(response.status());
     response

@@ -119,3 +119,11 @@ fn too_large(limits: BodyLimits) -> Failure {
     let text = format!("request body exceeds the {} bytes limit", limits.bytes_max);
     Failure::new(FailureKind::TooLarge, "err-varve-body-too-large", text)
 }
+
+/// Remote write has its own error for this, with Prometheus' status.
+pub(super) fn decoded_too_large(bytes_max: usize) -> Failure {
+    let text = format!(
+        "decoded request body exceeds the {bytes_max} bytes limit (--gateway.decoded-bytes-max); send smaller requests"
+    );
+    Failure::new(FailureKind::TooLarge, "err-varve-body-too-large", text)
+}

@@ -20,7 +20,7 @@ const KEPT_BYTES_MAX: usize = 8 << 20;
 #[derive(Debug, Default)]
 pub(super) struct RequestBuffers {
     pub(super) compressed: Vec<u8>,
-    decoded: Vec<u8>,
+    pub(super) decoded: Vec<u8>,
     /// Bytes of the decompressed body, by its own word.
     decoded_bytes: usize,
     /// They are in `decoded`.

@@ -12,13 +12,17 @@ const PROXY: &str = "look for a proxy that changes request bodies";
 const LABELS: &str = "drop the label at its source, or raise the limit";
 
 /// Id, kind (which decides on the status) and remedy of each. `docs/errors.md` has the same ids and statuses.
-const FOR_GOOD: [(&str, FailureKind, &str); 26] = [
-    ("err-varve-unsupported-media-type", Unsupported, "send remote write 1.0 or 2.0"),
-    ("err-varve-unsupported-encoding", Unsupported, "compress with snappy"),
+const FOR_GOOD: &[(&str, FailureKind, &str)] = &[
+    ("err-varve-unsupported-media-type", Unsupported, "use the path for the sender's protocol"),
+    (
+        "err-varve-unsupported-encoding",
+        Unsupported,
+        "use snappy for remote write, and gzip otherwise",
+    ),
     (
         "err-varve-body-too-large",
         TooLarge,
-        "lower the sender's max_samples_per_send, or raise --gateway.request-bytes-max",
+        "lower the sender's batch size (max_samples_per_send), or raise --gateway.request-bytes-max and --gateway.decoded-bytes-max",
     ),
     (
         "err-varve-decoded-too-large",
@@ -31,6 +35,8 @@ const FOR_GOOD: [(&str, FailureKind, &str); 26] = [
         "lower the sender's max_samples_per_send, or raise --gateway.request-samples-max",
     ),
     ("err-varve-not-snappy", Invalid, PROXY),
+    ("err-varve-not-gzip", Invalid, PROXY),
+    ("err-varve-not-otlp", Invalid, "send OTLP metrics in the encoding that Content-Type names"),
     ("err-varve-not-a-write-request", Invalid, PROXY),
     ("err-varve-body-malformed", Invalid, PROXY),
     (

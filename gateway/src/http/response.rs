@@ -47,6 +47,27 @@ pub(super) enum RequestError {
 }
 
 impl RequestError {
+    /// The response in plain text, without the headers of remote write.
+    pub(super) fn into_text(self) -> Response {
+        match self {
+            Self::Method => {
+                let headers = [
+                    (header::ALLOW, HeaderValue::from_static("POST")),
+                    (ERROR_ID, HeaderValue::from_static("err-varve-method-not-allowed")),
+                ];
+                (StatusCode::METHOD_NOT_ALLOWED, headers, "Method not allowed\n").into_response()
+            }
+            Self::TooFast(too_fast) => {
+                let headers = [
+                    (header::RETRY_AFTER, HeaderValue::from(too_fast.wait_s)),
+                    (ERROR_ID, HeaderValue::from_static(TOO_FAST)),
+                ];
+                (StatusCode::TOO_MANY_REQUESTS, headers, format!("{too_fast}\n")).into_response()
+            }
+            Self::Failure(failure) => of_failure(failure),
+        }
+    }
+
     /// The immutable id, and the text for the sender; `None` when it was not a write.
     pub(super) fn reason(&self) -> Option<(&'static str, String)> {
         match self {
@@ -92,24 +113,14 @@ pub(super) fn of_outcome(outcome: &WriteOutcome, version: Version) -> Response {
 
 /// The answer to a request of which nothing is stored, as far as that is known.
 pub(super) fn of_error(error: RequestError, version: Version) -> Response {
-    let mut response = match error {
-        RequestError::Method => {
-            let headers = [
-                (header::ALLOW, HeaderValue::from_static("POST")),
-                (ERROR_ID, HeaderValue::from_static("err-varve-method-not-allowed")),
-            ];
-            return (StatusCode::METHOD_NOT_ALLOWED, headers, "Method not allowed\n")
-                .into_response();
-        }
-        RequestError::TooFast(too_fast) => {
-            let headers = [
-                (header::RETRY_AFTER, HeaderValue::from(too_fast.wait_s)),
-                (ERROR_ID, HeaderValue::from_static(TOO_FAST)),
-            ];
-            (StatusCode::TOO_MANY_REQUESTS, headers, format!("{too_fast}\n")).into_response()
-        }
-        RequestError::Failure(failure) => of_failure(failure),
-    };
+    let mut response = error.into_text();
+    if response.status() == StatusCode::METHOD_NOT_ALLOWED {
+        return response;
+    }
+    if response.status() == StatusCode::UNSUPPORTED_MEDIA_TYPE {
+        let accepted = ACCEPTED.map(|(name, value)| (name, HeaderValue::from_static(value)));
+        response.headers_mut().extend(accepted);
+    }
     let is_final =
         response.status().is_client_error() && response.status() != StatusCode::TOO_MANY_REQUESTS;
     if is_final || version == Version::V2 {
@@ -125,10 +136,6 @@ fn of_failure(failure: Failure) -> Response {
     if kind == FailureKind::Unavailable && !passes_soon {
         // Without a time the sender waits longer after each attempt.
         response.headers_mut().remove(header::RETRY_AFTER);
-    }
-    if kind == FailureKind::Unsupported {
-        let accepted = ACCEPTED.map(|(name, value)| (name, HeaderValue::from_static(value)));
-        response.headers_mut().extend(accepted);
     }
     response
 }
