@@ -1,8 +1,10 @@
 //! All settings of a node: each role's own, and what only the node itself needs.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use chassis::address::parse_listen_address;
 use chassis::process;
 use config::parse_duration;
 
@@ -61,6 +63,11 @@ pub struct Config {
     /// Where and how HTTP is served.
     #[command(flatten)]
     pub web: chassis::server::Config,
+
+    /// Address for OTLP over gRPC, usually port 4317; disabled by default. Only gateways listen on it, with the TLS
+    /// settings and logins of the API.
+    #[arg(long = "otlp.grpc.listen-address", value_name = "ADDRESS", value_parser = parse_listen_address)]
+    pub otlp_grpc_listen_address: Option<SocketAddr>,
 
     /// How the node logs.
     #[command(flatten)]

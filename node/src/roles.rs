@@ -248,7 +248,7 @@ impl Node {
                 takes_part: target.has(Role::Ruler),
             },
         };
-        let (others, clients) = routes_over(parts, &target, &context).await?;
+        let (others, clients) = routes_over(parts, &target, &server, &context).await?;
         let others = others.merge(archive.import_routes(&ingesters, &settings.compactor));
         let compactor = target.has(Role::Compactor).then_some(settings.compactor);
         let compactor = compactor.map(|config| archive.compactor(config, &context));
@@ -343,7 +343,14 @@ async fn bind_server(
     readiness: &Readiness,
 ) -> Result<Server, StartError> {
     let (ui, folder) = (Some(web_ui()), Some(config.storage.storage_path.as_path()));
-    let server = Server::bind_with_ui(&config.web, context, readiness, ui, folder).await?;
+    let mut server = Server::bind_with_ui(&config.web, context, readiness, ui, folder).await?;
+    if let Some(address) = config.otlp_grpc_listen_address
+        && config.target.has(Role::Gateway)
+    {
+        let bound = server.bind_grpc(address, &config.web);
+        let address = bound.map_err(|error| StartError::OtlpListen(address, error))?;
+        tracing::info!(%address, "listening for OTLP over gRPC");
+    }
     if server.restricts_tenants() && !config.tenancy_enabled {
         tracing::warn!(
             "logins are restricted to tenants, but --tenancy.enabled is not set, so all logins share the same data"
@@ -403,6 +410,7 @@ struct ClientRoles {
 async fn routes_over(
     parts: RouteParts,
     target: &Target,
+    server: &Server,
     context: &Context,
 ) -> Result<(Routes, ClientRoles), StartError> {
     parts.ruler.check().await?;
@@ -419,6 +427,7 @@ async fn routes_over(
     if writes {
         gateway.elect_ha_replicas(parts.ha_pairs);
         routes = routes.merge(gateway.router());
+        server.install_grpc(gateway.grpc_methods());
     }
     // Grafana and others look for targets where they send their queries, whichever process scrapes.
     if writes || reads {

@@ -117,7 +117,7 @@ pub struct MutualTls {
 
 /// Runs what a connection does beside itself as named tasks.
 #[derive(Debug, Clone)]
-struct Calls(Tasks);
+pub(crate) struct Calls(pub(crate) Tasks);
 
 impl GrpcServer {
     /// Listens at once; until [`GrpcServer::install`], every call is told to come again. Without `tls`

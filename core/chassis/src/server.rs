@@ -13,7 +13,7 @@
 //!
 //! The listener is up before the roles are, so that a probe or a sender sees "starting, 3 of 17"
 //! rather than a refused connection. HTTP/2 is not spoken: who offers it speaks HTTP/1.1 as well, and what is not there
-//! cannot be flooded with stream resets.
+//! cannot be flooded with stream resets. gRPC clients get a separate port ([`grpc_port`]).
 //!
 //! The files of `--web.config.file` and `--web.logins.file` say whether connections are encrypted ([`tls`]), and who
 //! has to log in ([`authentication`]). Without them, neither costs anything.
@@ -45,6 +45,7 @@ use crate::routes::{RouteAccess, RouteTable, Routes};
 use authentication::Authenticator;
 use authentication::files::AccessFiles;
 use connection::OpenConnection;
+use grpc_port::GrpcPort;
 use head::HEADERS_BYTES_MAX;
 use requests::IdleLimits;
 use web_config::{WebConfig, WebFileError};
@@ -57,6 +58,7 @@ mod connection;
 mod cors;
 mod exchange;
 mod exposition;
+mod grpc_port;
 mod head;
 mod log_level;
 pub mod logins;
@@ -177,6 +179,7 @@ pub enum Error {
 #[derive(Debug)]
 pub struct Server {
     listener: Listener,
+    grpc: Option<GrpcPort>,
     shared: Arc<Shared>,
     restricts_tenants: bool,
 }
@@ -293,7 +296,24 @@ impl Server {
             let watch = files.watch(authenticator, right, context.tasks.stopping());
             context.tasks.spawn("watch-web-files", watch);
         }
-        Ok(Self { listener, shared, restricts_tenants })
+        Ok(Self { listener, grpc: None, shared, restricts_tenants })
+    }
+
+    /// Also listens for gRPC clients, with the same TLS settings and logins. Returns the address with the real port.
+    ///
+    /// # Errors
+    /// When the address cannot be listened on.
+    pub fn bind_grpc(&mut self, address: SocketAddr, config: &Config) -> io::Result<SocketAddr> {
+        let port = GrpcPort::bind(address, config, &self.shared)?;
+        Ok(self.grpc.insert(port).listener.local_address())
+    }
+
+    /// Serves unary `methods` on the port of [`Server::bind_grpc`], if there is one. Each responds with an unframed
+    /// message or an HTTP error.
+    pub fn install_grpc(&self, methods: Routes) {
+        if let Some(port) = &self.grpc {
+            port.install(methods, &self.shared);
+        }
     }
 
     /// Whether a login was restricted to tenants at startup.
@@ -343,7 +363,9 @@ impl Server {
     /// # Errors
     /// When requests were still running by then; they are cut off.
     pub async fn drain(&self, deadline: Duration) -> Result<(), Error> {
-        if self.listener.drain(deadline).await {
+        let listeners = self.grpc.iter().map(|port| &port.listener).chain([&self.listener]);
+        let drains: Vec<_> = listeners.map(|listener| listener.drain(deadline)).collect();
+        if !futures::future::join_all(drains).await.contains(&false) {
             return Ok(());
         }
         Err(Error::DrainTimeout { after: deadline })

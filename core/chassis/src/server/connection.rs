@@ -12,7 +12,7 @@ use super::Shared;
 use super::authentication::{Authenticator, ClientCertificate};
 use super::requests::{IdleLimits, Requests};
 use super::timed::Timed;
-use super::tls::{Greeted, MaybeEncrypted};
+use super::tls::{Greeted, MaybeEncrypted, Protocol};
 
 /// A connection on which requests can come.
 pub(super) struct OpenConnection<S> {
@@ -38,7 +38,7 @@ where
         return Ok(open(Requests::new(Either::Left(stream), idle), None));
     };
     // What a handshake keeps is large, and over when requests come.
-    match Box::pin(tls.greet(stream)).await {
+    match Box::pin(tls.greet(stream, Protocol::Http1)).await {
         Ok(Greeted::Encrypted { stream, certificate }) => {
             let requests = Requests::new(Either::Right(stream), idle);
             Ok(open(requests, certificate.map(ClientCertificate)))
@@ -54,7 +54,7 @@ where
 }
 
 /// Counts and logs that a client could not connect. Who only looks whether somebody listens hangs up by himself.
-fn report(
+pub(super) fn report(
     shared: &Shared,
     authenticator: &Authenticator,
     caller: Option<SocketAddr>,

@@ -175,7 +175,7 @@ async fn is_ready(State(readiness): State<Readiness>) -> Response {
     }
 }
 
-async fn not_yet(State(readiness): State<Readiness>) -> Response {
+pub(super) async fn not_yet(State(readiness): State<Readiness>) -> Response {
     let phase = readiness.phase();
     unready(&phase, phase.text())
 }

@@ -36,9 +36,17 @@ pub(super) type MaybeEncrypted<S> = Either<S, Box<TlsStream<S>>>;
 /// What new connections are encrypted with.
 #[derive(Debug)]
 pub(crate) struct ServerTls {
-    config: Arc<ServerConfig>,
+    http1: Arc<ServerConfig>,
+    http2: Arc<ServerConfig>,
     /// Whether a client's certificate says who it is.
     verifies_clients: bool,
+}
+
+/// What a port offers by ALPN.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Protocol {
+    Http1,
+    Http2,
 }
 
 /// What has become of a connection that should be encrypted.
@@ -76,9 +84,12 @@ impl ServerTls {
         };
         let mut config = builder.with_cert_resolver(identity);
         config.ignore_client_order = settings.prefer_server_cipher_suites != Some(false);
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        let [http1, http2] = ["http/1.1", "h2"].map(|name| {
+            config.alpn_protocols = vec![name.into()];
+            Arc::new(config.clone())
+        });
         let verifies_clients = settings.client_authentication().is_verified();
-        Ok(Self { config: Arc::new(config), verifies_clients })
+        Ok(Self { http1, http2, verifies_clients })
     }
 
     /// Whether a client's certificate says who it is.
@@ -90,7 +101,7 @@ impl ServerTls {
     ///
     /// # Errors
     /// When they do not agree in time, or the client does not prove who it is.
-    pub(super) async fn greet<S>(&self, mut stream: S) -> io::Result<Greeted<S>>
+    pub(super) async fn greet<S>(&self, mut stream: S, protocol: Protocol) -> io::Result<Greeted<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
@@ -101,7 +112,10 @@ impl ServerTls {
             if first[0].is_ascii_uppercase() {
                 return Ok(Greeted::Plain { stream, first: Bytes::copy_from_slice(&first) });
             }
-            let acceptor = TlsAcceptor::from(Arc::clone(&self.config));
+            let acceptor = TlsAcceptor::from(Arc::clone(match protocol {
+                Protocol::Http1 => &self.http1,
+                Protocol::Http2 => &self.http2,
+            }));
             let accepted = acceptor.accept_with(stream, |connection| {
                 // It has room for that, and says later what is wrong with it.
                 _ = connection.read_tls(&mut &first[..]);

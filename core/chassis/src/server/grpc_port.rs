@@ -1,0 +1,169 @@
+//! An optional second port for clients that make unary gRPC calls. It shares the API's TLS settings, logins, limits and
+//! metrics. Calls between nodes use [`crate::grpc`] instead.
+//!
+//! ```text
+//!  accept ─► TLS ─► HTTP/2 ─► login ─► right ─► route ─► HTTP response ─► gRPC response
+//! ```
+//!
+//! A method is an ordinary route. It reads the request body itself, within its own memory limit, and responds with
+//! an unframed message or an HTTP error. So authentication and metrics need no second implementation.
+
+mod idle;
+mod response;
+
+use std::convert::Infallible;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use axum::body::Body;
+use axum::extract::{ConnectInfo, Request};
+use axum::http::Uri;
+use axum::response::Response;
+use axum::{Router, middleware};
+use hyper::body::Incoming;
+use hyper::server::conn::http2;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use model::{Failure, FailureKind};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio_util::either::Either;
+use tower::ServiceExt;
+
+use self::idle::UntilIdle;
+use super::authentication::ClientCertificate;
+use super::authorize::ServedRoutes;
+use super::measure::{MeasuredRoutes, measure};
+use super::requests::IdleLimits;
+use super::timed::Timed;
+use super::tls::{Greeted, MaybeEncrypted, Protocol};
+use super::{Config, Shared, TAKING_TIMEOUT, connection, connections_max, routes};
+use crate::grpc::Calls;
+use crate::listener::{Accepting, Listener, Socket, bind_tcp};
+use crate::routes::Routes;
+use crate::status;
+
+/// Concurrent calls on one connection.
+const STREAMS_MAX: u32 = 100;
+/// What a client may send on one connection before a route has read it.
+const WINDOW_BYTES: u32 = 1 << 20;
+/// The size of a call's metadata.
+const HEADER_BYTES_MAX: u32 = 16 << 10;
+
+/// The listener and its methods.
+#[derive(Debug)]
+pub(super) struct GrpcPort {
+    pub(super) listener: Listener,
+    methods: Arc<ArcSwap<Router>>,
+}
+
+/// A connection after the TLS handshake, if there is one.
+struct Client {
+    stream: MaybeEncrypted<Timed<TcpStream>>,
+    caller: Option<SocketAddr>,
+    certificate: Option<ClientCertificate>,
+}
+
+impl GrpcPort {
+    /// Listens immediately. Calls get `UNAVAILABLE` until [`GrpcPort::install`].
+    pub(super) fn bind(
+        address: SocketAddr,
+        config: &Config,
+        shared: &Arc<Shared>,
+    ) -> io::Result<Self> {
+        let starting: Router =
+            Router::new().fallback(routes::not_yet).with_state(shared.readiness.clone());
+        let methods = Arc::new(ArcSwap::from_pointee(starting));
+        let room = Arc::new(Semaphore::new(connections_max(config)));
+        let idle = IdleLimits { timeout: config.web_read_timeout, room: Arc::clone(&room) };
+        let accepting = Accepting {
+            accept_task: "api-grpc-accept",
+            connection_task: "api-grpc-connection",
+            room,
+        };
+        let tasks = &shared.context.tasks;
+        let (greeting, shared) = (Arc::clone(shared), Arc::clone(shared));
+        let greet = move |stream| open(Arc::clone(&greeting), stream);
+        let current = Arc::clone(&methods);
+        let serve = move |client: TokioIo<Client>| {
+            let Client { stream, caller, certificate } = client.into_inner();
+            let (reader, writer) = tokio::io::split(stream);
+            let reader = UntilIdle::new(reader, idle.clone(), shared.readiness.clone());
+            let (activity, calls) = (reader.activity(), Calls(shared.context.tasks.clone()));
+            let (shared, current) = (Arc::clone(&shared), Arc::clone(&current));
+            let service = service_fn(move |request: Request<Incoming>| {
+                let mut request = request.map(Body::new);
+                if let Some(caller) = caller {
+                    request.extensions_mut().insert(ConnectInfo(caller));
+                }
+                if let Some(certificate) = &certificate {
+                    request.extensions_mut().insert(certificate.clone());
+                }
+                let (shared, methods) = (Arc::clone(&shared), Router::clone(&current.load()));
+                let call = activity.begin_call();
+                async move {
+                    let response = route(&shared, methods, request).await;
+                    drop(call);
+                    Ok::<_, Infallible>(response::from_http(response).await)
+                }
+            });
+            http2::Builder::new(calls)
+                .initial_stream_window_size(WINDOW_BYTES)
+                .initial_connection_window_size(WINDOW_BYTES)
+                .max_header_list_size(HEADER_BYTES_MAX)
+                .max_concurrent_streams(STREAMS_MAX)
+                .serve_connection(TokioIo::new(tokio::io::join(reader, writer)), service)
+        };
+        let listener = Listener::start(bind_tcp(address)?, accepting, tasks, greet, serve)?;
+        Ok(Self { listener, methods })
+    }
+
+    /// Serves `methods` from the next call on.
+    pub(super) fn install(&self, methods: Routes, shared: &Shared) {
+        let (methods, table) = methods.into_parts();
+        let served = Arc::new(ServedRoutes::new(table, &shared.reach));
+        let measured = MeasuredRoutes { metrics: shared.metrics.clone(), served };
+        let measured = middleware::from_fn_with_state(measured, measure);
+        self.methods.store(Arc::new(methods.fallback(unknown_method).layer(measured)));
+    }
+}
+
+async fn open(shared: Arc<Shared>, stream: TcpStream) -> io::Result<Client> {
+    let caller = TcpListener::caller(&stream);
+    let stream = Timed::new(stream, TAKING_TIMEOUT);
+    let authenticator = shared.authenticator.as_ref();
+    let tls = authenticator.and_then(|authenticator| authenticator.rules().tls.clone());
+    let (Some(authenticator), Some(tls)) = (authenticator, tls) else {
+        return Ok(Client { stream: Either::Left(stream), caller, certificate: None });
+    };
+    let error = match Box::pin(tls.greet(stream, Protocol::Http2)).await {
+        Ok(Greeted::Encrypted { stream, certificate }) => {
+            let certificate = certificate.map(ClientCertificate);
+            return Ok(Client { stream: Either::Right(stream), caller, certificate });
+        }
+        Ok(Greeted::Plain { .. }) => {
+            io::Error::new(ErrorKind::InvalidData, "the gRPC client does not use TLS; enable it")
+        }
+        Err(error) => error,
+    };
+    connection::report(&shared, authenticator, caller, &error);
+    Err(error)
+}
+
+async fn route(shared: &Shared, methods: Router, mut request: Request) -> Response {
+    if let Some(authenticator) = &shared.authenticator
+        && let Err(rejection) = authenticator.admit(&mut request).await
+    {
+        shared.metrics.count("unknown", &rejection);
+        return rejection;
+    }
+    let Ok(response) = methods.oneshot(request).await;
+    response
+}
+
+async fn unknown_method(uri: Uri) -> Response {
+    let text = format!("unknown method {:.200}; this port accepts only metrics", uri.path());
+    status::text(&Failure::new(FailureKind::NotFound, "err-varve-no-such-path", text))
+}
