@@ -275,6 +275,21 @@ impl SnapshotBuilder {
         Ok(meta(applied))
     }
 
+    /// Makes the checkpoint durable without publishing it. openraft has not requested it, so a purge of the log would
+    /// wait for it indefinitely.
+    ///
+    /// # Errors
+    /// When there is no checkpoint.
+    pub(super) async fn flush(self) -> Result<(), StorageError> {
+        let Self { checkpoints, machine, applied, written, held, .. } = self;
+        let finish = move || {
+            let outcome = Self::finish(&checkpoints, &*machine, &applied, written);
+            drop((checkpoints, machine, held));
+            outcome.map(drop)
+        };
+        blocking::run(finish).await.unwrap_or(Err(StorageError::Closed))
+    }
+
     /// Flushes what was written, and tells whoever waits for it.
     ///
     /// # Errors

@@ -32,6 +32,8 @@ pub(crate) trait AnyMachine: Debug + Send + Sync + 'static {
     fn failure(&self) -> Option<&StorageError>;
     /// [`Machine::is_long`].
     fn is_long(&self, command: &[u8]) -> bool;
+    /// [`Machine::needs_checkpoint`].
+    fn needs_checkpoint(&self, command: &[u8]) -> bool;
     /// [`Machine::uncommitted_max`].
     fn uncommitted_max(&self, command: &[u8]) -> Option<usize>;
     /// [`Machine::has_all_of`].
@@ -71,6 +73,10 @@ impl<M: Machine> AnyMachine for M {
 
     fn is_long(&self, command: &[u8]) -> bool {
         Machine::is_long(self, command)
+    }
+
+    fn needs_checkpoint(&self, command: &[u8]) -> bool {
+        Machine::needs_checkpoint(self, command)
     }
 
     fn uncommitted_max(&self, command: &[u8]) -> Option<usize> {
@@ -205,6 +211,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
             let reply = match entry.payload {
                 Payload::Normal(command) => {
+                    if self.machine.needs_checkpoint(&command.0) {
+                        self.get_snapshot_builder()
+                            .await
+                            .flush()
+                            .await
+                            .map_err(io::Error::other)?;
+                    }
                     self.is_whole = false;
                     let reply = self.execute(index, command.0).await?;
                     self.is_whole = true;

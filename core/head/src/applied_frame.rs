@@ -140,6 +140,9 @@ pub const fn why_refused(reason: RejectReason) -> &'static str {
             "too old sample (late samples are accepted up to 2h behind the newest of their series, or within out_of_order_time_window)"
         }
         RejectReason::TooFarInFuture => "out of bounds: timestamp is too far in the future",
+        RejectReason::Deleted => {
+            "sample in a deleted time range (it can be written once the delete has ended or is undone)"
+        }
         // Of other limits the leader tells, before the log.
         RejectReason::SeriesLimit => {
             "the partition has used all of its series refs and accepts no new series"

@@ -43,6 +43,8 @@ pub enum RejectReason {
     TooOld,
     /// More than ten minutes ahead of the leader's clock.
     TooFarInFuture,
+    /// In the range of a delete that has not ended.
+    Deleted,
     /// There is no room for a new series: by the tenant's limit, in the partition, or in the node's memory.
     SeriesLimit,
     /// The ref is not known to the partition: the sender's cache is of another generation.
@@ -70,10 +72,11 @@ impl Add for Written {
 
 impl RejectReason {
     /// All of them.
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::DuplicateTimestamp,
         Self::TooOld,
         Self::TooFarInFuture,
+        Self::Deleted,
         Self::SeriesLimit,
         Self::UnknownRef,
         Self::InvalidHistogram,
@@ -109,6 +112,7 @@ impl RejectReason {
             Self::DuplicateTimestamp => "err-varve-duplicate-timestamp",
             Self::TooOld => "err-varve-sample-too-old",
             Self::TooFarInFuture => "err-varve-sample-too-far-in-future",
+            Self::Deleted => "err-varve-sample-deleted",
             Self::SeriesLimit => "err-varve-series-limit",
             Self::UnknownRef => "err-varve-unknown-series-ref",
             Self::InvalidHistogram => "err-varve-invalid-histogram",

@@ -43,6 +43,12 @@ pub trait Machine: Debug + Send + Sync + 'static {
         false
     }
 
+    /// Whether a checkpoint has to be on disk before `command` is applied: it changes stored rows that a replay of
+    /// earlier commands would read.
+    fn needs_checkpoint(&self, _command: &[u8]) -> bool {
+        false
+    }
+
     /// How many commands like `command` a leader has uncommitted at most, if it keeps to a limit. Commit indexes are not
     /// stored, so after a crash only this shows which entries were committed.
     fn uncommitted_max(&self, _command: &[u8]) -> Option<usize> {

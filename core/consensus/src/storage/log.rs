@@ -115,6 +115,14 @@ pub trait LogRead: Debug + Send + Sync + 'static {
     /// # Errors
     /// As [`LogRead::read`].
     fn groups(&self) -> Result<Vec<GroupId>, StorageError>;
+
+    /// Rewrites the store's files, if it has any, so that none contains a removed entry. Changes no content.
+    ///
+    /// # Errors
+    /// When the disk fails or a checksum does not match.
+    fn erase_removed(&self) -> Result<(), StorageError> {
+        Ok(())
+    }
 }
 
 /// What the log writer may, or whoever has the store before there is one. Calls block.

@@ -258,6 +258,10 @@ impl LogRead for RocksLog {
         groups.dedup();
         Ok(groups)
     }
+
+    fn erase_removed(&self) -> Result<(), StorageError> {
+        self.rewrite()
+    }
 }
 
 impl LogStore for RocksLog {

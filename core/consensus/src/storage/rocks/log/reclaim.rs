@@ -13,10 +13,11 @@ use chassis::{Tasks, blocking};
 use model::machine::GroupId;
 use model::storage::StorageError;
 use rocksdb::properties::{CUR_SIZE_ALL_MEM_TABLES, PropName, TOTAL_SST_FILES_SIZE};
+use rocksdb::{BottommostLevelCompaction, CompactOptions};
 use tokio::sync::Notify;
 use tracing::warn;
 
-use super::super::{column, property};
+use super::super::{column, io_error, property};
 use super::{ENTRIES, RocksLog};
 use crate::storage::log::LogOp;
 
@@ -131,6 +132,36 @@ impl RocksLog {
         self.database.compact_range_cf(column(&self.database, ENTRIES), all, all);
         Ok(())
     }
+
+    /// As [`RocksLog::reclaim`], but also rewrites the blob files of which some entries are left.
+    pub(super) fn rewrite(&self) -> Result<(), StorageError> {
+        let (database, entries) = (&self.database, column(&self.database, ENTRIES));
+        // After a compaction has met a damaged file, RocksDB fails every write.
+        let mut cursor = database.raw_iterator_cf(entries);
+        cursor.seek_to_first();
+        while cursor.valid() {
+            cursor.next();
+        }
+        cursor.status().map_err(|error| io_error("a read", database, &error))?;
+        drop(cursor);
+        self.flush_memtables()?;
+        let collect_blobs = |enabled: &str| {
+            let options = [
+                ("enable_blob_garbage_collection", enabled),
+                ("blob_garbage_collection_age_cutoff", "1.0"),
+            ];
+            database
+                .set_options_cf(entries, &options)
+                .map_err(|error| io_error("a compaction", database, &error))
+        };
+        collect_blobs("true")?;
+        let (all, mut options) = (None::<&[u8]>, CompactOptions::default());
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
+        database.compact_range_cf_opt(entries, all, all, &options);
+        collect_blobs("false")?;
+        // The compaction reports no errors, but fails the next flush.
+        self.flush_memtables()
+    }
 }
 
 #[cfg(test)]
@@ -164,6 +195,31 @@ mod tests {
         });
         assert_eq!(due, [false, false, false, true, false, true]);
         assert!(usage.groups.is_empty());
+    }
+
+    #[test]
+    fn a_removed_entry_is_erased_from_a_blob_file_that_it_shares() {
+        let directory = tempfile::tempdir().unwrap();
+        let log =
+            RocksLog::open(directory.path(), &BlockCache::new(), Tolerance::TornTail).unwrap();
+        let texts = ["a removed entry", "a remaining entry"];
+        for (group, text) in GROUPS.into_iter().zip(texts) {
+            let (header, payload) = ([0; ENTRY_HEADER_BYTES], text.repeat(100).into());
+            let records = vec![LogRecord { index: 1, header, payload }];
+            log.write(&[LogOp::Append { group, records }]).unwrap();
+        }
+        log.flush().unwrap();
+        log.write(&[LogOp::Remove { group: GROUPS[0], range: 0..2 }]).unwrap();
+        let is_on_disk = |text: &str| {
+            let files = std::fs::read_dir(directory.path()).unwrap();
+            let mut contents = files.filter_map(|file| std::fs::read(file.ok()?.path()).ok());
+            contents.any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
+        };
+        log.reclaim().unwrap();
+        assert_eq!(texts.map(is_on_disk), [true, true]);
+        log.erase_removed().unwrap();
+        drop(log);
+        assert_eq!(texts.map(is_on_disk), [false, true]);
     }
 
     #[test]
