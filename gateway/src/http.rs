@@ -8,6 +8,7 @@ mod body;
 mod buffers;
 mod gzip;
 mod ha_pairs;
+pub(crate) mod lines;
 mod media_type;
 mod permanent;
 mod plain;

@@ -43,6 +43,7 @@ mod exposition;
 mod ha_pairs;
 mod http;
 mod labels;
+mod lines;
 mod metrics;
 mod rejections;
 mod remote_write;

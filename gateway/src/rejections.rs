@@ -12,6 +12,8 @@ use model::histogram::HistogramError;
 pub(crate) enum Reason {
     /// No metric name, an empty label name, or a text that is not UTF-8.
     InvalidLabels,
+    /// A line of a push that cannot be parsed.
+    InvalidLine,
     /// A label name twice.
     DuplicateLabel,
     /// More labels than `--limits.label-names-per-series-max`.
@@ -71,6 +73,7 @@ impl Reason {
     pub(crate) const fn id(self) -> &'static str {
         match self {
             Self::InvalidLabels => "err-varve-invalid-labels",
+            Self::InvalidLine => "err-varve-invalid-line",
             Self::DuplicateLabel => "err-varve-duplicate-label",
             Self::TooManyLabels => "err-varve-too-many-labels",
             Self::LabelNameTooLong => "err-varve-label-name-too-long",

@@ -67,7 +67,8 @@ impl Gateway {
 
     /// The gateway's routes: remote write under all the paths that senders know.
     pub fn router(&self) -> Routes {
-        http::router(Arc::clone(&self.handler))
+        let lines = http::lines::router(Arc::clone(&self.handler), Arc::clone(&self.context.clock));
+        http::router(Arc::clone(&self.handler)).merge(lines)
     }
 
     /// The gateway for parts of this process that store samples.

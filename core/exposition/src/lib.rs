@@ -3,9 +3,12 @@
 //! [`Lines`] reads a page in place. An entry refers to its series by position, so that a caller can look the text up in a
 //! cache, and parse the [`labels`] of new series only. It accepts and rejects what Prometheus does.
 //!
+//! [`influx`] parses InfluxDB's line protocol in the same way.
+//!
 //! The gateway adds the protobuf format, and tests whole pages of all formats. [`protobuf`] is the wire format reader
 //! that it shares with remote write and OTLP.
 
+pub mod influx;
 mod lines;
 mod number;
 mod openmetrics;
@@ -130,6 +133,22 @@ pub type ExposedLabels<'a> = SmallVec<[(Cow<'a, str>, Cow<'a, str>); 16]>;
 pub struct SyntaxError {
     /// With line and column, if known.
     pub text: String,
+}
+
+impl MetricKind {
+    /// The number of remote write's `MetricType`.
+    pub const fn number(self) -> u8 {
+        match self {
+            Self::Unknown => 0,
+            Self::Counter => 1,
+            Self::Gauge => 2,
+            Self::Histogram => 3,
+            Self::GaugeHistogram => 4,
+            Self::Summary => 5,
+            Self::Info => 6,
+            Self::StateSet => 7,
+        }
+    }
 }
 
 impl ByteRange {

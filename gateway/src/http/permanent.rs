@@ -64,6 +64,8 @@ const FOR_GOOD: &[(&str, FailureKind, &str)] = &[
         Invalid,
         "raise --ha-tracker.clusters-max, or remove the replica label from senders without a second replica",
     ),
+    ("err-varve-invalid-push-parameter", Invalid, "fix the URL in the sender's configuration"),
+    ("err-varve-invalid-line", Invalid, "fix the program that writes the line"),
     ("err-varve-invalid-labels", Invalid, "fix the exporter, or drop the series there"),
     ("err-varve-duplicate-label", Invalid, "look for a relabelling rule that copies a label"),
     ("err-varve-too-many-labels", Invalid, LABELS),

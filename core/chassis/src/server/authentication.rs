@@ -176,7 +176,8 @@ impl Credentials {
         let value = value.as_bytes();
         let (scheme, rest) = value.split_at(value.iter().position(|byte| *byte == b' ')?);
         let rest = rest.trim_ascii();
-        if scheme.eq_ignore_ascii_case(b"bearer") {
+        // InfluxDB clients send `Token`.
+        if scheme.eq_ignore_ascii_case(b"bearer") || scheme.eq_ignore_ascii_case(b"token") {
             return Some(Self::Token(rest.to_vec()));
         }
         if !scheme.eq_ignore_ascii_case(b"basic") {

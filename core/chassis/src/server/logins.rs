@@ -50,7 +50,7 @@ pub struct LoginSettings {
 /// What somebody proves who they are with.
 #[derive(Debug)]
 pub enum Proof {
-    /// `Authorization: Bearer …`.
+    /// `Authorization: Bearer …` or `Token …`.
     Token(TokenHash),
     /// `Authorization: Basic …`.
     Password(PasswordHash),

@@ -28,6 +28,11 @@ spec:
             pathType: Exact
             backend: {service: {name: {{ $name }}-gateway, port: {name: api}}}
           {{- end }}
+          {{- range list "/write" "/api/v2/write" "/ping" "/influx" "/api/v1/push/influx" "/api/v1/import/prometheus" }}
+          - path: {{ $prefix }}{{ . }}
+            pathType: Prefix
+            backend: {service: {name: {{ $name }}-gateway, port: {name: api}}}
+          {{- end }}
           {{- /* Only a ruler's buildinfo enables Grafana's rule editor. */}}
           {{- range list "/api/v2" "/config/v1/rules" "/alerting" "/alertmanager" "/api/v1/status/buildinfo" }}
           - path: {{ $prefix }}{{ . }}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use model::metadata::{FAMILY_KINDS, FamilyMetadata};
 
-use crate::exposition::{Format, HistogramForms, MetadataText, MetricKind, PageEntry, PageReader};
+use crate::exposition::{Format, HistogramForms, MetadataText, PageEntry, PageReader};
 
 /// Type, help and unit of all families of a page, by name; up to the fault if it has one.
 pub(super) fn families(body: &[u8], format: Format) -> Vec<FamilyMetadata> {
@@ -21,7 +21,7 @@ pub(super) fn families(body: &[u8], format: Format) -> Vec<FamilyMetadata> {
                 unit: String::new(),
             });
             match entry.what {
-                MetadataText::Kind(kind) => family.kind = FAMILY_KINDS[number(kind)],
+                MetadataText::Kind(kind) => family.kind = FAMILY_KINDS[usize::from(kind.number())],
                 MetadataText::Help(help) => family.help = text(help),
                 MetadataText::Unit(unit) => family.unit = text(unit),
             }
@@ -29,18 +29,4 @@ pub(super) fn families(body: &[u8], format: Format) -> Vec<FamilyMetadata> {
         reader.forget_texts();
     }
     families.into_values().collect()
-}
-
-/// The number of remote write's `MetricType`.
-const fn number(kind: MetricKind) -> usize {
-    match kind {
-        MetricKind::Unknown => 0,
-        MetricKind::Counter => 1,
-        MetricKind::Gauge => 2,
-        MetricKind::Histogram => 3,
-        MetricKind::GaugeHistogram => 4,
-        MetricKind::Summary => 5,
-        MetricKind::Info => 6,
-        MetricKind::StateSet => 7,
-    }
 }

@@ -1,0 +1,176 @@
+//! Influx lines as batches: one series for each numeric field, named as in Mimir.
+
+use exposition::Fault;
+use exposition::influx::{
+    InfluxField, InfluxLine, InfluxLines, InfluxPrecision, split_key, unescape,
+};
+use model::labels::METRIC_NAME;
+use model::{Failure, FailureKind};
+
+use super::{InvalidLines, Push, PushHasher, Usage, gathered_labels};
+use crate::batch::{BATCH_FIELDS, Batch, BatchSeries, BatchSource, ByteRange, SentHistogram};
+use crate::exemplar::SentExemplar;
+use crate::labels::SentLabels;
+use crate::rejections::{InvalidHistogram, Rejections};
+use crate::series_cache::CacheView;
+
+/// Reads a body of Influx lines.
+#[derive(Debug)]
+pub(crate) struct InfluxSource<'a> {
+    push: Push<'a>,
+    precision: InfluxPrecision,
+    lines: InfluxLines<'a>,
+    usage: Usage,
+    /// Of the current line.
+    fields: Vec<InfluxField>,
+    /// The series key of each series in the batch, whose `labels` are the name of its field until they are gathered.
+    keys: Vec<ByteRange>,
+}
+
+impl<'a> InfluxSource<'a> {
+    pub(crate) fn new(push: Push<'a>, precision: InfluxPrecision) -> Self {
+        let lines = InfluxLines::new(push.body, precision);
+        Self {
+            push,
+            precision,
+            lines,
+            usage: Usage::default(),
+            fields: Vec::new(),
+            keys: Vec::new(),
+        }
+    }
+
+    fn fill(
+        &mut self,
+        cache: &CacheView<'_>,
+        batch: &mut Batch,
+        checks_tags: bool,
+    ) -> Result<InvalidLines, Failure> {
+        batch.clear();
+        self.keys.clear();
+        let hasher = PushHasher::new(cache.hasher(), "influx", self.push.extra);
+        let mut invalid = InvalidLines::default();
+        for _ in 0..BATCH_FIELDS {
+            if batch.is_full() || self.lines.is_done() {
+                break;
+            }
+            match self.read(checks_tags) {
+                Ok(Some(line)) => self.add(line, &hasher, batch),
+                Ok(None) => {}
+                Err(fault) => invalid.add(fault),
+            }
+        }
+        self.usage.samples += batch.samples.len() + invalid.count;
+        self.usage.check(self.push.limits)?;
+        batch.look_up(cache);
+        Ok(invalid)
+    }
+
+    #[inline]
+    fn read(&mut self, checks_tags: bool) -> Result<Option<InfluxLine>, Fault> {
+        let Some(line) = self.lines.read(&mut self.fields)? else { return Ok(None) };
+        if checks_tags || self.fields.is_empty() {
+            split_key(self.push.body, line.key, |_, _| {})?;
+        }
+        Ok(Some(line))
+    }
+
+    #[inline]
+    fn add(&mut self, line: InfluxLine, hasher: &PushHasher<'_>, batch: &mut Batch) {
+        let Push { body, extra, default_ms, .. } = self.push;
+        let (key, timestamp_ms) = (line.key.of(body), line.timestamp_ms.unwrap_or(default_ms));
+        let print = hasher.fingerprint(key);
+        self.usage.labels_bytes += (key.len() + extra.encoded.len()) * self.fields.len();
+        for field in &self.fields {
+            batch
+                .fingerprints
+                .push(print.with_value(hasher.hasher.fingerprint(field.name.of(body))));
+            batch.samples.push((timestamp_ms, field.value));
+            batch.series.push(BatchSeries {
+                labels: field.name,
+                samples: 1,
+                ..BatchSeries::default()
+            });
+            self.keys.push(line.key);
+        }
+    }
+
+    /// Builds the labels of the series that the cache does not know.
+    fn gather(&self, batch: &mut Batch) -> Result<(), Fault> {
+        let Push { body, extra, .. } = self.push;
+        let Batch { series, locations, gathered, .. } = batch;
+        let all = series.iter_mut().zip(&self.keys).zip(locations);
+        for ((series, key), _) in all.filter(|(_, location)| location.is_none()) {
+            let start = gathered.len();
+            let measurement = split_key(body, *key, |name, value| {
+                if name != METRIC_NAME.as_bytes() {
+                    extra.put_own(gathered, identifier(name), unescape(value));
+                }
+            })?;
+            let field = series.labels.of(body);
+            let suffix = (field != b"value").then(|| std::iter::once(b'_').chain(sanitized(field)));
+            let name = identifier(measurement).chain(suffix.into_iter().flatten());
+            extra.put_own(gathered, METRIC_NAME.bytes(), name);
+            extra.complete(gathered, start, series);
+        }
+        Ok(())
+    }
+}
+
+/// Characters outside ASCII are kept: otherwise all names of the same length in other scripts would collide.
+fn sanitized(name: &[u8]) -> impl Iterator<Item = u8> {
+    unescape(name)
+        .map(|byte| if byte.is_ascii_alphanumeric() || !byte.is_ascii() { byte } else { b'_' })
+}
+
+fn identifier(name: &[u8]) -> impl Iterator<Item = u8> {
+    let prefix = name.first().is_some_and(u8::is_ascii_digit).then_some(b'_');
+    prefix.into_iter().chain(sanitized(name))
+}
+
+impl BatchSource for InfluxSource<'_> {
+    fn rewind(&mut self) {
+        *self = Self::new(self.push, self.precision);
+    }
+
+    fn next_batch(
+        &mut self,
+        cache: &CacheView<'_>,
+        batch: &mut Batch,
+        rejections: &mut Rejections,
+    ) -> Result<bool, Failure> {
+        let start = (self.lines, self.usage);
+        let mut invalid = self.fill(cache, batch, false)?;
+        // A cache entry proves that the tags are valid. If those of a new series are not, its line has to be removed.
+        if self.gather(batch).is_err() {
+            (self.lines, self.usage) = start;
+            invalid = self.fill(cache, batch, true)?;
+            self.gather(batch).expect("the tags have been checked");
+        }
+        invalid.report(self.push.body, batch, rejections);
+        Ok(!self.lines.is_done())
+    }
+
+    fn labels<'s>(
+        &'s self,
+        batch: &'s Batch,
+        series: &BatchSeries,
+    ) -> Result<SentLabels<'s>, Failure> {
+        gathered_labels(batch, series)
+    }
+
+    fn histogram(&self, _: ByteRange) -> Result<Result<SentHistogram, InvalidHistogram>, Failure> {
+        let text = "Influx lines have no histograms; please report this";
+        Err(Failure::new(FailureKind::Internal, "err-varve-internal", text))
+    }
+
+    /// Its batches have none.
+    fn exemplar(&self, _: ByteRange) -> Result<SentExemplar<'_>, Failure> {
+        Ok(SentExemplar::default())
+    }
+
+    /// Its batches have no metadata.
+    fn text(&self, _: ByteRange) -> &[u8] {
+        &[]
+    }
+}

@@ -1,0 +1,1 @@
+//! Pushes through the router, over partitions in memory.
