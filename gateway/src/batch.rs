@@ -114,12 +114,15 @@ pub(crate) struct Batch {
 
 /// One series of a batch, and how much of the batch's lists is its own.
 #[derive(Debug, Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct BatchSeries {
     /// Its labels as they came: in the source's bytes or, if `is_gathered`, in [`Batch::gathered`].
     pub(crate) labels: ByteRange,
     pub(crate) is_gathered: bool,
     /// For the source, which may guess where labels end as long as the cache knows the series.
     pub(crate) is_guessed: bool,
+    /// Its samples and histograms are deltas, which the partition's leader adds to the series' total.
+    pub(crate) is_delta: bool,
     pub(crate) samples: u32,
     /// As many as `samples`, or none.
     pub(crate) starts: u32,
@@ -249,10 +252,10 @@ impl Batch {
 }
 
 impl BatchSeries {
-    /// Whether it has samples without starts only, as nearly all have.
+    /// Whether it has samples without starts only, and no deltas, as nearly all have.
     #[inline]
     pub(crate) const fn is_plain(&self) -> bool {
-        (self.starts | self.histograms | self.exemplars) == 0
+        (self.starts | self.histograms | self.exemplars) == 0 && !self.is_delta
     }
 
     /// Where its labels stand in the source's bytes; 0 when they stand in several places.

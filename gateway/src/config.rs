@@ -92,6 +92,11 @@ pub struct Config {
     #[serde(skip)]
     pub tenancy_enabled: bool,
 
+    /// Whether OTLP deltas are stored as they are, instead of summed. Set by the node from `--enable-feature`.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub otlp_native_deltas: bool,
+
     /// Origins whose web pages may write if the operator has named them. Set by the node from
     /// `--web.cors.origin`.
     #[arg(skip)]
@@ -177,6 +182,7 @@ impl Default for Config {
             scrape_tenant: ANONYMOUS.to_owned(),
             ha_tracker: HaTrackerConfig::default(),
             tenancy_enabled: false,
+            otlp_native_deltas: false,
             cors_origin: None,
             cluster: String::new(),
             limits: None,

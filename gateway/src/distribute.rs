@@ -25,6 +25,7 @@ use chassis::limits::LimitsWatch;
 use cluster::{
     AppendAck, Appended, Destination, IngesterClient, RejectReason, RoutingTable, Written,
 };
+use model::frame::{deltas_unsupported, has_deltas};
 use model::{Failure, FailureKind, SeriesRef, TenantId, TimestampMs};
 use tokio::time::Instant;
 
@@ -235,10 +236,18 @@ impl Distributor {
         while writes.iter().any(|write| !write.unsent.as_slice().is_empty()) {
             self.append_round(routes, &mut writes, &mut failure).await;
         }
-        match failure {
-            Some(failure) => Err(WriteError::Append(failure)),
-            None => Ok(writes.into_iter().map(|write| (write.position, write.ack)).collect()),
+        if let Some(failure) = failure {
+            return Err(WriteError::Append(failure));
         }
+        // A partition's deltas were a write of their own.
+        let mut acks: Vec<(u16, PartitionAck)> = Vec::with_capacity(writes.len());
+        for PartitionWrite { position, ack, .. } in writes {
+            match acks.binary_search_by_key(&position, |(position, _)| *position) {
+                Ok(at) => acks[at].1.merge(ack),
+                Err(at) => acks.insert(at, (position, ack)),
+            }
+        }
+        Ok(acks)
     }
 
     async fn append_again(
@@ -273,21 +282,25 @@ impl Distributor {
             (Vec::with_capacity(writes.len()), Vec::with_capacity(writes.len()));
         for write in writes {
             if let Some(Frame { bytes, new }) = write.unsent.next() {
+                let is_deltas = has_deltas(&bytes);
                 frames.push((write.to, bytes));
-                sent.push((write, new));
+                sent.push((write, new, is_deltas));
             }
         }
         let start = Instant::now();
         let outcomes = self.client.append_all(frames).await;
         self.metrics.observe_append(start.elapsed());
         assert_eq!(outcomes.len(), sent.len(), "there is one outcome per frame");
-        for ((write, new), outcome) in sent.into_iter().zip(outcomes) {
+        for ((write, new, is_deltas), outcome) in sent.into_iter().zip(outcomes) {
             match outcome {
-                Ok(ack) => {
-                    self.learn_refs(routes, write, new, &ack.new_refs);
-                    write.ack.merge(ack);
+                Ok(AppendAck { new_refs, rejected, first_rejection, written, .. }) => {
+                    self.learn_refs(routes, write, new, &new_refs);
+                    write.ack.merge(PartitionAck { rejected, first_rejection, written });
                 }
                 Err(error) => {
+                    // To an older leader, the frame's mode is unknown.
+                    let is_too_old = is_deltas && error.id == "err-varve-bad-frame";
+                    let error = if is_too_old { deltas_unsupported() } else { error };
                     write.unsent = Vec::new().into_iter();
                     if failure
                         .as_ref()
@@ -359,7 +372,7 @@ impl WriteOutcome {
 }
 
 impl PartitionAck {
-    fn merge(&mut self, ack: AppendAck) {
+    fn merge(&mut self, ack: Self) {
         self.written = sum(self.written, ack.written);
         self.rejected.extend(ack.rejected);
         if self.first_rejection.is_none() {

@@ -59,6 +59,9 @@ pub(crate) enum Bug {
     LeavesBeforeMerge,
     /// A partition says that it has every sample of days that have left it. Reads do not look at the archive.
     CompleteWithoutWhatLeft,
+    /// Deltas are summed while an earlier entry is in flight. Totals lack its deltas. The tests of the appender find it, since
+    /// the simulation sends no deltas.
+    DeltasBesideEntryInFlight,
 }
 
 /// Whether somebody has switched it on.
@@ -100,7 +103,7 @@ mod switch {
     }
 
     impl Bug {
-        /// All of them.
+        /// All that the simulation can find.
         pub(crate) const ALL: [Self; 23] = [
             Self::AckBeforeCommit,
             Self::AckBeforeSync,

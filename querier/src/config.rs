@@ -81,9 +81,9 @@ pub struct Config {
     #[arg(long = "query.shard-rollups", value_parser = parse_count, default_value_t = 1_000_000)]
     pub shard_rollups: usize,
 
-    /// Experimental PromQL features to enable, separated by commas: promql-experimental-functions,
+    /// Experimental features to enable, separated by commas: promql-experimental-functions,
     /// promql-extended-range-selectors, promql-binop-fill-modifiers, promql-delayed-name-removal,
-    /// use-start-timestamps, type-and-unit-labels.
+    /// use-start-timestamps, type-and-unit-labels, otlp-native-delta-ingestion.
     #[arg(long = "enable-feature", value_name = "NAMES")]
     pub features: Vec<String>,
 

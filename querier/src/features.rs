@@ -43,7 +43,8 @@ impl Features {
             "promql-delayed-name-removal" => self.removal = NameRemoval::Delayed,
             "use-start-timestamps" => self.uses_starts = true,
             "type-and-unit-labels" => self.counters = CounterSign::Type,
-            "" => {}
+            // The gateway reads the first. The second is its default.
+            "otlp-native-delta-ingestion" | "otlp-deltatocumulative" | "" => {}
             _ => warn!(feature = name, "no such feature for --enable-feature"),
         }
     }

@@ -6,6 +6,7 @@
 //! ([`Group::ensure_linearizable`]); no clock is trusted, unless the reader does ([`Group::ensure_lease`]).
 
 pub(crate) mod claim;
+pub(crate) mod fence;
 mod follower_lag;
 mod health;
 pub(crate) mod members;
@@ -48,6 +49,7 @@ use crate::snapshot::Checkpoints;
 use crate::state_machine::StateMachine;
 use crate::transport::Transport;
 use crate::types::{Command, Member, TypeConfig};
+use fence::TermFence;
 use run::{LogParts, Run, RunParts};
 
 /// How long a checkpoint may take before it is asked for once more.
@@ -371,16 +373,27 @@ impl<M: Machine> Group<M> {
     /// # Errors
     /// When the group has stopped.
     pub async fn propose(&self, command: Bytes) -> Result<Proposal<M::Reply>, GroupError> {
+        self.submit(command, None).await
+    }
+
+    async fn submit(
+        &self,
+        command: Bytes,
+        fence: Option<TermFence>,
+    ) -> Result<Proposal<M::Reply>, GroupError> {
         if self.leads() {
             self.renew_lease().await;
             self.proposed.add();
             self.run.load().sessions.expect_entry();
         }
         let (responder, answer) = OneshotResponder::new_pair();
-        self.raft()
-            .client_write_ff(Command(command), Some(responder))
-            .await
-            .map_err(|fatal| self.stopped(&fatal))?;
+        let sent = match fence {
+            None => self.raft().client_write_ff(Command(command), Some(responder)).await,
+            Some(TermFence { leader, raft }) => {
+                raft.write(Command(command)).with_leader(leader).responder(responder).await
+            }
+        };
+        sent.map_err(|fatal| self.stopped(&fatal))?;
         Ok(Proposal { group: self.id, answer, reply: PhantomData })
     }
 

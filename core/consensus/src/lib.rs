@@ -67,6 +67,7 @@ pub use election::ElectionTimeout;
 pub use environment::Environment;
 pub use fork::Fork;
 pub use group::claim::LeaderClaim;
+pub use group::fence::TermFence;
 pub use group::members::Members;
 pub use group::status::{Candidate, EntryId, ReplicaStatus};
 pub use group::{Group, GroupError, Proposal};

@@ -149,6 +149,9 @@ pub const fn why_refused(reason: RejectReason) -> &'static str {
         }
         RejectReason::UnknownRef => "unknown series ref",
         RejectReason::InvalidHistogram => "invalid histogram",
+        RejectReason::InvalidDelta => {
+            "invalid delta (it is not finite, or differs from the total in type or bucket bounds)"
+        }
         RejectReason::OutOfOrderExemplar => "out of order exemplar",
         RejectReason::ExemplarsDisabled => "exemplar storage is disabled",
     }

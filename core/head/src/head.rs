@@ -297,7 +297,9 @@ impl Machine for Head {
     fn apply(&self, index: u64, command: &[u8]) -> Self::Reply {
         let (applied, spill) = {
             let mut state = self.state.write();
+            state.is_applying = true;
             let applied = state.apply(index, command, &self.store());
+            state.is_applying = false;
             self.extent.follow(&state.counters);
             (applied, state.sealed.take_full_spill())
         };

@@ -59,6 +59,11 @@ impl SeriesHistograms {
         (self.open.samples() > 0).then(|| (self.first_ms, self.open.bytes()))
     }
 
+    /// The last sample of the open chunk.
+    pub(crate) fn newest(&self) -> Option<Histogram> {
+        self.open.newest()
+    }
+
     /// The late samples, ascending.
     pub(crate) fn late(&self) -> &[HistogramSample] {
         &self.late

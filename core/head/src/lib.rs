@@ -37,6 +37,7 @@ mod changes;
 mod checkpoint;
 mod closed;
 pub mod command;
+mod deltas;
 mod digest;
 mod dirty_pages;
 mod evicted;
@@ -76,6 +77,7 @@ pub use closed::{
     ChangedLabels, ChangedSamples, ChangedSeries, ClosedPartition, ClosedSeries, DamagedChunk,
     ShippedChunks, UnreadableSamples,
 };
+pub use deltas::{DeltaError, DeltaFrame, DeltaOutcome};
 pub use digest::StateDigest;
 pub use evicted::IDLE_MS_MIN;
 pub use extent::Extent;

@@ -198,7 +198,7 @@ impl State {
             }
         }
         // What is not below the command that is applied, a replay has not sealed yet.
-        let seen = left_by + 1..self.counters.applied;
+        let seen = left_by + 1..self.counters.applied + u64::from(!self.is_applying);
         let mut visit = |sealed: &SealedChunk<'_>| match seen.contains(&sealed.origin.sealed_at) {
             true => visit(sealed),
             false => ControlFlow::Continue(()),

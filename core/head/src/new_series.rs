@@ -189,7 +189,7 @@ impl State {
     }
 
     /// The series in memory with these labels. Fingerprints only lead to it: labels are compared in full.
-    fn find(
+    pub(crate) fn find(
         &self,
         tenant: TenantNumber,
         fingerprint: u64,

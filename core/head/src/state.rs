@@ -64,6 +64,8 @@ pub(crate) struct State {
     /// Pages in which series came or went.
     pub(crate) series_dirty: DirtyPages,
     pub(crate) progress: Progress,
+    /// Whether the command at [`Counters::applied`] is still being applied.
+    pub(crate) is_applying: bool,
     /// Locked while dropped windows are deleted from the store. Taken with the state's lock, and held beyond it.
     pub(crate) deleting: Arc<Mutex<()>>,
 }
@@ -151,6 +153,7 @@ impl Default for State {
                 deleted_hour: i32::MIN,
                 last_unseen: 0,
             },
+            is_applying: false,
             deleting: Arc::default(),
         }
     }

@@ -51,6 +51,8 @@ pub enum RejectReason {
     UnknownRef,
     /// The histogram cannot be stored.
     InvalidHistogram,
+    /// A delta that cannot be added to the total of its series.
+    InvalidDelta,
     /// An exemplar that is not newer than its series' newest one, or at whose time a sample would be refused. It is
     /// dropped, and fails nothing.
     OutOfOrderExemplar,
@@ -72,7 +74,7 @@ impl Add for Written {
 
 impl RejectReason {
     /// All of them.
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::DuplicateTimestamp,
         Self::TooOld,
         Self::TooFarInFuture,
@@ -80,6 +82,7 @@ impl RejectReason {
         Self::SeriesLimit,
         Self::UnknownRef,
         Self::InvalidHistogram,
+        Self::InvalidDelta,
         Self::OutOfOrderExemplar,
         Self::ExemplarsDisabled,
     ];
@@ -116,6 +119,7 @@ impl RejectReason {
             Self::SeriesLimit => "err-varve-series-limit",
             Self::UnknownRef => "err-varve-unknown-series-ref",
             Self::InvalidHistogram => "err-varve-invalid-histogram",
+            Self::InvalidDelta => "err-varve-invalid-delta",
             Self::OutOfOrderExemplar => "err-varve-out-of-order-exemplar",
             Self::ExemplarsDisabled => "err-varve-exemplars-disabled",
         }

@@ -36,6 +36,7 @@
 //! `mode` is 1 when another partition hands over samples that it has stored, and 0 when a sender sent them. Nodes
 //! below feature level 3 ignore it. It is 2 for a sender's samples to which no out-of-order window applies, which needs
 //! feature level 10. It is 3 if the frame ends with its out-of-order window, an i64 of milliseconds, which needs level 12.
+//! It is 4 if the values are deltas. Such a frame never enters a log: the leader replaces it with one of running totals.
 //!
 //! Version 2 is written for frames whose sections F, G and H are empty, as nearly all are. A start of 0 is
 //! not known.
@@ -50,7 +51,7 @@ mod view;
 
 use bytes::Bytes;
 
-use crate::SeriesRef;
+use crate::{Failure, FailureKind, SeriesRef};
 
 pub use builder::FrameBuilder;
 pub use exemplars::ExemplarRecord;
@@ -69,10 +70,14 @@ const VERSION: u8 = 3;
 /// Bytes of one run in sections C and F.
 const RUN_BYTES: usize = 12;
 
+/// The mode of a frame that another partition hands over.
+const MOVED: u8 = 1;
 /// The mode of a frame whose samples may be any time behind the newest one of their series.
 const UNORDERED: u8 = 2;
 /// The mode of a frame that ends with its out-of-order window.
 const OWN_WINDOW: u8 = 3;
+/// The mode of a frame of deltas.
+const DELTAS: u8 = 4;
 
 /// How much older than the newest sample of its series a sample may be, unless its frame says otherwise.
 pub const OUT_OF_ORDER_WINDOW_MS: i64 = 2 * 3_600_000;
@@ -96,6 +101,21 @@ pub fn with_out_of_order_window(frame: &[u8], window_ms: i64) -> Bytes {
         frame.extend(window_ms.to_le_bytes());
     }
     frame.into()
+}
+
+/// [`FrameView::is_deltas`] without parsing the frame.
+#[must_use]
+#[inline]
+pub fn has_deltas(frame: &[u8]) -> bool {
+    frame.get(1) == Some(&DELTAS)
+}
+
+/// The response to a frame of deltas while some node may be too old for it.
+#[must_use]
+pub fn deltas_unsupported() -> Failure {
+    let text = "delta temporality needs feature level 13, but some node is older or has not reported its level; upgrade or \
+                start it (see `varve cluster nodes`), or export with cumulative temporality";
+    Failure::new(FailureKind::Unavailable, "err-varve-deltas-unsupported", text.to_owned())
 }
 
 /// Which series a sample of a frame belongs to.

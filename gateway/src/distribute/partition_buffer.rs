@@ -59,6 +59,13 @@ impl PartitionBuffer {
         self.newest_ms = None;
     }
 
+    /// An empty buffer for deltas.
+    pub(super) fn for_deltas(tenant: &TenantId) -> Self {
+        let mut buffer = Self::default();
+        buffer.builder.start_deltas(tenant);
+        buffer
+    }
+
     /// The newest sample so far.
     pub(super) fn newest_ms(&self) -> Option<TimestampMs> {
         self.newest_ms.max(self.builder.newest_ms())

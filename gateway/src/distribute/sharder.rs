@@ -13,7 +13,7 @@ use model::{Slot, TenantId, TimestampMs};
 use super::partition_buffer::{BufferedSeries, Frame, LABELS_BYTES_MAX, PartitionBuffer};
 use super::series_writer::{RemainingBatch, SeriesSamples, SeriesWriter};
 use super::{WriteError, WriteOutcome};
-use crate::batch::{Batch, BatchMetadata, BatchSource};
+use crate::batch::{Batch, BatchMetadata, BatchSeries, BatchSource};
 use crate::labels::{LabelLimits, SentLabels};
 use crate::rejections::{Reason, Rejections};
 use crate::remote_write::Reserve;
@@ -39,7 +39,9 @@ pub(crate) struct Sharder<'a> {
 /// The frames of one request while they grow; all buffers are kept for the next request.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionBuffers {
+    /// One for each partition. Once the request has a delta, as many follow for deltas.
     partitions: Vec<PartitionBuffer>,
+    partition_count: usize,
     batch: Batch,
     /// Labels of one new series after the other.
     labels: Vec<u8>,
@@ -124,12 +126,12 @@ impl Sharder<'_> {
         for (i, (series, location)) in batch.series.iter().zip(&batch.locations).enumerate() {
             let data = left.take(series);
             if let Some(SeriesLocation { position, series: known }) = location {
-                let partition = &mut partitions[usize::from(*position)];
                 if series.is_plain() {
+                    let partition = &mut partitions[usize::from(*position)];
                     partition.push_known(FrameRef::Known(*known), data.samples);
                 } else {
                     let mut known = BufferedSeries::Known(FrameRef::Known(*known));
-                    writer.write(partition, &mut known, &data)?;
+                    writer.write(self.buffer(partitions, *position, series), &mut known, &data)?;
                 }
                 continue;
             }
@@ -146,7 +148,7 @@ impl Sharder<'_> {
     fn add_new(
         &self,
         new: &NewSeries<'_>,
-        partitions: &mut [PartitionBuffer],
+        partitions: &mut Vec<PartitionBuffer>,
         encoded: &mut Vec<u8>,
         writer: &mut SeriesWriter<'_>,
     ) -> Result<(), WriteError> {
@@ -174,7 +176,25 @@ impl Sharder<'_> {
         }
         let fingerprint = *fingerprint;
         let mut series = BufferedSeries::New { labels: encoded, fingerprint, in_frame: None };
-        writer.write(&mut partitions[usize::from(position)], &mut series, data)
+        writer.write(self.buffer(partitions, position, data.series), &mut series, data)
+    }
+
+    /// The buffer for a series of the partition at `position`.
+    #[inline]
+    fn buffer<'b>(
+        &self,
+        partitions: &'b mut Vec<PartitionBuffer>,
+        position: u16,
+        series: &BatchSeries,
+    ) -> &'b mut PartitionBuffer {
+        if !series.is_delta {
+            return &mut partitions[usize::from(position)];
+        }
+        let count = self.routes.partitions.len();
+        if partitions.len() == count {
+            partitions.resize_with(2 * count, || PartitionBuffer::for_deltas(self.tenant));
+        }
+        &mut partitions[count + usize::from(position)]
     }
 
     /// Metadata lives where the series of its family without labels would.
@@ -220,6 +240,7 @@ impl Sharder<'_> {
 impl PartitionBuffers {
     /// Forgets what was gathered before.
     pub(crate) fn start(&mut self, tenant: &TenantId, partitions: usize) {
+        self.partition_count = partitions;
         self.partitions.resize_with(partitions, PartitionBuffer::default);
         for partition in &mut self.partitions {
             partition.start(tenant);
@@ -232,9 +253,9 @@ impl PartitionBuffers {
         self.partitions.iter().filter_map(PartitionBuffer::newest_ms).max()
     }
 
-    /// The frames of all partitions that have any, by position.
+    /// The frames of all partitions that have any, by position; then those of deltas, by position again.
     pub(crate) fn take(&mut self) -> Vec<(u16, Vec<Frame>)> {
-        let partitions = (0..).zip(self.partitions.iter_mut());
+        let partitions = (0..).take(self.partition_count).cycle().zip(self.partitions.iter_mut());
         partitions
             .map(|(position, partition)| (position, partition.take()))
             .filter(|(_, frames)| !frames.is_empty())

@@ -74,6 +74,7 @@ const FOR_GOOD: &[(&str, FailureKind, &str)] = &[
     ("err-varve-series-too-large", Invalid, "drop the label at its source"),
     ("err-varve-no-samples", Invalid, "send a sample or histogram with each series"),
     ("err-varve-invalid-histogram", Invalid, "update the client library"),
+    ("err-varve-invalid-delta", Invalid, "fix the instrument that the message names"),
     ("err-varve-too-many-buckets", Invalid, "lower the histogram's resolution"),
     ("err-varve-duplicate-timestamp", Invalid, "give each sender distinct external_labels"),
     ("err-varve-sample-too-old", Invalid, "find out why the sender was late"),

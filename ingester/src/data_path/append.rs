@@ -15,6 +15,7 @@ mod admission;
 mod archived;
 mod bounds;
 mod covered;
+mod deltas;
 mod expired;
 mod linger;
 mod proposer;
@@ -47,6 +48,7 @@ use crate::planted::{self, Bug};
 use admission::{Admitted, Terms};
 use bounds::Moment;
 use covered::cut_covered;
+use deltas::Temporality;
 use queue::Queue;
 use room::Room;
 use sift::Refused;
@@ -117,6 +119,7 @@ struct Waiting {
     /// The generation that its refs are of.
     generation: u64,
     refused: Vec<Refused>,
+    temporality: Temporality,
     answer: oneshot::Sender<Result<AppendAck, Failure>>,
 }
 
@@ -185,10 +188,15 @@ impl Appender {
         Ok(AdmittedFrame { appender: self, generation: to.generation, moment, admitted })
     }
 
-    fn enqueue(&self, generation: u64, admitted: Admitted) -> Result<QueuedFrame, Failure> {
+    fn enqueue(
+        &self,
+        generation: u64,
+        admitted: Admitted,
+        temporality: Temporality,
+    ) -> Result<QueuedFrame, Failure> {
         let Admitted { frame, refused, .. } = admitted;
         let (answer, answered) = oneshot::channel();
-        self.queue.push(Waiting { frame, generation, refused, answer })?;
+        self.queue.push(Waiting { frame, generation, refused, temporality, answer })?;
         Ok(QueuedFrame { partition: self.partition, timeout: self.timeout, answered })
     }
 
@@ -226,7 +234,9 @@ impl Appender {
         }
     }
 
-    async fn propose(&self, batch: &[Waiting]) -> Result<Proposal<HeadReply>, GroupError> {
+    async fn propose(&self, batch: &mut Vec<Waiting>) -> Result<Proposal<HeadReply>, GroupError> {
+        let has_deltas = batch.iter().any(|waiting| waiting.temporality.is_deltas());
+        let fence = if has_deltas { Box::pin(self.sum_deltas(batch)).await? } else { None };
         let bytes: usize = batch.iter().map(|waiting| waiting.frame.len() + 12).sum();
         let mut command = Vec::with_capacity(bytes + 8);
         if self.group.machine().needs_generations() {
@@ -235,7 +245,10 @@ impl Appender {
         } else {
             encode_frames(batch.iter().map(|waiting| &waiting.frame[..]), &mut command);
         }
-        self.group.propose(command.into()).await
+        match fence {
+            Some(fence) => self.group.propose_fenced(command.into(), fence).await,
+            None => self.group.propose(command.into()).await,
+        }
     }
 
     async fn finish(&self, batch: Vec<Waiting>, proposed: Result<Proposal<HeadReply>, GroupError>) {
@@ -252,10 +265,13 @@ impl Appender {
             }
             Err(error) => return refuse(batch, &unknown(error.to_string())),
         };
-        for (waiting, applied) in batch.into_iter().zip(applied) {
+        for (waiting, mut applied) in batch.into_iter().zip(applied) {
             if applied.is_elsewhere {
                 waiting.answer.send(Err(elsewhere(self.partition))).ok();
                 continue;
+            }
+            if let Temporality::Summed(outcome) = waiting.temporality {
+                outcome.add_to(&mut applied);
             }
             // Another replica can tell what is stored, and leads once this one is replaced.
             if applied.is_unsure && !self.group.may_read() {
@@ -279,7 +295,10 @@ impl Appender {
 impl AdmittedFrame {
     /// Whether admission depends on the archive or the meta group.
     fn needs_lookup(&self) -> bool {
-        self.may_be_archived() || self.is_clock_behind() || self.wider_window_ms().is_some()
+        self.may_be_archived()
+            || self.is_clock_behind()
+            || self.wider_window_ms().is_some()
+            || self.needs_delta_permit()
     }
 
     /// The tenant's out-of-order window, if the default one may reject samples that it accepts.
@@ -304,6 +323,9 @@ impl AdmittedFrame {
         if self.may_be_archived() {
             let admitted = std::mem::take(&mut self.admitted);
             self.admitted = Box::pin(self.appender.cut_archived(admitted, self.moment)).await?;
+        }
+        if self.temporality().is_deltas() {
+            return Box::pin(self.appender.request_delta_permit()).await;
         }
         let (permits, timeout) = (&self.appender.out_of_order, self.appender.timeout / 2);
         if self.is_clock_behind() && Box::pin(permits.unordered.request(timeout)).await? {

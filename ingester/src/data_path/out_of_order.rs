@@ -2,7 +2,7 @@
 //!
 //! Apply reads no setting, so the leader puts a tenant's `out_of_order_time_window` into the frame. A sample from a clock that
 //! was ahead would exclude all true samples until its time, so a partition that has one logs unordered frames. Older replicas
-//! can read neither kind, so the feature level is raised on first use.
+//! can read neither kind, so the feature level is raised on first use. So it is for deltas, whose late ones make unordered frames.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -31,6 +31,8 @@ pub(crate) struct OutOfOrderPermits {
     pub(crate) unordered: FramePermit,
     /// For [`model::frame::with_out_of_order_window`].
     pub(crate) own_window: FramePermit,
+    /// For the totals of deltas.
+    pub(crate) deltas: FramePermit,
 }
 
 /// Whether this node may log one kind of frame.
@@ -47,6 +49,16 @@ pub(crate) fn is_ahead(head: &Head, now_ms: TimestampMs) -> bool {
 }
 
 impl FramePermit {
+    /// Whether it is known that it may.
+    pub(crate) fn is_granted(&self) -> bool {
+        *self.is_granted.borrow() == Some(true)
+    }
+
+    /// Sets whether it may.
+    pub(crate) fn set(&self, is_granted: bool) {
+        self.is_granted.send_replace(Some(is_granted));
+    }
+
     /// Whether it may. Not while a node of the cluster is too old.
     ///
     /// # Errors
@@ -65,7 +77,7 @@ impl FramePermit {
 
 /// Starts waiting for the first request.
 pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
-    let OutOfOrderPermits { unordered, own_window } = ingester.host().out_of_order.clone();
+    let OutOfOrderPermits { unordered, own_window, deltas } = ingester.host().out_of_order.clone();
     let ingester = Arc::downgrade(ingester);
     let granting = async move {
         let after_clock_jump = async {
@@ -79,7 +91,11 @@ pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
             own_window.requested.notified().await;
             grant(&own_window, level::REACH, &ingester).await;
         };
-        futures::future::join(after_clock_jump, by_setting).await;
+        let for_deltas = async {
+            deltas.requested.notified().await;
+            grant(&deltas, level::DELTAS, &ingester).await;
+        };
+        futures::future::join3(after_clock_jump, by_setting, for_deltas).await;
     };
     let stopping = tasks.stopping();
     tasks.spawn("out-of-order", async move {
@@ -91,13 +107,17 @@ async fn grant(permit: &FramePermit, level: u32, ingester: &Weak<Ingester>) {
     for attempt in 1_u32.. {
         let Some(ingester) = ingester.upgrade() else { return };
         let Err(reason) = level::begin(level, &ingester).await else {
-            permit.is_granted.send_replace(Some(true));
+            permit.set(true);
             return;
         };
         drop(ingester);
         if attempt == ATTEMPTS {
-            warn!(%reason, "the out-of-order window stays at two hours for now");
-            permit.is_granted.send_replace(Some(false));
+            let effect = match level {
+                level::DELTAS => "deltas are rejected",
+                _ => "the out-of-order window stays at two hours",
+            };
+            warn!(%reason, "{effect} for now");
+            permit.set(false);
         }
         tokio::time::sleep(if attempt < ATTEMPTS { ATTEMPT_INTERVAL } else { RETRY_INTERVAL })
             .await;

@@ -28,7 +28,9 @@ impl Settings {
     ) -> Result<Self, StartError> {
         let (target, tenancy_enabled) = (&config.target, config.tenancy_enabled);
         let limits = Some(limits.clone());
+        let mut features = config.querier.features.iter().flat_map(|names| names.split(','));
         let gateway = gateway::Config {
+            otlp_native_deltas: features.any(|name| name.trim() == "otlp-native-delta-ingestion"),
             tenancy_enabled,
             cors_origin: Some(config.web.web_cors_origin.clone()),
             limits: limits.clone(),

@@ -148,6 +148,23 @@ impl State {
         pairs: &[u32],
         store: &StoreView<'_>,
     ) -> Result<Option<u32>, StorageError> {
+        let Some((series, page)) = self.find_evicted(fingerprint, pairs, store)? else {
+            return Ok(None);
+        };
+        self.install(vec![(series / PAGE_LEN, page)]);
+        Ok(Some(series))
+    }
+
+    /// The ref and the page of the evicted series with these pairs.
+    ///
+    /// # Errors
+    /// As [`State::load_returning`].
+    pub(crate) fn find_evicted(
+        &self,
+        fingerprint: u64,
+        pairs: &[u32],
+        store: &StoreView<'_>,
+    ) -> Result<Option<(u32, Page)>, StorageError> {
         if self.evicted.is_empty() {
             return Ok(None);
         }
@@ -155,9 +172,7 @@ impl State {
             let Some(page) = self.read_any_page(number, store)? else { continue };
             let found = page.refs(number).find(|(_, at)| page.pairs(*at) == pairs);
             if let Some((series, _)) = found {
-                let page = page.into_owned();
-                self.install(vec![(number, page)]);
-                return Ok(Some(series));
+                return Ok(Some((series, page.into_owned())));
             }
         }
         Ok(None)

@@ -7,13 +7,16 @@ use bytes::Bytes;
 use super::exemplars::{self, ExemplarRecord};
 use super::histograms::HistogramsBuilder;
 use super::refs::RefsBuilder;
-use super::{FLOATS, FrameRef, HEADER_3_BYTES, HEADER_BYTES, MetadataRecord, RUN_BYTES, VERSION};
+use super::{
+    DELTAS, FLOATS, FrameRef, HEADER_3_BYTES, HEADER_BYTES, MOVED, MetadataRecord, RUN_BYTES,
+    VERSION,
+};
 
 /// Gathers one frame; its buffers are kept from frame to frame.
 #[derive(Debug, Default)]
 pub struct FrameBuilder {
     tenant: Vec<u8>,
-    is_moved: bool,
+    mode: u8,
     series: Vec<u8>,
     n_series: u32,
     refs: RefsBuilder,
@@ -34,14 +37,20 @@ impl FrameBuilder {
     pub fn start(&mut self, tenant: &TenantId) {
         self.tenant.clear();
         self.tenant.extend_from_slice(tenant.as_str().as_bytes());
-        self.is_moved = false;
+        self.mode = 0;
         self.restart();
     }
 
     /// As [`FrameBuilder::start`], for samples that another partition has stored and hands over.
     pub fn start_moved(&mut self, tenant: &TenantId) {
         self.start(tenant);
-        self.is_moved = true;
+        self.mode = MOVED;
+    }
+
+    /// As [`FrameBuilder::start`], for deltas.
+    pub fn start_deltas(&mut self, tenant: &TenantId) {
+        self.start(tenant);
+        self.mode = DELTAS;
     }
 
     /// Starts a further frame of the same tenant.
@@ -81,6 +90,7 @@ impl FrameBuilder {
     }
 
     /// As [`FrameBuilder::push`], for a sample that has been counted since `start_ms`.
+    #[inline]
     pub fn push_started(
         &mut self,
         series: FrameRef,
@@ -98,6 +108,7 @@ impl FrameBuilder {
     }
 
     /// Says of the samples behind the last run of starts that they have none.
+    #[inline]
     fn close_starts(&mut self) {
         if self.started < self.n_samples {
             self.starts.push((0, self.n_samples - self.started));
@@ -215,7 +226,7 @@ impl FrameBuilder {
         let is_newer = self.newer_bytes() > 0;
         let len32 = |len: usize| u32::try_from(len).unwrap_or(u32::MAX).to_le_bytes();
         let mut out = Vec::with_capacity(self.bytes());
-        out.extend_from_slice(&[if is_newer { VERSION } else { FLOATS }, u8::from(self.is_moved)]);
+        out.extend_from_slice(&[if is_newer { VERSION } else { FLOATS }, self.mode]);
         out.extend_from_slice(&u16::try_from(self.tenant.len()).unwrap_or(u16::MAX).to_le_bytes());
         out.extend_from_slice(&self.n_series.to_le_bytes());
         out.extend_from_slice(&self.n_samples.to_le_bytes());

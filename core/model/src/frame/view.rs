@@ -6,8 +6,8 @@ use super::exemplars::{self, ExemplarRecord};
 use super::histograms::{self, HistogramRun};
 use super::refs::{self, Refs};
 use super::{
-    FLOATS, FrameError, HEADER_3_BYTES, HEADER_BYTES, MetadataRecord, OUT_OF_ORDER_WINDOW_MS,
-    OWN_WINDOW, RUN_BYTES, UNORDERED, VERSION,
+    DELTAS, FLOATS, FrameError, HEADER_3_BYTES, HEADER_BYTES, MOVED, MetadataRecord,
+    OUT_OF_ORDER_WINDOW_MS, OWN_WINDOW, RUN_BYTES, UNORDERED, VERSION,
 };
 
 /// A parsed frame: borrowed sections whose shape has been checked.
@@ -46,7 +46,7 @@ impl<'a> FrameView<'a> {
         };
         let mode = header[1];
         let window_ms = match mode {
-            0 | 1 => OUT_OF_ORDER_WINDOW_MS,
+            0 | MOVED | DELTAS => OUT_OF_ORDER_WINDOW_MS,
             UNORDERED => i64::MAX,
             OWN_WINDOW => {
                 let (sections, window) = rest.split_last_chunk().ok_or_else(cut)?;
@@ -160,7 +160,13 @@ impl<'a> FrameView<'a> {
     /// Whether another partition hands the samples over. Then they may be of any age.
     #[must_use]
     pub const fn is_moved(&self) -> bool {
-        self.mode == 1
+        self.mode == MOVED
+    }
+
+    /// Whether its values are to be added to the totals of their series.
+    #[must_use]
+    pub const fn is_deltas(&self) -> bool {
+        self.mode == DELTAS
     }
 
     /// How much older than the newest sample of their series its samples may be.

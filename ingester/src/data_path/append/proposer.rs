@@ -89,11 +89,13 @@ impl Proposer {
         let mut state = self.state.lock();
         let was_idle = state.ready.is_empty();
         let push = |frame: Result<AdmittedFrame, Failure>| {
-            let AdmittedFrame { appender, generation, admitted, .. } = frame?;
+            let frame = frame?;
+            let temporality = frame.temporality();
+            let AdmittedFrame { appender, generation, admitted, .. } = frame;
             if state.is_closed {
                 appender.queue.close();
             }
-            let queued = appender.enqueue(generation, admitted)?;
+            let queued = appender.enqueue(generation, admitted, temporality)?;
             if appender.queue.schedule() {
                 state.ready.push(appender);
             }
@@ -170,9 +172,9 @@ impl Proposer {
     }
 
     /// Proposes one entry and answers its frames.
-    async fn write_entry(&self, appender: Arc<Appender>, frames: Vec<Waiting>) {
+    async fn write_entry(&self, appender: Arc<Appender>, mut frames: Vec<Waiting>) {
         let write = async {
-            let proposed = appender.propose(&frames).await;
+            let proposed = appender.propose(&mut frames).await;
             appender.queue.end_proposal();
             self.reschedule(&appender);
             appender.finish(frames, proposed).await;

@@ -7,6 +7,7 @@ use model::{Failure, FailureKind};
 use parking_lot::Mutex;
 
 use super::Waiting;
+use crate::planted::{self, Bug};
 
 /// A queue of frames; one task takes from it.
 #[derive(Debug)]
@@ -19,6 +20,8 @@ pub(super) struct Queue {
 struct Inner {
     waiting: VecDeque<Waiting>,
     bytes: usize,
+    /// How many of the waiting frames have deltas.
+    delta_frames: usize,
     entries: Entries,
     /// The proposer has the partition on its list.
     is_scheduled: bool,
@@ -33,9 +36,12 @@ struct Entries {
     is_proposing: bool,
 }
 
-impl Entries {
-    const fn allow_another(&self) -> bool {
-        !self.is_proposing && self.in_flight < FRAME_COMMANDS_IN_FLIGHT_MAX
+impl Inner {
+    fn allows_entry(&self) -> bool {
+        // Deltas are added to what earlier entries have stored.
+        let is_exclusive = self.delta_frames > 0 && !planted::has(Bug::DeltasBesideEntryInFlight);
+        let in_flight_max = if is_exclusive { 1 } else { FRAME_COMMANDS_IN_FLIGHT_MAX };
+        !self.entries.is_proposing && self.entries.in_flight < in_flight_max
     }
 }
 
@@ -60,15 +66,28 @@ impl Queue {
             return Err(unavailable("err-varve-overloaded", text));
         }
         inner.bytes += bytes;
+        inner.delta_frames += usize::from(waiting.temporality.is_deltas());
         inner.waiting.push_back(waiting);
         Ok(())
+    }
+
+    /// Returns frames of deltas to the front, for the next entry.
+    pub(super) fn put_back(&self, frames: Vec<Waiting>) {
+        let mut inner = self.inner.lock();
+        if inner.is_closed {
+            return;
+        }
+        for waiting in frames.into_iter().rev() {
+            inner.bytes += waiting.frame.len();
+            inner.delta_frames += 1;
+            inner.waiting.push_front(waiting);
+        }
     }
 
     /// Whether an entry can begin and is not scheduled yet. The caller must then arrange for [`Queue::begin_entry`].
     pub(super) fn schedule(&self) -> bool {
         let mut inner = self.inner.lock();
-        let is_due =
-            !inner.is_scheduled && !inner.waiting.is_empty() && inner.entries.allow_another();
+        let is_due = !inner.is_scheduled && !inner.waiting.is_empty() && inner.allows_entry();
         inner.is_scheduled |= is_due;
         is_due
     }
@@ -78,7 +97,7 @@ impl Queue {
     pub(super) fn begin_entry(&self, bytes: usize, frames: usize) -> Vec<Waiting> {
         let mut inner = self.inner.lock();
         inner.is_scheduled = false;
-        if inner.waiting.is_empty() || !inner.entries.allow_another() {
+        if inner.waiting.is_empty() || !inner.allows_entry() {
             return Vec::new();
         }
         inner.entries = Entries { in_flight: inner.entries.in_flight + 1, is_proposing: true };
@@ -92,7 +111,9 @@ impl Queue {
             count += 1;
         }
         inner.bytes -= taken;
-        inner.waiting.drain(..count).collect()
+        let batch: Vec<Waiting> = inner.waiting.drain(..count).collect();
+        inner.delta_frames -= batch.iter().filter(|it| it.temporality.is_deltas()).count();
+        batch
     }
 
     /// Records that the last entry was passed to Raft.
@@ -111,6 +132,7 @@ impl Queue {
         inner.is_closed = true;
         inner.waiting.clear();
         inner.bytes = 0;
+        inner.delta_frames = 0;
     }
 }
 
@@ -127,7 +149,13 @@ mod tests {
 
     fn waiting(bytes: usize) -> Waiting {
         let (frame, answer) = (Bytes::from(vec![0; bytes]), oneshot::channel().0);
-        Waiting { frame, generation: 1, refused: Vec::new(), answer }
+        Waiting {
+            frame,
+            generation: 1,
+            refused: Vec::new(),
+            temporality: Default::default(),
+            answer,
+        }
     }
 
     #[test]

@@ -115,7 +115,11 @@ pub(super) fn sift<V: Into<Verdict>>(
 impl<'a> SiftedFrame<'a> {
     fn new(view: &FrameView<'a>, tenant: &TenantId) -> Self {
         let mut builder = FrameBuilder::default();
-        builder.start(tenant);
+        if view.is_deltas() {
+            builder.start_deltas(tenant);
+        } else {
+            builder.start(tenant);
+        }
         let series: Vec<&[u8]> = view.series().collect();
         let refused = Refused { places: vec![None; series.len()], ..Refused::default() };
         Self { builder, series, refused }
