@@ -217,6 +217,9 @@ impl Backup {
         if theirs.is_none() {
             copy.copy_as(&owner, bytes, &owner).await?;
         }
+        if self.manifest.objects.iter().any(|entry| top(&entry.path) == crate::deletes::LISTS) {
+            to.raise_format().await?;
+        }
         Ok(damaged)
     }
 

@@ -77,7 +77,7 @@ impl CopyObject {
 }
 
 impl CopiedDay {
-    fn shipment(&self) -> Shipment {
+    pub(crate) fn shipment(&self) -> Shipment {
         Shipment {
             log: self.log,
             day: self.day,

@@ -19,6 +19,7 @@ use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectMeta, ObjectStoreExt as _};
 use parking_lot::Mutex;
 
+use crate::deletes::{LISTS, PURGES};
 use crate::error::ArchiveError;
 use crate::merges::is_hold;
 use crate::store::ArchiveStore;
@@ -225,6 +226,10 @@ impl Stage {
         }
         Some(match first.as_ref() {
             "merges" => Self::Merges,
+            // The new store may still have objects that were erased in the old one, so it is erased again.
+            PURGES if path.filename() == Some("erased.json") => return None,
+            PURGES => Self::Merges,
+            LISTS => Self::Logs,
             // A manifest names uploaded files.
             _ if path.as_ref().starts_with("imports/waiting/") => Self::Logs,
             "copies" if path.extension() == Some("json") => Self::Logs,

@@ -72,6 +72,12 @@ impl ArchiveError {
         matches!(self, Self::Damaged { .. })
     }
 
+    /// Whether the object does not exist.
+    #[must_use]
+    pub const fn is_missing(&self) -> bool {
+        matches!(self, Self::Store { source: object_store::Error::NotFound { .. }, .. })
+    }
+
     /// Whether the archive is elsewhere by now.
     #[must_use]
     pub const fn has_moved(&self) -> bool {

@@ -20,6 +20,7 @@
 mod columns;
 mod name;
 mod reader;
+mod rewrite;
 mod series_columns;
 mod writer;
 
@@ -45,6 +46,9 @@ const CHUNKS_VERSION: u32 = 1;
 /// The format of an object with blocks. Feature levels do not cover compactors: an older one waits when it finds this version,
 /// instead of treating blocks as damage.
 const BLOCKS_VERSION: u32 = 2;
+
+/// The footer's key for [`ShipmentFile::deletes_version`]; absent if that is 0.
+const DELETES_KEY: &str = "varve.deletes";
 
 /// The inbox of an archive. Clones are the same.
 #[derive(Debug, Clone)]

@@ -7,6 +7,7 @@
 //!  copies      recent samples and alerting state, for a restore             │
 //!  imports     imported days that wait for a merge                          │
 //!  merges      which shipments are in the tables                            │
+//!  deletes     which samples are hidden, and how far they are purged        │
 //!  gaps        which days have lost samples                                 │
 //!  claims      who merges what at the moment, with shared_ranges            │
 //!  leases      which copy of a node's data folder may write                 │
@@ -44,6 +45,7 @@ pub mod claims;
 pub mod copies;
 pub mod copy;
 pub mod day_files;
+pub mod deletes;
 pub mod delta;
 pub mod digest;
 mod error;

@@ -31,6 +31,7 @@ use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectStoreExt as _, PutMode};
 
 use self::record::Record;
+use crate::deletes::PurgeStep;
 use crate::error::ArchiveError;
 use crate::hand_over::{FinishedMerge, PartitionLog};
 use crate::store::{self, ArchiveStore};
@@ -67,6 +68,8 @@ pub struct MergePlan {
     pub imports: Vec<ImportInput>,
     /// The objects of a lost cluster that it takes. No partition gets a receipt for them.
     pub recovered: Vec<Path>,
+    /// The step of a purge that it takes instead of merging a day.
+    pub purge: Option<PurgeStep>,
 }
 
 /// An imported day that a merge takes.
@@ -92,7 +95,15 @@ pub struct MergeInput {
 impl Default for MergePlan {
     fn default() -> Self {
         let (inputs, imports, recovered) = Default::default();
-        Self { number: 0, day: Day::NONE, archived: Day::NONE, inputs, imports, recovered }
+        Self {
+            number: 0,
+            day: Day::NONE,
+            archived: Day::NONE,
+            inputs,
+            imports,
+            recovered,
+            purge: None,
+        }
     }
 }
 

@@ -16,6 +16,7 @@ use object_store::path::Path;
 
 use super::manifest::Entry;
 use super::{Attempt, OBJECTS_MAX, rejected};
+use crate::deletes::{LISTS, PURGES};
 use crate::delta::DeltaTable;
 use crate::error::ArchiveError;
 use crate::merges::Merges;
@@ -23,7 +24,8 @@ use crate::store::ArchiveStore;
 use crate::tables::SampleTables;
 
 /// Directories with records that do not depend on the order of listing. Days that wait to be imported are left out.
-pub(super) const RECORDS: [&str; 4] = ["imports/done", "retention", "gaps", "unrestored"];
+pub(super) const RECORDS: [&str; 6] =
+    ["imports/done", "retention", "gaps", "unrestored", LISTS, PURGES];
 
 const TABLES_AT_ONCE: usize = 16;
 

@@ -5,12 +5,16 @@ use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStoreExt as _, PutMode};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::{FOLDER, incomplete, list};
+use super::{FOLDER, incomplete, list, top};
+use crate::deletes::LISTS;
 use crate::error::ArchiveError;
 use crate::store::ArchiveStore;
 use crate::{checksum, sealed_json};
 
-const FORMAT: u32 = 1;
+/// The format of a backup without deletes.
+const FIRST_FORMAT: u32 = 1;
+/// Versions that would restore deleted samples reject this format.
+const FORMAT: u32 = 2;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Manifest {
@@ -93,10 +97,9 @@ impl Manifest {
 
     pub(super) fn encode(&self) -> Result<Vec<u8>, ArchiveError> {
         let checksum = checksum::UNSEALED.to_owned();
-        sealed_json::encode(
-            &path_of(self.number),
-            &Object { format: FORMAT, backup: self, checksum },
-        )
+        let has_deletes = self.objects.iter().any(|entry| top(&entry.path) == LISTS);
+        let format = if has_deletes { FORMAT } else { FIRST_FORMAT };
+        sealed_json::encode(&path_of(self.number), &Object { format, backup: self, checksum })
     }
 
     pub(super) fn decode(path: &Path, object: &[u8]) -> Result<Self, ArchiveError> {

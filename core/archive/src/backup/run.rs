@@ -23,6 +23,7 @@ use super::{
     rejected, sizes, top,
 };
 use crate::copy::{ArchiveCopy, CopyProgress, checksum};
+use crate::deletes::{ArchiveDeletes, LISTS};
 use crate::error::ArchiveError;
 use crate::random_id::random_id;
 use crate::retention::RetentionRecord;
@@ -190,6 +191,9 @@ impl BackupRun {
         if objects.iter().all(|entry| top(&entry.path) != "retention") {
             objects.extend(self.store_retention(source).await?);
         }
+        if objects.iter().all(|entry| top(&entry.path) != LISTS) {
+            objects.extend(Box::pin(self.store_deletes(source)).await?);
+        }
         objects.extend_from_slice(fixed);
         objects.sort_unstable_by(|one, other| one.path.cmp(&other.path));
         let (number, taken_ms) = (self.previous.number + 1, self.started_ms);
@@ -219,6 +223,17 @@ impl BackupRun {
         RetentionRecord::of_raw(longest_ms.flatten()).create(&memory).await?;
         let objects = list(&memory, &Path::default()).await?;
         self.store_all(&memory, objects).await?.map_err(|why| self.failed(&why))
+    }
+
+    /// Stores the newest list of deletes that a node has staged. Recovery copies include hidden samples.
+    async fn store_deletes(&self, source: &BackupSource) -> Result<Vec<Entry>, Failure> {
+        let mut versions = BTreeMap::new();
+        for staged in &source.staged {
+            versions.insert(ArchiveDeletes::new(staged.clone()).newest().await?.version, staged);
+        }
+        let Some((1.., staged)) = versions.pop_last() else { return Ok(Vec::new()) };
+        let objects = list(staged, &Path::from(LISTS)).await?;
+        self.store_all(staged, objects).await?.map_err(|why| self.failed(&why))
     }
 
     /// Writes the manifest, and deletes what only earlier backups needed.

@@ -6,7 +6,8 @@ use object_store::{Error as StoreError, ObjectMeta, ObjectStoreExt, PutPayload};
 
 use super::error::DeltaError;
 use super::read::CHECKPOINTS_TRIED_MAX;
-use super::{DAY_MS, DeltaTable, LogObject};
+use super::{DAY_MS, DeltaTable, LogObject, TableChange, TableSnapshot, TransactionVersion};
+use crate::day_files::delete_files;
 
 /// How long commits and checkpoints are kept.
 const LOG_KEPT_MS: i64 = 30 * DAY_MS;
@@ -16,6 +17,9 @@ const DELETED_AT_ONCE: usize = 1_000;
 
 /// An empty object that each clean-up writes, to learn the time from the store.
 const LAST_CLEAN_UP: &str = "_last_clean_up";
+
+/// The application whose transaction is a time of the store. No commit may add a file that was written before it.
+pub(super) const ERASED_BEFORE: &str = "varve-erased-before";
 
 /// What a clean-up has deleted.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -75,6 +79,39 @@ impl DeltaTable {
         self.delete(garbage).await?;
         done.log_objects = self.clean_up_log(now_ms).await?;
         Ok(done)
+    }
+
+    /// Deletes the files that were removed by `before_ms`, or written before it and never committed, without the usual
+    /// delay. No merge may be writing to the table.
+    ///
+    /// # Errors
+    /// When the store fails, or the log is damaged.
+    pub async fn erase(&self, before_ms: i64) -> Result<(), DeltaError> {
+        let listed = self.store.list(Some(&self.path)).try_collect::<Vec<_>>().await;
+        let mut garbage = listed.map_err(DeltaError::store("list", &self.path))?;
+        let is_garbage = |table: Option<&TableSnapshot>, object: &ObjectMeta| {
+            let Some(file) = self.data_file(object) else { return false };
+            match table.and_then(|table| table.removed.get(&file)) {
+                Some(removed_ms) => *removed_ms <= before_ms,
+                None => {
+                    table.is_none_or(|table| table.file(&file).is_none())
+                        && object.last_modified.timestamp_millis() < before_ms
+                }
+            }
+        };
+        let table = self.snapshot().await?;
+        garbage.retain(|object| is_garbage(table.as_deref(), object));
+        if let Some(table) = table.filter(|_| !garbage.is_empty()) {
+            // Upkeep may be about to commit one of these files. Either it comes first, or it fails.
+            let (application, expected) =
+                (ERASED_BEFORE.to_owned(), table.transaction(ERASED_BEFORE));
+            let version = expected.unwrap_or(before_ms).max(before_ms);
+            let transaction = Some(TransactionVersion { application, expected, version });
+            let table =
+                self.commit(&TableChange { transaction, ..delete_files(&table, &[]) }).await?;
+            garbage.retain(|object| is_garbage(Some(&table), object));
+        }
+        self.delete(garbage.into_iter().map(|object| object.location).collect()).await
     }
 
     /// Deletes what lies before the newest checkpoint that is older than a month, once that one was read.

@@ -18,6 +18,7 @@ use parquet::errors::ParquetError;
 use uuid::Uuid;
 
 use super::change::{ChangeError, TableChange};
+use super::clean_up::ERASED_BEFORE;
 use super::commit::Commit;
 use super::error::DeltaError;
 use super::read::{COMMIT_BYTES_MAX, LAST_CHECKPOINT, LastCheckpoint};
@@ -88,7 +89,8 @@ impl DeltaTable {
         let refused = |source| DeltaError::Refused { table: self.path.clone(), source };
         let commit = change.plan(progress.table.as_deref(), id, planned_ms).map_err(refused)?;
         let object = encode(&commit).map_err(refused)?;
-        self.check_files(change.add.iter()).await?;
+        let erased_before_ms = progress.table.as_ref().and_then(|it| it.transaction(ERASED_BEFORE));
+        self.check_files(change.add.iter(), erased_before_ms).await?;
         if !(0..PLAN_AGE_MAX_MS).contains(&(self.clock.now_ms() - planned_ms)) {
             return Ok(None);
         }

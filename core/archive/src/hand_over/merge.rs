@@ -17,6 +17,7 @@ use model::{Day, SlotSet, TenantId, TimestampMs};
 use object_store::path::Path;
 
 use super::shipment::{PartitionLog, Shipment};
+use crate::deletes::PurgeStep;
 
 /// How often a tenant's part of a merge is tried. After that it is set aside, and the merge ends without it.
 pub const MERGE_TRIES_MAX: u32 = 3;
@@ -71,6 +72,8 @@ pub struct FinishedMerge {
     pub imported: Vec<ImportOutcome>,
     /// The objects of a lost cluster that this merge has taken.
     pub recovered: Vec<Path>,
+    /// The newest step of a purge, by this merge or an earlier one.
+    pub purge: Option<PurgeStep>,
 }
 
 /// The result of merging an imported day.
@@ -204,6 +207,7 @@ impl Default for FinishedMerge {
             is_restoring: false,
             imported: Vec::new(),
             recovered: Vec::new(),
+            purge: None,
         }
     }
 }

@@ -16,7 +16,7 @@ use parquet::arrow::{ParquetRecordBatchStreamBuilder, ProjectionMask};
 use parquet::errors::ParquetError;
 
 use super::columns::{self, CHUNKS, LABELS, Rows, SERIES, TENANTS_KEY};
-use super::{BLOCKS_VERSION, ShipmentObject};
+use super::{BLOCKS_VERSION, DELETES_KEY, ShipmentObject};
 use crate::day_files::MetricRange;
 use crate::error::ArchiveError;
 use crate::raw::{CheckedFile, FileBytes, FileError};
@@ -90,6 +90,32 @@ impl ShipmentFile {
     #[must_use]
     pub fn tenants(&self) -> &[TenantId] {
         &self.tenants
+    }
+
+    /// The version of the list of deletes that its partition had applied.
+    #[must_use]
+    pub fn deletes_version(&self) -> u64 {
+        let entries = self.file.metadata().file_metadata().key_value_metadata();
+        let entry = entries.into_iter().flatten().find(|entry| entry.key == DELETES_KEY);
+        entry.and_then(|entry| entry.value.as_deref()?.parse().ok()).unwrap_or(0)
+    }
+
+    /// Whether any row of a tenant has such labels, with or without chunks.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    pub async fn has_series(
+        &self,
+        tenant: &TenantId,
+        matches: impl Fn(&Labels) -> bool + Send,
+    ) -> Result<bool, ArchiveError> {
+        let mut groups = self.read(self.groups_of(tenant), &[LABELS])?;
+        while let Some(rows) = groups.try_next().await? {
+            if self.labels_of(&rows)?.iter().any(&matches) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// How many series have each label name, of one tenant: for the columns of its tables. `visit` gets the metric name of

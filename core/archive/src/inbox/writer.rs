@@ -14,7 +14,9 @@ use parquet::file::metadata::KeyValue;
 use parquet::file::writer::SerializedFileWriter;
 
 use super::columns::{self, RowsBuilder, TENANTS_KEY};
-use super::{BLOCKS_VERSION, CHUNKS_VERSION, SeriesColumns, ShipmentObject, ShippedSeries};
+use super::{
+    BLOCKS_VERSION, CHUNKS_VERSION, DELETES_KEY, SeriesColumns, ShipmentObject, ShippedSeries,
+};
 use crate::checksum;
 use crate::error::ArchiveError;
 use crate::hand_over::Shipment;
@@ -44,6 +46,7 @@ pub struct ShipmentWriter {
     /// Bytes of them.
     sent: usize,
     has_blocks: bool,
+    deletes_version: u64,
 }
 
 impl ShipmentWriter {
@@ -71,7 +74,15 @@ impl ShipmentWriter {
             upload,
             sent: 0,
             has_blocks: false,
+            deletes_version: 0,
         })
+    }
+
+    /// Sets [`super::ShipmentFile::deletes_version`]. It must be read after the object's last log entry is fixed, and before
+    /// its first sample.
+    #[must_use]
+    pub fn with_deletes_version(self, deletes_version: u64) -> Self {
+        Self { deletes_version, ..self }
     }
 
     /// Adds a series: by tenant, then in the order of [`compare_series`]. One without chunks is left out.
@@ -227,6 +238,10 @@ impl ShipmentWriter {
         let (data_bytes, sums) = self.file.inner_mut().end_data();
         self.file.write_all(&sums)?;
         let version = if self.has_blocks { BLOCKS_VERSION } else { CHUNKS_VERSION };
+        if self.deletes_version > 0 {
+            let entry = KeyValue::new(DELETES_KEY.to_owned(), self.deletes_version.to_string());
+            self.file.append_key_value_metadata(entry);
+        }
         for (key, value) in [
             (VERSION_KEY, version.to_string()),
             (CHECKSUMS_KEY, data_bytes.to_string()),

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{ImportInput, MergeInput, MergePlan};
+use crate::deletes::PurgeStep;
 use crate::error::ArchiveError;
 use crate::hand_over::{FinishedMerge, ImportOutcome, PartitionLog, TableMerges};
 use crate::{checksum, sealed_json};
@@ -16,8 +17,11 @@ use crate::{checksum, sealed_json};
 /// The format of records that all versions read.
 const FIRST_FORMAT: u32 = 1;
 
-/// The newest format, for imports and restores. Older versions would ignore their keys, but reject a newer format.
-const FORMAT: u32 = 2;
+/// The format for imports and restores. Older versions would ignore their keys, but reject a newer format.
+const IMPORTS_FORMAT: u32 = 2;
+
+/// The newest format, for purges.
+const FORMAT: u32 = 3;
 
 /// What a merge leaves in the store.
 pub(super) trait Record: Sized + Send + Sync {
@@ -31,6 +35,8 @@ pub(super) trait Record: Sized + Send + Sync {
 
     fn uses_format_2(&self) -> bool;
 
+    fn has_purge(&self) -> bool;
+
     fn to_json(&self) -> Self::Json;
 
     /// `None` if a value is none of ours.
@@ -41,7 +47,8 @@ pub(super) trait Record: Sized + Send + Sync {
 
     /// The bytes of its object.
     fn encode(&self, path: &Path) -> Result<Vec<u8>, ArchiveError> {
-        encode(path, if self.uses_format_2() { FORMAT } else { FIRST_FORMAT }, self.to_json())
+        let older = if self.uses_format_2() { IMPORTS_FORMAT } else { FIRST_FORMAT };
+        encode(path, if self.has_purge() { FORMAT } else { older }, self.to_json())
     }
 
     fn decode(path: &Path, object: &[u8]) -> Result<Self, ArchiveError> {
@@ -99,6 +106,15 @@ pub(super) struct PlanJson {
     imports: Vec<ImportJson>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     recovered: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    purge: Option<PurgeJson>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct PurgeJson {
+    list: u64,
+    delete: u64,
+    before: String,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -146,6 +162,8 @@ pub(super) struct FinishedJson {
     imported: Vec<OutcomeJson>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     recovered: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    purge: Option<PurgeJson>,
 }
 
 /// Which samples of a partition.
@@ -170,6 +188,16 @@ impl SpanJson {
         let log =
             PartitionLog { partition: PartitionId(self.partition), generation: self.generation };
         (log, ClosedSpan { from: closing(self.from), to: closing(self.to) })
+    }
+}
+
+impl PurgeJson {
+    fn new(PurgeStep { list, delete, before }: PurgeStep) -> Self {
+        Self { list, delete, before: before.to_string() }
+    }
+
+    fn read(self) -> Option<PurgeStep> {
+        Some(PurgeStep { list: self.list, delete: self.delete, before: Day::parse(&self.before)? })
     }
 }
 
@@ -214,6 +242,10 @@ impl Record for MergePlan {
         self.number
     }
 
+    fn has_purge(&self) -> bool {
+        self.purge.is_some()
+    }
+
     fn instead(hold: Hold) -> ArchiveError {
         ArchiveError::Moving { to: hold.moves_to }
     }
@@ -234,6 +266,7 @@ impl Record for MergePlan {
             inputs: self.inputs.iter().map(input).collect(),
             imports: self.imports.iter().map(ImportJson::new).collect(),
             recovered: self.recovered.iter().map(ToString::to_string).collect(),
+            purge: self.purge.map(PurgeJson::new),
         }
     }
 
@@ -249,6 +282,7 @@ impl Record for MergePlan {
             inputs: json.inputs.into_iter().map(input).collect::<Option<_>>()?,
             imports: json.imports.into_iter().map(ImportJson::read).collect::<Option<_>>()?,
             recovered: read_paths(json.recovered)?,
+            purge: json.purge.map_or(Some(None), |purge| purge.read().map(Some))?,
         })
     }
 }
@@ -259,6 +293,10 @@ impl Record for FinishedMerge {
 
     fn number(&self) -> u64 {
         self.number
+    }
+
+    fn has_purge(&self) -> bool {
+        self.purge.is_some()
     }
 
     fn instead(hold: Hold) -> ArchiveError {
@@ -288,6 +326,7 @@ impl Record for FinishedMerge {
             restoring: self.is_restoring,
             imported: self.imported.iter().map(OutcomeJson::new).collect(),
             recovered: self.recovered.iter().map(ToString::to_string).collect(),
+            purge: self.purge.map(PurgeJson::new),
         }
     }
 
@@ -310,6 +349,7 @@ impl Record for FinishedMerge {
             is_restoring: json.restoring,
             imported: json.imported.into_iter().map(OutcomeJson::read).collect::<Option<_>>()?,
             recovered: read_paths(json.recovered)?,
+            purge: json.purge.map_or(Some(None), |purge| purge.read().map(Some))?,
         })
     }
 }

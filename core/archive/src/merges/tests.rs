@@ -142,22 +142,31 @@ async fn a_damaged_record_is_an_error_that_names_it() {
     assert!(merges.finished_after(7).await.unwrap_err().is_damage());
 }
 
+fn read<R: Record>(number: u64, golden: &[u8]) -> R {
+    let path = path_of::<R>(number);
+    let record = R::decode(&path, golden).unwrap();
+    assert_eq!(str::from_utf8(&record.encode(&path).unwrap()), str::from_utf8(golden));
+    record
+}
+
 #[test]
 fn records_of_imports_and_restores_have_format_2_and_so_do_all_later_ones() {
-    fn read<R: Record>(golden: &[u8]) -> R {
-        let path = path_of::<R>(8);
-        let record = R::decode(&path, golden).unwrap();
-        assert_eq!(str::from_utf8(&record.encode(&path).unwrap()), str::from_utf8(golden));
-        record
-    }
-    let plan: MergePlan = read(include_bytes!("golden/00000000000000000008.json"));
+    let plan: MergePlan = read(8, include_bytes!("golden/00000000000000000008.json"));
     assert_eq!(
         plan.imports,
         [ImportInput { tenant: TenantId::new("a").unwrap(), id: "0f".into() }]
     );
-    let done: FinishedMerge = read(include_bytes!("golden/00000000000000000008.done"));
+    let done: FinishedMerge = read(8, include_bytes!("golden/00000000000000000008.done"));
     let next = FinishedMerge::after(Some(&done));
     assert!(done.has_new_samples() && !next.has_new_samples() && next.uses_format_2());
     assert_eq!((next.number, next.archived, next.newest_day()), (9, Day::NONE, plan.day));
     assert_eq!((next.owner.as_deref(), next.lineage, next.is_restoring), (Some("7e0c"), 1, true));
+}
+
+#[test]
+fn records_of_purges_have_format_3_and_so_do_all_later_ones() {
+    let plan: MergePlan = read(9, include_bytes!("golden/00000000000000000009.json"));
+    let done: FinishedMerge = read(9, include_bytes!("golden/00000000000000000009.done"));
+    assert_eq!(plan.purge.map(|step| (step.list, step.delete)), Some((4, 2)));
+    assert_eq!(FinishedMerge::after(Some(&done)).purge, plan.purge);
 }

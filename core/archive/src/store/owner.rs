@@ -13,7 +13,10 @@ use uuid::Uuid;
 use super::{ArchiveStore, Error};
 
 /// The version of everything in an archive. A program that knows less leaves it alone.
-pub const FORMAT: u32 = 1;
+pub const FORMAT: u32 = 2;
+
+/// The version of an archive that has never had a delete.
+const FIRST_FORMAT: u32 = 1;
 
 const PATH: &str = "varve.json";
 
@@ -54,7 +57,26 @@ impl ArchiveStore {
 
     /// Overwrites the owner. Running clusters of a lower `lineage` then stop using the store.
     pub(crate) async fn replace_owner(&self, owner: Uuid, lineage: u32) -> Result<(), Error> {
-        let text = self.encode(owner, lineage)?;
+        let text = self.read_if_there(&ObjectPath::from(PATH)).await?;
+        let old = text.and_then(|text| serde_json::from_slice::<Owner>(&text).ok());
+        self.put_owner(old.map_or(FIRST_FORMAT, |old| old.format), owner, lineage).await
+    }
+
+    /// Makes versions without deletes reject the archive. Returns the owner's lineage if that took a write.
+    pub(crate) async fn raise_format(&self) -> Result<Option<u32>, Error> {
+        let text = self.read_if_there(&ObjectPath::from(PATH)).await?;
+        let text = text.ok_or_else(|| Error::Gone { archive: self.to_string() })?;
+        let owner = self.read(&text)?;
+        let old: Owner = serde_json::from_slice(&text).map_err(|error| self.damaged(&error))?;
+        if old.format == FORMAT {
+            return Ok(None);
+        }
+        let lineage = old.lineage.unwrap_or_default();
+        self.put_owner(FORMAT, owner, lineage).await.map(|()| Some(lineage))
+    }
+
+    async fn put_owner(&self, format: u32, owner: Uuid, lineage: u32) -> Result<(), Error> {
+        let text = self.encode(format, owner, lineage)?;
         let put = self.objects().put(&ObjectPath::from(PATH), text.into()).await;
         put.map(drop).map_err(|error| self.explain(&error))
     }
@@ -107,7 +129,7 @@ impl ArchiveStore {
 
     /// Says whose it is, and returns whose it is then.
     async fn create_owner(&self, owner: Uuid) -> Result<Uuid, Error> {
-        let text = self.encode(owner, 0)?;
+        let text = self.encode(FIRST_FORMAT, owner, 0)?;
         let path = ObjectPath::from(PATH);
         let created = self.objects().put_opts(&path, text.into(), PutMode::Create.into()).await;
         // Whatever the answer was, what is there now counts.
@@ -121,9 +143,9 @@ impl ArchiveStore {
         }
     }
 
-    fn encode(&self, owner: Uuid, lineage: u32) -> Result<Vec<u8>, Error> {
+    fn encode(&self, format: u32, owner: Uuid, lineage: u32) -> Result<Vec<u8>, Error> {
         let object = Owner {
-            format: FORMAT,
+            format,
             owner: owner.to_string().into(),
             lineage: (lineage > 0).then_some(lineage),
         };
