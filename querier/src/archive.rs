@@ -25,6 +25,8 @@
 //!
 //! The result cache keeps such answers, too: `client/resume.rs` tells how many of their steps stand.
 //!
+//! Deletes are applied on each side: by the partitions, and by [`::archive::select`] with the list in the store.
+//!
 //! # Limits
 //! The archive is read a few hundred series at a time, ahead of the computation. Everything is charged to the query, and
 //! ends with it.
@@ -53,7 +55,7 @@ use model::{Day, Failure, FailureKind, TenantId};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-pub(crate) use client::{ArchiveBasis, ArchiveClient, ResumableAnswer};
+pub(crate) use client::{ArchiveBasis, ArchiveClient, DeleteCounts, ResumableAnswer};
 pub(crate) use completeness::SAMPLES_ARCHIVED;
 pub(crate) use cover::thinned_until;
 pub(crate) use divided::{DividedFragment, without_names};

@@ -5,6 +5,7 @@
 //! runs on, and gives back all that it used.
 
 pub(crate) mod admission;
+pub(crate) mod delete_preview;
 mod evaluate;
 mod execution;
 mod explain;

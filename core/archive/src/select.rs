@@ -1,7 +1,7 @@
 //! Reads the archive for queries: whose samples it has, and those that were asked for.
 //!
 //! ```text
-//!  snapshot   is there a new merge?                        catalog       one small request, shared by all who ask
+//!  snapshot   is there a new merge or delete?              catalog       two small requests, shared by all who ask
 //!  select     days ─► files ─► row groups ─► series        row_groups    by metric, then by the labels of all series
 //!                                              │           series_index  these are kept in memory
 //!                                              ▼           selection     the same series of several days is one
@@ -12,6 +12,7 @@
 //!  complete   whether some days have lost samples          completeness
 //!  within     only a shard of the series                   series_range
 //!  look_up    whether it has the samples of a write        lookup
+//!  preview    what a delete would remove                   preview
 //!  tier_days  which tiers a query can choose from          tier_days
 //!  version    what some days have                          version       tells whoever has kept an answer what is new
 //! ```
@@ -19,6 +20,7 @@
 //! # Guarantees
 //! - An [`ArchiveSnapshot`] has all merges that were finished when it was asked for. Samples that a partition has given
 //!   up by then are in it.
+//! - It omits the samples of all deletes that were open then (`deleted`, and `rolled/edges` for rollups).
 //! - An answer is whole, or an error that names the file, table or day at fault.
 //! - Matchers select as they do in partitions: an absent label has the empty value.
 //! - Nothing is decoded on the runtime's own threads.
@@ -29,8 +31,10 @@
 
 mod catalog;
 mod completeness;
+mod deleted;
 mod labels;
 mod lookup;
+mod preview;
 mod rolled;
 mod row_cache;
 mod row_groups;
@@ -45,6 +49,7 @@ mod timeline;
 mod version;
 
 pub use lookup::{Presence, SoughtSample, SoughtSeries, SoughtValue};
+pub use preview::TierPreview;
 pub use rolled::{RolledPage, RolledSelection, RollupReader, Stretch};
 pub use samples::{ArchivedSamples, ReadCost, SamplePage, SampleReader};
 pub use selection::{ArchivedSeries, SelectionLimit};

@@ -117,6 +117,7 @@ impl NodeArchive {
         context: &Context,
     ) {
         self.follow_retention(ingesters.own().cloned(), reloader, context);
+        self.queries.clear_cache_after_purges(context);
         let Self { process, queries, retention, cache, imports, .. } = self;
         let (clock, ingester) = (Arc::clone(&context.clock), ingesters.own().cloned());
         let users =

@@ -1,5 +1,6 @@
 //! The ingesters' client of a process that has an archive.
 
+mod deletes;
 mod oldest;
 mod resume;
 
@@ -31,6 +32,7 @@ use super::{Archive, Sharding, tiers};
 use crate::engine::read::StoredSelection;
 use crate::exec::remote::cut_off;
 
+pub(crate) use deletes::DeleteCounts;
 pub(crate) use resume::{ArchiveBasis, ResumableAnswer};
 
 /// How much of one side's answer is buffered while the other side is still computing.

@@ -2,15 +2,23 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use ::archive::select::{ArchiveReader, SelectionLimit};
 use ::archive::store::{ArchiveStore, DiskCache, ReadCache, ReadMetrics};
-use chassis::blocking;
+use chassis::{Context, blocking};
 use chassis::memory::ProcessMemory;
+use futures::future::select;
 use model::{Clock, Failure};
 use prometheus_client::registry::Registry;
-use tracing::warn;
+use tracing::{debug, warn};
+
+use super::{Archive, ArchiveAccess};
+
+/// How often a process with a disk cache checks whether a delete has been purged.
+const PURGE_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 
 /// What is in memory.
 const MEMORY_BYTES: usize = 256 << 20;
@@ -33,6 +41,27 @@ struct WithinProcess(ProcessMemory);
 impl SelectionLimit for WithinProcess {
     fn check(&self, bytes: usize) -> Result<(), Failure> {
         self.0.guard().check(bytes, 0, || bytes)
+    }
+}
+
+impl Archive {
+    /// Starts a task that empties the disk cache after each purge, even if no query reads the archive.
+    pub fn clear_cache_after_purges(&self, context: &Context) {
+        let (archive, stopping) = (self.clone(), context.tasks.stopping());
+        let checking = async move {
+            loop {
+                tokio::time::sleep(PURGE_CHECK_INTERVAL).await;
+                let access = archive.0.borrow().clone();
+                if let ArchiveAccess::Open(reader) = access
+                    && let Err(failure) = reader.clear_purged().await
+                {
+                    debug!(%failure, "failed to check for purged deletes; retrying later");
+                }
+            }
+        };
+        context.tasks.spawn("clear-archive-cache", async move {
+            select(Box::pin(checking), pin!(stopping)).await;
+        });
     }
 }
 

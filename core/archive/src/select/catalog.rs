@@ -1,14 +1,16 @@
 //! What the archive has: the newest merge, and the files of each table by day.
 //!
-//! The question whether there is a new merge is one small request, and several queries share one. Without a new merge,
-//! the tables that were read before are as they were.
+//! Checking for a new merge and for a new list of deletes takes two small, concurrent requests, which several queries share.
+//! Without either, the tables that were read before are still valid.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use model::{Clock, Day, Failure, TenantId, Tier};
+use futures::future::try_join;
+use model::deletes::DeleteList;
+use model::{Clock, Day, Failure, TenantId, Tier, TimeRange, TimestampMs};
 use object_store::path::Path;
 use parking_lot::Mutex;
 
@@ -55,6 +57,9 @@ pub(super) struct Archived {
     pub(super) reach: Day,
     /// The newest day that was merged from the shipments of all partitions.
     pub(super) shipped: Day,
+    /// The partitions have all later samples.
+    pub(super) newest_ms: TimestampMs,
+    pub(super) deletes: Arc<DeleteList>,
     pub(super) is_restoring: bool,
     pub(super) set_aside: Arc<BTreeSet<(TenantId, Day)>>,
     /// As [`FinishedMerge::tables`].
@@ -83,6 +88,8 @@ pub(super) struct TableFiles {
     table: Option<Arc<TableSnapshot>>,
     /// Commits of this merge, and of those before it, are in the table.
     merge: u64,
+    /// The same for the purges that had ended by this version of the list of deletes.
+    deletes_version: u64,
     read_ms: i64,
     /// A file that has several days is there for each of them.
     pub(super) by_day: BTreeMap<Day, Vec<Arc<ArchivedFile>>>,
@@ -96,6 +103,8 @@ pub(super) struct ArchivedFile {
     pub(super) path: Path,
     pub(super) tail: FileTail,
     pub(super) statistics: FileStatistics,
+    /// From its first day to its last one.
+    pub(super) days: TimeRange,
 }
 
 /// Looks at something for several who ask at the same time. Nobody gets what was seen before he asked.
@@ -130,11 +139,16 @@ impl Catalog {
 
     /// What the archive has now.
     pub(super) async fn archived(&self) -> Result<Archived, Failure> {
-        self.newest.look(|known| self.look_for_merges(known)).await
+        self.newest.look(|known| self.look_for_changes(known.unwrap_or_default())).await
     }
 
-    async fn look_for_merges(&self, known: Option<Archived>) -> Result<Archived, Failure> {
-        let mut archived = known.unwrap_or_default();
+    async fn look_for_changes(&self, known: Archived) -> Result<Archived, Failure> {
+        let deletes = Box::pin(self.look_for_deletes(Arc::clone(&known.deletes)));
+        let (archived, deletes) = try_join(self.look_for_merges(known), deletes).await?;
+        Ok(Archived { deletes, ..archived })
+    }
+
+    async fn look_for_merges(&self, mut archived: Archived) -> Result<Archived, Failure> {
         if archived.merge == 0 {
             let Some(newest) = self.merges.newest().await? else {
                 self.store.check_is_there().await?;
@@ -161,6 +175,8 @@ impl Catalog {
             day: merge.newest_day(),
             reach: Day::of_newest(merge.reach_ms),
             shipped: merge.archived,
+ newest_ms: merge.archived.end_ms().max(merge.reach_ms),
+ deletes: Arc::default(),
             is_restoring: merge.is_restoring,
             set_aside: Arc::new(merge.set_aside),
             tables: Arc::new(merge.tables),
@@ -188,6 +204,7 @@ impl Catalog {
         // A table that has lost commits is read each time, so that queries notice when they are restored.
         let is_current = |files: &Arc<TableFiles>| {
             files.merge >= archived.merge
+ && files.deletes_version >= archived.deletes.version
                 && files.logged_merge() >= expected
                 && now_ms.saturating_sub(files.read_ms) < archived.table_age_ms_max
         };
@@ -222,7 +239,7 @@ impl Catalog {
             if snapshot.is_none() {
                 self.store.check_is_there().await?;
             }
-            Ok(Arc::new(TableFiles::new(&table, snapshot, archived.merge, now_ms)?))
+            Ok(Arc::new(TableFiles::new(&table, snapshot, archived, now_ms)?))
         })
         .await
     }
@@ -286,6 +303,8 @@ impl Default for Archived {
             day: Day::NONE,
             reach: Day::NONE,
             shipped: Day::NONE,
+ newest_ms: TimestampMs::MIN,
+ deletes: Arc::default(),
             is_restoring: false,
             set_aside,
             tables,
@@ -310,7 +329,7 @@ impl TableFiles {
     fn new(
         table: &DeltaTable,
         snapshot: Option<Arc<TableSnapshot>>,
-        merge: u64,
+        archived: &Archived,
         read_ms: i64,
     ) -> Result<Self, FileError> {
         let mut by_day: BTreeMap<Day, Vec<Arc<ArchivedFile>>> = BTreeMap::new();
@@ -322,13 +341,18 @@ impl TableFiles {
                 let what = "the table's log does not record its day and tail".to_owned();
                 return Err(FileError::Foreign { file: path.as_ref().into(), what });
             };
-            let file = Arc::new(ArchivedFile { path, tail, statistics: file.statistics.clone() });
+            let all = || days.iter().map(|(day, _)| *day);
+            let [first, last] = [all().min(), all().max()].map(|day| day.unwrap_or(Day::NONE));
+            let extent = TimeRange::new(first.previous().end_ms().saturating_add(1), last.end_ms());
+            let statistics = file.statistics.clone();
+            let file = Arc::new(ArchivedFile { path, tail, statistics, days: extent });
             for (day, _) in days {
                 by_day.entry(day).or_default().push(Arc::clone(&file));
             }
         }
         let days = days_of(files().map(|file| &**file));
-        Ok(Self { table: snapshot, merge, read_ms, by_day, days })
+        let (merge, deletes_version) = (archived.merge, archived.deletes.version);
+        Ok(Self { table: snapshot, merge, deletes_version, read_ms, by_day, days })
     }
 
     fn memory_bytes(&self) -> usize {

@@ -1,7 +1,8 @@
 //! Questions about series and their labels, answered from label columns alone.
 //!
 //! Days whose samples have outlived their retention are answered for by the coarsest tier, which has the fewest rows. Its
-//! files may have several days; then a series counts for all of them.
+//! files may have several days; then a series counts for all of them. A deleted series is omitted where its deletes cover
+//! all that the request includes of these days.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,7 +11,8 @@ use model::series::SeriesRequest;
 use model::{Day, Failure, Labels, Matcher, Tier, TimeRange};
 
 use super::catalog::TableKind;
-use super::row_groups::Wanted;
+use super::deleted::deleted_series;
+use super::row_groups::{RowGroup, Wanted};
 use super::selection::{Gathered, Selection};
 use super::series_index::SeriesIndex;
 use super::snapshot::ArchiveSnapshot;
@@ -32,9 +34,8 @@ impl ArchiveSnapshot {
     /// # Errors
     /// As [`Self::select`].
     pub async fn series(&self, request: &SeriesRequest) -> Result<Vec<Labels>, Failure> {
-        let sets = request.matcher_sets.clone();
-        let add = move |found: &mut Selection, _, index: &SeriesIndex| {
-            let series = find(index, &sets);
+        let add = |found: &mut Selection, index: &SeriesIndex, series: Option<Vec<u32>>| {
+            let series = series.unwrap_or_else(|| index.find(&[]));
             series.into_iter().try_for_each(|series| found.add_series(index, series).map(drop))
         };
         let found = self.look(request, Selection::default(), add).await?;
@@ -49,10 +50,9 @@ impl ArchiveSnapshot {
     /// # Errors
     /// As [`Self::select`].
     pub async fn label_names(&self, request: &SeriesRequest) -> Result<Vec<String>, Failure> {
-        let sets = request.matcher_sets.clone();
-        let add = move |found: &mut Texts, _, index: &SeriesIndex| match sets.is_empty() {
-            true => index.names().try_for_each(|name| found.add(name)),
-            false => index.names_of(&find(index, &sets)).try_for_each(|name| found.add(name)),
+        let add = |found: &mut Texts, index: &SeriesIndex, series: Option<Vec<u32>>| match series {
+            None => index.names().try_for_each(|name| found.add(name)),
+            Some(series) => index.names_of(&series).try_for_each(|name| found.add(name)),
         };
         Ok(self.look(request, Texts::default(), add).await?.into_list(request.limit))
     }
@@ -66,28 +66,47 @@ impl ArchiveSnapshot {
         name: &str,
         request: &SeriesRequest,
     ) -> Result<Vec<String>, Failure> {
-        let (name, sets) = (name.to_owned(), request.matcher_sets.clone());
-        let add = move |found: &mut Texts, _, index: &SeriesIndex| match sets.is_empty() {
-            true => index.values(&name).try_for_each(|value| found.add(value)),
-            false => {
-                index.values_of(&name, &find(index, &sets)).try_for_each(|value| found.add(value))
-            }
+        let name = name.to_owned();
+        let add = move |found: &mut Texts, index: &SeriesIndex, series: Option<Vec<u32>>| match series {
+            None => index.values(&name).try_for_each(|value| found.add(value)),
+            Some(series) => index.values_of(&name, &series).try_for_each(|value| found.add(value)),
         };
         Ok(self.look(request, Texts::default(), add).await?.into_list(request.limit))
     }
 
+    /// Calls `add` with the requested series of each row group, or with `None` if these are all that it has.
     async fn look<T: Gathered>(
         &self,
         request: &SeriesRequest,
         found: T,
-        add: impl Fn(&mut T, usize, &SeriesIndex) -> Result<(), Failure> + Clone + Send + 'static,
+        add: impl Fn(&mut T, &SeriesIndex, Option<Vec<u32>>) -> Result<(), Failure> + Clone + Send + 'static,
     ) -> Result<T, Failure> {
-        let SeriesRequest { tenant, matcher_sets, .. } = request;
+        let SeriesRequest { tenant, matcher_sets, range, .. } = request;
         let sets: Vec<&[Matcher]> = matcher_sets.iter().map(Vec::as_slice).collect();
         let tables = &self.tables(request).await?;
         let wanted = Wanted { tenant, matcher_sets: &sets, tables };
         let groups = self.shared.row_groups(&self.archived, wanted).await?;
+        let (extents, filter) = (self.extents(&groups, *range), self.delete_filter(tenant, &[], TimeRange::ALL));
+        let matcher_sets = matcher_sets.clone();
+        let add = move |found: &mut T, group: usize, index: &SeriesIndex| {
+            let deleted = deleted_series(index, &filter, extents[group]);
+            if matcher_sets.is_empty() && deleted.is_empty() {
+                return add(found, index, None);
+            }
+            let mut series = index.find_any(&matcher_sets);
+            series.retain(|series| deleted.binary_search(series).is_err());
+            add(found, index, Some(series))
+        };
         self.shared.look_at_series(&groups, &sets, found, add).await
+    }
+
+    /// The part of `range` in which each row group may have samples.
+    pub(super) fn extents(&self, groups: &[RowGroup], range: TimeRange) -> Arc<[TimeRange]> {
+        let extent = |RowGroup { days, .. }: &RowGroup| {
+            let end_ms = days.end_ms.min(range.end_ms).min(self.archived.newest_ms);
+            TimeRange::new(days.start_ms.max(range.start_ms).min(end_ms), end_ms)
+        };
+        groups.iter().map(extent).collect()
     }
 
     /// The tables that answer, each with its days.
@@ -113,20 +132,6 @@ impl ArchiveSnapshot {
             [TableKind::Numbers, TableKind::Histograms].map(|kind| (kind(tier), Arc::clone(&of)))
         });
         Ok(tables.collect())
-    }
-}
-
-/// The series that satisfy any of the sets; all without a set.
-fn find(index: &SeriesIndex, matcher_sets: &[Vec<Matcher>]) -> Vec<u32> {
-    match matcher_sets {
-        [] => index.find(&[]),
-        [set] => index.find(set),
-        sets => {
-            let mut found: Vec<u32> = sets.iter().flat_map(|set| index.find(set)).collect();
-            found.sort_unstable();
-            found.dedup();
-            found
-        }
     }
 }
 

@@ -6,6 +6,8 @@
 //! ```
 
 mod cached;
+mod edges;
+mod page;
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -14,21 +16,23 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use model::rollup::{HistogramRollup, RolledHistograms, RolledValues, SampleRollup};
+use model::rollup::{DetailedRollup, RolledValues, SampleRollup};
 use model::{Failure, Labels, Matcher, Rollup, TenantId, Tier, TimeRange, TimestampMs};
 
 use super::catalog::TableKind;
-use super::row_cache::CacheShare;
 use super::row_groups::Wanted;
-use super::rows::{Decoder, GroupRows, ReadRows, RowPage, RowPart, RowReader};
+use super::rows::{Decoder, GroupRows, ReadRows, RowPage, RowReader};
 use super::samples::ReadCost;
-use super::selection::SelectedSeries;
-use super::snapshot::{ArchiveSnapshot, Shared};
+use super::selection::ArchivedSeries;
+use super::snapshot::ArchiveSnapshot;
 use crate::raw::{
     DayBuffer, DetailedRollups, FileError, Floats, HistogramRollups, Histograms, RollupNumber,
     Rollups, Table, places_in,
 };
 use cached::CachedPart;
+use edges::{DeleteEdges, RollUp};
+pub use page::RolledPage;
+use page::{FlatRollups, PartRollups};
 
 /// A stretch of time, and the tier that answers for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,43 +47,23 @@ pub struct Stretch {
 /// Series that were selected in a cover, whose rollups can be read. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct RolledSelection {
-    shared: Arc<Shared>,
-    selected: Arc<SelectedSeries>,
+    rows: ArchivedSeries,
     /// The stretches of each tier.
     cover: Arc<Cover>,
     needed: Arc<[RollupNumber]>,
-    cache: CacheShare,
-}
-
-/// What the tiers have of some series, which is taken series by series.
-#[derive(Debug)]
-pub struct RolledPage<R = Rollup> {
-    series: std::vec::IntoIter<u32>,
-    parts: Vec<RowPart<PartRollups<R>>>,
-}
-
-/// Rollups of one series after the other.
-#[derive(Debug)]
-enum PartRollups<R> {
-    Numbers(FlatRollups<R>),
-    Cached(CachedPart),
-    Histograms(FlatRollups<HistogramRollup>),
-}
-
-#[derive(Debug)]
-struct FlatRollups<R> {
-    all: RolledValues<R>,
-    /// Where those of each series end.
-    ends: Vec<usize>,
+    /// `None` if no delete matches.
+    edges: Option<Arc<DeleteEdges>>,
 }
 
 type Cover = BTreeMap<Tier, Arc<[TimeRange]>>;
 
 /// Reads the rollups of selected series in their order: those of numbers as the table `T` has them.
 #[derive(Debug)]
-pub struct RollupReader<T: Table<Value: SampleRollup<Sample = f64>> = Rollups>(
-    RowReader<RowsAs<T>>,
-);
+pub struct RollupReader<T: Table<Value: SampleRollup<Sample = f64>> = Rollups> {
+    rows: RowReader<RowsAs<T>>,
+    selection: RolledSelection,
+    roll_up: RollUp<T::Value, f64>,
+}
 
 #[derive(Debug)]
 struct RowsAs<T> {
@@ -101,50 +85,62 @@ impl ArchiveSnapshot {
         matchers: &[Matcher],
         cover: &[Stretch],
     ) -> Result<RolledSelection, Failure> {
-        let mut stretches: BTreeMap<Tier, Vec<TimeRange>> = BTreeMap::new();
-        for stretch in cover {
-            stretches.entry(stretch.tier).or_default().push(stretch.range);
-        }
-        let stretches: Cover =
-            stretches.into_iter().map(|(tier, ranges)| (tier, ranges.into())).collect();
-        let tables = stretches.iter().flat_map(|(tier, of)| {
-            [TableKind::Numbers, TableKind::Histograms].map(|kind| (kind(*tier), Arc::clone(of)))
-        });
-        let tables: Vec<_> = tables.collect();
+        let stretches = by_tier(cover);
+        let tables = tables_of(&stretches);
         let range = match (cover.first(), cover.last()) {
             (Some(first), Some(last)) => TimeRange::new(first.range.start_ms, last.range.end_ms),
             _ => TimeRange::new(0, -1),
         };
         let wanted = Wanted { tenant, matcher_sets: &[matchers], tables: &tables };
-        let groups = self.shared.row_groups(&self.archived, wanted).await?;
-        let selected = self.shared.select(matchers, &self.series, groups, range).await?;
+        let mut groups = self.shared.row_groups(&self.archived, wanted).await?;
+        let (filter, mut edges) = (self.delete_filter(tenant, matchers, range), None);
+        let mut found = self.shared.select(matchers, &self.series, &groups, filter).await?;
+        if found.has_deletes() {
+            let selected = Box::pin(self.select_edges(tenant, matchers, cover, found, &mut groups)).await?;
+            (found, edges) = (selected.0, Some(Arc::new(selected.1)));
+        }
+        let selected = found.finish(groups, range).await?;
         Ok(RolledSelection {
-            shared: Arc::clone(&self.shared),
-            selected: Arc::new(selected),
+            rows: ArchivedSeries::new(Arc::clone(&self.shared), selected),
             cover: Arc::new(stretches),
             needed: RollupNumber::ALL.into(),
-            cache: CacheShare::new(&self.shared.rows),
+            edges,
         })
     }
+}
+
+fn by_tier(stretches: &[Stretch]) -> Cover {
+    let mut ranges: BTreeMap<Tier, Vec<TimeRange>> = BTreeMap::new();
+    for stretch in stretches {
+        ranges.entry(stretch.tier).or_default().push(stretch.range);
+    }
+    ranges.into_iter().map(|(tier, ranges)| (tier, ranges.into())).collect()
+}
+
+fn tables_of(cover: &Cover) -> Vec<(TableKind, Arc<[TimeRange]>)> {
+    let tables = cover.iter().flat_map(|(tier, of)| {
+        [TableKind::Numbers, TableKind::Histograms].map(|kind| (kind(*tier), Arc::clone(of)))
+    });
+    tables.collect()
 }
 
 impl RolledSelection {
     /// In the order of [`crate::raw::compare_series`], each once.
     #[must_use]
     pub fn series(&self) -> &[Labels] {
-        self.selected.series()
+        self.rows.selected.series()
     }
 
-    /// As [`super::ArchivedSeries::size`].
+    /// As [`ArchivedSeries::size`].
     #[must_use]
     pub fn size(&self) -> usize {
-        self.selected.size
+        self.rows.selected.size
     }
 
-    /// As [`super::ArchivedSeries::bounds`].
+    /// As [`ArchivedSeries::bounds`].
     #[must_use]
     pub fn bounds(&self, shards: usize) -> Vec<Labels> {
-        self.selected.bounds(shards)
+        self.rows.selected.bounds(shards)
     }
 
     /// Reads these numbers beside `count`, `first`, `last`, their times and `is_stale`. The others may be 0. Rollups of
@@ -157,8 +153,9 @@ impl RolledSelection {
     /// Reads the rollups of some of them, whose ranges ascend and do not overlap.
     #[must_use]
     pub fn reader(&self, wanted: impl IntoIterator<Item = Range<usize>>) -> RollupReader {
-        let is_small = self.cache.takes_rollups_of(&self.selected);
-        RollupReader(self.rows(wanted, if is_small { &Tier::ALL } else { &[Tier::Raw] }))
+        let is_small = self.rows.cache.takes_rollups_of(&self.rows.selected);
+        let cached: &[Tier] = if is_small { &Tier::ALL } else { &[Tier::Raw] };
+ self.reader_of::<Rollups>(wanted, cached, |_, t, values| Rollup::of_samples(t, values))
     }
 
     /// As [`Self::reader`], with the distributions that there are.
@@ -167,16 +164,21 @@ impl RolledSelection {
         &self,
         wanted: impl IntoIterator<Item = Range<usize>>,
     ) -> RollupReader<DetailedRollups> {
-        RollupReader(self.rows(wanted, &[]))
+        self.reader_of::<DetailedRollups>(wanted, &[], |replaced, t, values| match replaced.distribution {
+            Some(_) => DetailedRollup::of_samples(t, values),
+            None => Rollup::of_samples(t, values).into(),
+        })
     }
 
-    fn rows<T: Table<Value: SampleRollup<Sample = f64>>>(
+    fn reader_of<T: Table<Value: SampleRollup<Sample = f64>>>(
         &self,
         wanted: impl IntoIterator<Item = Range<usize>>,
         cached: &'static [Tier],
-    ) -> RowReader<RowsAs<T>> {
+        roll_up: RollUp<T::Value, f64>,
+    ) -> RollupReader<T> {
         let reader = RowsAs { selection: self.clone(), cached, table: PhantomData };
-        RowReader::new(reader, &self.shared, &self.selected, wanted)
+        let rows = RowReader::new(reader, &self.rows.shared, &self.rows.selected, wanted);
+ RollupReader { rows, selection: self.clone(), roll_up }
     }
 }
 
@@ -190,8 +192,9 @@ impl<T: Table<Value: SampleRollup<Sample = f64>>> RollupReader<T> {
         most: usize,
         cost: &mut ReadCost,
     ) -> Result<RolledPage<T::Value>, Failure> {
-        let RowPage { series, parts } = self.0.next(most, cost).await?;
-        let page = RolledPage { series: series.into_iter(), parts };
+        let RowPage { series, parts } = self.rows.next(most, cost).await?;
+        let (selection, roll_up) = (self.selection.clone(), self.roll_up);
+ let page = RolledPage { series: series.into_iter(), parts, selection, roll_up };
         cost.samples += page.rollups() as u64;
         Ok(page)
     }
@@ -205,6 +208,28 @@ impl<T: Table<Value: SampleRollup<Sample = f64>>> ReadRows for RowsAs<T> {
         kind: TableKind,
         rows: GroupRows<'a>,
     ) -> BoxFuture<'a, Result<Decoder<Self::Found>, FileError>> {
+        let (TableKind::Numbers(tier) | TableKind::Histograms(tier)) = kind;
+        match self.selection.edges_of(rows) {
+            None => self.rollups(kind, rows),
+            Some(_) if tier == Tier::Raw => {
+                let samples = self.selection.rows.open(kind, rows);
+                async move { Ok(samples.await?.map(PartRollups::EdgeSamples)) }.boxed()
+            }
+            Some(_) => {
+                let rollups = self.rollups(kind, rows);
+                let edge = move |part| PartRollups::EdgeRollups(tier, Box::new(part));
+                async move { Ok(rollups.await?.map(edge)) }.boxed()
+            }
+        }
+    }
+}
+
+impl<T: Table<Value: SampleRollup<Sample = f64>>> RowsAs<T> {
+    fn rollups<'a>(
+        &'a self,
+        kind: TableKind,
+        rows: GroupRows<'a>,
+    ) -> BoxFuture<'a, Result<Decoder<PartRollups<T::Value>>, FileError>> {
         let selection = &self.selection;
         let (numbers, histograms) = (PartRollups::Numbers, PartRollups::Histograms);
         match kind {
@@ -228,8 +253,15 @@ impl<T: Table<Value: SampleRollup<Sample = f64>>> ReadRows for RowsAs<T> {
 }
 
 impl RolledSelection {
-    fn stretches(&self, tier: Tier) -> Arc<[TimeRange]> {
-        self.cover.get(&tier).cloned().unwrap_or_default()
+    /// The edges, if `rows` are read for them.
+    fn edges_of(&self, rows: GroupRows<'_>) -> Option<&DeleteEdges> {
+        let group = rows.rows.first()?.group as usize;
+        self.edges.as_deref().filter(|edges| group >= edges.first_group)
+    }
+
+    fn stretches(&self, tier: Tier, rows: GroupRows<'_>) -> Arc<[TimeRange]> {
+        let cover = self.edges_of(rows).map_or(&*self.cover, |edges| &edges.cover);
+        cover.get(&tier).cloned().unwrap_or_default()
     }
 
     /// The columns that are not needed.
@@ -245,10 +277,10 @@ impl RolledSelection {
         rows: GroupRows<'_>,
     ) -> Result<Decoder<PartRollups<R>>, FileError> {
         let decoder = match tier {
-            Tier::Raw => self.cache.samples(rows).await?,
-            _ => self.cache.rollups(rows, &self.left_out()).await?,
+            Tier::Raw => self.rows.cache.samples(rows).await?,
+            _ => self.rows.cache.rollups(rows, &self.left_out()).await?,
         };
-        let (stretches, needed) = (self.stretches(tier), Arc::clone(&self.needed));
+        let (stretches, needed) = (self.stretches(tier, rows), Arc::clone(&self.needed));
         Ok(decoder.map(move |rows| PartRollups::Cached(CachedPart::new(rows, &stretches, &needed))))
     }
 
@@ -260,7 +292,7 @@ impl RolledSelection {
         left_out: Vec<&'static str>,
         part: fn(FlatRollups<T::Value>) -> P,
     ) -> Result<Decoder<P>, FileError> {
-        let (range, stretches) = (self.selected.range, self.stretches(tier));
+        let (range, stretches) = (self.rows.selected.range, self.stretches(tier, rows));
         let mut fetched = rows.fetch::<T>(&left_out).await?;
         Ok(Decoder::new(move |series, rows| {
             let (mut all, mut ends) = (DayBuffer::default(), Vec::with_capacity(series));
@@ -283,7 +315,7 @@ impl RolledSelection {
         rows: GroupRows<'_>,
         part: fn(FlatRollups<R>) -> P,
     ) -> Result<Decoder<P>, FileError> {
-        let (range, stretches) = (self.selected.range, self.stretches(Tier::Raw));
+        let (range, stretches) = (self.rows.selected.range, self.stretches(Tier::Raw, rows));
         let (mut fetched, mut samples) = (rows.fetch::<T>(&[]).await?, DayBuffer::default());
         Ok(Decoder::new(move |series, _| {
             let (mut all, mut ends) = (RolledValues::default(), Vec::with_capacity(series));
@@ -300,78 +332,6 @@ impl RolledSelection {
             }
             Ok(part(FlatRollups { all, ends }))
         }))
-    }
-}
-
-impl<R: SampleRollup> RolledPage<R> {
-    /// Appends the rollups of the next series to others, in time order. `false` if no series is left.
-    pub fn take(&mut self, numbers: &mut RolledValues<R>, histograms: &mut RolledHistograms) -> bool
-    where
-        R: From<Rollup>,
-    {
-        let Some(next) = self.series.next() else { return false };
-        let starts = (numbers.rollups.len(), histograms.rollups.len());
-        for part in &mut self.parts {
-            let Some(place) = part.take(next) else { continue };
-            match &mut part.found {
-                PartRollups::Numbers(rollups) => rollups.append_to(place, numbers, starts.0),
-                PartRollups::Cached(rows) => rows.append_to(place, numbers, starts.0),
-                PartRollups::Histograms(rollups) => rollups.append_to(place, histograms, starts.1),
-            }
-        }
-        sort(numbers, starts.0);
-        sort(histograms, starts.1);
-        true
-    }
-
-    /// How many series are left.
-    #[must_use]
-    pub fn series_left(&self) -> usize {
-        self.series.len()
-    }
-
-    /// About how much memory it takes, if a rollup of numbers and one of histograms take so much beside their own size.
-    pub fn bytes(
-        &self,
-        of_number: impl Fn(&R) -> usize,
-        of_histogram: impl Fn(&HistogramRollup) -> usize,
-    ) -> usize {
-        let bytes = |part: &RowPart<PartRollups<R>>| match &part.found {
-            PartRollups::Numbers(FlatRollups { all, .. }) => {
-                all.rollups.iter().map(&of_number).sum::<usize>()
-            }
-            PartRollups::Cached(rows) => rows.memory_bytes(),
-            PartRollups::Histograms(FlatRollups { all, .. }) => {
-                all.rollups.iter().map(&of_histogram).sum()
-            }
-        };
-        self.parts.iter().map(bytes).sum()
-    }
-
-    fn rollups(&self) -> usize {
-        let rollups = |part: &RowPart<PartRollups<R>>| match &part.found {
-            PartRollups::Numbers(rollups) => rollups.all.rollups.len(),
-            PartRollups::Cached(rows) => rows.rollups(),
-            PartRollups::Histograms(rollups) => rollups.all.rollups.len(),
-        };
-        self.parts.iter().map(rollups).sum()
-    }
-}
-
-impl<R: SampleRollup> FlatRollups<R> {
-    /// Appends those of one series to others, of which the series' own begin at `start`.
-    fn append_to(&self, place: usize, series: &mut RolledValues<R>, start: usize) {
-        let first = place.checked_sub(1).map_or(0, |before| self.ends[before]);
-        let mut places = first..self.ends[place];
-        // Midnight may lie in a stretch of samples, which is one rollup.
-        if !places.is_empty()
-            && series.ends_ms[start..].last() == Some(&self.all.ends_ms[places.start])
-        {
-            series.push(self.all.ends_ms[places.start], &self.all.rollups[places.start]);
-            places.start += 1;
-        }
-        series.ends_ms.extend_from_slice(&self.all.ends_ms[places.clone()]);
-        series.rollups.extend_from_slice(&self.all.rollups[places]);
     }
 }
 

@@ -7,11 +7,12 @@ use std::sync::atomic::Ordering;
 
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use model::deletes::DeleteFilter;
 use model::labels::METRIC_NAME;
 use model::{Day, Failure, Matcher, TenantId, TimeRange};
 
 use super::catalog::{Archived, ArchivedFile, TableKind};
-use super::selection::{Gathered, SelectedSeries, Selection};
+use super::selection::{Gathered, Selection};
 use super::series_index::SeriesIndex;
 use super::series_range::SeriesRange;
 use super::snapshot::Shared;
@@ -27,10 +28,7 @@ const WHOLE_BYTES_MAX: u64 = 2 << 20;
 /// Row groups whose series are in memory for a query at a time, however many the cache has.
 const INDEXES_AT_ONCE: usize = 16;
 
-/// A selection up to this size is sorted in less time than it takes to wake another thread.
-const INLINE_BYTES_MAX: usize = 64 << 10;
-
-/// The same for the label values and series that a search examines.
+/// A search examines so many label values and series in less time than it takes to wake another thread.
 const INLINE_SEARCH_MAX: usize = 4_096;
 
 /// A row group of a file.
@@ -39,6 +37,8 @@ pub(super) struct RowGroup {
     pub(super) kind: TableKind,
     pub(super) file: Arc<TableFile>,
     pub(super) number: usize,
+    /// As [`ArchivedFile::days`].
+    pub(super) days: TimeRange,
 }
 
 /// What a query asks for.
@@ -79,16 +79,16 @@ impl Shared {
                 }
             }
         }
-        let opened: Vec<(TableKind, Arc<TableFile>)> = stream::iter(files)
-            .map(|(kind, file)| async move { Ok::<_, FileError>((kind, self.open(&file).await?)) })
+        let opened: Vec<(TableKind, TimeRange, Arc<TableFile>)> = stream::iter(files)
+            .map(|(kind, file)| async move { Ok::<_, FileError>((kind, file.days, self.open(&file).await?)) })
             .buffered(OPENS_AT_ONCE)
             .try_collect()
             .await?;
         let mut groups = Vec::new();
-        for (kind, file) in opened {
+        for (kind, days, file) in opened {
             let all = 0..file.row_groups();
             let wanted = all.filter(|number| is_wanted(&|it| file.may_contain(*number, it)));
-            groups.extend(wanted.map(|number| RowGroup { kind, file: Arc::clone(&file), number }));
+            groups.extend(wanted.map(|number| RowGroup { kind, file: Arc::clone(&file), number, days }));
         }
         Ok(groups)
     }
@@ -116,28 +116,25 @@ impl Shared {
         self.files.get_or_load(&Arc::from(file.path.as_ref()), load).await
     }
 
-    /// Those `series` of these row groups that satisfy all matchers, to be read in `range`.
+    /// Those `series` of these row groups that satisfy all matchers.
     pub(super) async fn select(
         &self,
         matchers: &[Matcher],
         series: &SeriesRange,
-        groups: Vec<RowGroup>,
-        range: TimeRange,
-    ) -> Result<SelectedSeries, Failure> {
+        groups: &[RowGroup],
+        filter: DeleteFilter,
+    ) -> Result<Selection, Failure> {
         let sets = [matchers];
-        let (found, matchers, series) = (Selection::default(), matchers.to_vec(), series.clone());
+        let (found, matchers, series) = (Selection::new(filter), matchers.to_vec(), series.clone());
         let add = move |found: &mut Selection, group: usize, index: &SeriesIndex| {
             found.add(group, index, series.narrow(index, &index.find(&matchers))?)
         };
         let requests = || self.objects.requests().count.load(Ordering::Relaxed);
         let before = requests();
-        let found = self.look_at_series(&groups, &sets, found, add).await?;
+        let mut found = self.look_at_series(groups, &sets, found, add).await?;
         // If labels had to be fetched, samples will have to be, too. Other queries may have counted, which does no harm.
-        let is_cold = requests() > before;
-        if found.bytes() <= INLINE_BYTES_MAX {
-            return Ok(found.finish(groups, range, is_cold));
-        }
-        spawn_blocking(move || found.finish(groups, range, is_cold)).await
+        found.is_cold = requests() > before;
+        Ok(found)
     }
 
     /// Shows `look` the series of all row groups, one after the other, and returns what it has made of `found`.

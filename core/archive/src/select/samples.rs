@@ -8,9 +8,10 @@ use futures::future::BoxFuture;
 use model::{Failure, Histogram, TimeRange, TimestampMs};
 
 use super::catalog::TableKind;
+use super::deleted::{remove_floats, remove_histograms};
 use super::row_cache::CachedRows;
 use super::rows::{Decoder, GroupRows, ReadRows, RowPage, RowPart, RowReader};
-use super::selection::ArchivedSeries;
+use super::selection::{ArchivedSeries, SelectedSeries};
 use crate::blocking::spawn_blocking;
 use crate::raw::{DayBuffer, FileError, Histograms, SampleTable};
 
@@ -27,7 +28,7 @@ pub struct ArchivedSamples {
 #[derive(Debug)]
 pub struct SampleReader {
     rows: RowReader<ArchivedSeries>,
-    range: TimeRange,
+    selected: Arc<SelectedSeries>,
 }
 
 /// The samples of some series, which are taken one at a time. Floats stay packed until then.
@@ -35,7 +36,7 @@ pub struct SampleReader {
 pub struct SamplePage {
     series: std::vec::IntoIter<u32>,
     parts: Vec<RowPart<PartSamples>>,
-    range: TimeRange,
+    selected: Arc<SelectedSeries>,
 }
 
 /// The samples in a row group, series by series.
@@ -76,7 +77,7 @@ impl ArchivedSeries {
     #[must_use]
     pub fn reader(&self, wanted: impl IntoIterator<Item = Range<usize>>) -> SampleReader {
         let rows = RowReader::new(self.clone(), &self.shared, &self.selected, wanted);
-        SampleReader { rows, range: self.selected.range }
+        SampleReader { rows, selected: Arc::clone(&self.selected) }
     }
 }
 
@@ -109,7 +110,7 @@ impl SampleReader {
         most: usize,
         cost: &mut ReadCost,
     ) -> Result<SamplePage, Failure> {
-        let (RowPage { series, parts }, range) = (self.rows.next(most, cost).await?, self.range);
+        let (RowPage { series, parts }, range) = (self.rows.next(most, cost).await?, self.selected.range);
         for part in &parts {
             let samples: usize = match &part.found {
                 PartSamples::Numbers(all) => {
@@ -119,7 +120,7 @@ impl SampleReader {
             };
             cost.samples += samples as u64;
         }
-        Ok(SamplePage { series: series.into_iter(), parts, range })
+        Ok(SamplePage { series: series.into_iter(), parts, selected: Arc::clone(&self.selected) })
     }
 }
 
@@ -135,7 +136,7 @@ impl SamplePage {
                 PartSamples::Numbers(all) => {
                     for row in all[position].packed() {
                         let last = numbers.values.len().saturating_sub(1).max(start);
-                        row.append_to(self.range, numbers);
+                        row.append_to(self.selected.range, numbers);
                         is_sorted &= numbers.timestamps_ms[last..].iter().take(2).is_sorted();
                     }
                 }
@@ -149,6 +150,10 @@ impl SamplePage {
             numbers.append(own.samples());
         }
         histograms.sort();
+        if let Some(deleted) = self.selected.deleted(series) {
+            remove_floats(numbers, start, deleted);
+            remove_histograms(&mut histograms, deleted);
+        }
         Some(histograms)
     }
 
@@ -160,14 +165,20 @@ impl SamplePage {
 
     /// About how much memory it takes, given the size of a histogram.
     pub fn bytes(&self, of_histogram: impl Fn(&Histogram) -> usize) -> usize {
-        let bytes = |part: &RowPart<PartSamples>| match &part.found {
-            PartSamples::Numbers(all) => all.iter().map(CachedRows::memory_bytes).sum::<usize>(),
-            PartSamples::Histograms(all) => {
+        self.parts.iter().map(|part| part.found.bytes(&of_histogram)).sum()
+    }
+}
+
+impl PartSamples {
+    /// As [`SamplePage::bytes`].
+    pub(super) fn bytes(&self, of_histogram: impl Fn(&Histogram) -> usize) -> usize {
+        match self {
+            Self::Numbers(all) => all.iter().map(CachedRows::memory_bytes).sum(),
+            Self::Histograms(all) => {
                 let values = all.iter().flat_map(|series| &series.values);
                 values.map(|value| of_histogram(value) + 2 * size_of::<TimestampMs>()).sum()
             }
-        };
-        self.parts.iter().map(bytes).sum()
+        }
     }
 }
 

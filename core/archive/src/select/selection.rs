@@ -2,9 +2,11 @@
 
 use std::collections::HashMap;
 use std::fmt::Debug;
+use std::mem::take;
 use std::ops::Range;
 use std::sync::Arc;
 
+use model::deletes::{Delete, DeleteFilter, DeletedRanges};
 use model::{Failure, Labels, SeriesKey, Tier, TimeRange};
 
 use super::catalog::TableKind;
@@ -12,11 +14,15 @@ use super::row_cache::CacheShare;
 use super::row_groups::RowGroup;
 use super::series_index::SeriesIndex;
 use super::snapshot::Shared;
+use crate::blocking::spawn_blocking;
 use crate::failure;
 use crate::raw::compare_series;
 
 /// What a selected series takes in memory, beside its labels.
 const SERIES_BYTES: usize = 96;
+
+/// A selection up to this size is sorted in less time than it takes to wake another thread.
+const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// How many rollups take about as long to read as a row of raw samples, which has a day of a series.
 const RAW_ROW_SIZE: usize = 256;
@@ -48,6 +54,8 @@ pub struct ArchivedSeries {
 #[derive(Debug)]
 pub(super) struct SelectedSeries {
     series: Vec<Labels>,
+    /// For each series; empty without deletes.
+    deleted: Vec<DeletedRanges>,
     /// The rows of the first series, then those of the next one; each series' by table and day.
     rows: Vec<SeriesRows>,
     /// Where the rows of each series end.
@@ -77,6 +85,11 @@ pub(super) struct Selection {
     series: Vec<Labels>,
     rows: Vec<SeriesRows>,
     encoded: Vec<u8>,
+    filter: DeleteFilter,
+    /// For each series; empty without a filter.
+    deleted: Vec<DeletedRanges>,
+    /// As [`SelectedSeries::is_cold`].
+    pub(super) is_cold: bool,
     /// What all of that takes in memory.
     bytes: usize,
 }
@@ -88,6 +101,35 @@ impl SeriesRows {
 }
 
 impl Selection {
+    pub(super) fn new(filter: DeleteFilter) -> Self {
+        Self { filter, ..Self::default() }
+    }
+
+    /// Whether a delete matches any of its series.
+    pub(super) fn has_deletes(&self) -> bool {
+        !self.deleted.iter().all(DeletedRanges::is_empty)
+    }
+
+    /// The deletes that do.
+    pub(super) fn matching_deletes(&self) -> Vec<Arc<Delete>> {
+        let is_matching = |delete: &&Arc<Delete>| {
+            let mut series = self.series.iter().zip(&self.deleted);
+            series.any(|(labels, deleted)| deleted.covers(delete.range) && delete.matches(labels))
+        };
+        self.filter.deletes().iter().filter(is_matching).cloned().collect()
+    }
+
+    /// As [`Self::add`], only for series that it already has.
+    pub(super) fn add_to_known(
+        &mut self,
+        group: usize,
+        index: &SeriesIndex,
+        mut found: Vec<u32>,
+    ) -> Result<(), Failure> {
+        found.retain(|number| self.known.contains_key(&index.key(*number)));
+        self.add(group, index, &found)
+    }
+
     /// Adds series of the row group at place `group`.
     pub(super) fn add(
         &mut self,
@@ -111,8 +153,13 @@ impl Selection {
         if series == next {
             self.encoded.clear();
             index.put_labels(number, &mut self.encoded);
-            let labels = Labels::from_encoded(&self.encoded);
-            self.series.push(labels.map_err(|error| failure::bug(&error))?);
+            let labels = Labels::from_encoded(&self.encoded).map_err(|error| failure::bug(&error))?;
+            if !self.filter.is_empty() {
+                let deleted = self.filter.ranges(&labels);
+                self.bytes += size_of::<DeletedRanges>() + size_of_val(deleted.as_slice());
+                self.deleted.push(deleted);
+            }
+            self.series.push(labels);
             self.bytes += self.encoded.len() + SERIES_BYTES;
         }
         if self.bytes > failure::SELECTED_BYTES_MAX {
@@ -130,15 +177,26 @@ impl Selection {
         self.series
     }
 
-    pub(super) fn finish(
+    /// Its series in their order, to be read from `groups` in `range`. Omits those that are deleted throughout.
+    pub(super) async fn finish(
         self,
         groups: Vec<RowGroup>,
         range: TimeRange,
-        is_cold: bool,
-    ) -> SelectedSeries {
-        let Self { series: found, mut rows, .. } = self;
-        // Files are in this order, too, so there is little to do.
+    ) -> Result<SelectedSeries, Failure> {
+        if self.bytes <= INLINE_BYTES_MAX {
+            return Ok(self.sorted(groups, range));
+        }
+        spawn_blocking(move || self.sorted(groups, range)).await
+    }
+
+    fn sorted(self, groups: Vec<RowGroup>, range: TimeRange) -> SelectedSeries {
+        let Self { series: found, mut rows, mut deleted, is_cold, .. } = self;
         let mut order: Vec<u32> = (0..).take(found.len()).collect();
+        if deleted.iter().any(|deleted| deleted.covers(range)) {
+            order.retain(|series| !deleted[*series as usize].covers(range));
+            rows.retain(|rows| !deleted[rows.series as usize].covers(range));
+        }
+        // Files are in this order, too, so there is little to do.
         order.sort_by(|a, b| compare_series(&found[*a as usize], &found[*b as usize]));
         let mut places = vec![0; found.len()];
         for (place, series) in (0..).zip(&order) {
@@ -146,13 +204,15 @@ impl Selection {
         }
         rows.iter_mut().for_each(|rows| rows.series = places[rows.series as usize]);
         rows.sort_by_key(|rows| rows.series);
-        let mut ends = vec![0; found.len()];
+        let mut ends = vec![0; order.len()];
         for (at, rows) in rows.iter().enumerate() {
             ends[rows.series as usize] = at + 1;
         }
         let series = order.iter().map(|series| found[*series as usize].clone()).collect();
         let size = size_of_rows(&rows, &groups);
-        SelectedSeries { series, rows, ends, groups, range, is_cold, size }
+        let deleted =
+            order.iter().map_while(|series| deleted.get_mut(*series as usize).map(take)).collect();
+        SelectedSeries { series, deleted, rows, ends, groups, range, is_cold, size }
     }
 }
 
@@ -166,6 +226,11 @@ impl SelectedSeries {
     /// In the order of [`compare_series`], each once.
     pub(super) fn series(&self) -> &[Labels] {
         &self.series
+    }
+
+    /// The deleted ranges of a series, if it has any.
+    pub(super) fn deleted(&self, series: u32) -> Option<&DeletedRanges> {
+        self.deleted.get(series as usize).filter(|deleted| !deleted.is_empty())
     }
 
     /// The rows of some series.

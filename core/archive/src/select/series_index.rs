@@ -125,6 +125,20 @@ impl SeriesIndex {
         self.series_between(bounds).filter(is_selected).collect()
     }
 
+    /// The series that satisfy any of the sets, ascending; all without a set.
+    pub(super) fn find_any(&self, matcher_sets: &[Vec<Matcher>]) -> Vec<u32> {
+        match matcher_sets {
+            [] => self.find(&[]),
+            [set] => self.find(set),
+            sets => {
+                let mut found: Vec<u32> = sets.iter().flat_map(|set| self.find(set)).collect();
+                found.sort_unstable();
+                found.dedup();
+                found
+            }
+        }
+    }
+
     /// An upper bound for the label values and series that [`Self::find`] examines.
     pub(super) fn search_size(&self, matchers: &[Matcher]) -> usize {
         let values = matchers.iter().map(|matcher| self.pairs_named(matcher.name()).len());

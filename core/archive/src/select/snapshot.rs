@@ -8,6 +8,7 @@ use model::{Clock, Day, Failure, Matcher, TenantId, Tier, TimeRange};
 use tokio::sync::Semaphore;
 
 use super::catalog::{Archived, Catalog, TableKind};
+use super::deleted::purge_generation;
 use super::row_cache::RowCache;
 use super::row_groups::{RowGroup, Wanted};
 use super::selection::{ArchivedSeries, SelectionLimit};
@@ -15,7 +16,7 @@ use super::series_index::SeriesIndex;
 use super::series_range::SeriesRange;
 use crate::lru::LoadingCache;
 use crate::raw::TableFile;
-use crate::store::{ArchiveStore, ObjectReader, ReadCache};
+use crate::store::{ArchiveStore, DiskCache, ObjectReader, ReadCache};
 
 /// Less than it takes to raise the retention after an expiry, and enough for the frames of a backfill to share requests.
 const WRITES_TABLE_AGE_MS_MAX: i64 = 2_000;
@@ -29,6 +30,7 @@ pub struct ArchiveReader(Arc<Shared>);
 pub(super) struct Shared {
     pub(super) catalog: Catalog,
     pub(super) objects: ObjectReader,
+    disk: Option<DiskCache>,
     /// Open files, by their path.
     pub(super) files: LoadingCache<Arc<str>, Arc<TableFile>>,
     /// The series of row groups, by the path of their file and their number in it.
@@ -47,6 +49,8 @@ pub struct ArchiveSnapshot {
     pub(super) archived: Archived,
     /// What [`Self::select`] and [`Self::select_rolled`] are limited to.
     pub(super) series: SeriesRange,
+    /// Whether it ignores the deletes that can still be undone.
+    pub(super) includes_hidden: bool,
 }
 
 impl ArchiveReader {
@@ -73,6 +77,7 @@ impl ArchiveReader {
         let objects = ReadCache { memory_bytes: object_bytes, ..cache };
         Self(Arc::new(Shared {
             catalog: Catalog::new(&store, clock, eighth),
+            disk: objects.disk.clone(),
             objects: ObjectReader::new(Arc::clone(store.objects()), objects),
             files: LoadingCache::new(eighth),
             indexes: LoadingCache::new(6 * eighth - object_bytes - row_bytes),
@@ -88,8 +93,8 @@ impl ArchiveReader {
         &self.0
     }
 
-    /// The archive as it is now: with all merges that were finished when this was called. Costs a small request, which
-    /// several callers share, if there is none that is new.
+    /// The archive as it is now: with all merges and deletes that were stored when this was called. If none is new, it costs
+    /// two small requests, which several callers share.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -99,22 +104,37 @@ impl ArchiveReader {
             shared: Arc::clone(&self.0),
             archived,
             series: SeriesRange::default(),
+ includes_hidden: false,
         })
     }
 
     /// As [`ArchiveReader::snapshot`], but without files that have expired since the last merge. A query may still read
-    /// these, whereas a write must not count on them.
+    /// these, whereas a write must not count on them. It includes the samples that an undo may bring back.
     ///
     /// # Errors
     /// When the store cannot be read.
     pub async fn snapshot_for_writes(&self) -> Result<ArchiveSnapshot, Failure> {
-        let mut snapshot = self.snapshot().await?;
-        snapshot.archived.table_age_ms_max = WRITES_TABLE_AGE_MS_MAX;
-        Ok(snapshot)
+        Ok(self.snapshot().await?.for_writes())
+    }
+
+    /// Empties the disk cache if a delete has been purged since it was last emptied. Makes no request without a disk cache.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub async fn clear_purged(&self) -> Result<(), Failure> {
+        let Some(disk) = &self.0.disk else { return Ok(()) };
+        let deletes = self.0.catalog.archived().await?.deletes;
+        disk.set_generation(purge_generation(&deletes)).await
     }
 }
 
 impl ArchiveSnapshot {
+    /// See [`ArchiveReader::snapshot_for_writes`].
+    pub(super) fn for_writes(mut self) -> Self {
+        self.archived.table_age_ms_max = WRITES_TABLE_AGE_MS_MAX;
+        Self { includes_hidden: true, ..self }
+    }
+
     /// The newest day that it has, which may be an imported or restored one; [`Day::NONE`] without any.
     #[must_use]
     pub const fn archived(&self) -> Day {
@@ -150,7 +170,9 @@ impl ArchiveSnapshot {
         range: TimeRange,
     ) -> Result<ArchivedSeries, Failure> {
         let groups = self.raw_groups(tenant, matchers, range).await?;
-        let series = self.shared.select(matchers, &self.series, groups, range).await?;
+        let filter = self.delete_filter(tenant, matchers, range);
+        let found = self.shared.select(matchers, &self.series, &groups, filter).await?;
+        let series = found.finish(groups, range).await?;
         Ok(ArchivedSeries::new(Arc::clone(&self.shared), series))
     }
 

@@ -23,6 +23,8 @@ pub struct ArchiveVersion {
     reach: Day,
     /// Answers carry a warning meanwhile, which must not stay in a cache.
     is_restoring: bool,
+    /// The version of the list of deletes. They are rare, so each change invalidates everything.
+    deletes_version: u64,
     /// The days with samples of each kind, with the version of the finest tier and the series of the coarsest one.
     days: BTreeMap<(Day, TableKind), TableDay>,
 }
@@ -54,7 +56,8 @@ impl ArchiveSnapshot {
             }
         }
         let (reach, is_restoring) = (self.archived.reach, self.archived.is_restoring);
-        Ok(ArchiveVersion { first, archived, reach, is_restoring, days: found })
+        let deletes_version = self.archived.deletes.version;
+        Ok(ArchiveVersion { first, archived, reach, is_restoring, deletes_version, days: found })
     }
 }
 
@@ -64,7 +67,7 @@ impl ArchiveVersion {
     /// report their own changes.
     #[must_use]
     pub fn unchanged_before(&self, earlier: &Self) -> TimestampMs {
-        if self.is_restoring != earlier.is_restoring {
+        if self.is_restoring != earlier.is_restoring || self.deletes_version != earlier.deletes_version {
             return TimestampMs::MIN;
         }
         let counted = self.first..=earlier.archived.max(self.reach);

@@ -4,6 +4,7 @@
 //! ```text
 //!  archive-cache/blocks    slots of 64 KiB   slots   the files
 //!  archive-cache/entries   what each has     index   the same in memory, and who is evicted
+//!  archive-cache/generation                          changes when a purged delete empties the cache
 //! ```
 //!
 //! # Guarantees
@@ -27,6 +28,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use model::Failure;
 use object_store::path::Path as ObjectPath;
 use tokio::sync::Semaphore;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -91,6 +93,12 @@ impl DiskCache {
             slots.write(blocks.map(|(number, block)| (key(&path, number), block)));
             drop(permit);
         });
+    }
+
+    /// Deletes all blocks, unless the cache has this generation already. A new cache has generation 0.
+    pub(crate) async fn set_generation(&self, generation: u64) -> Result<(), Failure> {
+        let slots = Arc::clone(&self.slots);
+        spawn_blocking(move || slots.set_generation(generation)).await
     }
 
     /// Forgets blocks of an object.

@@ -88,6 +88,11 @@ impl Index {
         index
     }
 
+    /// Forgets all blocks.
+    pub(super) fn reset(&mut self) {
+        *self = Self::load(self.slots.len(), &[]);
+    }
+
     /// The slot with this block.
     pub(super) fn find(&self, key: u64) -> Option<(usize, Entry)> {
         let slot = *self.by_key.get(&key)?;

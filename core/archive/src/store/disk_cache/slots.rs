@@ -14,6 +14,7 @@ use super::index::{ENTRY_LENGTH, Index};
 
 const BLOCKS: &str = "blocks";
 const ENTRIES: &str = "entries";
+const GENERATION: &str = "generation";
 
 const BLOCK_BYTES: u64 = BLOCK_LENGTH as u64;
 const ENTRY_BYTES: u64 = ENTRY_LENGTH as u64;
@@ -162,6 +163,22 @@ impl Slots {
             if let Err(error) = erased {
                 self.turn_off(&error);
             }
+        }
+    }
+
+    /// As [`super::DiskCache::set_generation`].
+    pub(super) fn set_generation(&self, generation: u64) {
+        let _one_at_a_time = self.writing.lock();
+        let (path, text) = (self.folder.join(GENERATION), generation.to_string());
+        if fs::read_to_string(&path).as_deref().unwrap_or("0") == text {
+            return;
+        }
+        self.index.lock().iter_mut().for_each(Index::reset);
+        // Synced first, so that no crash leaves old blocks with the new generation.
+        let empty = |file: &File| file.set_len(0).and_then(|()| file.sync_all());
+        let emptied = [&self.blocks, &self.entries].into_iter().try_for_each(empty);
+        if let Err(error) = emptied.and_then(|()| fs::write(path, text)) {
+            self.turn_off(&error);
         }
     }
 
