@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use ::archive::select::{ArchiveReader, SelectionLimit};
 use ::archive::store::{ArchiveStore, DiskCache, ReadCache, ReadMetrics};
-use chassis::{Context, blocking};
 use chassis::memory::ProcessMemory;
+use chassis::{Context, blocking};
 use futures::future::select;
 use model::{Clock, Failure};
 use prometheus_client::registry::Registry;

@@ -44,7 +44,9 @@ impl QueryEngine {
         let preview = self.as_query(&tenants, |limiter| async move {
             self.enter_archive_from(requested.start_ms, &limiter).await?;
             let widened = self.widened_delete(tenant, selectors, requested).await?;
-            let counts = Box::pin(client.count_delete(tenant, selectors, widened, limiter.account())).await?;
+            let counts =
+                Box::pin(client.count_delete(tenant, selectors, widened, limiter.account()))
+                    .await?;
             Ok(DeletePreview { requested, widened, counts })
         });
         preview.await

@@ -15,6 +15,7 @@ use object_store::path::Path;
 use parking_lot::Mutex;
 
 use crate::copies::CopyGap;
+use crate::deletes::ArchiveDeletes;
 use crate::delta::{DataFile, DeltaError, DeltaTable, FileStatistics, TableSnapshot};
 use crate::failure;
 use crate::gaps::{ArchiveGap, ArchiveGaps};
@@ -39,6 +40,7 @@ const FILE_BYTES: usize = 1_024;
 pub(super) struct Catalog {
     store: ArchiveStore,
     merges: Merges,
+    deletes: ArchiveDeletes,
     tables: SampleTables,
     pub(super) gaps: ArchiveGaps,
     pub(super) losses: RestoreLosses,
@@ -128,6 +130,7 @@ impl Catalog {
         Self {
             store: store.clone(),
             merges: Merges::new(store.clone()),
+            deletes: ArchiveDeletes::new(store.clone()),
             tables: SampleTables::new(store.clone(), Arc::clone(&clock)),
             gaps: ArchiveGaps::new(store.clone(), Arc::clone(&clock)),
             losses: RestoreLosses::new(store.clone()),
@@ -143,7 +146,7 @@ impl Catalog {
     }
 
     async fn look_for_changes(&self, known: Archived) -> Result<Archived, Failure> {
-        let deletes = Box::pin(self.look_for_deletes(Arc::clone(&known.deletes)));
+        let deletes = Box::pin(self.deletes.newest());
         let (archived, deletes) = try_join(self.look_for_merges(known), deletes).await?;
         Ok(Archived { deletes, ..archived })
     }
@@ -175,8 +178,8 @@ impl Catalog {
             day: merge.newest_day(),
             reach: Day::of_newest(merge.reach_ms),
             shipped: merge.archived,
- newest_ms: merge.archived.end_ms().max(merge.reach_ms),
- deletes: Arc::default(),
+            newest_ms: merge.archived.end_ms().max(merge.reach_ms),
+            deletes: Arc::default(),
             is_restoring: merge.is_restoring,
             set_aside: Arc::new(merge.set_aside),
             tables: Arc::new(merge.tables),
@@ -204,7 +207,7 @@ impl Catalog {
         // A table that has lost commits is read each time, so that queries notice when they are restored.
         let is_current = |files: &Arc<TableFiles>| {
             files.merge >= archived.merge
- && files.deletes_version >= archived.deletes.version
+                && files.deletes_version >= archived.deletes.version
                 && files.logged_merge() >= expected
                 && now_ms.saturating_sub(files.read_ms) < archived.table_age_ms_max
         };
@@ -303,8 +306,8 @@ impl Default for Archived {
             day: Day::NONE,
             reach: Day::NONE,
             shipped: Day::NONE,
- newest_ms: TimestampMs::MIN,
- deletes: Arc::default(),
+            newest_ms: TimestampMs::MIN,
+            deletes: Arc::default(),
             is_restoring: false,
             set_aside,
             tables,

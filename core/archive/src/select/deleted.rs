@@ -42,7 +42,11 @@ fn may_intersect(matchers: &[Matcher], selector: &[Matcher]) -> bool {
 }
 
 /// The series that are deleted throughout `range`, ascending.
-pub(super) fn deleted_series(index: &SeriesIndex, filter: &DeleteFilter, range: TimeRange) -> Vec<u32> {
+pub(super) fn deleted_series(
+    index: &SeriesIndex,
+    filter: &DeleteFilter,
+    range: TimeRange,
+) -> Vec<u32> {
     let deletes = || filter.deletes().iter().filter(|delete| delete.range.overlaps(range));
     if !deletes().map(|delete| delete.range).collect::<DeletedRanges>().covers(range) {
         return Vec::new();

@@ -67,10 +67,13 @@ impl ArchiveSnapshot {
         request: &SeriesRequest,
     ) -> Result<Vec<String>, Failure> {
         let name = name.to_owned();
-        let add = move |found: &mut Texts, index: &SeriesIndex, series: Option<Vec<u32>>| match series {
-            None => index.values(&name).try_for_each(|value| found.add(value)),
-            Some(series) => index.values_of(&name, &series).try_for_each(|value| found.add(value)),
-        };
+        let add =
+            move |found: &mut Texts, index: &SeriesIndex, series: Option<Vec<u32>>| match series {
+                None => index.values(&name).try_for_each(|value| found.add(value)),
+                Some(series) => {
+                    index.values_of(&name, &series).try_for_each(|value| found.add(value))
+                }
+            };
         Ok(self.look(request, Texts::default(), add).await?.into_list(request.limit))
     }
 
@@ -79,14 +82,18 @@ impl ArchiveSnapshot {
         &self,
         request: &SeriesRequest,
         found: T,
-        add: impl Fn(&mut T, &SeriesIndex, Option<Vec<u32>>) -> Result<(), Failure> + Clone + Send + 'static,
+        add: impl Fn(&mut T, &SeriesIndex, Option<Vec<u32>>) -> Result<(), Failure>
+        + Clone
+        + Send
+        + 'static,
     ) -> Result<T, Failure> {
         let SeriesRequest { tenant, matcher_sets, range, .. } = request;
         let sets: Vec<&[Matcher]> = matcher_sets.iter().map(Vec::as_slice).collect();
         let tables = &self.tables(request).await?;
         let wanted = Wanted { tenant, matcher_sets: &sets, tables };
         let groups = self.shared.row_groups(&self.archived, wanted).await?;
-        let (extents, filter) = (self.extents(&groups, *range), self.delete_filter(tenant, &[], TimeRange::ALL));
+        let (extents, filter) =
+            (self.extents(&groups, *range), self.delete_filter(tenant, &[], TimeRange::ALL));
         let matcher_sets = matcher_sets.clone();
         let add = move |found: &mut T, group: usize, index: &SeriesIndex| {
             let deleted = deleted_series(index, &filter, extents[group]);

@@ -60,14 +60,17 @@ impl ArchiveSnapshot {
             let tables = &kinds.map(|kind| (kind, Arc::from([range])));
             let wanted = Wanted { tenant, matcher_sets, tables };
             let groups = self.shared.row_groups(&self.archived, wanted).await?;
-            let (extents, filter) = (self.extents(&groups, range), self.delete_filter(tenant, &[], range));
+            let (extents, filter) =
+                (self.extents(&groups, range), self.delete_filter(tenant, &[], range));
             let selectors = selectors.to_vec();
             let add = move |found: &mut TierContents, group: usize, index: &SeriesIndex| {
                 let (extent, mut series) = (extents[group], index.find_any(&selectors));
                 let deleted = deleted_series(index, &filter, extent);
                 series.retain(|series| deleted.binary_search(series).is_err());
                 if !series.is_empty() {
-                    found.days.extend((Day::of(extent.start_ms).0..=Day::of(extent.end_ms).0).map(Day));
+                    found
+                        .days
+                        .extend((Day::of(extent.start_ms).0..=Day::of(extent.end_ms).0).map(Day));
                     found.series.extend(series.into_iter().map(|series| index.key(series)));
                 }
                 if found.bytes() > failure::SELECTED_BYTES_MAX {
@@ -78,7 +81,10 @@ impl ArchiveSnapshot {
             let found = TierContents::default();
             let found = self.shared.look_at_series(&groups, matcher_sets, found, add).await?;
             if !found.series.is_empty() {
-                tiers.insert(tier, TierPreview { series: found.series.len(), days: found.days.len() });
+                tiers.insert(
+                    tier,
+                    TierPreview { series: found.series.len(), days: found.days.len() },
+                );
             }
             series.extend(found.series);
         }
@@ -104,7 +110,9 @@ impl ArchiveSnapshot {
                 if let Some(window) = stored.cut_window(tenant, selector, tier, before_ms).await? {
                     range.start_ms = window.start_ms;
                 }
-                if let Some(window) = stored.cut_window(tenant, selector, tier, range.end_ms).await? {
+                if let Some(window) =
+                    stored.cut_window(tenant, selector, tier, range.end_ms).await?
+                {
                     range.end_ms = window.end_ms;
                 }
             }
@@ -153,7 +161,8 @@ impl ArchiveSnapshot {
         mut visit: impl FnMut(&Labels, &RolledSeries, &RolledHistograms) + Send,
     ) -> Result<(), Failure> {
         let cover = [stretch];
-        let selected = Box::pin(self.select_rolled(tenant, selector, &cover)).await?.with_numbers(&[]);
+        let selected =
+            Box::pin(self.select_rolled(tenant, selector, &cover)).await?.with_numbers(&[]);
         let mut series = selected.series().iter();
         let (mut reader, mut cost) = (selected.reader(once(0..series.len())), ReadCost::default());
         while series.len() > 0 {

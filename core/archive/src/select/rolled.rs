@@ -96,7 +96,8 @@ impl ArchiveSnapshot {
         let (filter, mut edges) = (self.delete_filter(tenant, matchers, range), None);
         let mut found = self.shared.select(matchers, &self.series, &groups, filter).await?;
         if found.has_deletes() {
-            let selected = Box::pin(self.select_edges(tenant, matchers, cover, found, &mut groups)).await?;
+            let selected =
+                Box::pin(self.select_edges(tenant, matchers, cover, found, &mut groups)).await?;
             (found, edges) = (selected.0, Some(Arc::new(selected.1)));
         }
         let selected = found.finish(groups, range).await?;
@@ -155,7 +156,7 @@ impl RolledSelection {
     pub fn reader(&self, wanted: impl IntoIterator<Item = Range<usize>>) -> RollupReader {
         let is_small = self.rows.cache.takes_rollups_of(&self.rows.selected);
         let cached: &[Tier] = if is_small { &Tier::ALL } else { &[Tier::Raw] };
- self.reader_of::<Rollups>(wanted, cached, |_, t, values| Rollup::of_samples(t, values))
+        self.reader_of::<Rollups>(wanted, cached, |_, t, values| Rollup::of_samples(t, values))
     }
 
     /// As [`Self::reader`], with the distributions that there are.
@@ -164,9 +165,11 @@ impl RolledSelection {
         &self,
         wanted: impl IntoIterator<Item = Range<usize>>,
     ) -> RollupReader<DetailedRollups> {
-        self.reader_of::<DetailedRollups>(wanted, &[], |replaced, t, values| match replaced.distribution {
-            Some(_) => DetailedRollup::of_samples(t, values),
-            None => Rollup::of_samples(t, values).into(),
+        self.reader_of::<DetailedRollups>(wanted, &[], |replaced, t, values| {
+            match replaced.distribution {
+                Some(_) => DetailedRollup::of_samples(t, values),
+                None => Rollup::of_samples(t, values).into(),
+            }
         })
     }
 
@@ -178,7 +181,7 @@ impl RolledSelection {
     ) -> RollupReader<T> {
         let reader = RowsAs { selection: self.clone(), cached, table: PhantomData };
         let rows = RowReader::new(reader, &self.rows.shared, &self.rows.selected, wanted);
- RollupReader { rows, selection: self.clone(), roll_up }
+        RollupReader { rows, selection: self.clone(), roll_up }
     }
 }
 
@@ -194,7 +197,7 @@ impl<T: Table<Value: SampleRollup<Sample = f64>>> RollupReader<T> {
     ) -> Result<RolledPage<T::Value>, Failure> {
         let RowPage { series, parts } = self.rows.next(most, cost).await?;
         let (selection, roll_up) = (self.selection.clone(), self.roll_up);
- let page = RolledPage { series: series.into_iter(), parts, selection, roll_up };
+        let page = RolledPage { series: series.into_iter(), parts, selection, roll_up };
         cost.samples += page.rollups() as u64;
         Ok(page)
     }

@@ -80,7 +80,9 @@ impl Shared {
             }
         }
         let opened: Vec<(TableKind, TimeRange, Arc<TableFile>)> = stream::iter(files)
-            .map(|(kind, file)| async move { Ok::<_, FileError>((kind, file.days, self.open(&file).await?)) })
+            .map(|(kind, file)| async move {
+                Ok::<_, FileError>((kind, file.days, self.open(&file).await?))
+            })
             .buffered(OPENS_AT_ONCE)
             .try_collect()
             .await?;
@@ -88,7 +90,12 @@ impl Shared {
         for (kind, days, file) in opened {
             let all = 0..file.row_groups();
             let wanted = all.filter(|number| is_wanted(&|it| file.may_contain(*number, it)));
-            groups.extend(wanted.map(|number| RowGroup { kind, file: Arc::clone(&file), number, days }));
+            groups.extend(wanted.map(|number| RowGroup {
+                kind,
+                file: Arc::clone(&file),
+                number,
+                days,
+            }));
         }
         Ok(groups)
     }

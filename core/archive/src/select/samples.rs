@@ -110,7 +110,8 @@ impl SampleReader {
         most: usize,
         cost: &mut ReadCost,
     ) -> Result<SamplePage, Failure> {
-        let (RowPage { series, parts }, range) = (self.rows.next(most, cost).await?, self.selected.range);
+        let (RowPage { series, parts }, range) =
+            (self.rows.next(most, cost).await?, self.selected.range);
         for part in &parts {
             let samples: usize = match &part.found {
                 PartSamples::Numbers(all) => {

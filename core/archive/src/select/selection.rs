@@ -153,7 +153,8 @@ impl Selection {
         if series == next {
             self.encoded.clear();
             index.put_labels(number, &mut self.encoded);
-            let labels = Labels::from_encoded(&self.encoded).map_err(|error| failure::bug(&error))?;
+            let labels =
+                Labels::from_encoded(&self.encoded).map_err(|error| failure::bug(&error))?;
             if !self.filter.is_empty() {
                 let deleted = self.filter.ranges(&labels);
                 self.bytes += size_of::<DeletedRanges>() + size_of_val(deleted.as_slice());

@@ -104,7 +104,7 @@ impl ArchiveReader {
             shared: Arc::clone(&self.0),
             archived,
             series: SeriesRange::default(),
- includes_hidden: false,
+            includes_hidden: false,
         })
     }
 

@@ -1,6 +1,7 @@
 //! Whatever is asked of an archive, it answers as a naive list of its samples does, or says what is wrong with it.
 
 mod damage;
+mod deletes;
 mod memory;
 mod outside;
 mod rolled;

@@ -67,7 +67,9 @@ impl ArchiveVersion {
     /// report their own changes.
     #[must_use]
     pub fn unchanged_before(&self, earlier: &Self) -> TimestampMs {
-        if self.is_restoring != earlier.is_restoring || self.deletes_version != earlier.deletes_version {
+        if self.is_restoring != earlier.is_restoring
+            || self.deletes_version != earlier.deletes_version
+        {
             return TimestampMs::MIN;
         }
         let counted = self.first..=earlier.archived.max(self.reach);

@@ -56,8 +56,10 @@ impl ArchiveClient {
         let (mut counts, mut series) = (DeleteCounts::default(), HashSet::new());
         let keys = LocalRuntime::new(account.clone());
         for selector in selectors {
-            let fragment = Fragment { account: account.clone(), ..counting(tenant, selector, range) };
-            let (messages, rt) = (self.partitions.run(fragment).await?, LocalRuntime::new(account.clone()));
+            let fragment =
+                Fragment { account: account.clone(), ..counting(tenant, selector, range) };
+            let (messages, rt) =
+                (self.partitions.run(fragment).await?, LocalRuntime::new(account.clone()));
             let answers = PartitionAnswers::receive(messages, &self.partition_ids(), &rt).await?;
             counts.ingester_samples += add_series(&answers, &mut series)?;
             keys.reserve((series.len() - counts.ingester_series) * 2 * size_of::<SeriesKey>())?;
@@ -88,7 +90,11 @@ fn counting(tenant: &TenantId, selector: &[Matcher], range: TimeRange) -> Fragme
 }
 
 /// Adds the series that have samples, and returns the number of samples of those that are new.
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the values are counts")]
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "the values are counts"
+)]
 fn add_series(answers: &PartitionAnswers, known: &mut HashSet<SeriesKey>) -> Result<u64, Failure> {
     let (rosters, anonymous) = (answers.rosters().collect::<Vec<_>>(), TenantId::anonymous());
     let mut samples = 0;

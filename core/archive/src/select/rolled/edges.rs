@@ -60,7 +60,10 @@ impl Stretch {
         }
         let Some(width_ms) = self.tier.resolution_ms() else { return Some(self) };
         let before_ms = t.checked_sub(t.rem_euclid(width_ms)).filter(|before_ms| *before_ms < t)?;
-        Some(Self { range: TimeRange::new(before_ms + 1, before_ms.checked_add(width_ms)?), ..self })
+        Some(Self {
+            range: TimeRange::new(before_ms + 1, before_ms.checked_add(width_ms)?),
+            ..self
+        })
     }
 }
 
@@ -78,8 +81,11 @@ impl ArchiveSnapshot {
         let (mut windows, mut finer) = (BTreeMap::new(), BTreeMap::new());
         for delete in found.matching_deletes() {
             let own = edges_of(&delete, cover);
-            let sets: Vec<Vec<Matcher>> =
-                delete.selectors.iter().map(|selector| [matchers, selector.as_slice()].concat()).collect();
+            let sets: Vec<Vec<Matcher>> = delete
+                .selectors
+                .iter()
+                .map(|selector| [matchers, selector.as_slice()].concat())
+                .collect();
             let matcher_sets = &sets.iter().map(Vec::as_slice).collect::<Vec<_>>();
             let tables = &tables_of(&finer_cover(&own, &days));
             let wanted = Wanted { tenant, matcher_sets, tables };
@@ -140,7 +146,9 @@ impl DeleteEdges {
             {
                 all.ends_ms.remove(start + position);
                 let whole = all.rollups.remove(start + position);
-                edges.extend(finer.remainder(whole, *range, deleted, roll_up).map(|it| (*end_ms, it)));
+                edges.extend(
+                    finer.remainder(whole, *range, deleted, roll_up).map(|it| (*end_ms, it)),
+                );
             }
         }
         for range in deleted.as_slice() {
@@ -164,7 +172,7 @@ impl<R: SampleRollup<Sample = f64>> FinerSeries<R> {
             PartSamples::Histograms(all) => self.histograms.samples.append(all[position].samples()),
             PartSamples::Numbers(all) => {
                 for row in all[position].packed() {
-                    let windows = edges.windows.values().filter(|it| it.range.overlaps(row.extent()));
+                    let windows = edges.windows.values();
                     windows.for_each(|it| row.append_to(it.range, &mut self.numbers.samples));
                 }
             }
@@ -204,7 +212,8 @@ impl<R: SampleRollup> FinerValues<R> {
         let of_samples =
             (!at.is_empty()).then(|| roll_up(&whole, &timestamps_ms[at.clone()], &values[at]));
         let of_tiers = self.rollups.values().filter_map(|RolledValues { ends_ms, rollups }| {
-            let kept = places_in(ends_ms, window).filter(|at| !is_hit(&rollups[*at], ends_ms[*at], deleted));
+            let kept = places_in(ends_ms, window)
+                .filter(|at| !is_hit(&rollups[*at], ends_ms[*at], deleted));
             kept.map(|at| rollups[at].clone()).reduce(|all, next| all.then(&next))
         });
         let intact = Some(whole).filter(|it| it.count() > 0 && !is_hit(it, window.end_ms, deleted));
@@ -215,6 +224,7 @@ impl<R: SampleRollup> FinerValues<R> {
 
 /// Whether a rollup may include a deleted sample. One without samples is a staleness marker at its end.
 fn is_hit<R: SampleRollup>(rollup: &R, end_ms: TimestampMs, deleted: &DeletedRanges) -> bool {
-    let (first_ms, last_ms) = if rollup.count() == 0 { (end_ms, end_ms) } else { rollup.times_ms() };
+    let (first_ms, last_ms) =
+        if rollup.count() == 0 { (end_ms, end_ms) } else { rollup.times_ms() };
     deleted.overlaps(TimeRange::new(first_ms, last_ms))
 }

@@ -39,7 +39,11 @@ pub(super) struct FlatRollups<R> {
 
 impl<R: SampleRollup<Sample = f64> + From<Rollup>> RolledPage<R> {
     /// Appends the rollups of the next series to others, in time order. `false` if no series is left.
-    pub fn take(&mut self, numbers: &mut RolledValues<R>, histograms: &mut RolledHistograms) -> bool {
+    pub fn take(
+        &mut self,
+        numbers: &mut RolledValues<R>,
+        histograms: &mut RolledHistograms,
+    ) -> bool {
         let Some(next) = self.series.next() else { return false };
         let starts = (numbers.rollups.len(), histograms.rollups.len());
         for part in self.parts.iter_mut().take_while(|part| !part.found.is_edge()) {
@@ -65,7 +69,9 @@ impl<R: SampleRollup<Sample = f64> + From<Rollup>> RolledPage<R> {
         let mut finer = FinerSeries::<R>::default();
         for part in self.parts.iter_mut().skip_while(|part| !part.found.is_edge()) {
             match (part.take(series), &mut part.found) {
-                (Some(place), PartRollups::EdgeSamples(samples)) => finer.add_samples(samples, place, edges),
+                (Some(place), PartRollups::EdgeSamples(samples)) => {
+                    finer.add_samples(samples, place, edges)
+                }
                 (Some(place), PartRollups::EdgeRollups(tier, rollups)) => {
                     let numbers = finer.numbers.rollups.entry(*tier).or_default();
                     let histograms = finer.histograms.rollups.entry(*tier).or_default();
@@ -143,7 +149,9 @@ impl<R: SampleRollup> PartRollups<R> {
             Self::Cached(rows) => rows.memory_bytes(),
             Self::Histograms(FlatRollups { all, .. }) => all.rollups.iter().map(of_histogram).sum(),
             Self::EdgeSamples(samples) => samples.bytes(|it| {
-                size_of::<Histogram>() + size_of_val(&*it.positive.counts) + size_of_val(&*it.negative.counts)
+                size_of::<Histogram>()
+                    + size_of_val(&*it.positive.counts)
+                    + size_of_val(&*it.negative.counts)
             }),
             Self::EdgeRollups(_, rollups) => rollups.bytes(of_number, of_histogram),
         }

@@ -18,7 +18,7 @@ const MINUTE_MS: i64 = 60_000;
 
 /// Stretches one after the other. Each begins where the one before ends, which may be no end of a window of the tier that was
 /// chosen: then samples bring it there.
-fn cover() -> impl Strategy<Value = Vec<Stretch>> {
+pub(super) fn cover() -> impl Strategy<Value = Vec<Stretch>> {
     let choices = prop::collection::vec((0..Tier::ALL.len(), 1..5_i64), 1..12);
     (0..DAYS * 24 * 60, choices).prop_map(|(start, choices)| {
         let mut end_ms = START_MS + start * MINUTE_MS;
@@ -63,7 +63,7 @@ fn add<R: SampleRollup>(
     }
 }
 
-async fn read_rolled(
+pub(super) async fn read_rolled(
     selected: &RolledSelection,
     cover: &[Stretch],
     at_once: usize,
@@ -85,7 +85,7 @@ async fn read_rolled(
 }
 
 /// The same from a list of samples.
-fn rolled<R: SampleRollup>(
+pub(super) fn rolled<R: SampleRollup>(
     samples: &Samples,
     cover: &[Stretch],
     value: impl Fn(&Value) -> Option<R::Sample>,
@@ -105,7 +105,7 @@ fn rolled<R: SampleRollup>(
 }
 
 /// Whether both have the same numbers; what is added may differ in the last digits.
-fn is_same(a: &Rollup, b: &Rollup) -> bool {
+pub(super) fn is_same(a: &Rollup, b: &Rollup) -> bool {
     let is_near = |a: f64, b: f64| (a - b).abs() <= 1e-9 * a.abs().max(1.0);
     is_near(a.sum, b.sum)
         && is_near(a.corrections, b.corrections)
@@ -113,7 +113,7 @@ fn is_same(a: &Rollup, b: &Rollup) -> bool {
 }
 
 /// The same of histograms, whose counts are whole.
-fn is_same_histogram(a: &HistogramRollup, b: &HistogramRollup) -> bool {
+pub(super) fn is_same_histogram(a: &HistogramRollup, b: &HistogramRollup) -> bool {
     let is_same = |a: &Option<Arc<Histogram>>, b: &Option<Arc<Histogram>>| match (a, b) {
         (Some(a), Some(b)) => Histogram::same_bits(a, b),
         (a, b) => a.is_none() && b.is_none(),
