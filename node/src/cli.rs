@@ -11,8 +11,8 @@ use clap_complete::Shell;
 use crate::config::Config;
 use crate::config::prometheus::without_negations;
 use crate::{
-    archive, backup, check, cluster, demo, dev, export, hash_password, import, promql, query,
-    recover, routes, rules, run, test, version,
+    archive, backup, check, cluster, delete, demo, dev, export, hash_password, import, promql,
+    query, recover, routes, rules, run, test, version,
 };
 
 mod completions;
@@ -67,6 +67,9 @@ enum Command {
     /// Export samples as Prometheus blocks or OpenMetrics.
     #[command(subcommand)]
     Export(export::Export),
+
+    /// Delete samples by selector and time range, after a preview. The node needs --web.enable-admin-api.
+    Delete(Box<delete::DeleteArgs>),
 
     /// Back up a running node or cluster. Copies only what the destination lacks. The node needs --web.enable-admin-api.
     Backup(backup::BackupArgs),
@@ -159,6 +162,7 @@ impl Cli {
             Command::Archive(archive) => archive.run(),
             Command::Import(import) => import.run(),
             Command::Export(export) => export.run(),
+            Command::Delete(delete) => delete.run(),
             Command::Backup(backup) => backup.run(),
             Command::Query(query) => query.run(),
             Command::Promql(promql) => promql.run(),

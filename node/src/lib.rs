@@ -19,6 +19,7 @@ mod check;
 mod cli;
 mod cluster;
 mod config;
+mod delete;
 mod demo;
 mod dev;
 mod export;

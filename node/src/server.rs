@@ -57,6 +57,7 @@ pub(crate) struct Response {
     /// What was asked, for errors.
     pub(crate) url: String,
     pub(crate) status: StatusCode,
+    pub(crate) location: Option<String>,
     pub(crate) text: String,
 }
 
@@ -233,13 +234,14 @@ pub(crate) async fn exchange(
     }
     let text =
         String::from_utf8(body).with_context(|| format!("{shown} returned a non-text response"))?;
-    Ok(Response { url: shown, status, text })
+    let location = answer.headers.get(header::LOCATION).and_then(|value| value.to_str().ok());
+    Ok(Response { url: shown, status, location: location.map(str::to_owned), text })
 }
 
 impl Response {
     /// Refuses an answer that is no success.
     fn check(&self) -> anyhow::Result<()> {
-        let Self { url, status, text } = self;
+        let Self { url, status, text, .. } = self;
         match *status {
             status if status.is_success() => Ok(()),
             StatusCode::UNAUTHORIZED => {
@@ -250,11 +252,11 @@ impl Response {
     }
 
     /// What is in the envelope.
-    fn data<T: DeserializeOwned>(self) -> anyhow::Result<T> {
+    pub(crate) fn data<T: DeserializeOwned>(self) -> anyhow::Result<T> {
         if !self.text.starts_with('{') {
             self.check()?;
         }
-        let Self { url, status, text } = self;
+        let Self { url, status, text, .. } = self;
         let envelope: Envelope<T> = serde_json::from_str(&text).with_context(|| {
             format!("{url} returned {status} with a response that this version does not recognize")
         })?;

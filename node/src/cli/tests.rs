@@ -83,6 +83,21 @@ fn a_split_takes_either_a_partition_or_a_count() {
 }
 
 #[test]
+fn a_delete_needs_a_selector_that_is_no_misplaced_subcommand() {
+    for (args, is_valid) in [
+        (&["up", "ls{}", "--start=2026-03-01"][..], true),
+        (&["tenant", "a", "--yes"], true),
+        (&["ls"], true),
+        (&["--yes"], false),
+        (&["tenant"], false),
+        (&["--yes", "tenant", "a"], false),
+        (&["up", "--dry-run", "--no-preview"], false),
+    ] {
+        assert_eq!(parsed(&[&["delete"][..], args].concat()).is_ok(), is_valid, "{args:?}");
+    }
+}
+
+#[test]
 fn a_role_that_there_is_not_is_named() {
     let error = parsed(&["run", "--target=gateway,scraper"]).unwrap_err();
     let text = "unknown role \"scraper\"; expected all, or any of gateway, ingester, querier, compactor, ruler";

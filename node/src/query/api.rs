@@ -173,7 +173,7 @@ impl<'a> ApiClient<'a> {
         Ok(ApiResponse { data, annotations: warnings.chain(infos).collect(), body: response.text })
     }
 
-    fn error(&self, Response { url, status, text }: &Response) -> QueryError {
+    fn error(&self, Response { url, status, text, .. }: &Response) -> QueryError {
         let envelope = serde_json::from_str::<Envelope<IgnoredAny>>(text).ok();
         let reason = match (*status, envelope.and_then(|it| it.error)) {
             (StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY, Some(error)) => {
