@@ -161,7 +161,7 @@ impl DeltaFrame {
     ) -> Result<(Bytes, DeltaOutcome), DeltaError> {
         let (builder, outcome) = (std::mem::take(&mut self.builder), AppliedFrame::default());
         let mut totals = Totals { builder, bytes_max, outcome, has_late_samples: false };
-        let filter = head.deletes().hidden(&self.tenant);
+        let filter = head.delete_filter(&self.tenant);
         for deltas in self.deltas.chunk_by(|a, b| a.series == b.series) {
             let series = deltas[0].series;
             let deleted = self.deleted_ranges(head, &filter, series);

@@ -4,6 +4,7 @@ mod blocks;
 mod changed;
 mod closed;
 mod cuts;
+mod deltas;
 mod digests;
 mod evicted;
 mod exemplars;

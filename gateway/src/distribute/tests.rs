@@ -1,5 +1,6 @@
 //! The distributor over partitions in memory: what is sent, learned, sent again, and told.
 
+mod deltas;
 mod spelling;
 
 use chassis::limits::TenantLimits;

@@ -359,3 +359,17 @@ async fn applied_commands_can_be_read_until_the_log_is_cut_behind_them() {
     let rest = node.group.commands(read.next, 1).unwrap();
     assert_eq!((rest.commands, rest.next), (vec![], read.next), "all of it is read");
 }
+
+#[tokio::test]
+async fn a_fenced_command_is_not_logged_in_another_term() {
+    let node = Disk::default().boot().await;
+    let mut replies = Vec::new();
+    for terms_ago in [1, 0] {
+        let mut fence = node.group.fence().await.unwrap();
+        fence.leader.term -= terms_ago;
+        let proposal = node.group.propose_fenced(Bytes::from_static(b"sum"), fence).await.unwrap();
+        replies.push(proposal.reply().await.ok());
+    }
+    assert_eq!(replies, [None, Some(1)]);
+    node.stop().await;
+}

@@ -1,5 +1,7 @@
 //! Appending on a paused clock: which frames are refused, which share an entry, what is left unknown.
 
+mod deltas;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use chassis::grpc::Dialer;
