@@ -538,6 +538,31 @@ paths:
           description: Success.
           content: { application/json: { schema: { $ref: "#/components/schemas/Limits" } } }
         default: { $ref: "#/components/responses/Error" }
+  /v1/metrics:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - name: Content-Encoding
+        in: header
+        description: The compression of the body.
+        schema: { type: string, enum: [gzip, identity] }
+    post:
+      tags: [Ingestion]
+      summary: Export OpenTelemetry metrics (OTLP)
+      description: "Requires the `gateway` role. The response has the encoding of the request."
+      x-permission: write
+      requestBody:
+        description: "An `ExportMetricsServiceRequest`."
+        required: true
+        content: { application/x-protobuf: {}, application/json: {} }
+      responses:
+        "200":
+          description: "The data points are stored, except those that `partialSuccess` counts."
+          content: { application/x-protobuf: {}, application/json: {} }
+        default:
+          description: "A `google.rpc.Status`, or text. Retry after 429 and 503."
+          content: { application/x-protobuf: {}, application/json: {}, text/plain: {} }
+  /api/v1/otlp/v1/metrics: { $ref: "#/paths/~1v1~1metrics" }
+  /otlp/v1/metrics: { $ref: "#/paths/~1v1~1metrics" }
   /api/v1/write:
     parameters:
       - { $ref: "#/components/parameters/tenant" }

@@ -10,6 +10,7 @@ mod gzip;
 mod ha_pairs;
 pub(crate) mod lines;
 mod media_type;
+pub(crate) mod otlp;
 mod permanent;
 mod plain;
 mod rate;
@@ -264,7 +265,7 @@ impl Append for WriteApi {
 /// The gateway's routes. Every method of remote write's comes here, to get its text.
 pub(crate) fn router(handler: Arc<WriteApi>) -> Routes {
     let add = |routes: Routes<_>, path: &&str| routes.route(path, Right::Write, any(write));
-    let routes = WRITE_PATHS.iter().fold(Routes::new(), add);
+    let routes = WRITE_PATHS.iter().fold(otlp::routes(), add);
     let routes = routes.route("/api/v1/status/ha", Right::Read, get(ha_pairs::status));
     routes.with_state(handler).merge(admin::router())
 }

@@ -71,6 +71,11 @@ impl Gateway {
         http::router(Arc::clone(&self.handler)).merge(lines)
     }
 
+    /// The gateway's gRPC methods: OTLP.
+    pub fn grpc_methods(&self) -> Routes {
+        http::otlp::grpc_methods(Arc::clone(&self.handler))
+    }
+
     /// The gateway for parts of this process that store samples.
     pub fn appender(&self) -> Arc<dyn Append> {
         Arc::<WriteApi>::clone(&self.handler)

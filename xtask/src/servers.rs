@@ -1,5 +1,6 @@
 //! Programs for tests that Debian does not have. moto plays S3, azurite plays Azure, SeaweedFS, MinIO and Garage are
-//! object stores, DuckDB and delta-rs read our tables, Flask serves a shop with metrics, and k6 sends load.
+//! object stores, DuckDB and delta-rs read our tables, Flask serves a shop with metrics, k6 sends load, and
+//! client libraries push metrics.
 //!
 //! Each is installed in the [`cache`], in a fixed version.
 
@@ -21,6 +22,12 @@ const DELTA_RS: &str = "1.7.0";
 const DUCKDB: &str = "1.4.4";
 const DUCKDB_DELTA: &str = "1.4.4.20260205";
 const FLASK_EXPORTER: &str = "0.23.2";
+const OPENTELEMETRY_PYTHON: &str = "1.46.0";
+/// The exporter, which pins the SDK, and the Node.js that it needs.
+const OPENTELEMETRY_JS: &str = "0.302.0";
+const NODE_JS: &str = "22";
+const INFLUXDB_CLIENT: &str = "1.50.0";
+const PROMETHEUS_CLIENT: &str = "0.27.0";
 const HELM: &str = "4.2.0";
 const KUBERNETES: &str = "1.34.3";
 const ETCD: &str = "3.4.16";
@@ -37,13 +44,9 @@ pub(crate) fn object_stores() -> Result<OsString> {
     let python = python(&format!("moto-{MOTO}"), &[&format!("moto[server]=={MOTO}")])?;
     let server = include_str!("servers/moto_server.py");
     let moto = cache::script("moto_server", &format!("#!{}/python3\n{server}", python.display()))?;
-    let azurite = cache::provide(&format!("azurite-{AZURITE}"), |place| {
-        let mut install = Command::new("npm");
-        install.args(["install", "--no-audit", "--no-fund", "--prefix"]).arg(place);
-        succeed(install.arg(format!("azurite@{AZURITE}")))
-    })?;
+    let azurite = npm(&format!("azurite-{AZURITE}"), &format!("azurite@{AZURITE}"))?;
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let dirs = [moto, azurite.join("node_modules/.bin")];
+    let dirs = [moto, azurite.join(".bin")];
     let dirs = dirs.into_iter().chain(std::env::split_paths(&path));
     std::env::join_paths(dirs).context("a folder's name has a colon")
 }
@@ -67,6 +70,36 @@ pub(crate) fn flask() -> Result<PathBuf> {
     machine::provide(&[PYTHON])?;
     let package = format!("prometheus-flask-exporter=={FLASK_EXPORTER}");
     Ok(python(&format!("flask-{FLASK_EXPORTER}"), &[&package])?.join("python3"))
+}
+
+/// Installs the client libraries that push metrics, and returns the variables by which tests find them.
+///
+/// # Errors
+/// When they cannot be installed.
+pub(crate) fn senders() -> Result<[(&'static str, PathBuf); 3]> {
+    machine::provide(&[SERVERS])?;
+    let name = format!("senders-{OPENTELEMETRY_PYTHON}-{INFLUXDB_CLIENT}-{PROMETHEUS_CLIENT}");
+    let packages = [
+        &*format!("opentelemetry-exporter-otlp=={OPENTELEMETRY_PYTHON}"),
+        &format!("influxdb-client=={INFLUXDB_CLIENT}"),
+        &format!("prometheus-client=={PROMETHEUS_CLIENT}"),
+    ];
+    let exporter = format!("@opentelemetry/exporter-metrics-otlp-http@{OPENTELEMETRY_JS}");
+    Ok([
+        ("VARVE_SENDERS_PYTHON3", python(&name, &packages)?.join("python3")),
+        ("VARVE_SENDERS_NODE", from_conda_forge("nodejs", NODE_JS, "node")?),
+        ("VARVE_SENDERS_NODE_PATH", npm(&format!("otlp-js-{OPENTELEMETRY_JS}"), &exporter)?),
+    ])
+}
+
+/// The `node_modules` directory with a package and its dependencies.
+fn npm(name: &str, package: &str) -> Result<PathBuf> {
+    let place = cache::provide(name, |place| {
+        let mut install = Command::new("npm");
+        install.args(["install", "--no-audit", "--no-fund", "--prefix"]).arg(place);
+        succeed(install.arg(package))
+    })?;
+    Ok(place.join("node_modules"))
 }
 
 /// The folder with the programs of a virtual environment that has these packages.

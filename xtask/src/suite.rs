@@ -171,7 +171,7 @@ fn is_new_enough(nextest: &Path) -> bool {
 fn with_servers(command: &mut Command) -> Result<&mut Command> {
     machine::provide(&[TESTS])?;
     command.env("VARVE_HELM", servers::helm()?).env("VARVE_WEED", servers::seaweedfs()?);
-    command.env("VARVE_CONSUL", servers::consul()?);
+    command.env("VARVE_CONSUL", servers::consul()?).envs(servers::senders()?);
     Ok(command.env("PATH", servers::object_stores()?).env("VARVE_PYTHON3", servers::readers()?))
 }
 

@@ -44,7 +44,6 @@ const API: &[(&str, bool)] = &[
     ("lifecycle", false),
     ("openapi_3.1", true),
     ("openapi_3.2", false),
-    ("otlp_write_receiver", false),
     ("query_stats", true),
     ("query_warnings", true),
     ("time_range_labels", true),
@@ -71,7 +70,7 @@ fn parts(features: &Features, takes_writes: bool) -> Parts {
     let operators = [("limitk", is_experimental), ("limit_ratio", is_experimental)];
     let stable = |name| (name, true);
     let functions = FUNCTIONS.iter().map(|f| (f.name, is_experimental || !f.is_experimental));
-    let receiver = [("remote_write_receiver", takes_writes)];
+    let receiver = [("otlp_write_receiver", takes_writes), ("remote_write_receiver", takes_writes)];
     BTreeMap::from([
         ("api", API.iter().copied().chain(receiver).collect()),
         ("promql", keywords.into_iter().chain(KEYWORDS.iter().copied().map(stable)).collect()),
@@ -108,7 +107,8 @@ mod tests {
         for takes_writes in [true, false] {
             let api = &parts(&Features::default(), takes_writes)["api"];
             assert_eq!(api["remote_write_receiver"], takes_writes);
-            assert!(api["label_values_match"] && !api["otlp_write_receiver"]);
+            assert_eq!(api["otlp_write_receiver"], takes_writes);
+            assert!(api["label_values_match"]);
         }
     }
 }

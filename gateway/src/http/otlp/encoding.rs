@@ -1,0 +1,94 @@
+//! The encodings of OTLP. A response has the encoding of its request.
+
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, HeaderValue};
+use axum::response::Response;
+use model::varint::put_uvarint;
+use model::{Failure, FailureKind};
+use serde_json::json;
+
+use crate::http::response::{RequestError, TEXT_BYTES_MAX};
+use crate::rejections::FirstRejection;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Encoding {
+    Protobuf,
+    Json,
+    /// Protobuf, but errors stay text, which the server converts to a gRPC status.
+    Grpc,
+}
+
+impl Encoding {
+    /// The one of `accepted` that `Content-Type` names.
+    pub(super) fn of(headers: &HeaderMap, accepted: &[Self]) -> Result<Self, Failure> {
+        let value = headers.get(CONTENT_TYPE).and_then(|it| it.to_str().ok()).unwrap_or_default();
+        let name = value.split(';').next().unwrap_or_default().trim();
+        let name = if name == "application/grpc+proto" { Self::Grpc.media_type() } else { name };
+        let found = accepted.iter().find(|it| it.media_type().eq_ignore_ascii_case(name));
+        found.copied().ok_or_else(|| {
+            let names: Vec<_> = accepted.iter().map(|it| it.media_type()).collect();
+            let text =
+                format!("unsupported Content-Type \"{value:.100}\"; use {}", names.join(" or "));
+            Failure::new(FailureKind::Unsupported, "err-varve-unsupported-media-type", text)
+        })
+    }
+
+    const fn media_type(self) -> &'static str {
+        match self {
+            Self::Protobuf => "application/x-protobuf",
+            Self::Json => "application/json",
+            Self::Grpc => "application/grpc",
+        }
+    }
+
+    /// An `ExportMetricsServiceResponse`, which has a `partial_success` only if something was rejected.
+    pub(super) fn success(self, rejected_points: u64, first: Option<&FirstRejection>) -> Response {
+        let body = match (self, first.map(|first| message(first.reason.id(), &first.text))) {
+            (Self::Json, None) => b"{}".to_vec(),
+            (Self::Json, Some(text)) => {
+                let points = rejected_points.to_string();
+                let partial = json!({"rejectedDataPoints": points, "errorMessage": text});
+                json!({"partialSuccess": partial}).to_string().into_bytes()
+            }
+            (_, None) => Vec::new(),
+            (_, Some(text)) => {
+                // Field 1, a varint.
+                let mut partial = vec![1 << 3];
+                put_uvarint(&mut partial, rejected_points);
+                partial.extend(delimited(2, text.as_bytes()));
+                delimited(1, &partial)
+            }
+        };
+        self.with_body(Response::default(), body)
+    }
+
+    /// A `google.rpc.Status`. OTLP/HTTP uses only its message.
+    pub(super) fn error(self, error: RequestError) -> Response {
+        let text = error.reason().map(|(id, text)| message(id, &text)).unwrap_or_default();
+        let body = match self {
+            Self::Protobuf => delimited(2, text.as_bytes()),
+            Self::Json => json!({"message": text}).to_string().into_bytes(),
+            Self::Grpc => text.into_bytes(),
+        };
+        self.with_body(error.into_text(), body)
+    }
+
+    fn with_body(self, mut response: Response, body: Vec<u8>) -> Response {
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(self.media_type()));
+        *response.body_mut() = body.into();
+        response
+    }
+}
+
+/// Exporters log the message but no headers, so it includes the error ID.
+fn message(id: &str, text: &str) -> String {
+    format!("{} ({id})", &text[..text.floor_char_boundary(TEXT_BYTES_MAX)])
+}
+
+/// A length-delimited protobuf field.
+fn delimited(number: u8, bytes: &[u8]) -> Vec<u8> {
+    let mut field = vec![(number << 3) | 2];
+    put_uvarint(&mut field, bytes.len() as u64);
+    field.extend_from_slice(bytes);
+    field
+}
