@@ -20,6 +20,8 @@ ingester:
 # Gateways accept writes and scrape targets.
 gateway:
   replicas: 2
+  # Also accept OTLP over gRPC, on port 4317 of the gateway Service. OTLP over HTTP is always enabled.
+  otlpGrpc: false
   resources:
     requests: {cpu: 500m, memory: 1Gi}
     limits: {memory: 1Gi}

@@ -28,7 +28,7 @@ const SWITCHES: [(&str, bool); 14] = [
     ("storage.tsdb.allow-overlapping-compaction", true),
     ("storage.tsdb.no-lockfile", false),
     ("storage.tsdb.wal-compression", true),
-    ("web.enable-otlp-receiver", false),
+    ("web.enable-otlp-receiver", true),
     ("web.enable-remote-write-receiver", true),
     ("write-documentation", false),
 ];

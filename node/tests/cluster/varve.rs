@@ -195,7 +195,8 @@ impl Varve {
         exit
     }
 
-    fn await_exit(&mut self) -> Exit {
+    /// Waits until it has ended.
+    pub(crate) fn await_exit(&mut self) -> Exit {
         let mut child = self.child.take().expect("it runs");
         let status =
             await_for("the node to end", TIMEOUT, || child.try_wait().expect("the child is ours"));

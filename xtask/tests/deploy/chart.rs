@@ -294,3 +294,17 @@ fn the_ingress_sends_documented_paths_to_the_role_that_serves_them() {
         }
     }
 }
+
+#[test]
+fn otlp_reaches_the_gateways() {
+    let release =
+        Release::render("gateway: {otlpGrpc: true}\ningress: {enabled: true, host: a.example}");
+    assert_eq!(release.backend("/v1/metrics"), "varve-gateway");
+    assert_eq!(release.env("gateway", "VARVE_OTLP_GRPC_LISTEN_ADDRESS"), [":4317"]);
+    assert_eq!(release.env("querier", "VARVE_OTLP_GRPC_LISTEN_ADDRESS"), [""; 0]);
+    let port = json!({"name": "otlp-grpc", "containerPort": 4317});
+    assert_eq!(release.container("gateway")["ports"][1], port);
+    let spec = |kind| &release.object(kind, "varve-gateway")["spec"];
+    assert_eq!(spec("Service")["ports"][1]["targetPort"], port["name"]);
+    assert_eq!(spec("NetworkPolicy")["ingress"][1]["ports"][1]["port"], port["name"]);
+}

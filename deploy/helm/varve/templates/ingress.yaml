@@ -23,7 +23,7 @@ spec:
           {{- /* Every route is served under both prefixes. */}}
           {{- range $prefix := list (include "varve.prefix" .) "/prometheus" | uniq }}
           {{- /* Senders that come from Mimir, Thanos or VictoriaMetrics keep their path. Only gateways know of HA pairs. */}}
-          {{- range list "/api/v1/write" "/api/v1/push" "/api/v1/receive" "/prom/remote/write" "/api/v1/status/ha" }}
+          {{- range list "/api/v1/write" "/api/v1/push" "/api/v1/receive" "/prom/remote/write" "/api/v1/status/ha" "/v1/metrics" "/otlp/v1/metrics" "/api/v1/otlp/v1/metrics" }}
           - path: {{ $prefix }}{{ . }}
             pathType: Exact
             backend: {service: {name: {{ $name }}-gateway, port: {name: api}}}

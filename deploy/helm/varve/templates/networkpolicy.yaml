@@ -32,6 +32,9 @@ spec:
     - from: {{- toYaml $.Values.networkPolicy.clients | nindent 8 }}
       ports:
         - {port: api}
+        {{- if and (eq $component "gateway") $.Values.gateway.otlpGrpc }}
+        - {port: otlp-grpc}
+        {{- end }}
     {{- end }}
 {{- end }}
 {{- end }}

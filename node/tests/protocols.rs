@@ -1,0 +1,12 @@
+//! OTLP, Influx lines and pushed text, from real client libraries to real nodes.
+
+#[path = "cluster/http.rs"]
+mod http;
+#[path = "protocols/otlp_sdks.rs"]
+mod otlp_sdks;
+#[path = "protocols/otlp_transport.rs"]
+mod otlp_transport;
+#[path = "protocols/senders.rs"]
+mod senders;
+#[path = "cluster/varve.rs"]
+mod varve;
