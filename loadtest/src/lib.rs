@@ -17,6 +17,7 @@
 //!  neighbors: what a noisy tenant costs the others, and a query over everything the writes
 //!  growth: how costs grow with series, churn, partitions and the days of the archive
 //!  peers: the same load, targets and queries for Varve, Prometheus and VictoriaMetrics in one run
+//!  protocols: CPU per sample of remote write, OTLP and Influx lines, beside VictoriaMetrics
 //!  ranges: queries over hours, days and a week, beside VictoriaMetrics
 //!  global: several servers behind one endpoint against one cluster, an HA pair, and the cost of sources
 //!  promqltest, fuzz: the commands of the PromQL oracle (`core/promql/oracle`), which servers are engines to, too
@@ -60,6 +61,7 @@ pub mod pages;
 pub mod peers;
 pub mod process;
 pub mod promqltest;
+pub mod protocols;
 pub mod query;
 pub mod ranges;
 mod report;

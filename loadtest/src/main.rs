@@ -28,6 +28,7 @@ use loadtest::neighbors::NeighborsArgs;
 use loadtest::old_graphs::OldGraphsArgs;
 use loadtest::peers::PeersArgs;
 use loadtest::promqltest::SuiteArgs;
+use loadtest::protocols::ProtocolsArgs;
 use loadtest::ranges::RangesArgs;
 use loadtest::scrape::ScrapeArgs;
 use loadtest::template::Compression;
@@ -74,6 +75,8 @@ enum Command {
     Growth(GrowthArgs),
     /// Run the same load and queries against Varve, Prometheus and VictoriaMetrics.
     Peers(PeersArgs),
+    /// Measure the CPU per sample of remote write, OTLP and Influx lines, beside VictoriaMetrics.
+    Protocols(ProtocolsArgs),
     /// Measure queries over hours, days and a week, beside VictoriaMetrics.
     Ranges(RangesArgs),
     /// Measure imports beside vmctl and promtool, recovery copies, and a restore.
@@ -182,6 +185,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Access(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Neighbors(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Growth(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
+        Command::Protocols(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Peers(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Import(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Global(args) => args.run(&mut out).map(verdict),

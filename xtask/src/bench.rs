@@ -32,6 +32,9 @@ struct Subject {
     /// Queries over hours, days and a week; with `--victoria-metrics PROGRAM`, their ratios to that peer.
     #[arg(long)]
     ranges: bool,
+    /// CPU per sample of remote write, OTLP and Influx lines, beside VictoriaMetrics.
+    #[arg(long)]
+    protocols: bool,
     /// Clusters of 1, 3, 6 and 12 nodes, idle and under a steady load; with `--saturation`, three at their maximum rate.
     #[arg(long)]
     cluster: bool,
@@ -87,6 +90,7 @@ impl Bench {
             Subject { import: true, .. } => {
                 command.args(["import", "--weed"]).arg(servers::seaweedfs()?)
             }
+            Subject { protocols: true, .. } => command.arg("protocols"),
             Subject { ranges: true, .. } => command.arg("ranges"),
             Subject { cluster: true, .. } => command.arg("cluster"),
             Subject { global: true, .. } => command.arg("global-bench"),
