@@ -585,6 +585,102 @@ paths:
   /api/v1/push: { $ref: "#/paths/~1api~1v1~1write" }
   /api/v1/receive: { $ref: "#/paths/~1api~1v1~1write" }
   /prom/remote/write: { $ref: "#/paths/~1api~1v1~1write" }
+  /write:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { $ref: "#/components/parameters/extra_label" }
+      - { $ref: "#/components/parameters/push_timestamp" }
+      - name: precision
+        in: query
+        description: The unit of timestamps. Detected by default.
+        schema: { type: string, enum: [ns, "n", us, u, ms, s, m, h] }
+    post:
+      tags: [Ingestion]
+      summary: Write Influx lines
+      x-permission: write
+      requestBody: { content: { text/plain: {} } }
+      responses:
+        "204": { description: The samples are stored. }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v2/write: { $ref: "#/paths/~1write" }
+  /influx/write: { $ref: "#/paths/~1write" }
+  /influx/api/v2/write: { $ref: "#/paths/~1write" }
+  /api/v1/push/influx/write: { $ref: "#/paths/~1write" }
+  /api/v1/push/influx/api/v2/write: { $ref: "#/paths/~1write" }
+  /ping:
+    get:
+      tags: [Ingestion]
+      summary: Check the connection of an Influx client
+      x-permission: any
+      responses:
+        "204": { description: The gateway is running. }
+        default: { $ref: "#/components/responses/Error" }
+  /influx/ping: { $ref: "#/paths/~1ping" }
+  /api/v1/push/influx/ping: { $ref: "#/paths/~1ping" }
+  /influx/query:
+    post:
+      tags: [Ingestion]
+      summary: Acknowledge an Influx client's CREATE DATABASE
+      x-permission: any
+      requestBody: { content: { application/x-www-form-urlencoded: {} } }
+      responses:
+        "200": { description: Nothing has changed. }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/push/influx/query: { $ref: "#/paths/~1influx~1query" }
+  /api/v1/import/prometheus:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { $ref: "#/components/parameters/extra_label" }
+      - { $ref: "#/components/parameters/push_timestamp" }
+    post:
+      tags: [Ingestion]
+      summary: Push Prometheus text
+      x-permission: write
+      requestBody: { content: { text/plain: {}, application/openmetrics-text: {}, application/vnd.google.protobuf: {} } }
+      responses:
+        "204": { description: The samples are stored. }
+        default: { $ref: "#/components/responses/Error" }
+    put:
+      tags: [Ingestion]
+      summary: Push Prometheus text
+      x-permission: write
+      requestBody: { content: { text/plain: {}, application/openmetrics-text: {}, application/vnd.google.protobuf: {} } }
+      responses:
+        "204": { description: The samples are stored. }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/import/prometheus/metrics/{path}:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { $ref: "#/components/parameters/extra_label" }
+      - { $ref: "#/components/parameters/push_timestamp" }
+      - name: path
+        in: path
+        required: true
+        description: "The grouping key: `job/JOB` and optional `/NAME/VALUE` pairs."
+        schema: { type: string }
+    post:
+      tags: [Ingestion]
+      summary: Push as to a Pushgateway
+      x-permission: write
+      requestBody: { content: { text/plain: {}, application/openmetrics-text: {}, application/vnd.google.protobuf: {} } }
+      responses:
+        "200": { description: The samples are stored. }
+        default: { $ref: "#/components/responses/Error" }
+    put:
+      tags: [Ingestion]
+      summary: Push as to a Pushgateway
+      x-permission: write
+      requestBody: { content: { text/plain: {}, application/openmetrics-text: {}, application/vnd.google.protobuf: {} } }
+      responses:
+        "200": { description: The samples are stored. }
+        default: { $ref: "#/components/responses/Error" }
+    delete:
+      tags: [Ingestion]
+      summary: Acknowledge the deletion of a group
+      x-permission: write
+      responses:
+        "202": { description: Nothing has changed. }
+        default: { $ref: "#/components/responses/Error" }
   /api/v1/status/ha:
     parameters: [{ $ref: "#/components/parameters/tenant" }]
     get:
@@ -1561,7 +1657,22 @@ paths:
       responses:
         "200": { description: Success., content: { "*/*": {} } }
         default: { $ref: "#/components/responses/Error" }
-  /query: { $ref: "#/components/pathItems/Page" }
+  /query:
+    get:
+      tags: [Web UI]
+      summary: Show a page of the web UI
+      x-permission: any
+      responses:
+        "200": { description: Success., content: { text/html: {} } }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Web UI]
+      summary: Acknowledge an Influx client's CREATE DATABASE
+      x-permission: any
+      requestBody: { content: { application/x-www-form-urlencoded: {} } }
+      responses:
+        "200": { description: Nothing has changed. }
+        default: { $ref: "#/components/responses/Error" }
   /graph: { $ref: "#/components/pathItems/Page" }
   /explore: { $ref: "#/components/pathItems/Page" }
   /cardinality: { $ref: "#/components/pathItems/Page" }
@@ -1630,6 +1741,16 @@ components:
       in: header
       description: "The tenant, with `--tenancy.enabled`. Queries accept several, separated by `|`."
       schema: { type: string }
+    extra_label:
+      name: extra_label
+      in: query
+      description: "`NAME=VALUE`, a label for all series."
+      schema: { type: array, items: { type: string } }
+    push_timestamp:
+      name: timestamp
+      in: query
+      description: The time of samples without a timestamp, in Unix milliseconds. Defaults to now.
+      schema: { type: integer }
     query: { name: query, in: query, required: true, description: A PromQL expression., schema: { type: string } }
     time:
       name: time

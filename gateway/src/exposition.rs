@@ -165,4 +165,4 @@ impl<'p> PageReader<'p> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

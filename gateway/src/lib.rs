@@ -40,6 +40,8 @@ mod config;
 mod distribute;
 mod exemplar;
 mod exposition;
+#[cfg(test)]
+mod fuzz;
 mod ha_pairs;
 mod http;
 mod labels;

@@ -13,6 +13,7 @@ mod cache;
 mod checkout;
 mod checks;
 mod dashboards;
+mod decoders;
 mod dist;
 mod greeting;
 mod instructions;
@@ -150,6 +151,10 @@ enum Command {
         /// Must come first.
         #[arg(long, value_name = "QUERIES")]
         archive: Option<u32>,
+        /// Send this many mutated inputs to each decoder instead. Further arguments select targets: otlp_protobuf, otlp_json,
+        /// influx, pushed_text, tsdb. Must come first.
+        #[arg(long, value_name = "CASES", conflicts_with = "archive")]
+        decoders: Option<u32>,
         /// Arguments for `varve-loadtest fuzz`.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
@@ -205,6 +210,7 @@ fn run(Cli { command, cargo }: Cli) -> Result<()> {
         Command::Year { args } => up::year(&cargo, &args),
         Command::OldGraphs { args } => tiers::old_graphs(&cargo, &args),
         Command::Fuzz { archive: Some(queries), .. } => tiers::fuzz(&cargo, queries),
+        Command::Fuzz { decoders: Some(cases), args, .. } => decoders::fuzz(&cargo, cases, &args),
         Command::Fuzz { args, .. } => up::fuzz(&cargo, &args),
         Command::Dev(dev) => dev.run(&cargo),
         Command::Dashboards => dashboards::write(&build::root()),

@@ -2,6 +2,8 @@
 
 mod chunks;
 mod downsampled;
+mod fuzz;
+mod mutation;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

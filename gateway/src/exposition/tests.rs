@@ -15,6 +15,14 @@ use model::histogram::GoFloat;
 
 use super::*;
 
+/// A protobuf page with one valid histogram in both forms.
+pub(crate) fn histogram_page() -> Vec<u8> {
+    let histogram = Some(message::histogram());
+    let metric =
+        message::Metric { histogram, labels: message::labels(&[("a", "b")]), ..Default::default() };
+    message::page(&[message::family("h", message::HISTOGRAM, vec![metric])])
+}
+
 /// What a page says, a line an entry.
 fn read(page: &[u8], format: Format, forms: HistogramForms) -> Result<String, SyntaxError> {
     let mut reader = PageReader::new(page, format, forms);

@@ -86,7 +86,7 @@ async fn push_group(
 
 /// Acknowledges the `CREATE DATABASE` that Telegraf sends at startup.
 async fn create_database(request: Request) -> Response {
-    let statement = Form::read(request).await.map(|mut form| form.take("q")).unwrap_or_default();
+    let statement = Form::read(request).await.map(|form| form.take("q")).unwrap_or_default();
     if statement.trim_start().to_ascii_uppercase().starts_with("CREATE DATABASE ") {
         return (INFLUX_VERSION, Json(json!({"results": [{"statement_id": 0}]}))).into_response();
     }

@@ -277,7 +277,8 @@ fn the_ingress_sends_documented_paths_to_the_role_that_serves_them() {
         ));
         for (path, item) in api["paths"].as_object().unwrap() {
             let item = item["$ref"].as_str().map_or(item, |to| api.pointer(&to[1..]).unwrap());
-            let expected = if item["post"]["tags"][0] == "Ingestion" || path == "/api/v1/status/ha"
+            let expected = if item["post"]["tags"][0] == "Ingestion"
+                || item["get"]["tags"][0] == "Ingestion"
             {
                 "varve-gateway"
             } else if item["get"]["tags"][0] == "Alertmanager"

@@ -13,7 +13,7 @@ fn packed(fields: &[&str]) -> Vec<u8> {
     bits.as_bytes().chunks(8).map(byte).collect()
 }
 
-fn xor2() -> Vec<u8> {
+pub(super) fn xor2() -> Vec<u8> {
     packed(&[
         "00000000 00001001 1 0000111", // 9 samples; the start is known, and changes at index 7
         &format!("00010100 {:064b} 00000110", 2_f64.to_bits()), // at 10, started 3 before
@@ -29,7 +29,7 @@ fn xor2() -> Vec<u8> {
 }
 
 /// A histogram with one bucket, and two staleness markers, which have none.
-fn stale_histograms() -> Vec<u8> {
+pub(super) fn stale_histograms() -> Vec<u8> {
     packed(&[
         "00000000 00000011 00000000",
         "00000000 0 10001 10001 0 0",
@@ -39,7 +39,7 @@ fn stale_histograms() -> Vec<u8> {
     ])
 }
 
-fn histograms(counts: &[(i64, f64)]) -> Vec<u8> {
+pub(super) fn histograms(counts: &[(i64, f64)]) -> Vec<u8> {
     let parse =
         |count: f64| format!("{{{{count:{count} sum:1 buckets:[0 {count}]}}}}").parse().unwrap();
     let samples: Vec<_> = counts.iter().map(|(t, count)| (*t, parse(*count))).collect();

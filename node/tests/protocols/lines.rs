@@ -1,0 +1,93 @@
+//! The snippets of the manual's page about Influx lines and pushed text, against a real node.
+
+use std::io::Write;
+use std::process::Command;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use serde_json::Value;
+
+use crate::http::{HttpResponse, send};
+use crate::senders::{python, run, snippet};
+use crate::varve::Varve;
+
+const PAGE: &str = include_str!("../../../docs/operations/push.md");
+const URL: &str = "http://localhost:9009";
+
+const TOKEN: &str = "write";
+const LOGINS: &str = "logins:\n- {name: sender, rights: [write, read], \
+    token_sha256: 10fd874b68dad080ed706762c8e163dabb20514bddae38fb159c56f714a3b143}\n";
+
+/// `headers` end with line breaks.
+fn post(node: &Varve, path: &str, headers: &str, body: &[u8]) -> HttpResponse {
+    let head = format!(
+        "POST {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n{headers}\r\n{:x}\r\n",
+        node.address,
+        body.len()
+    );
+    send(&node.address, &[head.as_bytes(), body, b"\r\n0\r\n\r\n"].concat())
+}
+
+fn json(response: &HttpResponse) -> Value {
+    serde_json::from_slice(&response.body).expect("the response is JSON")
+}
+
+fn post_form(node: &Varve, path: &str, name: &str, value: &str) -> Value {
+    let headers = format!("Authorization: Token {TOKEN}\r\nContent-Type: application/x-www-form-urlencoded\r\n");
+    let form = url::form_urlencoded::Serializer::new(String::new()).append_pair(name, value).finish();
+    json(&post(node, path, &headers, form.as_bytes()))
+}
+
+fn value(node: &Varve, query: &str) -> Value {
+    post_form(node, "/api/v1/query", "query", query)["data"]["result"][0]["value"][1].clone()
+}
+
+#[test]
+fn the_snippets_for_curl_and_prometheus_client_store_their_samples() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = Varve::new(directory.path());
+    node.start();
+    run(Command::new("sh").arg("-ec").arg(snippet(PAGE, "curl").replace(URL, &node.url())));
+    run(python().arg("-c").arg(snippet(PAGE, "push_to_gateway").replace(URL, &node.url())));
+    assert_eq!(value(&node, r#"room_celsius{floor="2"}"#), "21.5");
+    assert_eq!(value(&node, r#"queue_length{queue="mail"}"#), "7");
+    assert_eq!(value(&node, r#"backup_files{job="backup",path="/var/lib"}"#), "1200");
+    let (_, metadata) = node.client().get("/api/v1/metadata", &[("metric", "backup_files")]).unwrap();
+    assert!(metadata.contains("Files in the last backup."), "{metadata}");
+}
+
+#[test]
+fn influxdb_client_and_requests_like_telegrafs_write_with_a_token() {
+    let directory = tempfile::tempdir().unwrap();
+    let logins = directory.path().join("logins.yml");
+    std::fs::write(&logins, LOGINS).unwrap();
+    let mut node = Varve::new(directory.path()).with_variable("VARVE_WEB_LOGINS_FILE", logins.to_str().unwrap());
+    node.start();
+    let script = snippet(PAGE, "InfluxDBClient").replace(URL, &node.url()) + "\n    assert client.ping()\n";
+    run(python().arg("-c").arg(script).env("VARVE_TOKEN", TOKEN));
+    assert_eq!(value(&node, r#"pump_rpm{site="north hall"} + pump_running"#), "1451");
+
+    for (output, path) in [("influxdb", "/write?db=telegraf"), ("influxdb_v2", "/api/v2/write?bucket=&org=")] {
+        let configuration = snippet(PAGE, &format!("[[outputs.{output}]]"));
+        let base = configuration.split('"').find_map(|it| it.strip_prefix(URL)).unwrap();
+        let created = post_form(&node, &format!("{base}/query"), "q", r#"CREATE DATABASE "telegraf""#);
+        assert_eq!(created.to_string(), r#"{"results":[{"statement_id":0}]}"#);
+        let write = |token: &str, lines: &str| {
+            let mut body = GzEncoder::new(Vec::new(), Compression::default());
+            body.write_all(lines.as_bytes()).unwrap();
+            let headers = format!(
+                "Authorization: Token {token}\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Encoding: gzip\r\n"
+            );
+            post(&node, &format!("{base}{path}"), &headers, &body.finish().unwrap())
+        };
+        let now_ms = loadtest::clock::now_ms();
+        let line = format!("{output},host=a uptime=60u,uptime_format=\" 0:01\" {now_ms}000000\n");
+        assert_eq!([write("wrong", &line).status, write(TOKEN, &line).status], [401, 204]);
+        let partial = write(TOKEN, &format!("{line}room celsius=warm\n{output},host=a users=2i\n"));
+        let documented = snippet(PAGE, "celsius=warm");
+        assert_eq!((partial.status, partial.header("content-type")), (400, Some("application/json")));
+        assert_eq!(json(&partial)["error"], documented.trim());
+        assert_eq!(json(&partial)["message"], documented.trim());
+        assert_eq!(value(&node, &format!("{output}_uptime + {output}_users")), "62");
+    }
+}
