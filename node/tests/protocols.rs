@@ -1,5 +1,7 @@
 //! OTLP, Influx lines and pushed text, from real client libraries to real nodes.
 
+#[path = "protocols/deltas.rs"]
+mod deltas;
 #[path = "cluster/http.rs"]
 mod http;
 #[path = "protocols/otlp_sdks.rs"]
@@ -8,5 +10,7 @@ mod otlp_sdks;
 mod otlp_transport;
 #[path = "protocols/senders.rs"]
 mod senders;
+#[path = "cluster/trio.rs"]
+mod trio;
 #[path = "cluster/varve.rs"]
 mod varve;

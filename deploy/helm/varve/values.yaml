@@ -20,8 +20,6 @@ ingester:
 # Gateways accept writes and scrape targets.
 gateway:
   replicas: 2
-  # Also accept OTLP over gRPC, on port 4317 of the gateway Service. OTLP over HTTP is always enabled.
-  otlpGrpc: false
   resources:
     requests: {cpu: 500m, memory: 1Gi}
     limits: {memory: 1Gi}
@@ -88,6 +86,9 @@ alertmanagerYml: |
 # GKE Workload Identity also needs VARVE_ARCHIVE_INSTANCE_CREDENTIALS: "true" in env.
 serviceAccount:
   annotations: {}
+
+# Also accept OTLP over gRPC, on port 4317 of the gateway Service. OTLP over HTTP is always enabled.
+otlpGrpc: false
 
 # The scope of service discovery: the whole cluster, or the release's namespace.
 discovery:

@@ -299,7 +299,7 @@ fn the_ingress_sends_documented_paths_to_the_role_that_serves_them() {
 #[test]
 fn otlp_reaches_the_gateways() {
     let release =
-        Release::render("gateway: {otlpGrpc: true}\ningress: {enabled: true, host: a.example}");
+        Release::render("otlpGrpc: true\ningress: {enabled: true, host: a.example}");
     assert_eq!(release.backend("/v1/metrics"), "varve-gateway");
     assert_eq!(release.env("gateway", "VARVE_OTLP_GRPC_LISTEN_ADDRESS"), [":4317"]);
     assert_eq!(release.env("querier", "VARVE_OTLP_GRPC_LISTEN_ADDRESS"), [""; 0]);

@@ -71,7 +71,7 @@ spec:
         {{- if has $component (list "ingester" "querier") }}
         - {name: nodes, containerPort: {{ include "varve.clusterPort" $root }}}
         {{- end }}
-        {{- if and (eq $component "gateway") $values.gateway.otlpGrpc }}
+        {{- if and (eq $component "gateway") $values.otlpGrpc }}
         - {name: otlp-grpc, containerPort: 4317}
         {{- end }}
       env: {{- include "varve.env" . | trim | nindent 8 }}
@@ -191,7 +191,7 @@ POD_IP: {valueFrom: {fieldRef: {fieldPath: status.podIP}}}
 VARVE_TARGET: {{ .component }}
 VARVE_STORAGE_PATH: /data
 VARVE_WEB_LISTEN_ADDRESS: ":9009"
-{{- if and (eq .component "gateway") $values.gateway.otlpGrpc }}
+{{- if and (eq .component "gateway") $values.otlpGrpc }}
 VARVE_OTLP_GRPC_LISTEN_ADDRESS: ":4317"
 {{- end }}
 VARVE_CLUSTER_PEERS: {{ include "varve.peers" .root | quote }}

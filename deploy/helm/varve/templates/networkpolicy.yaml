@@ -32,7 +32,7 @@ spec:
     - from: {{- toYaml $.Values.networkPolicy.clients | nindent 8 }}
       ports:
         - {port: api}
-        {{- if and (eq $component "gateway") $.Values.gateway.otlpGrpc }}
+        {{- if and (eq $component "gateway") $.Values.otlpGrpc }}
         - {port: otlp-grpc}
         {{- end }}
     {{- end }}

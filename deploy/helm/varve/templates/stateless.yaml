@@ -40,7 +40,7 @@ spec:
   selector: {{- include "varve.selector" $part | nindent 4 }}
   ports:
     - {name: api, port: 9009, targetPort: api}
-    {{- if and (eq $component "gateway") $.Values.gateway.otlpGrpc }}
+    {{- if and (eq $component "gateway") $.Values.otlpGrpc }}
     - {name: otlp-grpc, port: 4317, targetPort: otlp-grpc}
     {{- end }}
 {{- end }}
