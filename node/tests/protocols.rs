@@ -4,6 +4,8 @@
 mod deltas;
 #[path = "cluster/http.rs"]
 mod http;
+#[path = "protocols/lines.rs"]
+mod lines;
 #[path = "protocols/otlp_sdks.rs"]
 mod otlp_sdks;
 #[path = "protocols/otlp_transport.rs"]

@@ -23,7 +23,8 @@ fn request(start_ms: i64, n: i32) -> Vec<u8> {
     let attributes: Vec<_> = ids.iter().map(|id| [("id", id.as_str())]).collect();
     let timestamp_ms = start_ms + i64::from(n) * 1_000;
     let (start_ms, value) = (timestamp_ms - 1_000, f64::from(n));
-    let points = attributes.iter().map(|attributes| SentPoint { attributes, start_ms, timestamp_ms, value });
+    let points =
+        attributes.iter().map(|attributes| SentPoint { attributes, start_ms, timestamp_ms, value });
     let metric = SentMetric { name: "orders", kind: SentKind::Delta, points: points.collect() };
     let body = encode(&[("service.name", "shop"), ("region", "eu")], &[metric]);
     let head = format!(
@@ -52,7 +53,8 @@ fn attempt(url: &str, request: &[u8]) -> Option<()> {
 
 /// Sends request `n` to the nodes in turn until one acknowledges it.
 fn deliver(urls: &[String], start_ms: i64, n: i32) {
-    let (request, mut urls) = (request(start_ms, n), urls.iter().cycle().skip(n.unsigned_abs() as usize));
+    let (request, mut urls) =
+        (request(start_ms, n), urls.iter().cycle().skip(n.unsigned_abs() as usize));
     await_for("an acknowledgement", TIMEOUT, || attempt(urls.next()?, &request)).expect("it comes");
 }
 
@@ -71,7 +73,12 @@ fn deliver_up_to(urls: &[String], start_ms: i64, sent: &AtomicI32, last: i32) {
 fn assert_all(node: &Varve, query: &str, expected: i32) {
     let run = |query: &str| node.client().vector(query, this_second_ms()).ok();
     let matching = await_for("a result", TIMEOUT, || run(&format!("{query} == {expected}")));
-    assert_eq!(matching.map(|it| it.len()), Some(SERIES), "{query} is not {expected}: {:?}", run(query));
+    assert_eq!(
+        matching.map(|it| it.len()),
+        Some(SERIES),
+        "{query} is not {expected}: {:?}",
+        run(query)
+    );
 }
 
 #[test]

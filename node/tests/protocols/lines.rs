@@ -33,8 +33,11 @@ fn json(response: &HttpResponse) -> Value {
 }
 
 fn post_form(node: &Varve, path: &str, name: &str, value: &str) -> Value {
-    let headers = format!("Authorization: Token {TOKEN}\r\nContent-Type: application/x-www-form-urlencoded\r\n");
-    let form = url::form_urlencoded::Serializer::new(String::new()).append_pair(name, value).finish();
+    let headers = format!(
+        "Authorization: Token {TOKEN}\r\nContent-Type: application/x-www-form-urlencoded\r\n"
+    );
+    let form =
+        url::form_urlencoded::Serializer::new(String::new()).append_pair(name, value).finish();
     json(&post(node, path, &headers, form.as_bytes()))
 }
 
@@ -52,7 +55,8 @@ fn the_snippets_for_curl_and_prometheus_client_store_their_samples() {
     assert_eq!(value(&node, r#"room_celsius{floor="2"}"#), "21.5");
     assert_eq!(value(&node, r#"queue_length{queue="mail"}"#), "7");
     assert_eq!(value(&node, r#"backup_files{job="backup",path="/var/lib"}"#), "1200");
-    let (_, metadata) = node.client().get("/api/v1/metadata", &[("metric", "backup_files")]).unwrap();
+    let (_, metadata) =
+        node.client().get("/api/v1/metadata", &[("metric", "backup_files")]).unwrap();
     assert!(metadata.contains("Files in the last backup."), "{metadata}");
 }
 
@@ -61,16 +65,21 @@ fn influxdb_client_and_requests_like_telegrafs_write_with_a_token() {
     let directory = tempfile::tempdir().unwrap();
     let logins = directory.path().join("logins.yml");
     std::fs::write(&logins, LOGINS).unwrap();
-    let mut node = Varve::new(directory.path()).with_variable("VARVE_WEB_LOGINS_FILE", logins.to_str().unwrap());
+    let mut node = Varve::new(directory.path())
+        .with_variable("VARVE_WEB_LOGINS_FILE", logins.to_str().unwrap());
     node.start();
-    let script = snippet(PAGE, "InfluxDBClient").replace(URL, &node.url()) + "\n    assert client.ping()\n";
+    let script =
+        snippet(PAGE, "InfluxDBClient").replace(URL, &node.url()) + "\n    assert client.ping()\n";
     run(python().arg("-c").arg(script).env("VARVE_TOKEN", TOKEN));
     assert_eq!(value(&node, r#"pump_rpm{site="north hall"} + pump_running"#), "1451");
 
-    for (output, path) in [("influxdb", "/write?db=telegraf"), ("influxdb_v2", "/api/v2/write?bucket=&org=")] {
+    for (output, path) in
+        [("influxdb", "/write?db=telegraf"), ("influxdb_v2", "/api/v2/write?bucket=&org=")]
+    {
         let configuration = snippet(PAGE, &format!("[[outputs.{output}]]"));
         let base = configuration.split('"').find_map(|it| it.strip_prefix(URL)).unwrap();
-        let created = post_form(&node, &format!("{base}/query"), "q", r#"CREATE DATABASE "telegraf""#);
+        let created =
+            post_form(&node, &format!("{base}/query"), "q", r#"CREATE DATABASE "telegraf""#);
         assert_eq!(created.to_string(), r#"{"results":[{"statement_id":0}]}"#);
         let write = |token: &str, lines: &str| {
             let mut body = GzEncoder::new(Vec::new(), Compression::default());
@@ -85,7 +94,10 @@ fn influxdb_client_and_requests_like_telegrafs_write_with_a_token() {
         assert_eq!([write("wrong", &line).status, write(TOKEN, &line).status], [401, 204]);
         let partial = write(TOKEN, &format!("{line}room celsius=warm\n{output},host=a users=2i\n"));
         let documented = snippet(PAGE, "celsius=warm");
-        assert_eq!((partial.status, partial.header("content-type")), (400, Some("application/json")));
+        assert_eq!(
+            (partial.status, partial.header("content-type")),
+            (400, Some("application/json"))
+        );
         assert_eq!(json(&partial)["error"], documented.trim());
         assert_eq!(json(&partial)["message"], documented.trim());
         assert_eq!(value(&node, &format!("{output}_uptime + {output}_users")), "62");

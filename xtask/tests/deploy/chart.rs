@@ -278,7 +278,8 @@ fn the_ingress_sends_documented_paths_to_the_role_that_serves_them() {
         for (path, item) in api["paths"].as_object().unwrap() {
             let item = item["$ref"].as_str().map_or(item, |to| api.pointer(&to[1..]).unwrap());
             let expected = if item["post"]["tags"][0] == "Ingestion"
-                || item["get"]["tags"][0] == "Ingestion"
+                || path == "/api/v1/status/ha"
+                || path.ends_with("/ping")
             {
                 "varve-gateway"
             } else if item["get"]["tags"][0] == "Alertmanager"
@@ -298,8 +299,7 @@ fn the_ingress_sends_documented_paths_to_the_role_that_serves_them() {
 
 #[test]
 fn otlp_reaches_the_gateways() {
-    let release =
-        Release::render("otlpGrpc: true\ningress: {enabled: true, host: a.example}");
+    let release = Release::render("otlpGrpc: true\ningress: {enabled: true, host: a.example}");
     assert_eq!(release.backend("/v1/metrics"), "varve-gateway");
     assert_eq!(release.env("gateway", "VARVE_OTLP_GRPC_LISTEN_ADDRESS"), [":4317"]);
     assert_eq!(release.env("querier", "VARVE_OTLP_GRPC_LISTEN_ADDRESS"), [""; 0]);

@@ -84,7 +84,7 @@ proptest! {
             }
         }
         if let Ok(meta) = BlockMeta::parse(&meta) {
-            assert!(meta.range().start_ms <= meta.min_time);
+            assert!(meta.range().start_ms >= meta.min_time);
         }
         if let Some((encoding, bytes)) = chunk.split_first() {
             let mut series = DownsampledSeries::default();
