@@ -3,7 +3,6 @@
 //! Statuses and texts are those of `client_golang`'s remote-write handler, which Prometheus and the
 //! compliance suite use, so that senders behave as they do with Prometheus.
 
-mod admin;
 mod body;
 mod buffers;
 mod gzip;
@@ -267,7 +266,7 @@ pub(crate) fn router(handler: Arc<WriteApi>) -> Routes {
     let add = |routes: Routes<_>, path: &&str| routes.route(path, Right::Write, any(write));
     let routes = WRITE_PATHS.iter().fold(otlp::routes(), add);
     let routes = routes.route("/api/v1/status/ha", Right::Read, get(ha_pairs::status));
-    routes.with_state(handler).merge(admin::router())
+    routes.with_state(handler)
 }
 
 async fn write(State(handler): State<Arc<WriteApi>>, request: Request) -> Response {

@@ -93,6 +93,16 @@ pub struct Config {
     #[arg(long = "storage.retention.size", value_parser = parse_bytes::<u64>, default_value_t = 0)]
     pub retention_size: u64,
 
+    /// How long a delete can be undone before its samples are purged. Set the same value on all ingesters.
+    #[arg(long = "storage.delete.grace", default_value = "24h", value_name = "DURATION", value_parser = parse_duration)]
+    #[serde(deserialize_with = "duration_field")]
+    pub delete_grace: Duration,
+
+    /// How long the archive keeps the files that a purge has replaced, for queries and backups that still read them.
+    #[arg(long = "storage.delete.erase-delay", default_value = "24h", value_name = "DURATION", value_parser = parse_duration)]
+    #[serde(deserialize_with = "duration_field")]
+    pub delete_erase_delay: Duration,
+
     /// Age at which samples are archived, measured from the newest sample. Samples that arrive later are added
     /// to the archive afterwards.
     #[arg(long = "archive.late", default_value = "12h", value_parser = parse_duration)]
@@ -255,6 +265,8 @@ impl Default for Config {
             disable_block_compaction: false,
             retention_time: Duration::from_secs(15 * 24 * 3_600),
             retention_size: 0,
+            delete_grace: Duration::from_hours(24),
+            delete_erase_delay: Duration::from_hours(24),
             archive_late: Duration::from_secs(12 * 3_600),
             archive_copy_interval: Duration::from_secs(5 * 60),
             archive_secrets_key_file: None,

@@ -9,12 +9,14 @@
 //! | [`opening`], [`host`], [`environment`] | the life cycle of this node's replicas, and what Raft needs from the node |
 //! | [`quarantine`], [`recover`], [`lost_writes`] | damaged replicas, and the report of lost writes |
 //! | [`cluster_archive`] | where the cluster's archive is: following that location, and moving the archive |
+//! | [`deletes`] | the states of deletes, from hidden to erased |
 //! | [`restore`] | the first start of a cluster that is restored from an archive |
 //! | [`overview`], [`health`], [`admin`] | the cluster's status, the readiness and problems that follow from it, and admin commands |
 
 pub(crate) mod admin;
 pub(crate) mod clock;
 pub(crate) mod cluster_archive;
+pub(crate) mod deletes;
 pub(crate) mod environment;
 pub(crate) mod feature;
 pub(crate) mod health;

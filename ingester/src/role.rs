@@ -215,6 +215,7 @@ impl Ingester {
     fn start_background_tasks(self: &Arc<Self>) {
         let tasks = &self.host.context().tasks;
         restore::report(&self.topology, self.host.context());
+        crate::control_plane::deletes::start(self, tasks);
         misplaced::start(self, tasks);
         idle_series::start(self, self.host.config().idle_series_timeout, tasks);
         out_of_order::start(self, tasks);

@@ -1,6 +1,7 @@
 //! From names of roles to a running node.
 
 pub(crate) mod alertmanagers;
+mod deletes;
 mod error;
 mod imports;
 mod ingesters;
@@ -23,6 +24,7 @@ use chassis::routes::RouteAccess;
 use chassis::server::Server;
 use chassis::{Context, Readiness, Routes, process};
 use cluster::client::{HaPairsClient, Registration, ScrapersClient};
+use cluster::deletes::DeleteRegistry;
 use cluster::{Append, IngesterClient};
 use compactor::StoredRetention;
 use config::ConfigFile;
@@ -239,6 +241,7 @@ impl Node {
             scrapers: ingesters.scrapers(),
             scraping,
             ha_pairs: ingesters.ha_pairs(),
+            deletes: config.web.web_enable_admin_api.then(|| ingesters.deletes()),
             ruler: RulerPlan {
                 config: settings.ruler,
                 ingesters: ingesters.clone(),
@@ -395,6 +398,8 @@ struct RouteParts {
     scraping: Option<EnlistedGateway>,
     /// Knows which replicas of HA pairs are stored.
     ha_pairs: HaPairsClient,
+    /// `None` without the admin API.
+    deletes: Option<Arc<dyn DeleteRegistry>>,
     ruler: RulerPlan,
 }
 
@@ -429,6 +434,9 @@ async fn routes_over(
         routes = routes.merge(gateway.router());
         server.install_grpc(gateway.grpc_methods());
     }
+    if writes && !reads {
+        routes = routes.merge(deletes::rejecting_router(parts.deletes.is_some()));
+    }
     // Grafana and others look for targets where they send their queries, whichever process scrapes.
     if writes || reads {
         let others = scraping.as_ref().map_or(parts.scrapers, EnlistedGateway::others);
@@ -459,6 +467,7 @@ async fn routes_over(
                 retention.borrow().config.retention.usual(tenant, tier)
             });
             routes = routes.merge(querier.router()).merge(timeline);
+            routes = routes.merge(querier.delete_router(parts.deletes));
         }
     }
     Ok((routes, clients))

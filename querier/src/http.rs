@@ -6,6 +6,7 @@
 mod activity;
 mod cardinality;
 mod consistency;
+pub(crate) mod deletes;
 mod exemplars;
 mod explain;
 mod expression;

@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use chassis::{Context, Routes};
+use cluster::deletes::DeleteRegistry;
 use cluster::shards::{QuerierPeers, ShardRunner};
 use cluster::{Evaluate, IngesterClient};
 use config::RangeError;
@@ -69,6 +70,11 @@ impl Querier {
     /// The querier's routes: Prometheus' API for queries and labels.
     pub fn router(&self) -> Routes {
         http::router(Arc::clone(&self.api))
+    }
+
+    /// The routes of deletes. Without a `registry`, they respond that the admin API is disabled.
+    pub fn delete_router(&self, registry: Option<Arc<dyn DeleteRegistry>>) -> Routes {
+        http::deletes::router(Arc::clone(&self.api), registry)
     }
 
     /// The route that shows which days each tier of `archive` has. `retention` gives how long a tier keeps a tenant's

@@ -76,6 +76,11 @@ impl Form {
         self.all(name).next().unwrap_or_default()
     }
 
+    /// The name of each pair.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.pairs.iter().map(|(name, _)| name.as_str())
+    }
+
     /// All values of `name`.
     pub fn all(&self, name: &str) -> impl Iterator<Item = &str> {
         self.pairs.iter().filter(move |(n, _)| n == name).map(|(_, value)| value.as_str())

@@ -26,6 +26,9 @@ const LASTING: [&str; 4] = [
     "err-varve-role-not-allowed",
 ];
 
+/// The only invalid request that gets 409: it was valid in an earlier state.
+const CONFLICT: &str = "err-varve-delete-state";
+
 /// Prometheus' non-standard status for a caller that went away.
 const CLIENT_CLOSED_REQUEST: u16 = 499;
 
@@ -119,7 +122,8 @@ pub fn json_text(failure: &Failure) -> Response {
 
 fn answer(failure: &Failure, content_type: &'static str, body: Body) -> Response {
     let mut response = Response::new(body);
-    *response.status_mut() = http_status(failure.kind);
+    *response.status_mut() =
+        if failure.id == CONFLICT { StatusCode::CONFLICT } else { http_status(failure.kind) };
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     headers.insert(ERROR_ID, HeaderValue::from_static(failure.id));

@@ -8,8 +8,8 @@
 //! **Until a delete has ended, it is a filter on all samples of its tenant, selectors and range, wherever they are and
 //! whenever they came. Afterwards the range is free, and nothing old comes back.**
 //!
-//! The meta group has the list. Partitions and the archive have copies, which only a higher version replaces. Shipments,
-//! recovery copies and imports carry the version that their writer knew, so a merge can distinguish deleted samples from
+//! The meta group has the list. Partitions and the archive have copies, which only a higher version replaces. Shipments
+//! and recovery copies carry the version that their writer knew, so a merge can distinguish deleted samples from
 //! those that were written into the range later.
 
 mod change;
@@ -18,9 +18,9 @@ mod filter;
 
 use std::sync::Arc;
 
-pub use self::change::{DeleteChange, DeleteRefusal, OPEN_DELETES_MAX};
+pub use self::change::{DELETE_BYTES_MAX, DeleteChange, DeleteRefusal, OPEN_DELETES_MAX};
 pub use self::filter::{DeleteFilter, DeletedRanges};
-use crate::{Labels, Matcher, TenantId, Tier, TimeRange, TimestampMs};
+use crate::{Labels, Matcher, TenantId, TimeRange, TimestampMs};
 
 /// How far a delete is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -37,20 +37,20 @@ pub enum DeleteState {
     Erased,
 }
 
-/// What a purge has removed in one place.
+/// What a purge has removed from partitions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PurgeCounts {
     /// Series that have lost samples.
     pub series: u64,
-    /// Samples, or the rollups of a downsampled tier.
+    /// Samples.
     pub samples: u64,
 }
 
 /// What a purge has removed from the archive.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ArchivePurge {
-    /// At most one entry for each tier.
-    pub tiers: Vec<(Tier, PurgeCounts)>,
+    /// Samples by tier, in the order of [`crate::Tier::ALL`]. A rollup counts as the samples that it was made of.
+    pub samples: [u64; 4],
     /// Files that were rewritten or removed.
     pub files: u64,
 }
@@ -218,16 +218,7 @@ impl DeleteList {
     /// What a merge drops of a shipment or recovery copy whose writer knew `version`.
     #[must_use]
     pub fn for_shipment(&self, tenant: &TenantId, version: u64) -> DeleteFilter {
-        self.irreversible(tenant, |it| it.heads_clean_version.is_none_or(|clean| version < clean))
-    }
-
-    /// What a merge drops of an import that was accepted at `version`.
-    #[must_use]
-    pub fn for_import(&self, tenant: &TenantId, version: u64) -> DeleteFilter {
-        self.irreversible(tenant, |it| it.ended_version.is_none_or(|ended| version < ended))
-    }
-
-    fn irreversible(&self, tenant: &TenantId, applies: impl Fn(&Delete) -> bool) -> DeleteFilter {
+        let applies = |it: &Delete| it.heads_clean_version.is_none_or(|clean| version < clean);
         let all = self.deletes.iter().filter(|it| it.state.is_irreversible());
         all.filter(|it| it.tenant == *tenant && applies(it)).cloned().collect()
     }

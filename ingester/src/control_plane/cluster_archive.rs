@@ -127,6 +127,7 @@ impl Ingester {
 
     /// From now on no samples leave.
     pub(crate) fn keep_samples(&self) {
+        self.meta().deletes.close_archive();
         self.host().copies.stop();
         *self.leaving.lock() = None;
     }

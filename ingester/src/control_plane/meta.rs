@@ -11,6 +11,7 @@ pub(crate) mod access;
 mod archive;
 pub(crate) mod change;
 pub(crate) mod command;
+pub(crate) mod deletes;
 pub(crate) mod ha_pairs;
 mod register;
 pub(crate) mod scrapers;
@@ -26,6 +27,7 @@ use cluster::{
 };
 use consensus::GroupId;
 use model::codec::CodecError;
+use model::deletes::DeleteList;
 use model::machine::{Checkpointed, Machine};
 use model::storage::{Column, PoisonedEntry, StateBatch, StateStore, StorageError};
 use model::{PartitionId, SlotMap};
@@ -127,6 +129,11 @@ impl Meta {
     /// Which replica of each HA pair is elected.
     pub(crate) fn ha_elections(&self) -> Arc<HaElections> {
         Arc::clone(&self.table.read().ha_elections)
+    }
+
+    /// The list of deletes.
+    pub(crate) fn deletes(&self) -> Arc<DeleteList> {
+        Arc::clone(&self.table.read().deletes)
     }
 
     /// The table of this moment.

@@ -139,6 +139,7 @@ async fn open_groups(
         clock,
         archive_move: MoveStatus::default(),
         announced_merge: AnnouncedMerge::default(),
+        deletes: Arc::default(),
         gateways: EnlistedGateways::default(),
         rulers: EnlistedRulers::default(),
         forwarding: ForwardingProgress::default(),

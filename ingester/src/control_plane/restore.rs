@@ -9,6 +9,7 @@
 mod prepared;
 
 use std::pin::pin;
+use std::sync::Arc;
 
 use archive::copies::lineage;
 use archive::merges::Merges;
@@ -20,7 +21,7 @@ use chassis::problems::ProblemKind;
 use cluster::client::records::RECORDS_PARTITION;
 use cluster::{ArchiveLocation, TopologyWatch};
 use consensus::{FIRST_NODE, NodeIdentity, Storage};
-use head::command::{encode_receipt, encode_record_write};
+use head::command::{encode_deletes, encode_receipt, encode_record_write};
 use model::Failure;
 use model::closed_days::Receipt;
 use model::records::RecordWrite;
@@ -58,8 +59,10 @@ impl PreparedRestore {
     pub(crate) async fn apply(self, Opened { meta, partitions, .. }: &Opened) -> Result<(), Error> {
         let location =
             self.url.clone().map_or(ArchiveLocation::Node(FIRST_NODE), ArchiveLocation::Url);
+        let has_deletes = self.deletes.version > 0;
+        let level = if has_deletes { level::DELETES } else { level::REACH };
         let mut commands = vec![
-            MetaCommand::Raise { level: level::REACH, nodes: vec![FIRST_NODE] },
+            MetaCommand::Raise { level, nodes: vec![FIRST_NODE] },
             MetaCommand::BeginRestore { lineage: self.lineage },
             MetaCommand::FoundArchive { location },
         ];
@@ -67,6 +70,11 @@ impl PreparedRestore {
         commands.extend(features.map(|feature| MetaCommand::Enable { feature }));
         for command in commands {
             meta.group.execute(command.encode()).await?;
+        }
+        if has_deletes {
+            let (basis, list) =
+                (meta.group.machine().table().delete_basis(), Arc::clone(&self.deletes));
+            meta.group.execute(MetaCommand::SetDeletes { basis, list }.encode()).await?;
         }
         meta.group.checkpoint().await?;
         // Without it, an empty partition would claim to have all samples.
@@ -79,6 +87,10 @@ impl PreparedRestore {
         };
         for (id, group) in partitions {
             group.execute(encode_receipt(&receipt).into()).await?;
+            // Before the first write, which could otherwise be taken for a deleted sample.
+            if has_deletes {
+                group.execute(encode_deletes(&self.deletes).into()).await?;
+            }
             if *id == RECORDS_PARTITION {
                 for write in writes_of(&self.records) {
                     group.execute(encode_record_write(&write).into()).await?;

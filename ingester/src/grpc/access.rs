@@ -35,7 +35,7 @@ const UNREADABLE: [Code; 4] =
     [Code::OutOfRange, Code::ResourceExhausted, Code::Internal, Code::Unimplemented];
 
 /// Every method, and the roles that have a use for it.
-const TABLE: [(&str, &[&str]); 32] = [
+const TABLE: [(&str, &[&str]); 34] = [
     ("/varve.raft.v1.Raft/Control", &["ingester"]),
     ("/varve.raft.v1.Raft/Append", &["ingester"]),
     ("/varve.raft.v1.Raft/Replicate", &["ingester"]),
@@ -47,6 +47,8 @@ const TABLE: [(&str, &[&str]); 32] = [
     ("/varve.meta.v1.Meta/Report", &["ingester"]),
     ("/varve.meta.v1.Meta/Overview", &["gateway", "querier", "ruler", "compactor", "ingester"]),
     ("/varve.meta.v1.Meta/AnnounceMerge", &["compactor", "ingester"]),
+    ("/varve.meta.v1.Meta/Deletes", &["querier", "ingester"]),
+    ("/varve.meta.v1.Meta/DeleteProgress", &["ingester"]),
     ("/varve.ingester.v1.Ingester/Append", &["gateway", "ruler", "ingester"]),
     (APPEND_STREAM, &["gateway", "ruler", "ingester"]),
     ("/varve.ingester.v1.Ingester/Run", &["querier", "ruler", "ingester"]),

@@ -12,14 +12,15 @@ use consensus::{DiskLatency, NodeIdentity};
 use model::{Failure, FailureKind};
 use proto::meta::meta_server::{Meta, MetaServer};
 use proto::meta::{
-    AnnounceMergeAnswer, AnnounceMergeRequest, ExecuteAnswer, ExecuteRequest, HelloAnswer,
-    HelloRequest, JoinAnswer, JoinRequest, OverviewAnswer, OverviewRequest, ReportAnswer,
-    ReportRequest,
+    AnnounceMergeAnswer, AnnounceMergeRequest, DeleteProgressAnswer, DeleteProgressRequest,
+    DeletesAnswer, DeletesRequest, ExecuteAnswer, ExecuteRequest, HelloAnswer, HelloRequest,
+    JoinAnswer, JoinRequest, OverviewAnswer, OverviewRequest, ReportAnswer, ReportRequest,
 };
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 use tracing::info;
 
+use crate::control_plane::deletes;
 use crate::control_plane::level::{self, TooOld};
 use crate::control_plane::membership::peers::hello;
 use crate::control_plane::meta::access::MetaAccess;
@@ -248,6 +249,25 @@ impl Meta for MembershipService {
             answer.is_received = announced.map_err(|failure| grpc::status(&failure))?;
         }
         Ok(Response::new(answer))
+    }
+
+    async fn deletes(
+        &self,
+        request: Request<DeletesRequest>,
+    ) -> Result<Response<DeletesAnswer>, Status> {
+        let request = request.into_inner();
+        let Membership { meta, .. } = self.membership_in(&request.cluster)?;
+        let response = deletes::rpc::serve(meta, request).await;
+        response.map(Response::new).map_err(|failure| grpc::status(&failure))
+    }
+
+    async fn delete_progress(
+        &self,
+        request: Request<DeleteProgressRequest>,
+    ) -> Result<Response<DeleteProgressAnswer>, Status> {
+        let DeleteProgressRequest { cluster, version } = request.into_inner();
+        let Membership { partitions, .. } = self.membership_in(&cluster)?;
+        Ok(Response::new(deletes::rpc::progress(&partitions.all(), version)))
     }
 }
 

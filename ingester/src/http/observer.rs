@@ -19,6 +19,7 @@ use cluster::{Topology, TopologyWatch};
 use model::{Failure, FailureKind};
 use proto::meta::meta_client::MetaClient;
 use proto::meta::{AnnounceMergeRequest, OverviewRequest};
+use tonic::transport::Channel;
 
 use crate::control_plane::health::reported;
 use crate::control_plane::overview::{Overview, Task};
@@ -65,6 +66,15 @@ impl Observer {
     /// Where the cluster is, and its archive.
     pub(crate) const fn topology(&self) -> &TopologyWatch {
         &self.topology
+    }
+
+    /// Channels to the nodes that are most likely to respond.
+    pub(crate) fn channels(&self) -> Vec<Channel> {
+        let topology = self.topology.current();
+        candidates(&topology)
+            .into_iter()
+            .filter_map(|(_, address)| self.dialer.channel(address).ok())
+            .collect()
     }
 
     /// The archive in the folder of a node.

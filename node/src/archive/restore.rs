@@ -12,6 +12,7 @@ use std::{fs, io};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use archive::backup::Backup;
 use archive::copies::{RecoveryCopies, SecretsKey, StoredState};
+use archive::deletes::ArchiveDeletes;
 use archive::restore::{OwnerActivity, RestoreSurvey};
 use archive::store::{
     ArchiveStore, Config, is_nested_place, is_same_place, open_for_reading, open_store,
@@ -99,6 +100,7 @@ impl RestoreArgs {
             self.check_stopped(&survey, clock.now_ms()).await?;
         }
         let merge = Box::pin(survey.transfer(cluster, clock)).await?;
+        let deletes = ArchiveDeletes::new(self.open(url)?).newest().await?;
         let (features, records) =
             state.map(|it| (it.state.features, it.state.records)).unwrap_or_default();
         let prepared = PreparedRestore {
@@ -110,6 +112,7 @@ impl RestoreArgs {
             reach_ms: merge.reach_ms,
             url: (!is_own).then(|| url.to_owned()),
             features,
+            deletes,
             records,
         };
         prepared.save().with_context(unwritable)?;

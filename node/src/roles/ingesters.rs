@@ -6,6 +6,7 @@ use std::time::Duration;
 use chassis::grpc::Dialer;
 use chassis::{Context, Readiness, Routes, jitter};
 use cluster::client::{HaPairsClient, RecordsClient, ScrapersClient};
+use cluster::deletes::DeleteRegistry;
 use cluster::shards::QuerierPeers;
 use cluster::{ClusterClient, IngesterClient, TopologyWatch};
 use ingester::control_plane::overview::Task;
@@ -161,6 +162,14 @@ impl Ingesters {
         match self {
             Self::Here(ingester) => ingester.records(),
             Self::Elsewhere { records, .. } => records.clone(),
+        }
+    }
+
+    /// The cluster's list of deletes.
+    pub(super) fn deletes(&self) -> Arc<dyn DeleteRegistry> {
+        match self {
+            Self::Here(ingester) => Arc::<Ingester>::clone(ingester),
+            Self::Elsewhere { observer, .. } => Arc::<Observer>::clone(observer),
         }
     }
 

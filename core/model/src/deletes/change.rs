@@ -8,8 +8,8 @@ use crate::{Failure, FailureKind, TimestampMs};
 /// Hidden and purging deletes of all tenants. Reads and writes check each of them.
 pub const OPEN_DELETES_MAX: usize = 100;
 /// The encoded size of one delete.
-pub(super) const DELETE_BYTES_MAX: usize = 16 << 10;
-/// The encoded size of the list after a delete was added. Later steps only add the counts of tiers.
+pub const DELETE_BYTES_MAX: usize = 16 << 10;
+/// The encoded size of all deletes in the list.
 pub(super) const LIST_BYTES_MAX: usize = 512 << 10;
 /// Undone and erased deletes that are kept as receipts when another delete is added.
 pub(super) const RECEIPTS_MAX: usize = 200;
@@ -77,6 +77,17 @@ impl From<DeleteRefusal> for Failure {
     }
 }
 
+impl Delete {
+    /// Its encoded size.
+    ///
+    /// # Errors
+    /// When that exceeds [`DELETE_BYTES_MAX`].
+    pub fn checked_bytes(&self) -> Result<usize, DeleteRefusal> {
+        let bytes = self.encoded_bytes();
+        if bytes > DELETE_BYTES_MAX { Err(DeleteRefusal::TooLarge(bytes)) } else { Ok(bytes) }
+    }
+}
+
 impl DeleteList {
     /// Takes a step, and returns the id of its delete. Repeating a step changes nothing, not even the version.
     ///
@@ -131,10 +142,7 @@ impl DeleteList {
         if let Some(same) = self.open().find(|it| (&it.tenant, it.range, &it.selectors) == key) {
             return Ok(same.id);
         }
-        let mut bytes = new.encoded_bytes();
-        if bytes > DELETE_BYTES_MAX {
-            return Err(DeleteRefusal::TooLarge(bytes));
-        }
+        let mut bytes = new.checked_bytes()?;
         if self.open().count() >= OPEN_DELETES_MAX {
             return Err(DeleteRefusal::TooManyOpen);
         }

@@ -6,7 +6,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{ArchivePurge, Delete, DeleteList, DeleteState, PurgeCounts};
 use crate::codec::{CodecError, FieldReader};
-use crate::{MatchOp, Matcher, TenantId, Tier, TimeRange};
+use crate::{MatchOp, Matcher, TenantId, TimeRange};
 
 const FORMAT: u8 = 1;
 
@@ -87,11 +87,7 @@ fn put_delete(out: &mut Vec<u8>, delete: &Delete) {
     }
     put_purge_counts(out, delete.heads);
     out.extend(delete.archive.files.to_le_bytes());
-    put_count(out, delete.archive.tiers.len());
-    for (tier, counts) in &delete.archive.tiers {
-        put_variant(out, &Tier::ALL, tier);
-        put_purge_counts(out, *counts);
-    }
+    out.extend(delete.archive.samples.into_iter().flat_map(u64::to_le_bytes));
 }
 
 fn take_delete(fields: &mut FieldReader<'_>) -> Result<Delete, CodecError> {
@@ -112,9 +108,7 @@ fn take_delete(fields: &mut FieldReader<'_>) -> Result<Delete, CodecError> {
         heads: take_purge_counts(fields)?,
         archive: ArchivePurge {
             files: fields.u64()?,
-            tiers: take_all(fields, |fields| {
-                Ok((take_variant(fields, &Tier::ALL)?, take_purge_counts(fields)?))
-            })?,
+            samples: [fields.u64()?, fields.u64()?, fields.u64()?, fields.u64()?],
         },
     })
 }

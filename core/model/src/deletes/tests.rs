@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::change::{DELETE_BYTES_MAX, LIST_BYTES_MAX, RECEIPTS_MAX};
+use super::change::{LIST_BYTES_MAX, RECEIPTS_MAX};
 use super::*;
 use crate::MatchOp;
 
@@ -20,7 +20,7 @@ fn steps(id: u64) -> [DeleteChange; 4] {
     [
         DeleteChange::Purge(id),
         DeleteChange::HeadsPurged(id, counts),
-        DeleteChange::End(id, ArchivePurge { tiers: vec![(Tier::OneHour, counts)], files: 4 }),
+        DeleteChange::End(id, ArchivePurge { samples: [5, 6, 7, 8], files: 4 }),
         DeleteChange::Erase(id),
     ]
 }
@@ -64,7 +64,6 @@ fn merges_drop_only_what_was_written_before_the_purge() {
     let ended = after([add("a")].into_iter().chain(steps(1)));
     assert!(ended.hidden(&tenant).is_empty() && ended.for_shipment(&other, 0).is_empty());
     assert_eq!([2, 3, 4].map(|at| ended.for_shipment(&tenant, at).is_empty()), [false, true, true]);
-    assert_eq!([2, 3, 4].map(|at| ended.for_import(&tenant, at).is_empty()), [false, false, true]);
 }
 
 #[test]

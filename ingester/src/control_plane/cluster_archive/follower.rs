@@ -325,6 +325,9 @@ impl Follower {
         let is_remote = matches!(now.location, Some(ArchiveLocation::Node(_)))
             && now.location != self.own_location();
         self.archive.may_move.store(true, Ordering::Relaxed);
+        if let Some((ingester, location)) = own.zip(now.location.as_ref()).filter(|_| !is_remote) {
+            ingester.open_delete_archive(location, store).await?;
+        }
         self.users.compact((!is_remote).then(|| store.clone()));
         if now.has_one_copy {
             return self.only_read(store, now).await;

@@ -146,6 +146,7 @@ impl Mover {
             copied = wanted.copy(&copy, self.ingester.lineage()) => copied?,
             () = reporting => {}
         }
+        self.ingester.publish_deletes(&wanted.to).await?;
         if self.ingester.switch_archive(version).await? {
             info!(from = %wanted.from, to = %wanted.to, "the archive has moved; the old store is left unchanged");
         }
@@ -185,6 +186,7 @@ impl Mover {
             );
             return Err(Failure::new(FailureKind::Unavailable, "err-varve-archive-move", text));
         }
+        self.ingester.publish_deletes(to).await?;
         self.ingester.switch_archive(version).await.map(drop)
     }
 

@@ -11,6 +11,7 @@ use proto::meta::{Enrolled, ExecuteAnswer, ExecuteRequest};
 use super::{Meta, MetaCommand, MetaReply};
 use crate::control_plane::clock::OwnClock;
 use crate::control_plane::cluster_archive::MoveStatus;
+use crate::control_plane::deletes::DeleteControl;
 use crate::control_plane::health::node::NodeHealth;
 use crate::coordination::ha_pairs::HeardHaPairs;
 use crate::coordination::records::EnlistedRulers;
@@ -34,6 +35,8 @@ pub(crate) struct MetaAccess {
     pub(crate) archive_move: MoveStatus,
     /// Whether the hand-over should read the store now.
     pub(crate) announced_merge: AnnouncedMerge,
+    /// What drives deletes, if this node leads.
+    pub(crate) deletes: Arc<DeleteControl>,
     /// The gateways that scrape, if this node leads.
     pub(crate) gateways: EnlistedGateways,
     /// The rulers, if this node leads the partition of the records.

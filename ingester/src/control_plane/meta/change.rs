@@ -60,6 +60,7 @@ pub(crate) fn change(table: &mut Table, command: MetaCommand) -> MetaReply {
         MetaCommand::GiveUpArchive { version } => table.give_up_archive(version),
         MetaCommand::BeginRestore { lineage } => table.begin_restore(lineage),
         MetaCommand::EndRestore => table.end_restore(),
+        MetaCommand::SetDeletes { basis, list } => table.set_deletes(basis, list),
         MetaCommand::Enable { feature } => table.enable(feature),
         MetaCommand::ScheduleScrapers { lists } => table.schedule_scrapers(lists),
         MetaCommand::ElectHaReplicas { elections, forgotten } => {

@@ -1,14 +1,18 @@
 //! What can be proposed to the meta group, and its encoding, described in `docs/formats/raft_log.md`.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use cluster::ArchiveLocation;
 use cluster::ha_pairs::{HaElection, HaPair};
 use cluster::scrapers::ScraperList;
 use model::PartitionId;
 use model::codec::{CodecError, FieldReader};
+use model::deletes::DeleteList;
 
 use super::archive::{put_location, take_location, take_url};
 use super::count16;
+use super::deletes::{DeleteBasis, put_deletes, take_deletes};
 use super::ha_pairs::{put_elections, put_forgotten, take_elections, take_forgotten};
 use super::scrapers::{ClusterFeature, put_lists, take_feature, take_lists};
 use super::table::{Duty, put_text, take_text};
@@ -38,6 +42,7 @@ const ELECT_HA_REPLICAS: u8 = 20;
 const RAISE_GENERATION_FROM: u8 = 21;
 const BEGIN_RESTORE: u8 = 22;
 const END_RESTORE: u8 = 23;
+const SET_DELETES: u8 = 24;
 
 /// A change of the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -175,6 +180,13 @@ pub(crate) enum MetaCommand {
     },
     /// The archive has all samples of the lost cluster.
     EndRestore,
+    /// Replaces the list of deletes. Without effect if the table no longer matches `basis`.
+    SetDeletes {
+        /// What the proposer has assumed.
+        basis: DeleteBasis,
+        /// The new list.
+        list: Arc<DeleteList>,
+    },
     /// The cluster does by itself from now on what belongs to a feature.
     Enable {
         /// Which one.
@@ -251,6 +263,10 @@ impl MetaCommand {
             }
             Self::BeginRestore { lineage } => out.extend_from_slice(&lineage.to_le_bytes()),
             Self::EndRestore => {}
+            Self::SetDeletes { basis, list } => {
+                basis.put(&mut out);
+                put_deletes(&mut out, list);
+            }
             Self::Enable { feature } => put_text(&mut out, feature.name()),
             Self::ScheduleScrapers { lists } => put_lists(&mut out, lists),
             Self::ElectHaReplicas { elections, forgotten } => {
@@ -283,6 +299,7 @@ impl MetaCommand {
             Self::GiveUpArchive { .. } => GIVE_UP_ARCHIVE,
             Self::BeginRestore { .. } => BEGIN_RESTORE,
             Self::EndRestore => END_RESTORE,
+            Self::SetDeletes { .. } => SET_DELETES,
             Self::Enable { .. } => ENABLE,
             Self::ScheduleScrapers { .. } => SCHEDULE_SCRAPERS,
             Self::ElectHaReplicas { .. } => ELECT_HA_REPLICAS,
@@ -348,6 +365,10 @@ impl MetaCommand {
             GIVE_UP_ARCHIVE => Self::GiveUpArchive { version: fields.u64()? },
             BEGIN_RESTORE => Self::BeginRestore { lineage: fields.u32()? },
             END_RESTORE => Self::EndRestore,
+            SET_DELETES => Self::SetDeletes {
+                basis: DeleteBasis::take(&mut fields)?,
+                list: take_deletes(&mut fields)?,
+            },
             ENABLE => Self::Enable { feature: take_feature(&mut fields)? },
             SCHEDULE_SCRAPERS => Self::ScheduleScrapers { lists: take_lists(&mut fields)? },
             ELECT_HA_REPLICAS => Self::ElectHaReplicas {

@@ -9,9 +9,11 @@ use consensus::storage::{seal, unseal_version};
 use consensus::{FIRST_NODE, Members};
 use model::PartitionId;
 use model::codec::{CodecError, FieldReader};
+use model::deletes::DeleteList;
 use model::machine::ReplicaLocation;
 
 use super::archive::{put_archive, take_archive};
+use super::deletes::{put_deletes, take_deletes};
 use super::ha_pairs::{HaElections, put_elections, take_elections};
 use super::scrapers::{ClusterFeature, put_features, put_schedule, take_features, take_schedule};
 use crate::control_plane::level;
@@ -61,6 +63,8 @@ pub(crate) struct Table {
     pub(crate) scrapers: ScraperSchedule,
     /// Which replica of each HA pair is elected. Shared, because the table is often cloned.
     pub(crate) ha_elections: Arc<HaElections>,
+    /// The deletes of all tenants.
+    pub(crate) deletes: Arc<DeleteList>,
     /// The feature level of the founder. A hint, which replicas on older nodes do not have: no command may depend on it.
     pub(crate) founder_level: u32,
 }
@@ -163,6 +167,9 @@ impl Table {
         if self.level >= level::REACH {
             out.push(u8::from(self.archive.is_restoring));
         }
+        if self.level >= level::DELETES {
+            put_deletes(&mut out, &self.deletes);
+        }
         // At the end, where older versions do not look.
         if self.founder_level > level::FIRST {
             out.extend_from_slice(&self.founder_level.to_le_bytes());
@@ -231,6 +238,9 @@ impl Table {
         if level >= level::REACH {
             table.archive.is_restoring = fields.take::<1>()? != [0];
         }
+        if level >= level::DELETES {
+            table.deletes = take_deletes(&mut fields)?;
+        }
         table.founder_level = level::take(&mut fields)?;
         Ok(table)
     }
@@ -293,6 +303,7 @@ impl Default for Table {
             enabled: BTreeSet::new(),
             scrapers: ScraperSchedule::default(),
             ha_elections: Arc::default(),
+            deletes: Arc::default(),
             founder_level: level::FIRST,
         }
     }

@@ -6,18 +6,23 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use consensus::storage::{seal, unseal_version};
 use model::codec::CodecError;
+use model::deletes::DeleteList;
 use model::records::RecordWrite;
 use model::{Day, TimestampMs};
 use uuid::Uuid;
 
+use crate::control_plane::meta::deletes::{put_deletes, take_deletes};
 use crate::control_plane::meta::table::{put_text, take_text};
 use crate::role::Error;
 
 const VERSION: u8 = 1;
+/// With a list of deletes after the features.
+const VERSION_DELETES: u8 = 2;
 const FILE: &str = "restore.state";
 const UNFINISHED: &str = "restore.state.new";
 
@@ -40,6 +45,8 @@ pub struct PreparedRestore {
     pub url: Option<String>,
     /// The names of the enabled features.
     pub features: Vec<String>,
+    /// The archive's list of deletes.
+    pub deletes: Arc<DeleteList>,
     /// Rules, alerts, silences and Alertmanager configurations, which may contain secrets.
     pub records: Vec<(String, Bytes)>,
 }
@@ -89,7 +96,8 @@ impl PreparedRestore {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let mut out = vec![VERSION];
+        let has_deletes = self.deletes.version > 0;
+        let mut out = vec![if has_deletes { VERSION_DELETES } else { VERSION }];
         out.extend_from_slice(self.cluster.as_bytes());
         out.extend_from_slice(&self.lineage.to_le_bytes());
         out.extend_from_slice(&self.merge.to_le_bytes());
@@ -97,12 +105,17 @@ impl PreparedRestore {
         out.extend_from_slice(&self.reach_ms.to_le_bytes());
         put_text(&mut out, self.url.as_deref().unwrap_or_default());
         put_text(&mut out, &self.features.join(" "));
+        if has_deletes {
+            put_deletes(&mut out, &self.deletes);
+        }
         RecordWrite { puts: self.records.clone(), ..RecordWrite::default() }.encode(&mut out);
         seal(FILE.as_bytes(), out)
     }
 
     fn decode(directory: &Path, bytes: &[u8]) -> Result<Self, CodecError> {
-        let mut fields = unseal_version(VERSION, FILE.as_bytes(), bytes)?;
+        let has_deletes = bytes.first() == Some(&VERSION_DELETES);
+        let version = if has_deletes { VERSION_DELETES } else { VERSION };
+        let mut fields = unseal_version(version, FILE.as_bytes(), bytes)?;
         Ok(Self {
             directory: directory.to_owned(),
             cluster: Uuid::from_bytes(fields.take()?),
@@ -112,6 +125,7 @@ impl PreparedRestore {
             reach_ms: i64::from_le_bytes(fields.take()?),
             url: Some(take_text(&mut fields)?).filter(|url| !url.is_empty()),
             features: take_text(&mut fields)?.split_whitespace().map(str::to_owned).collect(),
+            deletes: if has_deletes { take_deletes(&mut fields)? } else { Arc::default() },
             records: RecordWrite::decode(&mut fields)?.puts,
         })
     }
@@ -148,8 +162,13 @@ mod tests {
             reach_ms: 5,
             url: Some("/a".to_owned()),
             features: vec!["rules".to_owned()],
+            deletes: Arc::default(),
             records: vec![("k".to_owned(), Bytes::from("v"))],
         };
+        let deletes = Arc::new(DeleteList { version: 6, ..DeleteList::default() });
+        let with_deletes = PreparedRestore { deletes, ..prepared.clone() };
+        with_deletes.save().unwrap();
+        assert_eq!(load().unwrap(), Some(with_deletes));
         prepared.save().unwrap();
         assert_eq!(load().unwrap(), Some(prepared));
         let mut bytes = fs::read(&path).unwrap();

@@ -97,6 +97,10 @@ async fn call(channel: Channel, method: &str) -> Status {
         "Meta/AnnounceMerge" => {
             meta.announce_merge(proto::meta::AnnounceMergeRequest::default()).await.err()
         }
+        "Meta/Deletes" => meta.deletes(proto::meta::DeletesRequest::default()).await.err(),
+        "Meta/DeleteProgress" => {
+            meta.delete_progress(proto::meta::DeleteProgressRequest::default()).await.err()
+        }
         "Ingester/Append" => ingester.append(proto::ingester::AppendRequest::default()).await.err(),
         "Ingester/AppendStream" => ingester.append_stream(stream::empty()).await.err(),
         "Ingester/Run" => ingester.run(proto::ingester::RunRequest::default()).await.err(),

@@ -1,0 +1,165 @@
+//! Drives deletes ([`model::deletes`]) through their states, on the leader of the meta group.
+//!
+//! ```text
+//!  HTTP ─► rpc ─► requests ─┐                 ┌─► leaders copy the list into their logs, and purge
+//!                           ├─► meta table ───┤
+//!           task ─► steps ──┘                 └─► the archive gets the list, and compactors purge
+//!                     ▲── evidence: what partitions have applied, what compactors have recorded
+//! ```
+//!
+//! All progress is in the table, the partitions' logs and the archive. What this process remembers only saves calls, so a
+//! crash or a new leader only delays a delete.
+
+mod evidence;
+mod metrics;
+mod requests;
+pub(crate) mod rpc;
+mod steps;
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use archive::deletes::ArchiveDeletes;
+use archive::store::ArchiveStore;
+use chassis::{Tasks, Ticker};
+use cluster::ArchiveLocation;
+use futures::future::select;
+use model::{Failure, FailureKind};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use self::metrics::DeleteMetrics;
+use self::steps::{DeleteCluster, Driver};
+use crate::role::Ingester;
+
+/// Between two checks for work, which read only memory.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause between two passes grows with the time since the list has changed, up to this.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// What the task and the requests of one node share.
+#[derive(Debug, Default)]
+pub(crate) struct DeleteControl {
+    ingester: OnceLock<Weak<Ingester>>,
+    /// The store that this node may write to.
+    archive: Mutex<Option<(ArchiveLocation, ArchiveDeletes)>>,
+    /// Whether the list of that store has yet to be compared with the table's.
+    has_new_archive: AtomicBool,
+    driver: Driver,
+    /// The result of the last pass.
+    waiting_for: Mutex<BTreeMap<u64, String>>,
+}
+
+impl DeleteControl {
+    /// This node may no longer write to the archive.
+    pub(crate) fn close_archive(&self) {
+        *self.archive.lock() = None;
+    }
+}
+
+impl Ingester {
+    /// Uses `store` for deletes. Call it before samples leave for the store, which may be newer than some deletes.
+    pub(crate) async fn open_delete_archive(
+        &self,
+        location: &ArchiveLocation,
+        store: &ArchiveStore,
+    ) -> Result<(), Failure> {
+        self.publish_deletes(store).await?;
+        let control = &self.meta().deletes;
+        *control.archive.lock() = Some((location.clone(), ArchiveDeletes::new(store.clone())));
+        control.has_new_archive.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Writes the list of deletes to `store`, unless that has it or a newer one.
+    pub(crate) async fn publish_deletes(&self, store: &ArchiveStore) -> Result<(), Failure> {
+        let list = self.meta().group.machine().deletes();
+        if list.version == 0 {
+            return Ok(());
+        }
+        Box::pin(ArchiveDeletes::new(store.clone()).publish(&list)).await
+    }
+}
+
+/// Starts the task, and accepts requests from other nodes.
+pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
+    let weak = Arc::downgrade(ingester);
+    ingester.meta().deletes.ingester.set(Weak::clone(&weak)).ok();
+    let metrics = DeleteMetrics::register(&mut ingester.host().context().metrics.lock());
+    let driving = run(weak, ingester.meta().group.machine().epoch(), metrics, tasks.ticker());
+    let stopping = tasks.stopping();
+    tasks.spawn("drive-deletes", async move {
+        select(pin!(driving), pin!(stopping)).await;
+    });
+}
+
+async fn run(
+    ingester: Weak<Ingester>,
+    mut epoch: watch::Receiver<u64>,
+    metrics: DeleteMetrics,
+    ticker: Ticker,
+) {
+    let (mut version, mut busy_since, mut next_pass) = (0, Instant::now(), Instant::now());
+    loop {
+        tokio::select! {
+            biased;
+            Ok(()) = epoch.changed() => {}
+            () = ticker.next(POLL_INTERVAL) => {}
+        }
+        let Some(ingester) = ingester.upgrade() else { return };
+        let (group, now) = (&ingester.meta().group, Instant::now());
+        let (list, leads) = (group.machine().deletes(), group.leads());
+        let erase_delay = ingester.host().config().delete_erase_delay;
+        metrics.set(
+            if leads { list.deletes.as_slice() } else { &[] },
+            ingester.now_ms(),
+            erase_delay,
+        );
+        let is_busy = leads && has_work(&ingester);
+        if !is_busy || version != list.version {
+            (version, busy_since, next_pass) = (list.version, now, now);
+            ingester.meta().deletes.waiting_for.lock().clear();
+        }
+        if is_busy && now >= next_pass {
+            pass(&ingester).await;
+            next_pass = Instant::now() + (busy_since.elapsed() / 8).min(PAUSE_MAX);
+        }
+    }
+}
+
+fn has_work(ingester: &Ingester) -> bool {
+    let (control, list) = (&ingester.meta().deletes, ingester.meta().group.machine().deletes());
+    // After `varve cluster recover`, the surviving table can be older than the surviving partitions.
+    let is_behind = || {
+        ingester.partitions().iter().any(|it| it.group.machine().deletes().version > list.version)
+    };
+    control.has_new_archive.load(Ordering::Relaxed)
+        || control.driver.has_work(&list, ingester.now_ms())
+        || is_behind()
+}
+
+async fn pass(ingester: &Ingester) {
+    let control = &ingester.meta().deletes;
+    let had_new_archive = control.has_new_archive.swap(false, Ordering::Relaxed);
+    let waiting_for = control.driver.pass(ingester).await.unwrap_or_else(|failure| {
+        control.has_new_archive.fetch_or(had_new_archive, Ordering::Relaxed);
+        let list = ingester.meta().group.machine().deletes();
+        let unfinished = list.deletes.iter().filter(|delete| !delete.state.is_final());
+        unfinished.map(|delete| (delete.id, failure.to_string())).collect()
+    });
+    *control.waiting_for.lock() = waiting_for;
+}
+
+/// The id of failures after which a request is retried.
+const UNAVAILABLE: &str = "err-varve-delete-unavailable";
+
+fn unavailable(reason: impl Into<String>) -> Failure {
+    Failure::new(FailureKind::Unavailable, UNAVAILABLE, reason.into())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,129 @@
+//! How the driver reaches the meta group, the partitions and the archive.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use archive::deletes::ArchiveDeletes;
+use async_trait::async_trait;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use model::deletes::{ArchivePurge, DeleteList};
+use model::{Failure, TimestampMs};
+use proto::meta::DeleteProgressAnswer;
+
+use super::steps::{DeleteCluster, Survey, serving};
+use super::{rpc, unavailable};
+use crate::control_plane::level::{self, NotRaised};
+use crate::control_plane::meta::table::{Duty, Table};
+use crate::control_plane::meta::{MetaCommand, MetaReply};
+use crate::role::Ingester;
+
+/// The time limit of one operation on the archive.
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[async_trait]
+impl DeleteCluster for Ingester {
+    fn table(&self) -> Table {
+        self.meta().group.machine().table()
+    }
+
+    /// The time of most nodes, so that one wrong clock does not end a grace period.
+    fn now_ms(&self) -> TimestampMs {
+        let clock = &self.meta().clock;
+        clock.now_ms().saturating_sub(clock.ahead_ms())
+    }
+
+    async fn propose(&self, command: MetaCommand) -> Result<bool, Failure> {
+        begin_level(self).await?;
+        let reply = self.meta().group.execute(command.encode()).await;
+        Ok(reply.map_err(|error| unavailable(error.to_string()))? == MetaReply::Changed)
+    }
+
+    async fn survey(&self, table: &Table) -> Survey {
+        let (mut survey, version) = (Survey::default(), table.deletes.version);
+        survey.add(rpc::progress(&self.partitions(), version));
+        let mut calls = FuturesUnordered::new();
+        for node in &table.nodes {
+            if table.level >= level::DELETES && node.id != self.node() && node.duty != Duty::Gone {
+                calls.push(rpc::progress_of(self.meta(), node.id, version));
+            }
+        }
+        // A node that is down leads nothing, and must not delay the result.
+        while !survey.is_complete(table) {
+            let Some(response) = calls.next().await else { break };
+            survey.add(response.unwrap_or_default());
+        }
+        survey
+    }
+
+    async fn publish(&self, table: &Table) -> Result<Arc<DeleteList>, Failure> {
+        let Some(archive) = archive_of(self, table)? else { return Ok(Arc::default()) };
+        let stored = limited(archive.newest()).await?;
+        if stored.version < table.deletes.version {
+            limited(archive.publish(&table.deletes)).await?;
+        }
+        Ok(stored)
+    }
+
+    async fn purged_tables(&self, table: &Table, id: u64) -> Result<Option<ArchivePurge>, Failure> {
+        let Some(archive) = archive_of(self, table)? else {
+            return Ok(Some(ArchivePurge::default()));
+        };
+        let report = limited(archive.purged(id)).await?;
+        Ok(report.map(|it| ArchivePurge { samples: it.samples, files: it.file_count }))
+    }
+
+    async fn erase(&self, table: &Table, id: u64) -> Result<bool, Failure> {
+        let Some(archive) = archive_of(self, table)? else { return Ok(true) };
+        limited(archive.erase(id, self.host().config().delete_erase_delay)).await
+    }
+}
+
+impl Survey {
+    fn is_complete(&self, table: &Table) -> bool {
+        serving(table).all(|id| self.partitions.contains_key(&id))
+    }
+
+    fn add(&mut self, response: DeleteProgressAnswer) {
+        if !response.newer_list.is_empty() {
+            let Ok(list) = DeleteList::decode(&response.newer_list) else { return };
+            if list.version > self.newer.version {
+                self.newer = Arc::new(list);
+            }
+        }
+        // Whatever a replica has applied is committed, so the report of a former leader is valid too.
+        self.partitions.extend(response.partitions.into_iter().map(|it| (it.partition, it)));
+    }
+}
+
+/// Raises the feature level, unless this node has already stored it.
+pub(super) async fn begin_level(ingester: &Ingester) -> Result<(), Failure> {
+    if ingester.meta().group.machine().stored_level() >= level::DELETES {
+        return Ok(());
+    }
+    Box::pin(level::begin(level::DELETES, ingester)).await.map_err(|error| match error {
+        NotRaised::Refused(failure) if !failure.is_retryable() => failure,
+        error => unavailable(error.to_string()),
+    })
+}
+
+/// The store at the table's location; `None` if the cluster has no archive.
+fn archive_of(ingester: &Ingester, table: &Table) -> Result<Option<ArchiveDeletes>, Failure> {
+    let open = ingester.meta().deletes.archive.lock().clone();
+    match (&table.archive.location, open) {
+        (None, _) if !ingester.host().config().has_archive => Ok(None),
+        (Some(location), Some((at, archive))) if *location == at => Ok(Some(archive)),
+        _ => Err(unavailable(format!(
+            "node {} cannot write to the archive; `varve cluster status` shows the reason",
+            ingester.node()
+        ))),
+    }
+}
+
+async fn limited<T>(
+    operation: impl Future<Output = Result<T, Failure>> + Send,
+) -> Result<T, Failure> {
+    let result = tokio::time::timeout(ARCHIVE_TIMEOUT, operation).await;
+    let result = result.map_err(|_| unavailable("the archive does not respond"))?;
+    result.map_err(|failure| unavailable(failure.to_string()))
+}

@@ -1,0 +1,218 @@
+//! Which step a delete takes next, and on what evidence.
+//!
+//! | step | evidence, besides that all partitions and the archive have the current list |
+//! |---|---|
+//! | purge | the grace period is over |
+//! | partitions purged | every partition reports it, and no split is in progress |
+//! | end | a compactor has recorded that the tables are clean, and the archive is neither moving nor being restored |
+//! | erase | the same for all other objects |
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use async_trait::async_trait;
+use model::deletes::{ArchivePurge, Delete, DeleteChange, DeleteList, DeleteState, PurgeCounts};
+use model::{Failure, TimestampMs};
+use proto::meta::PartitionDeletes;
+use tracing::{info, warn};
+
+use super::unavailable;
+use crate::control_plane::level;
+use crate::control_plane::meta::MetaCommand;
+use crate::control_plane::meta::table::Table;
+
+/// Everything outside the driver's memory. Without an archive, its three methods report success.
+#[async_trait]
+pub(super) trait DeleteCluster: Sync {
+    fn table(&self) -> Table;
+    fn now_ms(&self) -> TimestampMs;
+    /// Returns whether the command has changed the table.
+    async fn propose(&self, command: MetaCommand) -> Result<bool, Failure>;
+    /// Asks the leaders of the partitions. Those that do not respond are missing.
+    async fn survey(&self, table: &Table) -> Survey;
+    /// Publishes the table's list, and returns the archive's, which may be newer.
+    async fn publish(&self, table: &Table) -> Result<Arc<DeleteList>, Failure>;
+    async fn purged_tables(&self, table: &Table, id: u64) -> Result<Option<ArchivePurge>, Failure>;
+    /// Requests the erasure, and returns whether it is complete.
+    async fn erase(&self, table: &Table, id: u64) -> Result<bool, Failure>;
+}
+
+/// What partitions have applied.
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    pub(super) partitions: BTreeMap<u32, PartitionDeletes>,
+    /// Their newest list if it is newer than the table's.
+    pub(super) newer: Arc<DeleteList>,
+}
+
+/// What this process has verified.
+#[derive(Debug, Default)]
+pub(super) struct Driver {
+    /// The newest version that all partitions and the archive had.
+    confirmed: AtomicU64,
+    /// Whether no copy was newer than the table's list. A table goes back only while its process is stopped.
+    is_current: AtomicBool,
+}
+
+/// The partitions that serve reads. One that is still being copied gets the list with the copy.
+pub(super) fn serving(table: &Table) -> impl Iterator<Item = u32> {
+    table.partitions.iter().filter(|it| table.copied_by(it.id).is_none()).map(|it| it.id.0)
+}
+
+impl Driver {
+    pub(super) fn confirmed(&self) -> u64 {
+        self.confirmed.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn has_work(&self, list: &DeleteList, now_ms: TimestampMs) -> bool {
+        self.confirmed() < list.version || list.deletes.iter().any(|delete| is_due(delete, now_ms))
+    }
+
+    /// Checks that all partitions and the archive have the list of `table`. Adopts a newer one.
+    pub(super) async fn confirm(
+        &self,
+        cluster: &impl DeleteCluster,
+        table: &Table,
+    ) -> Result<Survey, Failure> {
+        let version = table.deletes.version;
+        let (stored, survey) = futures::join!(cluster.publish(table), cluster.survey(table));
+        let copies = stored.iter().chain([&survey.newer]);
+        let newer = copies.filter(|it| it.version > version).max_by_key(|it| it.version).cloned();
+        if let Some(list) = newer {
+            let to = list.version;
+            commit(cluster, table, list).await?;
+            warn!(
+                from = version,
+                to, "adopted a newer list of deletes from a partition or the archive"
+            );
+            return Err(changed());
+        }
+        stored?;
+        // Before that level, other nodes may not know the call, and only this node's partitions were asked.
+        if table.level >= level::DELETES {
+            let is_behind =
+                |id: &u32| survey.partitions.get(id).is_none_or(|it| it.version < version);
+            if let Some(id) = serving(table).find(is_behind) {
+                return Err(unavailable(format!(
+                    "partition {id} has not confirmed the list of deletes; check `varve cluster status`"
+                )));
+            }
+            let now = cluster.table();
+            if (now.route_epoch, now.archive.version) != (table.route_epoch, table.archive.version)
+            {
+                return Err(changed());
+            }
+            self.is_current.store(true, Ordering::Relaxed);
+        }
+        self.confirmed.fetch_max(version, Ordering::Relaxed);
+        Ok(survey)
+    }
+
+    /// Commits `changes` to the list of `table`. Returns the new list, and the ids of their deletes.
+    pub(super) async fn change(
+        &self,
+        cluster: &impl DeleteCluster,
+        table: &Table,
+        changes: &[DeleteChange],
+    ) -> Result<(Arc<DeleteList>, Vec<u64>), Failure> {
+        // Changing an outdated list would give two lists the same version.
+        if !self.is_current.load(Ordering::Relaxed) {
+            self.confirm(cluster, table).await?;
+        }
+        let (mut list, mut ids) = (DeleteList::clone(&table.deletes), Vec::new());
+        for change in changes {
+            ids.push(list.apply(change, cluster.now_ms())?);
+        }
+        let list = Arc::new(list);
+        if list.version > table.deletes.version {
+            commit(cluster, table, Arc::clone(&list)).await?;
+            for delete in ids.iter().filter_map(|id| list.get(*id)) {
+                info!(delete = delete.id, tenant = %delete.tenant, state = delete.state.name(), "delete has advanced");
+            }
+        }
+        Ok((list, ids))
+    }
+
+    /// Takes one step of each delete that can. Returns what the others wait for.
+    pub(super) async fn pass(
+        &self,
+        cluster: &impl DeleteCluster,
+    ) -> Result<BTreeMap<u64, String>, Failure> {
+        let table = cluster.table();
+        let survey = self.confirm(cluster, &table).await?;
+        let (mut changes, mut waiting_for) = (Vec::new(), BTreeMap::new());
+        for delete in &table.deletes.deletes {
+            if is_due(delete, cluster.now_ms()) {
+                match next_step(cluster, &table, &survey, delete).await {
+                    Ok(change) => changes.push(change),
+                    Err(reason) => drop(waiting_for.insert(delete.id, reason.to_string())),
+                }
+            }
+        }
+        if !changes.is_empty() {
+            self.change(cluster, &table, &changes).await?;
+        }
+        Ok(waiting_for)
+    }
+}
+
+const fn is_due(delete: &Delete, now_ms: TimestampMs) -> bool {
+    match delete.state {
+        DeleteState::Hidden => now_ms >= delete.purge_at_ms,
+        state => !state.is_final(),
+    }
+}
+
+async fn next_step(
+    cluster: &impl DeleteCluster,
+    table: &Table,
+    survey: &Survey,
+    delete: &Delete,
+) -> Result<DeleteChange, Failure> {
+    let id = delete.id;
+    if delete.state == DeleteState::Hidden {
+        return Ok(DeleteChange::Purge(id));
+    }
+    if table.archive.moves_to.is_some() || table.archive.is_restoring {
+        return Err(unavailable("the archive is being moved or restored"));
+    }
+    // Checked before the later steps too: a recovered partition may have the samples again.
+    let counts = purged_heads(table, survey, id)?;
+    if delete.heads_clean_version.is_none() {
+        Ok(DeleteChange::HeadsPurged(id, counts))
+    } else if delete.awaits_tables() {
+        let ended = cluster.purged_tables(table, id).await?.map(|it| DeleteChange::End(id, it));
+        ended.ok_or_else(|| unavailable("a compactor has yet to purge the archive's tables"))
+    } else if cluster.erase(table, id).await? {
+        Ok(DeleteChange::Erase(id))
+    } else {
+        Err(unavailable("a compactor erases replaced files after --storage.delete.erase-delay"))
+    }
+}
+
+fn purged_heads(table: &Table, survey: &Survey, id: u64) -> Result<PurgeCounts, Failure> {
+    if table.splits.values().any(|split| split.origin.is_some()) {
+        return Err(unavailable("a partition is being split"));
+    }
+    serving(table).try_fold(PurgeCounts::default(), |sum, partition| {
+        let report = survey.partitions.get(&partition);
+        match report.and_then(|report| report.purged.iter().find(|it| it.id == id)) {
+            Some(it) => Ok(sum.plus(PurgeCounts { series: it.series, samples: it.samples })),
+            None => Err(unavailable(format!("partition {partition} is purging"))),
+        }
+    })
+}
+
+async fn commit(
+    cluster: &impl DeleteCluster,
+    table: &Table,
+    list: Arc<DeleteList>,
+) -> Result<(), Failure> {
+    let command = MetaCommand::SetDeletes { basis: table.delete_basis(), list };
+    if cluster.propose(command).await? { Ok(()) } else { Err(changed()) }
+}
+
+fn changed() -> Failure {
+    unavailable("the cluster was changed concurrently")
+}

@@ -1,0 +1,221 @@
+//! The routes of deletes: Prometheus' `delete_series` and `clean_tombstones`, receipts, and Mimir's tenant deletion.
+//!
+//! The querier serves them because a preview is a query, and only the archive shows whether a range cuts a rollup.
+
+mod parameters;
+mod receipt;
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, Request, State};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use chassis::access::{Login, Right};
+use chassis::form::{bad_data, bad_parameter};
+use chassis::{Routes, status, tenant};
+use cluster::deletes::{DeleteAction, DeleteReceipts, DeleteRegistry};
+use model::deletes::{Delete, DeleteRefusal, DeleteState};
+use model::{Failure, FailureKind, TenantId, TimeRange};
+use serde_json::json;
+
+use self::parameters::{flag, read_form, series_delete};
+use self::receipt::receipt;
+use super::QueryApi;
+
+#[derive(Debug)]
+struct DeleteApi {
+    queries: Arc<QueryApi>,
+    /// `None` while the admin API is disabled.
+    registry: Option<Arc<dyn DeleteRegistry>>,
+}
+
+/// The tenant and the login of a request.
+struct Caller<'a> {
+    registry: &'a dyn DeleteRegistry,
+    tenant: TenantId,
+    user: String,
+}
+
+/// A failure in Prometheus' envelope.
+struct Rejection(Failure);
+
+type Api = State<Arc<DeleteApi>>;
+type Outcome = Result<Response, Rejection>;
+
+pub(crate) fn router(queries: Arc<QueryApi>, registry: Option<Arc<dyn DeleteRegistry>>) -> Routes {
+    Routes::new()
+        .route(
+            "/api/v1/admin/tsdb/delete_series",
+            Right::Admin,
+            post(delete_series).put(delete_series),
+        )
+        .route("/api/v1/admin/tsdb/clean_tombstones", Right::Admin, post(purge_all).put(purge_all))
+        .route("/api/v1/admin/tsdb/delete_tenant", Right::Admin, post(delete_tenant))
+        .route("/api/v1/admin/tsdb/deletes", Right::Admin, get(list))
+        .route("/api/v1/admin/tsdb/deletes/{id}", Right::Admin, get(show).delete(undo))
+        .route("/api/v1/admin/tsdb/deletes/{id}/purge", Right::Admin, post(purge))
+        .route("/compactor/delete_tenant", Right::Admin, post(mimir_delete_tenant))
+        .route("/compactor/delete_tenant_status", Right::Admin, get(mimir_tenant_status))
+        .with_state(Arc::new(DeleteApi { queries, registry }))
+}
+
+impl DeleteApi {
+    fn caller(&self, request: &Request) -> Result<Caller<'_>, Failure> {
+        let disabled = || {
+            Failure::new(FailureKind::Disabled, "err-varve-admin-disabled", "admin APIs disabled")
+        };
+        let login = request.extensions().get::<Arc<Login>>();
+        Ok(Caller {
+            registry: self.registry.as_deref().ok_or_else(disabled)?,
+            tenant: tenant::of(request, self.queries.config.tenancy_enabled)?,
+            user: login.map(|login| login.name.to_string()).unwrap_or_default(),
+        })
+    }
+
+    async fn preview(&self, delete: &Delete) -> Response {
+        let preview =
+            self.queries.engine.preview_delete(&delete.tenant, &delete.selectors, delete.range);
+        status::api(Box::pin(preview).await)
+    }
+}
+
+impl Caller<'_> {
+    async fn perform(&self, action: DeleteAction) -> Result<DeleteReceipts, Failure> {
+        self.registry.perform(&self.tenant, action).await
+    }
+
+    async fn add(&self, delete: Delete, status: StatusCode) -> Outcome {
+        let delete = Delete { user: self.user.clone(), ..delete };
+        let added = self.perform(DeleteAction::Add(Arc::new(delete))).await?;
+        let id = added.deletes.first().map_or(0, |delete| delete.id);
+        Ok((status, [(header::LOCATION, format!("/api/v1/admin/tsdb/deletes/{id}"))])
+            .into_response())
+    }
+
+    /// Performs an action that has no parameters.
+    async fn change(&self, action: DeleteAction, request: Request) -> Outcome {
+        read_form(request, &[]).await?;
+        self.perform(action).await?;
+        Ok(StatusCode::NO_CONTENT.into_response())
+    }
+
+    /// The delete of everything, if the request has named its tenant in `place`. A default must not select the victim.
+    fn whole_tenant(&self, named: &[u8], place: &str) -> Result<Delete, Failure> {
+        let tenant = &self.tenant;
+        if named != tenant.as_str().as_bytes() {
+            return Err(bad_data(format!(
+                "this request would delete all samples of tenant {tenant}; to confirm, set {place} to that name"
+            )));
+        }
+        Ok(Delete::new(tenant.clone(), vec![Vec::new()], TimeRange::ALL))
+    }
+}
+
+async fn delete_series(State(api): Api, request: Request) -> Outcome {
+    let caller = api.caller(&request)?;
+    let form = read_form(request, &["match[]", "start", "end", "dry_run", "widen"]).await?;
+    let delete = series_delete(&form, &caller.tenant, api.queries.clock.now_ms())?;
+    let may_widen = flag(&form, "widen")?;
+    if flag(&form, "dry_run")? {
+        return Ok(api.preview(&delete).await);
+    }
+    let engine = &api.queries.engine;
+    let range =
+        Box::pin(engine.widened_delete(&delete.tenant, &delete.selectors, delete.range)).await?;
+    if range != delete.range && !may_widen {
+        return Err(cuts_rollup(delete.range, range).into());
+    }
+    caller.add(Delete { range, ..delete }, StatusCode::NO_CONTENT).await
+}
+
+async fn delete_tenant(State(api): Api, request: Request) -> Outcome {
+    let caller = api.caller(&request)?;
+    let form = read_form(request, &["tenant", "dry_run"]).await?;
+    let delete =
+        caller.whole_tenant(form.first("tenant").as_bytes(), "the parameter \"tenant\"")?;
+    if flag(&form, "dry_run")? {
+        return Ok(api.preview(&delete).await);
+    }
+    caller.add(delete, StatusCode::NO_CONTENT).await
+}
+
+async fn mimir_delete_tenant(State(api): Api, request: Request) -> Outcome {
+    let caller = api.caller(&request)?;
+    let named = request.headers().get("x-scope-orgid").map(|value| value.as_bytes().to_vec());
+    let delete = caller.whole_tenant(&named.unwrap_or_default(), "the header X-Scope-OrgID")?;
+    read_form(request, &[]).await?;
+    caller.add(delete, StatusCode::OK).await
+}
+
+async fn mimir_tenant_status(State(api): Api, request: Request) -> Outcome {
+    let caller = api.caller(&request)?;
+    let all = caller.perform(DeleteAction::List).await?;
+    let newest = all.deletes.iter().rfind(|delete| delete.is_whole_tenant());
+    let is_deleted =
+        newest.is_some_and(|it| matches!(it.state, DeleteState::Ended | DeleteState::Erased));
+    Ok(Json(json!({ "tenant_id": caller.tenant.as_str(), "blocks_deleted": is_deleted }))
+        .into_response())
+}
+
+async fn list(State(api): Api, request: Request) -> Outcome {
+    let caller = api.caller(&request)?;
+    let all = caller.perform(DeleteAction::List).await?;
+    let receipts: Vec<_> = all.deletes.iter().map(|delete| receipt(delete, &all)).collect();
+    Ok(status::api(Ok(receipts)))
+}
+
+async fn show(State(api): Api, Path(id): Path<String>, request: Request) -> Outcome {
+    let (caller, id) = (api.caller(&request)?, parse_id(&id)?);
+    let all = caller.perform(DeleteAction::List).await?;
+    let found =
+        all.deletes.iter().find(|delete| delete.id == id).map(|delete| receipt(delete, &all));
+    Ok(status::api(found.ok_or_else(|| DeleteRefusal::NotFound(id).into())))
+}
+
+async fn undo(State(api): Api, Path(id): Path<String>, request: Request) -> Outcome {
+    let caller = api.caller(&request)?;
+    caller.change(DeleteAction::Undo(parse_id(&id)?), request).await
+}
+
+async fn purge(State(api): Api, Path(id): Path<String>, request: Request) -> Outcome {
+    let caller = api.caller(&request)?;
+    caller.change(DeleteAction::Purge(parse_id(&id)?), request).await
+}
+
+async fn purge_all(State(api): Api, request: Request) -> Outcome {
+    let caller = api.caller(&request)?;
+    caller.change(DeleteAction::PurgeAll, request).await
+}
+
+fn parse_id(text: &str) -> Result<u64, Failure> {
+    text.parse().map_err(|_| bad_parameter("id", "expected the number of a delete"))
+}
+
+fn cuts_rollup(requested: TimeRange, widened: TimeRange) -> Failure {
+    let ends = [
+        ("start", requested.start_ms, widened.start_ms),
+        ("end", requested.end_ms, widened.end_ms),
+    ];
+    let moved = ends.iter().filter(|(_, from, to)| from != to);
+    let moved: Vec<_> =
+        moved.map(|(name, _, ms)| format!("{name}={:.3}", *ms as f64 / 1e3)).collect();
+    let text = format!(
+        "the range cuts downsampled data whose raw samples have expired; set {}, or add widen=true",
+        moved.join(" and ")
+    );
+    Failure::new(FailureKind::Invalid, "err-varve-delete-cuts-rollup", text)
+}
+
+impl From<Failure> for Rejection {
+    fn from(failure: Failure) -> Self {
+        Self(failure)
+    }
+}
+
+impl IntoResponse for Rejection {
+    fn into_response(self) -> Response {
+        status::api_error(&self.0)
+    }
+}

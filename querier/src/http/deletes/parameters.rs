@@ -1,0 +1,106 @@
+//! Reads the parameters of a delete strictly: an ignored `start` or `dry_run` would delete more than intended.
+
+use axum::body::HttpBody as _;
+use axum::extract::Request;
+use axum::http::header;
+use chassis::form::{Form, bad_data, bad_parameter};
+use model::deletes::{DELETE_BYTES_MAX, Delete, DeleteRefusal};
+use model::labels::METRIC_NAME;
+use model::{Failure, MatchOp, Matcher, TenantId, TimeRange, TimestampMs};
+use promql::parse::parse_match;
+
+use crate::http::query::time_or;
+use crate::http::time::clamp_time;
+
+const FORM_TYPES: [&str; 2] = ["application/x-www-form-urlencoded", "multipart/form-data"];
+
+/// Reads a form that has only `known` parameters, each with a value.
+pub(super) async fn read_form(request: Request, known: &[&str]) -> Result<Form, Failure> {
+    if has_other_body(&request) {
+        return Err(bad_data(format!("send the parameters in the URL, or as {}", FORM_TYPES[0])));
+    }
+    let form = Form::read(request).await?.whole()?;
+    for name in form.names() {
+        if !known.contains(&name) {
+            let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+            return Err(bad_data(format!(
+                "unknown parameter {name:?}; this route accepts {known}"
+            )));
+        }
+        if name != "match[]" && (form.all(name).count() > 1 || form.first(name).is_empty()) {
+            return Err(bad_parameter(name, "expected exactly one value"));
+        }
+    }
+    Ok(form)
+}
+
+fn has_other_body(request: &Request) -> bool {
+    let content_type = request.headers().get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok());
+    let media_type = content_type.and_then(|it| it.split(';').next()).unwrap_or_default().trim();
+    let has_body = request.body().size_hint().lower() > 0
+        || request.headers().get(header::CONTENT_LENGTH).is_some_and(|bytes| bytes != "0")
+        || content_type.is_some() && request.headers().contains_key(header::TRANSFER_ENCODING);
+    has_body && !FORM_TYPES.iter().any(|known| media_type.eq_ignore_ascii_case(known))
+}
+
+pub(super) fn flag(form: &Form, name: &str) -> Result<bool, Failure> {
+    match form.first(name).to_ascii_lowercase().as_str() {
+        "true" | "1" => Ok(true),
+        "false" | "0" | "" => Ok(false),
+        _ => Err(bad_parameter(name, "expected true or false")),
+    }
+}
+
+/// The delete that `match[]`, `start` and `end` describe. It ends at `now_ms` at the latest.
+pub(super) fn series_delete(
+    form: &Form,
+    tenant: &TenantId,
+    now_ms: TimestampMs,
+) -> Result<Delete, Failure> {
+    if form.all("match[]").next().is_none() {
+        return Err(bad_data("no match[] parameter provided"));
+    }
+    let requested_range =
+        TimeRange::new(bound(form, "start", i64::MIN)?, bound(form, "end", i64::MAX)?);
+    if requested_range.is_empty() {
+        return Err(bad_parameter("end", "end timestamp must not be before start time"));
+    }
+    if requested_range.start_ms > now_ms {
+        return Err(bad_parameter(
+            "start",
+            "it is in the future; expected seconds since 1970, or RFC 3339",
+        ));
+    }
+    // Before any regular expression is compiled.
+    let bytes: usize = form.all("match[]").map(str::len).sum();
+    if bytes > DELETE_BYTES_MAX {
+        return Err(DeleteRefusal::TooLarge(bytes).into());
+    }
+    let selectors: Result<Vec<_>, _> = form.all("match[]").map(parse_match).collect();
+    let selectors = selectors.map_err(|error| bad_parameter("match[]", error))?;
+    if requested_range == TimeRange::ALL && selectors.iter().any(|it| it.iter().all(matches_all)) {
+        let why =
+            "it matches all series; set start or end, or use /api/v1/admin/tsdb/delete_tenant";
+        return Err(bad_parameter("match[]", why));
+    }
+    let range = TimeRange { end_ms: requested_range.end_ms.min(now_ms), ..requested_range };
+    let delete = Delete { requested_range, ..Delete::new(tenant.clone(), selectors, range) };
+    delete.checked_bytes()?;
+    Ok(delete)
+}
+
+/// Clients send Prometheus' first and last time for an open end.
+fn bound(form: &Form, name: &'static str, open: TimestampMs) -> Result<TimestampMs, Failure> {
+    time_or(form, name, open).map(|ms| if ms == clamp_time(open) { open } else { ms })
+}
+
+/// Recognizes the usual ways to select every series.
+fn matches_all(matcher: &Matcher) -> bool {
+    match (matcher.op(), matcher.value()) {
+        (MatchOp::Regex, ".*") => true,
+        (MatchOp::Regex, ".+" | "..*") | (MatchOp::NotEqual | MatchOp::NotRegex, "") => {
+            matcher.name() == METRIC_NAME
+        }
+        _ => false,
+    }
+}
