@@ -43,7 +43,8 @@ impl Scalar {
         match self {
             Self::String => put_bytes(out, &text),
             Self::Bytes => put_bytes(out, &from_base64(&text).ok_or("base64")?),
-            Self::Id => put_bytes(out, &from_hex(&text).ok_or("pairs of hexadecimal digits")?),
+            // An ID of one byte is invalid, which costs only its exemplar.
+            Self::Id => put_bytes(out, from_hex(&text).as_deref().unwrap_or(&[0])),
             Self::Bool => out.push(u8::from(parse::<bool>(&text).ok_or("true or false")?)),
             Self::Temporality => put_uvarint(out, i64::from(temporality(&text)?).cast_unsigned()),
             Self::Int64 => put_uvarint(out, integer::<i64>(&text)?.cast_unsigned()),

@@ -99,6 +99,7 @@ fn all_spellings_of_a_value_are_accepted() {
         (r#""sum":"NaN""#, fixed(5, f64::NAN.to_bits())),
         (r#""sum":"-Infinity""#, fixed(5, f64::NEG_INFINITY.to_bits())),
         (r#""sum":null,"positive":null,"exemplars":[null]"#, vec![]),
+        (r#""exemplars":[{"spanId":"AQIDBAUGBwg="}]"#, nested(&[11, 4], &[0])),
         (r#""scale":-2"#, vec![0x30, 3]),
         (r#""positive":{"bucketCounts":[1,"300"]}"#, nested(&[8, 2], &[1, 0xac, 2])),
         (r#""exemplars":[{"spanId":"0aFf"}]"#, nested(&[11, 4], &[10, 255])),
