@@ -8,6 +8,7 @@
 //! | [`fragments`], [`read_proof`] | reads: runs query fragments on the heads; makes them linearizable |
 //! | [`maintenance`], [`retention`], [`readmission`], [`idle_series`] | checkpoints, retention, raised retention, and eviction of series that have ended |
 //! | [`block_compaction`] | rewrites the chunks of filled windows into blocks |
+//! | [`deletes`] | copies the list of deletes into the partitions, purges them, and erases the node's files |
 //! | [`ref_reuse`] | reuses the refs of series that are gone |
 //! | [`misplaced`] | moves series to the partition that owns their slot |
 //! | [`hand_over`], [`remote_archive`] | ships samples to the archive; reads an archive in another node's folder |
@@ -17,6 +18,7 @@
 pub(crate) mod append;
 pub(crate) mod block_compaction;
 pub(crate) mod copies;
+pub(crate) mod deletes;
 pub(crate) mod forwarding;
 pub(crate) mod fragments;
 pub(crate) mod gate;

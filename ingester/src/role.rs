@@ -219,6 +219,7 @@ impl Ingester {
         misplaced::start(self, tasks);
         idle_series::start(self, self.host.config().idle_series_timeout, tasks);
         out_of_order::start(self, tasks);
+        crate::data_path::deletes::start(self, tasks);
         readmission::start(self, tasks);
         ref_reuse::start(self, tasks);
         scrapers::start(self, tasks);

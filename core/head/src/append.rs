@@ -14,6 +14,7 @@ use model::frame::{FrameRef, FrameView, OUT_OF_ORDER_WINDOW_MS};
 use model::{Histogram, SeriesRef, TimestampMs};
 
 use crate::applied_frame::{AppliedFrame, SampleOutcome};
+use crate::deletes::DeletedInFrame;
 use crate::histograms::HistogramSample;
 use crate::late_samples::LateSample;
 use crate::lookup::StoredValue;
@@ -55,18 +56,22 @@ impl State {
         &mut self,
         frame: &FrameView<'_>,
         new_refs: Vec<SeriesRef>,
+        deleted: &DeletedInFrame,
         store: &StoreView<'_>,
     ) -> AppliedFrame {
         let unstored = self.forwarding.is_on().then(Vec::new);
         let mut applied = AppliedFrame { new_refs, unstored, ..AppliedFrame::default() };
-        if frame.starts().len() == 0 && frame.out_of_order_window_ms() == OUT_OF_ORDER_WINDOW_MS {
+        if frame.starts().len() == 0
+            && frame.out_of_order_window_ms() == OUT_OF_ORDER_WINDOW_MS
+            && deleted.is_empty()
+        {
             self.append_floats(frame, &mut applied, store);
         } else {
-            self.append_started(frame, &mut applied, store);
+            self.append_started(frame, deleted, &mut applied, store);
         }
         if frame.histogram_count() > 0 {
             let floats = applied.stored();
-            self.append_histograms(frame, &mut applied, store);
+            self.append_histograms(frame, deleted, &mut applied, store);
             applied.histograms = applied.stored() - floats;
         }
         self.counters.samples += u64::from(applied.accepted);
@@ -96,10 +101,11 @@ impl State {
         }
     }
 
-    /// As [`State::append_floats`], of a frame with its own out-of-order window, or in which some samples have a start timestamp.
+    /// As [`State::append_floats`], of a frame with its own out-of-order window, start timestamps, or deleted samples.
     fn append_started(
         &mut self,
         frame: &FrameView<'_>,
+        deleted: &DeletedInFrame,
         applied: &mut AppliedFrame,
         store: &StoreView<'_>,
     ) {
@@ -107,6 +113,7 @@ impl State {
             let series = applied.series(FrameRef::decode(raw));
             let last_ms = self.pages.find(series.0).map(|(page, at)| page.open(at).last_ms());
             let outcome = match last_ms {
+                _ if deleted.contains(raw, t) => SampleOutcome::Rejected(RejectReason::Deleted),
                 None => SampleOutcome::Rejected(why_missing(series.0)),
                 Some(last_ms) if t <= last_ms => {
                     let value = StoredValue::Float(value.to_bits());
@@ -146,13 +153,17 @@ impl State {
     fn append_histograms(
         &mut self,
         frame: &FrameView<'_>,
+        deleted: &DeletedInFrame,
         applied: &mut AppliedFrame,
         store: &StoreView<'_>,
     ) {
         each_histogram(frame, |series, sample| {
-            let series = applied.series(series);
-            let outcome =
-                self.append_histogram(series.0, &sample, frame.out_of_order_window_ms(), store);
+            let is_deleted = deleted.contains(series.encode(), sample.t);
+            let (series, late_ms) = (applied.series(series), frame.out_of_order_window_ms());
+            let outcome = match is_deleted {
+                true => SampleOutcome::Rejected(RejectReason::Deleted),
+                false => self.append_histogram(series.0, &sample, late_ms, store),
+            };
             self.count(applied, outcome, series, sample.t);
         });
     }

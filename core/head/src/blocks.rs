@@ -21,6 +21,7 @@ mod compaction;
 mod encoding;
 mod keys;
 mod merge;
+mod purge;
 mod reader;
 mod row;
 mod windows;

@@ -3,6 +3,7 @@
 //! ```text
 //!  meta      state_id │ 10             counters, tenants, windows with their bytes
 //!            state_id │ 11             refs that are free or retired, see [`crate::ref_reuse`]
+//!            state_id │ 12, 13         deletes, and what they have purged, see [`crate::deletes`]
 //!  symbols   state_id │ 01 │ page u32  256 strings           state_id │ 02 │ page u32  256 label pairs
 //!  series    state_id │ page u32       who lives, fingerprints, pairs: 256 series
 //!  pages     state_id │ page u32       open chunks and late samples of the same series
@@ -79,6 +80,7 @@ impl State {
         let mut record = RecordWriter::default();
         self.put_state(state_id, batch, &mut record);
         self.put_reuse(state_id, batch, &mut record);
+        self.deletes.put_changes(self.progress.durable, state_id, batch, &mut record);
         self.put_symbols(state_id, batch, &mut record);
         self.put_series(state_id, batch, &mut record);
         self.put_pages(state_id, batch, &mut record);

@@ -20,12 +20,15 @@
 //!  kind 22, reuse refs      step u8 │ its fields, see `ref_reuse.rs`
 //!  kind 23, frames          partition u32 │ n_frames u16 │ { generation u64 │ len u32 │ frame } …
 //!  kind 24, receipt         reach_ms i64 │ as kind 15
+//!  kind 25, deletes         see `core/model/src/deletes/codec.rs`
+//!  kind 26, purge           no fields
 //! ```
 //!
 //! Integers are little endian. A frame's own bytes are described in [`model::frame`].
 
 use model::closed_days::Receipt;
 use model::codec::FieldReader;
+use model::deletes::DeleteList;
 use model::frame::{FrameError, FrameView};
 use model::records::RecordWrite;
 use model::{PartitionId, SeriesRef, TimestampMs};
@@ -60,6 +63,8 @@ const READMIT: u8 = 20;
 const REUSE_REFS: u8 = 22;
 const FRAMES_OF_GENERATIONS: u8 = 23;
 const RECEIPT_WITH_REACH: u8 = 24;
+const DELETES: u8 = 25;
+const PURGE: u8 = 26;
 
 /// A command that has been read.
 #[derive(Debug, Clone)]
@@ -111,6 +116,10 @@ pub(crate) enum Command<'a> {
     Forwarded(ForwardPositions),
     /// Seal all that the series of these pages hold.
     SealPages(Vec<u32>),
+    /// Replace the list of deletes, unless this one is older.
+    Deletes(DeleteList),
+    /// Remove the deleted samples of the next few series.
+    Purge,
     /// Accept samples again for windows that retention has dropped.
     Readmit {
         /// An instant in the first of these windows.
@@ -222,6 +231,8 @@ pub(crate) fn is_long(payload: &[u8]) -> bool {
                 | RECEIPT_WITH_REACH
                 | SEAL_PAGES
                 | REUSE_REFS
+                | DELETES
+                | PURGE
         )
 }
 
@@ -320,6 +331,23 @@ pub fn encode_readmit(from_ms: TimestampMs) -> Vec<u8> {
     out
 }
 
+/// The command that gives the partition a newer list of deletes. Needs feature level 14.
+#[must_use]
+pub fn encode_deletes(list: &DeleteList) -> Vec<u8> {
+    [vec![VERSION, DELETES], list.encode()].concat()
+}
+
+/// The command that takes the next step of a purge. Needs feature level 14.
+#[must_use]
+pub fn encode_purge() -> Vec<u8> {
+    vec![VERSION, PURGE]
+}
+
+/// Whether a payload is a step of a purge.
+pub(crate) fn is_purge(payload: &[u8]) -> bool {
+    *payload == [VERSION, PURGE]
+}
+
 impl<'a> Command<'a> {
     /// Reads a payload.
     pub(crate) fn decode(payload: &'a [u8]) -> Result<Self, CommandError> {
@@ -403,6 +431,10 @@ impl<'a> Command<'a> {
                 let from_ms = from_ms.try_into().map_err(|_| malformed())?;
                 Ok(Self::Readmit { from_ms: i64::from_le_bytes(from_ms) })
             }
+            [VERSION, DELETES, list @ ..] => {
+                DeleteList::decode(list).map(Self::Deletes).map_err(|_| malformed())
+            }
+            [VERSION, PURGE] => Ok(Self::Purge),
             [VERSION] | [] => Err(malformed()),
             [VERSION, kind, ..] => Err(CommandError::Kind(*kind)),
             [version, ..] => Err(CommandError::Version(*version)),

@@ -58,6 +58,7 @@ impl State {
         self.hash_metadata(&mut hash);
         self.hash_records(&mut hash);
         hash.update(&self.forwarding_digest());
+        hash.update(self.deletes.encode(&mut RecordWriter::default()).unwrap_or_default());
         hash.update(self.reuse.encode(&mut RecordWriter::default()).unwrap_or_default());
         hash.digest()
     }

@@ -200,6 +200,24 @@ impl Exemplars {
         }
     }
 
+    /// Forgets those of `refs`, which ascend, in `range`.
+    pub(crate) fn delete(&mut self, tenant: TenantNumber, refs: &[u32], range: TimeRange) {
+        let Some(Ring { series, order }) = self.rings.get_mut(&tenant) else { return };
+        // Each series' queue is rotated once.
+        order.retain(|of| {
+            let own = series.get_mut(of).filter(|_| refs.binary_search(of).is_ok());
+            let Some(own) = own else { return true };
+            let Some(gone) = own.pop_front_if(|next| range.contains(next.timestamp_ms)) else {
+                own.rotate_left(1);
+                return true;
+            };
+            self.free.push(gone.slot);
+            self.dirty.mark(gone.slot);
+            false
+        });
+        series.retain(|_, own| !own.is_empty());
+    }
+
     /// Forgets those of series that are gone.
     pub(crate) fn remove(&mut self, dead: &[u32]) {
         for ring in self.rings.values_mut() {

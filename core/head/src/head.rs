@@ -332,6 +332,10 @@ impl Machine for Head {
         command::is_long(command)
     }
 
+    fn needs_checkpoint(&self, command: &[u8]) -> bool {
+        command::is_purge(command) && self.read().purge_needs_checkpoint()
+    }
+
     fn uncommitted_max(&self, command: &[u8]) -> Option<usize> {
         command::has_frames(command).then_some(command::FRAME_COMMANDS_IN_FLIGHT_MAX)
     }

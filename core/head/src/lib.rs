@@ -6,6 +6,7 @@
 //!                                 │          ├► late_samples ────────────┤
 //!                                 │          └► histograms, start_timestamps
 //!                                 ├► exemplars, metadata
+//!                                 ├► deletes: a filter first, then a purge of chunks and blocks
 //!                                 ├► records: what rulers must not forget, in one partition
 //!                                 ├► evicted: series that have ended, on disk until somebody needs them
 //!                                 └► retention: old windows go, and series that have nothing else
@@ -37,6 +38,7 @@ mod changes;
 mod checkpoint;
 mod closed;
 pub mod command;
+mod deletes;
 mod deltas;
 mod digest;
 mod dirty_pages;

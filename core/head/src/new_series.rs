@@ -8,6 +8,7 @@ use model::labels::{LabelsIter, METRIC_NAME};
 use model::storage::StorageError;
 use model::{SeriesKey, SeriesRef, TenantId};
 
+use crate::deletes::DeletedInFrame;
 use crate::index::{PairId, TenantNumber};
 use crate::pages::REF_LIMIT;
 use crate::state::{State, StoreView};
@@ -54,13 +55,15 @@ impl State {
         tenant: &TenantId,
         tenant_number: TenantNumber,
         frame: &FrameView<'_>,
+        deleted: &DeletedInFrame,
         store: &StoreView<'_>,
     ) -> Result<Vec<SeriesRef>, StorageError> {
         let mut neighbour = PreviousSeries::default();
         let (mut pairs, mut reused) = (Vec::new(), Vec::new());
         let mut refs = Vec::with_capacity(frame.new_series());
-        for encoded in frame.series() {
-            let Ok(labels) = LabelsIter::checked(encoded) else {
+        for (position, encoded) in (0..).zip(frame.series()) {
+            let (Ok(labels), false) = (LabelsIter::checked(encoded), deleted.omits(position))
+            else {
                 refs.push(NO_SERIES);
                 continue;
             };

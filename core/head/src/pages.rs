@@ -196,6 +196,11 @@ impl Page {
         *born = hour.min(*born);
     }
 
+    /// Samples before `hour` do not exist any more.
+    pub(crate) fn set_first_hour(&mut self, at: usize, hour: i32) {
+        self.series[at].first_hour = hour;
+    }
+
     /// Adds a series without samples, behind all others.
     pub(crate) fn add(&mut self, slot: u32, fingerprint: u64, pairs: &[u32]) {
         self.push(slot, Series { fingerprint, pairs_end: 0, first_hour: i32::MAX }, pairs);

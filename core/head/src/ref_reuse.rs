@@ -238,6 +238,7 @@ impl State {
                 self.reuse.free.extend(retired.into_iter().flat_map(|retired| retired.refs));
                 // Cached results are joined with new ones by ref.
                 self.changes.begin_after(entry);
+                self.deletes.refresh();
             }
             _ => {}
         }

@@ -18,7 +18,6 @@ use model::storage::{Column, StorageError};
 use model::{Day, TimestampMs};
 
 use crate::append::seal;
-use crate::dirty_pages::PAGE_LEN;
 use crate::pages::Page;
 use crate::sealed_chunks::{ChunkKey, WINDOW_MS, window_hour, window_start_ms};
 use crate::state::{State, StoreView};
@@ -58,6 +57,7 @@ impl State {
             self.drop_series(before_ms);
         }
         self.seal_idle();
+        self.deletes.refresh();
         Ok(())
     }
 
@@ -187,21 +187,28 @@ impl State {
     /// Seals all that the series of these pages hold, so that the pages can be evicted.
     pub(crate) fn seal_pages(&mut self, mut numbers: Vec<u32>) {
         numbers.sort_unstable();
+        numbers.dedup();
+        let pages =
+            numbers.iter().filter_map(|number| Some(self.pages.page(*number)?.refs(*number)));
+        let refs: Vec<u32> = pages.flatten().map(|(series, _)| series).collect();
+        self.seal_series(&refs);
+    }
+
+    /// Seals all that these series hold; refs ascend.
+    pub(crate) fn seal_series(&mut self, refs: &[u32]) {
         let index = self.counters.applied;
-        let is_listed = |series: u32| numbers.binary_search(&(series / PAGE_LEN)).is_ok();
+        let is_listed = |series: u32| refs.binary_search(&series).is_ok();
         self.histograms.seal_idle(index, &mut self.sealed, is_listed);
         self.late.seal_idle(index, &mut self.sealed, &mut self.starts, is_listed);
-        for number in &numbers {
-            let Some(page) = self.pages.page_mut(*number) else { continue };
+        for series in refs.iter().copied() {
+            let Some((page, at)) = self.pages.find_mut(series) else { continue };
             page.changed = self.progress.epoch;
-            for (series, at) in page.refs(*number).collect::<Vec<_>>() {
-                let open = page.open_mut(at);
-                seal(series, open, index, &mut self.sealed, &mut self.starts);
-                if self.starts.of(series).is_some() {
-                    // Only its chunk knows the newest sample's start from now on, so nobody must take the sample from here.
-                    open.pass_over(open.last_ms());
-                    self.starts.remove(&[series]);
-                }
+            let open = page.open_mut(at);
+            seal(series, open, index, &mut self.sealed, &mut self.starts);
+            if self.starts.of(series).is_some() {
+                // Only its chunk knows the newest sample's start from now on, so nobody must take the sample from here.
+                open.pass_over(open.last_ms());
+                self.starts.remove(&[series]);
             }
         }
     }

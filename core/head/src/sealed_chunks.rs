@@ -23,6 +23,7 @@ use model::storage::{Column, StateBatch};
 
 use crate::blocks::BlockWindows;
 use crate::closed::{ClosedWindows, WindowChange};
+use crate::split::ownership::proportion;
 
 /// Hours of a window; no chunk crosses the end of one.
 pub const WINDOW_HOURS: i32 = 2;
@@ -162,7 +163,7 @@ impl ChunkKey {
         key
     }
 
-    fn put(self, state_id: u64, value: &[u8], batch: &mut StateBatch) {
+    pub(crate) fn put(self, state_id: u64, value: &[u8], batch: &mut StateBatch) {
         if self.reopened_at == 0 {
             batch.put(Column::Chunks, &self.encode(state_id), value);
             return;
@@ -410,6 +411,13 @@ impl SealedChunks {
             left != WindowChange::All
         });
         has_left
+    }
+
+    /// Records that a window's chunks and blocks take `freed` bytes less.
+    pub(crate) fn shrink_window(&mut self, hour: i32, freed: u64) {
+        let Some(window) = self.windows.get_mut(&hour) else { return };
+        let stored = self.blocks.stored_bytes(hour, window.bytes);
+        window.bytes = proportion(window.bytes, stored.saturating_sub(freed), stored);
     }
 
     /// Gives each window another size.

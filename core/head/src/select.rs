@@ -17,10 +17,11 @@ pub(crate) mod decode;
 pub(crate) mod evicted;
 mod exemplars;
 mod groups;
+mod hidden;
 mod label_cardinality;
 mod label_texts;
 mod labels;
-mod matching;
+pub(crate) mod matching;
 mod pieces;
 pub(crate) mod plan;
 mod remaining;
@@ -60,6 +61,7 @@ impl Head {
         let state = self.read();
         let search = || Search::new(&state, selection.tenant, selection.matchers);
         let (mut scan, evicted) = self.begin_scan(&state, search, selection.range, page, plan);
+        scan.hide_deleted(&state, selection.tenant);
         drop(state);
         scan.add_evicted(evicted, page, None)?;
         Ok(Box::new(scan))

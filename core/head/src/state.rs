@@ -18,6 +18,7 @@ use crate::applied_frame::AppliedFrame;
 use crate::changes::Changes;
 use crate::closed::LateMerges;
 use crate::command::{Command, CommandError};
+use crate::deletes::Deletes;
 use crate::dirty_pages::DirtyPages;
 use crate::evicted::EvictedPages;
 use crate::exemplars::{ExemplarOutcome, Exemplars};
@@ -56,6 +57,7 @@ pub(crate) struct State {
     pub(crate) closed: ClosedDays,
     pub(crate) late_merges: LateMerges,
     pub(crate) forwarding: Forwarding,
+    pub(crate) deletes: Deletes,
     pub(crate) changes: Changes,
     /// How many series of a tenant had only exemplars left, when that was last looked at. Each replica's own.
     pub(crate) without_samples: BTreeMap<TenantNumber, u32>,
@@ -142,6 +144,7 @@ impl Default for State {
             closed: ClosedDays::default(),
             late_merges: LateMerges::default(),
             forwarding: Forwarding::default(),
+            deletes: Deletes::default(),
             changes: Changes::default(),
             without_samples: BTreeMap::new(),
             by_fingerprint: HashTable::new(),
@@ -197,6 +200,8 @@ impl State {
             Command::ReuseRefs(step) => self.advance_reuse(step),
             Command::SealPages(pages) => self.seal_pages(pages),
             Command::Readmit { from_ms } => self.readmit(from_ms, store)?,
+            Command::Deletes(list) => self.set_deletes(list),
+            Command::Purge => self.purge(store)?,
         }
         Ok(HeadReply::default())
     }
@@ -219,17 +224,21 @@ impl State {
             return Ok(AppliedFrame { is_elsewhere: true, ..AppliedFrame::default() });
         }
         let tenant_number = self.index.tenant(&tenant);
-        let new_refs = self.resolve(&tenant, tenant_number, frame, store)?;
+        let deleted = self.deleted_in(&tenant, frame);
+        let new_refs = self.resolve(&tenant, tenant_number, frame, &deleted, store)?;
         let mut applied = if frame.is_moved() {
-            self.merge(frame, new_refs, store)
+            self.merge(frame, new_refs, &deleted, store)
         } else {
-            self.append(frame, new_refs, store)
+            self.append(frame, new_refs, &deleted, store)
         };
         self.changes.end_frame(tenant_number, self.counters.applied);
         for record in frame.exemplars() {
             let series = applied.series(FrameRef::decode(record.series));
             let add = if frame.is_moved() { Exemplars::merge } else { Exemplars::add };
             let reason = match self.pages.find(series.0) {
+                _ if deleted.contains(record.series, record.timestamp_ms) => {
+                    RejectReason::OutOfOrderExemplar
+                }
                 None => why_missing(series.0),
                 Some(_) => match add(&mut self.exemplars, tenant_number, series.0, &record) {
                     ExemplarOutcome::Stored => {
@@ -241,6 +250,9 @@ impl State {
                 },
             };
             applied.drop_exemplar(reason);
+        }
+        if self.deletes.hides_metadata(&tenant) {
+            return Ok(applied);
         }
         for record in frame.metadata() {
             self.metadata.set(tenant_number, &record, self.sample_time_ms(), self.progress.epoch);

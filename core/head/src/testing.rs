@@ -20,7 +20,7 @@ use promql::source::{SampleBlock, SampleScan, SampleSource, Selection};
 use crate::applied_frame::AppliedFrame;
 use crate::blocks::STEP_BYTES_MAX;
 use crate::closed::ClosedSeries;
-use crate::command::encode_frames;
+use crate::command::{encode_frames, encode_purge};
 use crate::head::Head;
 use crate::reply::HeadReply;
 
@@ -79,9 +79,26 @@ impl TestHead {
     /// As [`TestHead::apply`], with the whole reply.
     pub fn execute(&mut self, command: Vec<u8>) -> HeadReply {
         let index = self.log.last().map_or(1, |(index, _)| index + 3);
-        let reply = self.head.apply(index, &command);
+        let reply = self.apply_entry(index, &command);
         self.log.push((index, command));
         reply
+    }
+
+    fn apply_entry(&self, index: u64, command: &[u8]) -> HeadReply {
+        if self.head.needs_checkpoint(command) {
+            self.checkpoint();
+        }
+        self.head.apply(index, command)
+    }
+
+    /// Takes all steps of the purges that are due, or as many as succeed.
+    pub fn purge(&mut self) {
+        let mut last = None;
+        while let Some(position) = self.head.purge_position()
+            && last.replace(position) != Some(position)
+        {
+            self.apply(encode_purge());
+        }
     }
 
     /// Writes one frame in which every series is new.
@@ -147,7 +164,7 @@ impl TestHead {
         self.head = Arc::new(restore(&self.store));
         let applied = self.head.applied();
         for (index, command) in self.log.iter().filter(|(index, _)| *index > applied) {
-            self.head.apply(*index, command);
+            self.apply_entry(*index, command);
         }
     }
 

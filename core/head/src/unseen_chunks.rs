@@ -40,7 +40,7 @@ impl State {
     }
 
     /// Whether a checkpoint says of all such chunks that they are gone.
-    const fn is_durable(&self) -> bool {
+    pub(crate) const fn is_durable(&self) -> bool {
         self.progress.durable >= self.progress.last_unseen
     }
 }
@@ -98,7 +98,9 @@ impl Head {
 
     /// Deletes what a window has of series that are elsewhere.
     fn delete_foreign(&self, state_id: u64, hour: i32) -> Result<(), StorageError> {
-        self.delete_foreign_blocks(state_id, hour)?;
+        if !self.delete_foreign_blocks(state_id, hour)? {
+            return Ok(());
+        }
         let mut ranges = [hour, hour + 1].into_iter().map(|hour| {
             ChunkKey::first(hour, 0).encode(state_id).to_vec()..chunks_end(state_id, hour).to_vec()
         });

@@ -7,6 +7,7 @@ mod repair;
 mod revival;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use chassis::{Context, Readiness};
@@ -68,6 +69,8 @@ pub(crate) struct Host {
     pub(crate) archived: ArchiveLookup,
     /// Whether frames may have a wider out-of-order window.
     pub(crate) out_of_order: OutOfOrderPermits,
+    /// The version of the list of deletes up to which its files are erased.
+    pub(crate) erased_deletes: AtomicU64,
     /// Appends frames to the replicas.
     pub(crate) proposer: Arc<Proposer>,
 }
@@ -94,6 +97,7 @@ impl Host {
             retention: CurrentRetention::of(config),
             archived: ArchiveLookup::of(config),
             out_of_order: OutOfOrderPermits::default(),
+            erased_deletes: AtomicU64::new(0),
             proposer: Proposer::start(&context.tasks),
             partitions,
             routes,

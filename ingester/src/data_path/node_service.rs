@@ -69,12 +69,14 @@ impl IngesterNode for Ingester {
     async fn append_all(&self, frames: Vec<(Destination, Bytes)>) -> Vec<AppendOutcome> {
         let (mut local, mut epochs) =
             (Vec::with_capacity(frames.len()), Vec::with_capacity(frames.len()));
+        let deletes = self.meta().group.machine().deletes();
         for (to, frame) in frames {
             let found =
                 self.check_epoch(to.epoch).and_then(|()| self.local_partition(to.partition));
-            epochs.push(found.map(|partition| {
+            epochs.push(found.and_then(|partition| {
+                super::deletes::check_current(&deletes, &partition)?;
                 local.push((partition.appender, to, frame));
-                to.epoch
+                Ok(to.epoch)
             }));
         }
         let mut appended = self.host().proposer.append_all(local).await.into_iter();

@@ -66,6 +66,8 @@ struct StepPlan {
     range: Option<Range<ChunkKey>>,
     record: WindowRecord,
     stored_bytes: u64,
+    /// If a purge rewrites rows meanwhile, the step is repeated.
+    rewrites: u64,
 }
 
 /// A step that is ready to be written.
@@ -145,6 +147,7 @@ impl Head {
             keys: WindowKeys { state_id: self.state_id(), hour },
             rules: ChunkRules { covered: pass.covered, closed_at },
             range: pass.ranges.front().cloned(),
+            rewrites: state.deletes.rewrites,
             record: sealed.blocks.windows.get(&hour)?.record,
             stored_bytes: sealed.blocks.stored_bytes(hour, sealed.windows().get(&hour)?.bytes),
         };
@@ -239,7 +242,7 @@ impl Head {
 
     fn write_step(
         &self,
-        StepPlan { keys, record, .. }: &StepPlan,
+        StepPlan { keys, record, rewrites, .. }: &StepPlan,
         PreparedStep { mut writer, chunks, next, step }: PreparedStep,
     ) -> Result<CompactionStep, StorageError> {
         let record = WindowRecord {
@@ -250,6 +253,9 @@ impl Head {
         };
         let state = self.state.upgradable_read();
         let Some(pass) = self.current_pass(&state) else { return Ok(CompactionStep::default()) };
+        if state.deletes.rewrites != *rewrites {
+            return Ok(CompactionStep::default());
+        }
         if step.damaged > 0 {
             self.note_damage();
         }

@@ -109,7 +109,7 @@ impl Merge<'_> {
 
 impl Head {
     /// Removes the blocks of series that moved to another partition from a window. Damaged rows and shared timestamps stay.
-    /// The caller holds the compaction lock.
+    /// The caller holds the compaction lock. Returns `false` if a purge has interfered, and it has to be repeated.
     ///
     /// # Errors
     /// When the store fails.
@@ -117,8 +117,8 @@ impl Head {
         &self,
         state_id: u64,
         hour: i32,
-    ) -> Result<(), StorageError> {
-        let keys = WindowKeys { state_id, hour };
+    ) -> Result<bool, StorageError> {
+        let (keys, rewrites) = (WindowKeys { state_id, hour }, self.read().deletes.rewrites);
         let mut cursor = self.store.cursor(Column::Chunks, &keys.end(), ReadMode::Uncached);
         cursor.seek(&keys.record());
         while cursor.row().is_some() {
@@ -131,6 +131,9 @@ impl Head {
             }
             // Held during the write, which must not restore rows of a deleted window or replica.
             let state = self.read();
+            if state.deletes.rewrites != rewrites {
+                return Ok(false);
+            }
             let is_current = self.state_id() == state_id
                 && !self.compaction.is_stopped()
                 && state.sealed.windows().contains_key(&hour)
@@ -140,7 +143,7 @@ impl Head {
             }
             self.store.write(writer.batch)?;
         }
-        cursor.status().map(drop)
+        cursor.status().map(|_| true)
     }
 
     fn retain_own_blocks(&self, key: RowKey, raw: (&[u8], &[u8]), writer: &mut RowWriter) {

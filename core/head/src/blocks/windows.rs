@@ -215,6 +215,11 @@ impl BlockWindows {
         }
     }
 
+    /// The store has all chunks that were sealed by this entry, and no replay seals them again.
+    pub(crate) const fn checkpointed_entry(&self) -> u64 {
+        self.durable.entry
+    }
+
     /// Whether a window was filled at the last durable checkpoint.
     pub(super) const fn is_filled(&self, hour: i32) -> bool {
         hour < self.durable.filled_before

@@ -100,6 +100,7 @@ impl State {
             state.reuse = RefReuse::decode(&record, state.counters.next_ref)
                 .map_err(|reason| HeadError::Damaged { partition, what: "reused refs", reason })?;
         }
+        state.restore_deletes(store)?;
         let reader = Reader { partition, store };
         reader.all("symbols", Column::Symbols, |key, value| state.read_symbols(key, value))?;
         let pages_read = state.read_pages(&reader)?;

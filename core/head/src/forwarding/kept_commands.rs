@@ -72,6 +72,11 @@ impl KeptCommands {
         Some(self.entries.front()?.first..self.entries.back()?.last + 1)
     }
 
+    /// Whether the store may have a command from `entry` or before.
+    pub(crate) fn has_up_to(&self, entry: u64) -> bool {
+        self.entries.iter().chain(&self.gone).any(|kept| kept.first <= entry && kept.bytes > 0)
+    }
+
     /// Lets go of what nobody needs: all up to `position`, or everything if there is none.
     pub(crate) fn make_room(&mut self, position: Option<u64>) {
         let position = position.unwrap_or(u64::MAX);

@@ -14,6 +14,7 @@ use model::{SeriesRef, TimeRange, TimestampMs};
 
 use crate::append::{IncomingFloat, IncomingSample, each_histogram};
 use crate::applied_frame::{AppliedFrame, SampleOutcome};
+use crate::deletes::DeletedInFrame;
 use crate::histograms::HistogramSample;
 use crate::late_samples::{self, LateSample};
 use crate::lookup::StoredValue;
@@ -53,10 +54,11 @@ impl State {
         &mut self,
         frame: &FrameView<'_>,
         new_refs: Vec<SeriesRef>,
+        deleted: &DeletedInFrame,
         store: &StoreView<'_>,
     ) -> AppliedFrame {
         let mut applied = AppliedFrame { new_refs, ..AppliedFrame::default() };
-        for (series, mut samples) in by_series(frame, &applied) {
+        for (series, mut samples) in by_series(frame, &applied, deleted) {
             samples.sort_by_key(|sample| sample.t);
             samples.dedup_by_key(|sample| sample.t);
             for window in samples.chunk_by(|a, b| window_hour(a.t) == window_hour(b.t)) {
@@ -143,9 +145,13 @@ impl State {
 fn by_series(
     frame: &FrameView<'_>,
     applied: &AppliedFrame,
+    deleted: &DeletedInFrame,
 ) -> BTreeMap<SeriesRef, Vec<IncomingSample>> {
     let mut all = BTreeMap::<SeriesRef, Vec<IncomingSample>>::new();
-    let mut add = |series, t, start_ms, value| {
+    let mut add = |series: FrameRef, t, start_ms, value| {
+        if deleted.contains(series.encode(), t) {
+            return;
+        }
         let series = applied.series(series);
         all.entry(series).or_default().push(IncomingSample { t, start_ms, value });
     };

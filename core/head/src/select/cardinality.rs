@@ -16,6 +16,8 @@ use model::{TenantId, TimeRange};
 
 use crate::head::Head;
 use crate::histograms::SeriesHistograms;
+use crate::index::PairId;
+use crate::select::hidden::HiddenSeries;
 use crate::state::State;
 
 /// How often each value of a label is there.
@@ -36,15 +38,27 @@ pub fn partial_cardinality(
     pairs_max: usize,
 ) -> PartialCardinality {
     let mut partial = PartialCardinality::default();
+    let hidden: Vec<_> = heads
+        .iter()
+        .map(|head| (head, HiddenSeries::in_memory(head, tenant, TimeRange::ALL)))
+        .collect();
     if after.is_none() {
-        heads.iter().for_each(|head| count_series(&head.read(), tenant, &mut partial));
+        hidden
+            .iter()
+            .for_each(|(head, hidden)| count_series(&head.read(), tenant, hidden, &mut partial));
     }
     let names = names(heads, tenant);
     let from = after.map_or(Bound::Unbounded, Bound::Excluded);
     let mut names = names.range::<str, _>((from, Bound::Unbounded)).peekable();
     let (mut values, mut pairs) = (Values::new(), 0);
     while let Some(name) = names.next() {
-        let bytes = heads.iter().map(|head| gather(&head.read(), tenant, name, &mut values)).sum();
+        let bytes = hidden
+            .iter()
+            .map(|(head, hidden)| gather(&head.read(), tenant, hidden, name, &mut values))
+            .sum();
+        if values.is_empty() {
+            continue;
+        }
         pairs += values.len();
         let values = values.drain().map(|(name, count)| Count { name, count }).collect();
         partial.labels.push(LabelCardinality { name: name.clone(), bytes, values });
@@ -72,12 +86,16 @@ fn names(heads: &[Arc<Head>], tenant: &TenantId) -> BTreeSet<String> {
 }
 
 /// Adds a head's series, and what of them is open.
-fn count_series(state: &State, tenant: &TenantId, partial: &mut PartialCardinality) {
+fn count_series(
+    state: &State,
+    tenant: &TenantId,
+    hidden: &HiddenSeries,
+    partial: &mut PartialCardinality,
+) {
     let tenant = state.index.find_tenant(tenant.as_str());
     let Some(root) = tenant.and_then(|tenant| state.index.root(tenant)) else { return };
-    let series = state.index.postings(root);
-    partial.series += u64::from(series.len());
-    for series in series.iter() {
+    for series in state.index.postings(root).iter().filter(|it| !hidden.contains(*it)) {
+        partial.series += 1;
         let Some((page, at)) = state.pages.find(series) else { continue };
         let floats = page.open(at);
         let histograms = state.histograms.of(series).and_then(SeriesHistograms::open);
@@ -92,12 +110,26 @@ fn count_series(state: &State, tenant: &TenantId, partial: &mut PartialCardinali
 }
 
 /// Adds a head's values of one label; returns the bytes that they take there.
-fn gather(state: &State, tenant: &TenantId, name: &str, values: &mut Values) -> u64 {
+fn gather(
+    state: &State,
+    tenant: &TenantId,
+    hidden: &HiddenSeries,
+    name: &str,
+    values: &mut Values,
+) -> u64 {
     let index = &state.index;
     let name = index.find_tenant(tenant.as_str()).and_then(|tenant| index.find_name(tenant, name));
-    let mut bytes = 0;
+    let (mut bytes, mut deleted) = (0, HashMap::<u32, u32>::new());
+    let pairs = hidden.0.iter().flat_map(|series| state.pages.pairs(*series));
+    for pair in pairs.filter(|pair| Some(index.name(PairId(**pair))) == name) {
+        *deleted.entry(*pair).or_default() += 1;
+    }
     for pair in name.into_iter().flat_map(|name| index.pairs_in_memory(name)) {
-        *values.entry_ref(index.value(pair)).or_default() += u64::from(index.postings(pair).len());
+        let series = index.postings(pair).len() - deleted.get(&pair.0).copied().unwrap_or(0);
+        if series == 0 {
+            continue;
+        }
+        *values.entry_ref(index.value(pair)).or_default() += u64::from(series);
         bytes += index.pair_bytes(pair);
     }
     bytes

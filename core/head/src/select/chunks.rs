@@ -23,7 +23,7 @@ use crate::sealed_chunks::{
 use crate::select::decode::EncodedChunk;
 use crate::select::evicted::unreadable;
 use crate::select::pieces::{self, Piece};
-use crate::select::scan::{ScanSnapshot, SelectedSeries};
+use crate::select::scan::{ScanSnapshot, SelectedSeries, has_moved};
 use crate::start_timestamps::put_runs;
 use crate::state::State;
 
@@ -122,6 +122,9 @@ impl Chunks {
         self.fills_cache = mode != ReadMode::Uncached;
         self.reads_left = if mode == ReadMode::AtHand { AT_HAND_READS_MAX } else { usize::MAX };
         let state = head.read();
+        if state.deletes.sweeps != snapshot.sweeps {
+            return Err(has_moved());
+        }
         let store = head.store();
         let mut outcome = self.take_from_memory(&state, snapshot, batch);
         let cursor = self.windows.last().filter(|_| outcome.is_ok()).map(|last| {

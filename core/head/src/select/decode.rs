@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use model::chunk::histogram::Columns;
 use model::chunk::{histogram, xor};
+use model::deletes::DeletedRanges;
 use model::histogram::ResetHint;
 use model::{Histogram, TimeRange, TimestampMs};
 use promql::source::{HistogramColumns, ReusableBuffer, SampleBlock, capacity_bytes};
@@ -33,6 +34,8 @@ pub(crate) struct Decoder {
     blocks: BlockDecoder,
     /// Timestamps that are wanted.
     range: RangeInclusive<TimestampMs>,
+    /// Except for these.
+    deleted: Option<Arc<DeletedRanges>>,
     /// Where the series begins in the block's floats.
     start: usize,
     parts: u32,
@@ -69,6 +72,7 @@ impl Default for Decoder {
             plan: ScanPlan::ALL,
             blocks: BlockDecoder::default(),
             range: 0..=0,
+            deleted: None,
             start: 0,
             parts: 0,
             has_late: false,
@@ -94,6 +98,18 @@ impl Decoder {
         self.plan = plan;
     }
 
+    /// From now on, omits the samples in these ranges.
+    #[inline]
+    pub(super) fn omit(&mut self, deleted: Option<&Arc<DeletedRanges>>) {
+        self.deleted = deleted.cloned();
+    }
+
+    /// Whether a part of `range` is omitted.
+    #[inline]
+    pub(super) fn omits_any(&self, range: TimeRange) -> bool {
+        self.deleted.as_ref().is_some_and(|deleted| deleted.overlaps(range))
+    }
+
     /// Begins a series, of which only what lies in `range` is wanted.
     pub(crate) fn begin(&mut self, range: RangeInclusive<TimestampMs>, block: &SampleBlock) {
         self.range = range;
@@ -109,6 +125,9 @@ impl Decoder {
         piece: &Piece<'_>,
         block: &mut SampleBlock,
     ) -> Result<(), TimestampMs> {
+        if self.deleted.as_ref().is_some_and(|deleted| deleted.covers(piece.range())) {
+            return Ok(());
+        }
         let added = match piece {
             Piece::Chunk { chunk, .. } => self.add(chunk, block),
             Piece::Block(stored) => self.add_block(stored, block),
@@ -120,7 +139,14 @@ impl Decoder {
     pub(crate) fn add_block(&mut self, stored: &Block<'_>, block: &mut SampleBlock) -> Option<()> {
         let (before, range) =
             (block.values.len(), TimeRange::new(*self.range.start(), *self.range.end()));
-        self.blocks.decode(stored, range, self.plan.windows.as_ref(), block)?;
+        // A step needs older samples if its newest ones are deleted.
+        let is_whole = !self.omits_any(TimeRange::new(stored.first_ms, stored.last_ms));
+        self.blocks.decode(
+            stored,
+            range,
+            self.plan.windows.as_ref().filter(|_| is_whole),
+            block,
+        )?;
         if !stored.start_runs.is_empty() {
             take_runs(stored.start_runs, &mut self.runs)?;
             self.add_starts(before, block);
@@ -228,9 +254,15 @@ impl Decoder {
 
     /// Ends the series.
     pub(crate) fn finish(&mut self, block: &mut SampleBlock) {
+        if let Some(deleted) = &self.deleted {
+            remove_histograms(&mut self.histograms, deleted);
+        }
         if self.has_late {
             self.merge_floats(block);
             self.merge_histograms();
+        }
+        if let Some(deleted) = &self.deleted {
+            remove_floats(block, self.start, deleted);
         }
         self.trim(block);
         for GatheredHistogram { sample, .. } in self.histograms.drain(..) {
@@ -293,6 +325,32 @@ impl Decoder {
             }
         }
     }
+}
+
+/// Removes deleted floats from position `start` on, where they ascend.
+fn remove_floats(block: &mut SampleBlock, start: usize, deleted: &DeletedRanges) {
+    let SampleBlock { timestamps_ms, values, starts_ms, .. } = block;
+    for range in deleted.as_slice() {
+        let from = start + timestamps_ms[start..].partition_point(|t| *t < range.start_ms);
+        let to = from + timestamps_ms[from..].partition_point(|t| *t <= range.end_ms);
+        timestamps_ms.drain(from..to);
+        values.drain(from..to);
+        if from < to && !starts_ms.is_empty() {
+            starts_ms.drain(from..to);
+        }
+    }
+}
+
+/// Removes deleted histograms, and the hints that were relative to them.
+fn remove_histograms(histograms: &mut Vec<GatheredHistogram>, deleted: &DeletedRanges) {
+    let mut is_deleted = false;
+    histograms.retain_mut(|GatheredHistogram { sample, .. }| {
+        let follows_gap = std::mem::replace(&mut is_deleted, deleted.contains(sample.t));
+        if follows_gap && sample.value.hint == ResetHint::NotReset {
+            Arc::make_mut(&mut sample.value).hint = ResetHint::Unknown;
+        }
+        !is_deleted
+    });
 }
 
 /// Prometheus begins a chunk at each reset, and says nothing about the first sample of a chunk.

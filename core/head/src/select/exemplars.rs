@@ -49,7 +49,10 @@ fn selected(state: &State, tenant: &TenantId, matcher_sets: &[Vec<Matcher>]) -> 
 
 fn of_series(state: &State, tenant: &TenantId, series: u32, range: TimeRange) -> Vec<Exemplar> {
     let Some(number) = state.index.find_tenant(tenant.as_str()) else { return Vec::new() };
+    let deleted = state.deletes.of(tenant).and_then(|open| open.cache(state).ranges(series, None));
     let stored = state.exemplars.of(number, series, range);
+    let stored =
+        stored.filter(|it| deleted.as_ref().is_none_or(|ranges| !ranges.contains(it.timestamp_ms)));
     let each = stored.filter_map(|stored| {
         // Labels were checked when the frame came.
         let labels = Labels::from_encoded(&stored.labels).ok()?;

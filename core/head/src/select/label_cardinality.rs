@@ -18,6 +18,7 @@ use model::{Failure, TimeRange};
 use super::labels::selected;
 use crate::head::Head;
 use crate::index::PairId;
+use crate::select::hidden::HiddenSeries;
 use crate::state::State;
 
 /// Pairs with how many of the chosen series have each.
@@ -33,10 +34,11 @@ pub fn label_cardinality(
     query: &LabelCardinalityQuery,
 ) -> Result<PartialCardinality, Failure> {
     let answers = heads.iter().map(|head| {
+        let hidden = HiddenSeries::in_memory(head, &request.tenant, request.range);
         let state = head.read();
-        let mut partial = count_labels(&state, request, query)?;
+        let mut partial = count_labels(&state, request, query, &hidden)?;
         if query.after.is_none() {
-            partial.series = count_all(&state, request);
+            partial.series = count_all(&state, request, &hidden);
         }
         Ok(partial)
     });
@@ -48,10 +50,10 @@ pub fn label_cardinality(
 }
 
 /// The series of the tenant that have samples in the request's range, whatever its matchers are.
-fn count_all(state: &State, request: &SeriesRequest) -> u64 {
-    if request.range != TimeRange::ALL {
+fn count_all(state: &State, request: &SeriesRequest, hidden: &HiddenSeries) -> u64 {
+    if request.range != TimeRange::ALL || !hidden.0.is_empty() {
         let everything = SeriesRequest { matcher_sets: vec![], ..request.clone() };
-        return selected(state, &everything).len() as u64;
+        return selected(state, &everything, hidden).len() as u64;
     }
     let tenant = state.index.find_tenant(request.tenant.as_str());
     let root = tenant.and_then(|tenant| state.index.root(tenant));
@@ -63,10 +65,11 @@ fn count_labels(
     state: &State,
     request: &SeriesRequest,
     query: &LabelCardinalityQuery,
+    hidden: &HiddenSeries,
 ) -> Result<PartialCardinality, Failure> {
     let mut partial = PartialCardinality::default();
     let (mut pairs, mut bytes) = (0, 0);
-    let mut names = names(state, request, query).into_iter().peekable();
+    let mut names = names(state, request, query, hidden).into_iter().peekable();
     while let Some((name, counted)) = names.next() {
         let values = counted.into_iter().map(|(pair, count)| {
             let name = state.index.value(pair).to_owned();
@@ -91,6 +94,7 @@ fn names<'a>(
     state: &'a State,
     request: &SeriesRequest,
     query: &LabelCardinalityQuery,
+    hidden: &HiddenSeries,
 ) -> BTreeMap<&'a str, CountedPairs> {
     let index = &state.index;
     let Some(tenant) = index.find_tenant(request.tenant.as_str()) else { return BTreeMap::new() };
@@ -98,7 +102,7 @@ fn names<'a>(
         let is_named = query.names.is_empty() || query.names.iter().any(|asked| asked == name);
         is_named && query.after.as_deref().is_none_or(|after| name > after)
     };
-    if request.matcher_sets.is_empty() && request.range == TimeRange::ALL {
+    if request.matcher_sets.is_empty() && request.range == TimeRange::ALL && hidden.0.is_empty() {
         // Postings know how long they are.
         let names = index.names(tenant).map(|name| (index.name_text(name), name));
         let names = names.filter(|(text, _)| is_asked_for(text));
@@ -109,7 +113,7 @@ fn names<'a>(
         return counted.filter(|(_, pairs)| !pairs.is_empty()).collect();
     }
     let mut counts = HashMap::<u32, u64>::new();
-    for series in selected(state, request) {
+    for series in selected(state, request, hidden) {
         // The first pair is the same in all.
         for pair in state.pages.pairs(series).iter().skip(1) {
             *counts.entry(*pair).or_default() += 1;

@@ -14,6 +14,7 @@ use promql::op::OpError;
 use crate::head::Head;
 use crate::index::{NameId, PairId, TenantNumber};
 use crate::select::evicted::{EvictedSelection, SERIES_UNDER_LOCK, visit_found};
+use crate::select::hidden::HiddenSeries;
 use crate::select::labels::{Charge, matching_refs, quick_searches, searches, truncate};
 use crate::select::scan::in_range;
 use crate::state::State;
@@ -45,6 +46,8 @@ struct Texts<'a> {
     range: TimeRange,
     /// Its evicted pages of which only some series are in range, and that may have other texts.
     unread: BTreeSet<u32>,
+    /// Its series that do not count.
+    hidden: HiddenSeries,
 }
 
 /// Label names of the series that a request asks for.
@@ -97,7 +100,17 @@ pub fn label_values_at_once(
 impl<'a> Texts<'a> {
     fn new(request: &'a SeriesRequest, label: Option<&'a str>) -> Self {
         let (found, range, unread) = (HashSet::new(), request.range, BTreeSet::new());
-        Self { request, label, found, bytes: 0, charge: None, looks_left: None, range, unread }
+        Self {
+            request,
+            label,
+            found,
+            bytes: 0,
+            charge: None,
+            looks_left: None,
+            range,
+            unread,
+            hidden: HiddenSeries::default(),
+        }
     }
 
     fn gather_at_once(self, heads: &[Arc<Head>]) -> Option<Vec<String>> {
@@ -118,6 +131,11 @@ impl<'a> Texts<'a> {
     }
 
     fn add_head(&mut self, head: &Head) -> Result<(), OpError> {
+        match self.looks_left {
+            None => self.hidden = HiddenSeries::of(head, self.request)?,
+            Some(_) if HiddenSeries::may_exist(head, self.request) => return Err(needs_thread()),
+            Some(_) => {}
+        }
         let (state, request) = (head.read(), self.request);
         self.range = state.held(request.range);
         let tenant = state.index.find_tenant(request.tenant.as_str());
@@ -143,6 +161,7 @@ impl<'a> Texts<'a> {
                 self.look(search.series_to_check())?;
             }
             refs = matching_refs(&state, &searches);
+            refs.retain(|series| !self.hidden.contains(*series));
             let first = refs.len().min(SERIES_UNDER_LOCK);
             self.add_matching(&state, refs.drain(..first), name)?;
             if !refs.is_empty() && self.looks_left.is_some() {
@@ -229,9 +248,9 @@ impl<'a> Texts<'a> {
         if self.looks_left.is_some() {
             return Err(needs_thread());
         }
-        visit_found(head, refs, evicted, &mut |state, _, pairs| {
+        visit_found(head, refs, evicted, &mut |state, series, pairs| {
             // Tenants share pages.
-            if state.index.tenant_of(pairs) != Some(tenant) {
+            if state.index.tenant_of(pairs) != Some(tenant) || self.hidden.contains(series) {
                 return Ok(());
             }
             let mut texts = state.index.texts(pairs);
@@ -286,7 +305,7 @@ impl<'a> Texts<'a> {
             self.look(1)?;
             // The newest series first: the others may have ended long ago.
             for series in postings.last().into_iter().chain(postings.iter()) {
-                if has_samples(state, series, range) {
+                if has_samples(state, series, range) && !self.hidden.contains(series) {
                     return self.insert(text);
                 }
                 self.look(1)?;
@@ -297,7 +316,7 @@ impl<'a> Texts<'a> {
         let evicted = evicted.filter_map(|number| state.evicted.page(number));
         for page in evicted.clone() {
             self.look(1)?;
-            if page.is_all_in(range) {
+            if page.is_all_in(range) && !self.hidden.is_in_page(page.number()) {
                 return self.insert(text);
             }
         }

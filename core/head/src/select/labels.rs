@@ -10,6 +10,7 @@ use promql::roster::labels_bytes;
 
 use crate::head::Head;
 use crate::select::evicted::{EvictedSelection, SERIES_UNDER_LOCK, visit_found};
+use crate::select::hidden::HiddenSeries;
 use crate::select::matching::{Search, name_values};
 use crate::select::scan::in_range;
 use crate::state::State;
@@ -54,8 +55,12 @@ pub fn charged_series(
     // There may be many more on disk than fit into memory.
     let gathered_max = request.limit.saturating_mul(2).max(SERIES_UNDER_LOCK);
     for head in heads {
+        let hidden = HiddenSeries::of(head, request)?;
         let (refs, evicted) = find(head, &head.read(), request);
-        visit_found(head, &refs, evicted, &mut |state, _, pairs| {
+        visit_found(head, &refs, evicted, &mut |state, series, pairs| {
+            if hidden.contains(series) {
+                return Ok(());
+            }
             if request.limit > 0 && found.len() >= gathered_max {
                 keep_first(&mut found);
                 bytes = found.iter().map(labels_bytes).sum();
@@ -78,6 +83,9 @@ pub fn series_at_once(
 ) -> Option<Vec<Labels>> {
     let mut left = SERIES_AT_ONCE_MAX;
     for head in heads {
+        if HiddenSeries::may_exist(head, request) {
+            return None;
+        }
         for search in quick_searches(&head.read(), request)? {
             left = left.checked_sub(search.series_to_check())?;
         }
@@ -93,7 +101,10 @@ pub fn metadata(
 ) -> Vec<FamilyMetadata> {
     crate::metadata::merge(heads.iter().map(|head| {
         let state = head.read();
-        let tenant = state.index.find_tenant(tenant.as_str());
+        let tenant = state
+            .index
+            .find_tenant(tenant.as_str())
+            .filter(|_| !state.deletes.hides_metadata(tenant));
         tenant.map_or_else(Vec::new, |tenant| state.metadata.list(tenant, family))
     }))
 }
@@ -110,8 +121,10 @@ fn find<'a>(
 }
 
 /// Refs of the series in memory that a request asks for, ascending.
-pub(super) fn selected(state: &State, request: &SeriesRequest) -> Vec<u32> {
-    in_memory(state, &searches(state, request), request.range)
+pub(super) fn selected(state: &State, request: &SeriesRequest, hidden: &HiddenSeries) -> Vec<u32> {
+    let mut refs = in_memory(state, &searches(state, request), request.range);
+    refs.retain(|series| !hidden.contains(*series));
+    refs
 }
 
 /// One for each of a request's sets of matchers; none if the head has nothing of its range.

@@ -62,7 +62,10 @@ impl<'a> RemainingFragment<'a> {
             _ => Some(Cow::Owned(fragment.after(skipped))),
         };
         let begun = fragment.as_ref().map(|rest| {
-            head.begin_scan(state, search, rest.needs(), rest.page(), ScanPlan::of(rest))
+            let (mut scan, evicted) =
+                head.begin_scan(state, search, rest.needs(), rest.page(), ScanPlan::of(rest));
+            scan.hide_deleted(state, &rest.tenant);
+            (scan, evicted)
         });
         let (scan, evicted) = begun.unzip();
         let evicted = evicted.filter(|evicted| !evicted.is_empty());

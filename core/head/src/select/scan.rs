@@ -36,8 +36,10 @@ use crate::select::scan_labels::ScanLabels;
 use crate::start_timestamps::{StartRun, start_at};
 use crate::state::State;
 use batch::Batch;
+use deleted::ScanDeletes;
 
 mod batch;
+mod deleted;
 
 pub(crate) use batch::ScanCost;
 
@@ -117,6 +119,9 @@ pub(crate) struct ScanSnapshot {
     pub(crate) applied: u64,
     /// Which of them it needs.
     pub(crate) plan: ScanPlan,
+    /// If the head has another number by now, chunks of the snapshot may be gone.
+    pub(crate) sweeps: u64,
+    deletes: ScanDeletes,
 }
 
 impl ScanSnapshot {
@@ -126,7 +131,8 @@ impl ScanSnapshot {
             true => state.closed.clone(),
             false => ClosedDays::default(),
         };
-        Self { range, closed, applied: state.counters.applied, plan }
+        let (sweeps, deletes) = (state.deletes.sweeps, ScanDeletes::default());
+        Self { range, closed, applied: state.counters.applied, plan, sweeps, deletes }
     }
 
     /// The times at which a series may have samples in the snapshot.
@@ -210,8 +216,10 @@ impl<'a> HeadScan<'a> {
         }
         let mut meter = rt.map(Meter::new);
         let check = || rt.map_or(Ok(()), OperatorRuntime::check);
-        let is_whole = evicted.visit(&check, &mut |state, found, pairs| {
-            if page.is_some_and(|page| !page.contains(state.index.texts(pairs))) {
+        let is_whole = evicted.visit(&check, &mut |state, mut found, pairs| {
+            if page.is_some_and(|page| !page.contains(state.index.texts(pairs)))
+                || !self.snapshot.filter_evicted(state, &mut found, pairs)
+            {
                 return Ok(());
             }
             let of_labels = || MetricHashes::default().of(&state.index, pairs);

@@ -80,6 +80,7 @@ impl Summarizer {
             pieces.chunk_by(|a, b| a.range().start_ms >= window_start_ms(b.range().start_ms))
         {
             if let [piece @ Piece::Block(block)] = window
+                && !decoder.omits_any(piece.range())
                 && let Some(end_ms) = plan.summary_end_ms(piece, range)
             {
                 let summary = block.parse().and_then(|(times, values)| values.rollup(&times).ok());

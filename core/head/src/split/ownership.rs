@@ -227,7 +227,7 @@ fn family_slot(tenant: &TenantId, family: &str) -> Slot {
 }
 
 /// What of `number` goes with `kept` of `all` series. Nobody counts by series, and slots are even.
-fn proportion(number: u64, kept: u64, all: u64) -> u64 {
+pub(crate) fn proportion(number: u64, kept: u64, all: u64) -> u64 {
     let part = u128::from(number) * u128::from(kept) / u128::from(all.max(1));
     u64::try_from(part).unwrap_or(u64::MAX).max(u64::from(number > 0 && kept > 0))
 }

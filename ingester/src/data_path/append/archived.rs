@@ -141,6 +141,7 @@ impl Appender {
         });
         let (retention, new) = (self.retention.get(), view.series().collect::<Vec<_>>());
         let newest_ms = moment.extent.newest_ms.min(moment.now_ms.saturating_add(FUTURE_MS_MAX));
+        let deletes = self.group.machine().delete_filter(&tenant);
         let (labels, by_day) = Default::default();
         let mut left = LeftSamples { tenant, labels, by_day, needs_lookup: false };
         for (series, samples) in samples {
@@ -152,7 +153,9 @@ impl Appender {
             };
             let Some(labels) = labels else { continue };
             let own = retention.raw_by_series.iter().find(|it| it.has(&left.tenant, &labels));
-            for (t, value) in samples {
+            // The head rejects these. As duplicates they would be acknowledged, and then purged.
+            let deleted = deletes.ranges(&labels);
+            for (t, value) in samples.into_iter().filter(|(t, _)| !deleted.contains(*t)) {
                 let is_expiring = own.is_some_and(|it| t < newest_ms.saturating_sub(it.age_ms));
                 left.needs_lookup |= is_expiring;
                 let sample = SoughtSample { t, value, is_expiring, presence: Presence::Absent };

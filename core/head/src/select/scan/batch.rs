@@ -94,6 +94,7 @@ impl Batch {
     ) -> Result<(), TimestampMs> {
         let Self { chunks, decoder, summarizer } = self;
         let range = snapshot.range_of(found);
+        decoder.omit(snapshot.deletes.ranges.get(&found.series));
         let is_in_range = |late: &LateOfSeries| {
             late.floats.iter().any(|sample| range.contains(sample.t))
                 || late.histograms.iter().any(|sample| range.contains(sample.t))

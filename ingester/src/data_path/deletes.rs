@@ -1,0 +1,148 @@
+//! Deletes in the partitions that this node leads: copies the meta group's list into their logs, and proposes the steps of
+//! their purges. Both follow from replicated state, so any leader continues. [`erasure`] then cleans the node's files.
+
+mod erasure;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use chassis::{Tasks, Ticker};
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use head::command::{encode_deletes, encode_purge};
+use model::deletes::DeleteList;
+use model::machine::Machine as _;
+use model::{Failure, FailureKind, PartitionId};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::data_path::partitions::LocalPartition;
+use crate::role::Ingester;
+
+/// Between two checks for work. A new list does not wait for it.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A partition without a majority does not commit.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+/// After a step of a purge that had no effect, or a failed erasure.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// The pause after a step of a purge is this many times as long as the step.
+const PAUSE_FACTOR: u32 = 2;
+
+/// Starts the task.
+pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
+    let (node, changes) = (Arc::downgrade(ingester), ingester.meta().group.machine().epoch());
+    let (ticker, stopping) = (tasks.ticker(), tasks.stopping());
+    tasks.spawn("partition deletes", async move {
+        tokio::select! {
+            biased;
+            () = stopping => {}
+            () = copy_lists(&node, changes, ticker).boxed() => {}
+            () = purge(&node, ticker).boxed() => {}
+            () = erasure::run(&node, ticker).boxed() => {}
+        }
+    });
+}
+
+/// Delays writes to a partition that has missed a whole delete: it is new, or its log is from an older copy. It will purge
+/// that range, including what it would accept now.
+///
+/// # Errors
+/// Until the partition has `list`, the meta group's.
+pub(crate) fn check_current(list: &DeleteList, local: &LocalPartition) -> Result<(), Failure> {
+    if list.version == 0 || !local.group.leads() {
+        return Ok(());
+    }
+    let own = local.group.machine().deletes();
+    let mut purged = list.deletes.iter().filter(|delete| delete.heads_clean_version.is_some());
+    if own.version >= list.version || purged.all(|delete| own.get(delete.id).is_some()) {
+        return Ok(());
+    }
+    let text =
+        format!("partition {} has not applied the current list of deletes yet; retry", local.id.0);
+    Err(Failure::new(FailureKind::Unavailable, "err-varve-no-leader", text))
+}
+
+/// The partitions that this node leads; none before the first delete.
+fn led(ingester: &Ingester) -> Vec<LocalPartition> {
+    if ingester.meta().group.machine().deletes().version == 0 {
+        return Vec::new();
+    }
+    ingester
+        .partitions()
+        .into_iter()
+        .filter(|local| local.group.leads() && !local.is_copy())
+        .collect()
+}
+
+/// Whether the command was applied. If not, this or another leader finds the same work again.
+async fn execute(local: &LocalPartition, command: Vec<u8>) -> bool {
+    matches!(timeout(COMMAND_TIMEOUT, local.group.execute(command.into())).await, Ok(Ok(_)))
+}
+
+async fn copy_lists(node: &Weak<Ingester>, mut changes: watch::Receiver<u64>, ticker: Ticker) {
+    let mut running = FuturesUnordered::<BoxFuture<'_, PartitionId>>::new();
+    let mut busy = BTreeSet::new();
+    while let Some(ingester) = node.upgrade() {
+        let list = ingester.meta().group.machine().deletes();
+        for local in led(&ingester) {
+            if local.group.machine().deletes().version < list.version && busy.insert(local.id) {
+                running.push(copy_list(local, Arc::clone(&list)).boxed());
+            }
+        }
+        drop(ingester);
+        tokio::select! {
+            biased;
+            Some(id) = running.next() => _ = busy.remove(&id),
+            Ok(()) = changes.changed() => {}
+            () = ticker.next(POLL_INTERVAL) => {}
+        }
+    }
+}
+
+async fn copy_list(local: LocalPartition, list: Arc<DeleteList>) -> PartitionId {
+    if !execute(&local, encode_deletes(&list)).await
+        || local.group.machine().deletes().version < list.version
+    {
+        sleep(POLL_INTERVAL).await;
+    }
+    local.id
+}
+
+/// Purges one partition at a time.
+async fn purge(node: &Weak<Ingester>, ticker: Ticker) {
+    let mut pause = POLL_INTERVAL;
+    loop {
+        ticker.next(std::mem::replace(&mut pause, POLL_INTERVAL)).await;
+        let Some(partitions) = node.upgrade().map(|ingester| led(&ingester)) else { return };
+        let due: Vec<_> = partitions
+            .into_iter()
+            .filter(|it| it.group.machine().purge_position().is_some())
+            .collect();
+        for local in due {
+            if !purge_partition(&local).await && local.group.leads() {
+                pause = RETRY_INTERVAL;
+            }
+        }
+    }
+}
+
+/// Returns whether nothing is left to purge.
+async fn purge_partition(local: &LocalPartition) -> bool {
+    let head = local.group.machine();
+    while let Some(position) = head.purge_position() {
+        // Otherwise writes would wait for the flush, and a full disk would stop the replica.
+        if head.needs_checkpoint(&encode_purge())
+            && !matches!(timeout(RETRY_INTERVAL, local.group.checkpoint()).await, Ok(Ok(())))
+        {
+            return false;
+        }
+        let began = Instant::now();
+        if !execute(local, encode_purge()).await || head.purge_position() == Some(position) {
+            return false;
+        }
+        sleep(began.elapsed() * PAUSE_FACTOR).await;
+    }
+    true
+}

@@ -1,0 +1,121 @@
+//! Removes the samples of ended deletes from this node's files.
+//!
+//! A purge only overwrites rows. The samples are still in the Raft log, in commands that are kept for forwarding, and in
+//! RocksDB's files. Once each replica has dropped everything up to the end of the delete, both databases are compacted.
+//! Nothing of this is stored: after a restart it is repeated for the deletes that are not erased yet.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+
+use chassis::{Ticker, blocking};
+use consensus::{GroupError, Storage};
+use model::deletes::DeleteState;
+use model::machine::GroupId;
+use model::storage::{Column, StorageError};
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+use super::{POLL_INTERVAL, RETRY_INTERVAL};
+use crate::data_path::partitions::LocalPartition;
+use crate::role::Ingester;
+
+/// The erasure of the deletes that had ended by one version of the list.
+struct Erasure {
+    version: u64,
+    /// For each replica, an entry by which it had applied that version. Rejected samples are in the log until then.
+    entries: BTreeMap<GroupId, u64>,
+}
+
+impl Ingester {
+    /// No file of this node has samples of the deletes that had ended by this version of the list.
+    pub(crate) fn erased_deletes_version(&self) -> u64 {
+        self.host().erased_deletes.load(Ordering::Relaxed)
+    }
+}
+
+pub(super) async fn run(node: &Weak<Ingester>, ticker: Ticker) {
+    let (mut current, mut pause) = (None, POLL_INTERVAL);
+    loop {
+        ticker.next(std::mem::replace(&mut pause, POLL_INTERVAL)).await;
+        let Some(ingester) = node.upgrade() else { return };
+        let Some(mut erasure) = current.take().or_else(|| Erasure::due(&ingester)) else {
+            continue;
+        };
+        match erasure.advance(&ingester).await {
+            Ok(true) => {
+                ingester.host().erased_deletes.store(erasure.version, Ordering::Relaxed);
+                info!("erased deleted samples from the files of this node");
+            }
+            Ok(false) => current = Some(erasure),
+            Err(error) => {
+                warn!(%error, "failed to erase deleted samples from the files of this node; will retry");
+                pause = RETRY_INTERVAL;
+            }
+        }
+    }
+}
+
+impl Erasure {
+    fn due(ingester: &Ingester) -> Option<Self> {
+        let list = ingester.meta().group.machine().deletes();
+        let ended = list.deletes.iter().filter(|delete| delete.state == DeleteState::Ended);
+        let version = ended.filter_map(|delete| delete.ended_version).max()?;
+        (version > ingester.erased_deletes_version())
+            .then(|| Self { version, entries: BTreeMap::new() })
+    }
+
+    /// Returns whether it is complete.
+    async fn advance(&mut self, ingester: &Ingester) -> Result<bool, GroupError> {
+        let (storage, partitions) = (ingester.host().storage().clone(), ingester.partitions());
+        // A replica that is being opened, repaired or removed has files too.
+        let meta = ingester.meta().group.id();
+        let is_running = |id: &GroupId| {
+            id.partition == meta.partition || partitions.iter().any(|local| local.group.id() == *id)
+        };
+        let mut is_ready = storage.log().groups()?.iter().all(is_running);
+        for local in &partitions {
+            is_ready &= self.release(local, storage.clone()).await?;
+        }
+        drop(partitions);
+        if !is_ready {
+            return Ok(false);
+        }
+        let compact = move || {
+            for column in Column::ALL {
+                storage.state().reclaim(column, &[0; 8], &[u8::MAX; 8])?;
+            }
+            storage.log().erase_removed()
+        };
+        blocking::run(compact).await.unwrap_or(Err(StorageError::Closed))?;
+        Ok(true)
+    }
+
+    /// Has a replica drop the rows and log entries that may contain deleted samples. Returns whether all are gone.
+    async fn release(
+        &mut self,
+        local: &LocalPartition,
+        storage: Storage,
+    ) -> Result<bool, GroupError> {
+        let (id, head) = (local.group.id(), Arc::clone(local.group.machine()));
+        if head.deletes_version() < self.version {
+            return Ok(false);
+        }
+        let entry = *self.entries.entry(id).or_insert_with(|| head.applied());
+        if local.group.status().checkpointed.is_none_or(|covered| covered.index < entry) {
+            timeout(RETRY_INTERVAL, local.group.checkpoint()).await.unwrap_or(Ok(()))?;
+            return Ok(false);
+        }
+        local.group.purge_idle().await?;
+        let check = move || {
+            let mut is_logged = false;
+            storage.log().read(id, 0..entry + 1, &mut |_, _| {
+                is_logged = true;
+                ControlFlow::Break(())
+            })?;
+            if is_logged { Ok(false) } else { head.delete_leftovers(entry) }
+        };
+        Ok(blocking::run(check).await.unwrap_or(Err(StorageError::Closed))?)
+    }
+}
