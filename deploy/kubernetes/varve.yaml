@@ -634,6 +634,15 @@ data:
               summary: The last recovery copy of {{ $labels.instance }} is {{ $value | humanizeDuration }} old.
               description: Newer samples, rules and silences cannot be restored from object storage.
               runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varverecoverycopyold"
+          - alert: VarveDeleteStuck
+            expr: max(varve_ingester_delete_overdue_seconds) > 6 * 3600
+            for: 15m
+            labels:
+              severity: warning
+            annotations:
+              summary: A delete has not advanced for {{ $value | humanizeDuration }}.
+              description: Its samples are still stored, and its time range may still reject writes.
+              runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvedeletestuck"
           - alert: VarveRetentionShortened
             expr: max(varve_archive_retention_pending_timestamp_seconds) > 0
             for: 5m

@@ -1273,21 +1273,129 @@ paths:
         "200": { $ref: "#/components/responses/Success" }
         default: { $ref: "#/components/responses/Error" }
   /api/v1/admin/tsdb/delete_series:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { $ref: "#/components/parameters/match" }
+      - { $ref: "#/components/parameters/start" }
+      - { $ref: "#/components/parameters/end" }
+      - { name: dry_run, in: query, description: Returns a preview and changes nothing., schema: { type: boolean } }
+      - { name: widen, in: query, description: Extends the range to whole downsampled windows where needed., schema: { type: boolean } }
     post:
       tags: [Cluster]
-      summary: TSDB admin API (not supported)
-      description: "Always fails with `err-varve-admin-disabled`."
+      summary: Delete samples
+      description: "Hides them at once, and purges them after the grace period. `Location` names the receipt. Requires the `querier` role and `--web.enable-admin-api`."
       x-permission: admin
       responses:
+        "200": { $ref: "#/components/responses/Success" }
+        "204": { description: Success. }
         default: { $ref: "#/components/responses/Error" }
     put:
       tags: [Cluster]
-      summary: TSDB admin API (not supported)
-      description: "Always fails with `err-varve-admin-disabled`."
+      summary: Delete samples
+      description: "Hides them at once, and purges them after the grace period. `Location` names the receipt. Requires the `querier` role and `--web.enable-admin-api`."
       x-permission: admin
       responses:
+        "200": { $ref: "#/components/responses/Success" }
+        "204": { description: Success. }
         default: { $ref: "#/components/responses/Error" }
-  /api/v1/admin/tsdb/clean_tombstones: { $ref: "#/paths/~1api~1v1~1admin~1tsdb~1delete_series" }
+  /api/v1/admin/tsdb/clean_tombstones:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+    post:
+      tags: [Cluster]
+      summary: Start the purge of all hidden deletes
+      description: "They can no longer be undone. Requires the `querier` role and `--web.enable-admin-api`."
+      x-permission: admin
+      responses:
+        "204": { description: Success. }
+        default: { $ref: "#/components/responses/Error" }
+    put:
+      tags: [Cluster]
+      summary: Start the purge of all hidden deletes
+      description: "They can no longer be undone. Requires the `querier` role and `--web.enable-admin-api`."
+      x-permission: admin
+      responses:
+        "204": { description: Success. }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/admin/tsdb/delete_tenant:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { name: tenant, in: query, required: true, description: Repeats the tenant as a confirmation., schema: { type: string } }
+      - { name: dry_run, in: query, description: Returns a preview and changes nothing., schema: { type: boolean } }
+    post:
+      tags: [Cluster]
+      summary: Delete all samples of a tenant
+      description: "Its writes are rejected until the delete has ended. Requires the `querier` role and `--web.enable-admin-api`."
+      x-permission: admin
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        "204": { description: Success. }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/admin/tsdb/deletes:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+    get:
+      tags: [Cluster]
+      summary: List the receipts of deletes
+      description: "Oldest first. Requires the `querier` role and `--web.enable-admin-api`."
+      x-permission: admin
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  "/api/v1/admin/tsdb/deletes/{id}":
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { name: id, in: path, required: true, description: The id of a delete., schema: { type: integer } }
+    get:
+      tags: [Cluster]
+      summary: Show the receipt of a delete
+      description: "`state` is `hidden`, `undone`, `purging`, `ended` or `erased`. Requires the `querier` role and `--web.enable-admin-api`."
+      x-permission: admin
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+    delete:
+      tags: [Cluster]
+      summary: Undo a delete
+      description: "Returns 409 once the purge has started. Requires the `querier` role and `--web.enable-admin-api`."
+      x-permission: admin
+      responses:
+        "204": { description: Success. }
+        default: { $ref: "#/components/responses/Error" }
+  "/api/v1/admin/tsdb/deletes/{id}/purge":
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { name: id, in: path, required: true, description: The id of a delete., schema: { type: integer } }
+    post:
+      tags: [Cluster]
+      summary: Start the purge of a delete
+      description: "Returns 409 after an undo. Requires the `querier` role and `--web.enable-admin-api`."
+      x-permission: admin
+      responses:
+        "204": { description: Success. }
+        default: { $ref: "#/components/responses/Error" }
+  /compactor/delete_tenant:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+    post:
+      tags: [Cluster]
+      summary: Delete all samples of a tenant (Mimir)
+      description: "`X-Scope-OrgID` must name the tenant. Requires the `querier` role and `--web.enable-admin-api`."
+      x-permission: admin
+      responses:
+        "200": { description: Success. }
+        default: { $ref: "#/components/responses/Error" }
+  /compactor/delete_tenant_status:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+    get:
+      tags: [Cluster]
+      summary: Show whether a tenant is purged (Mimir)
+      description: "Returns `tenant_id` and `blocks_deleted`. Requires the `querier` role and `--web.enable-admin-api`."
+      x-permission: admin
+      responses:
+        "200": { description: Success., content: { application/json: {} } }
+        default: { $ref: "#/components/responses/Error" }
   /api/v1/admin/tsdb/snapshot:
     parameters:
       - { name: skip_head, in: query, description: "Leave out what is not archived yet.", schema: { type: boolean } }

@@ -144,7 +144,7 @@ pub struct Config {
     #[arg(long = "web.enable-lifecycle")]
     pub web_enable_lifecycle: bool,
 
-    /// Enable imports, backups and snapshots over HTTP (`/api/v1/admin`).
+    /// Enable deletes, imports, backups and snapshots over HTTP (`/api/v1/admin`).
     #[arg(long = "web.enable-admin-api")]
     pub web_enable_admin_api: bool,
 

@@ -19,6 +19,7 @@ tests:
       - { series: 'varve_ingester_meta_group_stopped{instance="a"}', values: 0x120 }
       - { series: 'varve_archive_behind_seconds{instance="a"}', values: 21600x120 }
       - { series: 'varve_archive_copy_age_seconds{instance="a"}', values: 360x120 }
+      - { series: 'varve_ingester_delete_overdue_seconds{instance="a"}', values: 21600x120 }
       - { series: 'varve_archive_copy_interval_seconds{instance="a"}', values: 300x120 }
       - { series: 'varve_archive_up{instance="a"}', values: 1x120 }
       - { series: 'varve_compactor_set_aside{instance="a"}', values: 0x120 }
@@ -59,6 +60,7 @@ tests:
       - { series: 'varve_ingester_meta_group_stopped{instance="a"}', values: 1x120 }
       - { series: 'varve_archive_behind_seconds{instance="a"}', values: 25200x120 }
       - { series: 'varve_archive_copy_age_seconds{instance="a"}', values: 361x120 }
+      - { series: 'varve_ingester_delete_overdue_seconds{instance="a"}', values: 21601x120 }
       - { series: 'varve_archive_copy_interval_seconds{instance="a"}', values: 300x120 }
       - { series: 'varve_archive_up{instance="a", reason="err-varve-archive-away"}', values: 0x120 }
       - { series: 'varve_compactor_set_aside{instance="a"}', values: 1x120 }
@@ -92,6 +94,7 @@ tests:
           - { labels: '{alertname="VarveClockWrong", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveClusterStateStopped", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveConfigNotLoaded", severity="warning"}', value: 1 }
+          - { labels: '{alertname="VarveDeleteStuck", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveDiskSlow", severity="warning"}', value: 1 }
           - { labels: '{alertname="VarveEntryNotApplied", severity="critical"}', value: 1 }
           - { labels: '{alertname="VarveForwardingLosesSamples", severity="warning"}', value: 2 }

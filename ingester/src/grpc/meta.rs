@@ -266,8 +266,8 @@ impl Meta for MembershipService {
         request: Request<DeleteProgressRequest>,
     ) -> Result<Response<DeleteProgressAnswer>, Status> {
         let DeleteProgressRequest { cluster, version } = request.into_inner();
-        let Membership { partitions, .. } = self.membership_in(&cluster)?;
-        Ok(Response::new(deletes::rpc::progress(&partitions.all(), version)))
+        let Membership { meta, .. } = self.membership_in(&cluster)?;
+        Ok(Response::new(deletes::rpc::progress(meta, version)))
     }
 }
 

@@ -29,8 +29,7 @@ impl DeleteCluster for Ingester {
 
     /// The time of most nodes, so that one wrong clock does not end a grace period.
     fn now_ms(&self) -> TimestampMs {
-        let clock = &self.meta().clock;
-        clock.now_ms().saturating_sub(clock.ahead_ms())
+        self.meta().clock.common_ms()
     }
 
     async fn propose(&self, command: MetaCommand) -> Result<bool, Failure> {
@@ -41,19 +40,26 @@ impl DeleteCluster for Ingester {
 
     async fn survey(&self, table: &Table) -> Survey {
         let (mut survey, version) = (Survey::default(), table.deletes.version);
-        survey.add(rpc::progress(&self.partitions(), version));
-        let mut calls = FuturesUnordered::new();
-        for node in &table.nodes {
-            if table.level >= level::DELETES && node.id != self.node() && node.duty != Duty::Gone {
-                calls.push(rpc::progress_of(self.meta(), node.id, version));
-            }
-        }
+        survey.add(rpc::progress(self.meta(), version));
+        let call = |node| rpc::progress_of(self.meta(), node, version);
+        let mut calls: FuturesUnordered<_> =
+            other_nodes(self, table).into_iter().map(call).collect();
         // A node that is down leads nothing, and must not delay the result.
         while !survey.is_complete(table) {
             let Some(response) = calls.next().await else { break };
             survey.add(response.unwrap_or_default());
         }
         survey
+    }
+
+    async fn erased_versions(&self, table: &Table) -> Vec<(u64, u64)> {
+        let calls = other_nodes(self, table).into_iter().map(|node| async move {
+            let response = rpc::progress_of(self.meta(), node, table.deletes.version).await;
+            (node, response.map_or(0, |it| it.erased_version))
+        });
+        let mut versions = futures::future::join_all(calls).await;
+        versions.push((self.node(), self.erased_deletes_version()));
+        versions
     }
 
     async fn publish(&self, table: &Table) -> Result<Arc<DeleteList>, Failure> {
@@ -96,6 +102,12 @@ impl Survey {
     }
 }
 
+/// Empty before the feature level: older nodes do not know the call.
+fn other_nodes(ingester: &Ingester, table: &Table) -> Vec<u64> {
+    let others = table.nodes.iter().filter(|it| it.id != ingester.node() && it.duty != Duty::Gone);
+    others.filter(|_| table.level >= level::DELETES).map(|it| it.id).collect()
+}
+
 /// Raises the feature level, unless this node has already stored it.
 pub(super) async fn begin_level(ingester: &Ingester) -> Result<(), Failure> {
     if ingester.meta().group.machine().stored_level() >= level::DELETES {
@@ -114,7 +126,7 @@ fn archive_of(ingester: &Ingester, table: &Table) -> Result<Option<ArchiveDelete
         (None, _) if !ingester.host().config().has_archive => Ok(None),
         (Some(location), Some((at, archive))) if *location == at => Ok(Some(archive)),
         _ => Err(unavailable(format!(
-            "node {} cannot write to the archive; `varve cluster status` shows the reason",
+            "node {} cannot write to the archive; its /api/v1/status/archive shows the reason",
             ingester.node()
         ))),
     }

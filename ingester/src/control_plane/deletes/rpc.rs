@@ -21,7 +21,6 @@ use tonic::transport::Channel;
 use super::requests::{self, PHASE_TIMEOUT, pause};
 use super::{UNAVAILABLE, unavailable};
 use crate::control_plane::meta::access::MetaAccess;
-use crate::data_path::partitions::LocalPartition;
 use crate::http::observer::Observer;
 use crate::role::Ingester;
 
@@ -136,9 +135,15 @@ pub(crate) async fn serve(
 }
 
 /// Serves `DeleteProgress` for a caller whose list has `version`.
-pub(crate) fn progress(here: &[LocalPartition], version: u64) -> DeleteProgressAnswer {
+pub(crate) fn progress(meta: &MetaAccess, version: u64) -> DeleteProgressAnswer {
     let (mut response, mut newest) = (DeleteProgressAnswer::default(), version);
-    for local in here.iter().filter(|local| local.group.may_read() && !local.is_copy()) {
+    let Some(ingester) = meta.deletes.ingester.get().and_then(Weak::upgrade) else {
+        return response;
+    };
+    response.erased_version = ingester.erased_deletes_version();
+    for local in
+        ingester.partitions().iter().filter(|local| local.group.leads() && !local.is_copy())
+    {
         let head = local.group.machine();
         let list = head.deletes();
         if list.version > newest {

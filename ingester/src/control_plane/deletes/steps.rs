@@ -5,7 +5,7 @@
 //! | purge | the grace period is over |
 //! | partitions purged | every partition reports it, and no split is in progress |
 //! | end | a compactor has recorded that the tables are clean, and the archive is neither moving nor being restored |
-//! | erase | the same for all other objects |
+//! | erase | the same for all other objects, and every node reports it of its own files |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::control_plane::level;
 use crate::control_plane::meta::MetaCommand;
 use crate::control_plane::meta::table::Table;
 
-/// Everything outside the driver's memory. Without an archive, its three methods report success.
+/// Everything outside the driver's memory. Without an archive, the last three methods report success.
 #[async_trait]
 pub(super) trait DeleteCluster: Sync {
     fn table(&self) -> Table;
@@ -31,6 +31,8 @@ pub(super) trait DeleteCluster: Sync {
     async fn propose(&self, command: MetaCommand) -> Result<bool, Failure>;
     /// Asks the leaders of the partitions. Those that do not respond are missing.
     async fn survey(&self, table: &Table) -> Survey;
+    /// Each node, with the version of the list up to which ended deletes have left its files; 0 without a response.
+    async fn erased_versions(&self, table: &Table) -> Vec<(u64, u64)>;
     /// Publishes the table's list, and returns the archive's, which may be newer.
     async fn publish(&self, table: &Table) -> Result<Arc<DeleteList>, Failure>;
     async fn purged_tables(&self, table: &Table, id: u64) -> Result<Option<ArchivePurge>, Failure>;
@@ -185,7 +187,13 @@ async fn next_step(
         let ended = cluster.purged_tables(table, id).await?.map(|it| DeleteChange::End(id, it));
         ended.ok_or_else(|| unavailable("a compactor has yet to purge the archive's tables"))
     } else if cluster.erase(table, id).await? {
-        Ok(DeleteChange::Erase(id))
+        let nodes = cluster.erased_versions(table).await;
+        match nodes.iter().find(|(_, erased)| Some(*erased) < delete.ended_version) {
+            None => Ok(DeleteChange::Erase(id)),
+            Some((node, _)) => {
+                Err(unavailable(format!("node {node} has yet to erase the samples from its disk")))
+            }
+        }
     } else {
         Err(unavailable("a compactor erases replaced files after --storage.delete.erase-delay"))
     }

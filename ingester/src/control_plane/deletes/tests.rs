@@ -26,6 +26,7 @@ struct State {
     stored: Arc<DeleteList>,
     purged_tables: Option<ArchivePurge>,
     is_erased: bool,
+    erased_on_node: u64,
     is_store_down: bool,
     /// The crash points that the driver passes before it dies. All its calls fail from then on.
     lifetime: Option<usize>,
@@ -50,8 +51,15 @@ impl State {
             assert!(delete.heads_clean_version.is_none() || self.heads.iter().all(|head| head.1));
             assert!(delete.ended_version.is_none() || self.purged_tables.is_some());
             assert!(delete.state != DeleteState::Erased || self.is_erased);
+            assert!(
+                delete.state != DeleteState::Erased
+                    || Some(self.erased_on_node) >= delete.ended_version
+            );
         }
         self.turns += 1;
+        if self.turns % 20 == 19 {
+            self.erased_on_node = self.table.deletes.version;
+        }
         if let Some((list, is_purged)) = self.heads.get_mut(self.turns % 5) {
             *is_purged |= list.get(1).is_some_and(|it| it.state.is_irreversible());
             if list.version < self.table.deletes.version {
@@ -96,7 +104,7 @@ impl World {
 
     /// Runs for longer than all steps take, and returns the state of delete 1.
     async fn settle(&self, driver: &Driver) -> DeleteState {
-        for _ in 0..60 {
+        for _ in 0..80 {
             let list = Arc::clone(&self.0.lock().table.deletes);
             if driver.has_work(&list, self.now_ms()) {
                 driver.pass(self).await.ok();
@@ -133,6 +141,10 @@ impl DeleteCluster for World {
             survey.newer = std::cmp::max_by_key(survey.newer, list, |it| it.version);
         }
         survey
+    }
+
+    async fn erased_versions(&self, _: &Table) -> Vec<(u64, u64)> {
+        vec![(1, self.call(|state| state.erased_on_node).unwrap_or(0))]
     }
 
     async fn publish(&self, table: &Table) -> Result<Arc<DeleteList>, Failure> {
