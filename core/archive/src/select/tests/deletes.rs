@@ -169,7 +169,7 @@ async fn lists_and_previews_omit_a_series_where_deletes_cover_the_request() {
         assert_eq!(snapshot.series(&request).await.unwrap().len(), jobs.len());
         jobs
     };
-    let foreign = Delete::new("other".parse().unwrap(), vec![vec![]], TimeRange::ALL);
+    let foreign = Delete::new(TenantId::new("other").unwrap(), vec![vec![]], TimeRange::ALL);
     change(&world, DeleteChange::Add(Arc::new(foreign))).await;
     hide(&world, job("a"), minutes(0, 100)).await;
     assert_eq!(jobs(minutes(10, 100)).await, ["b"]);

@@ -1,0 +1,69 @@
+//! Requests and commands for the server at a base URL.
+
+use std::time::Duration;
+
+use loadtest::clock::pause;
+use loadtest::query::QueryClient;
+use proto::remote_write::WriteRequest;
+use serde_json::Value;
+
+use crate::http::{HttpResponse, send};
+use crate::samples;
+use crate::trio::ask;
+use crate::varve::await_for;
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Retries `attempt` until it succeeds. Fails the test with its last error.
+#[track_caller]
+pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let mut last = String::new();
+    let found = await_for(what, TIMEOUT, || {
+        attempt().map_err(|error| last = error).inspect_err(|()| pause(POLL_INTERVAL)).ok()
+    });
+    found.ok_or(last).expect(what)
+}
+
+/// Writes series in the notation of [`samples::read`], and retries while the server is unavailable.
+pub(crate) fn write(url: &str, series: &[String]) -> HttpResponse {
+    let timeseries = series.iter().map(|text| samples::read(text)).collect();
+    let body = samples::compressed(&WriteRequest { timeseries, ..WriteRequest::default() });
+    let head = format!(
+        "POST /api/v1/write HTTP/1.1\r\nHost: varve\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
+        body.len()
+    );
+    eventually("a response to a write", || {
+        let response = send(url.trim_start_matches("http://"), &[head.as_bytes(), &body].concat());
+        if response.status == 503 { Err(response.text()) } else { Ok(response) }
+    })
+}
+
+/// The data of the first successful response.
+pub(crate) fn get(url: &str, path: &str, params: &[(&str, &str)]) -> Value {
+    eventually(path, || QueryClient::new(url).data(path, params).map_err(|it| format!("{it:#}")))
+}
+
+/// Runs `varve delete`.
+pub(crate) fn delete(url: &str, arguments: &[&str]) -> Result<String, String> {
+    ask(&[&["delete"], arguments, &["--url", url]].concat())
+}
+
+/// The same with JSON output. It must succeed.
+pub(crate) fn delete_json(url: &str, arguments: &[&str]) -> Value {
+    let printed = delete(url, &[arguments, &["-o", "json"]].concat()).expect("it succeeds");
+    serde_json::from_str(&printed).expect("it is JSON")
+}
+
+/// Waits until each delete that was not undone is in one of `states`.
+pub(crate) fn await_states(url: &str, states: &[&str]) {
+    eventually("the deletes to advance", || {
+        let receipts = get(url, "/api/v1/admin/tsdb/deletes", &[]);
+        let all = receipts.as_array().expect("it is a list");
+        let is_there =
+            |it: &Value| states.iter().chain(&["undone"]).any(|state| it["state"] == *state);
+        (!all.is_empty() && all.iter().all(is_there))
+            .then_some(())
+            .ok_or_else(|| receipts.to_string())
+    });
+}
