@@ -30,6 +30,7 @@ use loadtest::peers::PeersArgs;
 use loadtest::promqltest::SuiteArgs;
 use loadtest::protocols::ProtocolsArgs;
 use loadtest::ranges::RangesArgs;
+use loadtest::ranges::deletes::DeletesArgs;
 use loadtest::scrape::ScrapeArgs;
 use loadtest::template::Compression;
 use loadtest::verify::{VerifyReport, verify};
@@ -79,6 +80,8 @@ enum Command {
     Protocols(ProtocolsArgs),
     /// Measure queries over hours, days and a week, beside VictoriaMetrics.
     Ranges(RangesArgs),
+    /// Measure how soon a delete is hidden, and queries with and without open deletes.
+    Deletes(DeletesArgs),
     /// Measure imports beside vmctl and promtool, recovery copies, and a restore.
     Import(ImportBenchArgs),
     /// Check the results of a global query endpoint over real clusters and Prometheus servers.
@@ -190,6 +193,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Import(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Global(args) => args.run(&mut out).map(verdict),
         Command::GlobalBench(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
+        Command::Deletes(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Ranges(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Promqltest(args) => args.run(
             &[&["reference"], &engines::LOCAL[..], &engines::HEADS].concat(),

@@ -8,6 +8,7 @@
 
 mod contender;
 mod dataset;
+pub mod deletes;
 mod responses;
 mod rows;
 mod timing;

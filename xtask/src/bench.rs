@@ -35,6 +35,9 @@ struct Subject {
     /// CPU per sample of remote write, OTLP and Influx lines, beside VictoriaMetrics.
     #[arg(long)]
     protocols: bool,
+    /// How soon a delete is hidden, and queries with and without open deletes.
+    #[arg(long)]
+    deletes: bool,
     /// Clusters of 1, 3, 6 and 12 nodes, idle and under a steady load; with `--saturation`, three at their maximum rate.
     #[arg(long)]
     cluster: bool,
@@ -92,6 +95,7 @@ impl Bench {
             }
             Subject { protocols: true, .. } => command.arg("protocols"),
             Subject { ranges: true, .. } => command.arg("ranges"),
+            Subject { deletes: true, .. } => command.arg("deletes"),
             Subject { cluster: true, .. } => command.arg("cluster"),
             Subject { global: true, .. } => command.arg("global-bench"),
             Subject { alerts: true, .. } => command.arg("alerts"),

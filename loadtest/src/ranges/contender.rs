@@ -83,7 +83,10 @@ impl Contender {
         let is_loaded = folder.join(COST_FILE).exists();
         let place = folder.display();
         ensure!(is_loaded || !folder.exists(), "{place} has an incomplete load; delete it");
-        let server = ServerProcess::new(product, program.to_owned(), folder.clone())?;
+        let mut server = ServerProcess::new(product, program.to_owned(), folder.clone())?;
+        if product == Product::Varve {
+            server = server.with_arguments(&["--web.enable-admin-api"]);
+        }
         let mut contender = Self { server, earlier_peak_bytes: 0, folder, written: None };
         contender.launch()?;
         let (url, pid) = (&contender.server.url, contender.server.pid()?);
@@ -122,10 +125,7 @@ impl Contender {
             let (status, body) = QueryClient::new(url).get("/internal/force_flush", &[])?;
             ensure!(status == 200, "{} does not flush: {status} {body}", self.server.product);
         } else if let Some(written) = self.written {
-            let archived_ms = Day::of(dataset.end_ms - ARCHIVE_DELAY_MS).previous().end_ms();
-            if archived_ms > dataset.start_ms() {
-                Overview::await_left(url, archived_ms)?;
-            }
+            self.await_archived(dataset)?;
             written.wait_until(CHECKPOINT_WAIT);
         }
         self.await_idle()?;
@@ -138,7 +138,16 @@ impl Contender {
         self.add_costs(&serde_json::from_slice(&fs::read(path)?)?, dataset, table)
     }
 
-    fn await_idle(&self) -> anyhow::Result<()> {
+    /// Waits until the old days have left the partitions.
+    pub(super) fn await_archived(&self, dataset: &Dataset) -> anyhow::Result<()> {
+        let archived_ms = Day::of(dataset.end_ms - ARCHIVE_DELAY_MS).previous().end_ms();
+        if archived_ms > dataset.start_ms() {
+            Overview::await_left(&self.server.url, archived_ms)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn await_idle(&self) -> anyhow::Result<()> {
         let read = || Counters::read(std::slice::from_ref(&self.server.url));
         let (watch, mut idle, mut before) = (Stopwatch::start(), Stopwatch::start(), read()?);
         while idle.elapsed() < IDLE_TIME {

@@ -25,8 +25,8 @@ const ROUND_CPU_S_MIN: f64 = 0.1;
 
 /// One server's figures in one round.
 #[derive(Debug)]
-struct Round {
-    median_ms: f64,
+pub(super) struct Round {
+    pub(super) median_ms: f64,
     cpu_ms: f64,
     /// Of the last repetition.
     bodies: Vec<String>,
@@ -72,7 +72,7 @@ pub(super) fn measure(
     Ok(())
 }
 
-fn repeat(
+pub(super) fn repeat(
     server: &ServerProcess,
     requests: &[Request],
     repetitions: u32,
