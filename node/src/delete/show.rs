@@ -44,12 +44,12 @@ pub(super) fn list(receipts: &[Receipt]) -> String {
 }
 
 pub(super) fn receipt(receipt: &Receipt) -> String {
-    let is_widened = receipt.range != receipt.requested_range;
+    let is_adjusted = receipt.range != receipt.requested_range;
     let fields = [
         ("tenant", Some(receipt.tenant.clone())),
         ("series", Some(series(receipt))),
         ("range", Some(range(receipt.range))),
-        ("widened from", is_widened.then(|| range(receipt.requested_range))),
+        ("given range", is_adjusted.then(|| range(receipt.requested_range))),
         ("requested", Some(rfc3339(receipt.requested_ms))),
         ("user", Some(receipt.user.clone()).filter(|user| !user.is_empty())),
         ("waiting for", receipt.waiting_for.clone()),

@@ -3,8 +3,10 @@
 use cluster::deletes::DeleteReceipts;
 use model::deletes::Delete;
 use model::labels::is_legacy_name;
-use model::{Matcher, Tier, TimeRange};
+use model::{Matcher, Tier};
 use serde_json::{Map, Value, json};
+
+use crate::engine::delete_preview::range_json;
 
 /// What a purge does not reach.
 const NOT_DELETED: [&str; 6] = [
@@ -29,8 +31,8 @@ pub(super) fn receipt(delete: &Delete, all: &DeleteReceipts) -> Value {
         "user": delete.user,
         "selectors": selectors,
         "wholeTenant": delete.is_whole_tenant(),
-        "range": range(delete.range),
-        "requestedRange": range(delete.requested_range),
+        "range": range_json(delete.range),
+        "requestedRange": range_json(delete.requested_range),
         "requestedMs": delete.requested_ms,
         "purgeAtMs": delete.purge_at_ms,
         "changedMs": delete.changed_ms,
@@ -43,11 +45,6 @@ pub(super) fn receipt(delete: &Delete, all: &DeleteReceipts) -> Value {
         },
         "notDeleted": NOT_DELETED,
     })
-}
-
-fn range(range: TimeRange) -> Value {
-    let bounded = |ms: i64| (ms != i64::MIN && ms != i64::MAX).then_some(ms);
-    json!({ "startMs": bounded(range.start_ms), "endMs": bounded(range.end_ms) })
 }
 
 fn selector(matchers: &[Matcher]) -> String {
