@@ -12,10 +12,14 @@ use crate::ha_pairs::config::HaTrackerConfig;
 
 const MIB: usize = 1 << 20;
 
+/// The default lookback delta of queries.
+const LOOKBACK_MS: i64 = 300_000;
+
 /// Settings of the gateway. Sizes are in bytes, times in milliseconds; flags also take `32MiB` and `10s`.
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args, Deserialize)]
 #[group(id = "gateway")]
 #[serde(default, deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Config {
     /// Maximum size of a compressed write request; larger ones get 413.
     #[arg(long = "gateway.request-bytes-max", value_parser = parse_bytes::<usize>, default_value_t = 32 * MIB)]
@@ -96,6 +100,16 @@ pub struct Config {
     #[arg(skip)]
     #[serde(skip)]
     pub otlp_native_deltas: bool,
+
+    /// Whether OTLP series get the labels `__type__` and `__unit__`. Set by the node from `--enable-feature`.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub type_and_unit_labels: bool,
+
+    /// Determines the interval of OTLP's `target_info`. Set by the node from `--query.lookback-delta`.
+    #[arg(skip = LOOKBACK_MS)]
+    #[serde(skip)]
+    pub lookback_ms: i64,
 
     /// Origins whose web pages may write if the operator has named them. Set by the node from
     /// `--web.cors.origin`.
@@ -183,6 +197,8 @@ impl Default for Config {
             ha_tracker: HaTrackerConfig::default(),
             tenancy_enabled: false,
             otlp_native_deltas: false,
+            type_and_unit_labels: false,
+            lookback_ms: LOOKBACK_MS,
             cors_origin: None,
             cluster: String::new(),
             limits: None,

@@ -42,6 +42,7 @@ use crate::ha_pairs::HaTracker;
 use crate::ha_pairs::replica_label::WithoutReplicaLabel;
 use crate::ha_pairs::suggestion::PairDetector;
 use crate::metrics::GatewayMetrics;
+use crate::otlp::CurrentOptions;
 use crate::remote_write::recent_metadata::RecentMetadata;
 use crate::remote_write::{RequestLimits, Version, decoder};
 use buffers::{BufferPool, RequestBuffers};
@@ -67,6 +68,7 @@ pub(crate) struct WriteApi {
     rates: Rates,
     rejections: RejectionLog,
     recent_metadata: RecentMetadata,
+    pub(crate) otlp_options: CurrentOptions,
     buffers: BufferPool,
     /// Knows which replicas of HA pairs are stored, once there is somebody to ask.
     pub(crate) ha_pairs: OnceLock<Arc<HaTracker>>,
@@ -85,6 +87,7 @@ impl WriteApi {
             rates: Rates::new(distributor.limits().clone()),
             rejections: RejectionLog::new(tasks),
             recent_metadata: RecentMetadata::default(),
+            otlp_options: CurrentOptions::new(&config),
             buffers: BufferPool::default(),
             ha_pairs: OnceLock::new(),
             pair_detector: PairDetector::new(),

@@ -47,6 +47,7 @@ mod http;
 mod labels;
 mod lines;
 mod metrics;
+mod otlp;
 mod rejections;
 mod remote_write;
 mod role;

@@ -136,7 +136,8 @@ impl<'a> OtlpSource<'a> {
     #[inline]
     fn add_series(&self, index: usize, labels: ByteRange, batch: &mut Batch) {
         let sample = &self.translated.samples[index];
-        let mut series = BatchSeries { labels, is_delta: sample.is_delta, ..BatchSeries::default() };
+        let mut series =
+            BatchSeries { labels, is_delta: sample.is_delta, ..BatchSeries::default() };
         match sample.value {
             OtlpValue::Float(value) => {
                 series.samples = 1;
@@ -179,7 +180,12 @@ impl BatchSource for OtlpSource<'_> {
         self.metadata.clear();
     }
 
-    fn next_batch(&mut self, cache: &CacheView<'_>, batch: &mut Batch, rejections: &mut Rejections) -> Result<bool, Failure> {
+    fn next_batch(
+        &mut self,
+        cache: &CacheView<'_>,
+        batch: &mut Batch,
+        rejections: &mut Rejections,
+    ) -> Result<bool, Failure> {
         let more = self.fill(cache, batch).map_err(failure)?;
         for point in &self.translated.rejected {
             let reason = match point.error {
@@ -209,7 +215,8 @@ impl BatchSource for OtlpSource<'_> {
     }
 
     fn exemplar(&self, at: ByteRange) -> Result<SentExemplar<'_>, Failure> {
-        let (exemplar, mut sent) = (self.translated.exemplars[at.start as usize], SentExemplar::default());
+        let (exemplar, mut sent) =
+            (self.translated.exemplars[at.start as usize], SentExemplar::default());
         (sent.timestamp_ms, sent.value) = (exemplar.timestamp_ms, exemplar.value);
         self.translated.labels(exemplar.labels).for_each(|label| sent.push_label(label));
         Ok(sent)
@@ -229,7 +236,9 @@ const fn metadata_print(key: u128) -> MetadataPrint {
 fn failure(error: OtlpError) -> Failure {
     let id = match error {
         OtlpError::Protobuf(_) => "err-varve-not-otlp",
-        OtlpError::TooManySamples(_) | OtlpError::TooManyLabelBytes(_) => "err-varve-too-many-samples",
+        OtlpError::TooManySamples(_) | OtlpError::TooManyLabelBytes(_) => {
+            "err-varve-too-many-samples"
+        }
     };
     Failure::new(FailureKind::Invalid, id, error.to_string())
 }

@@ -28,6 +28,8 @@ pub(crate) enum Reason {
     NoSamples,
     /// A native histogram that is not valid.
     InvalidHistogram,
+    /// An OTLP data point that cannot be translated.
+    InvalidPoint,
     /// A native histogram with more buckets than `--limits.histogram-buckets-max`.
     TooManyBuckets,
     /// An exemplar whose labels have more characters than exemplars may have.
@@ -81,6 +83,7 @@ impl Reason {
             Self::SeriesTooLarge => "err-varve-series-too-large",
             Self::NoSamples => "err-varve-no-samples",
             Self::InvalidHistogram => "err-varve-invalid-histogram",
+            Self::InvalidPoint => "err-varve-invalid-data-point",
             Self::TooManyBuckets => "err-varve-too-many-buckets",
             Self::ExemplarLabelsTooLong => "err-varve-exemplar-labels-too-long",
             Self::InvalidExemplar => "err-varve-invalid-exemplar",

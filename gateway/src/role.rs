@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chassis::{Context, Routes};
 use cluster::client::HaPairsClient;
 use cluster::{Append, IngesterClient};
-use config::RangeError;
+use config::{ConfigFile, RangeError};
 use tokio::sync::Semaphore;
 
 use crate::config::Config;
@@ -79,6 +79,14 @@ impl Gateway {
     /// The gateway for parts of this process that store samples.
     pub fn appender(&self) -> Arc<dyn Append> {
         Arc::<WriteApi>::clone(&self.handler)
+    }
+
+    /// Translates each OTLP request with the `otlp` section of the file that `current` returns. Call it once.
+    pub fn follow_config_file(
+        &self,
+        current: impl Fn() -> Arc<ConfigFile> + Send + Sync + 'static,
+    ) {
+        self.handler.otlp_options.follow(Box::new(current));
     }
 
     /// Stores one replica of each HA pair from now on, where tenants' limits say so. `client` knows which are elected. Once a

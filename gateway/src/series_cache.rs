@@ -132,6 +132,12 @@ impl LabelHasher<'_> {
 }
 
 impl Fingerprint {
+    /// One that a source has combined from other fingerprints.
+    #[inline]
+    pub(crate) const fn from_bits(bits: u128) -> Self {
+        Self(bits)
+    }
+
     /// Some of its bits.
     #[inline]
     #[expect(clippy::cast_possible_truncation, reason = "these are the bits that are asked for")]

@@ -333,10 +333,11 @@ impl ReloadTask {
     /// Whether `file` can replace the current one.
     fn check(&self, file: &ConfigFile) -> Result<(), String> {
         self.retention.with(file).map_err(|error| error.to_string())?;
-        // Earlier versions reloaded with such a mistake, so it is rejected only if it would remove sources.
-        let has_remote_read = self.loaded.borrow().file.sections().remote_read.is_some();
+        // Earlier versions reloaded with such a mistake, so it is rejected only if it would remove sources or rename series.
+        let current = Arc::clone(&self.loaded.borrow().file);
         file.remote_read_mistake()
-            .filter(|_| has_remote_read)
+            .filter(|_| current.sections().remote_read.is_some())
+            .or(file.otlp_mistake().filter(|_| current.otlp().is_some()))
             .map_or(Ok(()), |it| Err(it.to_string()))
     }
 

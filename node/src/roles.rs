@@ -430,6 +430,8 @@ async fn routes_over(
     let gateway = Gateway::new(parts.gateway, context, Arc::clone(&client))?;
     clients.appender = Some(gateway.appender());
     if writes {
+        let loaded = parts.ruler.reloader.loaded();
+        gateway.follow_config_file(move || Arc::clone(&loaded.borrow().file));
         gateway.elect_ha_replicas(parts.ha_pairs);
         routes = routes.merge(gateway.router());
         server.install_grpc(gateway.grpc_methods());

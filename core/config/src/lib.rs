@@ -89,6 +89,8 @@ pub struct ConfigFile {
     forward_mistakes: Vec<Mistake>,
     /// In `remote_read`.
     read_mistakes: Vec<Mistake>,
+    /// In `otlp`.
+    otlp_mistakes: Vec<Mistake>,
     /// In sections that have no effect.
     mistakes: Vec<Mistake>,
     /// One line for each section that has no effect.
@@ -182,6 +184,7 @@ impl ConfigFile {
             &self.rule_mistakes,
             &self.forward_mistakes,
             &self.read_mistakes,
+            &self.otlp_mistakes,
             &self.mistakes,
         ];
         match mistakes.iter().all(|mistakes| mistakes.is_empty()) {
@@ -223,6 +226,8 @@ impl ConfigFile {
         }
         let (read_mistakes, mistakes): (Vec<_>, Vec<_>) =
             mistakes.into_iter().partition(|(key, _)| *key == "remote_read");
+        let (otlp_mistakes, mistakes): (Vec<_>, Vec<_>) =
+            mistakes.into_iter().partition(|(key, _)| *key == "otlp");
         let (scrape_mistakes, mistakes): (Vec<_>, Vec<_>) =
             mistakes.into_iter().partition(|(key, _)| SCRAPING.contains(key));
         let (rule_mistakes, mistakes): (Vec<_>, Vec<_>) =
@@ -239,6 +244,7 @@ impl ConfigFile {
             rule_mistakes: rule_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
             forward_mistakes: forward_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
             read_mistakes: read_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
+            otlp_mistakes: otlp_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
             mistakes: mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
             unused: unused::sections(&present, &sections),
             named: NamedFiles::new(&sections),
@@ -357,6 +363,18 @@ impl ConfigFile {
         self.read_mistakes.first()
     }
 
+    /// The `otlp` section, unless it is absent or invalid.
+    #[must_use]
+    pub fn otlp(&self) -> Option<&sections::otlp::Otlp> {
+        self.sections.otlp.as_ref().map(|Checked(section)| section)
+    }
+
+    /// The mistake because of which `otlp` is ignored.
+    #[must_use]
+    pub fn otlp_mistake(&self) -> Option<&Mistake> {
+        self.otlp_mistakes.first()
+    }
+
     /// One line for each other mistake, and one for whatever is there and has no effect in this version.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
@@ -366,6 +384,9 @@ impl ConfigFile {
         let ignored =
             |it: &Mistake| format!("{}; remote_read is ignored until it is fixed", it.line);
         let mistakes = mistakes.chain(self.read_mistakes.iter().map(ignored));
+        let defaults =
+            |it: &Mistake| format!("{}; otlp uses its defaults until it is fixed", it.line);
+        let mistakes = mistakes.chain(self.otlp_mistakes.iter().map(defaults));
         let missing = self.missing.iter().map(|mistake| mistake.line.clone());
         let of_jobs = self.jobs.iter().flat_map(|job| unused::discovery(job));
         mistakes.chain(missing).chain(self.unused.iter().cloned()).chain(of_jobs).collect()

@@ -6,11 +6,8 @@ use super::sections::Sections;
 use super::sections::discovery::{Discovery, UNSUPPORTED};
 
 /// Sections that have none at all.
-const SECTIONS: [(&str, &str); 3] = [
-    ("runtime", "it configures the Go runtime"),
-    ("tracing", "no traces are exported yet"),
-    ("otlp", "OTLP is not supported yet"),
-];
+const SECTIONS: [(&str, &str); 2] =
+    [("runtime", "it configures the Go runtime"), ("tracing", "no traces are exported yet")];
 
 /// One line for each of the `present` sections that has no effect, or for what has none in it.
 pub(super) fn sections(present: &[&str], sections: &Sections) -> Vec<String> {

@@ -53,7 +53,8 @@ struct JsonText {
 
 /// The attributes in a field of `parent`, in the sender's order.
 pub(crate) fn read(parent: MessageReader<'_>, field: u8) -> Result<Attributes<'_>, InvalidPoint> {
-    let (mut list, mut attributes, mut bytes) = (Repeated::new(parent, field.into()), Attributes::new(), 0);
+    let (mut list, mut attributes, mut bytes) =
+        (Repeated::new(parent, field.into()), Attributes::new(), 0);
     while let Some(message) = list.read()? {
         bytes += message.rest().len();
         if attributes.len() == ATTRIBUTES_MAX || bytes > ATTRIBUTES_BYTES_MAX {

@@ -138,7 +138,10 @@ impl<'a> OtlpBatch<'a> {
     }
 
     /// Adds the labels that have a value.
-    pub(crate) fn add_labels<'l>(&mut self, labels: impl Iterator<Item = (&'l [u8], &'l [u8])>) -> ByteRange {
+    pub(crate) fn add_labels<'l>(
+        &mut self,
+        labels: impl Iterator<Item = (&'l [u8], &'l [u8])>,
+    ) -> ByteRange {
         let start = self.labels.len();
         for (name, value) in labels.filter(|(_, value)| !value.is_empty()) {
             let label = (self.add_text(name), self.add_text(value));
@@ -149,7 +152,12 @@ impl<'a> OtlpBatch<'a> {
 
     /// Rejects a point, or the request if the point is malformed protobuf.
     #[cold]
-    pub(crate) fn reject(&mut self, metric: &'a [u8], number: u32, error: InvalidPoint) -> Result<(), OtlpError> {
+    pub(crate) fn reject(
+        &mut self,
+        metric: &'a [u8],
+        number: u32,
+        error: InvalidPoint,
+    ) -> Result<(), OtlpError> {
         if let InvalidPoint::Protobuf(error) = error {
             return Err(error.into());
         }

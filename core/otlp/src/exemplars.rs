@@ -22,7 +22,11 @@ const EXEMPLARS_MAX: usize = 1_024;
 const LABEL_CHARS_MAX: usize = 128;
 
 /// Adds the exemplars of a point to `batch`. Those without a timestamp get the point's.
-pub(crate) fn read(mut list: Repeated<'_>, point_ms: TimestampMs, batch: &mut OtlpBatch<'_>) -> Result<(), ProtobufError> {
+pub(crate) fn read(
+    mut list: Repeated<'_>,
+    point_ms: TimestampMs,
+    batch: &mut OtlpBatch<'_>,
+) -> Result<(), ProtobufError> {
     for _ in 0..EXEMPLARS_MAX {
         let Some(message) = list.read()? else { break };
         match translate(message, point_ms, batch) {
@@ -70,7 +74,8 @@ fn translate(
     if chars.sum::<usize>() > LABEL_CHARS_MAX {
         labels.truncate(ids);
     }
-    let labels = batch.add_labels(labels.iter().map(|(name, value)| (name.as_bytes(), value.as_bytes())));
+    let labels =
+        batch.add_labels(labels.iter().map(|(name, value)| (name.as_bytes(), value.as_bytes())));
     let timestamp_ms = if timestamp_ms == 0 { point_ms } else { timestamp_ms };
     Ok(Some(OtlpExemplar { timestamp_ms, value, labels }))
 }

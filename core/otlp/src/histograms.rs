@@ -87,7 +87,8 @@ fn exponential_side(
     buckets_max: usize,
 ) -> Result<DeltaSide, InvalidPoint> {
     let mut index = i64::from(offset(message)?);
-    let (mut buckets, mut merged_index, mut merged_count) = (SideBuilder::new(buckets_max), 0, 0_u64);
+    let (mut buckets, mut merged_index, mut merged_count) =
+        (SideBuilder::new(buckets_max), 0, 0_u64);
     while let Some(tag) = message.tag()? {
         if tag.field != 2 {
             message.skip(tag)?;

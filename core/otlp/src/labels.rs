@@ -57,7 +57,14 @@ pub(crate) struct Labeler<'a> {
 
 impl<'a> Labeler<'a> {
     pub(crate) const fn new(body: &'a [u8], options: &'a Options) -> Self {
-        Self { body, options, resource: Last(None), scope: Last(None), metric: Last(None), point: Last(None) }
+        Self {
+            body,
+            options,
+            resource: Last(None),
+            scope: Last(None),
+            metric: Last(None),
+            point: Last(None),
+        }
     }
 
     /// Adds the labels of a series to `batch`. Returns `None` for a `target_info` that identifies no target.
@@ -69,10 +76,14 @@ impl<'a> Labeler<'a> {
         batch: &mut OtlpBatch<'a>,
     ) -> Result<Option<ByteRange>, InvalidPoint> {
         let (body, options, origin) = (self.body, self.options, metric.origin);
-        let resource = self.resource.get(origin.resource, || of_resource(reader(body, origin.resource), options))?;
+        let resource = self
+            .resource
+            .get(origin.resource, || of_resource(reader(body, origin.resource), options))?;
         let scope = self.scope.get(origin, || of_scope(body, origin, options))?;
         let named = self.metric.get(metric.number, || of_metric(metric, options))?;
-        let own = self.point.get(attributes, || of_point(reader(body, attributes), metric.kind, options))?;
+        let own = self
+            .point
+            .get(attributes, || of_point(reader(body, attributes), metric.kind, options))?;
         let is_target_info = metric.kind == Kind::TargetInfo;
         let promoted = resource.promoted.iter().filter(|_| !is_target_info);
         let (suffix, extra) = role.suffix_and_label();
@@ -89,7 +100,9 @@ impl<'a> Labeler<'a> {
         if is_target_info && !labels.iter().any(|(name, _)| matches!(*name, "job" | "instance")) {
             return Ok(None);
         }
-        Ok(Some(batch.add_labels(labels.into_iter().map(|(name, value)| (name.as_bytes(), value.as_bytes())))))
+        Ok(Some(batch.add_labels(
+            labels.into_iter().map(|(name, value)| (name.as_bytes(), value.as_bytes())),
+        )))
     }
 }
 
@@ -105,9 +118,13 @@ pub(crate) fn has_target_info(resource: MessageReader<'_>) -> Result<bool, Proto
     Ok(true)
 }
 
-fn of_resource<'a>(resource: MessageReader<'a>, options: &Options) -> Result<ResourceLabels<'a>, InvalidPoint> {
+fn of_resource<'a>(
+    resource: MessageReader<'a>,
+    options: &Options,
+) -> Result<ResourceLabels<'a>, InvalidPoint> {
     let (attributes, mut labels) = (attributes::read(resource, 1)?, ResourceLabels::default());
-    let value = |key: &[u8]| attributes.iter().find(|it| it.key == key).map(Attribute::text).transpose();
+    let value =
+        |key: &[u8]| attributes.iter().find(|it| it.key == key).map(Attribute::text).transpose();
     let job = match (value(SERVICE_NAMESPACE)?, value(SERVICE_NAME)?) {
         (Some(namespace), Some(name)) => format!("{namespace}/{name}").into(),
         (_, name) => name.unwrap_or_default(),
@@ -125,7 +142,11 @@ fn of_resource<'a>(resource: MessageReader<'a>, options: &Options) -> Result<Res
     Ok(labels)
 }
 
-fn of_scope<'a>(body: &'a [u8], origin: Origin, options: &Options) -> Result<SortedLabels<'a>, InvalidPoint> {
+fn of_scope<'a>(
+    body: &'a [u8],
+    origin: Origin,
+    options: &Options,
+) -> Result<SortedLabels<'a>, InvalidPoint> {
     let (scope, mut labels) = (reader(body, origin.scope), SortedLabels::default());
     let name = utf8(field(scope, 1)?.rest())?;
     if name.is_empty() {
@@ -158,7 +179,11 @@ fn of_metric(metric: &Metric<'_>, options: &Options) -> Result<MetricLabels, Inv
 }
 
 /// The values of attributes that get the same label name are joined with `;`, in the order of their keys.
-fn of_point<'a>(point: MessageReader<'a>, kind: Kind, options: &Options) -> Result<SortedLabels<'a>, InvalidPoint> {
+fn of_point<'a>(
+    point: MessageReader<'a>,
+    kind: Kind,
+    options: &Options,
+) -> Result<SortedLabels<'a>, InvalidPoint> {
     let mut attributes: Attributes<'a> = attributes::read(point, kind.attributes_field())?;
     if kind == Kind::TargetInfo && !options.keeps_identifying {
         attributes.retain(|attribute| !IDENTIFYING.contains(&attribute.key));
@@ -199,7 +224,11 @@ impl<'a> SortedLabels<'a> {
 }
 
 impl<K: PartialEq, V> Last<K, V> {
-    fn get(&mut self, key: K, compute: impl FnOnce() -> Result<V, InvalidPoint>) -> Result<&V, InvalidPoint> {
+    fn get(
+        &mut self,
+        key: K,
+        compute: impl FnOnce() -> Result<V, InvalidPoint>,
+    ) -> Result<&V, InvalidPoint> {
         self.0.take_if(|(last, _)| *last != key);
         let (_, result) = self.0.get_or_insert_with(|| (key, compute()));
         result.as_ref().map_err(InvalidPoint::clone)

@@ -8,19 +8,44 @@ use crate::{InvalidPoint, Options};
 
 /// UCUM units and their names.
 const UNITS: &[(&str, &str)] = &[
-    ("%", "percent"), ("1", ""), ("A", "amperes"), ("By", "bytes"), ("Cel", "celsius"),
-    ("GBy", "gigabytes"), ("GiBy", "gibibytes"), ("Hz", "hertz"), ("J", "joules"),
-    ("KBy", "kilobytes"), ("KiBy", "kibibytes"), ("MBy", "megabytes"), ("MiBy", "mebibytes"),
+    ("%", "percent"),
+    ("1", ""),
+    ("A", "amperes"),
+    ("By", "bytes"),
+    ("Cel", "celsius"),
+    ("GBy", "gigabytes"),
+    ("GiBy", "gibibytes"),
+    ("Hz", "hertz"),
+    ("J", "joules"),
+    ("KBy", "kilobytes"),
+    ("KiBy", "kibibytes"),
+    ("MBy", "megabytes"),
+    ("MiBy", "mebibytes"),
     ("TBy", "terabytes"),
     // Prometheus' spelling.
     ("TiBy", "tibibytes"),
-    ("V", "volts"), ("W", "watts"), ("d", "days"), ("g", "grams"), ("h", "hours"), ("m", "meters"),
-    ("min", "minutes"), ("ms", "milliseconds"), ("ns", "nanoseconds"), ("s", "seconds"), ("us", "microseconds"),
+    ("V", "volts"),
+    ("W", "watts"),
+    ("d", "days"),
+    ("g", "grams"),
+    ("h", "hours"),
+    ("m", "meters"),
+    ("min", "minutes"),
+    ("ms", "milliseconds"),
+    ("ns", "nanoseconds"),
+    ("s", "seconds"),
+    ("us", "microseconds"),
 ];
 
 /// The same after a slash.
 const DENOMINATORS: &[(&str, &str)] = &[
-    ("d", "day"), ("h", "hour"), ("m", "minute"), ("mo", "month"), ("s", "second"), ("w", "week"), ("y", "year"),
+    ("d", "day"),
+    ("h", "hour"),
+    ("m", "minute"),
+    ("mo", "month"),
+    ("s", "second"),
+    ("w", "week"),
+    ("y", "year"),
 ];
 
 /// The name of a metric's family.

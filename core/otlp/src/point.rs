@@ -132,7 +132,9 @@ impl Observations {
                 let add = |bits| push(&mut self.bounds, f64::from_bits(bits), limit);
                 each_fixed64(message, tag, add)?;
             }
-            (6, Kind::Summary) => push(&mut self.quantiles, quantile(message.message(tag)?)?, limit)?,
+            (6, Kind::Summary) => {
+                push(&mut self.quantiles, quantile(message.message(tag)?)?, limit)?
+            }
             (6, Kind::Exponential) => self.scale = sint32(message.varint_field(tag)?),
             (7, Kind::Exponential) => self.zero_count = message.fixed64(tag)?,
             (8, Kind::Exponential) => self.positive = message.message(tag)?.range(),

@@ -15,7 +15,8 @@ const LIMITS: OtlpLimits = OtlpLimits { samples_max: 10_000, buckets_max: 256 };
 /// # Errors
 /// When the request is malformed or has more than 10,000 samples.
 pub fn to_text(body: &[u8], options: &Options) -> Result<String, OtlpError> {
-    let (mut translator, mut batch) = (Translator::new(body, options, LIMITS), OtlpBatch::default());
+    let (mut translator, mut batch) =
+        (Translator::new(body, options, LIMITS), OtlpBatch::default());
     let (mut lines, mut more) = (Vec::new(), true);
     while more {
         more = translator.read(&|_| 0, &mut batch)?;
@@ -26,7 +27,8 @@ pub fn to_text(body: &[u8], options: &Options) -> Result<String, OtlpError> {
             if described.replace(metric) != Some(metric)
                 && let Some(it) = translator.metadata(metric, &mut batch)
             {
-                let [family, unit, help] = [it.family, it.unit, it.help].map(|at| String::from_utf8_lossy(batch.text(at)));
+                let [family, unit, help] =
+                    [it.family, it.unit, it.help].map(|at| String::from_utf8_lossy(batch.text(at)));
                 let kind = FAMILY_KINDS[usize::from(it.kind)];
                 lines.push(format!("# metadata {family} {kind} {unit:?} {help:?}\n"));
             }

@@ -102,7 +102,10 @@ impl<'a> Translator<'a> {
             point: 0,
             keys: Keys::default(),
             shared_bytes: 0,
-            observations: Observations { buckets_max: limits.buckets_max, ..Observations::default() },
+            observations: Observations {
+                buckets_max: limits.buckets_max,
+                ..Observations::default()
+            },
             target_info: TargetInfoTimes::default(),
             labeler: Labeler::new(body, options),
             last_rejected: None,
@@ -126,7 +129,11 @@ impl<'a> Translator<'a> {
     ///
     /// # Errors
     /// When the request is malformed or has too many samples.
-    pub fn read(&mut self, hash: &impl Fn(&[u8]) -> u128, batch: &mut OtlpBatch<'a>) -> Result<bool, OtlpError> {
+    pub fn read(
+        &mut self,
+        hash: &impl Fn(&[u8]) -> u128,
+        batch: &mut OtlpBatch<'a>,
+    ) -> Result<bool, OtlpError> {
         batch.clear();
         batch.metrics.push(self.metric);
         self.keys.options = hash(self.options.identity.as_bytes());
@@ -156,7 +163,11 @@ impl<'a> Translator<'a> {
     }
 
     /// Takes one step after the last point of a metric. Returns false at the end of the request.
-    fn advance(&mut self, hash: &impl Fn(&[u8]) -> u128, batch: &mut OtlpBatch<'a>) -> Result<bool, OtlpError> {
+    fn advance(
+        &mut self,
+        hash: &impl Fn(&[u8]) -> u128,
+        batch: &mut OtlpBatch<'a>,
+    ) -> Result<bool, OtlpError> {
         if let Some(message) = self.metrics.read()? {
             let (metric, points) = Metric::read(message)?;
             if metric.kind == Kind::Missing {
@@ -185,18 +196,28 @@ impl<'a> Translator<'a> {
         Ok(true)
     }
 
-    fn begin_scope(&mut self, message: MessageReader<'a>, hash: &impl Fn(&[u8]) -> u128) -> Result<(), OtlpError> {
+    fn begin_scope(
+        &mut self,
+        message: MessageReader<'a>,
+        hash: &impl Fn(&[u8]) -> u128,
+    ) -> Result<(), OtlpError> {
         self.metrics = Repeated::new(message, 2);
         self.keys.scope = self.keys.resource;
         if self.options.promotes_scope {
             let (scope, url) = (messages::field(message, 1)?, messages::field(message, 3)?);
             (self.origin.scope, self.origin.schema_url) = (scope.range(), url.range());
-            self.keys.scope = combine(hash, [self.keys.resource, hash(scope.rest()), hash(url.rest())]);
+            self.keys.scope =
+                combine(hash, [self.keys.resource, hash(scope.rest()), hash(url.rest())]);
         }
         Ok(())
     }
 
-    fn begin_metric(&mut self, metric: Metric<'a>, hash: &impl Fn(&[u8]) -> u128, batch: &mut OtlpBatch<'a>) {
+    fn begin_metric(
+        &mut self,
+        metric: Metric<'a>,
+        hash: &impl Fn(&[u8]) -> u128,
+        batch: &mut OtlpBatch<'a>,
+    ) {
         self.scratch.clear();
         if metric.check().is_ok() {
             self.scratch.extend_from_slice(&[metric.kind as u8, metric.temporality as u8]);
@@ -211,18 +232,24 @@ impl<'a> Translator<'a> {
         self.metric = Metric { origin, number, metadata_key, ..metric };
         self.point = 0;
         let shared = [origin.resource, origin.scope, origin.schema_url];
-        self.shared_bytes = self.scratch.len() + shared.iter().map(|it| (it.end - it.start) as usize).sum::<usize>();
+        self.shared_bytes = self.scratch.len()
+            + shared.iter().map(|it| (it.end - it.start) as usize).sum::<usize>();
         batch.metrics.push(self.metric);
     }
 
-    fn begin_target_info(&mut self, hash: &impl Fn(&[u8]) -> u128, batch: &mut OtlpBatch<'a>) -> Result<(), OtlpError> {
+    fn begin_target_info(
+        &mut self,
+        hash: &impl Fn(&[u8]) -> u128,
+        batch: &mut OtlpBatch<'a>,
+    ) -> Result<(), OtlpError> {
         let resource = self.origin.resource;
         if !has_target_info(messages::reader(self.body, resource))? {
             self.target_info.clear();
             return Ok(());
         }
         self.target_info.schedule(self.options.flags.lookback_ms);
-        (self.origin, self.keys.scope) = (Origin { resource, ..Origin::default() }, self.keys.resource);
+        (self.origin, self.keys.scope) =
+            (Origin { resource, ..Origin::default() }, self.keys.resource);
         let metric = Metric {
             name: b"target_info",
             description: b"Target metadata",
@@ -239,7 +266,11 @@ impl<'a> Translator<'a> {
     ///
     /// # Errors
     /// When attributes are malformed, or the request generates too much text.
-    pub fn labels(&mut self, sample: usize, batch: &mut OtlpBatch<'a>) -> Result<Option<ByteRange>, OtlpError> {
+    pub fn labels(
+        &mut self,
+        sample: usize,
+        batch: &mut OtlpBatch<'a>,
+    ) -> Result<Option<ByteRange>, OtlpError> {
         let (sample, before) = (batch.samples[sample], batch.text_bytes());
         let metric = batch.metrics[sample.metric];
         if self.last_rejected == Some((metric.number, sample.point)) {
@@ -268,7 +299,8 @@ impl<'a> Translator<'a> {
         let family = names::metric(&metric, self.options).ok()?;
         let (help, unit) = (utf8(metric.description).ok()?, names::unit(utf8(metric.unit).ok()?));
         let help = &help[..help.floor_char_boundary(HELP_BYTES_MAX)];
-        let [family, help, unit] = [family.as_str(), help, unit.as_str()].map(|text| batch.add_text(text.as_bytes()));
+        let [family, help, unit] =
+            [family.as_str(), help, unit.as_str()].map(|text| batch.add_text(text.as_bytes()));
         Some(OtlpMetadata { kind: metric.family_kind(self.options), family, help, unit })
     }
 }

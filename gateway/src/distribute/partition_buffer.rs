@@ -106,6 +106,13 @@ impl PartitionBuffer {
         samples: &[(TimestampMs, f64)],
         starts: &[TimestampMs],
     ) {
+        // The usual case in OTLP. The caller closes a full frame after the batch.
+        if let (BufferedSeries::Known(known), [(timestamp_ms, value)], [start_ms]) =
+            (*series, samples, starts)
+        {
+            self.builder.push_started(known, *timestamp_ms, *start_ms, *value);
+            return;
+        }
         for (i, some) in samples.chunks(SAMPLES_AT_ONCE).enumerate() {
             let known = self.frame_ref(series);
             let starts = starts.get(i * SAMPLES_AT_ONCE..).unwrap_or_default();

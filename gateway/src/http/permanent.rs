@@ -73,6 +73,7 @@ const FOR_GOOD: &[(&str, FailureKind, &str)] = &[
     ("err-varve-label-value-too-long", Invalid, LABELS),
     ("err-varve-series-too-large", Invalid, "drop the label at its source"),
     ("err-varve-no-samples", Invalid, "send a sample or histogram with each series"),
+    ("err-varve-invalid-data-point", Invalid, "correct the instrumentation"),
     ("err-varve-invalid-histogram", Invalid, "update the client library"),
     ("err-varve-invalid-delta", Invalid, "fix the instrument that the message names"),
     ("err-varve-too-many-buckets", Invalid, "lower the histogram's resolution"),

@@ -28,9 +28,12 @@ impl Settings {
     ) -> Result<Self, StartError> {
         let (target, tenancy_enabled) = (&config.target, config.tenancy_enabled);
         let limits = Some(limits.clone());
-        let mut features = config.querier.features.iter().flat_map(|names| names.split(','));
+        let features = config.querier.features.iter().flat_map(|names| names.split(','));
+        let is_enabled = |feature: &str| features.clone().any(|name| name.trim() == feature);
         let gateway = gateway::Config {
-            otlp_native_deltas: features.any(|name| name.trim() == "otlp-native-delta-ingestion"),
+            otlp_native_deltas: is_enabled("otlp-native-delta-ingestion"),
+            type_and_unit_labels: is_enabled("type-and-unit-labels"),
+            lookback_ms: config.querier.lookback_ms,
             tenancy_enabled,
             cors_origin: Some(config.web.web_cors_origin.clone()),
             limits: limits.clone(),

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::inline::Check;
 
 /// How OpenTelemetry's metrics are stored.
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Otlp {
     pub promote_all_resource_attributes: Option<bool>,

@@ -68,7 +68,8 @@ impl<'a> Translator<'a> {
             timestamp_ms: point.timestamp_ms,
             start_ms: point.start_ms,
             value: float(point, point.value),
-            is_delta: self.metric.temporality == Temporality::Delta && !self.options.flags.native_deltas,
+            is_delta: self.metric.temporality == Temporality::Delta
+                && !self.options.flags.native_deltas,
             exemplars: ByteRange::default(),
             metric: batch.metrics.len() - 1,
             point: self.point,
@@ -79,7 +80,11 @@ impl<'a> Translator<'a> {
 
     /// Hashes attributes without the fields between them, which change from request to request.
     #[cold]
-    fn hash_scattered(&self, attributes: ByteRange, hash: &impl Fn(&[u8]) -> u128) -> Result<u128, ProtobufError> {
+    fn hash_scattered(
+        &self,
+        attributes: ByteRange,
+        hash: &impl Fn(&[u8]) -> u128,
+    ) -> Result<u128, ProtobufError> {
         let field = self.metric.kind.attributes_field().into();
         let (mut list, mut key) = (Repeated::new(reader(self.body, attributes), field), 0);
         while let Some(attribute) = list.read()? {
@@ -118,7 +123,9 @@ impl<'a> Translator<'a> {
             let is_above = |i: &u32| batch.exemplars[*i as usize].value > bound;
             let end = (remaining.start..remaining.end).find(is_above).unwrap_or(remaining.end);
             let exemplars = ByteRange { start: std::mem::replace(&mut remaining.start, end), end };
-            batch.samples.push(OtlpSample { exemplars, ..series(Role::Bucket(bound), cumulative as f64) });
+            batch
+                .samples
+                .push(OtlpSample { exemplars, ..series(Role::Bucket(bound), cumulative as f64) });
         }
         let last = series(Role::Bucket(f64::INFINITY), point.count as f64);
         batch.samples.push(OtlpSample { exemplars: remaining, ..last });

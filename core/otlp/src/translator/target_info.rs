@@ -35,7 +35,8 @@ impl TargetInfoTimes {
 
     /// Replaces the points with the samples that they need.
     pub(super) fn schedule(&mut self, lookback_ms: i64) {
-        let (Some(&first), Some(&last)) = (self.points.iter().min(), self.points.iter().max()) else {
+        let (Some(&first), Some(&last)) = (self.points.iter().min(), self.points.iter().max())
+        else {
             return;
         };
         let interval = (lookback_ms / 2).max(1);

@@ -28,6 +28,7 @@ pub(super) fn keys(section: &str) -> Vec<&'static str> {
         "external-alertmanager" => with::<Targets, Alertmanager>(),
         "remote-write-endpoint" => with::<HttpClient, remote::RemoteWrite>(),
         "remote-read-endpoint" => with::<HttpClient, remote::RemoteRead>(),
+        "otlp" => fields::<otlp::Otlp>(),
         "query-source" => with::<Targets, query::SourceSection>(),
         "http" => with::<HttpClient, lists::HttpList>(),
         "kubernetes" => with::<HttpClient, kubernetes::Kubernetes>(),
@@ -67,7 +68,6 @@ pub(super) fn keys(section: &str) -> Vec<&'static str> {
 /// The keys inside a key that has no effect, apart from those of the HTTP client.
 pub(super) fn ignored_keys(key: &str) -> Vec<&'static str> {
     match key.trim_end_matches("_sd_configs") {
-        "otlp" => fields::<otlp::Otlp>(),
         "tracing" => fields::<tracing::Tracing>(),
         "runtime" => fields::<runtime::Runtime>(),
         "retention" => fields::<storage::Retention>(),
