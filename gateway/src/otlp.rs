@@ -242,3 +242,9 @@ fn failure(error: OtlpError) -> Failure {
     };
     Failure::new(FailureKind::Invalid, id, error.to_string())
 }
+
+#[cfg(test)]
+#[path = "../../core/otlp/src/tests/notation.rs"]
+pub(crate) mod notation;
+#[cfg(test)]
+mod tests;
