@@ -19,7 +19,8 @@ for path in sorted(directory.rglob("*.parquet")):
         conditions = [f"contains(r::VARCHAR, '{text}')"]
         if "ints" in rows.columns:
             conditions += [f"list_max(ints) * mul / div >= {value}", f"list_max(floats) >= {value}"]
-        conditions += [f'"{name}" >= {value}' for name in ["first", "last", "sum", "max"] if name in rows.columns]
+        else:
+            conditions += [f'"{name}" >= {value}' for name, kind in zip(rows.columns, rows.types) if kind == "DOUBLE"]
         if rows.filter(" OR ".join(conditions)).count("*").fetchone()[0]:
             print(path.relative_to(directory))
     except duckdb.Error:
