@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use archive::claims::Claims;
+use archive::deletes::ArchiveDeletes;
 use archive::gaps::ArchiveGaps;
 use archive::imports::Imports;
 use archive::inbox::Inbox;
 use archive::merges::Merges;
 use archive::store::ArchiveStore;
 use archive::tables::SampleTables;
-use model::Clock;
+use model::{Clock, Failure, FailureKind};
 use tokio::sync::Mutex;
 
 /// An archive, opened for merging. Clones are the same.
@@ -18,6 +19,7 @@ pub(crate) struct Archive {
     pub(crate) store: ArchiveStore,
     pub(crate) inbox: Inbox,
     pub(crate) imports: Imports,
+    pub(crate) deletes: ArchiveDeletes,
     pub(crate) merges: Merges,
     pub(crate) tables: SampleTables,
     pub(crate) gaps: ArchiveGaps,
@@ -32,7 +34,8 @@ impl Archive {
         Self {
             inbox: Inbox::new(store.clone()),
             imports: Imports::new(store.clone()),
-            merges: Merges::new(store.clone()),
+deletes: ArchiveDeletes::new(store.clone()),
+merges: Merges::new(store.clone()),
             tables: SampleTables::new(store.clone(), Arc::clone(&clock)),
             gaps: ArchiveGaps::new(store.clone(), Arc::clone(&clock)),
             claims: Claims::new(store.clone()),
@@ -40,5 +43,14 @@ impl Archive {
             clock,
             turn: Arc::default(),
         }
+    }
+
+    /// Fails with a conflict if another compactor has ended this merge.
+    pub(crate) async fn check_is_open(&self, merge: u64) -> Result<(), Failure> {
+        if self.merges.finished(merge).await?.is_none() {
+            return Ok(());
+        }
+        let text = format!("another compactor has finished merge {merge}");
+        Err(Failure::new(FailureKind::Unavailable, "err-varve-archive-conflict", text))
     }
 }

@@ -6,6 +6,7 @@
 //!                    └─► part   for each touched range of metrics, on any thread or node:
 //!                               shipments + the day's files ─► one sorted run ─► new files ─► compared; then one commit
 //!  archive ◄── backlog  days that have no rollups yet are merged once more
+//!          ◄── purge    deleted samples are removed, in steps that take the place of a merge
 //!          ◄── import   imported days, a merge each, when nothing else is due
 //!          ◄── upkeep   once an hour: retention, joined days, and what nobody needs any more
 //! ```
@@ -19,7 +20,8 @@
 //!   and the bits of each value.
 //! - A day's samples are rolled up when they are merged, into all tiers, and in the same pass. A day leaves a tier only when
 //!   the next one has it, from the same samples.
-//! - Data is deleted only by the retention that is stored with the archive. A missing setting never shortens it.
+//! - Data is deleted only by the retention and the deletes that are stored with the archive. A missing setting never
+//!   shortens the retention.
 //! - Several compactors may make the same part. The first commit counts, and the other's files are garbage. Claims only
 //!   save work.
 //! - A damaged shipment ends a merge without receipts, so its partition ships the samples again. A tenant's day that
@@ -41,6 +43,7 @@ mod new_files;
 mod next_series;
 mod part;
 mod progress;
+mod purge;
 mod restore;
 mod retention;
 mod role;

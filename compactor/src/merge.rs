@@ -16,6 +16,7 @@ use archive::merges::MergePlan;
 use chassis::jitter;
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use model::deletes::DeleteList;
 use model::{Failure, FailureKind, TenantId, Tier};
 use tracing::{debug, error, info, warn};
 use uuid::Uuid;
@@ -61,7 +62,9 @@ struct OpenMerge<'a> {
     history: &'a History,
     /// What it takes, in the order in which values count.
     objects: Vec<ShipmentObject>,
-    /// Which of these have series of a tenant.
+    /// The deletes as of the last purge. All compactors filter the inputs by the same list.
+    deletes: Arc<DeleteList>,
+    /// Which objects have series of a tenant.
     inputs: BTreeMap<TenantId, Vec<usize>>,
     parts: BTreeMap<TenantId, MergePart>,
     /// Nothing is left to try, and yet the merge cannot end.
@@ -104,7 +107,11 @@ impl Merger {
         }
         let paths = plan.inputs.iter().map(|input| &input.path).chain(&plan.recovered);
         let found: Vec<_> = paths.filter_map(|path| objects.remove(path)).collect();
-        let mut merge = OpenMerge {
+        let deletes = match history.newest().and_then(|newest| newest.purge) {
+            Some(step) => self.archive.deletes.list(step.list).await?,
+            None => Arc::default(),
+        };
+        let mut merge = OpenMerge { deletes,
             plan,
             history,
             objects: found,
@@ -339,7 +346,7 @@ impl Merger {
             plan: merge.plan,
             tenant,
             history: merge.history,
-            objects: &merge.objects,
+deletes: &merge.deletes, objects: &merge.objects,
             inputs: merge.inputs.get(tenant).map(Vec::as_slice).unwrap_or_default(),
         }
     }

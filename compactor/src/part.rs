@@ -17,6 +17,7 @@
 mod late_rollups;
 mod new_day;
 mod piece;
+mod purge;
 mod range_merge;
 mod runs;
 mod series_day;
@@ -26,15 +27,19 @@ mod split;
 mod survey;
 mod tables;
 
+use std::sync::Arc;
+
 use archive::day_files::MetricRanges;
 use archive::inbox::ShipmentObject;
 use archive::merges::MergePlan;
 use archive::raw::LabelColumns;
 use archive::shared_ranges::{RangeOffer, SharedRanges};
+use model::deletes::DeleteList;
 use model::{Failure, TenantId};
 
 use self::new_day::WantedRollups;
 pub(crate) use self::piece::PieceMerge;
+pub(crate) use self::purge::TablePurge;
 use self::range_merge::RangeMerge;
 use self::sharing::SharedMerge;
 pub(crate) use self::survey::RANGE_BYTES;
@@ -56,6 +61,7 @@ pub(crate) struct Part<'a> {
     pub(crate) tenant: &'a TenantId,
     /// The merges before this one.
     pub(crate) history: &'a History,
+    pub(crate) deletes: &'a Arc<DeleteList>,
     /// What the merge takes, in the order in which values count.
     pub(crate) objects: &'a [ShipmentObject],
     /// Which of these have series of the tenant.
@@ -99,6 +105,10 @@ impl Part<'_> {
         for range in Box::pin(merged).await? {
             samples += range.samples;
             new.extend(range.files);
+        }
+        // Others may have ended the merge without this part, and purged a delete since.
+        if self.merger.archive.merges.finished(self.plan.number).await?.is_some() {
+            return Ok(0);
         }
         Box::pin(tables.add_to_rollups(self, &columns, &new)).await?;
         Box::pin(tables.add_version_files(&self.merger.archive, &columns, &mut new)).await?;
@@ -171,7 +181,7 @@ impl Part<'_> {
             archive: self.merger.archive.clone(),
             progress: self.merger.progress.clone(),
             tenant: self.tenant.clone(),
-            day: self.plan.day,
+day: self.plan.day, deletes: Arc::clone(self.deletes),
             shipments: self.inputs.iter().map(|at| (*at, self.objects[*at].clone())).collect(),
             old: old.unwrap_or_default(),
             wanted: wanted.unwrap_or_default(),

@@ -1,5 +1,6 @@
 //! The compactor of a node: looks for merges, and makes them.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use chassis::problems::{ProblemKind, Problems};
 use chassis::{Context, jitter};
 use model::{Clock, Day, Failure, FailureKind};
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
 
 use crate::archive::Archive;
@@ -19,6 +21,7 @@ use crate::import::{IMPORT_PAUSE, ImportQueue, ImportService};
 use crate::merge::Merger;
 use crate::metrics::CompactorMetrics;
 use crate::progress::{MergeProgress, Progress};
+use crate::purge::Purges;
 use crate::restore::Inherited;
 use crate::retention::{Retention, StoredRetention};
 use crate::store_failure::StoreFailure;
@@ -59,8 +62,10 @@ pub(crate) struct Looker {
     backlog: Backlog,
     /// The newest merge of an older version that was checked for gaps.
     checked: u64,
-    /// The next idle pause. It is short after an import, whose next day may arrive through another process.
+    /// The next idle pause. It is short after an import or a purge, whose next step may come from another process.
     pause: Duration,
+    /// As [`Purges::postponed`].
+    postponed: BTreeMap<u64, Instant>,
 }
 
 /// What a node does for whichever archive its cluster has.
@@ -252,7 +257,7 @@ impl Looker {
             history: History::default(),
             backlog: Backlog::default(),
             checked: 0,
-            pause: PAUSE,
+pause: PAUSE, postponed: BTreeMap::new(),
         }
     }
 
@@ -321,7 +326,11 @@ impl Looker {
         Inherited { archive: &self.merger.archive, history: &self.history }
     }
 
-    /// Shipments come first, then imported days, then days without rollups.
+    const fn purges(&mut self) -> Purges<'_> {
+        Purges { merger: &self.merger, history: &self.history, postponed: &mut self.postponed }
+    }
+
+    /// Shipments come first, then purges, then imported days, then days without rollups.
     async fn next_plan(&mut self) -> Result<Option<MergePlan>, Failure> {
         let objects = self.merger.archive.inbox.list().await?;
         self.history.retain(&objects);
@@ -330,6 +339,9 @@ impl Looker {
         let imports = ImportQueue { merger: &self.merger, history: &self.history };
         let import = Box::pin(imports.next()).await;
         if plan.is_none() {
+            if let Some(purge) = Box::pin(self.purges().next()).await? {
+                return Ok(Some(purge));
+            }
             if let Some(import) = import? {
                 return Ok(Some(import));
             }
@@ -356,13 +368,18 @@ impl Looker {
                 merges.begin(plan).await?
             }
         };
-        let finished = match plan.imports.first() {
-            Some(input) => {
+        let finished = match (plan.purge, plan.imports.first()) {
+            (Some(step), _) => {
+                let Some(finished) = Box::pin(self.purges().take(step)).await? else { return Ok(false) };
+                self.pause = IMPORT_PAUSE;
+                finished
+            }
+            (None, Some(input)) => {
                 self.pause = IMPORT_PAUSE;
                 let imports = ImportQueue { merger: &self.merger, history: &self.history };
                 Box::pin(imports.merge(&plan, input)).await?
             }
-            None => self.merger.merge(&plan, &self.history).await?,
+            (None, None) => self.merger.merge(&plan, &self.history).await?,
         };
         if !plan.takes_samples() {
             self.backlog.note(plan.day);

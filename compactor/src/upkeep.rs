@@ -1,7 +1,7 @@
 //! What is done for an archive once an hour: days that have outlived their retention go, and so do files that no table names
 //! any more, and shipments that were merged a day ago. Days that do not change any more are joined.
 
-mod day_sets;
+pub(crate) mod day_sets;
 pub(crate) mod inventory;
 mod rewrite;
 pub(crate) mod schedule;

@@ -24,10 +24,12 @@ use archive::hand_over::FinishedMerge;
 use archive::imports::{ImportCounts, PieceManifest, PieceName, incomplete};
 use archive::raw::{DetailedRollups, Floats, HistogramRollups, Histograms, LabelColumns};
 use archive::tables::merge_of;
+use model::deletes::DeleteFilter;
 use model::{Day, Failure, Tier};
 use parking_lot::Mutex;
 
 use self::day_tables::{DayTables, Rewritten};
+pub(super) use self::series::Kind;
 use super::record_gaps;
 use super::survey::Survey;
 use super::tables::TableState;
@@ -47,6 +49,8 @@ pub(crate) struct PieceMerge {
     name: PieceName,
     manifest: PieceManifest,
     retention: Retention,
+    /// The tenant's open deletes.
+    deletes: DeleteFilter,
     /// The day from which retention counts.
     newest: Day,
     columns: LabelColumns,
@@ -82,7 +86,8 @@ impl PieceMerge {
         columns.grow([(model::labels::METRIC_NAME, 1)]);
         columns.grow(manifest.labels.iter().map(|(name, series)| (name.as_str(), *series)));
         let newest = history.newest().map_or(Day::NONE, FinishedMerge::newest_day);
-        let piece = Self {
+        let deletes = archive.deletes.newest().await?.hidden(tenant);
+        let piece = Self { deletes,
             newest: newest.min(Day::of(archive.clock.now_ms())).max(name.day),
             progress: merger.progress.clone(),
             number: history.next_number(),

@@ -8,6 +8,7 @@ use archive::inbox::ShipmentObject;
 use archive::raw::LabelColumns;
 use archive::shared_ranges::{MergedRange, RangeOffer};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use model::deletes::DeleteList;
 use model::{Day, Matcher, TenantId, Tier, TimeRange};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -33,6 +34,7 @@ pub(super) struct RangeMerge {
     pub(super) day: Day,
     /// Each with its place in the merge, in the order in which values count.
     pub(super) shipments: Vec<(usize, ShipmentObject)>,
+    pub(super) deletes: Arc<DeleteList>,
     /// The files that the day has.
     pub(super) old: DayFiles,
     pub(super) wanted: WantedRollups,
@@ -102,11 +104,11 @@ impl RangeMerge {
     ) -> Result<Vec<Run>, MergeError> {
         let opened = stream::iter(0..shipments.len()).map(|number| async move {
             let (at, object) = &shipments[number];
-            let reader = async {
-                let file = self.archive.inbox.open(object).await?;
-                file.series_in(&self.tenant, metrics).await
-            };
-            Ok(Run::shipment(*at, reader.await.map_err(MergeError::of_input(*at))?))
+            let failed = MergeError::of_input(*at);
+            let file = self.archive.inbox.open(object).await.map_err(&failed)?;
+            let reader = file.series_in(&self.tenant, metrics).await.map_err(failed)?;
+            let deleted = self.deletes.for_shipment(&self.tenant, file.deletes_version());
+            Ok(Run::shipment(*at, reader, deleted.within(self.time_range())))
         });
         opened.buffered(OPENED_AT_ONCE).try_collect().await
     }

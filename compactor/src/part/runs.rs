@@ -9,9 +9,11 @@ use archive::inbox::{ShipmentReader, ShippedRow};
 use archive::raw::{DayBuffer, Floats, Histograms};
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use head::ShippedChunks;
+use head::{DamagedChunk, ShippedChunks};
+use model::deletes::DeleteFilter;
 use model::{Failure, FailureKind, Histogram, Labels, TimeRange};
 
+use super::piece::Kind as _;
 use super::series_day::SeriesDay;
 use crate::error::MergeError;
 use crate::next_series::NextSeries;
@@ -26,8 +28,8 @@ const SERIES_AT_ONCE: u32 = 256;
 /// Series in the order of files, with some of their samples of a day.
 #[derive(Debug)]
 pub(crate) enum Run {
-    /// An object of the inbox, and its place in the merge.
-    Shipment { at: usize, reader: Box<ShipmentReader>, row: Option<ShippedRow> },
+    /// An object of the inbox, its place in the merge, and what was deleted after it was written.
+    Shipment { at: usize, reader: Box<ShipmentReader>, row: Option<ShippedRow>, deleted: DeleteFilter },
     /// Numbers that are in files already.
     Numbers(Box<DayReader<Floats>>, DayBuffer<f64>, MetricRange),
     /// Histograms that are in files already.
@@ -52,9 +54,25 @@ fn is_in(metrics: &MetricRange) -> impl Fn(&Labels) -> bool + Send + Sync {
     move |labels| metrics.contains(labels.metric_name())
 }
 
+/// Adds the samples of a shipped series that are in `range`, and not deleted.
+fn read_row(row: &ShippedRow, deleted: &DeleteFilter, range: TimeRange, chunks: &mut ShippedChunks, day: &mut SeriesDay) -> Result<(), DamagedChunk> {
+    let (bytes, block) = (row.chunks.iter().map(Bytes::as_ref), day.block());
+    if deleted.is_empty() {
+        return chunks.read(row.series, bytes, range, block);
+    }
+    for part in deleted.ranges(&row.labels).remaining(range) {
+        let first = block.histograms.values.len();
+        chunks.read(row.series, bytes.clone(), part, block)?;
+        if part.start_ms > range.start_ms {
+            block.histograms.values.get_mut(first).into_iter().for_each(Histograms::detach);
+        }
+    }
+    Ok(())
+}
+
 impl Run {
-    pub(crate) fn shipment(at: usize, reader: ShipmentReader) -> Self {
-        Self::Shipment { at, reader: Box::new(reader), row: None }
+    pub(crate) fn shipment(at: usize, reader: ShipmentReader, deleted: DeleteFilter) -> Self {
+        Self::Shipment { at, reader: Box::new(reader), row: None, deleted }
     }
 
     pub(crate) fn numbers(reader: DayReader<Floats>, metrics: &MetricRange) -> Self {
@@ -68,7 +86,7 @@ impl Run {
     /// Reads the next series, and returns its labels.
     async fn advance(&mut self) -> Result<Option<Labels>, MergeError> {
         match self {
-            Self::Shipment { at, reader, row } => {
+            Self::Shipment { at, reader, row, .. } => {
                 *row = reader.next().await.map_err(MergeError::of_input(*at))?;
                 Ok(row.as_ref().map(|row| row.labels.clone()))
             }
@@ -89,9 +107,8 @@ impl Run {
         day: &mut SeriesDay,
     ) -> Result<(), MergeError> {
         match self {
-            Self::Shipment { at, row: Some(row), .. } => {
-                let bytes = row.chunks.iter().map(Bytes::as_ref);
-                chunks.read(row.series, bytes, range, day.block()).map_err(|error| {
+            Self::Shipment { at, row: Some(row), deleted, .. } => {
+read_row(row, deleted, range, chunks, day).map_err(|error| {
                     let text = format!("series {} of a shipment is damaged: {error}", row.labels);
                     let id = "err-varve-archive-file-damaged";
                     MergeError::Input(*at, Failure::new(FailureKind::Corrupt, id, text))

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use archive::day_files::{DayReader, MetricRange};
 use archive::delta::{DataFile, DeltaTable};
-use archive::raw::{DayBuffer, Table};
+use archive::raw::{DayBuffer, Table, compare_series};
 use model::{Failure, Labels};
 
 use crate::archive::Archive;
@@ -50,6 +50,15 @@ impl<T: Table> SeriesReader<T> {
         if self.labels.as_ref() == Some(labels) {
             std::mem::swap(values, &mut self.values);
             self.advance().await?;
+        }
+        Ok(())
+    }
+
+    /// Skips the series before `labels`.
+    pub(super) async fn skip_to(&mut self, labels: &Labels) -> Result<(), Failure> {
+        while self.labels.as_ref().is_some_and(|current| compare_series(current, labels).is_lt()) {
+            self.advance().await?;
+            tokio::task::consume_budget().await;
         }
         Ok(())
     }

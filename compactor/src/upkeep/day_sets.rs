@@ -78,6 +78,10 @@ impl DaySet {
         self.days.last_key_value().map_or(Day::NONE, |(day, _)| *day)
     }
 
+    pub(crate) fn has_any(&self, days: &[Day]) -> bool {
+ days.iter().any(|day| self.days.contains_key(day))
+}
+
     /// The versions of the samples that its days come from.
     pub(crate) fn versions(&self) -> BTreeMap<Day, DayVersion> {
         self.days.iter().map(|(day, of)| (*day, of.version)).collect()

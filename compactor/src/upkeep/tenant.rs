@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use archive::day_files::{delete_files, mark_rest, replace_rest};
+use archive::deletes::edge_days;
 use archive::delta::{DeltaTable, TableChange, TableSnapshot, TransactionVersion};
 use archive::digest::Bits;
 use archive::raw::{DetailedRollups, Floats, HistogramRollups, Histograms, Table};
@@ -141,17 +142,23 @@ impl TenantUpkeep<'_> {
         }
     }
 
+    /// The days that an open delete covers in part. Its purge needs their finest tier, so they do not expire.
+    async fn held_days(&self) -> Result<Vec<Day>, Failure> {
+        let open = self.archive.deletes.newest().await?.hidden(self.tenant);
+        Ok(open.deletes().iter().flat_map(|delete| edge_days(delete.range)).collect())
+    }
+
     async fn expired(&self, table: &KeptTable) -> Result<Option<Expired<'_>>, Failure> {
         let Some(snapshot) = table.table.snapshot().await? else { return Ok(None) };
         let next = match &table.next {
             Some(next) => Some(days_in(next).await?),
             None => None,
         };
-        let (mut days, mut series) = (Vec::new(), Vec::new());
+        let (mut days, mut series, held) = (Vec::new(), Vec::new(), self.held_days().await?);
         for set in day_sets(&snapshot) {
             let kept = self.retention.kept(table.tier, set.last(), self.archived);
             let may_go = || next.as_ref().is_none_or(|next| set.is_in(next));
-            if set.last() < self.first || (kept.is_none() && may_go()) {
+            if set.last() < self.first || (kept.is_none() && may_go() && !set.has_any(&held)) {
                 days.push(set);
             } else if !kept.is_none() && !kept.is_all() && may_go() {
                 series.push((set, kept));
@@ -171,7 +178,15 @@ impl TenantUpkeep<'_> {
             if expected >= Some(version) {
                 continue;
             }
+            // Later days wait too, since the log only remembers the last one that was rewritten.
+            if set.has_any(&self.held_days().await?) {
+                break;
+            }
             let rest = Box::pin(rest_of::<T>(self.archive, table, &snapshot, &set, &kept)).await?;
+            // That may have taken minutes.
+            if set.has_any(&self.held_days().await?) {
+                break;
+            }
             let change = match rest {
                 Some(rest) => {
                     let rest = mark_rest(&rest, &set.versions(), &sets);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use anyhow::bail;
 use archive::MOVED;
 use archive::backup::Backup;
+use archive::deletes::ArchiveDeletes;
 use archive::gaps::ArchiveGap;
 use archive::raw::{self, FileBytes, FileError};
 use archive::restore::RestoreLosses;
@@ -97,6 +98,7 @@ pub(super) async fn verify(
         Output::Text => verified.text(),
         Output::Json => serde_json::to_string(&verified)?,
     })?;
+    Box::pin(ArchiveDeletes::new(contents.store.clone()).verify()).await?;
     match verified.damaged.len() {
         0 if !verified.missing.is_empty() => {
             bail!("the backup is incomplete; keep any older backup, and run varve backup again")

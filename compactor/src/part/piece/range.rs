@@ -10,7 +10,7 @@ use super::PieceMerge;
 use super::day_tables::{DayTables, DayTier, Rewritten};
 use super::series::{Kind, SeriesTiers};
 use crate::day_rollups::RollUp;
-use crate::import::of_upload;
+use crate::import::{of_upload, rejected};
 use crate::new_files::NewFiles;
 use crate::part::series_reader::{DayInTable, SeriesReader};
 use crate::retention::{KeptSeries, satisfies};
@@ -184,6 +184,14 @@ impl<'a, K: Kind> KindMerge<'a, K> {
         let PieceMerge { manifest, numbers, histograms, progress, .. } = self.piece;
         let checked = check_labels(labels).and_then(|()| self.series.check(manifest));
         checked.map_err(|what| invalid(format!("series {labels}: {what}")))?;
+        let mut deletes = self.piece.deletes.deletes().iter();
+        if let Some(delete) = deletes.find(|it| it.matches(labels) && self.series.imports_into(it.range)) {
+            return Err(rejected(&format!(
+                "it has samples that delete {0} covers; run varve delete purge {0} or varve delete undo {0}, and import again \
+                 when that has finished",
+                delete.id
+            )));
+        }
         // Queries use a tier only if the tables of both kinds have it.
         let tiers = numbers.tiers.iter().chain(&histograms.tiers);
         let mut finer = tiers.filter(|it| it.tier < manifest.tier && it.day.is_some());

@@ -7,12 +7,12 @@ use archive::imports::{Overlap, PieceManifest, coarsen, roll_up};
 use archive::raw::{DayBuffer, DetailedRollups, Floats, HistogramRollups, Histograms, Table};
 use model::histogram::ResetHint;
 use model::rollup::{DetailedRollup, HistogramRollup, SampleRollup};
-use model::{Day, Histogram, Rollup, Tier, TimestampMs};
+use model::{Day, Histogram, Rollup, Tier, TimeRange, TimestampMs};
 
 use crate::day_rollups::{ROLLED_TIERS, RollUp};
 
 /// A table of samples, with what differs between numbers and histograms.
-pub(super) trait Kind: Table<Value: Bits> {
+pub(in crate::part) trait Kind: Table<Value: Bits> {
     type Rollup: Bits + SampleRollup<Sample = Self::Value> + Send + Sync;
     type Rollups: Table<Value = Self::Rollup>;
 
@@ -82,6 +82,13 @@ impl<K: Kind> SeriesTiers<K> {
     /// The finest tier of rollups that has the series.
     pub(super) fn finest_rollups(&self) -> Option<Tier> {
         self.rollups.iter().position(|it| !it.values.is_empty()).map(|at| ROLLED_TIERS[at])
+    }
+
+    /// Whether the imported values may have a sample in `range`.
+    pub(super) fn imports_into(&self, range: TimeRange) -> bool {
+        let mut rollups = self.imported_rollups.values.iter().filter(|it| it.count() > 0).map(SampleRollup::times_ms);
+        self.imported_samples.timestamps_ms.iter().any(|t| range.contains(*t))
+            || rollups.any(|(first_ms, last_ms)| range.overlaps(TimeRange::new(first_ms, last_ms)))
     }
 
     /// Checks the imported values.

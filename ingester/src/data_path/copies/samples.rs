@@ -13,7 +13,7 @@ use model::{Day, Failure, FailureKind, Slot, SlotSet, TimeRange};
 
 use super::Copier;
 use super::status::Subject;
-use crate::data_path::hand_over::{LeaderView, is_replaceable};
+use crate::data_path::hand_over::{LeaderView, has_delete_ended, is_replaceable};
 use crate::data_path::partitions::LocalPartition;
 use crate::role::Ingester;
 
@@ -28,6 +28,7 @@ const WINDOW_MS: i64 = WINDOW_HOURS as i64 * 3_600_000;
 pub(super) struct LastCopy {
     view: LeaderView,
     number: u64,
+    deletes_version: u64,
     cache: LabelCache,
 }
 
@@ -37,6 +38,7 @@ struct Pass {
     copies: RecoveryCopies,
     plan: CopyPlan,
     changed: ChangedSamples,
+    deletes_version: u64,
     archived: ArchivedClosings,
     /// Whether damage fails the copy, because an intact replica will take over.
     is_replaceable: bool,
@@ -51,7 +53,7 @@ struct Pass {
 }
 
 impl Copier {
-    /// Returns `false` if the partition's leader, generation or slots have changed meanwhile.
+    /// Returns `false` if the partition's leader, generation or slots have changed meanwhile, or a delete has ended.
     pub(super) async fn copy_samples(
         &self,
         ingester: &Ingester,
@@ -76,17 +78,18 @@ impl Copier {
         let (number, taken_ms) = (plan.manifest.number, plan.manifest.taken_ms);
         let previous = last.take().filter(|it| (it.view, it.number + 1) == (view, number));
         let mut pass = self.begin_pass(ingester, local, plan, archived, previous);
+        let deletes_version = pass.deletes_version;
         let cache = loop {
             let stepped = blocking::run(move || pass.step().map(|writers| (pass, writers))).await;
             let writers;
             (pass, writers) = stepped.map_err(|error| {
                 Failure::new(FailureKind::Unavailable, "err-varve-archive-copy", error.to_string())
             })??;
-            if LeaderView::of(ingester, local) != Some(view) {
+            if LeaderView::of(ingester, local) != Some(view) || has_delete_ended(local, deletes_version) {
                 return Ok(false);
             }
             for writer in writers {
-                let object = writer.finish().await?;
+                let object = writer.with_deletes_version(deletes_version).finish().await?;
                 self.status.add_bytes(object.bytes);
                 pass.plan.manifest.add(object.path);
             }
@@ -96,7 +99,7 @@ impl Copier {
         };
         let is_committed = self.copies.commit(pass.plan).await?;
         if is_committed {
-            *last = Some(LastCopy { view, number, cache });
+            *last = Some(LastCopy { view, number, deletes_version, cache });
             self.status.set_copied(Subject::Samples(local.id), taken_ms);
         }
         Ok(is_committed)
@@ -172,8 +175,11 @@ impl Copier {
         (plan.manifest.entry, plan.manifest.newest_ms) = (changed.to, changed.newest_ms);
         let starts = head.window_bytes().into_keys().map(|hour| i64::from(hour) * 3_600_000);
         let windows = 1 + starts.filter(|start_ms| changed.range().contains(*start_ms)).count();
+        let deletes_version = head.deletes_version();
+        // Its cache may have the labels of deleted series.
+        let previous = previous.filter(|previous| previous.deletes_version == deletes_version);
         Pass {
-            head,
+            head, deletes_version,
             copies: self.copies.clone(),
             plan,
             changed,

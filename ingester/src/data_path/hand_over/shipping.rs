@@ -59,6 +59,12 @@ impl LeaderView {
     }
 }
 
+/// Whether a delete has ended whose samples an object with this version may have. Its erasure could miss that object.
+pub(crate) fn has_delete_ended(local: &LocalPartition, deletes_version: u64) -> bool {
+    let list = local.group.machine().deletes();
+    list.deletes.iter().any(|it| !it.state.is_open() && Some(deletes_version) < it.heads_clean_version)
+}
+
 /// Writes one shipment. Returns `None` if the partition is not as `view` says any more: then there is no object.
 ///
 /// # Errors
@@ -71,10 +77,11 @@ pub(super) async fn ship(
     shipment: Shipment,
 ) -> Result<Option<ShipmentObject>, HandOverError> {
     let (partition, day) = (local.id.0, shipment.day.0);
+    let deletes_version = local.group.machine().deletes_version();
     let mut samples = ClosedSamples::new(ingester, local, &shipment);
     let (host, now_ms) = (ingester.host(), ingester.host().context().clock.now_ms());
     let mut shown = host.hand_over.begin_shipment(local.id, shipment.day, now_ms);
-    let mut writer = inbox.write(shipment)?;
+    let mut writer = inbox.write(shipment)?.with_deletes_version(deletes_version);
     loop {
         let began = Instant::now();
         let pushing = blocking::run(move || {
@@ -100,7 +107,7 @@ pub(super) async fn ship(
     }
     // Who leads by now, a majority says.
     let is_led = local.group.ensure_linearizable().await.is_ok();
-    if !is_led || LeaderView::of(ingester, local) != Some(view) {
+    if !is_led || has_delete_ended(local, deletes_version) || LeaderView::of(ingester, local) != Some(view) {
         debug!(partition, day, "the partition has changed while a shipment was written");
         writer.abandon().await;
         return Ok(None);

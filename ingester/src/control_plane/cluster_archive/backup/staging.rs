@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use archive::deletes::ArchiveDeletes;
 use archive::retention::RetentionRecord;
 use archive::store::{ArchiveStore, Stores};
 use chassis::blocking;
@@ -145,6 +146,9 @@ async fn copy(
         // A restored node has an archive, whose default retention may be shorter than this node's.
         let age_ms = Some(ingester.host().retention.longest().age_ms).filter(|age_ms| *age_ms > 0);
         RetentionRecord::of_raw(age_ms).create(store).await?;
+        let lists = ingester.partitions().into_iter().map(|local| local.group.machine().deletes());
+        let newest = lists.max_by_key(|list| list.version).unwrap_or_default();
+        ArchiveDeletes::new(store.clone()).publish(&newest).await?;
     }
     Ok(copied.into_iter().map(|partition| partition.0).collect())
 }
