@@ -34,8 +34,8 @@ impl Archive {
         Self {
             inbox: Inbox::new(store.clone()),
             imports: Imports::new(store.clone()),
-deletes: ArchiveDeletes::new(store.clone()),
-merges: Merges::new(store.clone()),
+            deletes: ArchiveDeletes::new(store.clone()),
+            merges: Merges::new(store.clone()),
             tables: SampleTables::new(store.clone(), Arc::clone(&clock)),
             gaps: ArchiveGaps::new(store.clone(), Arc::clone(&clock)),
             claims: Claims::new(store.clone()),

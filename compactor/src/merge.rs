@@ -111,7 +111,8 @@ impl Merger {
             Some(step) => self.archive.deletes.list(step.list).await?,
             None => Arc::default(),
         };
-        let mut merge = OpenMerge { deletes,
+        let mut merge = OpenMerge {
+            deletes,
             plan,
             history,
             objects: found,
@@ -346,7 +347,8 @@ impl Merger {
             plan: merge.plan,
             tenant,
             history: merge.history,
-deletes: &merge.deletes, objects: &merge.objects,
+            deletes: &merge.deletes,
+            objects: &merge.objects,
             inputs: merge.inputs.get(tenant).map(Vec::as_slice).unwrap_or_default(),
         }
     }

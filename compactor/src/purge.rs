@@ -22,7 +22,7 @@ use archive::deletes::PurgeStep;
 use archive::hand_over::{FinishedMerge, MERGE_TRIES_MAX};
 use archive::merges::MergePlan;
 use model::deletes::{Delete, DeleteState};
-use model::{Day, Failure, FailureKind};
+use model::{Day, Failure, FailureKind, TimeRange};
 use tokio::time::Instant;
 use tracing::{error, info};
 
@@ -62,7 +62,9 @@ impl Purges<'_> {
                 _ if delete.awaits_tables() => self.next_purge(&delete).await,
                 _ => continue,
             };
-            let Some(before) = self.postpone_on_failure(&delete, before)?.flatten() else { continue };
+            let Some(before) = self.postpone_on_failure(&delete, before)?.flatten() else {
+                continue;
+            };
             return Ok(Some(MergePlan {
                 number: self.history.next_number(),
                 archived: self.history.archived(),
@@ -86,17 +88,28 @@ impl Purges<'_> {
         let Some(before) = self.progress(delete) else { return Ok(Some(Day::NONE)) };
         let mut firsts = Vec::new();
         for table in archive.tables.of_tenant(tenant) {
-            firsts.extend(days_in(&table).await?.into_keys().find(|day| *day >= before && days.contains(day)));
+            firsts.extend(
+                days_in(&table).await?.into_keys().find(|day| *day >= before && days.contains(day)),
+            );
         }
         if let Some(first) = firsts.into_iter().min() {
             return Ok(Some(Day(first.first_of_month().0 + 31).first_of_month()));
         }
         // These may be older than the delete, and are checked against it only while it is open.
-        if archive.imports.waiting().await?.iter().any(|it| it.tenant == *tenant && days.contains(&it.day)) {
+        if archive
+            .imports
+            .waiting()
+            .await?
+            .iter()
+            .any(|it| it.tenant == *tenant && days.contains(&it.day))
+        {
             return Ok(None);
         }
         for piece in archive.imports.finished(tenant, None).await? {
-            if !piece.has_failed && days.contains(&piece.name.day) && piece.merge < self.history.next_number() {
+            if !piece.has_failed
+                && days.contains(&piece.name.day)
+                && piece.merge < self.history.next_number()
+            {
                 archive.imports.mark_deleted(&piece).await?;
             }
         }
@@ -108,7 +121,9 @@ impl Purges<'_> {
     /// The same for a delete that has ended.
     async fn next_erasure(&mut self, delete: &Delete) -> Result<Option<Day>, Failure> {
         let archive = &self.merger.archive;
-        let Some(request) = archive.deletes.erase_request(delete.id).await? else { return Ok(None) };
+        let Some(request) = archive.deletes.erase_request(delete.id).await? else {
+            return Ok(None);
+        };
         let left_ms = request.due_ms.saturating_sub(archive.claims.now_ms().await?);
         if left_ms <= 0 {
             return Ok(Some(Day::NONE));
@@ -119,7 +134,11 @@ impl Purges<'_> {
     }
 
     /// Returns `None` for an error that a retry would repeat. It must not block other work.
-    fn postpone_on_failure<T>(&mut self, delete: &Delete, result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    fn postpone_on_failure<T>(
+        &mut self,
+        delete: &Delete,
+        result: Result<T, Failure>,
+    ) -> Result<Option<T>, Failure> {
         match result {
             Err(error) if !error.is_retryable() => {
                 error!(
@@ -136,7 +155,9 @@ impl Purges<'_> {
     /// Takes the step of the open merge, and ends it. Returns `None` while another compactor has claimed it.
     pub(crate) async fn take(&mut self, step: PurgeStep) -> Result<Option<FinishedMerge>, Failure> {
         let work = Path::from_iter(["merges", &self.history.next_number().to_string(), "purge"]);
-        let Claimed::Ours(claim) = self.merger.archive.claims.take(&work).await? else { return Ok(None) };
+        let Claimed::Ours(claim) = self.merger.archive.claims.take(&work).await? else {
+            return Ok(None);
+        };
         let finished = claim.hold(Box::pin(self.finish(step, claim.failures))).await;
         claim.give_back().await;
         finished.map(Some)
@@ -151,6 +172,13 @@ impl Purges<'_> {
             let result = Box::pin(self.run(delete, step, failures)).await;
             if self.postpone_on_failure(delete, result)?.is_some() {
                 record.purge = Some(step);
+                if delete.is_whole_tenant()
+                    && delete.range == TimeRange::ALL
+                    && delete.awaits_tables()
+                {
+                    // Nothing remains to be merged of these days.
+                    record.set_aside.retain(|(tenant, _)| *tenant != delete.tenant);
+                }
             }
         }
         Ok(merger.archive.merges.finish(record).await?)
@@ -158,7 +186,8 @@ impl Purges<'_> {
 
     async fn run(&self, delete: &Delete, step: PurgeStep, failures: u32) -> Result<(), Failure> {
         if failures >= MERGE_TRIES_MAX {
-            let text = "compactors stopped repeatedly during this step; check their logs and memory";
+            let text =
+                "compactors stopped repeatedly during this step; check their logs and memory";
             return Err(Failure::new(FailureKind::Internal, "err-varve-internal", text));
         }
         let (archive, history) = (&self.merger.archive, self.history);

@@ -257,7 +257,8 @@ impl Looker {
             history: History::default(),
             backlog: Backlog::default(),
             checked: 0,
-pause: PAUSE, postponed: BTreeMap::new(),
+            pause: PAUSE,
+            postponed: BTreeMap::new(),
         }
     }
 
@@ -370,7 +371,9 @@ pause: PAUSE, postponed: BTreeMap::new(),
         };
         let finished = match (plan.purge, plan.imports.first()) {
             (Some(step), _) => {
-                let Some(finished) = Box::pin(self.purges().take(step)).await? else { return Ok(false) };
+                let Some(finished) = Box::pin(self.purges().take(step)).await? else {
+                    return Ok(false);
+                };
                 self.pause = IMPORT_PAUSE;
                 finished
             }

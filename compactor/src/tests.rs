@@ -1,5 +1,6 @@
 //! Real shipments of real heads, merged: what went in comes out, to the bit, whatever happens on the way.
 
+mod deletes;
 mod fleet;
 mod imports;
 mod late;

@@ -87,7 +87,8 @@ impl PieceMerge {
         columns.grow(manifest.labels.iter().map(|(name, series)| (name.as_str(), *series)));
         let newest = history.newest().map_or(Day::NONE, FinishedMerge::newest_day);
         let deletes = archive.deletes.newest().await?.hidden(tenant);
-        let piece = Self { deletes,
+        let piece = Self {
+            deletes,
             newest: newest.min(Day::of(archive.clock.now_ms())).max(name.day),
             progress: merger.progress.clone(),
             number: history.next_number(),

@@ -71,7 +71,8 @@ impl TablePurge<'_> {
         record_gaps(self.archive, self.history, &self.delete.tenant, found).await?;
         for state in &states {
             let Some(snapshot) = &state.snapshot else { continue };
-            let change = |merge| TableChange { transaction: Some(merge), ..delete_files(snapshot, &[]) };
+            let change =
+                |merge| TableChange { transaction: Some(merge), ..delete_files(snapshot, &[]) };
             state.commit(self.history.next_number().cast_signed(), change).await?;
         }
         Ok(())
@@ -94,7 +95,12 @@ impl TablePurge<'_> {
         Box::pin(self.purge_table::<Coarsened<K>>(&tables, raw + 3, month)).await
     }
 
-    async fn purge_table<P: SeriesPurge>(self, tables: &[DeltaTable], table: usize, month: Day) -> Result<(), Failure> {
+    async fn purge_table<P: SeriesPurge>(
+        self,
+        tables: &[DeltaTable],
+        table: usize,
+        month: Day,
+    ) -> Result<(), Failure> {
         let (Self { archive, delete, .. }, tier) = (self, Tier::ALL[table % Tier::ALL.len()]);
         let state = &TableState::read(tables[table].clone()).await?;
         let Some(snapshot) = &state.snapshot else { return Ok(()) };
@@ -110,8 +116,10 @@ impl TablePurge<'_> {
                 continue;
             }
             let ranges = MetricRanges::of_files(set.files.iter().map(Arc::as_ref));
-            let purge = SetPurge { archive, delete, tier, state, finer: finer.as_ref(), set, ranges };
-            let (mut old, mut new, mut removed) = (Vec::new(), purge.new_files(), RemovedSamples::new());
+            let purge =
+                SetPurge { archive, delete, tier, state, finer: finer.as_ref(), set, ranges };
+            let (mut old, mut new, mut removed) =
+                (Vec::new(), purge.new_files(), RemovedSamples::new());
             for range in 0..purge.ranges.count() {
                 if Box::pin(purge.scan::<P>(range, None, &mut RemovedSamples::new())).await? {
                     Box::pin(purge.scan::<P>(range, Some(&mut new), &mut removed)).await?;
@@ -128,7 +136,10 @@ impl TablePurge<'_> {
             }
             let replaced = ReplacedFiles {
                 table,
-                samples: removed.into_iter().map(|(day, samples)| (day.to_string(), samples)).collect(),
+                samples: removed
+                    .into_iter()
+                    .map(|(day, samples)| (day.to_string(), samples))
+                    .collect(),
                 files: old.iter().map(|file| state.table.locate(&file.path).to_string()).collect(),
             };
             archive.deletes.add_replaced(delete.id, &replaced).await?;
@@ -140,20 +151,39 @@ impl TablePurge<'_> {
 
 impl SetPurge<'_> {
     fn files(&self, range: usize) -> Vec<Arc<DataFile>> {
-        self.set.files.iter().filter(|file| self.ranges.number_of_file(file) == Some(range)).cloned().collect()
+        self.set
+            .files
+            .iter()
+            .filter(|file| self.ranges.number_of_file(file) == Some(range))
+            .cloned()
+            .collect()
     }
 
     fn new_files<T: Table<Value: Bits>>(&self) -> NewFiles<T> {
-        let (partition, columns) = (Partition::of(self.tier, self.set.last()), LabelColumns::of_table(self.state.columns()));
-        NewFiles::new(self.archive, self.state.table.clone(), partition, &columns).with_ranges(self.ranges.clone())
+        let (partition, columns) = (
+            Partition::of(self.tier, self.set.last()),
+            LabelColumns::of_table(self.state.columns()),
+        );
+        NewFiles::new(self.archive, self.state.table.clone(), partition, &columns)
+            .with_ranges(self.ranges.clone())
     }
 
     /// Writes what remains of a range of metrics to `new`. Without `new`, it stops at the first series that would change.
     /// Returns whether `removed` has anything.
-    async fn scan<P: SeriesPurge>(&self, range: usize, mut new: Option<&mut NewFiles<P::Table>>, removed: &mut RemovedSamples) -> Result<bool, Failure> {
-        let mut reader = DayReader::<P::Table>::new(&self.archive.store, self.state.table.clone(), &self.files(range));
+    async fn scan<P: SeriesPurge>(
+        &self,
+        range: usize,
+        mut new: Option<&mut NewFiles<P::Table>>,
+        removed: &mut RemovedSamples,
+    ) -> Result<bool, Failure> {
+        let mut reader = DayReader::<P::Table>::new(
+            &self.archive.store,
+            self.state.table.clone(),
+            &self.files(range),
+        );
         let mut edges = self.edge_days::<P::Finer>(range).await?;
-        let (mut values, mut finer, is_writing) = (DayBuffer::default(), DayBuffer::default(), new.is_some());
+        let (mut values, mut finer, is_writing) =
+            (DayBuffer::default(), DayBuffer::default(), new.is_some());
         let is_wanted = |labels: &Labels| is_writing || self.delete.matches(labels);
         while let Some(labels) = reader.next_of(&mut values, is_wanted).await? {
             if self.delete.matches(&labels) {
@@ -161,13 +191,14 @@ impl SetPurge<'_> {
                 for edge in &mut edges {
                     edge.append(&labels, &mut finer).await?;
                 }
-                let is_detailed = self.set.distributions().iter().any(|set| satisfies(&labels, set));
+                let is_detailed =
+                    self.set.distributions().iter().any(|set| satisfies(&labels, set));
                 let derived = P::derive(finer.samples(), self.tier, is_detailed);
                 P::remove(&mut values, &derived, self.tier, self.delete.range, removed);
             }
             match &mut new {
                 Some(new) => new.push(&labels, values.samples()).await?,
-                None if removed.is_empty() => tokio::task::consume_budget().await,
+                None if removed.is_empty() => tokio::task::coop::consume_budget().await,
                 None => break,
             }
         }
@@ -177,11 +208,18 @@ impl SetPurge<'_> {
     async fn edge_days<T: Table>(&self, range: usize) -> Result<Vec<EdgeDay<T>>, Failure> {
         let Some(finer) = self.finer else { return Ok(Vec::new()) };
         let (metrics, mut edges) = (self.ranges.get(range), Vec::new());
-        for day in edge_days(self.delete.range).into_iter().filter(|day| self.set.days.contains_key(day)) {
+        for day in
+            edge_days(self.delete.range).into_iter().filter(|day| self.set.days.contains_key(day))
+        {
             let files = finer.files(day);
             let kept = days_of(files.iter().map(Arc::as_ref)).remove(&day).and_then(|of| of.kept);
-            let reader = SeriesReader::open_range(self.archive, (&finer.table, &files), &metrics).await?;
-            edges.push(EdgeDay { day, reader, complete: kept.filter(|_| self.tier == Tier::FiveMinutes) });
+            let reader =
+                SeriesReader::open_range(self.archive, (&finer.table, &files), &metrics).await?;
+            edges.push(EdgeDay {
+                day,
+                reader,
+                complete: kept.filter(|_| self.tier == Tier::FiveMinutes),
+            });
         }
         Ok(edges)
     }
@@ -189,8 +227,13 @@ impl SetPurge<'_> {
 
 impl<T: Table> EdgeDay<T> {
     /// Appends what the day has of a series, unless that is incomplete.
-    async fn append(&mut self, labels: &Labels, all: &mut DayBuffer<T::Value>) -> Result<(), Failure> {
-        if self.complete.as_ref().is_some_and(|sets| !sets.iter().any(|set| satisfies(labels, set))) {
+    async fn append(
+        &mut self,
+        labels: &Labels,
+        all: &mut DayBuffer<T::Value>,
+    ) -> Result<(), Failure> {
+        if self.complete.as_ref().is_some_and(|sets| !sets.iter().any(|set| satisfies(labels, set)))
+        {
             return Ok(());
         }
         let mut values = DayBuffer::default();

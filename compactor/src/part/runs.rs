@@ -29,7 +29,12 @@ const SERIES_AT_ONCE: u32 = 256;
 #[derive(Debug)]
 pub(crate) enum Run {
     /// An object of the inbox, its place in the merge, and what was deleted after it was written.
-    Shipment { at: usize, reader: Box<ShipmentReader>, row: Option<ShippedRow>, deleted: DeleteFilter },
+    Shipment {
+        at: usize,
+        reader: Box<ShipmentReader>,
+        row: Option<ShippedRow>,
+        deleted: DeleteFilter,
+    },
     /// Numbers that are in files already.
     Numbers(Box<DayReader<Floats>>, DayBuffer<f64>, MetricRange),
     /// Histograms that are in files already.
@@ -55,7 +60,13 @@ fn is_in(metrics: &MetricRange) -> impl Fn(&Labels) -> bool + Send + Sync {
 }
 
 /// Adds the samples of a shipped series that are in `range`, and not deleted.
-fn read_row(row: &ShippedRow, deleted: &DeleteFilter, range: TimeRange, chunks: &mut ShippedChunks, day: &mut SeriesDay) -> Result<(), DamagedChunk> {
+fn read_row(
+    row: &ShippedRow,
+    deleted: &DeleteFilter,
+    range: TimeRange,
+    chunks: &mut ShippedChunks,
+    day: &mut SeriesDay,
+) -> Result<(), DamagedChunk> {
     let (bytes, block) = (row.chunks.iter().map(Bytes::as_ref), day.block());
     if deleted.is_empty() {
         return chunks.read(row.series, bytes, range, block);
@@ -108,7 +119,7 @@ impl Run {
     ) -> Result<(), MergeError> {
         match self {
             Self::Shipment { at, row: Some(row), deleted, .. } => {
-read_row(row, deleted, range, chunks, day).map_err(|error| {
+                read_row(row, deleted, range, chunks, day).map_err(|error| {
                     let text = format!("series {} of a shipment is damaged: {error}", row.labels);
                     let id = "err-varve-archive-file-damaged";
                     MergeError::Input(*at, Failure::new(FailureKind::Corrupt, id, text))

@@ -58,7 +58,7 @@ impl<T: Table> SeriesReader<T> {
     pub(super) async fn skip_to(&mut self, labels: &Labels) -> Result<(), Failure> {
         while self.labels.as_ref().is_some_and(|current| compare_series(current, labels).is_lt()) {
             self.advance().await?;
-            tokio::task::consume_budget().await;
+            tokio::task::coop::consume_budget().await;
         }
         Ok(())
     }

@@ -15,7 +15,11 @@ use super::days_of;
 use crate::archive::Archive;
 use crate::history::History;
 
-pub(super) async fn erase(archive: &Archive, history: &History, delete: &Delete) -> Result<(), Failure> {
+pub(super) async fn erase(
+    archive: &Archive,
+    history: &History,
+    delete: &Delete,
+) -> Result<(), Failure> {
     let Some(request) = archive.deletes.erase_request(delete.id).await? else { return Ok(()) };
     for table in archive.tables.of_tenant(&delete.tenant) {
         Box::pin(table.erase(request.ended_ms)).await?;
@@ -26,14 +30,19 @@ pub(super) async fn erase(archive: &Archive, history: &History, delete: &Delete)
     objects.extend(copies.iter().map(CopyObject::as_shipment));
     for object in objects.iter().filter(|object| is_near(object, delete)) {
         // Others delete objects that are no longer needed.
-        if let Err(error) = Box::pin(erase_in(archive, history, delete, object)).await && !error.is_missing() {
+        if let Err(error) = Box::pin(erase_in(archive, history, delete, object)).await
+            && !error.is_missing()
+        {
             return Err(error.into());
         }
     }
     for object in archive.inbox.list_damaged().await?.iter().filter(|it| is_near(it, delete)) {
         let is_affected = is_affected(archive, delete, object).await;
         if is_affected.or_else(|error| if error.is_damage() { Ok(true) } else { Err(error) })? {
-            let text = format!("{} of the archive is damaged, and may contain deleted samples; remove it", object.path);
+            let text = format!(
+                "{} of the archive is damaged, and may contain deleted samples; remove it",
+                object.path
+            );
             return Err(Failure::new(FailureKind::Corrupt, "err-varve-archive-file-damaged", text));
         }
     }
@@ -48,13 +57,22 @@ fn is_near(object: &ShipmentObject, delete: &Delete) -> bool {
     days.start().previous() <= day && day.previous() <= *days.end()
 }
 
-async fn is_affected(archive: &Archive, delete: &Delete, object: &ShipmentObject) -> Result<bool, ArchiveError> {
+async fn is_affected(
+    archive: &Archive,
+    delete: &Delete,
+    object: &ShipmentObject,
+) -> Result<bool, ArchiveError> {
     let file = archive.inbox.open(object).await?;
     Ok(Some(file.deletes_version()) < delete.heads_clean_version
         && file.has_series(&delete.tenant, |labels| delete.matches(labels)).await?)
 }
 
-async fn erase_in(archive: &Archive, history: &History, delete: &Delete, object: &ShipmentObject) -> Result<(), ArchiveError> {
+async fn erase_in(
+    archive: &Archive,
+    history: &History,
+    delete: &Delete,
+    object: &ShipmentObject,
+) -> Result<(), ArchiveError> {
     if !is_affected(archive, delete, object).await? {
         return Ok(());
     }
@@ -67,7 +85,11 @@ async fn erase_in(archive: &Archive, history: &History, delete: &Delete, object:
         if *tenant == delete.tenant && delete.matches(&row.labels) {
             let mut rest = Vec::new();
             for chunk in &row.chunks {
-                rest.extend(decoder.without(row.series, chunk, delete.range).map_err(|error| error.to_string())?);
+                rest.extend(
+                    decoder
+                        .without(row.series, chunk, delete.range)
+                        .map_err(|error| error.to_string())?,
+                );
             }
             row.chunks = rest.into_iter().map(Bytes::from).collect();
         }

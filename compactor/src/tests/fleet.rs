@@ -39,6 +39,7 @@ pub(super) type Samples = BTreeMap<(TenantId, Labels, TimestampMs), String>;
 pub(super) struct Partition {
     pub(super) head: TestHead,
     pub(super) log: PartitionLog,
+    pub(super) deletes_version: u64,
     slots: SlotSet,
 }
 
@@ -79,7 +80,7 @@ impl Partition {
         let owner = |slot| PartitionId(u32::try_from(slot * partitions / SLOT_COUNT).unwrap());
         let owners: Vec<PartitionId> = (0..SLOT_COUNT).map(owner).collect();
         let slots = SlotSet::owned(&owners, log.partition);
-        Self { head: TestHead::new(), log, slots }
+        Self { head: TestHead::new(), log, deletes_version: 0, slots }
     }
 
     /// Stores samples in one frame each.
@@ -128,7 +129,8 @@ impl Partition {
             let mut chunks: Vec<Vec<Vec<u8>>> = vec![Vec::new(); series.len()];
             let mut take = |at: usize, chunk: &[u8]| chunks[at].push(chunk.to_vec());
             self.head.head.closed_chunks(&series, day, span, &mut take).unwrap();
-            let mut writer = inbox.write(shipment).unwrap();
+            let mut writer =
+                inbox.write(shipment).unwrap().with_deletes_version(self.deletes_version);
             for (series, chunks) in series.iter().zip(&chunks).filter(|(_, c)| !c.is_empty()) {
                 let chunks: Vec<&[u8]> = chunks.iter().map(Vec::as_slice).collect();
                 let (tenant, labels) = (&series.tenant, &series.labels);

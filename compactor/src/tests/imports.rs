@@ -1,5 +1,6 @@
 //! Imported days: into new, live, expired and joined days, with bad input and interruptions.
 
+mod deletes;
 mod faults;
 mod late;
 

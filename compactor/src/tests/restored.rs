@@ -7,6 +7,7 @@ use archive::restore::{RestoreLosses, RestoreSurvey, first_generation};
 use model::closed_days::ClosedDays;
 use model::{Failure, SlotSet, TimeRange};
 
+use super::deletes::{erase, hide, interrupted, purge, without_history};
 use super::*;
 
 const NEXT_DAY: Day = Day(DAY.0 + 1);
@@ -189,4 +190,24 @@ async fn slots_whose_manifests_are_lost_count_as_missing() {
     }
     let missing = RestoreSurvey::read(&store.open()).await.unwrap().missing;
     assert_eq!(missing[0].range(), TimeRange::new(BASE_MS + 3 * HOUR_MS, BASE_MS + 25 * HOUR_MS));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_keeps_hidden_samples_and_brings_no_purged_ones_back() {
+    let restores = async |store: TestStore, hours: &[i64]| {
+        Box::pin(restore(&store)).await.unwrap();
+        Box::pin(merge_all(&store)).await;
+        Box::pin(assert_has(&store, hours)).await;
+    };
+    let (store, _) = lost_cluster().await;
+    let delete =
+        hide(&store, "up", TimeRange::new(BASE_MS + 2 * HOUR_MS, BASE_MS + 4 * HOUR_MS)).await;
+    restores(store.copy(), &[1, 3, 5, 25]).await;
+    purge(&store, &delete).await;
+    restores(store.copy(), &[1, 5, 25]).await;
+    archive(&store).deletes.erase(delete.id, Duration::ZERO).await.unwrap();
+    for store in interrupted(&store).await {
+        assert!(erase(&store, &delete, Duration::ZERO).await);
+        restores(without_history(&store).await, &[1, 5, 25]).await;
+    }
 }

@@ -79,8 +79,8 @@ impl DaySet {
     }
 
     pub(crate) fn has_any(&self, days: &[Day]) -> bool {
- days.iter().any(|day| self.days.contains_key(day))
-}
+        days.iter().any(|day| self.days.contains_key(day))
+    }
 
     /// The versions of the samples that its days come from.
     pub(crate) fn versions(&self) -> BTreeMap<Day, DayVersion> {

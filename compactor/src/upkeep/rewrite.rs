@@ -64,7 +64,12 @@ pub(super) async fn join<T: Table<Value: Bits>>(
         let mut new = NewFiles::<T>::new(archive, table.clone(), partition, &columns)
             .with_ranges(ranges.unwrap_or_default());
         join_into(&mut new, archive, table, &joined).await?;
-        let (files, _) = Box::pin(new.finish(archive)).await?;
+        let (mut files, _) = Box::pin(new.finish(archive)).await?;
+        if files.is_empty() {
+            // A purge has emptied these days. A finer tier expires only while this one has them.
+            let empty = NewFiles::<T>::new(archive, table.clone(), partition, &columns);
+            files = Box::pin(empty.into_version_file(archive)).await?;
+        }
         let files = mark_as(&files, &joined.iter().flat_map(|set| set.days.clone()).collect());
         let days: BTreeMap<_, _> = joined.iter().flat_map(|set| set.versions()).collect();
         let old: Vec<_> = joined.iter().flat_map(|set| set.files.iter().cloned()).collect();

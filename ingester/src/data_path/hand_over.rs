@@ -62,7 +62,7 @@ use status::HandOverStatus;
 use steps::{HandOverStep, PartitionInputs};
 
 pub(crate) use damage::DamagedWindow;
-pub(crate) use shipping::{LeaderView, is_replaceable};
+pub(crate) use shipping::{LeaderView, has_delete_ended, is_replaceable};
 pub use status::ShipmentProgress;
 
 /// Between two looks at the partitions of this node.

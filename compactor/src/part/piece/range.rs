@@ -185,7 +185,9 @@ impl<'a, K: Kind> KindMerge<'a, K> {
         let checked = check_labels(labels).and_then(|()| self.series.check(manifest));
         checked.map_err(|what| invalid(format!("series {labels}: {what}")))?;
         let mut deletes = self.piece.deletes.deletes().iter();
-        if let Some(delete) = deletes.find(|it| it.matches(labels) && self.series.imports_into(it.range)) {
+        if let Some(delete) =
+            deletes.find(|it| it.matches(labels) && self.series.imports_into(it.range))
+        {
             return Err(rejected(&format!(
                 "it has samples that delete {0} covers; run varve delete purge {0} or varve delete undo {0}, and import again \
                  when that has finished",

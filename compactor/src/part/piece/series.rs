@@ -86,7 +86,12 @@ impl<K: Kind> SeriesTiers<K> {
 
     /// Whether the imported values may have a sample in `range`.
     pub(super) fn imports_into(&self, range: TimeRange) -> bool {
-        let mut rollups = self.imported_rollups.values.iter().filter(|it| it.count() > 0).map(SampleRollup::times_ms);
+        let mut rollups = self
+            .imported_rollups
+            .values
+            .iter()
+            .filter(|it| it.count() > 0)
+            .map(SampleRollup::times_ms);
         self.imported_samples.timestamps_ms.iter().any(|t| range.contains(*t))
             || rollups.any(|(first_ms, last_ms)| range.overlaps(TimeRange::new(first_ms, last_ms)))
     }

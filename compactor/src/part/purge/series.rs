@@ -23,10 +23,20 @@ pub(super) trait SeriesPurge {
     type Finer: Table;
 
     /// The values of `tier` that follow from the `finer` ones.
-    fn derive(finer: DaySamples<'_, <Self::Finer as Table>::Value>, tier: Tier, is_detailed: bool) -> Values<Self::Table>;
+    fn derive(
+        finer: DaySamples<'_, <Self::Finer as Table>::Value>,
+        tier: Tier,
+        is_detailed: bool,
+    ) -> Values<Self::Table>;
 
     /// Removes `range` from `values`.
-    fn remove(values: &mut Values<Self::Table>, derived: &Values<Self::Table>, tier: Tier, range: TimeRange, removed: &mut RemovedSamples);
+    fn remove(
+        values: &mut Values<Self::Table>,
+        derived: &Values<Self::Table>,
+        tier: Tier,
+        range: TimeRange,
+        removed: &mut RemovedSamples,
+    );
 }
 
 /// For `raw`.
@@ -46,11 +56,20 @@ impl<K: Kind> SeriesPurge for Samples<K> {
         DayBuffer::default()
     }
 
-    fn remove(values: &mut Values<K>, _: &Values<K>, _: Tier, range: TimeRange, removed: &mut RemovedSamples) {
-        let mut later = values.split_off(values.timestamps_ms.partition_point(|t| *t <= range.end_ms));
-        let deleted = values.split_off(values.timestamps_ms.partition_point(|t| *t < range.start_ms));
+    fn remove(
+        values: &mut Values<K>,
+        _: &Values<K>,
+        _: Tier,
+        range: TimeRange,
+        removed: &mut RemovedSamples,
+    ) {
+        let mut later =
+            values.split_off(values.timestamps_ms.partition_point(|t| *t <= range.end_ms));
+        let deleted =
+            values.split_off(values.timestamps_ms.partition_point(|t| *t < range.start_ms));
         if let Some(t) = deleted.timestamps_ms.first() {
-            *removed.entry(Day::of(*t)).or_default() += deleted.values.iter().map(Bits::live).sum::<u64>();
+            *removed.entry(Day::of(*t)).or_default() +=
+                deleted.values.iter().map(Bits::live).sum::<u64>();
             later.values.iter_mut().take(1).for_each(K::detach);
         }
         values.append(later.samples());
@@ -61,14 +80,25 @@ impl<K: Kind> SeriesPurge for RolledUp<K> {
     type Table = K::Rollups;
     type Finer = K;
 
-    fn derive(finer: DaySamples<'_, K::Value>, tier: Tier, is_detailed: bool) -> DayBuffer<K::Rollup> {
-        let of: RollUp<K::Rollup, K::Value> = if is_detailed { K::Rollup::of_samples } else { K::PLAIN };
+    fn derive(
+        finer: DaySamples<'_, K::Value>,
+        tier: Tier,
+        is_detailed: bool,
+    ) -> DayBuffer<K::Rollup> {
+        let of: RollUp<K::Rollup, K::Value> =
+            if is_detailed { K::Rollup::of_samples } else { K::PLAIN };
         let mut derived = DayBuffer::default();
         roll_up(finer, of, tier, &mut derived);
         derived
     }
 
-    fn remove(values: &mut DayBuffer<K::Rollup>, derived: &DayBuffer<K::Rollup>, tier: Tier, range: TimeRange, removed: &mut RemovedSamples) {
+    fn remove(
+        values: &mut DayBuffer<K::Rollup>,
+        derived: &DayBuffer<K::Rollup>,
+        tier: Tier,
+        range: TimeRange,
+        removed: &mut RemovedSamples,
+    ) {
         Coarsened::<K>::remove(values, derived, tier, range, removed);
     }
 }
@@ -83,18 +113,29 @@ impl<K: Kind> SeriesPurge for Coarsened<K> {
         derived
     }
 
-    fn remove(values: &mut DayBuffer<K::Rollup>, derived: &DayBuffer<K::Rollup>, tier: Tier, range: TimeRange, removed: &mut RemovedSamples) {
+    fn remove(
+        values: &mut DayBuffer<K::Rollup>,
+        derived: &DayBuffer<K::Rollup>,
+        tier: Tier,
+        range: TimeRange,
+        removed: &mut RemovedSamples,
+    ) {
         let (all, width_ms) = (std::mem::take(values), tier.resolution_ms().unwrap_or(1));
         for (end_ms, old) in all.timestamps_ms.iter().zip(&all.values) {
             let (first_ms, last_ms) = old.times_ms();
             let is_hit = old.count() == 0 || range.overlaps(TimeRange::new(first_ms, last_ms));
             let new = match derived.timestamps_ms.binary_search(end_ms) {
-                _ if !range.overlaps(TimeRange::new(end_ms.saturating_sub(width_ms - 1), *end_ms)) => Some(old),
+                _ if !range
+                    .overlaps(TimeRange::new(end_ms.saturating_sub(width_ms - 1), *end_ms)) =>
+                {
+                    Some(old)
+                }
                 Ok(at) => Some(&derived.values[at]),
                 Err(_) => (!is_hit).then_some(old),
             };
             if new.map(Bits::bits) != Some(old.bits()) {
-                *removed.entry(Day::of(*end_ms)).or_default() += old.live().saturating_sub(new.map_or(0, Bits::live));
+                *removed.entry(Day::of(*end_ms)).or_default() +=
+                    old.live().saturating_sub(new.map_or(0, Bits::live));
             }
             if let Some(new) = new {
                 values.timestamps_ms.push(*end_ms);

@@ -3,10 +3,11 @@
 //! A small [`World`] takes random steps: writes up to 300 hours late, closes, shipments, merges, receipts, splits, logs
 //! that are cut; folders that are old, leaders and compactors that are behind. Queries begin at every moment, and other
 //! things happen while they last. When it settles, the archive has all that it should have, and the partitions no more than they need.
-//! Half of the orders also have imports, recovery copies, backups, and restores after the loss of all nodes.
+//! Half of the orders also have imports, recovery copies, backups, and restores after the loss of all nodes. Others have deletes.
 //!
 //! `PROPTEST_CASES=100000` tries more orders, another `PROPTEST_RNG_SEED` other ones.
 
+mod deletes;
 mod examples;
 mod imports;
 mod partition;
@@ -66,6 +67,10 @@ enum Bug {
     CopyDeletedAfterSplit,
     /// A log that has gone back continues after the last entry that was copied before.
     CopiesContinueOnOldFolder,
+    /// A merge takes a deleted sample from an input that is older than the purge.
+    DeletedSampleMergedBack,
+    /// A merge applies a delete to an input that is newer than its end.
+    RewrittenSampleDeleted,
 }
 
 /// Numbers that follow from one.
@@ -117,6 +122,7 @@ fn step(world: &mut World, word: u64) {
             world.store.begin(again);
         }
     }
+    world.purge_heads();
     world.query_any(dice);
 }
 
@@ -137,12 +143,23 @@ fn transfer_step(world: &mut World, word: u64) {
 
 /// Takes all steps, and looks at everything at the end.
 fn run(words: &[u64], has_transfers: bool, bug: Option<Bug>) -> Result<World, String> {
+    run_with(words, has_transfers, bug, |_, _| {})
+}
+
+/// The same, with `more` after each step.
+fn run_with(
+    words: &[u64],
+    has_transfers: bool,
+    bug: Option<Bug>,
+    more: fn(&mut World, u64),
+) -> Result<World, String> {
     let mut world = World::new(bug);
     for (at, word) in words.iter().enumerate() {
         step(&mut world, *word);
         if has_transfers {
             transfer_step(&mut world, *word);
         }
+        more(&mut world, *word);
         if let Some(wrong) = world.wrong.take() {
             return Err(format!("step {at}: {wrong}"));
         }
@@ -200,6 +217,19 @@ fn planted_bugs_of_imports_and_restores_are_found() {
         let seed = (0..ORDERS_MAX).find(|seed| run(&order(*seed), true, Some(bug)).is_err());
         let seed = seed.unwrap_or_else(|| panic!("{bug:?} is not found in {ORDERS_MAX} orders"));
         assert_eq!(run(&order(seed), true, None).err(), None, "the same order without {bug:?}");
+    }
+}
+
+#[test]
+fn deleted_samples_never_return_and_planted_bugs_of_deletes_are_found() {
+    let error = |seed: u64, bug| {
+        run_with(&order(seed), seed.is_multiple_of(2), bug, World::delete_step).err()
+    };
+    for seed in 0..40 {
+        assert_eq!(error(seed, None), None, "order {seed}");
+    }
+    for bug in [Bug::DeletedSampleMergedBack, Bug::RewrittenSampleDeleted] {
+        assert!((0..40).any(|seed| error(seed, Some(bug)).is_some()), "{bug:?} is not found");
     }
 }
 

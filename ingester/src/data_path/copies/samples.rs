@@ -85,7 +85,9 @@ impl Copier {
             (pass, writers) = stepped.map_err(|error| {
                 Failure::new(FailureKind::Unavailable, "err-varve-archive-copy", error.to_string())
             })??;
-            if LeaderView::of(ingester, local) != Some(view) || has_delete_ended(local, deletes_version) {
+            if LeaderView::of(ingester, local) != Some(view)
+                || has_delete_ended(local, deletes_version)
+            {
                 return Ok(false);
             }
             for writer in writers {
@@ -179,7 +181,8 @@ impl Copier {
         // Its cache may have the labels of deleted series.
         let previous = previous.filter(|previous| previous.deletes_version == deletes_version);
         Pass {
-            head, deletes_version,
+            head,
+            deletes_version,
             copies: self.copies.clone(),
             plan,
             changed,

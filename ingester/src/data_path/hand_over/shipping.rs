@@ -62,7 +62,9 @@ impl LeaderView {
 /// Whether a delete has ended whose samples an object with this version may have. Its erasure could miss that object.
 pub(crate) fn has_delete_ended(local: &LocalPartition, deletes_version: u64) -> bool {
     let list = local.group.machine().deletes();
-    list.deletes.iter().any(|it| !it.state.is_open() && Some(deletes_version) < it.heads_clean_version)
+    list.deletes
+        .iter()
+        .any(|it| !it.state.is_open() && Some(deletes_version) < it.heads_clean_version)
 }
 
 /// Writes one shipment. Returns `None` if the partition is not as `view` says any more: then there is no object.
@@ -107,7 +109,10 @@ pub(super) async fn ship(
     }
     // Who leads by now, a majority says.
     let is_led = local.group.ensure_linearizable().await.is_ok();
-    if !is_led || has_delete_ended(local, deletes_version) || LeaderView::of(ingester, local) != Some(view) {
+    if !is_led
+        || has_delete_ended(local, deletes_version)
+        || LeaderView::of(ingester, local) != Some(view)
+    {
         debug!(partition, day, "the partition has changed while a shipment was written");
         writer.abandon().await;
         return Ok(None);

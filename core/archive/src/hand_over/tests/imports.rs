@@ -18,6 +18,7 @@ const MONTH_DAYS: i64 = 4;
 pub(super) struct Piece {
     pub(super) id: u64,
     pub(super) day: Day,
+    pub(super) deletes_version: u64,
     pub(super) samples: Arc<BTreeMap<Key, u8>>,
 }
 
@@ -38,9 +39,14 @@ impl Piece {
 }
 
 impl Store {
-    pub(super) fn put_piece(&mut self, day: Day, samples: Arc<BTreeMap<Key, u8>>) {
+    pub(super) fn put_piece(
+        &mut self,
+        day: Day,
+        samples: Arc<BTreeMap<Key, u8>>,
+        deletes_version: u64,
+    ) {
         self.next_id += 1;
-        self.pieces.push(Piece { id: self.next_id, day, samples });
+        self.pieces.push(Piece { id: self.next_id, day, deletes_version, samples });
     }
 
     /// Upkeep writes the days of some month into shared files.
@@ -66,13 +72,19 @@ impl World {
         let t = self.newest_ms - dice.signed(days * DAY_MS);
         let t = if dice.below(3) == 0 { Day::of(t).previous().end_ms() } else { t };
         let keys = (0..SERIES).step_by(1 + dice.index(4)).map(|series| Key { t, series });
-        let keys: BTreeSet<Key> = keys.filter(|key| !self.expected.contains_key(key)).collect();
+        let keys: BTreeSet<Key> = keys
+            .filter(|key| !self.expected.contains_key(key) && !self.store.is_hidden(*key))
+            .collect();
         for key in &keys {
             let expected = self.expected.entry(*key).or_default();
             // A partition accepts another value for the same timestamp.
             (expected.values, expected.is_doubtful) = (vec![0], true);
         }
-        self.store.put_piece(Day::of(t), Arc::new(keys.iter().map(|key| (*key, 0)).collect()));
+        self.store.put_piece(
+            Day::of(t),
+            Arc::new(keys.iter().map(|key| (*key, 0)).collect()),
+            self.store.deletes.version,
+        );
         self.begin_command(keys);
     }
 

@@ -46,6 +46,7 @@ pub(super) struct Head {
     pub(super) slots: SlotSet,
     /// During a split, those that leave.
     pub(super) leaving: Option<SlotSet>,
+    pub(super) deletes_version: u64,
     pub(super) days: ClosedDays,
     pub(super) samples: Arc<BTreeMap<Key, Held>>,
 }
@@ -88,7 +89,7 @@ impl Key {
 impl Head {
     pub(super) fn new(slots: SlotSet) -> Self {
         let (days, samples) = (ClosedDays::default(), Arc::default());
-        Self { entry: 0, slots, leaving: None, days, samples }
+        Self { entry: 0, slots, leaving: None, deletes_version: 0, days, samples }
     }
 
     pub(super) fn takes(&self, slot: Slot) -> bool {

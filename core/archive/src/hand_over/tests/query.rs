@@ -160,6 +160,8 @@ impl World {
                 query.samples.extend(samples.map(|(key, value)| (*key, *value)));
             }
         }
+        query.samples.retain(|key, _| !self.store.is_hidden(*key));
+        query.required.retain(|key| !self.store.is_hidden(*key));
         self.compare(&query, &archive);
     }
 

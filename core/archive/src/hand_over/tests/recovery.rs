@@ -20,6 +20,7 @@ pub(super) struct RecoveryCopy {
     to: u64,
     slots: SlotSet,
     day: Day,
+    deletes_version: u64,
     samples: Arc<BTreeMap<Key, u8>>,
 }
 
@@ -29,12 +30,12 @@ pub(super) struct Recovery {
     /// What was acknowledged before a copy of its partition, whatever that copy has.
     pub(super) copied: BTreeSet<Key>,
     /// It has listed everything but the tables.
-    unfinished: Option<Backup>,
-    backup: Option<Backup>,
+    pub(super) unfinished: Option<Backup>,
+    pub(super) backup: Option<Backup>,
 }
 
 #[derive(Debug)]
-struct Backup {
+pub(super) struct Backup {
     store: Store,
     /// What a restore has to bring back.
     keys: BTreeSet<Key>,
@@ -59,7 +60,14 @@ impl World {
         }
         for (day, samples) in days {
             let (to, slots, samples) = (head.entry, head.slots.clone(), Arc::new(samples));
-            self.store.copies.push(RecoveryCopy { log, to, slots, day, samples });
+            self.store.copies.push(RecoveryCopy {
+                log,
+                to,
+                slots,
+                day,
+                deletes_version: head.deletes_version,
+                samples,
+            });
         }
         let keys = self.expected.keys().filter(|key| head.slots.contains(key.slot()));
         self.recovery.copied.extend(keys);
@@ -129,11 +137,11 @@ impl Store {
             if parcel.merge.is_some() {
                 self.inbox.push(parcel);
             } else if !parcel.is_damaged {
-                self.put_piece(parcel.shipment.day, parcel.samples);
+                self.put_piece(parcel.shipment.day, parcel.samples, parcel.deletes_version);
             }
         }
         for copy in std::mem::take(&mut self.copies) {
-            self.put_piece(copy.day, copy.samples);
+            self.put_piece(copy.day, copy.samples, copy.deletes_version);
         }
         let mut merge = FinishedMerge::after(self.finished.last());
         merge.reach_ms = self.pieces.iter().map(Piece::newest_ms).fold(merge.reach_ms, i64::max);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use model::deletes::DeleteList;
 use model::{Day, TenantId};
 
 use super::imports::Piece;
@@ -20,6 +21,7 @@ pub(super) struct Parcel {
     pub(super) id: u64,
     pub(super) shipment: Shipment,
     pub(super) samples: Arc<BTreeMap<Key, u8>>,
+    pub(super) deletes_version: u64,
     pub(super) is_damaged: bool,
     /// The finished merge that names it.
     pub(super) merge: Option<u64>,
@@ -67,6 +69,9 @@ pub(super) struct Store {
     pub(super) copies: Vec<RecoveryCopy>,
     /// Up to where each log is copied, by the number of times that it has gone back.
     pub(super) copied_entries: BTreeMap<(PartitionLog, u32), u64>,
+    pub(super) deletes: DeleteList,
+    /// The list that the last purge has named.
+    pub(super) purged: DeleteList,
     pub(super) next_id: u64,
 }
 
@@ -75,10 +80,22 @@ pub(super) fn tenant_of(key: Key) -> TenantId {
 }
 
 impl Store {
-    pub(super) fn put(&mut self, shipment: Shipment, samples: BTreeMap<Key, u8>) {
+    pub(super) fn put(
+        &mut self,
+        shipment: Shipment,
+        samples: BTreeMap<Key, u8>,
+        deletes_version: u64,
+    ) {
         self.next_id += 1;
         let (id, samples) = (self.next_id, Arc::new(samples));
-        self.inbox.push(Parcel { id, shipment, samples, is_damaged: false, merge: None });
+        self.inbox.push(Parcel {
+            id,
+            shipment,
+            samples,
+            deletes_version,
+            is_damaged: false,
+            merge: None,
+        });
     }
 
     pub(super) fn archived(&self) -> Day {
@@ -151,10 +168,16 @@ impl Store {
         }
         let mut samples =
             self.files.get(&at).map(|files| files.samples.clone()).unwrap_or_default();
-        let shipped = merge.inputs.iter().flat_map(|parcel| parcel.samples.iter());
-        let new = shipped.chain(merge.pieces.iter().flat_map(|piece| piece.samples.iter()));
-        for (key, value) in new.filter(|(key, _)| tenant_of(**key) == *tenant) {
-            samples.entry(*key).or_insert(*value);
+        let shipped = merge.inputs.iter().map(|it| (&it.samples, it.deletes_version));
+        for (new, version) in
+            shipped.chain(merge.pieces.iter().map(|it| (&it.samples, it.deletes_version)))
+        {
+            for (key, value) in new
+                .iter()
+                .filter(|(key, _)| tenant_of(**key) == *tenant && self.is_merged(**key, version))
+            {
+                samples.entry(*key).or_insert(*value);
+            }
         }
         self.files.insert(at, Arc::new(DayFiles { merge: merge.number, samples }));
     }

@@ -143,6 +143,9 @@ impl World {
     }
 
     fn append(&mut self, key: Key, value: u8) {
+        if self.store.is_hidden(key) {
+            return;
+        }
         let takes = |one: &&mut Partition| one.is_owner && one.head.takes(key.slot());
         let Some(partition) = self.partitions.iter_mut().find(takes) else { return };
         let outcome = partition.head.append(key, value);
@@ -216,7 +219,7 @@ impl World {
             if self.bug == Some(Bug::DropBeforeDone) {
                 self.drop_early(&shipment);
             }
-            self.store.put(shipment, samples);
+            self.store.put(shipment, samples, head.deletes_version);
         }
     }
 
@@ -387,6 +390,7 @@ impl World {
         while self.is_splitting() {
             self.split(dice);
         }
+        self.purge_heads();
         self.store.bad.clear();
         self.store.inbox.retain(|parcel| !parcel.is_damaged);
         let mut before: (usize, usize, u64) = (0, 0, 0);
