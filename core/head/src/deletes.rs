@@ -12,6 +12,7 @@
 mod chunks;
 mod erasure;
 mod purge;
+mod shipped;
 mod tenant;
 mod writes;
 

@@ -9,10 +9,12 @@ use arrow_schema::{DataType, Field, Schema};
 use async_trait::async_trait;
 use futures::FutureExt as _;
 use model::clock::ManualClock;
+use model::deletes::DeleteList;
 use model::{Clock, Day, TenantId, Tier};
 use uuid::Uuid;
 
 use super::*;
+use crate::deletes::ArchiveDeletes;
 use crate::delta::{DataFile, DeltaTable, FileStatistics, TableChange, TableOperation};
 use crate::hand_over::FinishedMerge;
 use crate::merges::{MergePlan, Merges};
@@ -294,5 +296,25 @@ async fn the_restore_of_a_damaged_backup_can_be_repeated_wherever_it_was_killed(
             assert!(backup.copy_to(&to.open()).await.is_err(), "a node uses it");
             break;
         }
+    }
+}
+
+#[tokio::test]
+async fn a_backup_has_the_deletes_of_the_archive_or_the_newest_staged_ones() {
+    let with_list = async |store: ArchiveStore, version| {
+        let list = DeleteList { version, ..DeleteList::default() };
+        ArchiveDeletes::new(store.clone()).publish(&list).await.unwrap();
+        store
+    };
+    let archived = source(&with_list(archive_after(STEPS).await, 5).await);
+    let staged = vec![with_list(empty_archive(), 5).await, with_list(empty_archive(), 4).await];
+    for source in [BackupSource { archive: None, staged, ..archived.clone() }, archived] {
+        let (to, restored) = (empty().await, empty().await.open());
+        take(&source, &to).await.unwrap();
+        let backup = open(&to).await;
+        assert!(backup.manifest.encode().unwrap().starts_with(b"{\"format\":2,"));
+        backup.copy_to(&restored).await.unwrap();
+        assert_eq!(restored.raise_format().await.unwrap(), None);
+        assert_eq!(ArchiveDeletes::new(restored).newest().await.unwrap().version, 5);
     }
 }

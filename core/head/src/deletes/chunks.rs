@@ -21,7 +21,7 @@ pub(crate) struct Floats {
 }
 
 /// What becomes of a chunk.
-enum PurgedChunk {
+pub(super) enum PurgedChunk {
     Unchanged,
     Removed,
     Replaced(TimeRange, Vec<u8>),
@@ -127,7 +127,7 @@ impl State {
 }
 
 /// `None` if the chunk is damaged.
-fn purge_floats(
+pub(super) fn purge_floats(
     content: ChunkContent,
     mut chunk: &[u8],
     series: &mut PurgedSeries,
@@ -153,7 +153,7 @@ fn purge_floats(
 }
 
 /// `None` if the chunk is damaged.
-fn purge_histograms(chunk: &[u8], series: &mut PurgedSeries) -> Option<PurgedChunk> {
+pub(super) fn purge_histograms(chunk: &[u8], series: &mut PurgedSeries) -> Option<PurgedChunk> {
     let (mut columns, mut rest) = (Columns::default(), HistogramChunk::default());
     histogram::decode(chunk, &mut columns).ok()?;
     let (mut first_ms, mut follows_gap) = (None, false);

@@ -41,6 +41,18 @@ pub(crate) struct PurgedSeries {
 }
 
 impl PurgedSeries {
+    /// For chunks outside of a partition.
+    pub(super) fn of_range(series: u32, range: TimeRange) -> Self {
+        let (metric, hours) = Default::default();
+        Self {
+            series,
+            metric,
+            ranges: DeletedRanges::from_iter([range]),
+            hours,
+            removed: vec![(0, range, 0)],
+        }
+    }
+
     /// Whether the sample at `t` is deleted. If so, it is counted for the oldest delete that covers it.
     pub(super) fn removes(&mut self, t: TimestampMs) -> bool {
         let Some((.., count)) = self.removed.iter_mut().find(|(_, range, _)| range.contains(t))

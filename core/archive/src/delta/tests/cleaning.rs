@@ -97,3 +97,21 @@ async fn a_reader_that_was_away_for_months_finds_its_way() {
     let newest = commit(&store, &table, &change(&[], &["5"])).await.unwrap();
     assert_eq!(table.refresh(&known).await.unwrap(), newest);
 }
+
+#[tokio::test]
+async fn an_erasure_deletes_garbage_at_once_and_no_older_file_is_committed_afterwards() {
+    let store = Arc::new(TestStore::default());
+    let table = table(&store);
+    commit(&store, &table, &change(&["live", "removed"], &[])).await.unwrap();
+    commit(&store, &table, &change(&[], &["removed"])).await.unwrap();
+    upload(&store.memory, &table, &[file("stray")]).await;
+    for (before_ms, files) in [(0, 3), (i64::MAX, 1)] {
+        table.erase(before_ms).await.unwrap();
+        assert_eq!(
+            objects(&store, &table).await.iter().filter(|it| it.ends_with(".parquet")).count(),
+            files
+        );
+    }
+    let late = commit(&store, &table, &change(&["stray"], &[])).await.unwrap_err();
+    assert_eq!(id(late), "err-varve-archive-conflict");
+}
