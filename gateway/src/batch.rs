@@ -110,6 +110,8 @@ pub(crate) struct Batch {
     pub(crate) gathered: Vec<u8>,
     /// Samples and histograms of series that were left out.
     pub(crate) left_out: u64,
+    /// Memory that the source holds for its batches, apart from the body.
+    pub(crate) source_bytes: usize,
 }
 
 /// One series of a batch, and how much of the batch's lists is its own.
@@ -171,6 +173,7 @@ impl Batch {
         self.metadata.clear();
         self.gathered.clear();
         self.left_out = 0;
+        self.source_bytes = 0;
     }
 
     /// How much it has now.

@@ -128,6 +128,7 @@ impl<'a> OtlpSource<'a> {
                 self.add_metadata(metric, batch);
             }
         }
+        batch.source_bytes = self.translated.held_bytes();
         batch.fingerprints.truncate(batch.series.len());
         batch.locations.truncate(batch.series.len());
         Ok(more)

@@ -111,6 +111,14 @@ impl<'a> OtlpBatch<'a> {
         self.metrics[metric].metadata_key
     }
 
+    /// The memory of the buffers that can be much larger than the request.
+    pub const fn held_bytes(&self) -> usize {
+        self.texts.capacity()
+            + self.labels.capacity() * size_of::<(ByteRange, ByteRange)>()
+            + self.samples.capacity() * size_of::<OtlpSample>()
+            + self.metrics.capacity() * size_of::<Metric<'_>>()
+    }
+
     pub(crate) fn clear(&mut self) {
         self.samples.clear();
         self.histograms.clear();

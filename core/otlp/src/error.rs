@@ -62,6 +62,8 @@ pub enum InvalidPoint {
     TooManyAttributes,
     #[error("{counts} bucket counts do not fit {bounds} explicit bounds")]
     Bounds { counts: usize, bounds: usize },
+    #[error("the explicit bounds are not in increasing order")]
+    BoundOrder,
     #[error("the scale is {0}, but must be at least {SCHEMA_MIN}")]
     Scale(i32),
     #[error("the bucket index {0} is out of range")]

@@ -14,6 +14,7 @@ mod batch;
 mod error;
 mod exemplars;
 mod histograms;
+pub mod json;
 mod labels;
 mod messages;
 mod names;

@@ -272,5 +272,6 @@ impl PartitionBuffers {
     fn held_bytes(&self) -> usize {
         self.partitions.iter().map(PartitionBuffer::held_bytes).sum::<usize>()
             + self.batch.kept_bytes()
+            + self.batch.source_bytes
     }
 }

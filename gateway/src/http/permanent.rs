@@ -7,6 +7,7 @@ use model::FailureKind;
 use model::FailureKind::{Forbidden, Invalid, TooLarge, Unsupported};
 
 use super::rate::TOO_FAST;
+use crate::rejections::Reason;
 
 const PROXY: &str = "look for a proxy that changes request bodies";
 const LABELS: &str = "drop the label at its source, or raise the limit";
@@ -73,7 +74,6 @@ const FOR_GOOD: &[(&str, FailureKind, &str)] = &[
     ("err-varve-label-value-too-long", Invalid, LABELS),
     ("err-varve-series-too-large", Invalid, "drop the label at its source"),
     ("err-varve-no-samples", Invalid, "send a sample or histogram with each series"),
-    ("err-varve-invalid-data-point", Invalid, "correct the instrumentation"),
     ("err-varve-invalid-histogram", Invalid, "update the client library"),
     ("err-varve-invalid-delta", Invalid, "fix the instrument that the message names"),
     ("err-varve-too-many-buckets", Invalid, "lower the histogram's resolution"),
@@ -93,6 +93,7 @@ pub(super) fn kind(id: &str) -> FailureKind {
 pub(super) fn remedy(id: &str) -> &'static str {
     match find(id) {
         Some((_, _, remedy)) => remedy,
+        None if id == Reason::InvalidPoint.id() => "correct the instrumentation",
         None if id == TOO_FAST => {
             "set retry_on_http_429 in the sender's queue_config, or raise the limit"
         }

@@ -109,3 +109,13 @@ async fn a_long_label_that_many_series_repeat_is_rejected() {
     }
     assert!(partitions.stored().is_empty());
 }
+
+#[tokio::test]
+async fn generated_labels_count_against_the_memory_of_requests() {
+    let config = Config { in_flight_bytes_max: 1 << 20, ..Config::default() };
+    let gateway = Gateway::new(config, &Context::system(), Partitions::new(1).client()).unwrap();
+    let text =
+        format!("summary name:s\npoint a={}{}", "x".repeat(10_000), " quantile:1,1".repeat(200));
+    let (_, response) = send(&gateway, "anonymous", &text).await;
+    assert!(response.contains("in-flight-bytes-max"), "{response}");
+}

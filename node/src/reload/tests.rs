@@ -158,3 +158,16 @@ async fn an_invalid_template_is_reported_and_does_not_stop_a_reload() {
     let reloaded = async { loaded.wait_for(|loaded| loaded.failed_ms.is_none()).await.is_ok() };
     assert_eq!(tokio::time::timeout(Duration::from_secs(600), reloaded).await, Ok(true));
 }
+
+#[tokio::test]
+async fn an_invalid_otlp_section_does_not_replace_a_valid_one() {
+    let invalid = "otlp: {promote_scope: true}";
+    let site = Site::new(&[], invalid);
+    assert_eq!(site.reloader.reload().await, Ok(()));
+    site.write("otlp: {promote_scope_metadata: true}");
+    assert_eq!(site.reloader.reload().await, Ok(()));
+    site.write(invalid);
+    assert!(site.reloader.reload().await.unwrap_err().contains("promote_scope"));
+    let file = Arc::clone(&site.reloader.loaded().borrow().file);
+    assert_eq!(file.otlp().unwrap().promote_scope_metadata, Some(true));
+}

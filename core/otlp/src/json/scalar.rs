@@ -37,7 +37,11 @@ impl Scalar {
     }
 
     /// Reads a value, and appends it without a tag.
-    pub(super) fn transcode(self, tokens: &mut Tokens<'_>, out: &mut Vec<u8>) -> Result<(), Expected> {
+    pub(super) fn transcode(
+        self,
+        tokens: &mut Tokens<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Expected> {
         let is_string = self.wire_type() == LENGTH_DELIMITED;
         let text = if is_string { tokens.string()? } else { tokens.scalar()? };
         match self {
@@ -69,7 +73,10 @@ fn parse<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
 }
 
 /// Also accepts `1e3` and `1.0`, as protobuf's JSON mapping does.
-#[expect(clippy::cast_possible_truncation, reason = "it has no fraction, and saturates outside of T")]
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "it has no fraction, and saturates outside of T"
+)]
 fn integer<T: TryFrom<i128>>(text: &[u8]) -> Result<T, Expected> {
     let whole_float = || parse::<f64>(text).filter(|it| it.fract() == 0.0).map(|it| it as i128);
     let number = parse::<i128>(text).or_else(whole_float).ok_or("an integer")?;

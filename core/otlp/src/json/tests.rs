@@ -103,7 +103,10 @@ fn all_spellings_of_a_value_are_accepted() {
         (r#""scale":-2"#, vec![0x30, 3]),
         (r#""positive":{"bucketCounts":[1,"300"]}"#, nested(&[8, 2], &[1, 0xac, 2])),
         (r#""exemplars":[{"spanId":"0aFf"}]"#, nested(&[11, 4], &[10, 255])),
-        (r#""attributes":[{"key":"\ud83d\ude00\/\ud83d\u0041"}]"#, nested(&[1, 1], "😀/\u{fffd}A".as_bytes())),
+        (
+            r#""attributes":[{"key":"\ud83d\ude00\/\ud83d\u0041"}]"#,
+            nested(&[1, 1], "😀/\u{fffd}A".as_bytes()),
+        ),
     ] {
         let found = transcoded(with_point("exponentialHistogram", fields));
         assert_eq!(found, Ok(nested(&[1, 2, 2, 10, 1], &expected)), "{fields}");
@@ -132,7 +135,9 @@ fn an_error_names_the_position_and_the_field() {
 #[test]
 fn deep_nesting_is_rejected_in_the_first_step() {
     let known = r#"{"arrayValue":{"values":["#.repeat(100_000);
-    for fields in [format!(r#""metadata":[{{"value":{known}"#), format!(r#""a":{}"#, "[".repeat(1 << 20))] {
+    for fields in
+        [format!(r#""metadata":[{{"value":{known}"#), format!(r#""a":{}"#, "[".repeat(1 << 20))]
+    {
         let (text, mut out) = (with_metric(&fields), Vec::new());
         let step = Transcoder::new(text.as_bytes(), usize::MAX, &mut out).step();
         assert_eq!(step, Err(JsonError::TooDeep));

@@ -111,6 +111,9 @@ impl<'a> Translator<'a> {
     ) -> Result<(), InvalidPoint> {
         self.check_bounds()?;
         let point = &self.observations;
+        if self.metric.temporality == Temporality::Delta && !point.bounds.is_sorted() {
+            return Err(InvalidPoint::BoundOrder);
+        }
         batch.samples.extend(point.sum.map(|sum| series(Role::Sum, sum)));
         batch.samples.push(series(Role::Count, point.count as f64));
         let (mut cumulative, mut previous) = (0_u64, None);
