@@ -30,6 +30,7 @@ fn all_mistakes(file: &ConfigFile) -> Vec<String> {
         &file.rule_mistakes,
         &file.forward_mistakes,
         &file.read_mistakes,
+        &file.otlp_mistakes,
         &file.mistakes,
     ];
     lists.into_iter().flatten().map(|mistake| mistake.line.clone()).collect()
