@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Records are numbered without gaps and never removed, so checking for a new one takes one request. Each is created once,
-//! and has a higher version of the list than its predecessor.
+//! and has no lower version of the list than its predecessor.
 
 mod purges;
 #[cfg(test)]
@@ -150,21 +150,16 @@ impl ArchiveDeletes {
             return Ok(());
         }
         Box::pin(self.raise_format()).await?;
-        // The archive may have been replaced by an older copy, so the cached list does not count.
-        let uncached = Self::new(self.store.clone());
+        // If the archive was replaced by an older copy, running readers wait for a higher number than it has.
+        let (known, uncached) = (self.known.lock().clone(), Self::new(self.store.clone()));
+        let number_min = known.number + u64::from(list.version > known.list.version);
+        let text = STANDARD.encode(list.encode());
         loop {
             let newest = uncached.newest_stored().await?;
-            if newest.list.version >= list.version
-                || self
-                    .write(
-                        &path_of(newest.number + 1),
-                        &STANDARD.encode(list.encode()),
-                        PutMode::Create,
-                    )
-                    .await?
-            {
+            if (newest.list.version, newest.number) >= (list.version, number_min) {
                 return Ok(());
             }
+            self.write(&path_of(newest.number + 1), &text, PutMode::Create).await?;
         }
     }
 
@@ -209,18 +204,17 @@ impl ArchiveDeletes {
         Ok(Some(sealed.map_err(|error| damaged(path, &error.to_string()))?.record))
     }
 
-    /// Returns `false` if the record was to be created, and exists.
+    /// A record that is to be created may exist already.
     async fn write(
         &self,
         path: &Path,
         record: &(impl Serialize + Sync),
         mode: PutMode,
-    ) -> Result<bool, Failure> {
+    ) -> Result<(), Failure> {
         let sealed = Sealed { format: FORMAT, record, checksum: checksum::UNSEALED.to_owned() };
         let bytes = sealed_json::encode(path, &sealed)?;
         match self.store.objects().put_opts(path, bytes.into(), mode.into()).await {
-            Ok(_) => Ok(true),
-            Err(StoreError::AlreadyExists { .. }) => Ok(false),
+            Ok(_) | Err(StoreError::AlreadyExists { .. }) => Ok(()),
             Err(error) => Err(ArchiveError::store("write", path)(error).into()),
         }
     }

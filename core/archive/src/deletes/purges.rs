@@ -123,7 +123,7 @@ impl ArchiveDeletes {
     /// When the store fails.
     pub async fn add_replaced(&self, id: u64, replaced: &ReplacedFiles) -> Result<(), Failure> {
         let path = path_of(id, REPLACED).join(format!("{}.json", random_id()));
-        self.write(&path, replaced, PutMode::Create).await.map(drop)
+        self.write(&path, replaced, PutMode::Create).await
     }
 
     /// Records that the tables are purged.
@@ -158,6 +158,6 @@ impl ArchiveDeletes {
     /// When the archive is missing, or the store fails.
     pub async fn set_erased(&self, id: u64) -> Result<(), Failure> {
         self.store.check_is_there().await?;
-        self.write(&path_of(id, ERASED), &true, PutMode::Create).await.map(drop)
+        self.write(&path_of(id, ERASED), &true, PutMode::Create).await
     }
 }

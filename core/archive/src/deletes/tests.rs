@@ -34,6 +34,11 @@ async fn readers_get_the_highest_version_and_older_processes_reject_the_archive(
     }
     store.cut_off_after(1);
     assert_eq!(reader.newest_stored().await.unwrap().number, 2);
+    store.reconnect();
+    writer.newest().await.unwrap();
+    store.delete(&path_of(2)).await;
+    writer.publish(&list(10)).await.unwrap();
+    assert_eq!(*reader.newest().await.unwrap(), list(10), "after the archive has lost a record");
 }
 
 #[tokio::test]
