@@ -4,6 +4,7 @@ mod blocks;
 mod changed;
 mod closed;
 mod cuts;
+mod deletes;
 mod deltas;
 mod digests;
 mod evicted;

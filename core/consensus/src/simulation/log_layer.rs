@@ -36,4 +36,8 @@ impl<T: LogLayer> LogRead for T {
     fn groups(&self) -> Result<Vec<GroupId>, StorageError> {
         self.inner().groups()
     }
+
+    fn erase_removed(&self) -> Result<(), StorageError> {
+        self.inner().erase_removed()
+    }
 }

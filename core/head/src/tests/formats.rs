@@ -18,6 +18,8 @@ const GOLDEN_V2_WIDE: &str = include_str!("golden_v2_wide.txt");
 const GOLDEN_CLOSED: &str = include_str!("golden_closed.txt");
 /// Written when chunks were compacted into blocks.
 const GOLDEN_BLOCKS: &str = include_str!("golden_blocks.txt");
+/// Written with one delete that has ended, and one that is hidden.
+const GOLDEN_DELETES: &str = include_str!("golden_deletes.txt");
 const COLUMNS: [(&str, Column); 6] = [
     ("meta", Column::Meta),
     ("symbols", Column::Symbols),
@@ -93,6 +95,15 @@ fn compacted() -> TestHead {
     rig
 }
 
+fn with_deletes() -> TestHead {
+    let mut rig = floats();
+    let id = rig.hide("job", "a", deletes::minutes(1, 29));
+    rig.complete_delete(id);
+    rig.hide("job", "b", deletes::minutes(0, 5));
+    rig.checkpoint();
+    rig
+}
+
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut out, byte| {
         _ = write!(out, "{byte:02x}");
@@ -110,6 +121,7 @@ fn what_is_written_are_the_golden_bytes() {
     expect_test::expect_file!["golden_v2_wide.txt"].assert_eq(&dump(&example()));
     expect_test::expect_file!["golden_closed.txt"].assert_eq(&dump(&closed()));
     expect_test::expect_file!["golden_blocks.txt"].assert_eq(&dump(&compacted()));
+    expect_test::expect_file!["golden_deletes.txt"].assert_eq(&dump(&with_deletes()));
 }
 
 fn dump(rig: &TestHead) -> String {
@@ -133,6 +145,7 @@ fn golden_bytes_are_read() {
     reads(GOLDEN_V2_WIDE, &example());
     reads(GOLDEN_CLOSED, &closed());
     reads(GOLDEN_BLOCKS, &compacted());
+    reads(GOLDEN_DELETES, &with_deletes());
 }
 
 fn reads(golden: &str, example: &TestHead) {

@@ -235,6 +235,33 @@ proptest! {
     }
 }
 
+proptest! {
+    #![proptest_config(ProptestConfig { max_shrink_iters: 32, ..ProptestConfig::with_cases(12) })]
+    #[test]
+    fn rollups_and_sparse_reads_omit_deleted_samples(
+        seed: u64,
+        deleted in prop::collection::vec((0..650_i64, prop_oneof![0..9_i64, 0..300_i64]), 1..4),
+        fragments in prop::collection::vec(fragment(), 40),
+    ) {
+        let mut rig = written(650, seed);
+        rig.compact();
+        let head = Arc::clone(&rig.head);
+        let check = || for fragment in &fragments {
+            let source = RemainingFragment::at_hand(&head, fragment, None, SERIES)
+                .unwrap_or_else(|| RemainingFragment::new(&head, fragment, None));
+            assert_agrees(fragment, &run(fragment, &source), &run(fragment, &PlainSamples(&head)));
+        };
+        for (from, length) in deleted {
+            rig.hide("i", ".*[^3]", deletes::minutes(from, from + length));
+        }
+        check();
+        let visible = mixed::select(&head, TimeRange::ALL);
+        (1..=head.deletes().last_id).for_each(|id| rig.complete_delete(id));
+        check();
+        assert_eq!(mixed::select(&head, TimeRange::ALL), visible);
+    }
+}
+
 #[test]
 fn rollups_for_the_querier_are_those_of_the_samples() {
     let rig = written(700, 1);

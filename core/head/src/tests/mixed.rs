@@ -1,8 +1,11 @@
 //! Floats with and without start timestamps, and native histograms, in the same series: against a naive
 //! model, over any interleaving of writes, late samples, retries, retention, checkpoints and crashes.
 
+mod deletes;
+
 use model::Histogram;
 use model::append::RejectReason;
+use model::deletes::DeleteFilter;
 use model::histogram::ResetHint;
 use model::sample::stale_nan;
 use proptest::prelude::{Just, Strategy, any, prop, prop_assert_eq, prop_oneof, proptest};
@@ -133,12 +136,16 @@ struct Naive {
     samples: Mixed,
     newest: BTreeMap<Labels, i64>,
     dropped_before_ms: Option<i64>,
+    hidden: DeleteFilter,
 }
 
 impl Naive {
     /// Whether the sample is accepted, or else there already; otherwise why not.
     fn write(&mut self, sample: Sample) -> Result<bool, RejectReason> {
         let (labels, t) = (labels_of(sample.series), sample.t);
+        if self.hidden.ranges(&labels).contains(t) {
+            return Err(RejectReason::Deleted);
+        }
         let newest = self.newest.get(&labels).copied().unwrap_or(i64::MIN);
         let is_dropped = self.dropped_before_ms.is_some_and(|before_ms| t < before_ms);
         let stored = self.samples.get(&labels).and_then(|own| own.get(&t));

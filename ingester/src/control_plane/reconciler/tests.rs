@@ -1,6 +1,7 @@
 //! Whole ingesters that form a cluster over real sockets and folders.
 
 mod blocks;
+mod erasure;
 mod eviction;
 mod founding;
 mod ha_pairs;

@@ -70,9 +70,9 @@ impl Erasure {
     async fn advance(&mut self, ingester: &Ingester) -> Result<bool, GroupError> {
         let (storage, partitions) = (ingester.host().storage().clone(), ingester.partitions());
         // A replica that is being opened, repaired or removed has files too.
-        let meta = ingester.meta().group.id();
         let is_running = |id: &GroupId| {
-            id.partition == meta.partition || partitions.iter().any(|local| local.group.id() == *id)
+            id.partition == GroupId::META_PARTITION
+                || partitions.iter().any(|local| local.group.id() == *id)
         };
         let mut is_ready = storage.log().groups()?.iter().all(is_running);
         for local in &partitions {
