@@ -18,8 +18,11 @@ use crate::remote_write::{DecodeError, RequestLimits};
 use crate::series_cache::{Fingerprint, LabelHasher};
 
 /// The labels of all samples of a request. Tags and extra labels are repeated for each series, so the size of the body
-/// does not limit them.
+/// does not limit them. Known series count too, so that the response does not depend on the cache.
 const LABELS_BYTES_MAX: usize = 128 << 20;
+
+/// A batch ends after this many bytes of labels, because its memory is reserved only when it is complete.
+const BATCH_LABELS_BYTES: usize = 1 << 20;
 
 /// Ends each name and value in [`Batch::gathered`]. It does not occur in UTF-8.
 const TERMINATOR: u8 = 0xff;

@@ -7,12 +7,15 @@ use exposition::influx::{
 use model::labels::METRIC_NAME;
 use model::{Failure, FailureKind};
 
-use super::{InvalidLines, Push, PushHasher, Usage, gathered_labels};
+use super::{BATCH_LABELS_BYTES, InvalidLines, Push, PushHasher, Usage, gathered_labels};
 use crate::batch::{BATCH_FIELDS, Batch, BatchSeries, BatchSource, ByteRange, SentHistogram};
 use crate::exemplar::SentExemplar;
 use crate::labels::SentLabels;
 use crate::rejections::{InvalidHistogram, Rejections};
 use crate::series_cache::CacheView;
+
+/// The labels of all fields of a line, which are in one batch.
+const LINE_LABELS_BYTES_MAX: usize = 8 << 20;
 
 /// Reads a body of Influx lines.
 #[derive(Debug)]
@@ -50,8 +53,9 @@ impl<'a> InfluxSource<'a> {
         self.keys.clear();
         let hasher = PushHasher::new(cache.hasher(), "influx", self.push.extra);
         let mut invalid = InvalidLines::default();
+        let labels_end = self.usage.labels_bytes + BATCH_LABELS_BYTES;
         for _ in 0..BATCH_FIELDS {
-            if batch.is_full() || self.lines.is_done() {
+            if batch.is_full() || self.lines.is_done() || self.usage.labels_bytes > labels_end {
                 break;
             }
             match self.read(checks_tags) {
@@ -72,15 +76,23 @@ impl<'a> InfluxSource<'a> {
         if checks_tags || self.fields.is_empty() {
             split_key(self.push.body, line.key, |_, _| {})?;
         }
+        let bytes =
+            (line.key.of(self.push.body).len() + self.push.extra.encoded.len()) * self.fields.len();
+        if bytes > LINE_LABELS_BYTES_MAX {
+            let what = format!(
+                "the tags exceed {LINE_LABELS_BYTES_MAX} bytes when repeated for each field"
+            );
+            return Err(Fault { at: Some(line.key.start as usize), what: what.into() });
+        }
+        self.usage.labels_bytes += bytes;
         Ok(Some(line))
     }
 
     #[inline]
     fn add(&mut self, line: InfluxLine, hasher: &PushHasher<'_>, batch: &mut Batch) {
-        let Push { body, extra, default_ms, .. } = self.push;
+        let Push { body, default_ms, .. } = self.push;
         let (key, timestamp_ms) = (line.key.of(body), line.timestamp_ms.unwrap_or(default_ms));
         let print = hasher.fingerprint(key);
-        self.usage.labels_bytes += (key.len() + extra.encoded.len()) * self.fields.len();
         for field in &self.fields {
             batch
                 .fingerprints

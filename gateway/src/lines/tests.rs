@@ -231,7 +231,10 @@ fn requests_above_the_limits_store_nothing() {
     assert_eq!(fixture.post("/write", &"m f=1\nx\n".repeat(1_001)), 400);
     assert_eq!(fixture.post(TEXT, &"m 1\n".repeat(2_001)), 400);
     let repeated_tags = format!("m,a={} {}g=1", "x".repeat(1 << 17), "f=1,".repeat(1_500));
-    assert_eq!(fixture.post("/write", &repeated_tags), 413);
+    assert_eq!(fixture.post("/write", &repeated_tags), 400);
+    let usage = super::Usage { samples: 1, labels_bytes: super::LABELS_BYTES_MAX + 1 };
+    let limits = super::RequestLimits { samples_max: 1, buckets_max: 0 };
+    assert_eq!(usage.check(limits).unwrap_err().id, "err-varve-body-too-large");
     assert_eq!(fixture.send(Request::post("/write"), b"m,a=b\xffc\xffd f=1").0, 400);
     assert_eq!(fixture.stored(), [""; 0]);
 }

@@ -6,7 +6,7 @@
 use exposition::{Fault, Lines};
 use model::{Failure, FailureKind, TimestampMs};
 
-use super::{InvalidLines, Push, PushHasher, Usage, gathered_labels, put_text};
+use super::{BATCH_LABELS_BYTES, InvalidLines, Push, PushHasher, Usage, gathered_labels, put_text};
 use crate::append::checked;
 use crate::batch::{
     BATCH_FIELDS, Batch, BatchMetadata, BatchSeries, BatchSource, ByteRange, SentHistogram,
@@ -270,8 +270,9 @@ impl BatchSource for TextSource<'_> {
         self.lists = BatchLists::default();
         let hasher = PushHasher::new(cache.hasher(), "text", self.push.extra);
         let mut invalid = InvalidLines::default();
+        let labels_end = self.usage.labels_bytes + BATCH_LABELS_BYTES;
         for _ in 0..BATCH_FIELDS {
-            if batch.is_full() || self.entries.is_done || self.lists.texts.len() > LINE_BYTES_MAX {
+            if batch.is_full() || self.entries.is_done || self.usage.labels_bytes > labels_end {
                 break;
             }
             if let Some(entry) = self.entries.read(&mut invalid).map_err(undecodable)? {
@@ -283,6 +284,7 @@ impl BatchSource for TextSource<'_> {
         }
         self.usage.samples += batch.items() + batch.metadata.len() + invalid.count;
         self.usage.check(self.push.limits)?;
+        batch.source_bytes = self.lists.texts.capacity() + size_of_val(self.stored.as_slice());
         batch.look_up(cache);
         self.gather(batch).map_err(undecodable)?;
         invalid.report(self.push.body, batch, rejections);
