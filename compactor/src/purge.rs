@@ -18,11 +18,11 @@ use std::time::Duration;
 
 use archive::Path;
 use archive::claims::Claimed;
-use archive::deletes::PurgeStep;
+use archive::deletes::{PurgeStep, edge_days};
 use archive::hand_over::{FinishedMerge, MERGE_TRIES_MAX};
 use archive::merges::MergePlan;
 use model::deletes::{Delete, DeleteState};
-use model::{Day, Failure, FailureKind, TimeRange};
+use model::{Day, Failure, FailureKind, Tier, TimeRange};
 use tokio::time::Instant;
 use tracing::{error, info};
 
@@ -73,6 +73,26 @@ impl Purges<'_> {
             }));
         }
         Ok(None)
+    }
+
+    /// Whether late samples of `day` have to wait in their partitions. Without raw samples, they could extend a rollup across
+    /// the edge of an open delete, whose purge would then remove all of it.
+    pub(crate) async fn holds(&self, day: Day) -> Result<bool, Failure> {
+        if day > self.history.archived() {
+            return Ok(false);
+        }
+        let archive = &self.merger.archive;
+        let list = archive.deletes.newest().await?;
+        for delete in list.open().filter(|delete| edge_days(delete.range).contains(&day)) {
+            for tables in archive.tables.of_tenant(&delete.tenant).chunks(Tier::ALL.len()) {
+                let has_raw =
+                    days_in(&tables[0]).await?.get(&day).is_some_and(|of| of.kept.is_none());
+                if !has_raw && days_in(&tables[Tier::OneDay as usize]).await?.contains_key(&day) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     fn progress(&self, delete: &Delete) -> Option<Day> {

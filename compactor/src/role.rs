@@ -333,9 +333,17 @@ impl Looker {
 
     /// Shipments come first, then purges, then imported days, then days without rollups.
     async fn next_plan(&mut self) -> Result<Option<MergePlan>, Failure> {
-        let objects = self.merger.archive.inbox.list().await?;
+        let mut objects = self.merger.archive.inbox.list().await?;
         self.history.retain(&objects);
         let mut plan = self.history.plan(&objects, None);
+        while let Some(day) = plan.as_ref().map(|plan| plan.day) {
+            match Box::pin(self.purges().holds(day)).await {
+                Ok(false) => break,
+                Err(failure) if failure.is_retryable() => return Err(failure),
+                Ok(true) | Err(_) => objects.retain(|object| object.shipment.day != day),
+            }
+            plan = self.history.plan(&objects, None);
+        }
         // This also reports the previous import as done, which must not wait for a long merge.
         let imports = ImportQueue { merger: &self.merger, history: &self.history };
         let import = Box::pin(imports.next()).await;

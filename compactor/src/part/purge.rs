@@ -13,10 +13,9 @@ use archive::deletes::{ReplacedFiles, edge_days};
 use archive::delta::{DataFile, DeltaTable, TableChange};
 use archive::digest::Bits;
 use archive::raw::{DayBuffer, Floats, Histograms, LabelColumns, Table};
-use archive::tables::days::days_of;
 use archive::tables::{Partition, merge_of};
 use model::deletes::Delete;
-use model::{Day, Failure, Labels, Matcher, Tier};
+use model::{Day, Failure, Labels, Tier};
 
 use self::series::{Coarsened, RolledUp, Samples, SeriesPurge};
 use super::piece::Kind;
@@ -53,8 +52,6 @@ struct SetPurge<'a> {
 struct EdgeDay<T: Table> {
     day: Day,
     reader: SeriesReader<T>,
-    /// Of other series than these, raw has only late samples.
-    complete: Option<Vec<Vec<Matcher>>>,
 }
 
 /// Removed samples. A day that has changed has an entry, even if it has lost only staleness markers.
@@ -212,30 +209,21 @@ impl SetPurge<'_> {
             edge_days(self.delete.range).into_iter().filter(|day| self.set.days.contains_key(day))
         {
             let files = finer.files(day);
-            let kept = days_of(files.iter().map(Arc::as_ref)).remove(&day).and_then(|of| of.kept);
             let reader =
                 SeriesReader::open_range(self.archive, (&finer.table, &files), &metrics).await?;
-            edges.push(EdgeDay {
-                day,
-                reader,
-                complete: kept.filter(|_| self.tier == Tier::FiveMinutes),
-            });
+            edges.push(EdgeDay { day, reader });
         }
         Ok(edges)
     }
 }
 
 impl<T: Table> EdgeDay<T> {
-    /// Appends what the day has of a series, unless that is incomplete.
+    /// Appends what the day has of a series.
     async fn append(
         &mut self,
         labels: &Labels,
         all: &mut DayBuffer<T::Value>,
     ) -> Result<(), Failure> {
-        if self.complete.as_ref().is_some_and(|sets| !sets.iter().any(|set| satisfies(labels, set)))
-        {
-            return Ok(());
-        }
         let mut values = DayBuffer::default();
         self.reader.skip_to(labels).await?;
         self.reader.take(labels, &mut values).await?;

@@ -4,7 +4,7 @@ use archive::day_files::{MetricRange, MetricRanges};
 use archive::imports::{check_labels, invalid};
 use archive::raw::{Floats, Histograms, compare_series};
 use model::rollup::SampleRollup as _;
-use model::{Failure, Labels, Tier, TimestampMs};
+use model::{Failure, Labels, Tier, TimeRange, TimestampMs};
 
 use super::PieceMerge;
 use super::day_tables::{DayTables, DayTier, Rewritten};
@@ -161,6 +161,7 @@ impl<'a, K: Kind> KindMerge<'a, K> {
             self.result.counts.expired += samples;
             return Ok(());
         };
+        self.check_deletes(labels, tier)?;
         let overlap = self.piece.manifest.overlap;
         let dropped = if tier == Tier::Raw {
             preferred_ms.extend_from_slice(&self.series.samples.timestamps_ms);
@@ -184,16 +185,6 @@ impl<'a, K: Kind> KindMerge<'a, K> {
         let PieceMerge { manifest, numbers, histograms, progress, .. } = self.piece;
         let checked = check_labels(labels).and_then(|()| self.series.check(manifest));
         checked.map_err(|what| invalid(format!("series {labels}: {what}")))?;
-        let mut deletes = self.piece.deletes.deletes().iter();
-        if let Some(delete) =
-            deletes.find(|it| it.matches(labels) && self.series.imports_into(it.range))
-        {
-            return Err(rejected(&format!(
-                "it has samples that delete {0} covers; run varve delete purge {0} or varve delete undo {0}, and import again \
-                 when that has finished",
-                delete.id
-            )));
-        }
         // Queries use a tier only if the tables of both kinds have it.
         let tiers = numbers.tiers.iter().chain(&histograms.tiers);
         let mut finer = tiers.filter(|it| it.tier < manifest.tier && it.day.is_some());
@@ -207,6 +198,28 @@ impl<'a, K: Kind> KindMerge<'a, K> {
         self.result.read.add(labels, self.series.imported_rollups.samples());
         progress.add_done(1);
         Ok(self.result.read.live - before)
+    }
+
+    /// Rejects samples in the windows of `tier` that an open delete overlaps. The purge could not divide their rollups.
+    fn check_deletes(&self, labels: &Labels, tier: Tier) -> Result<(), Failure> {
+        let width_ms = tier.resolution_ms().unwrap_or(1);
+        let widen = |TimeRange { start_ms, end_ms }| {
+            TimeRange::new(
+                start_ms.saturating_sub(start_ms.saturating_sub(1).rem_euclid(width_ms)),
+                end_ms.saturating_add(end_ms.saturating_neg().rem_euclid(width_ms)),
+            )
+        };
+        let mut deletes = self.piece.deletes.deletes().iter();
+        if let Some(delete) =
+            deletes.find(|it| it.matches(labels) && self.series.imports_into(widen(it.range)))
+        {
+            return Err(rejected(&format!(
+                "it has samples that delete {0} covers; run varve delete purge {0} or varve delete undo {0}, and import again \
+                 when that has finished",
+                delete.id
+            )));
+        }
+        Ok(())
     }
 
     /// The tier whose gaps are filled; `None` if the series is past retention.

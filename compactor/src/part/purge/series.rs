@@ -130,8 +130,11 @@ impl<K: Kind> SeriesPurge for Coarsened<K> {
                 {
                     Some(old)
                 }
-                Ok(at) => Some(&derived.values[at]),
-                Err(_) => (!is_hit).then_some(old),
+                // Of a series that has expired, raw has only late samples.
+                Ok(at) if is_hit || derived.values[at].count() >= old.count() => {
+                    Some(&derived.values[at])
+                }
+                _ => (!is_hit).then_some(old),
             };
             if new.map(Bits::bits) != Some(old.bits()) {
                 *removed.entry(Day::of(*end_ms)).or_default() +=

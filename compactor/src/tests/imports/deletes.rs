@@ -64,3 +64,21 @@ async fn retention_keeps_an_edge_day_until_its_delete_has_ended_or_is_undone() {
         check_rollups(&site.store, &rest, DAY).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn nothing_extends_a_rollup_across_the_edge_of_an_open_delete() {
+    let (site, old) = (Site::new().await, minutes("up", DAY, 0..10, 1));
+    site.import(Tier::OneHour, &old).await.unwrap();
+    ship(&mut [Partition::new(0, 1)], &[], &site.store).await;
+    assert_eq!(site.merge().await.archived, DAY);
+    let late = minutes("up", DAY, 20..23, 1);
+    let delete = hide(&site.store, "up", TimeRange::new(late[0].t, late[1].t)).await;
+    assert!(site.import(Tier::Raw, &late[2..]).await.unwrap_err().contains("delete 1"));
+    let mut partition = Partition::new(0, 1);
+    partition.log.generation = 2;
+    ship(&mut [partition], &late, &site.store).await;
+    site.merge().await;
+    purge(&site.store, &delete).await;
+    site.merge().await;
+    assert_eq!(site.counts(DAY).await, [0, 11, 11]);
+}

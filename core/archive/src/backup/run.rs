@@ -298,6 +298,10 @@ impl BackupRun {
                 }) => {
                     missing = Some(object);
                 }
+                // The erasure of a delete rewrites recovery copies.
+                Err(ArchiveError::Damaged { object, .. }) if top(&object) == "copies" => {
+                    missing = Some(object)
+                }
                 Err(error) => return Err(self.failed(&error.to_string())),
             }
         }
