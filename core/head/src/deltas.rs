@@ -12,6 +12,7 @@ mod value;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use model::append::RejectReason;
 use model::deletes::{DeleteFilter, DeletedRanges};
 use model::frame::{FrameBuilder, FrameError, FrameRef, FrameView, into_unordered};
 use model::sample::STALE_NAN_BITS;
@@ -36,6 +37,8 @@ pub struct DeltaFrame {
     deltas: Vec<Delta>,
     /// The encoded labels of the frame's new series.
     labels: Vec<Bytes>,
+    /// The refs under which the totals of these series are written.
+    refs: Vec<FrameRef>,
     /// Has the new series, exemplars and metadata already.
     builder: FrameBuilder,
 }
@@ -52,7 +55,11 @@ struct Delta {
 
 /// What becomes of the deltas of a frame, provided that its totals are applied.
 #[derive(Debug)]
-pub struct DeltaOutcome(AppliedFrame);
+pub struct DeltaOutcome {
+    counts: AppliedFrame,
+    /// As [`DeltaFrame::refs`].
+    refs: Vec<FrameRef>,
+}
 
 /// Why a frame of deltas cannot be summed.
 #[derive(Debug, thiserror::Error)]
@@ -119,7 +126,7 @@ impl DeltaFrame {
         // Stable, so that a retry adds the deltas of one millisecond in the same order.
         deltas.sort_by_key(|delta| (delta.series, delta.t));
         let labels = view.series().map(|encoded| frame.slice_ref(encoded)).collect();
-        Ok(Self { tenant, deltas, labels, builder })
+        Ok(Self { tenant, deltas, labels, refs, builder })
     }
 
     /// A number for each series. Frames that were resolved in the same state and share a series share a number.
@@ -170,13 +177,19 @@ impl DeltaFrame {
             let sum = SeriesSum { state: &state, store: head.store(), series, deleted, window_ms };
             sum.add_all(deltas, &mut totals);
         }
+        // The gateway sends everything again. A delta with a stale ref may belong to the same sample as one without.
+        if totals.outcome.rejected.iter().any(|(reason, _)| *reason == RejectReason::UnknownRef) {
+            totals.builder.restart();
+            totals.outcome = AppliedFrame::default();
+            totals.count(&self.deltas, SampleOutcome::Rejected(RejectReason::UnknownRef));
+        }
         let frame = totals.builder.finish();
         if frame.len() > bytes_max {
             return Err(DeltaError::TooLarge(bytes_max));
         }
         // The window was checked here. Apply must not reject the proof of a delta that it counts.
         let frame = if totals.has_late_samples { into_unordered(&frame) } else { frame };
-        Ok((frame, DeltaOutcome(totals.outcome)))
+        Ok((frame, DeltaOutcome { counts: totals.outcome, refs: self.refs }))
     }
 
     fn deleted_ranges(&self, head: &Head, filter: &DeleteFilter, series: u32) -> DeletedRanges {
@@ -222,7 +235,8 @@ impl Totals {
 impl DeltaOutcome {
     /// Makes the outcome of the totals count deltas, which is what the sender sent.
     pub fn add_to(self, applied: &mut AppliedFrame) {
-        let Self(mut own) = self;
+        let Self { counts: mut own, refs } = self;
+        applied.new_refs = refs.into_iter().map(|series| applied.series(series)).collect();
         // Only if another command, such as a delete, came between the read and the apply.
         let rejected = applied.rejected.iter().filter(|(reason, _)| reason.fails_the_request());
         let rejected: u32 = rejected.map(|(_, count)| count).sum();

@@ -76,6 +76,8 @@ impl State {
         if frame.runs().any(|(t, _)| t <= end_ms) {
             candidates.extend(frame.refs());
         }
+        // A frame of totals has the labels of rejected deltas, without samples.
+        candidates.extend((0..).take(frame.new_series()).map(|at| FrameRef::New(at).encode()));
         if candidates.is_empty() {
             return deleted;
         }

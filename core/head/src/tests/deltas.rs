@@ -117,9 +117,10 @@ fn a_rejected_delta_leaves_the_total_unchanged() {
     assert!(ack.first_rejection.unwrap().contains(&metric("f").to_string()));
     assert_eq!(add(&mut rig, &[(200, 300, f64::INFINITY)]).rejected, ack.rejected);
     assert_eq!(add(&mut rig, &[(0, -WINDOW_MS, 1.0)]).rejected, [(RejectReason::TooOld, 1)]);
-    let unknown =
-        send(&mut rig, WINDOW_MS, |it| it.push(FrameRef::Known(SeriesRef(1)), BASE_MS, 1.0));
-    assert_eq!(unknown.rejected, [(RejectReason::UnknownRef, 1)]);
+    let unknown = send(&mut rig, WINDOW_MS, |it| {
+        (0..2).for_each(|series| it.push(FrameRef::Known(SeriesRef(series)), BASE_MS + 900, 1.0))
+    });
+    assert_eq!(unknown.rejected, [(RejectReason::UnknownRef, 2)]);
     assert_eq!(floats(&rig), [(101, 0.0), (200, 1.0)]);
 }
 
@@ -153,6 +154,16 @@ fn a_total_includes_deleted_samples_until_they_are_purged() {
         add(&mut rig, &[(300, 400, 8.0)]);
         assert_eq!(floats(&rig).last(), Some(&(400, total)));
     }
+}
+
+#[test]
+fn a_delta_in_a_deleted_range_creates_no_series() {
+    let (mut rig, mut list) = (TestHead::new(), DeleteList::default());
+    let delete = Delete::new(TenantId::anonymous(), vec![vec![]], TimeRange::ALL);
+    list.apply(&DeleteChange::Add(Arc::new(delete)), BASE_MS + 300).unwrap();
+    rig.apply(encode_deletes(&list));
+    assert_eq!(add(&mut rig, &[(0, 100, 1.0)]).rejected, [(RejectReason::Deleted, 1)]);
+    assert_eq!(rig.head.stats().series, 0);
 }
 
 #[test]
