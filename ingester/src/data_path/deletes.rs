@@ -3,7 +3,7 @@
 
 mod erasure;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -112,37 +112,39 @@ async fn copy_list(local: LocalPartition, list: Arc<DeleteList>) -> PartitionId 
 
 /// Purges one partition at a time.
 async fn purge(node: &Weak<Ingester>, ticker: Ticker) {
-    let mut pause = POLL_INTERVAL;
+    let mut retry_at = BTreeMap::<PartitionId, Instant>::new();
     loop {
-        ticker.next(std::mem::replace(&mut pause, POLL_INTERVAL)).await;
-        let Some(partitions) = node.upgrade().map(|ingester| led(&ingester)) else { return };
-        let due: Vec<_> = partitions
-            .into_iter()
-            .filter(|it| it.group.machine().purge_position().is_some())
-            .collect();
+        ticker.next(POLL_INTERVAL).await;
+        let Some(mut due) = node.upgrade().map(|ingester| led(&ingester)) else { return };
+        retry_at.retain(|_, at| *at > Instant::now());
+        due.retain(|it| {
+            !retry_at.contains_key(&it.id) && it.group.machine().purge_position().is_some()
+        });
         for local in due {
-            if !purge_partition(&local).await && local.group.leads() {
-                pause = RETRY_INTERVAL;
-            }
+            let pause = purge_partition(&local).await;
+            retry_at.insert(local.id, Instant::now() + pause);
         }
     }
 }
 
-/// Returns whether nothing is left to purge.
-async fn purge_partition(local: &LocalPartition) -> bool {
+/// Takes steps until none is left or one fails. Returns the pause before the next attempt.
+async fn purge_partition(local: &LocalPartition) -> Duration {
     let head = local.group.machine();
     while let Some(position) = head.purge_position() {
         // Otherwise writes would wait for the flush, and a full disk would stop the replica.
         if head.needs_checkpoint(&encode_purge())
             && !matches!(timeout(RETRY_INTERVAL, local.group.checkpoint()).await, Ok(Ok(())))
         {
-            return false;
+            return RETRY_INTERVAL;
         }
         let began = Instant::now();
-        if !execute(local, encode_purge()).await || head.purge_position() == Some(position) {
-            return false;
+        if !execute(local, encode_purge()).await {
+            break;
+        }
+        if head.purge_position() == Some(position) {
+            return RETRY_INTERVAL;
         }
         sleep(began.elapsed() * PAUSE_FACTOR).await;
     }
-    true
+    Duration::ZERO
 }

@@ -88,6 +88,9 @@ pub(crate) enum MoveError {
     /// Samples have come since they were copied.
     #[error("some still receive writes from gateways of an older version")]
     Changed,
+    /// What was read may have been purged since, and would be stored again.
+    #[error("the list of deletes has changed meanwhile")]
+    Deleted,
     /// It is not known whether the partition has let them go.
     #[error(transparent)]
     Group(#[from] GroupError),
@@ -223,7 +226,7 @@ impl MoveError {
         match self {
             Self::Append(failure) => failure.is_retryable(),
             Self::Level(_) | Self::Group(_) | Self::GivenUp(_) => true,
-            Self::Read(_) | Self::Refused(_) | Self::Changed => false,
+            Self::Read(_) | Self::Refused(_) | Self::Changed | Self::Deleted => false,
         }
     }
 }
@@ -288,6 +291,7 @@ async fn copy(
     series: SeriesRef,
 ) -> Result<Option<SeriesVersion>, MoveError> {
     let head = Arc::clone(local.group.machine());
+    let deletes_version = head.deletes_version();
     let begun = blocking::run(move || SeriesCopy::begin(&head, series)).await??;
     let Some(mut copying) = begun else { return Ok(None) };
     loop {
@@ -299,6 +303,9 @@ async fn copy(
         copying = read;
         let Some(frames) = frames? else { return Ok(Some(copying.version())) };
         for frame in frames {
+            if local.group.machine().deletes_version() != deletes_version {
+                return Err(MoveError::Deleted);
+            }
             let routes = client.routes().current();
             let owner = routes.slots.owner(copying.slot());
             let route = routes.partitions.iter().find(|route| route.id == owner);
