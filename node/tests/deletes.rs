@@ -1,5 +1,7 @@
 //! Deletes, with real processes.
 
+#[path = "deletes/api.rs"]
+mod api;
 #[path = "deletes/calls.rs"]
 mod calls;
 #[path = "deletes/history.rs"]

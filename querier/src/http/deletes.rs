@@ -8,7 +8,7 @@ mod receipt;
 use std::sync::Arc;
 
 use axum::Json;
-use axum::extract::{Path, Request, State};
+use axum::extract::{OriginalUri, Path, Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -36,6 +36,8 @@ struct Caller<'a> {
     registry: &'a dyn DeleteRegistry,
     tenant: TenantId,
     user: String,
+    /// What precedes the route in the path of the request.
+    prefix: String,
 }
 
 /// A failure in Prometheus' envelope.
@@ -67,7 +69,10 @@ impl DeleteApi {
             Failure::new(FailureKind::Disabled, "err-varve-admin-disabled", "admin APIs disabled")
         };
         let login = request.extensions().get::<Arc<Login>>();
+        let original = request.extensions().get::<OriginalUri>();
+        let prefix = original.and_then(|uri| uri.0.path().strip_suffix(request.uri().path()));
         Ok(Caller {
+            prefix: prefix.unwrap_or_default().to_owned(),
             registry: self.registry.as_deref().ok_or_else(disabled)?,
             tenant: tenant::of(request, self.queries.config.tenancy_enabled)?,
             user: login.map(|login| login.name.to_string()).unwrap_or_default(),
@@ -90,7 +95,10 @@ impl Caller<'_> {
         let delete = Delete { user: self.user.clone(), ..delete };
         let added = self.perform(DeleteAction::Add(Arc::new(delete))).await?;
         let id = added.deletes.first().map_or(0, |delete| delete.id);
-        Ok((status, [(header::LOCATION, format!("/api/v1/admin/tsdb/deletes/{id}"))])
+        Ok((
+            status,
+            [(header::LOCATION, format!("{}/api/v1/admin/tsdb/deletes/{id}", self.prefix))],
+        )
             .into_response())
     }
 
@@ -101,7 +109,7 @@ impl Caller<'_> {
         Ok(StatusCode::NO_CONTENT.into_response())
     }
 
-    /// The delete of everything, if the request has named its tenant in `place`. A default must not select the victim.
+    /// The delete of everything, if the request has named its tenant in `place`. A login's default tenant is not enough.
     fn whole_tenant(&self, named: &[u8], place: &str) -> Result<Delete, Failure> {
         let tenant = &self.tenant;
         if named != tenant.as_str().as_bytes() {

@@ -146,6 +146,10 @@ pub(crate) fn progress(meta: &MetaAccess, version: u64) -> DeleteProgressAnswer 
     {
         let head = local.group.machine();
         let list = head.deletes();
+        // A new partition copies this one only up to the start of the split, so it may lack the list.
+        if head.ownership().split.is_some() {
+            continue;
+        }
         if list.version > newest {
             (newest, response.newer_list) = (list.version, list.encode().into());
         }

@@ -39,7 +39,7 @@ fn has_other_body(request: &Request) -> bool {
     let media_type = content_type.and_then(|it| it.split(';').next()).unwrap_or_default().trim();
     let has_body = request.body().size_hint().lower() > 0
         || request.headers().get(header::CONTENT_LENGTH).is_some_and(|bytes| bytes != "0")
-        || content_type.is_some() && request.headers().contains_key(header::TRANSFER_ENCODING);
+        || request.headers().contains_key(header::TRANSFER_ENCODING);
     has_body && !FORM_TYPES.iter().any(|known| media_type.eq_ignore_ascii_case(known))
 }
 
@@ -78,9 +78,10 @@ pub(super) fn series_delete(
     }
     let selectors: Result<Vec<_>, _> = form.all("match[]").map(parse_match).collect();
     let selectors = selectors.map_err(|error| bad_parameter("match[]", error))?;
-    if requested_range == TimeRange::ALL && selectors.iter().any(|it| it.iter().all(matches_all)) {
+    let is_all_time = requested_range.start_ms <= 0 && requested_range.end_ms >= now_ms;
+    if is_all_time && selectors.iter().any(|it| it.iter().all(matches_all)) {
         let why =
-            "it matches all series; set start or end, or use /api/v1/admin/tsdb/delete_tenant";
+            "it matches all series; limit the time range, or use /api/v1/admin/tsdb/delete_tenant";
         return Err(bad_parameter("match[]", why));
     }
     let range = TimeRange { end_ms: requested_range.end_ms.min(now_ms), ..requested_range };
