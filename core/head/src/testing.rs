@@ -93,9 +93,9 @@ impl TestHead {
 
     /// Takes all steps of the purges that are due, or as many as succeed.
     pub fn purge(&mut self) {
-        let mut last = None;
-        while let Some(position) = self.head.purge_position()
-            && last.replace(position) != Some(position)
+        while self.head.purge_position().is_some()
+            && self.head.failure().is_none()
+            && self.head.check_purge().is_ok()
         {
             self.apply(encode_purge());
         }

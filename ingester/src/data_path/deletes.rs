@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use chassis::{Tasks, Ticker};
+use chassis::{Tasks, Ticker, blocking};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -17,6 +17,7 @@ use model::machine::Machine as _;
 use model::{Failure, FailureKind, PartitionId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+use tracing::warn;
 
 use crate::data_path::partitions::LocalPartition;
 use crate::role::Ingester;
@@ -25,7 +26,7 @@ use crate::role::Ingester;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A partition without a majority does not commit.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
-/// After a step of a purge that had no effect, or a failed erasure.
+/// After the disk has failed a purge or an erasure.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// The pause after a step of a purge is this many times as long as the step.
 const PAUSE_FACTOR: u32 = 2;
@@ -130,19 +131,21 @@ async fn purge(node: &Weak<Ingester>, ticker: Ticker) {
 /// Takes steps until none is left or one fails. Returns the pause before the next attempt.
 async fn purge_partition(local: &LocalPartition) -> Duration {
     let head = local.group.machine();
-    while let Some(position) = head.purge_position() {
+    while head.purge_position().is_some() {
         // Otherwise writes would wait for the flush, and a full disk would stop the replica.
         if head.needs_checkpoint(&encode_purge())
             && !matches!(timeout(RETRY_INTERVAL, local.group.checkpoint()).await, Ok(Ok(())))
         {
             return RETRY_INTERVAL;
         }
-        let began = Instant::now();
+        let (began, checked) = (Instant::now(), Arc::clone(head));
+        let Ok(checked) = blocking::run(move || checked.check_purge()).await else { break };
+        if let Err(error) = checked {
+            warn!(partition = local.id.0, %error, "failed to purge deleted samples; they stay hidden, will retry");
+            return RETRY_INTERVAL;
+        }
         if !execute(local, encode_purge()).await {
             break;
-        }
-        if head.purge_position() == Some(position) {
-            return RETRY_INTERVAL;
         }
         sleep(began.elapsed() * PAUSE_FACTOR).await;
     }

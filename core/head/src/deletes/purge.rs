@@ -7,17 +7,19 @@
 //! the purge ([`model::machine::Machine::needs_checkpoint`]). No later command reads or seals a deleted sample, and a step has
 //! the same result whether or not its rows are already rewritten.
 //!
-//! **Damage.** A step that cannot read a row does not advance. The samples stay hidden until the replica is replaced.
+//! **Damage.** A replica that cannot read a row stops, because it would forget other series than the rest. So the leader
+//! first [checks](Head::check_purge) each step. If that fails, the purge waits and the samples stay hidden.
 
 use std::collections::BTreeSet;
 
 use model::deletes::{Delete, DeleteFilter, DeletedRanges, PurgeCounts};
-use model::storage::StorageError;
+use model::storage::{StateBatch, StorageError};
 use model::{TenantId, TimeRange, TimestampMs};
 
 use super::{PURGED, window_range};
 use crate::blocks::{MetricHash, MetricHashes};
 use crate::dirty_pages::PAGE_LEN;
+use crate::head::Head;
 use crate::pages::Page;
 use crate::sealed_chunks::window_hour;
 use crate::select::matching;
@@ -90,7 +92,7 @@ impl State {
     /// Takes the next step of the oldest purge, and of the tenant's other purges that are at the same position.
     ///
     /// # Errors
-    /// When the store fails, or an evicted page cannot be read.
+    /// When the store fails, or a row is damaged.
     pub(crate) fn purge(&mut self, store: &StoreView<'_>) -> Result<(), StorageError> {
         let Some((delete, from)) = self.deletes.unpurged().next() else { return Ok(()) };
         if self.purge_needs_checkpoint() {
@@ -100,14 +102,9 @@ impl State {
         let tenant = delete.tenant.clone();
         let (mut batch, next) = self.next_to_purge(&tenant, from, store)?;
         self.load(batch.iter().map(|purged| purged.series / PAGE_LEN), store)?;
-        match self.rewrite(&mut batch, store).and_then(|()| self.trim_series(&batch, store)) {
-            Err(error) if error.is_damage() => {
-                tracing::error!(partition = self.partition.0, %error, "failed to purge deleted samples; they stay hidden");
-                store.note(&error);
-                return Ok(());
-            }
-            outcome => outcome?,
-        }
+        self.rewrite(&mut batch, store)
+            .and_then(|()| self.trim_series(&batch, store))
+            .inspect_err(|error| store.note(error))?;
         let advanced =
             self.deletes.unpurged().filter(|(it, at)| it.tenant == tenant && *at == from);
         let advanced: Vec<(u64, u32)> = advanced.map(|(delete, _)| (delete.id, next)).collect();
@@ -115,6 +112,20 @@ impl State {
         self.deletes.changed = self.progress.epoch;
         if next == PURGED {
             self.deletes.refresh();
+        }
+        Ok(())
+    }
+
+    fn check_purge(&mut self, store: &StoreView<'_>) -> Result<(), StorageError> {
+        let Some((delete, from)) = self.deletes.unpurged().next() else { return Ok(()) };
+        let (mut batch, _) = self.next_to_purge(&delete.tenant, from, store)?;
+        self.load(batch.iter().map(|purged| purged.series / PAGE_LEN), store)?;
+        self.purged_rows(&mut batch, store)?;
+        for purged in &batch {
+            let Some((page, at)) = self.pages.find(purged.series) else { continue };
+            let hours = self.sealed_hours(page, at);
+            self.remaining_ms(purged, hours.iter(), store)?;
+            self.remaining_ms(purged, hours.iter().rev(), store)?;
         }
         Ok(())
     }
@@ -179,12 +190,12 @@ impl State {
         hours.map(|(hour, _)| *hour).take_while(|hour| *hour <= last).collect()
     }
 
-    /// Replaces the rows that have deleted samples, in one write.
-    fn rewrite(
-        &mut self,
+    /// The changes to the store, and the bytes that they free in each window.
+    fn purged_rows(
+        &self,
         batch: &mut [PurgedSeries],
         store: &StoreView<'_>,
-    ) -> Result<(), StorageError> {
+    ) -> Result<(StateBatch, Vec<(i32, u64)>), StorageError> {
         let hours: BTreeSet<i32> = batch.iter().flat_map(|it| &it.hours).copied().collect();
         let (mut rows, mut freed) = (store.store.batch(), Vec::new());
         for hour in hours {
@@ -195,6 +206,16 @@ impl State {
             (rows, block_bytes) = self.purge_blocks(hour, &mut series, store, rows)?;
             freed.push((hour, chunk_bytes + block_bytes));
         }
+        Ok((rows, freed))
+    }
+
+    /// Replaces the rows that have deleted samples, in one write.
+    fn rewrite(
+        &mut self,
+        batch: &mut [PurgedSeries],
+        store: &StoreView<'_>,
+    ) -> Result<(), StorageError> {
+        let (mut rows, freed) = self.purged_rows(batch, store)?;
         if rows.bytes() == 0 {
             return Ok(());
         }
@@ -258,10 +279,24 @@ impl State {
         for window in hours.map(|hour| window_range(*hour)).filter(|it| !purged.ranges.covers(*it))
         {
             let times = self.stored_times(window, purged.series, store)?;
-            if let Some(t) = times.into_iter().rfind(|t| !purged.ranges.contains(*t)) {
+            if let Some(t) =
+                times.into_iter().rfind(|t| window.contains(*t) && !purged.ranges.contains(*t))
+            {
                 return Ok(Some(t));
             }
         }
         Ok(None)
+    }
+}
+
+impl Head {
+    /// Reads all that the next step of a purge needs, without taking it. Blocks.
+    ///
+    /// # Errors
+    /// When the step would fail.
+    pub fn check_purge(&self) -> Result<(), StorageError> {
+        let mut state = self.state.write();
+        let store = self.store();
+        state.check_purge(&store).inspect_err(|error| store.note(error))
     }
 }

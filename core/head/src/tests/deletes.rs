@@ -351,6 +351,10 @@ fn a_damaged_chunk_stalls_a_purge_unless_it_is_deleted_whole() {
     rig.change_deletes(&[addition("i", "0", minutes(5, 128)), DeleteChange::Purge(1)]);
     rig.purge();
     assert!(rig.head.purged(1).is_none() && rig.head.take_damage() && rig.head.failure().is_none());
+    rig.checkpoint();
+    let follower = restore(&rig.store);
+    follower.apply(follower.applied() + 1, &encode_purge());
+    assert!(follower.failure().is_some(), "a replica stops instead of diverging");
     let id = rig.hide("i", "0", minutes(0, 5));
     rig.complete_delete(id);
     rig.end_delete(1);
