@@ -41,6 +41,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between two passes grows with the time since the list has changed, up to this.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
+/// Between two checks that the archive still has the list. It may have been replaced by an older copy.
+const REPUBLISH_INTERVAL: Duration = Duration::from_secs(60);
+
 /// What the task and the requests of one node share.
 #[derive(Debug, Default)]
 pub(crate) struct DeleteControl {
@@ -104,6 +107,7 @@ async fn run(
     ticker: Ticker,
 ) {
     let (mut version, mut busy_since, mut next_pass) = (0, Instant::now(), Instant::now());
+    let mut republished = Instant::now();
     loop {
         tokio::select! {
             biased;
@@ -119,6 +123,11 @@ async fn run(
             ingester.now_ms(),
             erase_delay,
         );
+        if leads && list.version > 0 && now >= republished + REPUBLISH_INTERVAL {
+            republished = now;
+            // The hand-over reports a store that fails.
+            Box::pin(evidence::republish(&ingester)).await.ok();
+        }
         let is_busy = leads && has_work(&ingester);
         if !is_busy || version != list.version {
             (version, busy_since, next_pass) = (list.version, now, now);

@@ -7,6 +7,7 @@ mod report;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::{fs, io};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
@@ -20,6 +21,7 @@ use archive::store::{
 use chassis::Context;
 use clap::Args;
 use ingester::PreparedRestore;
+use model::deletes::{DeleteList, DeleteState};
 use uuid::Uuid;
 
 use self::report::RestoreReport;
@@ -80,6 +82,8 @@ impl RestoreArgs {
         let (source, backup) = self.source(url, is_own).await?;
         let mut survey = RestoreSurvey::read(&source).await?;
         let state = self.state.read(&source).await?;
+        // A damaged list must stop the restore before the archive changes its owner.
+        ArchiveDeletes::new(source.clone()).newest().await?;
         let mut report = RestoreReport::read(&source, &survey, state.as_ref()).await?;
         if !self.apply {
             return report.print(self.archive.output);
@@ -99,8 +103,10 @@ impl RestoreArgs {
         if !self.force {
             self.check_stopped(&survey, clock.now_ms()).await?;
         }
+        let now_ms = clock.now_ms();
         let merge = Box::pin(survey.transfer(cluster, clock)).await?;
         let deletes = ArchiveDeletes::new(self.open(url)?).newest().await?;
+        let deletes = with_new_grace(deletes, now_ms);
         let (features, records) =
             state.map(|it| (it.state.features, it.state.records)).unwrap_or_default();
         let prepared = PreparedRestore {
@@ -241,4 +247,40 @@ fn check_empty(directory: &Path, has_archive: bool) -> anyhow::Result<()> {
         );
     }
     Ok(())
+}
+
+/// Restarts the grace periods of hidden deletes. Restoring a backup is the last way to undo one.
+fn with_new_grace(mut deletes: Arc<DeleteList>, now_ms: i64) -> Arc<DeleteList> {
+    let list = Arc::make_mut(&mut deletes);
+    for delete in list.deletes.iter_mut().filter(|it| it.state == DeleteState::Hidden) {
+        let delete = Arc::make_mut(delete);
+        let grace_ms = delete.purge_at_ms.saturating_sub(delete.changed_ms);
+        (delete.changed_ms, delete.purge_at_ms) = (now_ms, now_ms.saturating_add(grace_ms));
+        list.version += 1;
+    }
+    deletes
+}
+
+#[cfg(test)]
+mod tests {
+    use model::deletes::Delete;
+    use model::{TenantId, TimeRange};
+
+    use super::*;
+
+    #[test]
+    fn a_restored_delete_can_be_undone_for_a_whole_grace_period() {
+        let delete = Delete::new(TenantId::anonymous(), Vec::new(), TimeRange::ALL);
+        let deletes = [DeleteState::Hidden, DeleteState::Purging].map(|state| {
+            Arc::new(Delete { state, changed_ms: 10, purge_at_ms: 34, ..delete.clone() })
+        });
+        let list = with_new_grace(
+            Arc::new(DeleteList { version: 3, last_id: 2, deletes: deletes.into() }),
+            100,
+        );
+        assert_eq!(
+            (list.version, list.deletes[0].purge_at_ms, list.deletes[1].purge_at_ms),
+            (4, 124, 34)
+        );
+    }
 }

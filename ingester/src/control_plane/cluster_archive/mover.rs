@@ -132,6 +132,8 @@ impl Mover {
         found?;
         let wanted = Move { from, to, url: url.to_owned(), version };
         wanted.check().await?;
+        // The copy then has the current list, under the same record number. A later change restarts the move.
+        self.ingester.publish_deletes(&wanted.from).await?;
         let copy = ArchiveCopy::new(wanted.from.clone(), wanted.to.clone());
         let reporting = async {
             loop {
@@ -146,7 +148,6 @@ impl Mover {
             copied = wanted.copy(&copy, self.ingester.lineage()) => copied?,
             () = reporting => {}
         }
-        self.ingester.publish_deletes(&wanted.to).await?;
         if self.ingester.switch_archive(version).await? {
             info!(from = %wanted.from, to = %wanted.to, "the archive has moved; the old store is left unchanged");
         }

@@ -108,6 +108,13 @@ fn other_nodes(ingester: &Ingester, table: &Table) -> Vec<u64> {
     others.filter(|_| table.level >= level::DELETES).map(|it| it.id).collect()
 }
 
+/// Publishes the list regardless of what this process has read from the archive before.
+pub(super) async fn republish(ingester: &Ingester) -> Result<(), Failure> {
+    let table = ingester.table();
+    let Some(archive) = archive_of(ingester, &table)? else { return Ok(()) };
+    limited(archive.publish(&table.deletes)).await
+}
+
 /// Raises the feature level, unless this node has already stored it.
 pub(super) async fn begin_level(ingester: &Ingester) -> Result<(), Failure> {
     if ingester.meta().group.machine().stored_level() >= level::DELETES {

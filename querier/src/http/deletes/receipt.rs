@@ -12,10 +12,10 @@ use crate::engine::delete_preview::range_json;
 const NOT_DELETED: [&str; 6] = [
     "samples that were forwarded by remote write",
     "results of recording rules, and alerts",
-    "earlier backups and snapshots, and former locations of the archive",
+    "earlier backups and snapshots, sources of imports, and former locations of the archive",
     "object versions that the bucket keeps",
-    "metric metadata, and metric names in the logs of the archive's tables",
-    "the selectors in this receipt",
+    "metric metadata (unless the tenant is deleted), and metric and label names in the logs of the archive's tables",
+    "the selectors of this delete, in the cluster and in the archive",
 ];
 
 pub(super) fn receipt(delete: &Delete, all: &DeleteReceipts) -> Value {
