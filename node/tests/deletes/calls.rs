@@ -44,9 +44,12 @@ pub(crate) fn get(url: &str, path: &str, params: &[(&str, &str)]) -> Value {
     eventually(path, || QueryClient::new(url).data(path, params).map_err(|it| format!("{it:#}")))
 }
 
-/// Runs `varve delete`.
+/// Runs `varve delete`, and retries while the cluster is unavailable.
 pub(crate) fn delete(url: &str, arguments: &[&str]) -> Result<String, String> {
-    ask(&[&["delete"], arguments, &["--url", url]].concat())
+    eventually("varve delete", || match ask(&[&["delete"], arguments, &["--url", url]].concat()) {
+        Err(error) if error.contains("returned 503") => Err(error),
+        result => Ok(result),
+    })
 }
 
 /// The same with JSON output. It must succeed.
