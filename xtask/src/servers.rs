@@ -22,7 +22,7 @@ const DELTA_RS: &str = "1.7.0";
 const DUCKDB: &str = "1.4.4";
 const DUCKDB_DELTA: &str = "1.4.4.20260205";
 const FLASK_EXPORTER: &str = "0.23.2";
-const OPENTELEMETRY_PYTHON: &str = "1.46.0";
+const OPENTELEMETRY_PYTHON: &str = "1.46.2";
 /// The exporter, which pins the SDK, and the Node.js that it needs.
 const OPENTELEMETRY_JS: &str = "0.302.0";
 const NODE_JS: &str = "22";
