@@ -85,7 +85,6 @@ impl<'a> Labeler<'a> {
             .point
             .get(attributes, || of_point(reader(body, attributes), metric.kind, options))?;
         let is_target_info = metric.kind == Kind::TargetInfo;
-        let promoted = resource.promoted.iter().filter(|_| !is_target_info);
         let (suffix, extra) = role.suffix_and_label();
         let name = [named.family.as_str(), suffix].concat();
         // The strongest source comes first, since the sort is stable and the first of equal names is kept.
@@ -93,6 +92,7 @@ impl<'a> Labeler<'a> {
         labels.push((METRIC_NAME, &name));
         labels.extend(extra.as_ref().map(|(name, value)| (*name, value.as_str())));
         labels.extend(named.type_and_unit.iter().chain(scope.iter()));
+        let promoted = resource.promoted.iter().filter(|_| !is_target_info);
         let weaker = resource.identity.iter().chain(own.iter()).chain(promoted);
         labels.extend(weaker.filter(|(_, value)| !value.is_empty()));
         labels.sort_by_key(|(name, _)| *name);
