@@ -142,7 +142,9 @@ impl Catalog {
 
     /// What the archive has now.
     pub(super) async fn archived(&self) -> Result<Archived, Failure> {
-        self.newest.look(|known| self.look_for_changes(known.unwrap_or_default())).await
+        self.newest
+            .look(|known: Option<Archived>| self.look_for_changes(known.unwrap_or_default()))
+            .await
     }
 
     async fn look_for_changes(&self, known: Archived) -> Result<Archived, Failure> {
