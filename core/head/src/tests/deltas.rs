@@ -118,7 +118,7 @@ fn a_rejected_delta_leaves_the_total_unchanged() {
     assert_eq!(add(&mut rig, &[(200, 300, f64::INFINITY)]).rejected, ack.rejected);
     assert_eq!(add(&mut rig, &[(0, -WINDOW_MS, 1.0)]).rejected, [(RejectReason::TooOld, 1)]);
     let unknown = send(&mut rig, WINDOW_MS, |it| {
-        (0..2).for_each(|series| it.push(FrameRef::Known(SeriesRef(series)), BASE_MS + 900, 1.0))
+        (0..2).for_each(|series| it.push(FrameRef::Known(SeriesRef(series)), BASE_MS + 900, 1.0));
     });
     assert_eq!(unknown.rejected, [(RejectReason::UnknownRef, 2)]);
     assert_eq!(floats(&rig), [(101, 0.0), (200, 1.0)]);
