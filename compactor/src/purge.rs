@@ -125,14 +125,6 @@ impl Purges<'_> {
         {
             return Ok(None);
         }
-        for piece in archive.imports.finished(tenant, None).await? {
-            if !piece.has_failed
-                && days.contains(&piece.name.day)
-                && piece.merge < self.history.next_number()
-            {
-                archive.imports.mark_deleted(&piece).await?;
-            }
-        }
         let report = archive.deletes.set_purged(delete.id).await?;
         info!(%tenant, delete = delete.id, files = report.file_count, "purged a delete from the archive's tables");
         Ok(None)

@@ -19,7 +19,8 @@ async fn an_import_into_an_open_range_is_rejected_and_succeeds_after_the_purge()
         site.merge().await;
         assert_eq!(site.counts(DAY).await[1..], [1, 1]);
         let finished = archive(&site.store).imports.finished(&delete.tenant, None).await.unwrap();
-        assert_eq!(finished.iter().map(|piece| piece.has_failed).collect::<Vec<_>>(), [true; 4]);
+        let skipped = finished.iter().filter(|piece| !piece.has_failed).count();
+        assert_eq!(skipped, 2, "a repeated command must not upload finished days again");
         assert_eq!(site.import(tier, &samples).await, Ok([10, 0, 0]));
     }
 }

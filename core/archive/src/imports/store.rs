@@ -65,7 +65,7 @@ pub struct FinishedPiece {
     pub name: PieceName,
     /// The merge, whose record has the details.
     pub merge: u64,
-    /// Whether the merge has rejected it, or a delete has covered its day since.
+    /// Whether the merge has rejected it.
     pub has_failed: bool,
 }
 
@@ -265,18 +265,6 @@ impl Imports {
     /// When the store fails.
     pub async fn erase(&self, tenant: &TenantId, oldest_ms: i64) -> Result<(), ArchiveError> {
         self.delete_uploads(&[FILES, tenant.as_str()], oldest_ms).await
-    }
-
-    /// Lets the same source be imported again. This upload still counts as finished.
-    ///
-    /// # Errors
-    /// When the store fails.
-    pub async fn mark_deleted(&self, piece: &FinishedPiece) -> Result<(), ArchiveError> {
-        let [old, new] = ["ok", "deleted"]
-            .map(|result| piece.name.path(DONE, &format!("_{}_{result}", piece.merge)));
-        let put = self.store.objects().put(&new, "{}".into()).await;
-        put.map_err(ArchiveError::store("write", &new))?;
-        self.delete(&old).await
     }
 
     async fn delete_uploads(&self, directory: &[&str], oldest_ms: i64) -> Result<(), ArchiveError> {
