@@ -1321,11 +1321,14 @@ paths:
     parameters:
       - { $ref: "#/components/parameters/tenant" }
       - { name: tenant, in: query, required: true, description: Repeats the tenant as a confirmation., schema: { type: string } }
+      - { $ref: "#/components/parameters/start" }
+      - { $ref: "#/components/parameters/end" }
+      - { name: widen, in: query, description: Extends the range to whole downsampled windows where needed., schema: { type: boolean } }
       - { name: dry_run, in: query, description: Returns a preview and changes nothing., schema: { type: boolean } }
     post:
       tags: [Cluster]
       summary: Delete all samples of a tenant
-      description: "Its writes are rejected until the delete has ended. Requires the `querier` role and `--web.enable-admin-api`."
+      description: "Without `start` and `end`, all its writes are rejected until the delete has ended. Requires the `querier` role and `--web.enable-admin-api`."
       x-permission: admin
       responses:
         "200": { $ref: "#/components/responses/Success" }

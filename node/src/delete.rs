@@ -29,6 +29,16 @@ pub(crate) struct DeleteArgs {
     /// Series selectors. Write `ls{}` for a metric that has the name of a subcommand.
     #[arg(value_name = "SELECTOR", required = true, value_parser = parse_selector)]
     selectors: Vec<String>,
+    #[command(flatten)]
+    range: DeleteRange,
+    #[command(flatten)]
+    consent: Consent,
+    #[command(flatten)]
+    target: DeleteTarget,
+}
+
+#[derive(Debug, Args)]
+struct DeleteRange {
     /// Start time, inclusive: a date, a time such as 2026-01-02T13:37:00Z, or Unix seconds. Defaults to the oldest sample.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     start: Option<TimestampMs>,
@@ -38,10 +48,6 @@ pub(crate) struct DeleteArgs {
     /// Extend the range to whole rollups where it cuts one whose finer data has expired.
     #[arg(long)]
     widen: bool,
-    #[command(flatten)]
-    consent: Consent,
-    #[command(flatten)]
-    target: DeleteTarget,
 }
 
 #[derive(Debug, Subcommand)]
@@ -60,11 +66,13 @@ enum DeleteCommand {
         #[arg(short, long)]
         yes: bool,
     },
-    /// Delete all samples of a tenant, and reject its writes until the delete has ended.
+    /// Delete all series of a tenant. Without --start and --end, all its writes are rejected until the delete has ended.
     Tenant {
         /// The tenant; `anonymous` without multi-tenancy.
         #[arg(value_name = "TENANT")]
         name: String,
+        #[command(flatten)]
+        range: DeleteRange,
         #[command(flatten)]
         consent: Consent,
         #[command(flatten)]
@@ -122,10 +130,19 @@ struct Session {
 impl DeleteArgs {
     pub(crate) fn run(&self) -> anyhow::Result<()> {
         match &self.command {
-            None => self.target.open()?.create("delete_series", &self.parameters(), &self.consent),
-            Some(DeleteCommand::Tenant { name, consent, connection }) => connection
-                .open(Some(name))?
-                .create("delete_tenant", &[("tenant", name.clone())], consent),
+            None => {
+                let selectors =
+                    self.selectors.iter().map(|text| ("match[]", text.clone())).collect();
+                self.target.open()?.create(
+                    "delete_series",
+                    &self.range.added_to(selectors),
+                    &self.consent,
+                )
+            }
+            Some(DeleteCommand::Tenant { name, range, consent, connection }) => {
+                let form = range.added_to(vec![("tenant", name.clone())]);
+                connection.open(Some(name))?.create("delete_tenant", &form, consent)
+            }
             Some(DeleteCommand::Ls(target)) => {
                 let session = target.open()?;
                 session.print(&session.api.receipts()?, |all: &Vec<Receipt>| show::list(all))
@@ -150,9 +167,10 @@ impl DeleteArgs {
             }
         }
     }
+}
 
-    fn parameters(&self) -> Vec<(&'static str, String)> {
-        let mut all: Vec<_> = self.selectors.iter().map(|text| ("match[]", text.clone())).collect();
+impl DeleteRange {
+    fn added_to(&self, mut all: Vec<(&'static str, String)>) -> Vec<(&'static str, String)> {
         all.extend(self.start.map(|ms| ("start", seconds(ms))));
         all.extend(self.end.map(|ms| ("end", seconds(ms))));
         all.extend(self.widen.then(|| ("widen", "true".to_owned())));

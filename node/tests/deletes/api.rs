@@ -69,7 +69,7 @@ fn a_request_that_may_delete_more_than_intended_is_rejected() {
         ("delete_series?match[]=sum(up)", "invalid parameter"),
         ("delete_series?match[]=up&match[]={job=~\".*\"}", "non-empty matcher"),
         ("delete_series?match[]={__name__=~\".+\"}", "matches all series"),
-        ("delete_series?match[]={__name__!=\"\"}&start=0", "matches all series"),
+        ("delete_series?match[]={__name__!=\"\"}&start=5&end=6", "matches all series"),
         ("delete_series?match[]=up&from=1", "unknown parameter"),
         ("delete_series?match[]=up&start=", "exactly one value"),
         ("delete_series?match[]=up&start=1&start=2", "exactly one value"),
@@ -100,22 +100,26 @@ fn a_request_that_may_delete_more_than_intended_is_rejected() {
     );
 }
 
-#[test]
-fn a_separate_querier_deletes_only_within_its_tenant() {
-    let directory = tempfile::tempdir().expect("there is room");
-    let path = |name| directory.path().join(name).display().to_string();
+fn separate_roles(directory: &Path) -> [Varve; 3] {
+    let path = |name| directory.join(name).display().to_string();
     trio::varve(&["cluster", "certificates", &path("certificates")]);
     let address = free_address();
-    let settings = settings(directory.path())
+    let settings = settings(directory)
         .with_variable("VARVE_CLUSTER_LISTEN_ADDRESS", &address)
         .with_variable("VARVE_CLUSTER_PEERS", &address)
         .with_variable("VARVE_CLUSTER_CERTIFICATES", &path("certificates"));
-    let [_ingester, querier, gateway] = ["ingester", "querier", "gateway"].map(|role| {
+    ["ingester", "querier", "gateway"].map(|role| {
         fs::create_dir(path(role)).expect("there is room");
         let mut process = settings.beside(path(role).as_ref(), role);
         process.start();
         process
-    });
+    })
+}
+
+#[test]
+fn a_separate_querier_deletes_only_within_its_tenant() {
+    let directory = tempfile::tempdir().expect("there is room");
+    let [_ingester, querier, gateway] = separate_roles(directory.path());
     assert!(["a", "b"].iter().all(|tenant| push(&gateway, tenant).status < 300));
     assert_all(&gateway, &[("a", "POST delete_series?match[]=up", "has no querier")]);
     let added =
@@ -156,6 +160,17 @@ fn a_separate_querier_deletes_only_within_its_tenant() {
     let receipt: Value =
         serde_json::from_slice(&send(&querier, "a", "GET deletes/2", "").body).expect("it is JSON");
     assert_eq!(receipt["data"]["purged"]["ingesters"], json!({ "series": 1, "samples": 1 }));
+
+    trio::varve(&["delete", "tenant", "b", "--end=1000", "--yes", "--url", &querier.url()]);
+    assert_all(
+        &querier,
+        &[
+            ("b", query, visible),
+            ("b", "POST delete_tenant?tenant=b&start=1000", "204 ok"),
+            ("b", query, hidden),
+            ("b", "GET deletes/4", r#""wholeTenant":false"#),
+        ],
+    );
 }
 
 #[test]

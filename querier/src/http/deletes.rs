@@ -13,14 +13,14 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use chassis::access::{Login, Right};
-use chassis::form::{bad_data, bad_parameter};
+use chassis::form::{Form, bad_data, bad_parameter};
 use chassis::{Routes, status, tenant};
 use cluster::deletes::{DeleteAction, DeleteReceipts, DeleteRegistry};
 use model::deletes::{Delete, DeleteRefusal, DeleteState};
 use model::{Failure, FailureKind, TenantId, TimeRange};
 use serde_json::json;
 
-use self::parameters::{flag, read_form, series_delete};
+use self::parameters::{flag, read_form, series_delete, tenant_delete};
 use self::receipt::receipt;
 use super::QueryApi;
 
@@ -79,10 +79,22 @@ impl DeleteApi {
         })
     }
 
-    async fn preview(&self, delete: &Delete) -> Response {
-        let preview =
-            self.queries.engine.preview_delete(&delete.tenant, &delete.selectors, delete.range);
-        status::api(Box::pin(preview).await)
+    /// Previews or adds `delete`, as `dry_run` and `widen` request.
+    async fn submit(&self, caller: &Caller<'_>, form: &Form, delete: Delete) -> Outcome {
+        let (engine, may_widen) = (&self.queries.engine, flag(form, "widen")?);
+        let (tenant, selectors, mut range) = (&delete.tenant, &delete.selectors, delete.range);
+        if flag(form, "dry_run")? {
+            return Ok(status::api(
+                Box::pin(engine.preview_delete(tenant, selectors, range)).await,
+            ));
+        }
+        if range != TimeRange::ALL {
+            range = Box::pin(engine.widened_delete(tenant, selectors, range)).await?;
+        }
+        if range != delete.range && !may_widen {
+            return Err(cuts_rollup(delete.range, range).into());
+        }
+        caller.add(Delete { range, ..delete }, StatusCode::NO_CONTENT).await
     }
 }
 
@@ -114,7 +126,7 @@ impl Caller<'_> {
         let tenant = &self.tenant;
         if named != tenant.as_str().as_bytes() {
             return Err(bad_data(format!(
-                "this request would delete all samples of tenant {tenant}; to confirm, set {place} to that name"
+                "this request would affect all series of tenant {tenant}; to confirm, set {place} to that name"
             )));
         }
         Ok(Delete::new(tenant.clone(), vec![Vec::new()], TimeRange::ALL))
@@ -125,28 +137,16 @@ async fn delete_series(State(api): Api, request: Request) -> Outcome {
     let caller = api.caller(&request)?;
     let form = read_form(request, &["match[]", "start", "end", "dry_run", "widen"]).await?;
     let delete = series_delete(&form, &caller.tenant, api.queries.clock.now_ms())?;
-    let may_widen = flag(&form, "widen")?;
-    if flag(&form, "dry_run")? {
-        return Ok(api.preview(&delete).await);
-    }
-    let engine = &api.queries.engine;
-    let range =
-        Box::pin(engine.widened_delete(&delete.tenant, &delete.selectors, delete.range)).await?;
-    if range != delete.range && !may_widen {
-        return Err(cuts_rollup(delete.range, range).into());
-    }
-    caller.add(Delete { range, ..delete }, StatusCode::NO_CONTENT).await
+    api.submit(&caller, &form, delete).await
 }
 
 async fn delete_tenant(State(api): Api, request: Request) -> Outcome {
     let caller = api.caller(&request)?;
-    let form = read_form(request, &["tenant", "dry_run"]).await?;
+    let form = read_form(request, &["tenant", "start", "end", "dry_run", "widen"]).await?;
     let delete =
         caller.whole_tenant(form.first("tenant").as_bytes(), "the parameter \"tenant\"")?;
-    if flag(&form, "dry_run")? {
-        return Ok(api.preview(&delete).await);
-    }
-    caller.add(delete, StatusCode::NO_CONTENT).await
+    let delete = tenant_delete(&form, delete, api.queries.clock.now_ms())?;
+    api.submit(&caller, &form, delete).await
 }
 
 async fn mimir_delete_tenant(State(api): Api, request: Request) -> Outcome {

@@ -60,6 +60,40 @@ pub(super) fn series_delete(
     if form.all("match[]").next().is_none() {
         return Err(bad_data("no match[] parameter provided"));
     }
+    // Before any regular expression is compiled.
+    let bytes: usize = form.all("match[]").map(str::len).sum();
+    if bytes > DELETE_BYTES_MAX {
+        return Err(DeleteRefusal::TooLarge(bytes).into());
+    }
+    let selectors: Result<Vec<_>, _> = form.all("match[]").map(parse_match).collect();
+    let selectors = selectors.map_err(|error| bad_parameter("match[]", error))?;
+    if selectors.iter().any(|it| it.iter().all(matches_all)) {
+        let why = "it matches all series; use `varve delete tenant` or /api/v1/admin/tsdb/delete_tenant, with start and end for a time range";
+        return Err(bad_parameter("match[]", why));
+    }
+    in_range(form, tenant, selectors, now_ms)
+}
+
+/// Limits the delete of a whole tenant to `start` and `end`, if either is set. That is an ordinary delete of all series,
+/// which keeps metadata and accepts new samples.
+pub(super) fn tenant_delete(
+    form: &Form,
+    whole: Delete,
+    now_ms: TimestampMs,
+) -> Result<Delete, Failure> {
+    if form.first("start").is_empty() && form.first("end").is_empty() {
+        return Ok(whole);
+    }
+    let all = Matcher::new(METRIC_NAME, MatchOp::Regex, ".*").expect("it is a regular expression");
+    in_range(form, &whole.tenant, vec![vec![all]], now_ms)
+}
+
+fn in_range(
+    form: &Form,
+    tenant: &TenantId,
+    selectors: Vec<Vec<Matcher>>,
+    now_ms: TimestampMs,
+) -> Result<Delete, Failure> {
     let requested_range =
         TimeRange::new(bound(form, "start", i64::MIN)?, bound(form, "end", i64::MAX)?);
     if requested_range.is_empty() {
@@ -70,19 +104,6 @@ pub(super) fn series_delete(
             "start",
             "it is in the future; expected seconds since 1970, or RFC 3339",
         ));
-    }
-    // Before any regular expression is compiled.
-    let bytes: usize = form.all("match[]").map(str::len).sum();
-    if bytes > DELETE_BYTES_MAX {
-        return Err(DeleteRefusal::TooLarge(bytes).into());
-    }
-    let selectors: Result<Vec<_>, _> = form.all("match[]").map(parse_match).collect();
-    let selectors = selectors.map_err(|error| bad_parameter("match[]", error))?;
-    let is_all_time = requested_range.start_ms <= 0 && requested_range.end_ms >= now_ms;
-    if is_all_time && selectors.iter().any(|it| it.iter().all(matches_all)) {
-        let why =
-            "it matches all series; limit the time range, or use /api/v1/admin/tsdb/delete_tenant";
-        return Err(bad_parameter("match[]", why));
     }
     let range = TimeRange { end_ms: requested_range.end_ms.min(now_ms), ..requested_range };
     let delete = Delete { requested_range, ..Delete::new(tenant.clone(), selectors, range) };
