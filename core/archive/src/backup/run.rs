@@ -300,7 +300,7 @@ impl BackupRun {
                 }
                 // The erasure of a delete rewrites recovery copies.
                 Err(ArchiveError::Damaged { object, .. }) if top(&object) == "copies" => {
-                    missing = Some(object)
+                    missing = Some(object);
                 }
                 Err(error) => return Err(self.failed(&error.to_string())),
             }
