@@ -95,7 +95,9 @@ async fn copy_lists(node: &Weak<Ingester>, mut changes: watch::Receiver<u64>, ti
         drop(ingester);
         tokio::select! {
             biased;
-            Some(id) = running.next() => _ = busy.remove(&id),
+            Some(id) = running.next() => {
+                busy.remove(&id);
+            }
             Ok(()) = changes.changed() => {}
             () = ticker.next(POLL_INTERVAL) => {}
         }
