@@ -31,6 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Which programs to measure, and how.
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct ProtocolsArgs {
     /// The varve binary.
     #[arg(long)]

@@ -40,6 +40,7 @@ const FIELDS: [&str; 5] = [
 /// The mean increase of each field in a step, and its divisor.
 const INCREASES: [(u64, f64); 5] =
     [(0, 1.0), (300, 1.0), (2_000_000, 1.0), (400, 100.0), (90_000, 1e6)];
+const INFLUX_SUFFIXES: [&str; 5] = ["i", "i", "i", "", ""];
 const JOB: &str = "checkout";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -227,7 +228,7 @@ impl Collection<'_> {
                 for metric in first..first + fields_per_line {
                     let (field, value) =
                         (FIELDS[metric % FIELDS.len()], self.value(metric, device, self.tick));
-                    let suffix = if field.contains("seconds") { "" } else { "i" };
+                    let suffix = INFLUX_SUFFIXES[metric % FIELDS.len()];
                     write!(out, "{field}={value}{suffix},")?;
                 }
                 out.pop();
