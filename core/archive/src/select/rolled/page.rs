@@ -70,7 +70,7 @@ impl<R: SampleRollup<Sample = f64> + From<Rollup>> RolledPage<R> {
         for part in self.parts.iter_mut().skip_while(|part| !part.found.is_edge()) {
             match (part.take(series), &mut part.found) {
                 (Some(place), PartRollups::EdgeSamples(samples)) => {
-                    finer.add_samples(samples, place, edges)
+                    finer.add_samples(samples, place, edges);
                 }
                 (Some(place), PartRollups::EdgeRollups(tier, rollups)) => {
                     let numbers = finer.numbers.rollups.entry(*tier).or_default();
