@@ -6,7 +6,7 @@
 //!
 //! Source of the format: <https://protobuf.dev/programming-guides/encoding/>.
 
-use crate::ByteRange;
+use crate::{ByteRange, Fault};
 
 /// The longest varint: ten bytes of seven bits.
 const VARINT_BYTES_MAX: usize = 10;
@@ -237,6 +237,12 @@ impl<'a> MessageReader<'a> {
         };
         self.at += N;
         Ok(*chunk)
+    }
+}
+
+impl From<ProtobufError> for Fault {
+    fn from(error: ProtobufError) -> Self {
+        Self::whole(error.to_string())
     }
 }
 

@@ -133,7 +133,7 @@ impl Observations {
                 each_fixed64(message, tag, add)?;
             }
             (6, Kind::Summary) => {
-                push(&mut self.quantiles, quantile(message.message(tag)?)?, limit)?
+                push(&mut self.quantiles, quantile(message.message(tag)?)?, limit)?;
             }
             (6, Kind::Exponential) => self.scale = sint32(message.varint_field(tag)?),
             (7, Kind::Exponential) => self.zero_count = message.fixed64(tag)?,

@@ -363,12 +363,6 @@ impl Metric {
     }
 }
 
-impl From<ProtobufError> for Fault {
-    fn from(error: ProtobufError) -> Self {
-        Self::whole(error.to_string())
-    }
-}
-
 /// An exemplar, and its time if it has one.
 ///
 /// ```text

@@ -126,7 +126,7 @@ fn point(kind: u64, words: &[&str]) -> Field {
             "bounds" => children.push(packed(7, list.map(|it| double(0, it)))),
             "unpacked_counts" => children.extend(list.map(|it| integer(6, it))),
             "quantile" => {
-                children.push(message(6, (1..).zip(list).map(|(n, it)| double(n, it)).collect()))
+                children.push(message(6, (1..).zip(list).map(|(n, it)| double(n, it)).collect()));
             }
             "scale" => children.push(zigzag(6, value)),
             "zero" => children.push(integer(7, value)),
