@@ -81,7 +81,6 @@ impl Guarded {
 /// What the server says to a call of `method`, by the client that the protocol's definition makes.
 async fn call(channel: Channel, method: &str) -> Status {
     let mut raft = RaftClient::new(channel.clone());
-    let mut meta = MetaClient::new(channel.clone());
     let mut ingester = IngesterClient::new(channel.clone());
     let said = match method.rsplit_once("v1.").unwrap().1 {
         "Raft/Control" => raft.control(stream::empty()).await.err(),
@@ -89,6 +88,21 @@ async fn call(channel: Channel, method: &str) -> Status {
         "Raft/Replicate" => raft.replicate(stream::empty()).await.err(),
         "Raft/Kept" => raft.kept(proto::raft::KeptRequest::default()).await.err(),
         "Raft/Install" => raft.install(stream::empty()).await.err(),
+        other if other.starts_with("Meta/") => return call_meta(channel, other).await,
+        "Ingester/Append" => ingester.append(proto::ingester::AppendRequest::default()).await.err(),
+        "Ingester/AppendStream" => ingester.append_stream(stream::empty()).await.err(),
+        "Ingester/Run" => ingester.run(proto::ingester::RunRequest::default()).await.err(),
+        "Ingester/Ask" => ingester.ask(proto::ingester::AskRequest::default()).await.err(),
+        "Ingester/Locate" => ingester.locate(proto::ingester::LocateRequest::default()).await.err(),
+        "Ingester/Watch" => ingester.watch(proto::ingester::LocateRequest::default()).await.err(),
+        other => return call_enlisted(channel, other).await,
+    };
+    said.expect("nobody answers")
+}
+
+async fn call_meta(channel: Channel, method: &str) -> Status {
+    let mut meta = MetaClient::new(channel);
+    let said = match method {
         "Meta/Hello" => meta.hello(proto::meta::HelloRequest {}).await.err(),
         "Meta/Join" => meta.join(proto::meta::JoinRequest::default()).await.err(),
         "Meta/Execute" => meta.execute(proto::meta::ExecuteRequest::default()).await.err(),
@@ -101,13 +115,7 @@ async fn call(channel: Channel, method: &str) -> Status {
         "Meta/DeleteProgress" => {
             meta.delete_progress(proto::meta::DeleteProgressRequest::default()).await.err()
         }
-        "Ingester/Append" => ingester.append(proto::ingester::AppendRequest::default()).await.err(),
-        "Ingester/AppendStream" => ingester.append_stream(stream::empty()).await.err(),
-        "Ingester/Run" => ingester.run(proto::ingester::RunRequest::default()).await.err(),
-        "Ingester/Ask" => ingester.ask(proto::ingester::AskRequest::default()).await.err(),
-        "Ingester/Locate" => ingester.locate(proto::ingester::LocateRequest::default()).await.err(),
-        "Ingester/Watch" => ingester.watch(proto::ingester::LocateRequest::default()).await.err(),
-        other => return call_enlisted(channel, other).await,
+        other => panic!("{other}"),
     };
     said.expect("nobody answers")
 }
