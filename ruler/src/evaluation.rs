@@ -266,9 +266,9 @@ impl RuleEvaluation<'_> {
                 Err(error) => return Ok(Err(error)),
             };
             // Labels come first, so that they never reuse a failure that an annotation has tolerated.
-            let of_labels = self.group.rules.reads_sources.then(|| step.label_queries());
-            if let Some(queries) = of_labels.filter(|queries| !queries.is_empty()) {
-                for query in queries {
+            let of_labels = step.label_queries();
+            if !of_labels.is_empty() {
+                for query in of_labels {
                     asked += 1;
                     let answer = self.answer_for_label(&query, asked).await?;
                     answers.insert(query, answer);

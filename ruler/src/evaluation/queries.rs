@@ -84,8 +84,8 @@ impl RuleEvaluation<'_> {
         }
     }
 
-    /// The same for a label in a group with sources. A failed query fails the rule: its error text would change the label,
-    /// and so resolve the alert. A syntax error or too many queries do not depend on a source, and stay template errors.
+    /// The same for a label. A failed query fails the rule: its error text would change the label,
+    /// and so resolve the alert. A syntax error or too many queries are permanent, and stay template errors.
     pub(super) async fn answer_for_label(
         &self,
         query: &str,

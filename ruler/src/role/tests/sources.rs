@@ -68,10 +68,12 @@ async fn the_group_that_earlier_versions_read_keeps_its_alerts() {
 async fn a_failed_query_in_a_template_does_not_change_the_identity_of_an_alert() {
     // From the value 2 on, the template has a query that times out.
     let template = r#"a{{ if gt $value 1.5 }}{{ query "max_over_time(up[30d])" }}{{ end }}"#;
-    for (key, health) in [("labels", "err"), ("annotations", "ok")] {
+    let all = "sources: all,";
+    for (sources, key, health) in
+        [("", "labels", "err"), (all, "labels", "err"), (all, "annotations", "ok")]
+    {
         let rule = format!("{{alert: Up, expr: up, {key}: {{team: '{template}'}}}}");
-        let site =
-            RulerSite::start(&format!("groups: [{{name: g, sources: all, rules: [{rule}]}}]"));
+        let site = RulerSite::start(&format!("groups: [{{name: g, {sources} rules: [{rule}]}}]"));
         site.samples.add("up a", 0, 110, 1.0);
         site.samples.add("up a", 120, 900, 2.0);
         site.at(100).await;
