@@ -111,7 +111,7 @@ fn lines_become_these_samples() {
         (
             "/influx/api/v2/write",
             r"1\ m,2.a=x\,\=\ y 3-f=F",
-            r#"{__name__="_1_m_3_f", _2_a="x,= y"} 0 @9"#,
+            r#"{_2_a="x,= y", __name__="_1_m_3_f"} 0 @9"#,
         ),
         (
             "/api/v1/push/influx/write",
