@@ -53,7 +53,7 @@ fn push(node: &Varve, tenant: &str) -> HttpResponse {
 
 fn settings(directory: &Path) -> Varve {
     Varve::new(directory)
-        .with_variable("VARVE_ARCHIVE_URL", "off")
+        .with_variable("VARVE_ARCHIVE_URL", "none")
         .with_variable("VARVE_WEB_ENABLE_ADMIN_API", "true")
         .with_variable("VARVE_TENANCY_ENABLED", "true")
 }
