@@ -63,7 +63,7 @@ pub struct DeltaOutcome {
 
 /// Why a frame of deltas cannot be summed.
 #[derive(Debug, thiserror::Error)]
-pub enum DeltaError {
+pub enum DeltaSumError {
     /// It is malformed.
     #[error(transparent)]
     Frame(#[from] FrameError),
@@ -94,7 +94,7 @@ impl DeltaFrame {
     ///
     /// # Errors
     /// When it is malformed, or an evicted page cannot be read.
-    pub fn resolve(head: &Head, frame: &Bytes) -> Result<Self, DeltaError> {
+    pub fn resolve(head: &Head, frame: &Bytes) -> Result<Self, DeltaSumError> {
         let view = FrameView::parse(frame)?;
         let tenant = TenantId::new(view.tenant())?;
         let mut builder = FrameBuilder::default();
@@ -165,7 +165,7 @@ impl DeltaFrame {
         head: &Head,
         window_ms: i64,
         bytes_max: usize,
-    ) -> Result<(Bytes, DeltaOutcome), DeltaError> {
+    ) -> Result<(Bytes, DeltaOutcome), DeltaSumError> {
         let (builder, outcome) = (std::mem::take(&mut self.builder), AppliedFrame::default());
         let mut totals = Totals { builder, bytes_max, outcome, has_late_samples: false };
         let filter = head.delete_filter(&self.tenant);
@@ -185,7 +185,7 @@ impl DeltaFrame {
         }
         let frame = totals.builder.finish();
         if frame.len() > bytes_max {
-            return Err(DeltaError::TooLarge(bytes_max));
+            return Err(DeltaSumError::TooLarge(bytes_max));
         }
         // The window was checked here. Apply must not reject the proof of a delta that it counts.
         let frame = if totals.has_late_samples { into_unordered(&frame) } else { frame };

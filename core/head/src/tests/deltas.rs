@@ -10,7 +10,7 @@ use proptest::test_runner::RngSeed;
 
 use super::*;
 use crate::command::{encode_deletes, encode_seal_pages};
-use crate::{DeltaError, DeltaFrame};
+use crate::{DeltaFrame, DeltaSumError};
 
 const MINUTE_MS: i64 = 60_000;
 const WINDOW_MS: i64 = 120 * MINUTE_MS;
@@ -184,7 +184,7 @@ fn histograms_add_up_at_a_resolution_that_bounds_their_buckets() {
     let known = FrameRef::Known(SeriesRef(0));
     let large =
         resolve(&rig, |it| it.push_histogram(known, BASE_MS + 900, None, &deltas[0]).unwrap());
-    assert!(matches!(large.sum(&rig.head, WINDOW_MS, 60), Err(DeltaError::TooLarge(60))));
+    assert!(matches!(large.sum(&rig.head, WINDOW_MS, 60), Err(DeltaSumError::TooLarge(60))));
 }
 
 #[test]

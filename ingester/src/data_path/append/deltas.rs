@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use chassis::blocking;
 use consensus::{COMMAND_BYTES_MAX, GroupError, TermFence};
-use head::{DeltaError, DeltaFrame, DeltaOutcome};
+use head::{DeltaFrame, DeltaOutcome, DeltaSumError};
 use model::frame::OUT_OF_ORDER_WINDOW_MS;
 use model::{Failure, FailureKind};
 
@@ -131,11 +131,11 @@ impl Appender {
     }
 }
 
-fn failure(error: DeltaError) -> Failure {
+fn failure(error: DeltaSumError) -> Failure {
     match error {
-        DeltaError::Frame(_) | DeltaError::Tenant(_) => invalid(&error),
-        DeltaError::Storage(error) => unknown(error.to_string()),
-        DeltaError::TooLarge(_) => {
+        DeltaSumError::Frame(_) | DeltaSumError::Tenant(_) => invalid(&error),
+        DeltaSumError::Storage(error) => unknown(error.to_string()),
+        DeltaSumError::TooLarge(_) => {
             Failure::new(FailureKind::TooLarge, "err-varve-body-too-large", error.to_string())
         }
     }
