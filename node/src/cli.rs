@@ -245,7 +245,7 @@ fn headings(command: &clap::Command) -> BTreeMap<clap::Id, &'static str> {
             ("rules", _) => "Rules and alerts",
             ("archive", "read-only") => "Storage",
             ("limits", "file") => return None,
-            ("gateway" | "scrape" | "limits", _) => "Writing",
+            ("gateway" | "otlp" | "scrape" | "limits", _) => "Writing",
             _ => return None,
         };
         Some((flag.get_id().clone(), heading))
