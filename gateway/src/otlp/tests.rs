@@ -116,6 +116,8 @@ async fn generated_labels_count_against_the_memory_of_requests() {
     let gateway = Gateway::new(config, &Context::system(), Partitions::new(1).client()).unwrap();
     let text =
         format!("summary name:s\npoint a={}{}", "x".repeat(10_000), " quantile:1,1".repeat(200));
-    let (_, response) = send(&gateway, "anonymous", &text).await;
+    // The limit does not apply to a request that is alone. This one waits for its partition.
+    let other = store(&gateway, "anonymous", "gauge name:m\npoint");
+    let ((), (_, response)) = tokio::join!(other, send(&gateway, "anonymous", &text));
     assert!(response.contains("in-flight-bytes-max"), "{response}");
 }
