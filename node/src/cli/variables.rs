@@ -11,7 +11,7 @@ use super::{Cli, variable};
 const PREFIX: &str = "VARVE_";
 
 /// The first words of the variables of Varve's own tests, which nodes inherit.
-const TEST_WORDS: [&str; 13] = [
+const TEST_WORDS: [&str; 14] = [
     "CONSUL",
     "ETCD",
     "HELM",
@@ -20,6 +20,7 @@ const TEST_WORDS: [&str; 13] = [
     "PROMQLTEST",
     "PYTHON3",
     "SCREENSHOTS",
+    "SENDERS",
     "SIMULATE",
     "TEST",
     "TIERS",
