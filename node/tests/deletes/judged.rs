@@ -1,5 +1,7 @@
 //! After the same writes and deletes, Varve responds as Debian's Prometheus does.
 
+use std::collections::BTreeSet;
+
 use loadtest::query::{QueryClient, seconds};
 use loadtest::server::{Product, ServerProcess};
 use serde_json::{Value, json};
@@ -59,7 +61,6 @@ fn responses(url: &str, start_ms: i64) -> Vec<Value> {
     all.push(
         get(url, "/api/v1/query", &[("query", "{job!=\"\"}[2h]"), ("time", &end)])["result"].take(),
     );
-    all.push(get(url, "/api/v1/series", &[("match[]", "{job!=\"\"}")]));
     all.iter_mut()
         .filter_map(Value::as_array_mut)
         .for_each(|it| it.sort_by_cached_key(Value::to_string));
@@ -90,6 +91,13 @@ fn deletes_and_their_purge_give_the_results_of_prometheus() {
         {
             assert_eq!(ours.to_string(), theirs.to_string(), "{when}");
         }
+        // Prometheus goes on listing a deleted series of its head, so the series that it has samples of are the reference.
+        let sampled = get(&judge.url, "/api/v1/query", &[("query", "{job!=\"\"}[2h]")]);
+        let sampled =
+            sampled["result"].as_array().unwrap().iter().map(|it| it["metric"].to_string());
+        let listed = get(&url, "/api/v1/series", &[("match[]", "{job!=\"\"}")]);
+        let listed = listed.as_array().unwrap().iter().map(Value::to_string);
+        assert_eq!(BTreeSet::from_iter(listed), BTreeSet::from_iter(sampled), "{when}");
     };
     assert_eq!([&judge.url, &url].map(|url| write(url, &series(start_ms)).status), [204; 2]);
 

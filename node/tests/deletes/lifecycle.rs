@@ -200,7 +200,8 @@ fn deleted_samples_are_hidden_undone_and_erased_through_kills_and_a_restore() {
     assert_hidden_from_other_readers(&url, folder.path(), &archive);
     let times = [scenario.before.days_ago(WRITTEN_DAYS) + 7_000, scenario.deletes[0].1.end_ms];
     let corrections = times.map(|t| sample(USERS[0], t, 2.5));
-    assert!(write(&url, &corrections).text().contains("err-varve-sample-deleted"));
+    let rejected = write(&url, &corrections).text();
+    assert!(rejected.contains("2 of 2 samples rejected: sample in a deleted"), "{rejected}");
     for id in &ids {
         assert_eq!(delete_json(&url, &["undo", id])["state"], "undone");
     }
