@@ -617,6 +617,16 @@ paths:
         default: { $ref: "#/components/responses/Error" }
   /influx/ping: { $ref: "#/paths/~1ping" }
   /api/v1/push/influx/ping: { $ref: "#/paths/~1ping" }
+  /health:
+    get:
+      tags: [Ingestion]
+      summary: Answer the health check of an Influx client
+      x-permission: any
+      responses:
+        "200": { description: The gateway is running., content: { application/json: { schema: { type: object } } } }
+        default: { $ref: "#/components/responses/Error" }
+  /influx/health: { $ref: "#/paths/~1health" }
+  /api/v1/push/influx/health: { $ref: "#/paths/~1health" }
   /influx/query:
     post:
       tags: [Ingestion]

@@ -149,13 +149,20 @@ impl InvalidLines {
     }
 
     fn report(self, body: &[u8], batch: &mut Batch, rejections: &mut Rejections) {
-        let Some(first) = self.first else { return };
+        let Some(mut first) = self.first else { return };
         batch.left_out += self.count as u64;
         rejections.add(Reason::InvalidLine, self.count as u64, || {
+            if body.starts_with(b"\x1f\x8b") {
+                return "the body is compressed; add the header Content-Encoding: gzip".to_owned();
+            }
             // The line is quoted because agents do not show their request bodies.
             let before = body.get(..first.at.unwrap_or(0)).unwrap_or(body);
             let start = memchr::memrchr(b'\n', before).map_or(0, |end| end + 1);
             let line = body[start..].split(|byte| *byte == b'\n').next().unwrap_or_default();
+            if line.trim_ascii().contains(&b'\r') {
+                first.what =
+                    format!("{} (a carriage return alone does not end a line)", first.what).into();
+            }
             format!("{}: {:?}", shown(first.within(body).text.as_bytes()), shown(line))
         });
     }

@@ -126,6 +126,9 @@ impl<'a> InfluxLines<'a> {
         let timestamp_ms = time.and_then(|time| self.precision.milliseconds(time));
         let before = *cursor;
         cursor.at += length;
+        if time.is_some() && timestamp_ms.is_none() {
+            return Err(before.fault("the timestamp is out of range, so the sender probably uses the wrong time unit or precision"));
+        }
         if timestamp_ms.is_none() || !is_at_end(cursor) {
             return Err(before.fault(
                 "expected an integer timestamp of at most 64 bits, and the end of the line",

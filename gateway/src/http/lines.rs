@@ -70,6 +70,7 @@ pub(crate) fn router(writes: Arc<WriteApi>, clock: Arc<dyn Clock>) -> Routes {
                 Right::Write,
                 post(handler(Endpoint::InfluxV2)),
             )
+            .route(&format!("{prefix}/health"), RouteAccess::ANY_LOGIN, get(health))
             .route(&format!("{prefix}/ping"), RouteAccess::ANY_LOGIN, ping)
             .route(&format!("{prefix}/query"), RouteAccess::ANY_LOGIN, post(create_database));
     }
@@ -82,6 +83,12 @@ async fn push_group(
     request: Request,
 ) -> Response {
     api.serve(Endpoint::Pushgateway(&key), request).await
+}
+
+async fn health() -> Response {
+    let health =
+        json!({"name": "varve", "status": "pass", "message": "ready for writes", "checks": []});
+    (INFLUX_VERSION, Json(health)).into_response()
 }
 
 /// Acknowledges the `CREATE DATABASE` that Telegraf sends at startup.

@@ -124,6 +124,9 @@ fn lines_become_these_samples() {
             r#"{__name__="m", a="x=y"} 1 @9"#,
         ),
         (TEXT, "m{a=\"1\"} 2\r\n", r#"{__name__="m", a="1"} 2 @9"#),
+        (TEXT, "m 2 1700000000.5", r#"{__name__="m"} 2 @1700000000500"#),
+        (TEXT, "m 2 1700000000123 # {a=\"b\"} 1", r#"{__name__="m"} 2 @1700000000123"#),
+        (TEXT, "m 2 1700000000123\n# EOF\n", r#"{__name__="m"} 2 @1700000000123"#),
         (TEXT, "m 2 1700000000", r#"{__name__="m"} 2 @1700000000000"#),
         (
             TEXT,
@@ -167,6 +170,15 @@ fn an_invalid_line_is_named_and_the_others_are_stored() {
                 "{line}: {text}"
             );
         }
+    }
+}
+
+#[test]
+fn errors_name_carriage_returns_and_undeclared_gzip() {
+    for path in ["/write", TEXT] {
+        let error = |body: &[u8]| Fixture::new().send(Request::post(path), body).1;
+        assert!(error(b"m f=1\rm f=2\r").contains("carriage return"));
+        assert!(error(b"\x1f\x8b\x08\0").contains("Content-Encoding: gzip"));
     }
 }
 

@@ -28,6 +28,9 @@ const LINE_BYTES_MAX: usize = 1 << 20;
 /// As in VictoriaMetrics, smaller timestamps in the text format are seconds.
 const MILLISECONDS_MIN: TimestampMs = 1 << 31;
 
+/// Larger timestamps, after the year 5000, were milliseconds where OpenMetrics has seconds.
+const MILLISECONDS_MAX: TimestampMs = 100_000_000_000_000;
+
 /// Nothing that was pushed is dropped.
 const FORMS: HistogramForms =
     HistogramForms { native: true, always_classic: true, converts_classic: false };
@@ -109,7 +112,11 @@ impl Entries<'_> {
             ([], _) => Ok(None),
             ([0, ..], _) => Err(Fault::whole("the line starts with a zero byte")),
             (_, Format::OpenMetrics) => Lines::new(line).open_metrics_entry(&mut self.made),
-            _ => Lines::new(line.trim_ascii_end()).text_entry(&mut self.made),
+            _ => Lines::new(line.trim_ascii_end()).text_entry(&mut self.made).or_else(|fault| {
+                // VictoriaMetrics accepts fractional timestamps and exemplars in any body.
+                let line = [line.trim_ascii_end(), b"\n"].concat();
+                Lines::new(&line).open_metrics_entry(&mut self.made).map_err(|_| fault)
+            }),
         }
     }
 
@@ -176,6 +183,9 @@ impl<'a> TextSource<'a> {
         match own {
             Some(seconds @ 0..MILLISECONDS_MIN) if self.entries.format == Format::Text => {
                 seconds * 1_000
+            }
+            Some(time @ MILLISECONDS_MAX..) if self.entries.format != Format::Protobuf => {
+                time / 1_000
             }
             _ => own.unwrap_or(self.push.default_ms),
         }

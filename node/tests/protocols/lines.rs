@@ -61,6 +61,22 @@ fn the_snippets_for_curl_and_prometheus_client_store_their_samples() {
 }
 
 #[test]
+fn errors_name_a_wrong_time_unit() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = Varve::new(directory.path());
+    node.start();
+    assert_eq!(post(&node, "/write", "", b"m f=1").status, 204);
+    let now_ms = loadtest::clock::now_ms();
+    for (precision, time) in
+        [("ns", now_ms / 1_000), ("ms", now_ms / 1_000), ("s", now_ms), ("s", now_ms * 1_000_000)]
+    {
+        let path = format!("/write?precision={precision}");
+        let error = post(&node, &path, "", format!("m f=1 {time}").as_bytes()).text();
+        assert!(error.contains("wrong time unit"), "{precision} {time}: {error}");
+    }
+}
+
+#[test]
 fn influxdb_client_and_requests_like_telegrafs_write_with_a_token() {
     let directory = tempfile::tempdir().unwrap();
     let logins = directory.path().join("logins.yml");
@@ -68,8 +84,8 @@ fn influxdb_client_and_requests_like_telegrafs_write_with_a_token() {
     let mut node = Varve::new(directory.path())
         .with_variable("VARVE_WEB_LOGINS_FILE", logins.to_str().unwrap());
     node.start();
-    let script =
-        snippet(PAGE, "InfluxDBClient").replace(URL, &node.url()) + "\n    assert client.ping()\n";
+    let script = snippet(PAGE, "InfluxDBClient").replace(URL, &node.url())
+        + "\n    assert client.ping() and client.health().status == 'pass'\n";
     run(python().arg("-c").arg(script).env("VARVE_TOKEN", TOKEN));
     assert_eq!(value(&node, r#"pump_rpm{site="north hall"} + pump_running"#), "1451");
 

@@ -280,6 +280,8 @@ fn the_ingress_sends_documented_paths_to_the_role_that_serves_them() {
             let expected = if item["post"]["tags"][0] == "Ingestion"
                 || path == "/api/v1/status/ha"
                 || path.ends_with("/ping")
+                || path == "/health"
+                || path.ends_with("/influx/health")
             {
                 "varve-gateway"
             } else if item["get"]["tags"][0] == "Alertmanager"

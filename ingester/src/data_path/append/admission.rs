@@ -109,7 +109,7 @@ impl Terms<'_> {
                 RejectReason::TooOld => format!("too old sample ({})", bounds.horizon),
                 reason => why_refused(reason).to_owned(),
             };
-            refusal_text(&why, series, labels.as_ref(), timestamp_ms)
+            refusal_text(&why, series, labels.as_ref(), timestamp_ms) + unit_hint(timestamp_ms)
         });
         (rest, refused)
     }
@@ -140,6 +140,19 @@ impl Terms<'_> {
             FrameRef::Known(series) => self.head.labels(series),
             FrameRef::New(index) => Labels::from_encoded(view.series().nth(index as usize)?).ok(),
         }
+    }
+}
+
+/// A current time in the wrong unit is off by a factor of at least 1,000.
+const fn unit_hint(timestamp_ms: i64) -> &'static str {
+    match timestamp_ms {
+        0..10_000_000_000 => {
+            "; that is in 1970, so the sender probably uses the wrong time unit or precision"
+        }
+        100_000_000_000_000.. => {
+            "; that is millennia ahead, so the sender probably uses the wrong time unit or precision"
+        }
+        _ => "",
     }
 }
 
