@@ -125,6 +125,8 @@ pub(crate) struct BatchSeries {
     pub(crate) is_guessed: bool,
     /// Its samples and histograms are deltas, which the partition's leader adds to the series' total.
     pub(crate) is_delta: bool,
+    /// The source generated it. It travels in separate frames, so that its rejections can be counted separately.
+    pub(crate) is_generated: bool,
     pub(crate) samples: u32,
     /// As many as `samples`, or none.
     pub(crate) starts: u32,
@@ -258,7 +260,8 @@ impl BatchSeries {
     /// Whether it has samples without starts only, and no deltas, as nearly all have.
     #[inline]
     pub(crate) const fn is_plain(&self) -> bool {
-        (self.starts | self.histograms | self.exemplars) == 0 && !self.is_delta
+        (self.starts | self.histograms | self.exemplars) == 0
+            && !(self.is_delta | self.is_generated)
     }
 
     /// Where its labels stand in the source's bytes; 0 when they stand in several places.

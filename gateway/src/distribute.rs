@@ -88,6 +88,8 @@ struct RequestTimes {
 #[derive(Debug)]
 struct PartitionAck {
     rejected: Vec<(RejectReason, u32)>,
+    /// How many of them are of generated series.
+    generated: u64,
     first_rejection: Option<String>,
     written: Option<Written>,
 }
@@ -239,7 +241,7 @@ impl Distributor {
         if let Some(failure) = failure {
             return Err(WriteError::Append(failure));
         }
-        // A partition's deltas were a write of their own.
+        // A partition's deltas and generated series were separate writes.
         let mut acks: Vec<(u16, PartitionAck)> = Vec::with_capacity(writes.len());
         for PartitionWrite { position, ack, .. } in writes {
             match acks.binary_search_by_key(&position, |(position, _)| *position) {
@@ -281,21 +283,23 @@ impl Distributor {
         let (mut frames, mut sent) =
             (Vec::with_capacity(writes.len()), Vec::with_capacity(writes.len()));
         for write in writes {
-            if let Some(Frame { bytes, new }) = write.unsent.next() {
+            if let Some(Frame { bytes, new, is_generated }) = write.unsent.next() {
                 let is_deltas = has_deltas(&bytes);
                 frames.push((write.to, bytes));
-                sent.push((write, new, is_deltas));
+                sent.push((write, new, is_deltas, is_generated));
             }
         }
         let start = Instant::now();
         let outcomes = self.client.append_all(frames).await;
         self.metrics.observe_append(start.elapsed());
         assert_eq!(outcomes.len(), sent.len(), "there is one outcome per frame");
-        for ((write, new, is_deltas), outcome) in sent.into_iter().zip(outcomes) {
+        for ((write, new, is_deltas, is_generated), outcome) in sent.into_iter().zip(outcomes) {
             match outcome {
                 Ok(AppendAck { new_refs, rejected, first_rejection, written, .. }) => {
                     self.learn_refs(routes, write, new, &new_refs);
-                    write.ack.merge(PartitionAck { rejected, first_rejection, written });
+                    let counts = rejected.iter().map(|(_, count)| u64::from(*count));
+                    let generated = if is_generated { counts.sum() } else { 0 };
+                    write.ack.merge(PartitionAck { rejected, generated, first_rejection, written });
                 }
                 Err(error) => {
                     // To an older leader, the frame's mode is unknown.
@@ -375,6 +379,7 @@ impl PartitionAck {
     fn merge(&mut self, ack: Self) {
         self.written = sum(self.written, ack.written);
         self.rejected.extend(ack.rejected);
+        self.generated += ack.generated;
         if self.first_rejection.is_none() {
             self.first_rejection = ack.first_rejection;
         }
@@ -387,6 +392,7 @@ impl PartitionAck {
     fn add_to(self, outcome: &mut WriteOutcome) {
         let WriteOutcome { written, rejections, .. } = outcome;
         *written = sum(*written, self.written);
+        rejections.generated += self.generated;
         let mut text = self.first_rejection;
         for (reason, n) in self.rejected {
             let text = || text.take().unwrap_or_else(|| reason.id().to_owned());
@@ -399,7 +405,7 @@ impl Default for PartitionAck {
     /// Nothing was sent, so nothing is written.
     fn default() -> Self {
         let written = Some(Written::default());
-        Self { rejected: Vec::new(), first_rejection: None, written }
+        Self { rejected: Vec::new(), generated: 0, first_rejection: None, written }
     }
 }
 

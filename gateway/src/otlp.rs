@@ -99,7 +99,7 @@ impl<'a> OtlpSource<'a> {
     /// Label limits and ingesters reject samples, of which a point can have several. Then the number is an upper bound.
     pub(crate) fn finish(self, rejections: &Rejections) -> u64 {
         self.recent.add(&mut self.metadata.into_iter().map(metadata_print).collect());
-        rejections.samples().min(self.translator.points())
+        rejections.samples().saturating_sub(rejections.generated).min(self.translator.points())
     }
 
     fn fill(&mut self, cache: &CacheView<'_>, batch: &mut Batch) -> Result<bool, OtlpError> {
@@ -137,8 +137,12 @@ impl<'a> OtlpSource<'a> {
     #[inline]
     fn add_series(&self, index: usize, labels: ByteRange, batch: &mut Batch) {
         let sample = &self.translated.samples[index];
-        let mut series =
-            BatchSeries { labels, is_delta: sample.is_delta, ..BatchSeries::default() };
+        let mut series = BatchSeries {
+            labels,
+            is_delta: sample.is_delta,
+            is_generated: sample.is_generated,
+            ..BatchSeries::default()
+        };
         match sample.value {
             OtlpValue::Float(value) => {
                 series.samples = 1;
@@ -195,6 +199,7 @@ impl BatchSource for OtlpSource<'_> {
                 _ => Reason::InvalidPoint,
             };
             rejections.add(reason, 1, || point.to_string());
+            rejections.generated += u64::from(point.is_generated());
             batch.left_out += 1;
         }
         rejections.count(Reason::InvalidExemplar, self.translated.dropped_exemplars);

@@ -54,6 +54,8 @@ pub(crate) struct FirstRejection {
 pub(crate) struct Rejections {
     by_reason: BTreeMap<Reason, u64>,
     first: Option<FirstRejection>,
+    /// How many of the rejected samples the source had generated.
+    pub(crate) generated: u64,
 }
 
 /// Why a native histogram cannot be stored.

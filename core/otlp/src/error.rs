@@ -47,6 +47,8 @@ pub enum InvalidPoint {
     Temporality,
     #[error("time_unix_nano is not set")]
     Timestamp,
+    #[error("the delta of a monotonic sum is negative; use an UpDownCounter")]
+    NegativeDelta,
     #[error("the attribute name {0:?} has no letters or digits")]
     AttributeName(String),
     #[error("the attribute {0:?} occurs twice")]
@@ -85,6 +87,13 @@ pub struct RejectedPoint<'a> {
     pub(crate) metric: &'a [u8],
     /// Its position in the metric, from 1; 0 if the sender did not send it as a point.
     pub(crate) number: u32,
+}
+
+impl RejectedPoint<'_> {
+    /// Whether it is a generated `target_info`, not something that the sender sent.
+    pub const fn is_generated(&self) -> bool {
+        self.number == 0 && !matches!(self.error, InvalidPoint::Kind)
+    }
 }
 
 impl fmt::Display for RejectedPoint<'_> {

@@ -5,11 +5,14 @@
 //!
 //! Like the Collector, it accepts field names in camel or snake case, numbers in strings, and enum names, and ignores
 //! unknown fields and `null`. Fields keep their order. The output is at most about four times as large as the input.
+//!
+//! JavaScript writes NaN and infinities as `null`. So a number point whose only value is `null` gets NaN, not the default 0.
 
 mod scalar;
 mod schema;
 mod tokens;
 
+use model::sample::NORMAL_NAN_BITS;
 use model::varint::put_uvarint;
 
 use self::schema::{Field, Kind, Message};
@@ -23,6 +26,9 @@ const DEPTH_MAX: usize = 4 * crate::NESTING_MAX + 32;
 const STEP_BYTES: usize = 256 << 10;
 
 const LENGTH_DELIMITED: u8 = 2;
+
+/// The tag of a number point's `as_double`.
+const AS_DOUBLE: u8 = (4 << 3) | 1;
 
 /// Why a request cannot be transcoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -68,6 +74,8 @@ struct Container {
     /// Where its length belongs in the output, if it has one.
     length_at: Option<usize>,
     is_empty: bool,
+    /// It is a number point with `null` as a value.
+    has_null_value: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -132,17 +140,26 @@ impl<'a> Transcoder<'a> {
         let Some(container) = self.open.last_mut() else {
             return self.begin(Contents::Fields(Message::Request), None);
         };
-        let Container { contents, length_at, is_empty } = *container;
+        let Container { contents, length_at, is_empty, has_null_value } = *container;
         container.is_empty = false;
         if self.tokens.take(if matches!(contents, Contents::Fields(_)) { b'}' } else { b']' }) {
             self.open.pop();
             if let Some(at) = length_at {
+                if has_null_value {
+                    // At the front, so that any other value replaces it.
+                    let nan = std::iter::once(AS_DOUBLE).chain(NORMAL_NAN_BITS.to_le_bytes());
+                    let front = at + 1;
+                    self.out.splice(front..front, nan);
+                }
                 self.insert_length(at);
             }
             return Ok(());
         }
         if !is_empty {
             self.tokens.require(b',', "a comma or a closing bracket")?;
+            if matches!(self.tokens.peek(), Some(b'}' | b']')) {
+                return Err("no trailing comma before the closing bracket");
+            }
         }
         match contents {
             Contents::Fields(message) => self.field(message),
@@ -155,6 +172,11 @@ impl<'a> Transcoder<'a> {
         self.field_name = field.name;
         self.tokens.require(b':', "a colon")?;
         if self.tokens.take_null() {
+            if let (Message::NumberPoint, "asDouble" | "asInt", Some(point)) =
+                (message, field.name, self.open.last_mut())
+            {
+                point.has_null_value = true;
+            }
             Ok(())
         } else if field.is_repeated {
             self.begin(Contents::Items(field), field.is_packed().then_some(field.number))
@@ -173,6 +195,7 @@ impl<'a> Transcoder<'a> {
                 }
                 scalar.transcode(&mut self.tokens, self.out)
             }
+            Kind::OtherSignal => Err("metrics (traces, logs and profiles are not supported)"),
             Kind::Unknown => match self.tokens.peek() {
                 Some(b'{') => self.begin(Contents::Fields(Message::Unknown), None),
                 Some(b'[') => self.begin(Contents::Items(field), None),
@@ -191,7 +214,7 @@ impl<'a> Transcoder<'a> {
             self.out.extend([(number << 3) | LENGTH_DELIMITED, 0]);
             self.out.len() - 1
         });
-        self.open.push(Container { contents, length_at, is_empty: true });
+        self.open.push(Container { contents, length_at, is_empty: true, has_null_value: false });
         Ok(())
     }
 

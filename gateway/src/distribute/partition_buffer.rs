@@ -27,6 +27,8 @@ pub(crate) struct Frame {
     pub(crate) bytes: Bytes,
     /// Its new series, in order; the ack answers with their refs.
     pub(crate) new: Vec<Fingerprint>,
+    /// It has only generated series.
+    pub(crate) is_generated: bool,
 }
 
 /// One partition's frames.
@@ -36,6 +38,7 @@ pub(super) struct PartitionBuffer {
     new: Vec<Fingerprint>,
     done: Vec<Frame>,
     done_bytes: usize,
+    is_generated: bool,
     /// The newest sample of the frames that are done.
     newest_ms: Option<TimestampMs>,
 }
@@ -53,6 +56,7 @@ impl PartitionBuffer {
     /// Forgets what was gathered before.
     pub(super) fn start(&mut self, tenant: &TenantId) {
         self.builder.start(tenant);
+        self.is_generated = false;
         self.new.clear();
         self.done.clear();
         self.done_bytes = 0;
@@ -63,6 +67,13 @@ impl PartitionBuffer {
     pub(super) fn for_deltas(tenant: &TenantId) -> Self {
         let mut buffer = Self::default();
         buffer.builder.start_deltas(tenant);
+        buffer
+    }
+
+    /// An empty buffer for generated series.
+    pub(super) fn for_generated(tenant: &TenantId) -> Self {
+        let mut buffer = Self { is_generated: true, ..Self::default() };
+        buffer.builder.start(tenant);
         buffer
     }
 
@@ -205,7 +216,11 @@ impl PartitionBuffer {
             self.newest_ms = self.newest_ms();
             let bytes = self.builder.finish();
             self.done_bytes += bytes.len();
-            self.done.push(Frame { bytes, new: std::mem::take(&mut self.new) });
+            self.done.push(Frame {
+                bytes,
+                new: std::mem::take(&mut self.new),
+                is_generated: self.is_generated,
+            });
         }
         self.new.clear();
         self.builder.restart();

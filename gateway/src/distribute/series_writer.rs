@@ -106,6 +106,9 @@ impl SeriesWriter<'_> {
         text: impl FnOnce() -> String,
     ) {
         self.rejections.add(reason, series.samples_and_histograms(), text);
+        if series.is_generated {
+            self.rejections.generated += series.samples_and_histograms();
+        }
         self.rejections.count(Reason::InvalidExemplar, u64::from(series.exemplars));
     }
 }

@@ -39,7 +39,7 @@ pub(crate) struct Sharder<'a> {
 /// The frames of one request while they grow; all buffers are kept for the next request.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionBuffers {
-    /// One for each partition. Once the request has a delta, as many follow for deltas.
+    /// One for each partition. If needed, as many follow for generated series, and as many for deltas.
     partitions: Vec<PartitionBuffer>,
     partition_count: usize,
     batch: Batch,
@@ -187,14 +187,18 @@ impl Sharder<'_> {
         position: u16,
         series: &BatchSeries,
     ) -> &'b mut PartitionBuffer {
-        if !series.is_delta {
+        if !series.is_delta && !series.is_generated {
             return &mut partitions[usize::from(position)];
         }
         let count = self.routes.partitions.len();
         if partitions.len() == count {
-            partitions.resize_with(2 * count, || PartitionBuffer::for_deltas(self.tenant));
+            partitions.resize_with(2 * count, || PartitionBuffer::for_generated(self.tenant));
         }
-        &mut partitions[count + usize::from(position)]
+        if series.is_delta && partitions.len() == 2 * count {
+            partitions.resize_with(3 * count, || PartitionBuffer::for_deltas(self.tenant));
+        }
+        let first = if series.is_delta { 2 * count } else { count };
+        &mut partitions[first + usize::from(position)]
     }
 
     /// Metadata lives where the series of its family without labels would.
@@ -253,7 +257,7 @@ impl PartitionBuffers {
         self.partitions.iter().filter_map(PartitionBuffer::newest_ms).max()
     }
 
-    /// The frames of all partitions that have any, by position; then those of deltas, by position again.
+    /// The frames of all partitions that have any, by position; then likewise those of generated series and of deltas.
     pub(crate) fn take(&mut self) -> Vec<(u16, Vec<Frame>)> {
         let partitions = (0..).take(self.partition_count).cycle().zip(self.partitions.iter_mut());
         partitions

@@ -121,3 +121,22 @@ async fn generated_labels_count_against_the_memory_of_requests() {
     let ((), (_, response)) = tokio::join!(other, send(&gateway, "anonymous", &text));
     assert!(response.contains("in-flight-bytes-max"), "{response}");
 }
+
+#[tokio::test]
+async fn a_rejected_target_info_is_named_but_is_not_a_rejected_point() {
+    let (gateway, partitions) = start();
+    store(&gateway, "a", "gauge name:target_info\npoint job=j k=v int:2").await;
+    // Rejected by the partition, by a label limit, and by the translation.
+    for attribute in ["k=v".to_owned(), format!("k={}", "x".repeat(3_000)), "=v".to_owned()] {
+        let text = format!("resource service.name=j {attribute}\ngauge name:m\npoint");
+        let (_, response) = send(&gateway, "a", &text).await;
+        // Field 1 with the number of points, then the tag of the message.
+        assert!(
+            response.contains("\x08\x00\x12") && response.contains("target_info"),
+            "{response}"
+        );
+        let (_, response) = send(&gateway, "a", &format!("{text}\npoint int:5")).await;
+        assert!(response.contains("\x08\x01\x12"), "{response}");
+    }
+    assert_eq!(stored(&partitions)[0], r#"a {__name__="m", job="j"} 0 @1000"#);
+}

@@ -36,6 +36,8 @@ pub(super) enum Message {
 pub(super) enum Kind {
     Message(Message),
     Scalar(Scalar),
+    /// Ignoring it would acknowledge data that is not stored.
+    OtherSignal,
     Unknown,
 }
 
@@ -48,7 +50,12 @@ pub(super) struct Field {
     pub(super) is_repeated: bool,
 }
 
-const REQUEST: &[Field] = &[message("resourceMetrics", 1, Message::ResourceMetrics).repeated()];
+const REQUEST: &[Field] = &[
+    message("resourceMetrics", 1, Message::ResourceMetrics).repeated(),
+    other_signal("resourceSpans"),
+    other_signal("resourceLogs"),
+    other_signal("resourceProfiles"),
+];
 const RESOURCE_METRICS: &[Field] = &[
     message("resource", 1, Message::Resource),
     message("scopeMetrics", 2, Message::ScopeMetrics).repeated(),
@@ -225,4 +232,8 @@ const fn message(name: &'static str, number: u8, message: Message) -> Field {
 
 const fn scalar(name: &'static str, number: u8, scalar: Scalar) -> Field {
     Field { name, number, kind: Kind::Scalar(scalar), is_repeated: false }
+}
+
+const fn other_signal(name: &'static str) -> Field {
+    Field { name, kind: Kind::OtherSignal, ..Field::UNKNOWN }
 }

@@ -120,8 +120,18 @@ fn an_error_names_the_position_and_the_field() {
     for (text, expected) in [
         ("", "an object at byte 0, in the request"),
         ("{} x", "the end of the text at byte 3, in the request"),
-        (r#"{"a":1,}"#, "a string at byte 7, in an unknown field"),
-        (r#"{"a":[1,]}"#, "a value at byte 8, in an unknown field"),
+        (
+            r#"{"a":1,}"#,
+            "no trailing comma before the closing bracket at byte 7, in an unknown field",
+        ),
+        (
+            r#"{"a":[1,]}"#,
+            "no trailing comma before the closing bracket at byte 8, in an unknown field",
+        ),
+        (
+            r#"{"resourceLogs":[]}"#,
+            "metrics (traces, logs and profiles are not supported) at byte 16, in resourceLogs",
+        ),
         (r#"{"resourceMetrics":{}}"#, "an array at byte 19, in resourceMetrics"),
     ] {
         assert_eq!(transcoded(text).unwrap_err().to_string(), format!("expected {expected}"));
@@ -149,4 +159,20 @@ fn the_output_is_limited() {
     let buckets = |n| with_point("histogram", &format!(r#""bucketCounts":[{}0]"#, "0, ".repeat(n)));
     assert_eq!(transcoded(buckets(99_999)), Ok(nested(&[1, 2, 2, 9, 1, 6], &vec![0; 800_000])));
     assert_eq!(transcoded(buckets(200_000)), Err(JsonError::TooLarge));
+}
+
+#[test]
+fn null_is_nan_unless_the_point_has_another_value() {
+    for (fields, value) in [
+        (r#""asDouble":null"#, "NaN"),
+        (r#""as_int":null"#, "NaN"),
+        (r#""asInt":7,"asDouble":null"#, "7"),
+        (r#""asInt":null,"asDouble":7"#, "7"),
+        (r#""flags":null"#, "0"),
+    ] {
+        let point = format!(r#"{{"timeUnixNano":1e9,{fields}}}"#);
+        let json = with_metric(&format!(r#""name":"m","gauge":{{"dataPoints":[{point}]}}"#));
+        let text = crate::to_text(&transcoded(json).unwrap(), &crate::Options::default()).unwrap();
+        assert!(text.ends_with(&format!(" {value} @1000\n")), "{fields}: {text}");
+    }
 }

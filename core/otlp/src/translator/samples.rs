@@ -31,6 +31,10 @@ impl<'a> Translator<'a> {
             false => hash(point.attributes.of(self.body)),
         };
         let mut sample = self.sample(&point, self.keys.metric ^ attributes.rotate_left(2), batch);
+        // The total would decrease, which queries take for a counter reset.
+        if sample.is_delta && kind == Kind::Counter && point.value < 0.0 && !point.is_stale {
+            return Err(InvalidPoint::NegativeDelta);
+        }
         if let Some(field) = point.exemplars_field {
             let start = batch.exemplars.len();
             exemplars::read(Repeated::new(message, field), point.timestamp_ms, batch)?;
@@ -71,6 +75,7 @@ impl<'a> Translator<'a> {
             is_delta: self.metric.temporality == Temporality::Delta
                 && !self.options.flags.native_deltas,
             exemplars: ByteRange::default(),
+            is_generated: self.metric.kind == Kind::TargetInfo,
             metric: batch.metrics.len() - 1,
             point: self.point,
             attributes: point.attributes,
