@@ -20,6 +20,9 @@ use crate::cli::print;
 use crate::import::parse_time;
 use crate::server::{Server, seconds};
 
+/// September 2001. A smaller number is more likely a year or a date without hyphens.
+const UNIX_SECONDS_MIN: f64 = 1e9;
+
 /// A new delete, or a subcommand.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -40,10 +43,10 @@ pub(crate) struct DeleteArgs {
 #[derive(Debug, Args)]
 struct DeleteRange {
     /// Start time, inclusive: a date, a time such as 2026-01-02T13:37:00Z, or Unix seconds. Defaults to the oldest sample.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_bound)]
     start: Option<TimestampMs>,
     /// End time, inclusive. A date means 00:00 UTC of that day. Defaults to now.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_bound)]
     end: Option<TimestampMs>,
     /// Extend the range to whole rollups where it cuts one whose finer data has expired.
     #[arg(long)]
@@ -158,8 +161,10 @@ impl DeleteArgs {
             }
             Some(DeleteCommand::Purge { delete: ExistingDelete { id, target }, yes }) => {
                 let session = target.open()?;
-                if !yes {
-                    report(&show::list(&[parse(&session.api.receipt(*id)?)?]));
+                let receipt: Receipt = parse(&session.api.receipt(*id)?)?;
+                // No other state returns to `hidden`, so the request fails or changes nothing.
+                if !yes && receipt.state == "hidden" {
+                    report(&show::list(&[receipt]));
                     confirm("A purge cannot be undone. Continue?")?;
                 }
                 session.api.send(Method::POST, &format!("deletes/{id}/purge"), &[])?;
@@ -202,11 +207,16 @@ impl Session {
                 .api
                 .preview(route, form)
                 .context("the preview failed, so nothing was deleted")?;
+            let text = |preview: &Preview| self.describe(preview, form);
             if consent.dry_run {
-                return self.print(&preview, show::preview);
+                return self.print(&preview, text);
             }
             let preview: Preview = parse(&preview)?;
-            report(&show::preview(&preview));
+            report(&text(&preview));
+            ensure!(
+                preview.series > 0,
+                "no series match, so nothing was deleted; --no-preview records the delete anyway"
+            );
             ensure!(
                 !preview.is_widened() || form.iter().any(|(name, _)| *name == "widen"),
                 "nothing was deleted: add --widen to delete the widened range"
@@ -218,10 +228,18 @@ impl Session {
         self.print_state(self.api.create(route, form)?)
     }
 
+    fn describe(&self, preview: &Preview, form: &[(&str, String)]) -> String {
+        let selectors = form.iter().filter(|(name, _)| *name == "match[]");
+        let selectors: Vec<&str> = selectors.map(|(_, text)| text.as_str()).collect();
+        // A login may have the right to delete without the right to read.
+        let examples = self.api.examples(&selectors, preview).unwrap_or_default();
+        show::preview(preview, &self.api.url(), &selectors, &examples)
+    }
+
     fn print_state(&self, id: u64) -> anyhow::Result<()> {
         let context =
             || format!("the request succeeded, but reading the receipt of delete {id} failed");
-        self.print(&self.api.receipt(id).with_context(context)?, show::state)
+        self.print(&self.api.receipt(id).with_context(context)?, show::outcome)
     }
 
     fn print<T: DeserializeOwned>(
@@ -234,6 +252,13 @@ impl Session {
             Output::Text => print(&text(&parse(json)?)),
         }
     }
+}
+
+fn parse_bound(text: &str) -> Result<TimestampMs, &'static str> {
+    if text.parse::<f64>().is_ok_and(|seconds| seconds > 0.0 && seconds < UNIX_SECONDS_MIN) {
+        return Err("as Unix seconds, this is before September 2001; write a date as 2026-12-25");
+    }
+    parse_time(text)
 }
 
 fn confirm(question: &str) -> anyhow::Result<()> {

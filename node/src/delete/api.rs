@@ -5,18 +5,21 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use axum::http::{HeaderValue, Method, StatusCode, header};
-use model::TimestampMs;
+use model::{Labels, TimestampMs};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use sources::varve::CALLER_HEADER;
 use tokio::runtime::Runtime;
 use transfer::endpoint::HttpEndpoint;
 use url::form_urlencoded;
 
-use crate::server::{Response, Server, exchange};
+use crate::server::{Response, Server, exchange, seconds};
 
 /// A preview may take as long as a query.
 const TIMEOUT: Duration = Duration::from_secs(150);
+
+const EXAMPLES_MAX: usize = 3;
 
 #[derive(Debug)]
 pub(super) struct DeleteApi {
@@ -51,6 +54,7 @@ pub(super) struct Locations {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Preview {
+    pub(super) tenant: String,
     pub(super) range: Bounds,
     pub(super) requested_range: Bounds,
     pub(super) series: u64,
@@ -93,6 +97,35 @@ impl DeleteApi {
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.context("failed to start the async runtime")?;
         Ok(Self { endpoint: server.endpoint(tenant, runtime.handle())?, runtime })
+    }
+
+    /// The node's URL, without a password.
+    pub(super) fn url(&self) -> String {
+        self.endpoint.shown("")
+    }
+
+    /// A few of the previewed series, without those of query sources.
+    pub(super) fn examples(
+        &self,
+        selectors: &[&str],
+        preview: &Preview,
+    ) -> anyhow::Result<Vec<Labels>> {
+        if preview.series == 0 {
+            return Ok(Vec::new());
+        }
+        let selectors = if selectors.is_empty() { &[r#"{__name__!=""}"#][..] } else { selectors };
+        let query = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(selectors.iter().map(|selector| ("match[]", *selector)))
+            .append_pair("start", &seconds(preview.range.start_ms.unwrap_or(0)))
+            .extend_pairs(preview.range.end_ms.map(|ms| ("end", seconds(ms))))
+            .append_pair("limit", &EXAMPLES_MAX.to_string())
+            .finish();
+        let path = format!("/api/v1/series?{query}");
+        let mut request = self.endpoint.request(Method::GET, &path, bytes::Bytes::new());
+        request.headers.insert(CALLER_HEADER, HeaderValue::from_static("varve-delete"));
+        let sent = exchange(&self.endpoint.client, request, self.url(), TIMEOUT, "check --url");
+        let series: Vec<BTreeMap<String, String>> = self.runtime.block_on(sent)?.data()?;
+        Ok(series.into_iter().map(Labels::from_pairs).collect())
     }
 
     pub(super) fn receipts(&self) -> anyhow::Result<Value> {
@@ -146,6 +179,9 @@ impl DeleteApi {
         let envelope: Value = serde_json::from_str(&response.text).unwrap_or_default();
         let reason = match (response.status, envelope["error"].as_str()) {
             (_, Some("admin APIs disabled")) => "start the node with --web.enable-admin-api",
+            _ if response.text.contains("needs one X-Scope-OrgID") => {
+                "tenancy is enabled: name the tenant with --tenant"
+            }
             (StatusCode::UNAUTHORIZED, None) => "check --http.config.file and --tenant",
             (StatusCode::NOT_FOUND, _) if route == "deletes" => {
                 "--url must be a Varve node with the querier role and a version that supports deletes"

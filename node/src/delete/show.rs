@@ -1,13 +1,24 @@
 //! Previews and receipts as text.
 
-use model::Tier;
 use model::calendar::rfc3339;
+use model::{Labels, Tier};
 
 use super::api::{Bounds, Counts, Locations, Preview, Receipt};
 use crate::cli::output::table;
 
-pub(super) fn preview(preview: &Preview) -> String {
-    let mut lines = vec![format!("{} series, {}", preview.series, range(preview.range))];
+pub(super) fn preview(
+    preview: &Preview,
+    url: &str,
+    selectors: &[&str],
+    examples: &[Labels],
+) -> String {
+    let selection =
+        if selectors.is_empty() { "all series".to_owned() } else { selectors.join(" or ") };
+    let mut lines = vec![
+        format!("{selection} of tenant {} at {url}", preview.tenant),
+        format!("{} series, {}", preview.series, range(preview.range)),
+    ];
+    lines.extend(examples.iter().map(|labels| format!("  for example {labels}")));
     if preview.is_widened() {
         lines.push(format!(
             "The range was widened, because {} cuts a rollup whose finer data has expired.",
@@ -18,7 +29,25 @@ pub(super) fn preview(preview: &Preview) -> String {
     lines.join("\n")
 }
 
-pub(super) fn state(Receipt { id, state, purge_at_ms, .. }: &Receipt) -> String {
+/// The state, and the range if it is not the given one.
+pub(super) fn outcome(receipt: &Receipt) -> String {
+    let (given, actual) = (receipt.requested_range, receipt.range);
+    let is_widened = actual.start_ms != given.start_ms
+        || (given.end_ms.is_some() && actual.end_ms > given.end_ms);
+    let is_shortened = actual.end_ms < given.end_ms;
+    let mut lines = vec![state(receipt)];
+    if receipt.state == "hidden" && (is_widened || is_shortened) {
+        lines.push(format!("Its range is {}.", range(actual)));
+        lines.extend(is_widened.then(|| "It was widened to whole rollups.".to_owned()));
+        lines.extend(
+            is_shortened
+                .then(|| "--end was in the future; later samples are not deleted.".to_owned()),
+        );
+    }
+    lines.join("\n")
+}
+
+fn state(Receipt { id, state, purge_at_ms, .. }: &Receipt) -> String {
     match state.as_str() {
         "hidden" => {
             format!("delete {id} is hidden; it can be undone until {}", rfc3339(*purge_at_ms))

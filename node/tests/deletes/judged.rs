@@ -67,6 +67,26 @@ fn responses(url: &str, start_ms: i64) -> Vec<Value> {
     all
 }
 
+/// Uses `varve delete`, and leaves all samples visible.
+fn assert_command(url: &str) {
+    assert!(delete(url, &["queue"]).expect_err("it is rejected").contains("add --yes"));
+    let preview = delete_json(url, &["queue", r#"{job="web"}"#, "--dry-run"]);
+    assert_eq!(preview["ingesters"], json!({"series": 6, "samples": 6 * (STEPS - 1)}));
+    assert_eq!(delete_json(url, &["tenant", "anonymous", "--dry-run"])["series"], 10);
+    assert_eq!(delete_json(url, &["tenant", "anonymous", "--yes"])["id"], 1);
+    assert_eq!(get(url, "/api/v1/labels", &[]), json!([]));
+    assert!(delete(url, &["purge", "1"]).expect_err("it is rejected").contains("add --yes"));
+    assert_eq!(delete(url, &["undo", "1"]).expect("it succeeds"), "delete 1 is undone\n");
+    assert!(delete(url, &["purge", "1"]).expect_err("it is undone").contains("returned 409"));
+    assert!(delete(url, &["typo", "--yes"]).expect_err("it is empty").contains("no series match"));
+    let text = delete(url, &["queue", "--dry-run"]).expect("it succeeds");
+    assert!(text.starts_with(&format!("queue of tenant anonymous at {url}")), "{text}");
+    assert_eq!(text.matches("for example").count(), 3, "{text}");
+    let text = delete(url, &["queue", "--end=2200-01-01", "--yes"]).expect("it succeeds");
+    assert!(text.contains("--end was in the future") && !text.contains("widened"), "{text}");
+    assert_eq!(delete_json(url, &["undo", "2"])["state"], "undone");
+}
+
 #[test]
 fn deletes_and_their_purge_give_the_results_of_prometheus() {
     let folder = tempfile::tempdir().unwrap();
@@ -105,14 +125,7 @@ fn deletes_and_their_purge_give_the_results_of_prometheus() {
     assert!(
         delete(&judge.url, &["queue", "--dry-run"]).unwrap_err().contains("must be a Varve node")
     );
-    assert!(delete(&url, &["queue"]).unwrap_err().contains("add --yes"));
-    let preview = delete_json(&url, &["queue", r#"{job="web"}"#, "--dry-run"]);
-    assert_eq!(preview["ingesters"], json!({"series": 6, "samples": 6 * (STEPS - 1)}));
-    assert_eq!(delete_json(&url, &["tenant", "anonymous", "--dry-run"])["series"], 10);
-    assert_eq!(delete_json(&url, &["tenant", "anonymous", "--yes"])["id"], 1);
-    assert_eq!(get(&url, "/api/v1/labels", &[]), json!([]));
-    assert!(delete(&url, &["purge", "1"]).unwrap_err().contains("add --yes"));
-    assert_eq!(delete(&url, &["undo", "1"]).unwrap(), "delete 1 is undone\n");
+    assert_command(&url);
     compare("before any delete");
 
     for (selectors, start, end) in DELETES {

@@ -95,6 +95,10 @@ impl Scenario {
         let rejected =
             delete(url, &[&selector, &start, &end, "--yes"]).expect_err("it cuts a rollup");
         assert!(rejected.contains("add --widen"), "{rejected}");
+        let text = delete(url, &[&selector, &start, &end, "--yes", "--widen", "--no-preview"]);
+        let text = text.expect("it may be widened");
+        assert!(text.contains("T00:00:00.001Z to") && text.contains("widened"), "{text}");
+        delete_json(url, &["undo", "1"]);
     }
 
     /// Sends each delete to another node. Returns their ids.

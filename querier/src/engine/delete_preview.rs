@@ -10,6 +10,7 @@ use crate::archive::DeleteCounts;
 /// Serializes to the response of a dry run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DeletePreview {
+    tenant: TenantId,
     requested: TimeRange,
     /// As [`QueryEngine::widened_delete`].
     pub(crate) widened: TimeRange,
@@ -47,7 +48,7 @@ impl QueryEngine {
             let counts =
                 Box::pin(client.count_delete(tenant, selectors, widened, limiter.account()))
                     .await?;
-            Ok(DeletePreview { requested, widened, counts })
+            Ok(DeletePreview { tenant: tenant.clone(), requested, widened, counts })
         });
         preview.await
     }
@@ -60,6 +61,7 @@ impl Serialize for DeletePreview {
             (tier.name().to_owned(), json!({"series": found.series, "days": found.days}))
         });
         let preview = json!({
+            "tenant": self.tenant.as_str(),
             "range": range_json(self.widened),
             "requestedRange": range_json(self.requested),
             "series": series,
