@@ -32,7 +32,7 @@ use model::{Failure, Labels, Sample, TimestampMs};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use self::holding::{Evidence, ending, keep_active};
+use self::holding::Evidence;
 use crate::book::HeldGroup;
 use crate::dispatch::TooManyAlerts;
 use crate::hold::{Hold, is_watchdog};
@@ -207,13 +207,7 @@ impl RuleEvaluation<'_> {
             }
             Err(error) => return Err(error.into()),
         };
-        if evidence != Evidence::Complete {
-            let mut kept = ending(&evaluated, &state.alerts);
-            if evidence == Evidence::OfPresentSeries {
-                self.release_recovered(rule, &mut kept).await;
-            }
-            keep_active(&mut evaluated, &kept);
-        }
+        self.keep_held(rule, evidence, &mut evaluated, &state.alerts).await?;
         if state.evaluated_ms.is_none() && state.alerts.is_empty() {
             self.restore(rule, &mut evaluated).await;
         }

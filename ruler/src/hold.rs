@@ -10,7 +10,7 @@
 //! process that starts, or was cut off, learns whether the cluster had an outage or only it had.
 //!
 //! Samples may also be incomplete without an outage: targets are not scraped, or a tenant's new series are refused. That can
-//! last, so it only keeps alerts from resolving ([`AlertHold::lacks_samples`]).
+//! last, so it only keeps alerts from resolving ([`AlertHold::lacks_samples`]). So does a delete of recent samples.
 //!
 //! During a restore, history is missing, so the catch-up lasts until that is complete.
 
@@ -22,7 +22,7 @@ use alerting::alert::ALERT_NAME;
 use chassis::Ticker;
 use chassis::problems::{ProblemKind, Problems};
 use cluster::records::{RecordWrite, Records, RulerLease};
-use model::{Clock, Labels, TenantId, TimestampMs};
+use model::{Clock, Failure, Labels, TenantId, TimestampMs};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::{debug, info, warn};
@@ -149,6 +149,20 @@ impl AlertHold {
     pub(crate) fn lacks_samples(&self, tenant: &TenantId) -> bool {
         let was_unscraped = self.last.lock().is_some_and(|last| last.unscraped_ms.is_some());
         was_unscraped || self.problems.refused_series().concerns(tenant.as_str())
+    }
+
+    /// Whether a delete may have hidden the newest samples before `sample_ms`. Call it after the query: the record is written
+    /// before the delete.
+    pub(crate) async fn follows_delete(
+        &self,
+        tenant: &TenantId,
+        sample_ms: TimestampMs,
+    ) -> Result<bool, Failure> {
+        let prefix = format!("deleted/{tenant}/");
+        let found = self.records.read(&prefix).await?;
+        let mut ends_ms =
+            found.records.iter().filter_map(|it| it.key.strip_prefix(&prefix)?.parse::<i64>().ok());
+        Ok(ends_ms.any(|until_ms| sample_ms < until_ms))
     }
 
     /// Brings the hold up to date. Called before it is used, so that the first evaluation after a start is not held in vain.

@@ -193,3 +193,38 @@ fn a_later_archive_and_its_new_location_get_the_list() {
     assert!(second.join("deletes").is_dir());
     assert_all(&node, &[("a", "GET deletes/1", r#""state":"hidden""#)]);
 }
+
+#[test]
+fn without_tenancy_a_named_tenant_is_rejected_and_a_delete_resolves_no_alert() {
+    let directory = tempfile::tempdir().expect("there is room");
+    let [config, rules] = ["prometheus.yml", "rules.yml"].map(|name| directory.path().join(name));
+    fs::write(&config, "rule_files: [rules.yml]").expect("there is room");
+    let group = "{name: g, interval: 1s, rules: [{alert: Up, expr: up == 1}, {alert: Gone, expr: absent(up)}]}";
+    fs::write(rules, format!("groups: [{group}]")).expect("there is room");
+    let mut node = settings(directory.path())
+        .without_variable("VARVE_TENANCY_ENABLED")
+        .with_variable("VARVE_CONFIG_FILE", &config.display().to_string());
+    node.start();
+    assert!(push(&node, "a").status < 300);
+    let (alerts, up, gone) = ("GET /api/v1/alerts", r#""alertname":"Up""#, r#""alertname":"Gone""#);
+    await_response(&node, alerts, up);
+    await_response(&node, r#"GET /api/v1/query?query=ALERTS{alertname="Gone"}"#, r#""result":[]"#);
+    assert_all(
+        &node,
+        &[
+            ("staging", "POST delete_series?match[]=up", "tenancy is disabled"),
+            ("staging", "POST clean_tombstones", "tenancy is disabled"),
+            ("staging", "POST /compactor/delete_tenant", "tenancy is disabled"),
+            ("anonymous", "POST delete_tenant?tenant=staging", "tenancy is disabled"),
+            ("anonymous", "POST delete_series?match[]=up", "204 ok"),
+        ],
+    );
+    await_response(&node, alerts, gone);
+    // Two evaluations of the group have seen the delete by then.
+    await_response(
+        &node,
+        r#"GET /api/v1/query?query=count_over_time(ALERTS{alertname="Gone"}[1m])%3E2"#,
+        gone,
+    );
+    assert_all(&node, &[("a", alerts, up)]);
+}

@@ -17,6 +17,7 @@ use chassis::form::{Form, bad_data, bad_parameter};
 use chassis::{Routes, status, tenant};
 use cluster::deletes::{DeleteAction, DeleteReceipts, DeleteRegistry};
 use model::deletes::{Delete, DeleteRefusal, DeleteState};
+use model::tenant::ANONYMOUS;
 use model::{Failure, FailureKind, TenantId, TimeRange};
 use serde_json::json;
 
@@ -68,15 +69,35 @@ impl DeleteApi {
         let disabled = || {
             Failure::new(FailureKind::Disabled, "err-varve-admin-disabled", "admin APIs disabled")
         };
+        let registry = self.registry.as_deref().ok_or_else(disabled)?;
+        for named in request.headers().get_all("x-scope-orgid") {
+            self.check_named(named.as_bytes())?;
+        }
         let login = request.extensions().get::<Arc<Login>>();
         let original = request.extensions().get::<OriginalUri>();
         let prefix = original.and_then(|uri| uri.0.path().strip_suffix(request.uri().path()));
         Ok(Caller {
             prefix: prefix.unwrap_or_default().to_owned(),
-            registry: self.registry.as_deref().ok_or_else(disabled)?,
+            registry,
             tenant: tenant::of(request, self.queries.config.tenancy_enabled)?,
             user: login.map(|login| login.name.to_string()).unwrap_or_default(),
         })
+    }
+
+    /// Other routes ignore the tenant while tenancy is disabled. Here that would delete the data of all senders.
+    fn check_named(&self, tenant: &[u8]) -> Result<(), Failure> {
+        if self.queries.config.tenancy_enabled
+            || tenant.is_empty()
+            || tenant == ANONYMOUS.as_bytes()
+        {
+            return Ok(());
+        }
+        let text = format!(
+            "the request names tenant {:?}, but tenancy is disabled, so all senders share the same series; check \
+             the URL of the cluster, and its --tenancy.enabled",
+            String::from_utf8_lossy(tenant)
+        );
+        Err(Failure::new(FailureKind::Invalid, "err-varve-invalid-tenant", text))
     }
 
     /// Previews or adds `delete`, as `dry_run` and `widen` request.
@@ -143,6 +164,7 @@ async fn delete_series(State(api): Api, request: Request) -> Outcome {
 async fn delete_tenant(State(api): Api, request: Request) -> Outcome {
     let caller = api.caller(&request)?;
     let form = read_form(request, &["tenant", "start", "end", "dry_run", "widen"]).await?;
+    api.check_named(form.first("tenant").as_bytes())?;
     let delete =
         caller.whole_tenant(form.first("tenant").as_bytes(), "the parameter \"tenant\"")?;
     let delete = tenant_delete(&form, delete, api.queries.clock.now_ms())?;

@@ -10,7 +10,7 @@ use alerting::alert::{ALERT_NAME, Alert, AlertState};
 use alerting::evaluation::EvaluatedAlerts;
 use alerting::group::{AlertingRule, Rule};
 use alerting::posted_alert::Fingerprint;
-use model::{Labels, TimestampMs};
+use model::{Failure, Labels, TimestampMs};
 use promql::ast::{Expr, ExprKind, VectorSelector};
 
 use super::expressions::{is_threshold, selectors, tests_absence, tests_shortage};
@@ -75,8 +75,30 @@ impl RuleEvaluation<'_> {
         if may_begin { Evidence::Partial } else { Evidence::Unusable }
     }
 
+    /// Keeps the alerts active whose end the `evidence` does not show.
+    pub(super) async fn keep_held(
+        &self,
+        rule: &AlertingRule,
+        evidence: Evidence,
+        evaluated: &mut EvaluatedAlerts,
+        known: &BTreeMap<Fingerprint, Alert>,
+    ) -> Result<(), Failure> {
+        let (mut kept, tenant) = (ending(evaluated, known), &self.group.id.tenant);
+        if evidence == Evidence::Complete
+            && (kept.is_empty()
+                || !self.runner.hold.follows_delete(tenant, self.sample_ms()).await?)
+        {
+            return Ok(());
+        }
+        if matches!(evidence, Evidence::Complete | Evidence::OfPresentSeries) {
+            self.release_recovered(rule, &mut kept).await;
+        }
+        keep_active(evaluated, &kept);
+        Ok(())
+    }
+
     /// Removes those of the `ending` alerts of a threshold for which each selector still has a series.
-    pub(super) async fn release_recovered(
+    async fn release_recovered(
         &self,
         rule: &AlertingRule,
         ending: &mut BTreeMap<Fingerprint, &Alert>,
@@ -163,7 +185,7 @@ impl RuleEvaluation<'_> {
 }
 
 /// The active alerts that were not in the result of an evaluation.
-pub(super) fn ending<'a>(
+fn ending<'a>(
     evaluated: &EvaluatedAlerts,
     known: &'a BTreeMap<Fingerprint, Alert>,
 ) -> BTreeMap<Fingerprint, &'a Alert> {
@@ -175,7 +197,7 @@ pub(super) fn ending<'a>(
 }
 
 /// Undoes what an evaluation has done to the `kept` alerts.
-pub(super) fn keep_active(evaluated: &mut EvaluatedAlerts, kept: &BTreeMap<Fingerprint, &Alert>) {
+fn keep_active(evaluated: &mut EvaluatedAlerts, kept: &BTreeMap<Fingerprint, &Alert>) {
     evaluated.alerts.extend(kept.iter().map(|(fingerprint, old)| (*fingerprint, (*old).clone())));
     evaluated.changed.retain(|fingerprint| !kept.contains_key(fingerprint));
     evaluated.series = evaluated.alerts.values().flat_map(Alert::series).collect();

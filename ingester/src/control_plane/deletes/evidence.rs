@@ -52,13 +52,13 @@ impl DeleteCluster for Ingester {
         survey
     }
 
-    async fn erased_versions(&self, table: &Table) -> Vec<(u64, u64)> {
+    async fn erased_versions(&self, table: &Table) -> Vec<(u64, Option<u64>)> {
         let calls = other_nodes(self, table).into_iter().map(|node| async move {
             let response = rpc::progress_of(self.meta(), node, table.deletes.version).await;
-            (node, response.map_or(0, |it| it.erased_version))
+            (node, response.map(|it| it.erased_version))
         });
         let mut versions = futures::future::join_all(calls).await;
-        versions.push((self.node(), self.erased_deletes_version()));
+        versions.push((self.node(), Some(self.erased_deletes_version())));
         versions
     }
 

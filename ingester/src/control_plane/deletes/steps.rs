@@ -31,8 +31,8 @@ pub(super) trait DeleteCluster: Sync {
     async fn propose(&self, command: MetaCommand) -> Result<bool, Failure>;
     /// Asks the leaders of the partitions. Those that do not respond are missing.
     async fn survey(&self, table: &Table) -> Survey;
-    /// Each node, with the version of the list up to which ended deletes have left its files; 0 without a response.
-    async fn erased_versions(&self, table: &Table) -> Vec<(u64, u64)>;
+    /// Each node, with the version of the list up to which ended deletes have left its files; `None` without a response.
+    async fn erased_versions(&self, table: &Table) -> Vec<(u64, Option<u64>)>;
     /// Publishes the table's list, and returns the archive's, which may be newer.
     async fn publish(&self, table: &Table) -> Result<Arc<DeleteList>, Failure>;
     async fn purged_tables(&self, table: &Table, id: u64) -> Result<Option<ArchivePurge>, Failure>;
@@ -188,15 +188,25 @@ async fn next_step(
         ended.ok_or_else(|| unavailable("a compactor has yet to purge the archive's tables"))
     } else if cluster.erase(table, id).await? {
         let nodes = cluster.erased_versions(table).await;
-        match nodes.iter().find(|(_, erased)| Some(*erased) < delete.ended_version) {
+        match nodes.iter().find(|(_, erased)| *erased < delete.ended_version) {
             None => Ok(DeleteChange::Erase(id)),
-            Some((node, _)) => {
-                Err(unavailable(format!("node {node} has yet to erase the samples from its disk")))
-            }
+            Some((node, erased)) => Err(not_erased(table, *node, erased.is_some())),
         }
     } else {
         Err(unavailable("a compactor erases replaced files after --storage.delete.erase-delay"))
     }
+}
+
+/// Why the erasure waits for a node.
+fn not_erased(table: &Table, id: u64, responds: bool) -> Failure {
+    let address = table.node(id).map(|node| format!(" at {}", node.address)).unwrap_or_default();
+    let reason = match responds {
+        true => "has yet to erase the samples from its disk",
+        false => {
+            "does not respond, and may still have the samples; start it, or use `varve cluster forget`"
+        }
+    };
+    unavailable(format!("node {id}{address} {reason}"))
 }
 
 fn purged_heads(table: &Table, survey: &Survey, id: u64) -> Result<PurgeCounts, Failure> {

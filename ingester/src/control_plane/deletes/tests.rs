@@ -18,6 +18,7 @@ const GRACE_MS: i64 = 5_000;
 struct World(Mutex<State>);
 
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct State {
     table: Table,
     now_ms: i64,
@@ -28,6 +29,7 @@ struct State {
     is_erased: bool,
     erased_on_node: u64,
     is_store_down: bool,
+    is_node_down: bool,
     /// The crash points that the driver passes before it dies. All its calls fail from then on.
     lifetime: Option<usize>,
     turns: usize,
@@ -143,8 +145,8 @@ impl DeleteCluster for World {
         survey
     }
 
-    async fn erased_versions(&self, _: &Table) -> Vec<(u64, u64)> {
-        vec![(1, self.call(|state| state.erased_on_node).unwrap_or(0))]
+    async fn erased_versions(&self, _: &Table) -> Vec<(u64, Option<u64>)> {
+        vec![(1, self.call(|it| (!it.is_node_down).then_some(it.erased_on_node)).ok().flatten())]
     }
 
     async fn publish(&self, table: &Table) -> Result<Arc<DeleteList>, Failure> {
@@ -255,6 +257,21 @@ async fn a_split_and_a_move_hold_the_purge() {
         assert!(world.0.lock().execute(&cancel));
         assert_eq!(world.settle(&driver).await, DeleteState::Erased);
     }
+}
+
+#[tokio::test]
+async fn the_erasure_waits_for_a_node_that_is_down_and_names_it() {
+    let (world, driver) = World::with_hidden_delete().await;
+    world.0.lock().execute(&MetaCommand::Locate {
+        node: 1,
+        address: "a:9095".to_owned(),
+        zone: String::new(),
+    });
+    world.call(|it| (it.is_node_down, it.now_ms) = (true, GRACE_MS)).unwrap();
+    assert_eq!(world.settle(&driver).await, DeleteState::Ended);
+    assert!(
+        driver.pass(&world).await.unwrap()[&1].starts_with("node 1 at a:9095 does not respond")
+    );
 }
 
 #[test]

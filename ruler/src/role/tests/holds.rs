@@ -109,6 +109,26 @@ async fn while_targets_are_not_scraped_alerts_begin_and_end_only_by_their_own_se
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_delete_holds_the_alerts_of_its_tenant_until_its_record_expires() {
+    for (tenant, is_held) in [("anonymous", true), ("other", false)] {
+        let site = before_the_outage().await;
+        site.at(380).await;
+        let until_ms = site.parts.context.clock.now_ms() + 150_000;
+        let puts = vec![(format!("deleted/{tenant}/{until_ms}"), "1".into())];
+        site.parts
+            .records
+            .write(model::records::RecordWrite { puts, ..Default::default() })
+            .await
+            .unwrap();
+        site.at(500).await;
+        assert_eq!(active(&site).await.contains(&"Down a".to_owned()), is_held);
+        site.at(570).await;
+        assert_eq!(active(&site).await, ["Absent", "RecordedAbsent"]);
+        site.parts.context.tasks.stop();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn refused_series_hold_only_the_alerts_of_their_tenant() {
     for (tenant, is_held) in [("anonymous", true), ("other", false)] {
         let site = before_the_outage().await;
