@@ -63,6 +63,7 @@ pub struct RollupReader<T: Table<Value: SampleRollup<Sample = f64>> = Rollups> {
     rows: RowReader<RowsAs<T>>,
     selection: RolledSelection,
     roll_up: RollUp<T::Value, f64>,
+    is_detailed: bool,
 }
 
 #[derive(Debug)]
@@ -181,7 +182,7 @@ impl RolledSelection {
     ) -> RollupReader<T> {
         let reader = RowsAs { selection: self.clone(), cached, table: PhantomData };
         let rows = RowReader::new(reader, &self.rows.shared, &self.rows.selected, wanted);
-        RollupReader { rows, selection: self.clone(), roll_up }
+        RollupReader { rows, selection: self.clone(), roll_up, is_detailed: cached.is_empty() }
     }
 }
 
@@ -197,7 +198,13 @@ impl<T: Table<Value: SampleRollup<Sample = f64>>> RollupReader<T> {
     ) -> Result<RolledPage<T::Value>, Failure> {
         let RowPage { series, parts } = self.rows.next(most, cost).await?;
         let (selection, roll_up) = (self.selection.clone(), self.roll_up);
-        let page = RolledPage { series: series.into_iter(), parts, selection, roll_up };
+        let page = RolledPage {
+            series: series.into_iter(),
+            parts,
+            selection,
+            roll_up,
+            is_detailed: self.is_detailed,
+        };
         cost.samples += page.rollups() as u64;
         Ok(page)
     }

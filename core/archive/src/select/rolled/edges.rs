@@ -130,6 +130,12 @@ fn finer_cover(windows: &BTreeMap<TimestampMs, Stretch>, days: &TierDays) -> Cov
 }
 
 impl DeleteEdges {
+    /// What is not deleted of the windows in which a series loses something, ascending.
+    pub(super) fn remaining(&self, deleted: &DeletedRanges) -> Arc<[TimeRange]> {
+        let windows = self.windows.values().filter(|window| deleted.overlaps(window.range));
+        windows.flat_map(|window| deleted.remaining(window.range)).collect()
+    }
+
     /// Filters the rollups of the series that begins at `start`.
     pub(super) fn filter<R: SampleRollup>(
         &self,

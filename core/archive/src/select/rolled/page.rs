@@ -16,6 +16,8 @@ pub struct RolledPage<R = Rollup> {
     pub(super) parts: Vec<RowPart<PartRollups<R>>>,
     pub(super) selection: RolledSelection,
     pub(super) roll_up: RollUp<R, f64>,
+    /// Whether distributions are wanted, which need all samples of an edge decoded.
+    pub(super) is_detailed: bool,
 }
 
 /// Rollups of one series after the other.
@@ -64,11 +66,23 @@ impl<R: SampleRollup<Sample = f64> + From<Rollup>> RolledPage<R> {
         histograms: &mut RolledHistograms,
         starts: (usize, usize),
     ) {
-        let RolledSelection { rows, edges: Some(edges), .. } = &self.selection else { return };
+        let RolledSelection { rows, edges: Some(edges), needed, .. } = &self.selection else {
+            return;
+        };
         let Some(deleted) = rows.selected.deleted(series) else { return };
         let mut finer = FinerSeries::<R>::default();
         for part in self.parts.iter_mut().skip_while(|part| !part.found.is_edge()) {
             match (part.take(series), &mut part.found) {
+                (Some(place), PartRollups::EdgeSamples(PartSamples::Numbers(all)))
+                    if !self.is_detailed =>
+                {
+                    let mut packed = CachedPart::new(
+                        vec![all[place].clone()],
+                        &edges.remaining(deleted),
+                        needed,
+                    );
+                    packed.append_to(0, finer.numbers.rollups.entry(Tier::Raw).or_default(), 0);
+                }
                 (Some(place), PartRollups::EdgeSamples(samples)) => {
                     finer.add_samples(samples, place, edges);
                 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use model::deletes::{ArchivePurge, Delete, DeleteChange, DeleteList, PurgeCounts};
+use model::rollup::{DetailedRollup, RolledValues};
 use model::{Rollup, Tier};
 use proptest::test_runner::{Config, RngSeed};
 
@@ -146,6 +147,12 @@ async fn a_range_is_widened_to_the_finest_tier_that_is_left_and_edges_are_read_f
         let selected = snapshot.select_rolled(&world.tenant, &[], &cover).await.unwrap();
         let (found, _) = read_rolled(&selected, &cover, 2).await;
         assert_eq!(found.values().map(|rollup| rollup.count).collect::<Vec<_>>(), counts);
+        let mut detailed = selected.detailed_reader(iter::once(0..2));
+        let mut page = detailed.next(2, &mut ReadCost::default()).await.unwrap();
+        let (mut numbers, mut histograms) = (RolledValues::default(), RolledValues::default());
+        while page.take(&mut numbers, &mut histograms) {}
+        let plain: Vec<DetailedRollup> = found.into_values().map(Into::into).collect();
+        assert_eq!(numbers.rollups, plain);
     }
 }
 
