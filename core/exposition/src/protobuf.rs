@@ -42,6 +42,8 @@ pub const LEN: u8 = 2;
 const FIXED32: u8 = 5;
 
 /// Reads one message from front to back.
+///
+/// The methods that run for each field are always inlined: otherwise their results pass through memory, which stalls the caller.
 #[derive(Debug, Clone, Copy)]
 pub struct MessageReader<'a> {
     bytes: &'a [u8],
@@ -92,7 +94,7 @@ impl<'a> MessageReader<'a> {
     }
 
     /// The next tag; `None` at the end of the message.
-    #[inline]
+    #[inline(always)]
     pub fn tag(&mut self) -> Result<Option<Tag>, ProtobufError> {
         let offset = self.offset();
         let key = match self.bytes.get(self.at) {
@@ -124,7 +126,7 @@ impl<'a> MessageReader<'a> {
     }
 
     /// A varint of at most 64 bits.
-    #[inline]
+    #[inline(always)]
     pub fn varint(&mut self) -> Result<u64, ProtobufError> {
         let rest = self.rest();
         if let Some(short @ 0..0x80) = rest.first() {
@@ -156,14 +158,14 @@ impl<'a> MessageReader<'a> {
     }
 
     /// The contents of a length-delimited field, as a reader.
-    #[inline]
+    #[inline(always)]
     pub fn message(&mut self, tag: Tag) -> Result<Self, ProtobufError> {
         let bytes = self.bytes(tag)?;
         Ok(Self::new(bytes, self.offset() - bytes.len()))
     }
 
     /// The contents of a length-delimited field.
-    #[inline]
+    #[inline(always)]
     pub fn bytes(&mut self, tag: Tag) -> Result<&'a [u8], ProtobufError> {
         tag.expect(LEN)?;
         let needed = self.varint()?;
@@ -196,7 +198,7 @@ impl<'a> MessageReader<'a> {
     }
 
     /// A fixed 64-bit field.
-    #[inline]
+    #[inline(always)]
     pub fn fixed64(&mut self, tag: Tag) -> Result<u64, ProtobufError> {
         tag.expect(FIXED64)?;
         Ok(u64::from_le_bytes(self.chunk(tag)?))

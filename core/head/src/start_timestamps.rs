@@ -4,13 +4,15 @@
 //! open chunks and not in them: as runs of samples, by time. A sealed chunk carries its runs in front
 //! of it (`docs/formats/chunk.md`).
 
-use std::collections::BTreeMap;
+mod ref_map;
 
 use model::TimestampMs;
 use model::varint::{put_uvarint, put_varint};
+use smallvec::SmallVec;
 
 use crate::dirty_pages::DirtyPages;
 use crate::record::{take_uvarint, take_varint};
+use ref_map::RefMap;
 
 /// Samples that have been counted since the same moment: those from one timestamp to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +30,7 @@ pub(crate) struct StartRun {
 pub(crate) struct SeriesStarts {
     /// Of the samples that came in order: those of the open chunk, and of the newest sample once its
     /// chunk is sealed.
-    pub(crate) open: Vec<StartRun>,
+    pub(crate) open: SmallVec<[StartRun; 1]>,
     /// Of the late ones, one run each.
     pub(crate) late: Vec<StartRun>,
 }
@@ -36,7 +38,7 @@ pub(crate) struct SeriesStarts {
 /// The runs of all series that have some.
 #[derive(Debug, Default)]
 pub(crate) struct StartTimestamps {
-    series: BTreeMap<u32, SeriesStarts>,
+    series: RefMap<SeriesStarts>,
     /// Pages in which runs came or went.
     pub(crate) dirty: DirtyPages,
 }
@@ -55,7 +57,7 @@ impl StartTimestamps {
 
     /// The runs of a series.
     pub(crate) fn of(&self, series: u32) -> Option<&SeriesStarts> {
-        self.series.get(&series)
+        self.series.get(series)
     }
 
     /// The runs of the series of one page, ascending.
@@ -63,12 +65,12 @@ impl StartTimestamps {
         &self,
         refs: std::ops::Range<u32>,
     ) -> impl Iterator<Item = (u32, &SeriesStarts)> {
-        self.series.range(refs).map(|(series, starts)| (*series, starts))
+        self.series.range(refs)
     }
 
     /// Takes a series' runs from a checkpoint.
     pub(crate) fn restore(&mut self, series: u32, starts: SeriesStarts) {
-        self.series.insert(series, starts);
+        *self.series.get_or_default(series) = starts;
     }
 
     /// Notes the start of a sample that has just come in order; `before_ms` is the timestamp of the
@@ -81,7 +83,7 @@ impl StartTimestamps {
         start_ms: TimestampMs,
     ) {
         self.dirty.mark(series);
-        let runs = &mut self.series.entry(series).or_default().open;
+        let runs = &mut self.series.get_or_default(series).open;
         match runs.last_mut() {
             Some(last) if last.to_ms == before_ms && last.start_ms == start_ms => last.to_ms = t,
             _ => runs.push(StartRun { from_ms: t, to_ms: t, start_ms }),
@@ -91,7 +93,7 @@ impl StartTimestamps {
     /// Notes the start of a late sample.
     pub(crate) fn note_late(&mut self, series: u32, t: TimestampMs, start_ms: TimestampMs) {
         self.dirty.mark(series);
-        let runs = &mut self.series.entry(series).or_default().late;
+        let runs = &mut self.series.get_or_default(series).late;
         let at = runs.partition_point(|run| run.from_ms < t);
         runs.insert(at, StartRun { from_ms: t, to_ms: t, start_ms });
     }
@@ -104,9 +106,9 @@ impl StartTimestamps {
         first_ms: TimestampMs,
         last_ms: TimestampMs,
     ) -> Vec<StartRun> {
-        let Some(starts) = self.series.get_mut(&series) else { return Vec::new() };
+        let Some(starts) = self.series.get_mut(series) else { return Vec::new() };
         self.dirty.mark(series);
-        let mut sealed = std::mem::take(&mut starts.open);
+        let mut sealed = std::mem::take(&mut starts.open).into_vec();
         let kept = sealed.iter().filter(|run| run.to_ms >= last_ms);
         starts.open.extend(kept.map(|run| StartRun { from_ms: run.from_ms.max(last_ms), ..*run }));
         sealed.retain(|run| run.to_ms >= first_ms && run.from_ms <= last_ms);
@@ -116,7 +118,7 @@ impl StartTimestamps {
 
     /// Takes the runs of the late samples of a series before `before_ms`, which are being sealed.
     pub(crate) fn seal_late(&mut self, series: u32, before_ms: TimestampMs) -> Vec<StartRun> {
-        let Some(starts) = self.series.get_mut(&series) else { return Vec::new() };
+        let Some(starts) = self.series.get_mut(series) else { return Vec::new() };
         self.dirty.mark(series);
         let older = starts.late.partition_point(|run| run.from_ms < before_ms);
         let sealed = starts.late.drain(..older).collect();
@@ -131,7 +133,7 @@ impl StartTimestamps {
             let dropped = starts.late.partition_point(|run| run.from_ms < before_ms);
             if dropped > 0 {
                 starts.late.drain(..dropped);
-                dirty.mark(*series);
+                dirty.mark(series);
             }
             !starts.open.is_empty() || !starts.late.is_empty()
         });
@@ -140,7 +142,7 @@ impl StartTimestamps {
     /// Forgets series that are gone.
     pub(crate) fn remove(&mut self, dead: &[u32]) {
         for series in dead {
-            if self.series.remove(series).is_some() {
+            if self.series.remove(*series).is_some() {
                 self.dirty.mark(*series);
             }
         }
@@ -148,8 +150,8 @@ impl StartTimestamps {
 
     fn forget_empty(&mut self, series: u32) {
         let is_empty = |starts: &SeriesStarts| starts.open.is_empty() && starts.late.is_empty();
-        if self.series.get(&series).is_some_and(is_empty) {
-            self.series.remove(&series);
+        if self.series.get(series).is_some_and(is_empty) {
+            self.series.remove(series);
         }
     }
 
@@ -157,7 +159,7 @@ impl StartTimestamps {
     #[cfg(test)]
     pub(crate) fn heap_bytes(&self) -> usize {
         let runs = |starts: &SeriesStarts| starts.open.capacity() + starts.late.capacity();
-        self.series.values().map(|s| 96 + runs(s) * size_of::<StartRun>()).sum()
+        self.series.range(0..u32::MAX).map(|(_, s)| 72 + runs(s) * size_of::<StartRun>()).sum()
     }
 }
 
@@ -230,11 +232,15 @@ mod tests {
         }
         let runs = [(10, 20, 5), (40, 40, 5), (50, 50, 45)]
             .map(|(from_ms, to_ms, start_ms)| StartRun { from_ms, to_ms, start_ms });
-        assert_eq!(starts.of(7).unwrap().open, runs);
+        assert_eq!(starts.of(7).unwrap().open[..], runs);
         let at = [9, 10, 15, 20, 30, 40, 50, 51].map(|t| start_at(&runs, t));
         assert_eq!(at, [0, 5, 5, 5, 0, 5, 45, 0]);
         assert_eq!(starts.seal_open(7, 10, 50), runs);
-        assert_eq!(starts.of(7).unwrap().open, runs[2..], "the newest sample's start stays known");
+        assert_eq!(
+            starts.of(7).unwrap().open[..],
+            runs[2..],
+            "the newest sample's start stays known"
+        );
         starts.note(7, 50, 60, 45);
         let newest = StartRun { from_ms: 50, to_ms: 60, start_ms: 45 };
         assert_eq!(starts.seal_open(7, 60, 60), [newest]);

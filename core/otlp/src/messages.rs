@@ -87,7 +87,7 @@ impl<'a> Repeated<'a> {
         Self { parent, field }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn read(&mut self) -> Result<Option<MessageReader<'a>>, ProtobufError> {
         while let Some(tag) = self.parent.tag()? {
             if tag.field == self.field {
@@ -162,9 +162,9 @@ impl<'a> Metric<'a> {
 
     fn read_aggregation(&mut self, mut content: MessageReader<'_>) -> Result<(), ProtobufError> {
         let (mut temporality, mut is_monotonic) = (0, false);
-        while content.short_message(1).is_some() {}
         while let Some(tag) = content.tag()? {
             match tag.field {
+                1 => _ = content.bytes(tag)?,
                 2 => temporality = content.varint_field(tag)?,
                 3 if self.kind == Kind::Sum => is_monotonic = content.varint_field(tag)? != 0,
                 _ => content.skip(tag)?,

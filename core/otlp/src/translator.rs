@@ -19,6 +19,9 @@ use target_info::TargetInfoTimes;
 /// Samples, exemplars and rejected points after which a batch takes no further point.
 const BATCH_ITEMS: usize = 512;
 
+/// The size of a point with only a timestamp and a value.
+const POINT_BYTES_MIN: usize = 20;
+
 /// Messages after which a batch ends. Empty ones cost time, too.
 const BATCH_MESSAGES: usize = 4_096;
 
@@ -135,6 +138,7 @@ impl<'a> Translator<'a> {
         batch: &mut OtlpBatch<'a>,
     ) -> Result<bool, OtlpError> {
         batch.clear();
+        batch.samples.reserve(BATCH_ITEMS.min(self.body.len() / POINT_BYTES_MIN));
         batch.metrics.push(self.metric);
         self.keys.options = hash(self.options.identity.as_bytes());
         let (mut more, mut bytes) = (true, 0);

@@ -75,9 +75,9 @@ impl State {
         }
         record.bytes(late.bytes());
         let starts = self.starts.of(series);
-        for runs in [starts.map(|starts| &starts.open), starts.map(|starts| &starts.late)] {
+        for runs in [starts.map(|starts| &starts.open[..]), starts.map(|starts| &starts.late[..])] {
             let mut bytes = Vec::new();
-            put_runs(&mut bytes, runs.map_or(&[], Vec::as_slice));
+            put_runs(&mut bytes, runs.unwrap_or_default());
             record.bytes(&bytes);
         }
     }
@@ -132,7 +132,7 @@ impl State {
         let series = record.id()?;
         let (first_ms, open) = (record.i64()?, record.bytes()?);
         let late = read_late(record.bytes()?)?;
-        let starts = SeriesStarts { open: read_runs(record)?, late: read_runs(record)? };
+        let starts = SeriesStarts { open: read_runs(record)?.into(), late: read_runs(record)? };
         if self.pages.find(series).is_none() {
             return Err(CONTRADICTION);
         }
