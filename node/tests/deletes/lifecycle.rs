@@ -205,7 +205,7 @@ fn deleted_samples_are_hidden_undone_and_erased_through_kills_and_a_restore() {
     let times = [scenario.before.days_ago(WRITTEN_DAYS) + 7_000, scenario.deletes[0].1.end_ms];
     let corrections = times.map(|t| sample(USERS[0], t, 2.5));
     let rejected = write(&url, &corrections).text();
-    assert!(rejected.contains("2 of 2 samples rejected: sample in a deleted"), "{rejected}");
+    assert!(rejected.contains("2 of 2") && rejected.contains("deleted time range"), "{rejected}");
     for id in &ids {
         assert_eq!(delete_json(&url, &["undo", id])["state"], "undone");
     }
