@@ -132,7 +132,8 @@ impl State {
         let series = record.id()?;
         let (first_ms, open) = (record.i64()?, record.bytes()?);
         let late = read_late(record.bytes()?)?;
-        let starts = SeriesStarts { open: read_runs(record)?.into(), late: read_runs(record)? };
+        let starts =
+            SeriesStarts { open: read_runs(record)?.as_slice().into(), late: read_runs(record)? };
         if self.pages.find(series).is_none() {
             return Err(CONTRADICTION);
         }
