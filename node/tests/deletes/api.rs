@@ -161,7 +161,16 @@ fn a_separate_querier_deletes_only_within_its_tenant() {
         serde_json::from_slice(&send(&querier, "a", "GET deletes/2", "").body).expect("it is JSON");
     assert_eq!(receipt["data"]["purged"]["ingesters"], json!({ "series": 1, "samples": 1 }));
 
-    trio::varve(&["delete", "tenant", "b", "--end=2020-01-01", "--yes", "--url", &querier.url()]);
+    trio::varve(&[
+        "delete",
+        "tenant",
+        "b",
+        "--end=2020-01-01",
+        "--yes",
+        "--no-preview",
+        "--url",
+        &querier.url(),
+    ]);
     assert_all(
         &querier,
         &[
