@@ -7,7 +7,7 @@
 //!                     ▲── evidence: what partitions have applied, what compactors have recorded
 //! ```
 //!
-//! All progress is in the table, the partitions' logs and the archive. What this process remembers only saves calls, so a
+//! All progress is in the table, the partitions' logs and the archive. What this process remembers only saves time, so a
 //! crash or a new leader only delays a delete.
 
 mod alert_hold;
@@ -16,6 +16,7 @@ mod metrics;
 mod requests;
 pub(crate) mod rpc;
 mod steps;
+mod undo_window;
 
 use std::collections::BTreeMap;
 use std::pin::pin;

@@ -32,6 +32,10 @@ impl DeleteCluster for Ingester {
         self.meta().clock.common_ms()
     }
 
+    async fn has_quorum(&self) -> bool {
+        self.meta().group.ensure_linearizable().await.is_ok()
+    }
+
     async fn propose(&self, command: MetaCommand) -> Result<bool, Failure> {
         begin_level(self).await?;
         let reply = self.meta().group.execute(command.encode()).await;

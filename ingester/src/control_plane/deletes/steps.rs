@@ -2,7 +2,7 @@
 //!
 //! | step | evidence, besides that all partitions and the archive have the current list |
 //! |---|---|
-//! | purge | the grace period is over |
+//! | purge | the grace period is over, and an undo was possible for an hour, or for all of a shorter period |
 //! | partitions purged | every partition reports it, and no split is in progress |
 //! | end | a compactor has recorded that the tables are clean, and the archive is neither moving nor being restored |
 //! | erase | the same for all other objects, and every node reports it of its own files |
@@ -14,10 +14,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use async_trait::async_trait;
 use model::deletes::{ArchivePurge, Delete, DeleteChange, DeleteList, DeleteState, PurgeCounts};
 use model::{Failure, TimestampMs};
+use parking_lot::Mutex;
 use proto::meta::PartitionDeletes;
 use tracing::{info, warn};
 
 use super::unavailable;
+use super::undo_window::{UndoWindows, has_begun};
 use crate::control_plane::level;
 use crate::control_plane::meta::MetaCommand;
 use crate::control_plane::meta::table::Table;
@@ -27,6 +29,8 @@ use crate::control_plane::meta::table::Table;
 pub(super) trait DeleteCluster: Sync {
     fn table(&self) -> Table;
     fn now_ms(&self) -> TimestampMs;
+    /// Whether a quorum of the meta group confirms this leader.
+    async fn has_quorum(&self) -> bool;
     /// Returns whether the command has changed the table.
     async fn propose(&self, command: MetaCommand) -> Result<bool, Failure>;
     /// Asks the leaders of the partitions. Those that do not respond are missing.
@@ -55,6 +59,7 @@ pub(super) struct Driver {
     confirmed: AtomicU64,
     /// Whether no copy was newer than the table's list. A table goes back only while its process is stopped.
     is_current: AtomicBool,
+    undo_windows: Mutex<UndoWindows>,
 }
 
 /// The partitions that serve reads. One that is still being copied gets the list with the copy.
@@ -68,7 +73,8 @@ impl Driver {
     }
 
     pub(super) fn has_work(&self, list: &DeleteList, now_ms: TimestampMs) -> bool {
-        self.confirmed() < list.version || list.deletes.iter().any(|delete| is_due(delete, now_ms))
+        self.confirmed() < list.version
+            || list.deletes.iter().any(|it| is_due(it, now_ms) || has_begun(it, now_ms))
     }
 
     /// Checks that all partitions and the archive have the list of `table`. Adopts a newer one.
@@ -142,11 +148,24 @@ impl Driver {
         cluster: &impl DeleteCluster,
     ) -> Result<BTreeMap<u64, String>, Failure> {
         let table = cluster.table();
-        let survey = self.confirm(cluster, &table).await?;
+        let survey = self.confirm(cluster, &table).await;
+        let now_ms = cluster.now_ms();
+        let has_window = table.deletes.deletes.iter().any(|it| has_begun(it, now_ms));
+        if has_window && survey.is_ok() && cluster.has_quorum().await {
+            self.undo_windows.lock().advance(&table.deletes, now_ms);
+        } else {
+            self.undo_windows.lock().interrupt();
+        }
+        let survey = survey?;
         let (mut changes, mut waiting_for) = (Vec::new(), BTreeMap::new());
         for delete in &table.deletes.deletes {
-            if is_due(delete, cluster.now_ms()) {
-                match next_step(cluster, &table, &survey, delete).await {
+            if is_due(delete, now_ms) {
+                let step = if delete.state == DeleteState::Hidden {
+                    self.automatic_purge(delete)
+                } else {
+                    next_step(cluster, &table, &survey, delete).await
+                };
+                match step {
                     Ok(change) => changes.push(change),
                     Err(reason) => drop(waiting_for.insert(delete.id, reason.to_string())),
                 }
@@ -157,6 +176,18 @@ impl Driver {
         }
         Ok(waiting_for)
     }
+
+    fn automatic_purge(&self, delete: &Delete) -> Result<DeleteChange, Failure> {
+        let remaining_ms = self.undo_windows.lock().remaining_ms(delete);
+        if remaining_ms <= 0 {
+            return Ok(DeleteChange::Purge(delete.id));
+        }
+        Err(unavailable(format!(
+            "the grace period continues for {}s, because an undo may have been unavailable; `varve delete purge` \
+             ends it now",
+            remaining_ms.unsigned_abs().div_ceil(1_000)
+        )))
+    }
 }
 
 const fn is_due(delete: &Delete, now_ms: TimestampMs) -> bool {
@@ -166,6 +197,7 @@ const fn is_due(delete: &Delete, now_ms: TimestampMs) -> bool {
     }
 }
 
+/// The next step of a delete whose purge has begun.
 async fn next_step(
     cluster: &impl DeleteCluster,
     table: &Table,
@@ -173,9 +205,6 @@ async fn next_step(
     delete: &Delete,
 ) -> Result<DeleteChange, Failure> {
     let id = delete.id;
-    if delete.state == DeleteState::Hidden {
-        return Ok(DeleteChange::Purge(id));
-    }
     if table.archive.moves_to.is_some() || table.archive.is_restoring {
         return Err(unavailable("the archive is being moved or restored"));
     }

@@ -30,6 +30,7 @@ struct State {
     erased_on_node: u64,
     is_store_down: bool,
     is_node_down: bool,
+    is_quorum_lost: bool,
     /// The crash points that the driver passes before it dies. All its calls fail from then on.
     lifetime: Option<usize>,
     turns: usize,
@@ -104,7 +105,7 @@ impl World {
         Ok(driver.change(self, &self.table(), &[change]).await?.1[0])
     }
 
-    /// Runs for longer than all steps take, and returns the state of delete 1.
+    /// Runs for 80 seconds, longer than all steps take, and returns the state of delete 1.
     async fn settle(&self, driver: &Driver) -> DeleteState {
         for _ in 0..80 {
             let list = Arc::clone(&self.0.lock().table.deletes);
@@ -112,6 +113,7 @@ impl World {
                 driver.pass(self).await.ok();
             }
             self.0.lock().turn();
+            tokio::time::advance(Duration::from_secs(1)).await;
         }
         self.table().deletes.get(1).unwrap().state
     }
@@ -125,6 +127,10 @@ impl DeleteCluster for World {
 
     fn now_ms(&self) -> i64 {
         self.0.lock().now_ms
+    }
+
+    async fn has_quorum(&self) -> bool {
+        !self.0.lock().is_quorum_lost
     }
 
     async fn propose(&self, command: MetaCommand) -> Result<bool, Failure> {
@@ -176,7 +182,7 @@ fn add(job: &str) -> DeleteChange {
     DeleteChange::Add(Arc::new(Delete { purge_at_ms: GRACE_MS, ..delete }))
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_crash_at_any_point_only_delays_a_delete() {
     let table = World::new().table();
     for lifetime in 1.. {
@@ -209,7 +215,7 @@ async fn a_crash_at_any_point_only_delays_a_delete() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn of_an_undo_and_a_purge_that_race_only_the_first_takes_effect() {
     let (undo, purge) = (DeleteChange::Undo(1), DeleteChange::Purge(1));
     let orders =
@@ -227,7 +233,7 @@ async fn of_an_undo_and_a_purge_that_race_only_the_first_takes_effect() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_the_store_a_delete_stays_hidden_is_overdue_and_can_be_undone() {
     let (world, driver) = World::with_hidden_delete().await;
     world.call(|it| (it.is_store_down, it.now_ms) = (true, GRACE_MS + 9_000)).unwrap();
@@ -242,7 +248,7 @@ async fn without_the_store_a_delete_stays_hidden_is_overdue_and_can_be_undone() 
     assert_eq!((world.settle(&driver).await, driver.confirmed()), (DeleteState::Undone, 2));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_split_and_a_move_hold_the_purge() {
     let split = |nodes| MetaCommand::Split { partition: PartitionId(0), nodes };
     let moving = |url| MetaCommand::MoveArchive { url };
@@ -259,7 +265,7 @@ async fn a_split_and_a_move_hold_the_purge() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_erasure_waits_for_a_node_that_is_down_and_names_it() {
     let (world, driver) = World::with_hidden_delete().await;
     world.0.lock().execute(&MetaCommand::Locate {
@@ -286,7 +292,7 @@ fn a_move_and_a_change_of_the_list_invalidate_each_other() {
     assert!(!state.execute(&MetaCommand::SwitchArchive { version: during.archive_version }));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_table_that_has_gone_back_adopts_the_newest_copy_before_any_change() {
     let losses: [fn(&mut State); 2] =
         [|it| it.stored = Arc::default(), |it| it.heads = Default::default()];
@@ -301,5 +307,31 @@ async fn a_table_that_has_gone_back_adopts_the_newest_copy_before_any_change() {
         assert!(world.request(&driver, DeleteChange::Purge(1)).await.is_err());
         assert_eq!(world.settle(&driver).await, DeleteState::Undone);
         assert_eq!(world.request(&driver, add("b")).await, Ok(2));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn neither_an_outage_nor_a_jump_of_the_clock_takes_the_last_hour_for_an_undo() {
+    let outages: [fn(&mut State); 2] =
+        [|it| it.is_store_down = true, |it| it.is_quorum_lost = true];
+    for outage in outages {
+        let (world, driver) = (World::new(), Driver::default());
+        world.0.lock().now_ms = GRACE_MS - 86_400_000;
+        world.request(&driver, add("a")).await.unwrap();
+        world.settle(&driver).await;
+        assert!(!driver.has_work(&world.table().deletes, GRACE_MS - 3_600_001));
+        assert!(driver.has_work(&world.table().deletes, GRACE_MS - 3_600_000));
+
+        world.0.lock().now_ms = GRACE_MS;
+        assert!(driver.pass(&world).await.unwrap()[&1].contains("for 3600s"));
+        tokio::time::advance(Duration::from_hours(2)).await;
+        assert!(driver.pass(&world).await.unwrap()[&1].contains("for 3600s"));
+        world.call(outage).unwrap();
+        assert_eq!(world.settle(&driver).await, DeleteState::Hidden);
+        world.call(|it| (it.is_store_down, it.is_quorum_lost) = (false, false)).unwrap();
+        for _ in 0..3_600 / 80 {
+            assert_eq!(world.settle(&driver).await, DeleteState::Hidden);
+        }
+        assert_eq!(world.settle(&driver).await, DeleteState::Erased);
     }
 }
