@@ -116,13 +116,46 @@ fn bound(form: &Form, name: &'static str, open: TimestampMs) -> Result<Timestamp
     time_or(form, name, open).map(|ms| if ms == clamp_time(open) { open } else { ms })
 }
 
-/// Recognizes the usual ways to select every series.
+/// Whether `matcher` selects every series. This guards against mistakes, and is not exact.
 fn matches_all(matcher: &Matcher) -> bool {
-    match (matcher.op(), matcher.value()) {
-        (MatchOp::Regex, ".*") => true,
-        (MatchOp::Regex, ".+" | "..*") | (MatchOp::NotEqual | MatchOp::NotRegex, "") => {
-            matcher.name() == METRIC_NAME
+    let matches_any_value = match matcher.op() {
+        MatchOp::Equal => false,
+        MatchOp::NotEqual => matcher.value().is_empty(),
+        MatchOp::Regex => probes().all(|value| matcher.matches(&value)),
+        // Probes would miss the few values that it excludes.
+        MatchOp::NotRegex => matcher.value().chars().all(|it| "^$()|".contains(it)),
+    };
+    matches_any_value && (matcher.name() == METRIC_NAME || matcher.matches_empty())
+}
+
+/// Each printable ASCII character and one other, as a short and as a long value.
+fn probes() -> impl Iterator<Item = String> {
+    (' '..='~').chain(['é']).flat_map(|it| [1, 2, 257].map(|count| it.to_string().repeat(count)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_selector_of_all_series_is_recognized_by_what_it_matches() {
+        for (selector, expected) in [
+            (r#"{__name__=~"(.+)"}"#, true),
+            (r#"{__name__=~".{1,}"}"#, true),
+            (r#"{__name__=~"^.+$"}"#, true),
+            (r#"{__name__=~"up|.+",job=~"(.*)"}"#, true),
+            (r#"{__name__!~"^$"}"#, true),
+            (r#"{job=~".+"}"#, false),
+            (r#"{__name__=~"[^z].*"}"#, false),
+            (r#"{__name__=~".{1,20}"}"#, false),
+            (r#"{__name__=~".+",__name__!~"node_.*"}"#, false),
+            (r#"{__name__=~".+",job!="node"}"#, false),
+        ] {
+            assert_eq!(
+                parse_match(selector).unwrap().iter().all(matches_all),
+                expected,
+                "{selector}"
+            );
         }
-        _ => false,
     }
 }
