@@ -25,6 +25,7 @@ const DURATION_MS_MAX: i64 = 366 * 86_400_000;
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args, Deserialize)]
 #[group(id = "querier")]
 #[serde(default, deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Config {
     /// Time limit of a query, including time in the queue; slower ones get 503. The `timeout` parameter of
     /// a request can shorten it.
@@ -97,6 +98,11 @@ pub struct Config {
     #[arg(skip)]
     #[serde(skip)]
     pub takes_writes: bool,
+
+    /// Whether the admin API is enabled. Set by the node from `--web.enable-admin-api`.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub has_admin_api: bool,
 
     /// How many rules may be evaluated at a time, beside all queries. Set by the node from `--rules.max-concurrent-evals`.
     #[arg(skip = 4_usize)]
@@ -193,6 +199,7 @@ impl Default for Config {
             features: vec![],
             tenancy_enabled: false,
             takes_writes: false,
+            has_admin_api: false,
             rules_max: 4,
             external_labels: Labels::empty(),
             pushdown: Pushdown::All,

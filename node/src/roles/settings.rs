@@ -43,6 +43,7 @@ impl Settings {
         let querier = querier::Config {
             tenancy_enabled,
             takes_writes: target.has(Role::Gateway),
+            has_admin_api: config.web.web_enable_admin_api,
             rules_max: config.ruler.evaluations_max,
             external_labels: file.external_labels(),
             limits: limits.clone(),

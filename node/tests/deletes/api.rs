@@ -95,6 +95,7 @@ fn a_request_that_may_delete_more_than_intended_is_rejected() {
             ("a|b", request, "400 err-varve-invalid-tenant"),
             ("a", "POST delete_series?match[]=up&dry_run=true", "200 ok"),
             ("a", "POST delete_tenant?tenant=a&dry_run=true", "200 ok"),
+            ("a", "GET /api/v1/features", r#""admin":true"#),
             ("a", "GET deletes", r#""data":[]"#),
         ],
     );

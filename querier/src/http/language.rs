@@ -38,7 +38,6 @@ const OPERATORS: &str = "!= !~ % * + - / < </ <= == =~ > >/ >= @ ^ and atan2 avg
 
 /// Later additions to the API, and what Prometheus has only behind a flag.
 const API: &[(&str, bool)] = &[
-    ("admin", false),
     ("exclude_alerts", true),
     ("label_values_match", true),
     ("lifecycle", false),
@@ -51,7 +50,9 @@ const API: &[(&str, bool)] = &[
 ];
 
 pub(super) async fn features(State(api): State<Arc<QueryApi>>) -> Response {
-    chassis::status::api(Ok(parts(api.engine.features(), api.config.takes_writes)))
+    let mut enabled = parts(api.engine.features(), api.config.takes_writes);
+    enabled.entry("api").or_default().insert("admin", api.config.has_admin_api);
+    chassis::status::api(Ok(enabled))
 }
 
 fn parts(features: &Features, takes_writes: bool) -> Parts {
