@@ -46,18 +46,29 @@ pub(crate) fn start(ingester: &Arc<Ingester>, tasks: &Tasks) {
     });
 }
 
-/// Delays writes to a partition that has missed a whole delete: it is new, or its log is from an older copy. It will purge
-/// that range, including what it would accept now.
+/// Whether `own` lacks a delete of `list`.
+const fn lacks_delete(own: &DeleteList, list: &DeleteList) -> bool {
+    own.version < list.version && own.last_id < list.last_id
+}
+
+/// Waits briefly until `is_current`, so that a new delete does not fail the writes that arrive while it is copied.
+pub(crate) async fn await_current(is_current: impl Fn() -> bool + Send) {
+    let deadline = Instant::now() + POLL_INTERVAL * 2;
+    while !is_current() && Instant::now() < deadline {
+        sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// Delays writes to a partition that lacks a delete. If it was just split off, or its log is from an older copy, the delete may
+/// already be confirmed. It will purge that range, including what it would accept now.
 ///
 /// # Errors
-/// Until the partition has `list`, the meta group's.
+/// Until the partition has all deletes of `list`, the meta group's.
 pub(crate) fn check_current(list: &DeleteList, local: &LocalPartition) -> Result<(), Failure> {
-    if list.version == 0 || !local.group.leads() {
-        return Ok(());
-    }
-    let own = local.group.machine().deletes();
-    let mut purged = list.deletes.iter().filter(|delete| delete.heads_clean_version.is_some());
-    if own.version >= list.version || purged.all(|delete| own.get(delete.id).is_some()) {
+    if list.version == 0
+        || !local.group.leads()
+        || !lacks_delete(&local.group.machine().deletes(), list)
+    {
         return Ok(());
     }
     let text =
@@ -152,4 +163,25 @@ async fn purge_partition(local: &LocalPartition) -> Duration {
         sleep(began.elapsed() * PAUSE_FACTOR).await;
     }
     Duration::ZERO
+}
+
+#[cfg(test)]
+mod tests {
+    use model::deletes::{Delete, DeleteChange};
+    use model::{TenantId, TimeRange};
+
+    use super::*;
+
+    #[test]
+    fn writes_wait_for_a_hidden_delete_but_not_for_its_later_steps() {
+        let delete = Delete::new(TenantId::anonymous(), vec![vec![]], TimeRange::ALL);
+        let mut list = DeleteList::default();
+        for (change, waits) in
+            [(DeleteChange::Add(Arc::new(delete)), true), (DeleteChange::Purge(1), false)]
+        {
+            let own = list.clone();
+            list.apply(&change, 0).unwrap();
+            assert_eq!((lacks_delete(&own, &list), lacks_delete(&list, &own)), (waits, false));
+        }
+    }
 }

@@ -43,6 +43,8 @@ const SOON: Duration = Duration::from_secs(5);
 /// Until the next look once there are none. Old gateways make new ones, another leader may have left some, and a split
 /// waits for them.
 const LATER: Duration = Duration::from_secs(10);
+/// Between two checks of the list of deletes while a frame is in flight.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Series that are looked at under one lock: two milliseconds.
 const LOOKED_AT: u32 = 1 << 12;
 /// Series that are copied at a time.
@@ -303,20 +305,33 @@ async fn copy(
         copying = read;
         let Some(frames) = frames? else { return Ok(Some(copying.version())) };
         for frame in frames {
-            if local.group.machine().deletes_version() != deletes_version {
-                return Err(MoveError::Deleted);
-            }
             let routes = client.routes().current();
             let owner = routes.slots.owner(copying.slot());
             let route = routes.partitions.iter().find(|route| route.id == owner);
             let Some(route) = route else { return Err(no_owner(owner).into()) };
-            let ack = client.append(routes.destination(route), frame).await?;
+            let has_changed = || local.group.machine().deletes_version() != deletes_version;
+            let append = client.append(routes.destination(route), frame);
+            let ack = unless_deletes_change(has_changed, append).await??;
             // An exemplar may be too much for the partition's share of them.
             if ack.rejected.iter().any(|(reason, _)| reason.fails_the_request()) {
                 return Err(MoveError::Refused(ack.first_rejection.unwrap_or_default()));
             }
         }
     }
+}
+
+/// Cancels `append` with its retries when the list of deletes changes, so that it does not outlast a purge.
+async fn unless_deletes_change<T>(
+    has_changed: impl Fn() -> bool + Send,
+    append: impl Future<Output = T> + Send,
+) -> Result<T, MoveError> {
+    let mut append = std::pin::pin!(append);
+    while !has_changed() {
+        if let Ok(outcome) = tokio::time::timeout(RECHECK_INTERVAL, &mut append).await {
+            return Ok(outcome);
+        }
+    }
+    Err(MoveError::Deleted)
 }
 
 fn no_owner(partition: PartitionId) -> Failure {
@@ -327,6 +342,16 @@ fn no_owner(partition: PartitionId) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_frame_is_abandoned_when_the_deletes_change_before_or_during_its_append() {
+        for (change_s, append_s, is_stored) in [(0, 0, false), (1, 2, false), (2, 1, true)] {
+            let change = Instant::now() + Duration::from_secs(change_s);
+            let append = tokio::time::sleep(Duration::from_secs(append_s));
+            let outcome = unless_deletes_change(|| Instant::now() >= change, append).await;
+            assert_eq!(outcome.is_ok(), is_stored);
+        }
+    }
 
     #[test]
     fn the_slots_of_a_partition_are_found_once_for_each_slot_map() {

@@ -70,6 +70,14 @@ impl IngesterNode for Ingester {
         let (mut local, mut epochs) =
             (Vec::with_capacity(frames.len()), Vec::with_capacity(frames.len()));
         let deletes = self.meta().group.machine().deletes();
+        if deletes.version > 0 {
+            let is_current = || {
+                let mut found =
+                    frames.iter().filter_map(|(to, _)| self.local_partition(to.partition).ok());
+                found.all(|partition| super::deletes::check_current(&deletes, &partition).is_ok())
+            };
+            super::deletes::await_current(is_current).await;
+        }
         for (to, frame) in frames {
             let found =
                 self.check_epoch(to.epoch).and_then(|()| self.local_partition(to.partition));

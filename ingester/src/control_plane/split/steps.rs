@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::Members;
-use head::command::{encode_forget_foreign, encode_split, encode_split_end};
+use head::command::{encode_deletes, encode_forget_foreign, encode_split, encode_split_end};
 use head::split::{CurrentSplit, Ownership, Split, SplitEnd};
 use model::{PartitionId, SlotSet};
 use tokio::time::Instant;
@@ -110,6 +110,12 @@ pub(crate) async fn lead(
         }
         SplitStep::ForgetForeign => {
             group.execute(encode_forget_foreign(FORGET_SERIES).into()).await.map(|_| ())
+        }
+        // Deletes are confirmed without a partition that is being copied, so it needs them before its first read.
+        SplitStep::ChangeTable(MetaCommand::ConfirmReplicas { .. })
+            if group.machine().deletes().version < table.deletes.version =>
+        {
+            group.execute(encode_deletes(&table.deletes).into()).await.map(|_| ())
         }
         SplitStep::ChangeTable(command) => {
             match meta.execute(&command).await {
