@@ -52,6 +52,8 @@ pub(crate) struct Deletes {
     open: Vec<Arc<TenantDeletes>>,
     /// The last entry that has sealed samples for a purge.
     sealed_at: u64,
+    /// See [`Head::missed_deletes_version`].
+    missed_version: Option<u64>,
     /// The epoch of the last change.
     changed: u64,
     /// How often this replica has rewritten rows. Background work that has read them before must not write.
@@ -66,6 +68,18 @@ pub(crate) fn window_range(hour: i32) -> TimeRange {
     // The outermost windows also hold all times beyond them.
     let end_ms = if hour >= i32::MAX - 1 { TimestampMs::MAX } else { start_ms + WINDOW_MS - 1 };
     TimeRange::new(if hour == i32::MIN { TimestampMs::MIN } else { start_ms }, end_ms)
+}
+
+/// A delete without an end, that of a tenant, covers nothing after it has ended. A partition that receives it only then may
+/// have acknowledged newer samples.
+fn bounded(delete: &Arc<Delete>) -> Arc<Delete> {
+    match delete.ended_ms {
+        Some(ended_ms) if delete.range.end_ms == TimestampMs::MAX => {
+            let range = TimeRange::new(delete.range.start_ms, ended_ms);
+            Arc::new(Delete { range, ..Delete::clone(delete) })
+        }
+        _ => Arc::clone(delete),
+    }
 }
 
 fn record_key(state_id: u64, tag: u8) -> [u8; 9] {
@@ -122,7 +136,7 @@ impl Deletes {
             let is_pending = delete.state.is_irreversible()
                 && delete.heads_clean_version.is_none_or(|clean| version < clean);
             if delete.state.is_open() || is_pending {
-                by_tenant.entry(&delete.tenant).or_default().push(Arc::clone(delete));
+                by_tenant.entry(&delete.tenant).or_default().push(bounded(delete));
             }
         }
         let open = by_tenant
@@ -199,9 +213,11 @@ impl State {
         self.deletes.counts.retain(|id, _| list.get(*id).is_some());
         for delete in list.deletes.iter().filter(|delete| delete.state.is_irreversible()) {
             if !self.deletes.positions.contains_key(&delete.id) {
-                self.begin_purge(delete);
+                self.begin_purge(&bounded(delete));
             }
         }
+        let missed = self.deletes.unpurged().filter_map(|(delete, _)| delete.ended_version).max();
+        self.deletes.missed_version = self.deletes.missed_version.max(missed);
         self.deletes.refresh();
         let after = self.open_deletes();
         for (id, delete) in before.iter().chain(&after) {
@@ -227,6 +243,24 @@ impl State {
     /// What `filter` deletes of its tenant's series with these pairs.
     pub(crate) fn deleted_ranges(&self, filter: &DeleteFilter, pairs: &[u32]) -> DeletedRanges {
         filter.ranges_by(|name| self.label_value(pairs, name))
+    }
+
+    /// Whether `t` is in a purged range of a series in memory, and that range ends before `newest_ms`.
+    pub(crate) fn is_in_purged_gap(
+        &self,
+        series: u32,
+        t: TimestampMs,
+        newest_ms: TimestampMs,
+    ) -> bool {
+        let Some((page, at)) = self.pages.find(series) else { return false };
+        let pairs = page.pairs(at);
+        self.deletes.list.deletes.iter().any(|delete| {
+            delete.state.is_irreversible()
+                && delete.range.contains(t)
+                && delete.range.end_ms < newest_ms
+                && self.index.find_tenant(delete.tenant.as_str()) == self.index.tenant_of(pairs)
+                && delete.matches_by(|name| self.label_value(pairs, name))
+        })
     }
 
     /// Reads the deletes of a checkpoint.
@@ -256,6 +290,13 @@ impl Head {
     #[must_use]
     pub fn deletes_version(&self) -> u64 {
         self.read().deletes.version()
+    }
+
+    /// The version that ended the newest delete which this replica had not purged by then. The list may count it as erased,
+    /// although this node's files have its samples. Not stored.
+    #[must_use]
+    pub fn missed_deletes_version(&self) -> Option<u64> {
+        self.read().deletes.missed_version
     }
 
     /// What a tenant can neither read nor write.

@@ -98,7 +98,7 @@ impl Head {
 
     /// Deletes what a window has of series that are elsewhere.
     fn delete_foreign(&self, state_id: u64, hour: i32) -> Result<(), StorageError> {
-        if !self.delete_foreign_blocks(state_id, hour)? {
+        if !self.retain_blocks(state_id, hour, &|state, series, _| state.has_series(series))? {
             return Ok(());
         }
         let mut ranges = [hour, hour + 1].into_iter().map(|hour| {

@@ -14,6 +14,7 @@ use super::reader::move_to;
 use super::row::{ROW_BYTES_MAX, Row, RowWriter, StoredBlock};
 use crate::head::Head;
 use crate::sealed_chunks::ChunkKey;
+use crate::state::State;
 
 /// What became of new blocks.
 #[derive(Debug, Default)]
@@ -108,15 +109,18 @@ impl Merge<'_> {
 }
 
 impl Head {
-    /// Removes the blocks of series that moved to another partition from a window. Damaged rows and shared timestamps stay.
+    /// Keeps the blocks of a window for which `keep` is true, given their series and the entry that sealed them. Damaged rows
+    /// and shared timestamps stay.
+    ///
     /// The caller holds the compaction lock. Returns `false` if a purge has interfered, and it has to be repeated.
     ///
     /// # Errors
     /// When the store fails.
-    pub(crate) fn delete_foreign_blocks(
+    pub(crate) fn retain_blocks(
         &self,
         state_id: u64,
         hour: i32,
+        keep: &dyn Fn(&State, u32, u64) -> bool,
     ) -> Result<bool, StorageError> {
         let (keys, rewrites) = (WindowKeys { state_id, hour }, self.read().deletes.rewrites);
         let mut cursor = self.store.cursor(Column::Chunks, &keys.end(), ReadMode::Uncached);
@@ -125,7 +129,7 @@ impl Head {
             let mut writer = RowWriter::new(keys, self.store.batch());
             while let Some(raw) = cursor.row().filter(|_| writer.batch.bytes() < STEP_BYTES_MAX) {
                 if let Some(key) = keys.decode(raw.0) {
-                    self.retain_own_blocks(key, raw, &mut writer);
+                    self.retain_in_row(key, raw, keep, &mut writer);
                 }
                 cursor.advance();
             }
@@ -146,10 +150,16 @@ impl Head {
         cursor.status().map(|_| true)
     }
 
-    fn retain_own_blocks(&self, key: RowKey, raw: (&[u8], &[u8]), writer: &mut RowWriter) {
+    fn retain_in_row(
+        &self,
+        key: RowKey,
+        raw: (&[u8], &[u8]),
+        keep: &dyn Fn(&State, u32, u64) -> bool,
+        writer: &mut RowWriter,
+    ) {
         let Some(mut blocks) = Row::decode(key, raw).and_then(Row::blocks) else { return };
         let (before, state) = (blocks.len(), self.read());
-        blocks.retain(|block| state.has_series(block.series));
+        blocks.retain(|block| keep(&state, block.series, block.sealed_at));
         drop(state);
         if blocks.len() < before {
             writer.delete(raw);

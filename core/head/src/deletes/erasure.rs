@@ -3,6 +3,7 @@
 
 use model::storage::StorageError;
 
+use crate::closed::left_by;
 use crate::head::Head;
 
 impl Head {
@@ -18,11 +19,28 @@ impl Head {
                 self.delete_unseen_chunks()?;
             }
         }
+        let _running = self.compaction.lock();
         let is_swept = self.unseen_chunks().is_none();
         let state = self.read();
-        Ok(is_swept
+        let is_ready = is_swept
             && state.is_durable()
             && state.ownership.foreign_from_page.is_none()
-            && !state.forwarding.kept.has_up_to(entry))
+            && !state.forwarding.kept.has_up_to(entry);
+        if !is_ready {
+            return Ok(false);
+        }
+        // A block that has left stays in its row as long as a block of late samples is there too.
+        let windows =
+            state.sealed.windows().keys().map(|hour| (*hour, left_by(&state.closed, *hour)));
+        let windows: Vec<(i32, u64)> = windows.filter(|(_, left)| *left > 0).collect();
+        let state_id = self.state_id();
+        drop(state);
+        for (hour, left) in windows {
+            if !self.retain_blocks(state_id, hour, &|_, _, sealed_at| sealed_at > left)? {
+                return Ok(false);
+            }
+            self.state.write().sealed.blocks.change_version(hour);
+        }
+        Ok(true)
     }
 }

@@ -148,8 +148,11 @@ impl SeriesSum<'_> {
                 false => SampleOutcome::Rejected(RejectReason::DuplicateTimestamp),
             });
         }
-        // In a day that has left for the archive, a missing sample proves nothing.
-        if stored_ms.saturating_sub(t) > self.window_ms || t < state.left_before_ms() {
+        // In a day that has left for the archive, or in a purged range that later totals include, a missing sample proves nothing.
+        if stored_ms.saturating_sub(t) > self.window_ms
+            || t < state.left_before_ms()
+            || state.is_in_purged_gap(*series, t, stored_ms)
+        {
             return Ok(SampleOutcome::Rejected(RejectReason::TooOld));
         }
         let zero = delta.zero();

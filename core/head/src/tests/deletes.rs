@@ -11,7 +11,7 @@ use model::series::SeriesRequest;
 use model::{Day, MatchOp, SlotSet};
 
 use super::blocks::{scrapes, write_sealed};
-use super::closed::{first_day_leaves, ship};
+use super::closed::{first_day_leaves, receive_all_of, ship};
 use super::mixed::{Sample, labels_of, write_to};
 use super::*;
 use crate::command::{encode_deletes, encode_forwarded, encode_purge};
@@ -280,6 +280,24 @@ fn latecomers_are_purged_and_what_has_left_is_erased() {
 }
 
 #[test]
+fn archived_blocks_are_erased_from_a_row_with_late_samples() {
+    let mut rig = TestHead::new();
+    (0..2).for_each(|i| _ = rig.write(&samples(i, [1, 2])));
+    rig.apply(encode_close(minute(26 * 60)));
+    write_sealed(&mut rig, &samples(0, [3, 4]));
+    assert_eq!(rig.compact(), 6);
+    receive_all_of(&mut rig, Day::of(minute(1)));
+    rig.checkpoint();
+    while rig.head.unseen_chunks().is_some() {
+        rig.head.delete_unseen_chunks().unwrap();
+    }
+    let bytes = rig.rows(Column::Chunks).concat().len();
+    assert!(rig.head.delete_leftovers(rig.head.applied()).unwrap());
+    assert!(rig.rows(Column::Chunks).concat().len() < bytes);
+    assert_eq!(rig.times_of(0), [3, 4].map(minute));
+}
+
+#[test]
 fn rejected_samples_are_not_forwarded_and_erasure_waits_for_the_others() {
     let mut rig = TestHead::new();
     let forwarded = |entry| encode_forwarded(&ForwardPositions([(1, entry)].into()));
@@ -340,6 +358,22 @@ fn a_head_that_has_missed_a_whole_delete_catches_up() {
     }
     rig.apply(encode_deletes(&DeleteList { version: 3, ..DeleteList::default() }));
     assert_eq!((rig.head.deletes_version(), rig.times_of(0).len()), (4, 2));
+}
+
+#[test]
+fn a_missed_delete_of_a_tenant_keeps_the_samples_after_its_end() {
+    let (mut rig, mut list) = (TestHead::new(), DeleteList::default());
+    rig.write(&samples(0, [1, 2, 30]));
+    let delete = Delete::new(TenantId::anonymous(), vec![vec![]], TimeRange::ALL);
+    let start = [DeleteChange::Add(Arc::new(delete)), DeleteChange::Purge(1)];
+    for change in start.into_iter().chain(ending(1)).chain([DeleteChange::Erase(1)]) {
+        list.apply(&change, minute(20)).unwrap();
+    }
+    rig.apply(encode_deletes(&list));
+    rig.purge();
+    assert_eq!((rig.times_of(0), rig.head.missed_deletes_version()), (vec![minute(30)], Some(4)));
+    rig.crash();
+    assert_eq!((rig.times_of(0), rig.head.deletes_version()), (vec![minute(30)], 5));
 }
 
 #[test]

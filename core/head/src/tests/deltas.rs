@@ -157,6 +157,18 @@ fn a_total_includes_deleted_samples_until_they_are_purged() {
 }
 
 #[test]
+fn a_purged_delta_counts_again_only_if_no_later_total_remains() {
+    for (end_ms, accepted, newest) in [(250, 0, (300, 7.0)), (300, 1, (200, 3.0))] {
+        let mut rig = TestHead::new();
+        add(&mut rig, &[(0, 100, 1.0), (100, 200, 2.0), (200, 300, 4.0)]);
+        let id = rig.hide("__name__", "f", TimeRange::new(BASE_MS + 150, BASE_MS + end_ms));
+        rig.complete_delete(id);
+        assert_eq!(add(&mut rig, &[(100, 200, 2.0)]).accepted, accepted);
+        assert_eq!(floats(&rig).last(), Some(&newest));
+    }
+}
+
+#[test]
 fn a_delta_in_a_deleted_range_creates_no_series() {
     let (mut rig, mut list) = (TestHead::new(), DeleteList::default());
     let delete = Delete::new(TenantId::anonymous(), vec![vec![]], TimeRange::ALL);

@@ -60,8 +60,13 @@ pub(super) async fn run(node: &Weak<Ingester>, ticker: Ticker) {
 impl Erasure {
     fn due(ingester: &Ingester) -> Option<Self> {
         let list = ingester.meta().group.machine().deletes();
+        if list.version == 0 {
+            return None;
+        }
+        let partitions = ingester.partitions();
+        let missed = partitions.iter().filter_map(|it| it.group.machine().missed_deletes_version());
         let ended = list.deletes.iter().filter(|delete| delete.state == DeleteState::Ended);
-        let version = ended.filter_map(|delete| delete.ended_version).max()?;
+        let version = ended.filter_map(|delete| delete.ended_version).chain(missed).max()?;
         (version > ingester.erased_deletes_version())
             .then(|| Self { version, entries: BTreeMap::new() })
     }
