@@ -8,6 +8,7 @@ mod varve;
 use std::path::Path;
 use std::time::Duration;
 
+use loadtest::query::seconds;
 use loadtest::rollup_archive::{METRIC, RollupArchive};
 
 use crate::varve::{Varve, await_for, free_address};
@@ -34,6 +35,7 @@ fn cluster(folder: &Path, target: &str) -> (Vec<Varve>, RollupArchive) {
         ("VARVE_TARGET", target),
         ("VARVE_ARCHIVE_URL", url.as_str()),
         ("VARVE_QUERY_SHARD_ROLLUPS", "1"),
+        ("VARVE_WEB_ENABLE_ADMIN_API", "true"),
         // So long that a healthy querier is never late, even on an overloaded machine.
         ("VARVE_QUERY_TIMEOUT", "2h"),
     ];
@@ -41,13 +43,13 @@ fn cluster(folder: &Path, target: &str) -> (Vec<Varve>, RollupArchive) {
 }
 
 /// Queries the first of three queriers until each computes its share, and again after the last one is killed.
-fn assert_shared(queriers: &mut [Varve], archive: &RollupArchive) {
+fn assert_shared(queriers: &mut [Varve], archive: &RollupArchive, visible_hours: u32) {
     let query = format!("sum(count_over_time({METRIC}[{DAYS}d]))");
     let count = |node: &Varve| {
         let vector = node.client().vector(&query, archive.end_ms()).ok()?;
         Some(vector.first()?.value.1.clone())
     };
-    let all = (SERIES * DAYS * 48).to_string();
+    let all = (SERIES * visible_hours * 2).to_string();
 
     let spread = || {
         let served = || [&queriers[1], &queriers[2]].map(|node| shards(node, "served"));
@@ -67,10 +69,29 @@ fn assert_shared(queriers: &mut [Varve], archive: &RollupArchive) {
 }
 
 #[test]
-fn each_querier_computes_its_share_and_a_dead_one_is_replaced() {
+fn each_querier_computes_its_share_without_deleted_samples_and_a_dead_one_is_replaced() {
     let folder = tempfile::tempdir().unwrap();
     let (mut nodes, archive) = cluster(folder.path(), "gateway,ingester,querier");
-    assert_shared(&mut nodes, &archive);
+    let (start, end) = (seconds(archive.end_ms() - 3_600_000 + 1), seconds(archive.end_ms()));
+    let url = nodes[0].url();
+    let command = [
+        "delete",
+        METRIC,
+        "--start",
+        &start,
+        "--end",
+        &end,
+        "--yes",
+        "--no-preview",
+        "--url",
+        &url,
+    ];
+    let delete = || match trio::ask(&command) {
+        Err(error) if error.contains("returned 503") => None,
+        result => Some(result),
+    };
+    await_for("a response to the delete", TIMEOUT, delete).unwrap().unwrap();
+    assert_shared(&mut nodes, &archive, DAYS * 24 - 1);
 }
 
 #[test]
@@ -91,6 +112,6 @@ fn standalone_queriers_with_a_cluster_port_share_queries() {
             querier.start();
             querier
         });
-    assert_shared(&mut queriers, &archive);
+    assert_shared(&mut queriers, &archive, DAYS * 24);
     queriers[1].stop();
 }
