@@ -181,7 +181,15 @@ impl Purges<'_> {
         let mut record = FinishedMerge { purge, ..FinishedMerge::after(history.newest()) };
         let list = merger.archive.deletes.list(step.list).await?;
         if let Some(delete) = list.get(step.delete) {
-            let result = Box::pin(self.run(delete, step, failures)).await;
+            let mut result = Box::pin(self.run(delete, step, failures)).await;
+            if result.is_ok()
+                && step.before != Day::NONE
+                && let Some(expected) = record.tables.get_mut(&delete.tenant)
+            {
+                // Readers then detect a table that has lost the commits of this step.
+                let found = merger.archive.gaps.table_merges(&delete.tenant).await;
+                result = found.map(|found| *expected = found);
+            }
             if self.postpone_on_failure(delete, result)?.is_some() {
                 record.purge = Some(step);
                 if delete.is_whole_tenant()

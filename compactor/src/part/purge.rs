@@ -79,6 +79,8 @@ impl TablePurge<'_> {
     pub(crate) async fn purge_month(self, month: Day) -> Result<(), Failure> {
         self.purge_kind::<Floats>(0, month).await?;
         self.purge_kind::<Histograms>(Tier::ALL.len(), month).await?;
+        // Last, so that a log with this merge has all commits of the step.
+        Box::pin(self.fence()).await?;
         // A directory that is not mounted has no tables.
         Ok(self.archive.store.check_is_there().await?)
     }

@@ -4,6 +4,7 @@
 
 use archive::ArchiveError;
 use archive::copies::{CopyObject, RecoveryCopies};
+use archive::gaps::ArchiveGap;
 use archive::inbox::{ShipmentObject, ShippedRow};
 use bytes::Bytes;
 use head::ShippedChunks;
@@ -21,6 +22,10 @@ pub(super) async fn erase(
     delete: &Delete,
 ) -> Result<(), Failure> {
     let Some(request) = archive.deletes.erase_request(delete.id).await? else { return Ok(()) };
+    // A table that has lost commits may still use the replaced files, and newer files would be erased as uncommitted.
+    let expected = history.tables_of(&delete.tenant);
+    let gaps = Box::pin(archive.gaps.of_tables(&delete.tenant, &expected)).await?;
+    ArchiveGap::failure(&gaps).map_or(Ok(()), Err)?;
     for table in archive.tables.of_tenant(&delete.tenant) {
         Box::pin(table.erase(request.ended_ms)).await?;
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use archive::Path;
 use archive::copy::ArchiveCopy;
 use archive::deletes::PurgeReport;
+use archive::gaps::ArchiveGap;
 use futures::StreamExt as _;
 use model::deletes::{Delete, DeleteChange, DeleteList};
 use model::{MatchOp, Matcher, Tier, TimeRange};
@@ -196,6 +197,29 @@ async fn old_shipments_bring_nothing_back_and_new_ones_fill_the_range_even_after
     assert_eq!(Box::pin(stalled).await.unwrap_err().id, "err-varve-archive-conflict");
     assert!(erase(&store, &delete, Duration::ZERO).await);
     check(&store, &[without(&samples(), &delete), again].concat()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_table_that_has_lost_a_purge_has_a_gap_until_it_is_accepted() {
+    let store = shipped(&samples()).await;
+    Box::pin(merge_all(&store)).await;
+    let before = paths(&store).await;
+    let delete = hide(&store, "up", RANGE).await;
+    purge(&store, &delete).await;
+    assert_eq!(archive(&store).gaps.find().await, Ok(BTreeSet::new()));
+    let gap = ArchiveGap { first: DAY, last: DAY, tenant: Some(TenantId::anonymous()) };
+    for tier in Tier::ALL {
+        let (store, table) = (store.copy(), format!("tenants/anonymous/{}/", tier.name()));
+        for path in paths(&store).await {
+            if path.starts_with(&table) && !before.contains(&path) {
+                store.delete(&Path::from(path)).await;
+            }
+        }
+        assert!(!erase(&store, &delete, Duration::ZERO).await, "{table}");
+        let gaps = archive(&store).gaps;
+        assert_eq!(Box::pin(gaps.accept()).await, Ok(BTreeSet::from([gap.clone()])), "{table}");
+        assert_eq!(gaps.find().await, Ok(BTreeSet::new()));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,5 @@
 //! Gaps: days of which the archive lacks samples that it had, because it was restored from an older backup, or objects
-//! were deleted.
+//! were deleted. A day whose table has lost a purge is a gap too, because it would return deleted samples.
 //!
 //! ```text
 //!  a partition has receipts of merges that the archive lacks ─► its ingester ──┐
@@ -27,6 +27,7 @@ use object_store::path::Path;
 use object_store::{Error as StoreError, ObjectStoreExt as _};
 
 pub use self::gap::ArchiveGap;
+use crate::deletes::ArchiveDeletes;
 use crate::delta::{DeltaTable, TableSnapshot};
 use crate::error::ArchiveError;
 use crate::hand_over::{FinishedMerge, TableMerges};
@@ -211,6 +212,15 @@ impl ArchiveGaps {
             if is_suspect || written.is_some_and(|merges| merges.iter().enumerate().any(is_lost)) {
                 lost.insert(record.day);
             }
+            let merges = record.tables.get(tenant).copied().unwrap_or_default();
+            for (table, merge) in merges.into_iter().enumerate() {
+                if merge == record.number
+                    && (found[table] + 1..=expected[table]).contains(&merge)
+                    && let Some(snapshot) = &snapshots[table]
+                {
+                    lost.extend(Box::pin(self.purged_days(&record, snapshot)).await?);
+                }
+            }
         }
         Ok(ArchiveGap::of_days(Some(tenant), &lost).into_iter().collect())
     }
@@ -267,6 +277,23 @@ impl ArchiveGaps {
             return Err(under_way(number));
         }
         Ok(self.merges.finish(merge).await?)
+    }
+
+    /// The days of `table` from which the merge `record` may have purged samples.
+    async fn purged_days(
+        &self,
+        record: &FinishedMerge,
+        table: &TableSnapshot,
+    ) -> Result<Vec<Day>, Failure> {
+        // The merges of days only repeat the previous step.
+        let step = record.purge.filter(|step| record.day == Day::NONE && step.before != Day::NONE);
+        let Some(step) = step else { return Ok(Vec::new()) };
+        let list = ArchiveDeletes::new(self.store.clone()).list(step.list).await?;
+        let Some(delete) = list.get(step.delete) else { return Ok(Vec::new()) };
+        let month = step.before.previous().first_of_month()..step.before;
+        let deleted = Day::of(delete.range.start_ms)..=Day::of(delete.range.end_ms);
+        let days = days_of(table.files().map(Arc::as_ref)).into_keys();
+        Ok(days.filter(|day| month.contains(day) && deleted.contains(day)).collect())
     }
 
     async fn snapshots(&self, tenant: &TenantId) -> Result<Snapshots, Failure> {
