@@ -1239,7 +1239,8 @@ paths:
       summary: Show what an import needs for its plan
       description: >-
         Returns the oldest day that each tier keeps (`firstDays`), the finest tier of each day (`stored`), and the ids that are
-        `imported` or `waiting`. All import routes require `--web.enable-admin-api`.
+        `imported` or `waiting`. After a purge, it adds the `deleted` time ranges, and the ids that were `rejected` on their days.
+        All import routes require `--web.enable-admin-api`.
       x-permission: admin
       responses:
         "200": { $ref: "#/components/responses/Success" }

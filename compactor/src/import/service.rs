@@ -95,6 +95,8 @@ impl ImportService {
             stored: finest_tiers(&archive, tenant).await?,
             imported: BTreeMap::new(),
             waiting: BTreeMap::new(),
+            deleted: deleted_ranges(&archive, tenant).await?,
+            rejected: BTreeMap::new(),
             distributions: own.retention.distributions.of_tenant(tenant),
         };
         for name in archive.imports.waiting().await?.iter().filter(|it| it.tenant == *tenant) {
@@ -104,6 +106,13 @@ impl ImportService {
             if !piece.has_failed && piece.merge <= merge.number {
                 target
                     .imported
+                    .entry(piece.name.day.to_string())
+                    .or_default()
+                    .insert(piece.name.id);
+            }
+            if piece.has_failed && target.has_delete(piece.name.day) {
+                target
+                    .rejected
                     .entry(piece.name.day.to_string())
                     .or_default()
                     .insert(piece.name.id);
@@ -200,6 +209,14 @@ impl ImportService {
             Failure::new(FailureKind::Unavailable, "err-varve-import-no-archive", text)
         })
     }
+}
+
+/// As [`ImportTarget::deleted`].
+async fn deleted_ranges(archive: &Archive, tenant: &TenantId) -> Result<Vec<(i64, i64)>, Failure> {
+    let list = archive.deletes.newest().await?;
+    let deletes =
+        list.deletes.iter().filter(|it| it.tenant == *tenant && it.state.is_irreversible());
+    Ok(deletes.map(|it| (it.range.start_ms, it.range.end_ms)).collect())
 }
 
 /// The finest tier of each day. One that has only late samples does not count.

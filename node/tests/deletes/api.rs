@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::calls::eventually;
+use crate::calls::{await_states, delete_json, eventually};
 use crate::http::{self, HttpResponse};
 use crate::trio;
 use crate::varve::{Varve, free_address};
@@ -237,4 +237,29 @@ fn without_tenancy_a_named_tenant_is_rejected_and_a_delete_resolves_no_alert() {
         gone,
     );
     assert_all(&node, &[("a", alerts, up)]);
+}
+
+#[test]
+fn a_rejected_import_needs_again_after_the_purge_and_a_correction_does_not() {
+    let directory = tempfile::tempdir().expect("there is room");
+    let mut node = Varve::new(directory.path())
+        .with_variable("VARVE_ARCHIVE_URL", &directory.path().join("archive").display().to_string())
+        .with_variable("VARVE_WEB_ENABLE_ADMIN_API", "true");
+    node.start();
+    let (url, file) = (node.url(), directory.path().join("history.txt").display().to_string());
+    let t = loadtest::clock::now_ms() - 5 * crate::history::DAY_MS;
+    let import = |value: u32, flags: &[&str]| {
+        fs::write(&file, format!("visits {value} {t}\n")).expect("there is room");
+        let mut command = vec!["import", "text", file.as_str(), "--yes", "--url", url.as_str()];
+        command.extend_from_slice(flags);
+        trio::ask(&command)
+    };
+    eventually("the archive", || import(1, &["--dry-run"]));
+    delete_json(&url, &["visits", "--yes", "--no-preview"]);
+    assert!(import(1, &[]).unwrap_err().contains("delete 1 covers"));
+    delete_json(&url, &["purge", "1", "--yes"]);
+    await_states(&url, &["ended"]);
+    assert!(import(1, &[]).unwrap_err().contains("add --again"));
+    import(1, &["--again", "--dry-run"]).unwrap();
+    assert!(import(2, &[]).unwrap().contains("samples were deleted"));
 }

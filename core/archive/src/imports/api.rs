@@ -30,6 +30,12 @@ pub struct ImportTarget {
     pub imported: BTreeMap<String, BTreeSet<PieceId>>,
     /// For each day, the pieces that wait for a merge.
     pub waiting: BTreeMap<String, BTreeSet<PieceId>>,
+    /// The first and last time of each delete that can no longer be undone.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub deleted: Vec<(TimestampMs, TimestampMs)>,
+    /// For each day that these overlap, the pieces that were rejected.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub rejected: BTreeMap<String, BTreeSet<PieceId>>,
     /// Series that satisfy all matchers of one of these sets get distributions.
     #[serde(with = "as_text")]
     pub distributions: Vec<Vec<Matcher>>,
@@ -101,6 +107,20 @@ impl ImportTarget {
     #[must_use]
     pub fn is_waiting(&self, day: Day, id: PieceId) -> bool {
         self.waiting.get(&day.to_string()).is_some_and(|ids| ids.contains(&id))
+    }
+
+    /// Whether samples of a day may have been purged.
+    #[must_use]
+    pub fn has_delete(&self, day: Day) -> bool {
+        self.deleted.iter().any(|(start_ms, end_ms)| {
+            *start_ms <= day.end_ms() && *end_ms > day.previous().end_ms()
+        })
+    }
+
+    /// Whether a piece of such a day was rejected, so that repeating it may restore deleted samples.
+    #[must_use]
+    pub fn is_rejected(&self, day: Day, id: PieceId) -> bool {
+        self.rejected.get(&day.to_string()).is_some_and(|ids| ids.contains(&id))
     }
 
     /// The value for [`super::PieceOptions::distributions`].

@@ -145,6 +145,7 @@ impl Importer<'_> {
         let mut days: Vec<PlannedDay> = days.collect();
         self.hide_midnights(&mut days, &units, range);
         warnings.extend(tier_warnings(&days, &target));
+        warnings.extend(self.check_deletes(&days, &target)?);
         warnings.extend(self.time_warnings(&units));
         if !target.has_tenants && self.api.varve.headers.contains_key("x-scope-orgid") {
             warnings.push("--tenant has no effect, because tenancy is disabled on the node".into());
@@ -184,6 +185,27 @@ impl Importer<'_> {
         } else {
             DayAction::Import
         }
+    }
+
+    /// Fails if a rejected day would be repeated over a delete. Another day with a delete only gets a warning, because it
+    /// cannot be distinguished from a correction.
+    fn check_deletes(
+        &self,
+        days: &[PlannedDay],
+        target: &ImportTarget,
+    ) -> Result<Option<String>, ImportFailure> {
+        let new = || days.iter().filter(|it| it.action == DayAction::Import);
+        if !self.options.repeats
+            && let Some(PlannedDay { day, .. }) = new().find(|it| target.is_rejected(it.day, it.id))
+        {
+            return Err(ImportFailure::Cluster(format!(
+                "an earlier import of {day} from this source was rejected, and repeating it may restore deleted \
+                 samples; exclude the series in varve delete ls with --match, or add --again to import them"
+            )));
+        }
+        Ok(new().find(|it| target.has_delete(it.day)).map(|PlannedDay { day, .. }| {
+            format!("samples were deleted from days such as {day}; if the source still has them, exclude their series with --match")
+        }))
     }
 
     /// Spills the units without a time range. Returns the hash of each of their days.
