@@ -47,6 +47,11 @@ const fn days_of(delete: &Delete) -> RangeInclusive<Day> {
     Day::of(delete.range.start_ms)..=Day::of(delete.range.end_ms)
 }
 
+/// The days that a purge may rewrite. The hint of the next histogram, up to an hour later, refers to a deleted one.
+pub(crate) const fn purged_days(delete: &Delete) -> RangeInclusive<Day> {
+    Day::of(delete.range.start_ms)..=Day::of(delete.range.end_ms.saturating_add(3_600_000))
+}
+
 impl Purges<'_> {
     /// Reports completed purges, and returns the plan of the next step.
     pub(crate) async fn next(&mut self) -> Result<Option<MergePlan>, Failure> {
@@ -109,7 +114,10 @@ impl Purges<'_> {
         let mut firsts = Vec::new();
         for table in archive.tables.of_tenant(tenant) {
             firsts.extend(
-                days_in(&table).await?.into_keys().find(|day| *day >= before && days.contains(day)),
+                days_in(&table)
+                    .await?
+                    .into_keys()
+                    .find(|day| *day >= before && purged_days(delete).contains(day)),
             );
         }
         if let Some(first) = firsts.into_iter().min() {

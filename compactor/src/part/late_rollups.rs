@@ -14,7 +14,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use archive::day_files::{DayReader, MetricRanges, mark_as, replace_rollups};
-use archive::delta::DataFile;
+use archive::delta::{DataFile, TableChange, TransactionVersion};
 use archive::digest::Bits;
 use archive::raw::{DayBuffer, DaySamples, LabelColumns, Table, compare_series};
 use archive::tables::Partition;
@@ -24,10 +24,14 @@ use model::{Day, Failure, Labels, Tier};
 use parking_lot::Mutex;
 
 use super::series_reader::{DayInTable, SeriesReader};
+use super::tables::TableState;
 use crate::archive::Archive;
 use crate::day_rollups::RollUp;
 use crate::new_files::NewFiles;
 use crate::retention::satisfies;
+
+/// A table of rollups, and its files that have the day.
+pub(super) type RolledDay<'a> = (&'a TableState, &'a [Arc<DataFile>]);
 
 /// A day whose rollups cannot be computed from its samples alone.
 #[derive(Debug, Clone, Copy)]
@@ -40,6 +44,8 @@ pub(super) struct LateRollups<'a> {
 /// A tier that still has the day.
 struct RewrittenTier<R: Table> {
     tier: Tier,
+    /// Rejects the commit of a compactor that has stalled during a purge.
+    transaction: Option<TransactionVersion>,
     /// Those that are replaced.
     old_files: Vec<Arc<DataFile>>,
     /// All days of these files.
@@ -55,7 +61,7 @@ impl LateRollups<'_> {
     pub(super) async fn add<S, R>(
         self,
         samples: DayInTable<'_>,
-        tiers: Vec<(Tier, DayInTable<'_>)>,
+        tiers: Vec<(Tier, RolledDay<'_>)>,
         plain: RollUp<R::Value, S::Value>,
     ) -> Result<(), Failure>
     where
@@ -163,10 +169,11 @@ impl<R: Table<Value: Bits>> RewrittenTier<R> {
     async fn open(
         late: LateRollups<'_>,
         tier: Tier,
-        (table, files): DayInTable<'_>,
+        (state, files): RolledDay<'_>,
         ranges: MetricRanges,
         touched: &BTreeSet<usize>,
     ) -> Result<Self, Failure> {
+        let (table, transaction) = (&state.table, state.same_merge());
         let partition = Partition::of(tier, late.day);
         let days = days_of(files.iter().map(Arc::as_ref));
         // A version file stays, since the day keeps its version.
@@ -177,19 +184,18 @@ impl<R: Table<Value: Bits>> RewrittenTier<R> {
         let old = SeriesReader::open(late.archive, (table, &old_files)).await?;
         let new =
             NewFiles::new(late.archive, table.clone(), partition, late.columns).with_ranges(ranges);
-        Ok(Self { tier, old_files, days, old, new, series: DayBuffer::default() })
+        Ok(Self { tier, transaction, old_files, days, old, new, series: DayBuffer::default() })
     }
 
     /// Replaces the old files. The log says the same of the new ones.
     async fn commit(self, late: LateRollups<'_>) -> Result<(), Failure> {
-        let Self { tier, old_files, days, new, .. } = self;
+        let Self { tier, transaction, old_files, days, new, .. } = self;
         let table = new.table().clone();
         let (files, _) = new.finish(late.archive).await?;
         let versions = days.iter().map(|(day, of)| (*day, of.version)).collect();
         let files = mark_as(&files, &days);
-        table
-            .commit(&replace_rollups::<R>(tier, late.columns, &versions, &old_files, &files))
-            .await?;
+        let change = replace_rollups::<R>(tier, late.columns, &versions, &old_files, &files);
+        table.commit(&TableChange { transaction, ..change }).await?;
         Ok(())
     }
 }

@@ -5,17 +5,20 @@
 
 mod series;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use archive::day_files::{DayReader, MetricRanges, delete_files, mark_as, replace_rest};
+use archive::day_files::{
+    DayReader, MetricRanges, delete_files, mark_as, replace_rest, replace_rollups,
+};
 use archive::deletes::{ReplacedFiles, edge_days};
 use archive::delta::{DataFile, DeltaTable, TableChange};
 use archive::digest::Bits;
 use archive::raw::{DayBuffer, Floats, Histograms, LabelColumns, Table};
+use archive::tables::days::days_of;
 use archive::tables::{Partition, merge_of};
 use model::deletes::Delete;
-use model::{Day, Failure, Labels, Tier};
+use model::{Day, Failure, FailureKind, Labels, Tier, TimeRange};
 
 use self::series::{Coarsened, RolledUp, Samples, SeriesPurge};
 use super::piece::Kind;
@@ -25,6 +28,7 @@ use super::tables::TableState;
 use crate::archive::Archive;
 use crate::history::History;
 use crate::new_files::NewFiles;
+use crate::purge::purged_days;
 use crate::retention::satisfies;
 use crate::upkeep::day_sets::{DaySet, day_sets};
 
@@ -51,11 +55,24 @@ struct SetPurge<'a> {
 /// A day of the finer tier, from which rollups that the range cuts are computed again.
 struct EdgeDay<T: Table> {
     day: Day,
+    /// Whether the tier has the day, and none of its series has expired.
+    is_complete: bool,
     reader: SeriesReader<T>,
 }
 
 /// Removed samples. A day that has changed has an entry, even if it has lost only staleness markers.
 type RemovedSamples = BTreeMap<Day, u64>;
+
+/// A merge or retention has changed `window` since the request was checked.
+fn cuts_rollup(window: TimeRange) -> Failure {
+    let [start, end] =
+        [window.start_ms, window.end_ms].map(|t| format!("{}.{:03}", t / 1_000, t % 1_000));
+    let text = format!(
+        "the range cuts a rollup whose finer data has expired, so the purge would remove other samples too; to allow \
+         that, delete the same series with --start {start} --end {end} --no-preview, and purge that delete"
+    );
+    Failure::new(FailureKind::Invalid, "err-varve-delete-cuts-rollup", text)
+}
 
 impl TablePurge<'_> {
     /// Makes the commits of earlier merges fail, whose compactors may have stalled.
@@ -70,6 +87,44 @@ impl TablePurge<'_> {
             let Some(snapshot) = &state.snapshot else { continue };
             let change =
                 |merge| TableChange { transaction: Some(merge), ..delete_files(snapshot, &[]) };
+            state.commit(self.history.next_number().cast_signed(), change).await?;
+        }
+        if self.has_abandoned_merge().await? {
+            let names: BTreeSet<_> = states.iter().flat_map(TableState::columns).collect();
+            let mut columns = LabelColumns::of_table(names);
+            columns.grow([(model::labels::METRIC_NAME, 1)]);
+            let (numbers, histograms) = states.split_at(Tier::ALL.len());
+            Box::pin(self.create_missing::<Floats>(numbers, &columns)).await?;
+            Box::pin(self.create_missing::<Histograms>(histograms, &columns)).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether a merge may have ended without creating tables that a stalled compactor still would.
+    async fn has_abandoned_merge(self) -> Result<bool, Failure> {
+        let (imports, tenant) = (&self.archive.imports, &self.delete.tenant);
+        // In this order, because a piece is recorded as finished before it leaves the queue.
+        let waiting = imports.waiting().await?;
+        let finished = imports.finished(tenant, None).await?;
+        Ok(waiting.iter().any(|name| name.tenant == *tenant)
+            || finished.iter().any(|piece| piece.has_failed)
+            || self.history.set_aside().iter().any(|(owner, _)| owner == tenant))
+    }
+
+    /// Creates the tables of one kind that do not exist, with only the number of this merge.
+    async fn create_missing<K: Kind>(
+        self,
+        states: &[TableState],
+        columns: &LabelColumns,
+    ) -> Result<(), Failure> {
+        let days = BTreeMap::new();
+        for (state, tier) in states.iter().zip(Tier::ALL) {
+            let empty = match tier {
+                _ if state.snapshot.is_some() => continue,
+                Tier::Raw => replace_rollups::<K>(tier, columns, &days, &[], &[]),
+                _ => replace_rollups::<K::Rollups>(tier, columns, &days, &[], &[]),
+            };
+            let change = |merge| TableChange { transaction: Some(merge), ..empty };
             state.commit(self.history.next_number().cast_signed(), change).await?;
         }
         Ok(())
@@ -109,7 +164,7 @@ impl TablePurge<'_> {
         };
         // Otherwise these snapshots might have samples that were written after the delete had ended.
         archive.check_is_open(self.history.next_number()).await?;
-        let days = Day::of(delete.range.start_ms)..=Day::of(delete.range.end_ms);
+        let days = purged_days(delete);
         for set in &day_sets(snapshot) {
             if !set.days.keys().any(|day| days.contains(day) && day.first_of_month() == month) {
                 continue;
@@ -193,6 +248,13 @@ impl SetPurge<'_> {
                 let is_detailed =
                     self.set.distributions().iter().any(|set| satisfies(&labels, set));
                 let derived = P::derive(finer.samples(), self.tier, is_detailed);
+                for window in P::cut_windows(&values, &derived, self.tier, self.delete.range) {
+                    // What a complete day lacks was removed by another purge.
+                    let day = Day::of(window.end_ms);
+                    if edges.iter().any(|edge| edge.day == day && !edge.is_complete) {
+                        return Err(cuts_rollup(window));
+                    }
+                }
                 P::remove(&mut values, &derived, self.tier, self.delete.range, removed);
             }
             match &mut new {
@@ -213,7 +275,10 @@ impl SetPurge<'_> {
             let files = finer.files(day);
             let reader =
                 SeriesReader::open_range(self.archive, (&finer.table, &files), &metrics).await?;
-            edges.push(EdgeDay { day, reader });
+            let is_complete = days_of(files.iter().map(Arc::as_ref))
+                .get(&day)
+                .is_some_and(|of| of.kept.is_none());
+            edges.push(EdgeDay { day, is_complete, reader });
         }
         Ok(edges)
     }

@@ -19,8 +19,7 @@ use model::rollup::{HistogramRollup, SampleRollup as _};
 use model::{Day, Failure, Matcher, Rollup, Tier};
 
 use super::Part;
-use super::late_rollups::LateRollups;
-use super::series_reader::DayInTable;
+use super::late_rollups::{LateRollups, RolledDay};
 use crate::archive::Archive;
 use crate::day_rollups::{ROLLED_TIERS, RollUp};
 use crate::error::MergeError;
@@ -267,9 +266,9 @@ impl KindTables {
     }
 
     /// What each tier of rollups has of the day.
-    fn rollups(&self) -> Vec<(Tier, DayInTable<'_>)> {
+    fn rollups(&self) -> Vec<(Tier, RolledDay<'_>)> {
         let tables = self.tiers.iter().zip(&self.old.tiers);
-        let tables = tables.map(|(state, files)| (&state.table, &files[..]));
+        let tables = tables.map(|(state, files)| (state, &files[..]));
         ROLLED_TIERS.into_iter().zip(tables).collect()
     }
 
@@ -312,6 +311,12 @@ impl TableState {
                 .await?;
         }
         Ok(())
+    }
+
+    /// Keeps the table's merge number, and fails a commit if a later merge or a purge has changed it.
+    pub(super) fn same_merge(&self) -> Option<TransactionVersion> {
+        let (application, version) = (MERGE_APPLICATION.to_owned(), self.merge()?);
+        Some(TransactionVersion { application, expected: Some(version), version })
     }
 
     /// The names of its columns.

@@ -33,7 +33,7 @@ pub(super) async fn hide(store: &TestStore, names: &str, range: TimeRange) -> De
     Delete { id: change(store, DeleteChange::Add(Arc::new(delete.clone()))).await, ..delete }
 }
 
-async fn begin_purge(store: &TestStore, delete: &Delete) {
+pub(super) async fn begin_purge(store: &TestStore, delete: &Delete) {
     change(store, DeleteChange::Purge(delete.id)).await;
     change(store, DeleteChange::HeadsPurged(delete.id, <_>::default())).await;
 }

@@ -23,6 +23,16 @@ pub(in crate::part) trait Kind: Table<Value: Bits> {
 
     /// Forgets what a value says about the previous sample.
     fn detach(value: &mut Self::Value);
+
+    /// Forgets that no reset precedes a value, because deleted samples may have had one. Returns whether it has changed.
+    fn allow_reset(_value: &mut Self::Value) -> bool {
+        false
+    }
+
+    /// The same for the first sample of a rollup.
+    fn allow_reset_before(_rollup: &mut Self::Rollup) -> bool {
+        false
+    }
 }
 
 impl Kind for Floats {
@@ -46,6 +56,25 @@ impl Kind for Histograms {
 
     fn lacks_distribution(_: &HistogramRollup) -> bool {
         false
+    }
+
+    fn allow_reset(value: &mut Arc<Histogram>) -> bool {
+        let changes = value.hint == ResetHint::NotReset;
+        if changes {
+            Self::detach(value);
+        }
+        changes
+    }
+
+    fn allow_reset_before(rollup: &mut HistogramRollup) -> bool {
+        // Files store a single sample only once.
+        if rollup.count == 1 {
+            Self::allow_reset(&mut rollup.last);
+            if let Some(sum) = &mut rollup.sum {
+                Self::allow_reset(sum);
+            }
+        }
+        Self::allow_reset(&mut rollup.first)
     }
 
     fn detach(value: &mut Arc<Histogram>) {

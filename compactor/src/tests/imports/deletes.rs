@@ -1,9 +1,10 @@
 //! Deletes of imported days: in joined months, without raw samples, beside retention, and followed by another import.
 
+use archive::tables::merge_of;
 use model::deletes::DeleteChange;
 
 use super::*;
-use crate::tests::deletes::{change, hide, purge, without};
+use crate::tests::deletes::{begin_purge, change, hide, purge, without};
 
 #[tokio::test(start_paused = true)]
 async fn an_import_into_an_open_range_is_rejected_and_succeeds_after_the_purge() {
@@ -26,7 +27,7 @@ async fn an_import_into_an_open_range_is_rejected_and_succeeds_after_the_purge()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cut_rollup_of_a_joined_month_goes_whole_and_coarser_ones_are_derived_again() {
+async fn a_cut_rollup_of_a_joined_month_stops_the_purge_until_its_window_is_deleted() {
     let (site, next) = (Site::with_joined_month().await, Day(OLD.0 + 1));
     let more = [minutes("other", next, 0..5, 1), minutes("up", next, 70..77, 1)].concat();
     site.import(Tier::Raw, &more).await.unwrap();
@@ -34,7 +35,13 @@ async fn a_cut_rollup_of_a_joined_month_goes_whole_and_coarser_ones_are_derived_
     let days = site.days(Tier::OneDay).await;
     // It ends in the second hour, before the first sample of that.
     let delete = hide(&site.store, "up", TimeRange::new(more[4].t, more[5].t - 1)).await;
-    assert_eq!(purge(&site.store, &delete).await.samples, [0, 0, 10, 10]);
+    begin_purge(&site.store, &delete).await;
+    site.merge().await;
+    assert_eq!(archive(&site.store).deletes.purged(delete.id).await, Ok(None));
+    assert_eq!(site.counts(next).await, [0, 22, 22]);
+    let hour = hide(&site.store, "up", TimeRange::new(more[0].t, more[0].t + HOUR_MS - 1)).await;
+    assert_eq!(purge(&site.store, &hour).await.samples, [0, 0, 10, 10]);
+    assert_eq!(purge(&site.store, &delete).await.samples, [0; 4]);
     assert_eq!([site.counts(OLD).await, site.counts(next).await], [[0, 10, 10], [0, 12, 12]]);
     assert_eq!((site.days(Tier::OneDay).await, site.files(Tier::OneHour).await), (days, 2));
     let all = hide(&site.store, ".*", TimeRange::ALL).await;
@@ -82,4 +89,18 @@ async fn nothing_extends_a_rollup_across_the_edge_of_an_open_delete() {
     purge(&site.store, &delete).await;
     site.merge().await;
     assert_eq!(site.counts(DAY).await, [0, 11, 11]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_fences_the_tables_that_a_failed_merge_has_not_created() {
+    let (site, samples) = (Site::new().await, minutes("up", DAY, 0..10, 1));
+    let delete = hide(&site.store, "up", TimeRange::ALL).await;
+    site.import(Tier::Raw, &samples).await.unwrap_err();
+    let failed = site.merge().await.number;
+    purge(&site.store, &delete).await;
+    for table in archive(&site.store).tables.of_tenant(&delete.tenant) {
+        assert!(merge_of(table.snapshot().await.unwrap().as_deref()) > failed);
+    }
+    assert_eq!(site.import(Tier::Raw, &samples).await, Ok([10, 0, 0]));
+    assert_eq!(read(&site.store, DAY).await, expected(&samples, DAY));
 }
