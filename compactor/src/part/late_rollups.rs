@@ -192,10 +192,8 @@ impl<R: Table<Value: Bits>> RewrittenTier<R> {
         let Self { tier, transaction, old_files, days, new, .. } = self;
         let table = new.table().clone();
         let (files, _) = new.finish(late.archive).await?;
-        let versions: BTreeMap<_, _> = days.iter().map(|(day, of)| (*day, of.version)).collect();
+        let versions = days.iter().map(|(day, of)| (*day, of.version)).collect();
         let files = mark_as(&files, &days);
-        let has_deletes = late.archive.deletes.newest().await?.version > 0;
-        let transaction = transaction.filter(|_| has_deletes);
         let change = replace_rollups::<R>(tier, late.columns, &versions, &old_files, &files);
         table.commit(&TableChange { transaction, ..change }).await?;
         Ok(())
