@@ -63,6 +63,17 @@ struct EdgeDay<T: Table> {
 /// Removed samples. A day that has changed has an entry, even if it has lost only staleness markers.
 type RemovedSamples = BTreeMap<Day, u64>;
 
+/// Fails if one of `windows` is in an incomplete day. What a complete day lacks was removed by another purge.
+fn check_cuts<T: Table>(windows: &[TimeRange], edges: &[EdgeDay<T>]) -> Result<(), Failure> {
+    for window in windows {
+        let day = Day::of(window.end_ms);
+        if edges.iter().any(|edge| edge.day == day && !edge.is_complete) {
+            return Err(cuts_rollup(*window));
+        }
+    }
+    Ok(())
+}
+
 /// A merge or retention has changed `window` since the request was checked.
 fn cuts_rollup(window: TimeRange) -> Failure {
     let [start, end] =
@@ -248,13 +259,10 @@ impl SetPurge<'_> {
                 let is_detailed =
                     self.set.distributions().iter().any(|set| satisfies(&labels, set));
                 let derived = P::derive(finer.samples(), self.tier, is_detailed);
-                for window in P::cut_windows(&values, &derived, self.tier, self.delete.range) {
-                    // What a complete day lacks was removed by another purge.
-                    let day = Day::of(window.end_ms);
-                    if edges.iter().any(|edge| edge.day == day && !edge.is_complete) {
-                        return Err(cuts_rollup(window));
-                    }
-                }
+                check_cuts(
+                    &P::cut_windows(&values, &derived, self.tier, self.delete.range),
+                    &edges,
+                )?;
                 P::remove(&mut values, &derived, self.tier, self.delete.range, removed);
             }
             match &mut new {

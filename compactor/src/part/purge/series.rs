@@ -226,7 +226,8 @@ mod tests {
         for (hint, end_ms, expected) in
             [(NotReset, 20, Unknown), (NotReset, 5, Unknown), (Reset, 20, Reset)]
         {
-            let values = vec![Arc::new(Histogram { hint, ..Histogram::default() }); 2];
+            let value = Arc::new(Histogram { hint, ..Histogram::default() });
+            let values = vec![value; 2];
             let mut samples =
                 DayBuffer { timestamps_ms: vec![10, 400_000], values, starts_ms: vec![0; 2] };
             let mut rollups = RolledUp::<Histograms>::derive(samples.samples(), tier, false);
