@@ -224,7 +224,10 @@ impl Purges<'_> {
         let tables = TablePurge { archive, history, delete };
         match delete.state {
             DeleteState::Ended => Box::pin(erase::erase(archive, history, delete)).await,
-            _ if step.before == Day::NONE => Box::pin(tables.fence()).await,
+            _ if step.before == Day::NONE => {
+                Box::pin(tables.fence()).await?;
+                Box::pin(tables.check_late_edges()).await
+            }
             _ => Box::pin(tables.purge_month(step.before.previous().first_of_month())).await,
         }
     }

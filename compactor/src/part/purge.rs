@@ -3,6 +3,7 @@
 //! Files are rewritten with all their days, and only in the ranges of metrics that change. Days keep their versions and
 //! tags. A second attempt finds nothing to change in what the first one has committed.
 
+mod late_edges;
 mod series;
 
 use std::collections::{BTreeMap, BTreeSet};

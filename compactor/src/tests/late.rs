@@ -9,6 +9,7 @@ use config::{ArchiveRetention, RetentionOverride};
 use futures::TryStreamExt as _;
 use model::{Tier, TimeRange};
 
+use super::deletes::{begin_purge, hide, purge, without};
 use super::*;
 use crate::backlog::days_in;
 
@@ -235,4 +236,31 @@ async fn samples_that_expire_during_a_merge_do_not_leave_the_late_ones_as_the_wh
     merge_all(&days.store).await;
     assert_eq!(days_in(&raw).await.unwrap()[&DAY].kept, Some(Vec::new()));
     check_rollups(&days.store, &days.sent, days.archived).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_keeps_an_expired_sample_between_late_ones() {
+    let mut days = Days::new(0).await;
+    days.write(&[Sent::number("short_old", BASE_MS + 20, 2.0)]);
+    for _ in 0..4 {
+        days.add_day().await;
+    }
+    let config = Config { retention: retention(), bytes_max: None };
+    Box::pin(upkeep(config, &days.store).clean_up()).await.unwrap();
+    for name in ["short_new", "short_old"] {
+        days.write(&[10, 30, 40].map(|ms| Sent::number(name, BASE_MS + ms, 1.0)));
+    }
+    let (store, inbox) = (&days.store, archive(&days.store).inbox);
+    days.partition.ship(&inbox, days.archived.end_ms() + 4 * HOUR_MS, days.archived).await;
+    Box::pin(merge_all(store)).await;
+    let range = TimeRange::new(BASE_MS + 25, BASE_MS + 35);
+    let cut = hide(store, "short_old", range).await;
+    begin_purge(store, &cut).await;
+    let only_late = hide(store, "short_new", range).await;
+    assert_eq!(purge(store, &only_late).await.samples, [1; 4]);
+    assert_eq!(archive(store).deletes.purged(cut.id).await, Ok(None));
+    Box::pin(check_rollups(store, &without(&days.sent, &only_late), days.archived)).await;
+    let window = hide(store, "short_old", TimeRange::new(BASE_MS + 1, BASE_MS + 300_000)).await;
+    assert_eq!(purge(store, &window).await.samples, [3, 4, 4, 4]);
+    assert_eq!(purge(store, &cut).await.samples, [0; 4]);
 }
