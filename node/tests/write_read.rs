@@ -72,7 +72,7 @@ fn a_sender_that_loses_samples_is_named_in_the_log_with_the_remedy() {
     let parts =
         "sender=127.0.0.1 tenant=anonymous reason=err-varve-unsupported-media-type requests=";
     let [first, last] = &lines[..] else { panic!("one line at once, one at the end:\n{log}") };
-    assert!(first.contains(&format!("{parts}1 remedy=\"send remote write 1.0")), "{first}");
+    assert!(first.contains(&format!("{parts}1 remedy=\"use the path")), "{first}");
     assert!(last.contains(&format!("{parts}2 remedy=")), "{last}");
 }
 
