@@ -8,7 +8,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ingester
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -37,7 +37,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: gateway
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -69,7 +69,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: querier
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -102,7 +102,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ruler
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -134,7 +134,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: compactor
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   podSelector:
@@ -163,7 +163,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ingester
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   # With two of three replicas, a partition takes no writes once another one is lost.
@@ -184,7 +184,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: gateway
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -203,7 +203,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: querier
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -222,7 +222,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ruler
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -240,7 +240,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 ---
 # Source: varve/templates/config.yaml
@@ -251,7 +251,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 data:
   prometheus.yml:
@@ -301,7 +301,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 data:
   slo.yml: |
@@ -819,7 +819,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [""]
@@ -849,7 +849,7 @@ metadata:
   labels:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -869,7 +869,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ingester
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   clusterIP: None
@@ -892,7 +892,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: gateway
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   selector:
@@ -911,7 +911,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: querier
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   selector:
@@ -930,7 +930,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ruler
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   selector:
@@ -950,7 +950,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: gateway
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -971,7 +971,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
     spec:
       serviceAccountName: varve
       # For the discovery of targets by gateways, and of Alertmanagers by rulers.
@@ -1005,7 +1005,7 @@ spec:
               app.kubernetes.io/component: gateway
       containers:
         - name: varve
-          image: "varve:0.1.0"
+          image: "varve:0.3.0"
           imagePullPolicy: IfNotPresent
           args: [run]
           ports:
@@ -1073,7 +1073,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: querier
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -1094,7 +1094,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
     spec:
       serviceAccountName: varve
       # For the discovery of targets by gateways, and of Alertmanagers by rulers.
@@ -1128,7 +1128,7 @@ spec:
               app.kubernetes.io/component: querier
       containers:
         - name: varve
-          image: "varve:0.1.0"
+          image: "varve:0.3.0"
           imagePullPolicy: IfNotPresent
           args: [run]
           ports:
@@ -1199,7 +1199,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ruler
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 2
@@ -1220,7 +1220,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
     spec:
       serviceAccountName: varve
       # For the discovery of targets by gateways, and of Alertmanagers by rulers.
@@ -1254,7 +1254,7 @@ spec:
               app.kubernetes.io/component: ruler
       containers:
         - name: varve
-          image: "varve:0.1.0"
+          image: "varve:0.3.0"
           imagePullPolicy: IfNotPresent
           args: [run]
           ports:
@@ -1322,7 +1322,7 @@ metadata:
     app.kubernetes.io/name: varve
     app.kubernetes.io/instance: varve
     app.kubernetes.io/component: ingester
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   serviceName: varve-ingester
@@ -1349,7 +1349,7 @@ spec:
         app.kubernetes.io/instance: varve
         app.kubernetes.io/managed-by: Helm
         app.kubernetes.io/name: varve
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.3.0
     spec:
       serviceAccountName: varve
       # For the discovery of targets by gateways, and of Alertmanagers by rulers.
@@ -1393,7 +1393,7 @@ spec:
               app.kubernetes.io/component: ingester
       containers:
         - name: varve
-          image: "varve:0.1.0"
+          image: "varve:0.3.0"
           imagePullPolicy: IfNotPresent
           args: [run]
           ports:

@@ -2,7 +2,7 @@ apiVersion: v2
 name: varve
 description: A Prometheus-compatible metrics cluster
 type: application
-version: 0.1.0
-appVersion: 0.1.0
+version: 0.3.0
+appVersion: 0.3.0
 # Varve reads its zone from a pod label, which Kubernetes sets since 1.35.
 kubeVersion: ">=1.30.0-0"
