@@ -100,9 +100,10 @@ const ARROWS: &[Row] = &[
         ],
         &[],
     ),
+    ("sql", &["archive", "chassis", "model", "promql"], &["datafusion"]),
     (
         "querier",
-        &["archive", "chassis", "cluster", "config", "model", "promql", "proto", "sources"],
+        &["archive", "chassis", "cluster", "config", "model", "promql", "proto", "sources", "sql"],
         &["datafusion"],
     ),
     ("compactor", &["archive", "chassis", "config", "head", "model", "promql"], &[]),
