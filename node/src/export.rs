@@ -153,7 +153,7 @@ fn write_text(plan: &ExportPlan, out: impl Write) -> anyhow::Result<ExportCounts
     Ok(counts)
 }
 
-fn is_closed_pipe(error: &anyhow::Error) -> bool {
+pub(crate) fn is_closed_pipe(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref::<InputError>(), Some(InputError::Stopped))
         || error
             .downcast_ref::<io::Error>()

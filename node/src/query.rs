@@ -1,9 +1,10 @@
-//! `varve query`: PromQL from the terminal. The result goes to standard output, and warnings go to standard error.
+//! `varve query`: PromQL and SQL from the terminal. The result goes to standard output, and warnings go to standard error.
 
 mod api;
 mod compare;
 mod result;
 mod show;
+mod sql;
 mod times;
 
 use anyhow::Context;
@@ -46,7 +47,12 @@ enum QueryCommand {
     ///
     /// By default, compares the hour that ended five minutes ago. Exits with 0 if all results are equal, 3 if a query differs or
     /// fails, and 1 if nothing could be compared.
-    Compare(compare::Compare),
+    Compare(Box<compare::Compare>),
+    /// Run an SQL query.
+    ///
+    /// A table shows up to 10,000 rows. The other formats are streamed, and have all rows. Exits with 1 if the query fails, also
+    /// after some rows were printed.
+    Sql(Box<sql::SqlArgs>),
 }
 
 impl QueryArgs {
@@ -57,6 +63,7 @@ impl QueryArgs {
         let now_ms = chassis::Context::system().clock.now_ms();
         match &self.command {
             Some(QueryCommand::Compare(compare)) => compare.run(&runtime, now_ms),
+            Some(QueryCommand::Sql(sql)) => sql.run(&runtime),
             None => self.query(&runtime, now_ms),
         }
     }

@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header}
 use bytes::Bytes;
 use chassis::jitter;
 use clap::Args;
-use client::{ClientRequest, HttpClient};
+use client::{ClientRequest, ClientResponse, HttpClient};
 use config::sections::client::HttpClient as ClientSettings;
 use config::values::HttpUrl;
 use model::TimestampMs;
@@ -223,15 +223,30 @@ pub(crate) async fn exchange(
     hint: &str,
 ) -> anyhow::Result<Response> {
     let answer = client.send_by(request, Instant::now() + timeout).await;
-    let mut answer = answer.with_context(|| format!("no response from {shown}; {hint}"))?;
+    let answer = answer.with_context(|| format!("no response from {shown}; {hint}"))?;
+    read_response(answer, shown).await
+}
+
+/// Reads the body of a response from the URL that is `shown` in errors.
+pub(crate) async fn read_response(
+    mut answer: ClientResponse,
+    shown: String,
+) -> anyhow::Result<Response> {
     let (status, mut body) = (answer.status, Vec::new());
     let broken = || format!("{shown} returned {status} with an incomplete body");
-    while let Some(chunk) = answer.chunk().await.with_context(broken)? {
-        body.extend_from_slice(&chunk);
+    let end = loop {
+        match answer.chunk().await {
+            Ok(Some(chunk)) => body.extend_from_slice(&chunk),
+            end => break end,
+        }
         if body.len() > ANSWER_BYTES_MAX {
             bail!("{shown} returned more than {ANSWER_BYTES_MAX} bytes");
         }
+    };
+    if let Some(error) = chassis::status::marked_error(&body) {
+        bail!(error);
     }
+    end.with_context(broken)?;
     let text =
         String::from_utf8(body).with_context(|| format!("{shown} returned a non-text response"))?;
     let location = answer.headers.get(header::LOCATION).and_then(|value| value.to_str().ok());

@@ -57,6 +57,7 @@ pub mod inbox;
 pub mod leases;
 mod lru;
 pub mod merges;
+pub mod parquet_stream;
 mod random_id;
 pub mod raw;
 pub mod restore;

@@ -13,6 +13,17 @@ use serde::Serialize;
 /// The header with the failure's immutable id (`err-varve-…`).
 pub const ERROR_ID: HeaderName = HeaderName::from_static("x-varve-error");
 
+/// The header with a warning about a result that is not JSON. It can be repeated.
+pub const WARNING: HeaderName = HeaderName::from_static("x-varve-warning");
+
+/// The same for an info.
+pub const INFO: HeaderName = HeaderName::from_static("x-varve-info");
+
+/// The longest [`error_marker`].
+pub const ERROR_MARKER_BYTES_MAX: usize = 4096;
+
+const ERROR_MARKER_START: &str = "\n\"VARVE ERROR ";
+
 /// What a sender is asked to wait before it tries again, in seconds. Short, because what answers 503
 /// here (a leader election, a full queue) mostly passes in about that time.
 pub const RETRY_AFTER_S: u32 = 1;
@@ -118,6 +129,24 @@ pub fn api_error(failure: &Failure) -> Response {
 pub fn json_text(failure: &Failure) -> Response {
     let json = serde_json::to_vec(&failure.message).expect("a text is always JSON");
     answer(failure, "application/json", json.into())
+}
+
+/// The last line of a body that fails after its status was sent. Its quote is never closed, so no valid JSON or CSV ends
+/// like this.
+#[must_use]
+pub fn error_marker(failure: &Failure) -> String {
+    let message = failure.message.replace(['\n', '\r'], " ").replace('"', "'");
+    let mut marker = format!("{ERROR_MARKER_START}{}: {message}", failure.id);
+    marker.truncate(marker.floor_char_boundary(ERROR_MARKER_BYTES_MAX - 1));
+    marker + "\n"
+}
+
+/// The id and message of the [`error_marker`] that `body` ends with.
+#[must_use]
+pub fn marked_error(body: &[u8]) -> Option<String> {
+    let end = String::from_utf8_lossy(&body[body.len().saturating_sub(ERROR_MARKER_BYTES_MAX)..]);
+    let (_, error) = end.strip_suffix('\n')?.rsplit_once(ERROR_MARKER_START)?;
+    (!error.contains('"')).then(|| error.to_owned())
 }
 
 fn answer(failure: &Failure, content_type: &'static str, body: Body) -> Response {

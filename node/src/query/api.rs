@@ -108,12 +108,17 @@ impl<'a> ApiClient<'a> {
             ),
         };
         let form = self.form(Some(("query", expression)), &times);
+        self.send(path, self.post(path, form)).await
+    }
+
+    /// A request with a form as its body.
+    pub(super) fn post(&self, path: &str, form: String) -> ClientRequest {
         let mut request = self.endpoint.request(Method::POST, path, form.into());
         request.headers.insert(
             header::CONTENT_TYPE,
             HeaderValue::from_static("application/x-www-form-urlencoded"),
         );
-        self.send(path, request).await
+        request
     }
 
     /// `name` must need no escaping.
@@ -138,7 +143,7 @@ impl<'a> ApiClient<'a> {
         Ok(self.send(path, self.endpoint.request(Method::GET, path, Bytes::new())).await?.data)
     }
 
-    fn form(&self, text: Option<(&str, &str)>, times: &[(&str, i64)]) -> String {
+    pub(super) fn form(&self, text: Option<(&str, &str)>, times: &[(&str, i64)]) -> String {
         let times = times.iter().map(|(name, ms)| (*name, seconds(*ms)));
         form_urlencoded::Serializer::new(String::new())
             .extend_pairs(text)
@@ -147,7 +152,7 @@ impl<'a> ApiClient<'a> {
             .finish()
     }
 
-    async fn send<T: DeserializeOwned>(
+    pub(super) async fn send<T: DeserializeOwned>(
         &self,
         path: &str,
         request: ClientRequest,
@@ -173,7 +178,7 @@ impl<'a> ApiClient<'a> {
         Ok(ApiResponse { data, annotations: warnings.chain(infos).collect(), body: response.text })
     }
 
-    fn error(&self, Response { url, status, text, .. }: &Response) -> QueryError {
+    pub(super) fn error(&self, Response { url, status, text, .. }: &Response) -> QueryError {
         let envelope = serde_json::from_str::<Envelope<IgnoredAny>>(text).ok();
         let reason = match (*status, envelope.and_then(|it| it.error)) {
             (StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY, Some(error)) => {

@@ -10,7 +10,9 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{any_service, get};
 use model::{Failure, FailureKind};
 use serde::Serialize;
-use tower_http::compression::predicate::{DefaultPredicate, Predicate, SizeAbove};
+use tower_http::compression::predicate::{
+    DefaultPredicate, NotForContentType, Predicate, SizeAbove,
+};
 use tower_http::compression::{CompressionLayer, CompressionLevel};
 
 use super::authentication::PROBES;
@@ -34,6 +36,10 @@ const STOPPING: HeaderName = HeaderName::from_static("x-prometheus-stopping");
 /// compressing them would take longer than most queries.
 const COMPRESSED_BYTES_MIN: u16 = 16 * 1024;
 
+/// Parquet is compressed already.
+const NOT_PARQUET: NotForContentType =
+    NotForContentType::const_new("application/vnd.apache.parquet");
+
 const INDEX: &str = "\
 Varve, a Prometheus-compatible metrics store
 
@@ -42,6 +48,7 @@ Varve, a Prometheus-compatible metrics store
   GET  /api/v1/query_range           range query
   GET  /api/v1/query_explain         how a query would be evaluated
   GET  /api/v1/query_exemplars       exemplars of a query's series
+  POST /api/v1/sql                   SQL query
   GET  /api/v1/format_query          a query, neatly printed
   GET  /api/v1/labels                label names
   GET  /api/v1/label/NAME/values     label values
@@ -99,11 +106,9 @@ pub(super) fn ready(routes: Routes, metrics: &HttpMetrics, reach: &Reach) -> Rou
         .method_not_allowed_fallback(wrong_method)
         .fallback(not_found)
         // Fast rather than small: an API answer crosses a local network.
-        .layer(
-            CompressionLayer::new()
-                .quality(CompressionLevel::Fastest)
-                .compress_when(DefaultPredicate::new().and(SizeAbove::new(COMPRESSED_BYTES_MIN))),
-        )
+        .layer(CompressionLayer::new().quality(CompressionLevel::Fastest).compress_when(
+            DefaultPredicate::new().and(SizeAbove::new(COMPRESSED_BYTES_MIN)).and(NOT_PARQUET),
+        ))
         .layer(middleware::from_fn_with_state(reach.origins.clone(), allow_origins))
         .layer(middleware::from_fn_with_state(measured, measure));
     let prefix = reach.prefix.as_str();

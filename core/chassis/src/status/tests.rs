@@ -92,3 +92,13 @@ async fn api_answers_have_prometheus_envelope() {
     )
     .await;
 }
+
+#[test]
+fn an_error_marker_differs_from_a_csv_field_with_the_same_text() {
+    let failure = Failure::new(FailureKind::Execution, "err-varve-test", "a\n\"b\"");
+    let marker = error_marker(&failure);
+    assert_eq!(marked_error(format!("1,2\n{marker}").as_bytes()).unwrap(), "err-varve-test: a 'b'");
+    assert_eq!(marked_error(format!("{marker}\"\n").as_bytes()), None);
+    let long = Failure::new(FailureKind::Execution, "err-varve-test", "ü".repeat(5000));
+    assert!(marked_error(error_marker(&long).as_bytes()).is_some());
+}
