@@ -1,0 +1,121 @@
+//! Applies drop rules to a tenant's series, and finds the selectors that would lose some.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use chassis::limits::drop_rules::DropRules;
+use model::labels::METRIC_NAME;
+use model::{Failure, Labels, MatchOp, Matcher, TenantId};
+use promql::op::OperatorRuntime;
+use serde::Serialize;
+
+use super::batches::SeriesScope;
+use super::readers::{Coverage, Readers};
+use super::tally::{ENTRY_BYTES, is_named, matches_name};
+
+const CHANGES_LABELS: &str = "only dropped series were checked, because Varve does not change labels; if a sender removes \
+                              labels, compare them with the unused labels of `varve usage`";
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct DropCheck {
+    #[serde(flatten)]
+    coverage: Coverage,
+    series: u64,
+    /// The series that each rule drops.
+    dropped: Vec<u64>,
+    broken: Vec<BrokenSelector>,
+    #[serde(skip)]
+    pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct BrokenSelector {
+    /// Counted from 1.
+    rule: usize,
+    selector: String,
+    /// 0 if only future series would be dropped.
+    series: u64,
+    read_by: BTreeSet<String>,
+}
+
+pub(super) async fn run(
+    scope: SeriesScope,
+    readers: Readers,
+    rules: DropRules,
+) -> Result<DropCheck, Failure> {
+    let Readers { selectors, coverage, mut warnings, .. } = readers;
+    let selectors = Vec::from_iter(selectors);
+    let (mut series, mut dropped) = (0, vec![0_u64; rules.rules().len()]);
+    // Series by the positions of rule and selector.
+    let mut lost: BTreeMap<(usize, usize), u64> = BTreeMap::new();
+    let mut by_metric: HashMap<String, Vec<usize>> = HashMap::new();
+    let names = scope.metric_names().await?;
+    let mut visit = |labels: &Labels| -> Result<(), Failure> {
+        series += 1;
+        let Some(rule) = rules.dropped_by(&scope.tenant, labels.iter()) else { return Ok(()) };
+        dropped[rule] += 1;
+        let metric = labels.metric_name();
+        if !by_metric.contains_key(metric) {
+            let candidates = (0..selectors.len())
+                .filter(|at| matches_name(&selectors[*at].1.selector.matchers, metric));
+            let candidates = Vec::from_iter(candidates);
+            scope.limiter.reserve(metric.len() + (candidates.len() + 1) * ENTRY_BYTES)?;
+            by_metric.insert(metric.to_owned(), candidates);
+        }
+        for &at in &by_metric[metric] {
+            let matchers = &selectors[at].1.selector.matchers;
+            if matchers.iter().all(|it| it.matches(labels.get(it.name()).unwrap_or_default())) {
+                *lost.entry((rule, at)).or_default() += 1;
+            }
+        }
+        Ok(())
+    };
+    scope.for_each(&names, &mut visit).await?;
+    for (at, (_, known)) in selectors.iter().enumerate() {
+        scope.limiter.check()?;
+        let matchers = &known.selector.matchers;
+        let metrics: Vec<&str> = match known.selector.metric() {
+            Some(metric) => vec![metric],
+            None if is_named(matchers) => names
+                .iter()
+                .map(String::as_str)
+                .filter(|name| matches_name(matchers, name))
+                .collect(),
+            None => vec![],
+        };
+        for rule in
+            metrics.iter().filter_map(|it| drops_future(&rules, &scope.tenant, it, matchers))
+        {
+            lost.entry((rule, at)).or_default();
+        }
+    }
+    let mut broken = vec![];
+    for ((rule, at), series) in lost {
+        let (selector, known) = &selectors[at];
+        let texts = known.readers.iter().chain([selector]);
+        scope.limiter.reserve(texts.map(|text| ENTRY_BYTES + text.len()).sum())?;
+        let (selector, read_by) = (selector.clone(), known.readers.clone());
+        broken.push(BrokenSelector { rule: rule + 1, selector, series, read_by });
+    }
+    if rules.changes_labels() {
+        warnings.push(CHANGES_LABELS.to_owned());
+    }
+    Ok(DropCheck { coverage, series, dropped, broken, warnings })
+}
+
+/// The rule that would drop series of `metric` that do not exist yet, such as an error counter that an alert waits for. Only
+/// labels whose values the selector states can show that.
+fn drops_future(
+    rules: &DropRules,
+    tenant: &TenantId,
+    metric: &str,
+    matchers: &[Matcher],
+) -> Option<usize> {
+    let stated = matchers.iter().filter(|it| it.op() == MatchOp::Equal);
+    let labels =
+        Labels::from_pairs(stated.map(|it| (it.name(), it.value())).chain([(METRIC_NAME, metric)]));
+    let rule = rules.dropped_by(tenant, labels.iter())?;
+    let sources = &rules.rules()[rule].settings().source_labels;
+    sources.iter().all(|name| labels.get(name).is_some()).then_some(rule)
+}

@@ -1,0 +1,218 @@
+//! Everything that reads a tenant's series, grouped by selector, and how complete that list is.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fmt;
+
+use chassis::form::bad_data;
+use futures::future::BoxFuture;
+use model::time::format_duration;
+use model::{Failure, MatchOp, Matcher, TenantId, TimestampMs};
+use promql::op::OperatorRuntime;
+use promql::usage::{LabelUse, SelectorUse};
+use serde::{Deserialize, Serialize};
+
+use super::batches::SeriesScope;
+use super::{DAY_MS, UsageRequest};
+use crate::engine::QueryEngine;
+use crate::exec::limiter::QueryLimiter;
+
+/// A shorter period misses weekly reports.
+const CONCLUSIVE_MS: i64 = 7 * DAY_MS;
+
+/// Regular expressions do not report their size, so each is charged the first of these limits that it fits.
+const REGEX_BYTES: [usize; 2] = [32 << 10, 1 << 20];
+
+/// Memory for each byte of declared readers, once they are parsed.
+const DECLARED_EXPANSION: usize = 12;
+
+type RuleUses = BoxFuture<'static, Result<Vec<(String, SelectorUse<'static>)>, Failure>>;
+
+/// Lists the selectors of a tenant's rules, each with the name of its rule.
+pub(crate) struct LoadedRules(pub(crate) Box<dyn Fn(TenantId) -> RuleUses + Send + Sync>);
+
+/// What a result is based on.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Coverage {
+    /// Queries since this time count; `None` if recording is disabled.
+    pub(crate) since_ms: Option<TimestampMs>,
+    /// Whether at least a week was recorded without gaps.
+    conclusive: bool,
+    /// Readers of all metrics. If they counted, everything would be used.
+    bulk_readers: BTreeSet<String>,
+}
+
+pub(super) struct Readers {
+    /// By the text of the selector.
+    pub(super) selectors: BTreeMap<String, SelectorReaders>,
+    /// Labels that bulk readers name, as `label_values(job)` does.
+    pub(super) bulk_labels: LabelUse,
+    pub(super) coverage: Coverage,
+    pub(super) warnings: Vec<String>,
+}
+
+pub(super) struct SelectorReaders {
+    /// With the labels of all readers.
+    pub(super) selector: SelectorUse<'static>,
+    pub(super) readers: BTreeSet<String>,
+    pub(super) aggregations: BTreeSet<String>,
+    pub(super) reads: u64,
+    pub(super) last_read_ms: Option<TimestampMs>,
+}
+
+#[derive(Deserialize)]
+struct DeclaredReaders {
+    #[serde(default)]
+    readers: Vec<Declared>,
+}
+
+/// A selector from the caller's files.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Declared {
+    reader: String,
+    /// Name, operator and value.
+    matchers: Vec<[String; 3]>,
+    /// Without it, all labels except `ignored_labels` are used.
+    labels: Option<BTreeSet<String>>,
+    #[serde(default)]
+    ignored_labels: BTreeSet<String>,
+}
+
+impl fmt::Debug for LoadedRules {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("LoadedRules")
+    }
+}
+
+impl Readers {
+    pub(super) async fn read(
+        engine: &QueryEngine,
+        scope: &SeriesScope,
+        request: &UsageRequest,
+        now_ms: TimestampMs,
+    ) -> Result<Self, Failure> {
+        let start_ms = now_ms.saturating_sub(request.period_ms.min(KEPT_MS));
+        let recorded = engine.usage().read(&scope.tenant, start_ms).await?;
+        let since_ms = recorded.recorded_since_ms.map(|ms| ms.max(start_ms));
+        let mut readers = Self::new(since_ms, now_ms, recorded.gaps);
+        readers.coverage.conclusive &= !recorded.overflowed;
+        for entry in recorded.entries {
+            if let Some(known) = readers.add(entry.reader.to_string(), entry.selector) {
+                known.reads += entry.reads;
+                known.last_read_ms = known.last_read_ms.max(Some(entry.last_read_ms));
+            }
+        }
+        if let Some(rules) = engine.loaded_rules.get() {
+            for (rule, selector) in (rules.0)(scope.tenant.clone()).await? {
+                readers.add(rule, selector);
+            }
+        }
+        if !request.declared.is_empty() {
+            readers.add_declared(&request.declared, &scope.limiter)?;
+        }
+        Ok(readers)
+    }
+
+    fn new(since_ms: Option<TimestampMs>, now_ms: TimestampMs, mut warnings: Vec<String>) -> Self {
+        let covered_ms = since_ms.map_or(0, |ms| (now_ms - ms).max(0));
+        if covered_ms < CONCLUSIVE_MS {
+            warnings.push(format!(
+                "recorded queries cover only {}, less than a week; what looks unused may still be needed",
+                format_duration(covered_ms / 1000 * 1000)
+            ));
+        }
+        let coverage =
+            Coverage { since_ms, conclusive: warnings.is_empty(), bulk_readers: BTreeSet::new() };
+        Self { selectors: BTreeMap::new(), bulk_labels: LabelUse::NONE, coverage, warnings }
+    }
+
+    /// Returns `None` for a bulk reader.
+    fn add(
+        &mut self,
+        reader: String,
+        selector: SelectorUse<'static>,
+    ) -> Option<&mut SelectorReaders> {
+        if selector.is_bulk() {
+            if matches!(selector.labels, LabelUse::Only(_)) {
+                self.bulk_labels.merge(&selector.labels);
+            }
+            self.coverage.bulk_readers.insert(reader);
+            return None;
+        }
+        let matchers: Vec<String> = selector.matchers.iter().map(ToString::to_string).collect();
+        let (labels, aggregation) = (selector.labels.clone(), selector.aggregation);
+        let known = self.selectors.entry(format!("{{{}}}", matchers.join(","))).or_insert(
+            SelectorReaders {
+                selector,
+                readers: BTreeSet::new(),
+                aggregations: BTreeSet::new(),
+                reads: 0,
+                last_read_ms: None,
+            },
+        );
+        known.selector.labels.merge(&labels);
+        known.readers.insert(reader);
+        known.aggregations.extend(aggregation.map(|op| op.name().to_owned()));
+        Some(known)
+    }
+
+    fn add_declared(&mut self, json: &[u8], limiter: &QueryLimiter) -> Result<(), Failure> {
+        limiter.reserve(json.len() * DECLARED_EXPANSION)?;
+        let mut compiled: HashMap<[String; 3], Matcher> = HashMap::new();
+        for declared in serde_json::from_slice::<DeclaredReaders>(json).map_err(invalid)?.readers {
+            let mut labels = declared
+                .labels
+                .map_or(LabelUse::AllExcept(declared.ignored_labels), LabelUse::Only);
+            let mut matchers = vec![];
+            for parts in declared.matchers {
+                labels.insert(&parts[0]);
+                let matcher =
+                    compiled.get(&parts).cloned().map_or_else(|| compile(&parts, limiter), Ok)?;
+                matchers.push(matcher.clone());
+                compiled.insert(parts, matcher);
+            }
+            self.add(
+                declared.reader,
+                SelectorUse { matchers: Cow::Owned(matchers), labels, aggregation: None },
+            );
+        }
+        Ok(())
+    }
+}
+
+fn compile(
+    [name, symbol, value]: &[String; 3],
+    limiter: &QueryLimiter,
+) -> Result<Matcher, Failure> {
+    limiter.check()?;
+    let op = MatchOp::ALL.into_iter().find(|op| op.symbol() == symbol.as_str());
+    let op = op.ok_or_else(|| invalid(format!("unknown match operator {symbol:?}")))?;
+    let within = |bytes| Matcher::with_size_limit(name, op, value, bytes).map(|it| (it, bytes));
+    let (matcher, bytes) =
+        within(REGEX_BYTES[0]).or_else(|_| within(REGEX_BYTES[1])).map_err(invalid)?;
+    if matches!(op, MatchOp::Regex | MatchOp::NotRegex) {
+        limiter.reserve(bytes)?;
+    }
+    Ok(matcher)
+}
+
+fn invalid(why: impl fmt::Display) -> Failure {
+    bad_data(format!("invalid \"readers\" in the request body: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_week_without_gaps_is_conclusive() {
+        let conclusive =
+            |since_ms, gaps| Readers::new(since_ms, 7 * DAY_MS, gaps).coverage.conclusive;
+        assert!(conclusive(Some(0), vec![]));
+        assert!(!conclusive(Some(1), vec![]));
+        assert!(!conclusive(None, vec![]));
+        assert!(!conclusive(Some(0), vec!["a querier crashed".to_owned()]));
+    }
+}
