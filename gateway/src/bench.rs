@@ -115,7 +115,7 @@ impl Stages {
     /// Looks all series up; returns how many are known.
     pub fn probe(&mut self, probes: &Probes) -> usize {
         let locations = &mut self.batch.locations;
-        probes.0.iter().map(|batch| self.cache.probe(&self.routes, batch, locations)).sum()
+        probes.0.iter().map(|batch| self.cache.probe(&self.routes, 0, batch, locations)).sum()
     }
 
     /// Reads, probes and shards the decompressed body; returns the number of samples.
@@ -125,6 +125,7 @@ impl Stages {
             routes: &self.routes,
             cache: self.cache.view(&self.tenant, &self.routes, true),
             label_limits: self.limits,
+            drop_rules: None,
             only: None,
         };
         let body = &self.decoded[..self.decoded_len];

@@ -22,6 +22,7 @@ pub(crate) mod sharder;
 use std::sync::Arc;
 
 use chassis::limits::LimitsWatch;
+use chassis::limits::drop_rules::DropRules;
 use cluster::{
     AppendAck, Appended, Destination, IngesterClient, RejectReason, RoutingTable, Written,
 };
@@ -29,7 +30,7 @@ use model::frame::{deltas_unsupported, has_deltas};
 use model::{Failure, FailureKind, SeriesRef, TenantId, TimestampMs};
 use tokio::time::Instant;
 
-use crate::batch::{Batch, BatchSource};
+use crate::batch::{Batch, BatchSeries, BatchSource};
 use crate::labels::LabelLimits;
 use crate::metrics::GatewayMetrics;
 use crate::rejections::{Reason, Rejections};
@@ -55,10 +56,19 @@ pub(crate) struct Distributor {
 pub(crate) struct WriteOutcome {
     /// What the write had.
     pub(crate) sent: Written,
-    /// What is stored of it; `None` when a node of an older version took part, which does not say.
+    /// What is stored of it, or dropped by a rule; `None` when a node of an older version took part, which does not say.
     pub(crate) written: Option<Written>,
     /// What was not stored, and why. The rest is stored.
     pub(crate) rejections: Rejections,
+    pub(crate) dropped: DroppedCounts,
+}
+
+/// What the tenant's drop rules have dropped of a write.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct DroppedCounts {
+    total: Written,
+    /// Samples and histograms, by the index of the rule.
+    pub(crate) by_rule: Vec<u64>,
 }
 
 /// Why a write is to be answered with an error.
@@ -150,19 +160,26 @@ impl Distributor {
         reserve: Reserve<'_>,
     ) -> Result<WriteOutcome, WriteError> {
         self.cache.follow(routes);
-        let limits =
-            source.label_limits().unwrap_or_else(|| LabelLimits::of(&self.limits.of(tenant)));
-        let all = self.sharder(tenant, routes, limits, None);
+        let tenant_limits = self.limits.of(tenant);
+        let rules = tenant_limits.drop_rules();
+        let limits = source.label_limits().unwrap_or_else(|| LabelLimits::of(&tenant_limits));
+        let all = self.sharder(tenant, routes, limits, rules, None);
         let mut outcome = all.run(source, buffers, reserve).await?;
         self.metrics.count_probes(buffers.cache_hits, buffers.cache_misses);
+        if !buffers.newly_dropped.is_empty() {
+            let (position, dropped) =
+                (SeriesLocation::DROPPED_BY_TENANT, buffers.newly_dropped.drain(..));
+            self.metrics.count_evictions(self.cache.learn(routes, position, None, dropped));
+        }
         let (newest_ms, covered_ms) = (buffers.newest_ms(), source.covered_ms());
         let times = RequestTimes { newest_ms, covered_ms };
         let acks = self.append_all(routes, times, buffers.take()).await?;
-        outcome.written = Some(Written::default());
+        // Prometheus counts samples as failed if the response does not report them as written.
+        outcome.written = Some(outcome.dropped.total);
         for (position, mut ack) in acks {
             if ack.has_unknown_ref() {
                 self.cache.forget(position);
-                let one = self.sharder(tenant, routes, limits, Some(position));
+                let one = self.sharder(tenant, routes, limits, rules, Some(position));
                 one.run(source, buffers, reserve).await?;
                 ack = self.append_again(routes, times, position, buffers.take()).await?;
             }
@@ -174,6 +191,11 @@ impl Distributor {
     /// What each tenant may do.
     pub(crate) const fn limits(&self) -> &LimitsWatch {
         &self.limits
+    }
+
+    /// The version of a tenant's current drop rules, under which the cache has its series.
+    pub(crate) fn rules_version(&self, tenant: &TenantId) -> u64 {
+        self.limits.of(tenant).drop_rules().map_or(0, DropRules::version)
     }
 
     /// What is known of series, for a source that has to know before it is written.
@@ -211,10 +233,12 @@ impl Distributor {
         tenant: &'a TenantId,
         routes: &'a Arc<RoutingTable>,
         label_limits: LabelLimits,
+        drop_rules: Option<&'a DropRules>,
         only: Option<u16>,
     ) -> Sharder<'a> {
         let cache = self.cache.view(tenant, routes, only.is_none());
-        Sharder { tenant, routes, cache, label_limits, only }
+        let cache = cache.with_rules(drop_rules.map_or(0, DropRules::version));
+        Sharder { tenant, routes, cache, label_limits, drop_rules, only }
     }
 
     /// Appends to all partitions at once and waits for each: when one fails, the others' new refs
@@ -372,6 +396,24 @@ impl WriteOutcome {
                 histograms: batch.histograms.len() as u64,
                 exemplars: batch.exemplars.len() as u64,
             };
+    }
+}
+
+impl DroppedCounts {
+    /// Samples and histograms of all rules.
+    pub(crate) const fn samples(&self) -> u64 {
+        self.total.samples + self.total.histograms
+    }
+
+    #[inline]
+    fn add(&mut self, rule: usize, series: &BatchSeries) {
+        if self.by_rule.len() <= rule {
+            self.by_rule.resize(rule + 1, 0);
+        }
+        self.by_rule[rule] += series.samples_and_histograms();
+        self.total.samples += u64::from(series.samples);
+        self.total.histograms += u64::from(series.histograms);
+        self.total.exemplars += u64::from(series.exemplars);
     }
 }
 

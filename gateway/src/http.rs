@@ -209,7 +209,7 @@ impl WriteApi {
             .map_err(|_| self.too_slow())?
             .map_err(|error| error.failure())?;
         self.metrics.count_outcome(tenant, &outcome);
-        self.rates.charge(tenant, outcome.samples());
+        self.rates.charge(tenant, outcome.samples() - outcome.dropped.samples());
         Ok(outcome)
     }
 

@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use std::fmt;
 
 use chassis::limits::TenantLimits;
+use chassis::limits::drop_rules::DropRules;
 use model::TenantId;
 use model::labels::{LABEL_BYTES_MAX, METRIC_NAME, is_legacy_name, put_text};
 use model::shard::{Slot, slot_of};
@@ -142,6 +143,13 @@ impl<'a> SentLabels<'a> {
         }
         let too_long = labels.iter().find_map(|label| refuse_long(*label, limits));
         too_long.map_or(Ok(CheckedLabels(labels)), Err)
+    }
+
+    /// The index of the rule that drops the series. Rules come before the tenant's label limits, so that dropping a series
+    /// that exceeds them ends its errors.
+    pub(crate) fn dropped_by(&self, rules: &DropRules, tenant: &TenantId) -> Option<usize> {
+        let labels = self.check(&LabelLimits::STORABLE).ok()?;
+        rules.dropped_by(tenant, labels.0.iter().copied())
     }
 
     /// What the sender is told; Prometheus' and Cortex' words.

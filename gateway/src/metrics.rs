@@ -33,6 +33,8 @@ pub(crate) struct GatewayMetrics {
     requests: Family<StatusLabel, Counter>,
     samples: Counter,
     discarded: Family<ReasonLabel, Counter>,
+    /// Bounded by the limits file, as only its tenants have rules.
+    dropped: Family<RuleLabels, Counter>,
     limited: Family<LimitedLabels, Counter>,
     /// Tenants whose limits are counted by name.
     limited_tenants: Mutex<HashSet<TenantId>>,
@@ -62,6 +64,13 @@ struct LimitedLabels {
     reason: &'static str,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct RuleLabels {
+    tenant: String,
+    /// The position in `metric_relabel_configs`, from 1.
+    rule: u64,
+}
+
 /// Asks the series cache for its size when `/metrics` is read.
 #[derive(Debug)]
 struct CacheSizeCollector(Weak<Distributor>);
@@ -76,6 +85,11 @@ impl GatewayMetrics {
             "discarded",
             "Samples, histograms, exemplars and metadata not stored, by reason",
             self.discarded.clone(),
+        );
+        gateway.register(
+            "relabel_dropped_samples",
+            "Samples and histograms dropped by a tenant's metric_relabel_configs, by tenant and rule",
+            self.dropped.clone(),
         );
         gateway.register(
             "limited_writes",
@@ -130,6 +144,9 @@ impl GatewayMetrics {
 
     pub(crate) fn count_outcome(&self, tenant: &TenantId, outcome: &WriteOutcome) {
         self.samples.inc_by(outcome.samples());
+        for (rule, n) in (1_u64..).zip(&outcome.dropped.by_rule).filter(|(_, n)| **n > 0) {
+            self.dropped.get_or_create(&RuleLabels { tenant: tenant.to_string(), rule }).inc_by(*n);
+        }
         for (reason, n) in outcome.rejections.by_reason() {
             self.discarded.get_or_create(&ReasonLabel { reason: reason.id() }).inc_by(n);
             if reason.is_limit() {
@@ -170,6 +187,7 @@ impl Default for GatewayMetrics {
             requests: Family::default(),
             samples: Counter::default(),
             discarded: Family::default(),
+            dropped: Family::default(),
             limited: Family::default(),
             limited_tenants: Mutex::default(),
             compressed_bytes: Counter::default(),

@@ -5,7 +5,10 @@
 //! makes a steady write cheap. It is only ever a shortcut: with nothing in it every request still
 //! works, because series that it does not know are sent with their labels.
 //!
-//! Invariants: an entry is used only with the routes under which it was learned; the number of
+//! It also remembers which series a tenant's drop rules drop. The version of the rules is part of each key, so changing them
+//! makes that tenant's series unknown and affects no other tenant. Sweeps remove the old entries.
+//!
+//! Invariants: an entry is used only with the routes and rules under which it was learned; the number of
 //! entries never exceeds the limit; the hash is keyed by a secret that never leaves the process, so
 //! nobody outside can make two series collide.
 
@@ -52,6 +55,8 @@ pub(crate) struct CacheView<'a> {
     hasher: LabelHasher<'a>,
     /// Whether known series are found; a partition that has lost its refs needs the labels of all.
     finds: bool,
+    /// The version of the tenant's drop rules.
+    rules_version: u64,
 }
 
 /// Where a series lives.
@@ -83,6 +88,9 @@ impl SeriesLocation {
     /// Of a scraped series that relabeling drops. No partition has this position.
     pub(crate) const DROPPED: Self = Self { position: u16::MAX, series: SeriesRef(0) };
 
+    /// The position of series that a rule of their tenant drops. Their ref is the index of the rule.
+    pub(crate) const DROPPED_BY_TENANT: u16 = u16::MAX - 1;
+
     pub(crate) const fn is_dropped(self) -> bool {
         self.position == Self::DROPPED.position
     }
@@ -97,14 +105,26 @@ impl<'a> CacheView<'a> {
 
     /// The same for series that lose a label before they are stored: with and without it, the same bytes are different series.
     pub(crate) fn without_label(&self, name: &str) -> Self {
-        let Self { cache, routes, hasher: LabelHasher { secret, owner }, finds } = *self;
+        let LabelHasher { secret, owner } = self.hasher;
         let owner = owner ^ xxh3_128_with_secret(name.as_bytes(), secret).rotate_left(32);
-        Self { cache, routes, hasher: LabelHasher { secret, owner }, finds }
+        Self { hasher: LabelHasher { secret, owner }, ..*self }
     }
 
-    /// Whether the locations that were found by these routes hold for the request.
-    pub(crate) fn goes_by(&self, routes: Option<&Arc<RoutingTable>>) -> bool {
-        self.finds && routes.is_some_and(|routes| Arc::ptr_eq(routes, self.routes))
+    /// The same for a tenant whose drop rules have this version.
+    pub(crate) const fn with_rules(self, rules_version: u64) -> Self {
+        Self { rules_version, ..self }
+    }
+
+    /// The fingerprint under which a series is learned.
+    pub(crate) const fn learned_as(&self, print: Fingerprint) -> Fingerprint {
+        print.with_rules(self.rules_version)
+    }
+
+    /// Whether the locations that were found by these routes and drop rules hold for the request.
+    pub(crate) fn goes_by(&self, routes: Option<&Arc<RoutingTable>>, rules_version: u64) -> bool {
+        self.finds
+            && self.rules_version == rules_version
+            && routes.is_some_and(|routes| Arc::ptr_eq(routes, self.routes))
     }
 
     /// Looks up a batch of series into `locations`, one each. Returns how many are known.
@@ -115,7 +135,7 @@ impl<'a> CacheView<'a> {
         locations: &mut Vec<Option<SeriesLocation>>,
     ) -> usize {
         if self.finds {
-            return self.cache.probe(self.routes, batch, locations);
+            return self.cache.probe(self.routes, self.rules_version, batch, locations);
         }
         locations.clear();
         locations.resize(batch.len(), None);
@@ -136,6 +156,12 @@ impl Fingerprint {
     #[inline]
     pub(crate) const fn from_bits(bits: u128) -> Self {
         Self(bits)
+    }
+
+    /// The same series under a version of its tenant's drop rules, which is a hash already. The shard stays the same.
+    #[inline]
+    pub(crate) const fn with_rules(self, version: u64) -> Self {
+        Self(self.0 ^ version as u128)
     }
 
     /// Some of its bits.
@@ -206,7 +232,7 @@ impl SeriesCache {
         routes: &'a Arc<RoutingTable>,
         finds: bool,
     ) -> CacheView<'a> {
-        CacheView { cache: self, routes, hasher: self.hasher(tenant), finds }
+        CacheView { cache: self, routes, hasher: self.hasher(tenant), finds, rules_version: 0 }
     }
 
     /// Forgets what `routes` has made invalid: everything when slots have moved, else the
@@ -235,6 +261,7 @@ impl SeriesCache {
     pub(crate) fn probe(
         &self,
         routes: &Arc<RoutingTable>,
+        rules_version: u64,
         batch: &[Fingerprint],
         locations: &mut Vec<Option<SeriesLocation>>,
     ) -> usize {
@@ -246,12 +273,13 @@ impl SeriesCache {
         }
         let shards: [RwLockReadGuard<'_, Table>; SHARDS] =
             std::array::from_fn(|i| self.shards[i].read());
+        let key = |print: &Fingerprint| print.with_rules(rules_version).key();
         // The tables are larger than the CPU's caches. Touching every home slot first lets those
         // misses overlap; one after the other they would cost a memory round trip each.
         let touched =
-            batch.iter().fold(0_u32, |sum, print| sum ^ shards[print.shard()].touch(print.key()));
+            batch.iter().fold(0_u32, |sum, print| sum ^ shards[print.shard()].touch(key(print)));
         std::hint::black_box(touched);
-        locations.extend(batch.iter().map(|print| shards[print.shard()].find(print.key())));
+        locations.extend(batch.iter().map(|print| shards[print.shard()].find(key(print))));
         locations.iter().flatten().count()
     }
 

@@ -2,6 +2,8 @@
 
 #[path = "protocols/deltas.rs"]
 mod deltas;
+#[path = "protocols/drop_rules.rs"]
+mod drop_rules;
 #[path = "cluster/http.rs"]
 mod http;
 #[path = "protocols/lines.rs"]

@@ -5,6 +5,7 @@
 //! runs on, and gives back all that it used.
 
 pub(crate) mod admission;
+mod blocked_queries;
 pub(crate) mod delete_preview;
 mod evaluate;
 mod execution;
@@ -338,6 +339,7 @@ impl QueryEngine {
         view: Option<Arc<SourceView>>,
     ) -> Result<PlannedQuery, Failure> {
         check_type(query, expr)?;
+        self.allowance.check_expression(query, expr)?;
         let tenants = query.tenants.ids();
         let range_ms = query.range_end_ms.map_or(0, |end_ms| end_ms - query.grid.start_ms);
         self.allowance.check_length(tenants, range_ms)?;

@@ -9,6 +9,8 @@
 //! All roles of a process share one [`LimitsWatch`]. A table is read without a lock and replaced as a whole, so no
 //! request waits while a new one is made, and each request sees the limits of one table.
 
+pub mod blocked_queries;
+pub mod drop_rules;
 pub mod file;
 mod unused;
 
@@ -25,6 +27,9 @@ use model::chunk::histogram::BUCKETS_MAX;
 use model::labels::LABEL_BYTES_MAX;
 use serde::Serialize;
 use serde::de::MapAccess;
+
+use self::blocked_queries::BlockedQuery;
+use self::drop_rules::DropRules;
 
 /// The most buckets that a native histogram may ever have: a chunk has room for as many on each side.
 pub const HISTOGRAM_BUCKETS_MAX: usize = BUCKETS_MAX / 2;
@@ -141,6 +146,12 @@ tenant_limits! {
     alertmanager_max_silences_count: usize = 10_000,
     /// Bytes of a silence.
     alertmanager_max_silence_size_bytes: usize = 16 << 10,
+    /// Queries that are rejected.
+    blocked_queries: Vec<BlockedQuery> = Vec::new(),
+    /// Rules that drop series when they are written.
+    metric_relabel_configs: DropRules = DropRules::default(),
+    /// Whether those rules are applied.
+    metric_relabeling_enabled: bool = true,
 }
 
 impl TenantLimits {
@@ -151,6 +162,13 @@ impl TenantLimits {
             0 => HISTOGRAM_BUCKETS_MAX,
             limit => limit.min(HISTOGRAM_BUCKETS_MAX),
         }
+    }
+
+    /// The drop rules that are in effect, if there are any.
+    #[must_use]
+    pub fn drop_rules(&self) -> Option<&DropRules> {
+        let rules = &self.metric_relabel_configs;
+        (self.metric_relabeling_enabled && !rules.is_empty()).then_some(rules)
     }
 
     /// Says which limit nothing could keep to, if there is one.
@@ -262,6 +280,18 @@ impl LimitValue for String {
 impl LimitValue for Period {
     fn read<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Self, A::Error> {
         map.next_value()
+    }
+}
+
+impl LimitValue for DropRules {
+    fn read<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Self, A::Error> {
+        map.next_value()
+    }
+}
+
+impl LimitValue for Vec<BlockedQuery> {
+    fn read<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Self, A::Error> {
+        map.next_value::<Option<Self>>().map(Option::unwrap_or_default)
     }
 }
 

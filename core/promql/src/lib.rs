@@ -35,7 +35,7 @@ pub mod parse;
 pub mod plan;
 pub mod position;
 pub mod pretty;
-mod print;
+pub mod print;
 pub mod roster;
 pub mod row;
 pub mod run;

@@ -224,6 +224,27 @@ fn head(f: &mut Formatter<'_>, selector: &VectorSelector) -> fmt::Result {
     write!(f, "{{{}}}", matchers.join(","))
 }
 
+/// The ways in which a selector with these matchers is printed: with the metric name inside the braces and, if it can stand
+/// there, before them.
+#[must_use]
+pub fn selector_spellings(matchers: &[Matcher]) -> Vec<String> {
+    let spell = |name: Option<&Matcher>| {
+        let others = matchers.iter().filter(|it| Some(*it) != name);
+        let mut others: Vec<String> = others.map(matcher).collect();
+        others.sort_unstable();
+        match name {
+            Some(name) if others.is_empty() => name.value().to_owned(),
+            _ => format!("{}{{{}}}", name.map_or("", Matcher::value), others.join(",")),
+        }
+    };
+    let name = matchers.iter().find(|it| {
+        it.name() == METRIC_NAME
+            && it.op() == MatchOp::Equal
+            && is_legacy_name(&it.value().replace(':', "_"))
+    });
+    std::iter::once(spell(None)).chain(name.map(|name| spell(Some(name)))).collect()
+}
+
 fn matcher(matcher: &Matcher) -> String {
     let op = match matcher.op() {
         MatchOp::Equal => "=",

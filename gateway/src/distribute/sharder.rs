@@ -4,16 +4,17 @@
 
 use std::sync::Arc;
 
+use chassis::limits::drop_rules::DropRules;
 use cluster::frame::MetadataRecord;
 use cluster::{FrameRef, RoutingTable};
 use model::labels::METRIC_NAME;
 use model::shard::slot_of;
-use model::{Slot, TenantId, TimestampMs};
+use model::{SeriesRef, Slot, TenantId, TimestampMs};
 
 use super::partition_buffer::{BufferedSeries, Frame, LABELS_BYTES_MAX, PartitionBuffer};
 use super::series_writer::{RemainingBatch, SeriesSamples, SeriesWriter};
 use super::{WriteError, WriteOutcome};
-use crate::batch::{Batch, BatchMetadata, BatchSeries, BatchSource};
+use crate::batch::{Batch, BatchMetadata, BatchSeries, BatchSource, offset32};
 use crate::labels::{LabelLimits, SentLabels};
 use crate::rejections::{Reason, Rejections};
 use crate::remote_write::Reserve;
@@ -32,6 +33,7 @@ pub(crate) struct Sharder<'a> {
     pub(crate) routes: &'a Arc<RoutingTable>,
     pub(crate) cache: CacheView<'a>,
     pub(crate) label_limits: LabelLimits,
+    pub(crate) drop_rules: Option<&'a DropRules>,
     /// The only partition, by position, that gets anything; all do without one.
     pub(crate) only: Option<u16>,
 }
@@ -47,6 +49,8 @@ pub(crate) struct PartitionBuffers {
     labels: Vec<u8>,
     /// Labels of one exemplar after the other.
     exemplar_labels: Vec<u8>,
+    /// Dropped series that the cache does not know yet, each with the index of its rule.
+    pub(super) newly_dropped: Vec<(Fingerprint, SeriesRef)>,
     pub(crate) cache_hits: u64,
     pub(crate) cache_misses: u64,
 }
@@ -106,7 +110,7 @@ impl Sharder<'_> {
         buffers.cache_hits += batch.known as u64;
         buffers.cache_misses += (batch.series.len() - batch.known) as u64;
         outcome.count(batch);
-        self.shard(source, buffers, &mut outcome.rejections)?;
+        self.shard(source, buffers, outcome)?;
         Ok(more)
     }
 
@@ -114,9 +118,11 @@ impl Sharder<'_> {
         &self,
         source: &dyn BatchSource,
         buffers: &mut PartitionBuffers,
-        rejections: &mut Rejections,
+        outcome: &mut WriteOutcome,
     ) -> Result<(), WriteError> {
-        let PartitionBuffers { partitions, batch, labels, exemplar_labels, .. } = buffers;
+        let WriteOutcome { rejections, dropped, .. } = outcome;
+        let PartitionBuffers { partitions, batch, labels, exemplar_labels, newly_dropped, .. } =
+            buffers;
         let batch = &*batch;
         for metadata in &batch.metadata {
             self.add_metadata(source, metadata, partitions, rejections)?;
@@ -126,7 +132,9 @@ impl Sharder<'_> {
         for (i, (series, location)) in batch.series.iter().zip(&batch.locations).enumerate() {
             let data = left.take(series);
             if let Some(SeriesLocation { position, series: known }) = location {
-                if series.is_plain() {
+                if *position == SeriesLocation::DROPPED_BY_TENANT {
+                    dropped.add(known.0 as usize, series);
+                } else if series.is_plain() {
                     let partition = &mut partitions[usize::from(*position)];
                     partition.push_known(FrameRef::Known(*known), data.samples);
                 } else {
@@ -136,7 +144,15 @@ impl Sharder<'_> {
                 continue;
             }
             let sent = source.labels(batch, series).map_err(WriteError::Source)?;
-            let new = NewSeries { fingerprint: batch.fingerprints[i], labels: sent, data };
+            let fingerprint = self.cache.learned_as(batch.fingerprints[i]);
+            if let Some(rule) =
+                self.drop_rules.and_then(|rules| sent.dropped_by(rules, self.tenant))
+            {
+                dropped.add(rule, series);
+                newly_dropped.push((fingerprint, SeriesRef(offset32(rule))));
+                continue;
+            }
+            let new = NewSeries { fingerprint, labels: sent, data };
             self.add_new(&new, partitions, labels, &mut writer)?;
         }
         for partition in partitions {
@@ -249,6 +265,7 @@ impl PartitionBuffers {
         for partition in &mut self.partitions {
             partition.start(tenant);
         }
+        self.newly_dropped.clear();
         (self.cache_hits, self.cache_misses) = (0, 0);
     }
 
@@ -269,7 +286,7 @@ impl PartitionBuffers {
     /// Bytes of the buffers that are kept between requests, roughly.
     pub(crate) fn kept_bytes(&self) -> usize {
         let partitions: usize = self.partitions.iter().map(PartitionBuffer::capacity_bytes).sum();
-        partitions + self.batch.kept_bytes()
+        partitions + self.batch.kept_bytes() + self.dropped_bytes()
     }
 
     /// Bytes of all that the request has become so far, roughly.
@@ -277,5 +294,10 @@ impl PartitionBuffers {
         self.partitions.iter().map(PartitionBuffer::held_bytes).sum::<usize>()
             + self.batch.kept_bytes()
             + self.batch.source_bytes
+            + self.dropped_bytes()
+    }
+
+    const fn dropped_bytes(&self) -> usize {
+        self.newly_dropped.capacity() * size_of::<(Fingerprint, SeriesRef)>()
     }
 }

@@ -1,6 +1,7 @@
 //! The distributor over partitions in memory: what is sent, learned, sent again, and told.
 
 mod deltas;
+mod drop_rules;
 mod spelling;
 
 use chassis::limits::TenantLimits;
@@ -62,7 +63,7 @@ impl Bench {
 /// What is said of a request of which all is stored.
 fn whole(samples: u64, histograms: u64, exemplars: u64) -> WriteOutcome {
     let sent = Written { samples, histograms, exemplars };
-    WriteOutcome { sent, written: Some(sent), rejections: Rejections::default() }
+    WriteOutcome { sent, written: Some(sent), ..WriteOutcome::default() }
 }
 
 /// One sample of each of `n` series at `t`.

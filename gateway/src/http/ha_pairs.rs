@@ -24,7 +24,6 @@ use crate::batch::BatchSource;
 use crate::distribute::WriteOutcome;
 use crate::ha_pairs::metrics::HaPairMetrics;
 use crate::ha_pairs::{Decision, HaOutcome, HaSender, HeldRequest, Recovery};
-use crate::rejections::Rejections;
 use crate::remote_write::first_series::FirstSeries;
 use crate::remote_write::front::decompress_front;
 use crate::remote_write::{Version, v2};
@@ -202,7 +201,7 @@ impl WriteApi {
 impl WriteOutcome {
     /// What a sender is told of a request that another replica has brought.
     pub(super) fn of_duplicate(sent: Written) -> Self {
-        Self { sent, written: Some(sent), rejections: Rejections::default() }
+        Self { sent, written: Some(sent), ..Self::default() }
     }
 }
 

@@ -87,7 +87,7 @@ impl From<Failure> for RequestError {
 /// The answer to a request that is stored, except for what was rejected of it. The text begins with the count and the
 /// first reason, because a sender logs only the beginning.
 pub(super) fn of_outcome(outcome: &WriteOutcome, version: Version) -> Response {
-    let WriteOutcome { sent, written, rejections } = outcome;
+    let WriteOutcome { sent, written, rejections, .. } = outcome;
     let mut response = match rejections.first() {
         None => StatusCode::NO_CONTENT.into_response(),
         Some(first) => {

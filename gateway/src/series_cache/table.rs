@@ -70,7 +70,10 @@ impl Table {
 
     /// Replaces, or inserts if there is room.
     pub(super) fn insert(&mut self, key: Key, location: SeriesLocation) {
-        let has_room = self.entries < self.entries_max;
+        // No series limit applies to dropped series, so a flood of them must leave room for stored ones.
+        let is_dropped = location.position == SeriesLocation::DROPPED_BY_TENANT;
+        let reserved = if is_dropped { self.entries_max / 4 } else { 0 };
+        let has_room = self.entries + reserved < self.entries_max;
         if has_room && (self.entries + 1) * 5 > self.slots.len() * 4 {
             let slots = (self.slots.len() / 4 * 5).max(SLOTS_MIN);
             self.rebuild(slots, |_| true);

@@ -37,7 +37,7 @@ fn print(cache: &SeriesCache, name: &str) -> Fingerprint {
 /// What the cache knows of `a`, `b` and `c`.
 fn known(cache: &SeriesCache, routes: &Arc<RoutingTable>) -> Vec<Option<(u16, u32)>> {
     let mut locations = Vec::new();
-    cache.probe(routes, &["a", "b", "c"].map(|name| print(cache, name)), &mut locations);
+    cache.probe(routes, 0, &["a", "b", "c"].map(|name| print(cache, name)), &mut locations);
     locations
         .iter()
         .map(|location| location.map(|location| (location.position, location.series.0)))
@@ -113,7 +113,7 @@ fn write_at(
     let mut locations = Vec::new();
     let write_one = |i: u32| {
         let print = print(cache, &i.to_string());
-        let known = cache.probe(routes, &[print], &mut locations);
+        let known = cache.probe(routes, 0, &[print], &mut locations);
         if known == 0 {
             cache.learn(routes, 0, newest_ms, std::iter::once((print, SeriesRef(i))));
         }

@@ -19,7 +19,7 @@ const LOGINS: &str = "logins:\n- {name: sender, rights: [write, read], \
     token_sha256: 10fd874b68dad080ed706762c8e163dabb20514bddae38fb159c56f714a3b143}\n";
 
 /// `headers` end with line breaks.
-fn post(node: &Varve, path: &str, headers: &str, body: &[u8]) -> HttpResponse {
+pub(crate) fn post(node: &Varve, path: &str, headers: &str, body: &[u8]) -> HttpResponse {
     let head = format!(
         "POST {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n{headers}\r\n{:x}\r\n",
         node.address,

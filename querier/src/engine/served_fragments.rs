@@ -59,6 +59,11 @@ impl QueryEngine {
             Window::Stored { range_ms, .. } => range_ms,
             _ => grid.end_ms() - grid.start_ms,
         };
+        self.check_selectors(
+            tenants,
+            std::slice::from_ref(&fragment.selector.matchers),
+            length_ms,
+        )?;
         let recorder = fragment.counted.map(|counted| QueryRecorder::new(counted.query));
         let cache_use = options.uses_cache.then(CacheUse::default);
         let by = ServedBy { cluster: self.cluster_id(), tenant: fragment.tenant.clone() };

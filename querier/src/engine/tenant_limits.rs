@@ -38,6 +38,10 @@ impl QueryAllowance {
         Self { limits: self.limits.clone(), counts: None }
     }
 
+    pub(super) const fn is_for_rules(&self) -> bool {
+        self.counts.is_none()
+    }
+
     /// All limits of one tenant.
     pub(crate) fn of(&self, tenant: &TenantId) -> Arc<TenantLimits> {
         self.limits.of(tenant)

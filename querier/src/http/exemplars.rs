@@ -47,6 +47,7 @@ async fn find(api: &QueryApi, request: Request) -> Result<Option<Body>, Failure>
         return Ok(None);
     }
     let query = SeriesQuery { matcher_sets, range: TimeRange::new(start_ms, end_ms), limit: 0 };
+    api.engine.check_selectors(tenants, &query.matcher_sets, 0)?;
     let settings = ReadSettings::new(api, consistency, &form)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);

@@ -28,6 +28,7 @@ async fn answer(api: &QueryApi, request: Request) -> Result<Response, Failure> {
     let form = Form::read(request).await?.whole()?;
     let matcher_sets = form.all("match[]").map(parse_selector).collect::<Result<Vec<_>, _>>();
     let matcher_sets = matcher_sets.map_err(|errors| bad_data(errors.to_string()))?;
+    api.engine.check_selectors(&tenants, &matcher_sets, 0)?;
     let now_ms = api.clock.now_ms();
     let range = TimeRange::new(now_ms.saturating_sub(api.config.lookback_ms), now_ms);
     let select = |matchers| StoredSelection { tenants: tenants.clone(), matchers, range };

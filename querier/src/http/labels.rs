@@ -77,6 +77,7 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Body, Failure> 
     }
     let blame = |failure: Failure| bad_parameter("match[]", failure.message);
     let query = LabelQuery::read(&form, blame)?;
+    api.engine.check_selectors(tenants, &query.series.matcher_sets, 0)?;
     let settings = ReadSettings::new(api, consistency, &form)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);
@@ -97,6 +98,7 @@ async fn list_names(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let consistency = ConsistencyHeader::of_list(request.headers());
     let form = Form::read(request).await?;
     let query = LabelQuery::read(&form, identity)?;
+    api.engine.check_selectors(tenants, &query.series.matcher_sets, 0)?;
     let settings = ReadSettings::new(api, consistency, &form)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);
@@ -117,6 +119,7 @@ async fn list_values(api: &QueryApi, name: &str, request: Request) -> Result<Bod
     }
     let form = Form::read(request).await?;
     let query = LabelQuery::read(&form, identity)?;
+    api.engine.check_selectors(tenants, &query.series.matcher_sets, 0)?;
     let settings = ReadSettings::new(api, consistency, &form)?;
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);

@@ -60,6 +60,7 @@ async fn list(api: &QueryApi, request: Request) -> Result<Vec<Bytes>, Failure> {
     let (query, options) = read(api, request, decode_index_request).await?;
     let by = ServedBy { cluster: api.engine.cluster_id(), tenant: query.request.tenant.clone() };
     let (tenants, start_ms) = (Tenants::from(by.tenant.clone()), query.request.range.start_ms);
+    api.engine.check_selectors(&tenants, &query.request.matcher_sets, 0)?;
     let is_archived =
         !matches!(query.subject, IndexQueryKind::Metadata(_) | IndexQueryKind::Exemplars);
     let frames = api.engine.as_query(&tenants, |limiter| async move {

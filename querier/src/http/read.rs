@@ -75,6 +75,10 @@ async fn answer(api: Arc<QueryApi>, request: Request) -> Result<Response, Failur
     let form = negotiate(&request.accepted_response_types)?;
     let selections = request.queries.into_iter().map(|query| select(&tenants, query, &external));
     let selections = selections.collect::<Result<Vec<_>, Failure>>()?;
+    for Selection { stored, .. } in &selections {
+        let range_ms = stored.range.end_ms.saturating_sub(stored.range.start_ms);
+        api.engine.check_selectors(&tenants, std::slice::from_ref(&stored.matchers), range_ms)?;
+    }
     match form {
         ResponseType::Samples => {
             let body = samples(&api, &tenants, selections).await?;

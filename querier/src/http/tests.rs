@@ -1,6 +1,7 @@
 //! Requests in, JSON out: over 1 to 4 partitions in memory.
 
 mod activity;
+mod blocked;
 mod cardinality;
 mod errors;
 mod evaluate;

@@ -20,6 +20,7 @@ use config::{Error, read_text};
 use model::TenantId;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
 
+use super::drop_rules::DropRules;
 use super::{LimitsTable, TenantLimits, unused};
 
 /// What a file says.
@@ -27,7 +28,7 @@ use super::{LimitsTable, TenantLimits, unused};
 pub struct LimitsFile {
     /// The limits of all tenants.
     pub table: LimitsTable,
-    /// One line for each name that has no effect.
+    /// One line for each setting that has no effect.
     pub warnings: Vec<String>,
 }
 
@@ -94,9 +95,20 @@ impl LimitsFile {
         let unused = sections.unused.into_iter();
         let warnings =
             unused.map(|key| format!("{name}: {key} is a Mimir setting that has no effect here"));
+        let relabeled = overrides
+            .iter()
+            .filter(|(_, limits)| limits.drop_rules().is_some_and(DropRules::changes_labels));
+        let relabeled: BTreeSet<String> = relabeled
+            .map(|(tenant, _)| {
+                format!(
+                    "{name}: metric_relabel_configs of tenant {tenant} changes labels, which has no effect on stored \
+                     series here; rules can only drop whole series"
+                )
+            })
+            .collect();
         Ok(Self {
             table: LimitsTable { default: Arc::clone(default), overrides },
-            warnings: warnings.collect(),
+            warnings: warnings.chain(relabeled).collect(),
         })
     }
 }

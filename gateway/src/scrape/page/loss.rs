@@ -59,12 +59,13 @@ pub(super) fn lost_to(
 ) -> Option<String> {
     let (routes, mut found, mut lost) = (distributor.followed_routes(), Vec::new(), 0);
     for samples in scraped {
+        let version = distributor.rules_version(&samples.target.tenant);
         // The stale marker of a series that was never stored is no loss.
         let is_new =
             |row: &&SampleRow| matches!(row.series, RowSeries::New(_)) && !is_stale(row.value);
         for rows in samples.rows.chunks(PROBES_AT_ONCE) {
             let new: Vec<_> = rows.iter().filter(is_new).map(|row| row.print).collect();
-            lost += new.len() - distributor.cache().probe(&routes, &new, &mut found);
+            lost += new.len() - distributor.cache().probe(&routes, version, &new, &mut found);
         }
         let histograms = samples.histograms.iter().map(|it| checked(it, HISTOGRAM_BUCKETS_MAX));
         lost += histograms.filter(|it| matches!(it, Err(InvalidHistogram::TooMany { .. }))).count();

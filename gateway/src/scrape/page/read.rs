@@ -70,6 +70,7 @@ pub(super) async fn read(
 ) -> PageRead {
     let routes = distributor.followed_routes();
     samples.routes = Some(Arc::clone(&routes));
+    samples.rules_version = distributor.rules_version(&samples.target.tenant);
     let (target, body) = (Arc::clone(&samples.target), std::mem::take(&mut samples.body));
     let read = PageRead { samples, scraped: 0, kept: 0, duplicates: 0, error: None };
     let mut walk = PageWalk {
@@ -239,7 +240,8 @@ impl PageWalk<'_> {
     fn look_up(&mut self, start: usize) {
         self.prints.clear();
         self.prints.extend(self.read.samples.rows[start..].iter().map(|row| row.print));
-        self.distributor.cache().probe(&self.routes, &self.prints, &mut self.locations);
+        let version = self.read.samples.rules_version;
+        self.distributor.cache().probe(&self.routes, version, &self.prints, &mut self.locations);
     }
 
     /// Whether the texts of all series that the cache does not know are whole series.
@@ -287,7 +289,7 @@ impl PageWalk<'_> {
         let row = samples.rows[at];
         let bytes = if row.is_made { &samples.texts } else { body };
         let Some(labels) = samples.target.text_labels(bytes, row.text, row.kind)? else {
-            self.dropped.push(row.print);
+            self.dropped.push(row.print.with_rules(samples.rules_version));
             return Ok(None);
         };
         self.new_label_bytes +=

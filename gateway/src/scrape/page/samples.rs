@@ -54,6 +54,8 @@ pub(super) struct TargetSamples {
     pub(super) refused: Vec<Reason>,
     /// By which rows know where their series are.
     pub(super) routes: Option<Arc<RoutingTable>>,
+    /// The version of the tenant's drop rules when the rows were looked up.
+    pub(super) rules_version: u64,
     /// Room for the page among all bytes in flight.
     #[expect(dead_code, reason = "it is given back when this is dropped")]
     pub(super) room: Option<OwnedSemaphorePermit>,
@@ -138,6 +140,7 @@ impl TargetSamples {
             metadata: Vec::new(),
             refused: Vec::new(),
             routes: None,
+            rules_version: 0,
             room: None,
             memory: None,
         }
@@ -261,6 +264,7 @@ impl TargetSamples {
     pub(super) fn into_markers(self, at_ms: TimestampMs) -> (Self, PageBuffers) {
         let mut markers = Self::new(Arc::clone(&self.target), at_ms);
         markers.routes.clone_from(&self.routes);
+        markers.rules_version = self.rules_version;
         for row in &self.rows {
             let start = markers.texts.len();
             markers.texts.extend_from_slice(self.text(row));

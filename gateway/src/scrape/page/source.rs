@@ -144,9 +144,9 @@ impl BatchSource for SamplesSource<'_> {
                     rejections.count(*reason, 1);
                 }
             }
-            // Most series were found when the page was read. Those need not be looked up again unless the routes have
-            // changed.
-            let is_current = cache.goes_by(samples.routes.as_ref());
+            // Most series were found when the page was read. Those need not be looked up again unless the routes or the
+            // drop rules have changed.
+            let is_current = cache.goes_by(samples.routes.as_ref(), samples.rules_version);
             let mut at = first;
             while !batch.is_full()
                 && let Some(row) = samples.rows.get(at)

@@ -6,6 +6,7 @@ use alerting::config::receiver::{
 };
 use alerting::config::route::Route;
 use chassis::limits::TenantLimits;
+use chassis::limits::blocked_queries::BlockedQuery;
 use chassis::server::web_config::TlsServerConfig;
 use config::inline::Inline;
 use config::sections::alerting::Alertmanager;
@@ -55,6 +56,7 @@ pub(super) fn keys(section: &str) -> Vec<&'static str> {
         "rocketchat" => fields::<rocketchat::RocketChat>(),
         "slack" => fields::<slack::Slack>(),
         "server-tls" => fields::<TlsServerConfig>(),
+        "blocked-query" => fields::<BlockedQuery>(),
         "limits-file" => {
             [vec!["overrides"], strings_after(UNUSED_LIMITS, "SECTIONS: &[&str]")].concat()
         }

@@ -103,3 +103,10 @@ async fn nothing_incomplete_passes_for_a_result() {
         assert_eq!(evaluate(&fixture, query, INSTANT).await.unwrap_err().id, expected, "{query}");
     }
 }
+
+#[tokio::test]
+async fn rules_are_never_blocked() {
+    let fixture = blocked::blocking("{pattern: up}");
+    assert_eq!(fixture.get("/api/v1/query", &[("query", "up")]).await.0, 400);
+    assert_eq!(evaluate(&fixture, "up", INSTANT).await.err(), None);
+}

@@ -144,3 +144,10 @@ async fn bad_requests_are_rejected() {
         }
     }
 }
+
+#[tokio::test]
+async fn blocked_selectors_are_not_served() {
+    let fixture = blocked::blocking("{pattern: '.*__name__=.*', regex: true}");
+    let (status, body) = fixture.send(request(&rates())).await;
+    assert!(status == 400 && body.contains("blocked_queries"), "{status} {body}");
+}

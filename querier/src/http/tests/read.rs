@@ -266,3 +266,12 @@ async fn what_is_wrong_is_said_in_a_line_of_text() {
     let too_many = send(&fixture, snappy(&request(vec![query("up", any(), 0, 60)], vec![SAMPLES])));
     assert_eq!(too_many.await.0, 400);
 }
+
+#[tokio::test]
+async fn a_blocked_selector_rejects_the_whole_request() {
+    let fixture = blocked::blocking("{pattern: 'up.*', regex: true, time_range_longer_than: 1m}");
+    for (end, expected) in [(60, 200), (61, 400)] {
+        let queries = vec![query("http_total", any(), 0, 90), query("up", any(), 0, end)];
+        assert_eq!(send(&fixture, snappy(&request(queries, vec![CHUNKS]))).await.0, expected);
+    }
+}

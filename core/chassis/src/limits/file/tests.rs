@@ -56,19 +56,36 @@ fn what_only_mimir_has_is_named_and_has_no_effect() {
     let text = "
 ingester_limits: {max_inflight_push_requests: 100}
 overrides:
-  a: {max_query_lookback: 1d, blocked_queries: [{pattern: up}]}
+  a: {max_query_lookback: 1d, drop_labels: [pod]}
   b: {max_query_lookback: 1d, max_global_series_per_user: 8}
 ";
     let LimitsFile { table, warnings } = parse(text).unwrap();
     assert_eq!(table.overrides[&tenant("a")], table.default);
     assert_eq!(table.overrides[&tenant("b")].max_global_series_per_user, 8);
     expect![[r"
-        limits.yml: blocked_queries is a Mimir setting that has no effect here
+        limits.yml: drop_labels is a Mimir setting that has no effect here
         limits.yml: ingester_limits is a Mimir setting that has no effect here
         limits.yml: max_query_lookback is a Mimir setting that has no effect here"]]
     .assert_eq(&warnings.join("\n"));
     let both = |name: &&&str| unused::LIMITS.contains(*name);
     assert_eq!(TenantLimits::NAMES.iter().find(both), None, "it has an effect");
+}
+
+#[test]
+fn rules_that_change_labels_load_with_a_warning() {
+    let text = "
+overrides:
+  a: &relabeled
+    metric_relabel_configs: [{action: labeldrop, regex: pod}]
+    blocked_queries: [{pattern: up, id: 7, expires_at: 2026-12-31T00:00:00Z}]
+  b: {<<: *relabeled, metric_relabeling_enabled: false}
+  c: {metric_relabel_configs: null, blocked_queries: null}
+";
+    let LimitsFile { table, warnings } = parse(text).unwrap();
+    assert_eq!(table.overrides[&tenant("b")].drop_rules(), None);
+    assert_eq!(table.overrides[&tenant("c")], table.default);
+    expect!["limits.yml: metric_relabel_configs of tenant a changes labels, which has no effect on stored series here; rules can only drop whole series"]
+        .assert_eq(&warnings.join("\n"));
 }
 
 #[test]
@@ -93,6 +110,10 @@ fn a_mistake_is_told_with_its_remedy_where_there_is_one() {
         (of_tenant("max_total_query_length: 30"), "write 30s for seconds"),
         (of_tenant("ingestion_rate: 1\n    ingestion_rate: 2"), "duplicate mapping key"),
         (of_tenant("[]"), ""),
+        (of_tenant("blocked_queries: [{pattern: 'a(', regex: true}]"), "missing closing )"),
+        (of_tenant("blocked_queries: [{reason: why}]"), "needs a pattern"),
+        (of_tenant("blocked_queries: [{patern: up}]"), "did you mean `pattern`?"),
+        (of_tenant("metric_relabel_configs: [{action: drop, regex: 'a('}]"), "missing closing )"),
         ("overrides:\n  a/b: {}\n".to_owned(), "tenant id \"a/b\" has a character outside"),
         ("override: {}\n".to_owned(), "unknown key `override`; did you mean `overrides`?"),
         (String::new(), "overrides is missing"),

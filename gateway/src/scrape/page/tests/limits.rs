@@ -1,6 +1,8 @@
 //! Pages that meet the limits of remote write, of memory, and of ingesters.
 
 use ::model::FailureKind;
+use chassis::limits::file::LimitsFile;
+use chassis::limits::{LimitsTable, LimitsWatch};
 use chassis::memory::{ProcessMemory, STEP_BYTES};
 
 use super::*;
@@ -59,4 +61,22 @@ async fn a_target_has_an_error_while_its_samples_wait() {
     bench.partitions.heal();
     bench.settle().await;
     assert_eq!(loss.get(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_tenants_drop_rules_apply_to_known_series_and_end_no_other_series() {
+    let limits = LimitsWatch::default();
+    let bench = Bench::with_config(&Config { limits: Some(limits.clone()), ..Config::default() });
+    let (mut memory, page) = (target(&[], &settings()), Ok("m_a 1\nm_b 1\n"));
+    bench.scrape(&mut memory, 1_000, page).await;
+    // The rules change after this page is read, and before it is written.
+    bench.store.store(&mut memory, scrape(2_000, page)).await;
+    let text = "overrides: {anonymous: {metric_relabel_configs: [{source_labels: [__name__], regex: m_b, action: drop}]}}";
+    limits.replace(LimitsFile::parse("limits.yml", text, &Arc::default()).unwrap().table);
+    bench.settle().await;
+    bench.scrape(&mut memory, 3_000, page).await;
+    limits.replace(LimitsTable::default());
+    bench.scrape(&mut memory, 4_000, page).await;
+    let all = [1_000, 2_000, 3_000, 4_000].map(|at_ms| (at_ms, Some(1.0)));
+    assert_eq!(bench.stored("m_"), series(&[("m_a", &all), ("m_b", &[all[0], all[3]])]));
 }
