@@ -237,8 +237,7 @@ fn lose_writes(end: fn(&mut Varve)) {
     nodes[1].start();
     await_ready(&nodes[1]);
     let ledger = folder.path().join("ledger");
-    // Each tick takes a log entry of its own, so this log stays longer than that of the other two nodes.
-    let load = load::blast(&nodes[2].url(), 1, 30, &ledger);
+    let load = load::blast(&nodes[2].url(), 1, 5, &ledger);
     load.run(&AtomicBool::new(false)).expect("two nodes accept the load");
     load::assert_all_there(&nodes[2].url(), &ledger);
     end(&mut nodes[2]);
@@ -247,13 +246,6 @@ fn lose_writes(end: fn(&mut Varve)) {
     fs::rename(&backup, &nodes[1].data).expect("the copy is there");
     start_together(&mut nodes[..2]);
     await_ready(&nodes[0]);
-    // The writes are lost only if the new leaders have a later term. Otherwise the third node can be elected with them.
-    // Since the backup, an election and a leadership transfer may have raised its term by two. Each start adds one here.
-    for _ in 0..2 {
-        nodes[..2].iter_mut().for_each(Varve::kill);
-        start_together(&mut nodes[..2]);
-        await_ready(&nodes[0]);
-    }
     nodes[2].start();
     let status = await_status(&nodes[0], "acknowledged writes were lost");
     assert!(!status.contains("all is well"), "{status}");

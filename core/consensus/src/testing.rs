@@ -36,6 +36,8 @@ pub(crate) struct Surroundings {
     pub(crate) snapshot_level: AtomicU32,
     /// How often that level was read.
     pub(crate) level_reads: AtomicU32,
+    /// Whether a conflict of committed entries was reported.
+    pub(crate) has_conflict: AtomicBool,
     refused: Mutex<BTreeMap<&'static str, u64>>,
 }
 
@@ -115,6 +117,10 @@ impl Environment for Surroundings {
 
     fn has_room(&self, bytes: usize) -> bool {
         bytes <= 4 << 10 || self.has_snapshot_room()
+    }
+
+    fn commits_conflict(&self, _group: model::machine::GroupId) {
+        self.has_conflict.store(true, Ordering::SeqCst);
     }
 
     fn has_snapshot_room(&self) -> bool {
