@@ -13,6 +13,7 @@ use model::storage::StorageError;
 
 use crate::storage::keys::{self, mark_key};
 use crate::storage::log::{ENTRY_HEADER_BYTES, LogOp, LogRead, LogRecord, Mark};
+use crate::term::ElectionTerm;
 use crate::types::{
     Command, Entry, LeaderId, LogId, Member, Membership, Payload, StoredMembership, Vote,
 };
@@ -23,6 +24,8 @@ const KIND_COMMAND: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
 /// Bytes of a checksum at the end of a small record.
 const CRC_BYTES: usize = 4;
+/// Changes of the leader that a checkpoint records.
+const LEADER_CHANGES_MAX: usize = 100;
 
 /// What a checkpoint covers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -31,6 +34,22 @@ pub(crate) struct Applied {
     pub(crate) log_id: Option<LogId>,
     /// The members as of that entry.
     pub(crate) membership: StoredMembership,
+    /// The entries before and after the latest changes of the leader, oldest first. They show whether another replica's
+    /// entry is in this history when the log is gone. Older versions ignore them.
+    pub(crate) term_bounds: Vec<LogId>,
+}
+
+impl Applied {
+    /// Records that the next entry is applied.
+    pub(crate) fn advance(&mut self, next: LogId) {
+        if let Some(last) = self.log_id.replace(next)
+            && last.leader_id != next.leader_id
+        {
+            self.term_bounds.extend([last, next]);
+            let excess = self.term_bounds.len().saturating_sub(2 * LEADER_CHANGES_MAX);
+            self.term_bounds.drain(..excess);
+        }
+    }
 }
 
 /// The header and payload of `entry` in `group`.
@@ -47,7 +66,7 @@ pub(crate) fn encode_entry(group: GroupId, entry: &Entry) -> LogRecord {
     let index = entry.log_id.index;
     let mut header = [0; ENTRY_HEADER_BYTES];
     header[..2].copy_from_slice(&[VERSION, kind]);
-    header[8..16].copy_from_slice(&entry.log_id.leader_id.term.to_le_bytes());
+    header[8..16].copy_from_slice(&entry.log_id.leader_id.term.0.to_le_bytes());
     header[16..].copy_from_slice(&entry.log_id.leader_id.node_id.to_le_bytes());
     let checksum = entry_checksum(group, index, &header, &payload);
     header[4..8].copy_from_slice(&checksum.to_le_bytes());
@@ -99,7 +118,7 @@ fn open_entry(
     if found != computed {
         return Err(CodecError::Checksum { found, computed });
     }
-    let leader_id = LeaderId { term: fields.u64()?, node_id: fields.u64()? };
+    let leader_id = LeaderId { term: ElectionTerm(fields.u64()?), node_id: fields.u64()? };
     Ok(LogId { leader_id, index })
 }
 
@@ -119,7 +138,7 @@ fn entry_checksum(
 /// A vote, as the mark at `key`.
 pub(crate) fn encode_vote(key: &[u8], vote: &Vote) -> Vec<u8> {
     let mut out = vec![VERSION, u8::from(vote.committed)];
-    out.extend_from_slice(&vote.leader_id.term.to_le_bytes());
+    out.extend_from_slice(&vote.leader_id.term.0.to_le_bytes());
     out.extend_from_slice(&vote.leader_id.node_id.to_le_bytes());
     seal(key, out)
 }
@@ -128,7 +147,7 @@ pub(crate) fn encode_vote(key: &[u8], vote: &Vote) -> Vec<u8> {
 pub(crate) fn decode_vote(key: &[u8], value: &[u8]) -> Result<Vote, CodecError> {
     let mut fields = unseal(key, value)?;
     let [committed] = fields.take()?;
-    let leader_id = LeaderId { term: fields.u64()?, node_id: fields.u64()? };
+    let leader_id = LeaderId { term: ElectionTerm(fields.u64()?), node_id: fields.u64()? };
     Ok(Vote { leader_id, committed: committed != 0 })
 }
 
@@ -181,6 +200,7 @@ pub(crate) fn encode_applied(key: &[u8], applied: &Applied) -> Vec<u8> {
     put_optional_log_id(&mut out, applied.log_id.as_ref());
     put_optional_log_id(&mut out, applied.membership.log_id().as_ref());
     put_membership(&mut out, applied.membership.membership());
+    applied.term_bounds.iter().for_each(|bound| put_log_id(&mut out, bound));
     seal(key, out)
 }
 
@@ -190,7 +210,15 @@ pub(crate) fn decode_applied(key: &[u8], value: &[u8]) -> Result<Applied, CodecE
     let log_id = take_optional_log_id(&mut fields)?;
     let membership_id = take_optional_log_id(&mut fields)?;
     let membership = take_membership(&mut fields)?;
-    Ok(Applied { log_id, membership: StoredMembership::new(membership_id, membership) })
+    let mut term_bounds = Vec::new();
+    while !fields.0.is_empty() {
+        term_bounds.push(take_log_id(&mut fields)?);
+    }
+    Ok(Applied {
+        log_id,
+        membership: StoredMembership::new(membership_id, membership),
+        term_bounds,
+    })
 }
 
 /// Adds the checksum of key and record, so that one that was damaged or stands under another key is found out.
@@ -229,13 +257,13 @@ pub fn unseal_version<'a>(
 }
 
 fn put_log_id(out: &mut Vec<u8>, log_id: &LogId) {
-    out.extend_from_slice(&log_id.leader_id.term.to_le_bytes());
+    out.extend_from_slice(&log_id.leader_id.term.0.to_le_bytes());
     out.extend_from_slice(&log_id.leader_id.node_id.to_le_bytes());
     out.extend_from_slice(&log_id.index.to_le_bytes());
 }
 
 fn take_log_id(fields: &mut FieldReader<'_>) -> Result<LogId, CodecError> {
-    let leader_id = LeaderId { term: fields.u64()?, node_id: fields.u64()? };
+    let leader_id = LeaderId { term: ElectionTerm(fields.u64()?), node_id: fields.u64()? };
     Ok(LogId { leader_id, index: fields.u64()? })
 }
 

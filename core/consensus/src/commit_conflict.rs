@@ -2,11 +2,13 @@
 //!
 //! Raft rules that out unless a disk loses what it had synced, as a volume does that is restored from an older snapshot.
 //! Such a node can form a quorum with one that was down, and elect a leader that lacks acknowledged writes. openraft takes
-//! a follower's committed entries to match any leader's, so nothing else reports it.
+//! a follower's committed entries to match any leader's, so nothing else reports it. Comparing ids is enough, because terms
+//! do not repeat ([`crate::term`]).
 
 use openraft::raft::AppendEntriesRequest;
 
-use crate::types::{Entry, LogId, Payload, TypeConfig};
+use crate::codec::Applied;
+use crate::types::{Entry, LogId, Payload, TypeConfig, Vote};
 
 /// The newest entry that must have been committed, because its leader has logged more after it than it may have uncommitted
 /// ([`model::machine::Machine::uncommitted_max`]).
@@ -29,23 +31,38 @@ pub(crate) fn implied_commit(
     None
 }
 
-/// Whether `request` names a committed entry that cannot be in the same log as `applied`.
-pub(crate) fn contradicts(request: &AppendEntriesRequest<TypeConfig>, applied: LogId) -> bool {
-    let Some(committed) = request.leader_commit else { return false };
+/// Whether `request` names an entry that must be in the same log as `applied`, but cannot. `vote` is the follower's.
+pub(crate) fn contradicts(
+    request: &AppendEntriesRequest<TypeConfig>,
+    applied: LogId,
+    vote: Option<Vote>,
+) -> bool {
+    // Only a deposed leader may lack a committed entry, and then only in the uncommitted part of its log.
+    let is_current = vote.is_some_and(|vote| request.vote.leader_id >= vote.leader_id);
+    let committed = request.leader_commit.map(|id| id.index);
     let entries = request.entries.iter().map(|entry| entry.log_id);
-    let named = request.prev_log_id.into_iter().chain(entries);
-    let mut committed = named.take_while(|id| id.index <= committed.index).chain([committed]);
-    // Ids are ordered by leader first. Within one log, that is also the order of their indexes.
-    committed.any(|id| id.cmp(&applied) != id.index.cmp(&applied.index))
+    let named = request.prev_log_id.into_iter().chain(entries).chain(request.leader_commit);
+    named.filter(|id| is_current || Some(id.index) <= committed).any(|id| diverge(id, applied))
+}
+
+/// Whether `applied` is neither in the history of `snapshot`, nor after it.
+pub(crate) fn snapshot_contradicts(snapshot: &Applied, applied: LogId) -> bool {
+    snapshot.term_bounds.iter().chain(&snapshot.log_id).any(|id| diverge(*id, applied))
+}
+
+/// Ids are ordered by leader first. Within one log, that is also the order of their indexes.
+fn diverge(a: LogId, b: LogId) -> bool {
+    a.cmp(&b) != a.index.cmp(&b.index)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{Command, LeaderId, Vote};
+    use crate::term::ElectionTerm;
+    use crate::types::{Command, LeaderId};
 
     fn id((term, index): (u64, u64)) -> LogId {
-        LogId::new(LeaderId { term, node_id: 1 }, index)
+        LogId::new(LeaderId { term: ElectionTerm(term), node_id: 1 }, index)
     }
 
     #[test]
@@ -69,25 +86,38 @@ mod tests {
     }
 
     #[test]
-    fn only_committed_entries_of_another_history_contradict() {
+    fn a_snapshot_contradicts_exactly_the_entries_of_other_histories() {
+        let (terms, mut snapshot) = ([1, 1, 1, 3, 3, 3, 5, 5], Applied::default());
+        terms.into_iter().zip(0..).for_each(|entry| snapshot.advance(id(entry)));
+        for (own, index) in terms.into_iter().zip(0..).skip(2) {
+            for term in 1..=6 {
+                assert_eq!(snapshot_contradicts(&snapshot, id((term, index))), term != own);
+            }
+        }
+    }
+
+    #[test]
+    fn uncommitted_entries_of_another_history_contradict_unless_their_leader_is_deposed() {
         let applied = id((3, 10));
+        // The result for the current leader, and for a deposed one.
         for (previous, committed, expected) in [
-            ((2, 4), (3, 10), false),
-            ((3, 10), (5, 20), false),
-            // A deposed leader's entry that was never committed.
-            ((2, 12), (2, 8), false),
-            ((4, 9), (3, 8), false),
-            ((4, 10), (4, 20), true),
-            ((2, 4), (4, 8), true),
-            ((2, 4), (2, 11), true),
+            ((2, 4), (3, 10), [false, false]),
+            ((3, 10), (5, 20), [false, false]),
+            ((2, 12), (2, 8), [true, false]),
+            ((4, 9), (3, 8), [true, false]),
+            ((4, 10), (4, 20), [true, true]),
+            ((2, 4), (4, 8), [true, true]),
+            ((2, 4), (2, 11), [true, true]),
         ] {
             let request = AppendEntriesRequest {
-                vote: Vote::new_committed(5, 1),
+                vote: Vote::new_committed(ElectionTerm(5), 1),
                 prev_log_id: Some(id(previous)),
                 entries: Vec::new(),
                 leader_commit: Some(id(committed)),
             };
-            assert_eq!(contradicts(&request, applied), expected, "{previous:?} {committed:?}");
+            let votes = [5, 6].map(|term| Some(Vote::new_committed(ElectionTerm(term), 1)));
+            let found = votes.map(|vote| contradicts(&request, applied, vote));
+            assert_eq!(found, expected, "{previous:?} {committed:?}");
         }
     }
 }

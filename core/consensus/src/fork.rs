@@ -108,12 +108,14 @@ mod tests {
     use crate::integrity::inspect;
     use crate::simulation::MemoryLog;
     use crate::storage::log::LogStore;
+    use crate::term::ElectionTerm;
     use crate::types::LeaderId;
 
     #[test]
     fn a_new_group_begins_with_a_log_that_a_start_finds_whole() {
         let (log, state) = (MemoryLog::default(), MemoryState::default());
-        let parts_at = LogId { leader_id: LeaderId { term: 3, node_id: 2 }, index: 70 };
+        let parts_at =
+            LogId { leader_id: LeaderId { term: ElectionTerm(3), node_id: 2 }, index: 70 };
         let applied = Applied { log_id: Some(parts_at), ..Applied::default() };
         let (mut batch, key) = (state.batch(), applied_key(4));
         batch.put(Column::Meta, &key, &codec::encode_applied(&key, &applied));

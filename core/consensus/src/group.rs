@@ -207,7 +207,8 @@ impl<M: Machine> Group<M> {
     async fn take_part(&self, is_new: bool, tasks: &Tasks) -> Result<(), GroupError> {
         let (checkpoints, committed) = (Arc::clone(&self.checkpoints), self.run.load().committed);
         let (raft, liveness) = (self.raft(), self.run.load().liveness.clone());
-        self.replicas.add(self.id, LocalReplica { raft, checkpoints, committed, liveness });
+        let log = self.run.load().commands.clone();
+        self.replicas.add(self.id, LocalReplica { raft, checkpoints, committed, log, liveness });
         let members = self.members_at_start().await?;
         if members.is_only_voter(self.id.replica) {
             self.lead_alone(is_new).await?;
@@ -289,7 +290,7 @@ impl<M: Machine> Group<M> {
             leadership.set_leads(server.state.is_leader());
             changes.send_replace(());
             if let Some(node) = members::leader_node(server) {
-                environment.leader_elected(id, node, server.vote.leader_id.term);
+                environment.leader_elected(id, node, server.vote.leader_id.term.0);
             }
         };
         let leadership = Arc::clone(&self.leadership);

@@ -169,7 +169,7 @@ impl ReplicaHealth {
             Ok(vote) => vote,
             Err(damage) => return Ok(Some(damage)),
         };
-        self.voted_term = vote.map_or(0, |vote| vote.leader_id.term);
+        self.voted_term = vote.map_or(0, |vote| vote.leader_id.term.0);
         Ok(self.compare_ends().or_else(|| self.compare_vote(vote)))
     }
 
@@ -187,7 +187,7 @@ impl ReplicaHealth {
             };
             // One that was overruled is back if the log forgets that it was removed.
             let found = found.and_then(|log_id| match self.last {
-                Some(last) if log_id.leader_id.term < last.leader_id.term => {
+                Some(last) if log_id.leader_id.term.0 < last.leader_id.term.0 => {
                     Err(format!("its term is older than that of entry {}", last.index))
                 }
                 _ => Ok(log_id),
@@ -232,9 +232,9 @@ impl ReplicaHealth {
     }
 
     fn compare_vote(&self, vote: Option<Vote>) -> Option<Damage> {
-        let last_term = self.last?.leader_id.term;
+        let last_term = self.last?.leader_id.term.0;
         // The entry that founds a group is of term 0 and older than its first vote.
-        let term = vote.map(|vote| vote.leader_id.term);
+        let term = vote.map(|vote| vote.leader_id.term.0);
         (term.unwrap_or(0) < last_term).then_some(Damage::VoteBehind { term, last_term })
     }
 }

@@ -55,6 +55,7 @@ pub mod simulation;
 mod snapshot;
 mod state_machine;
 pub mod storage;
+mod term;
 mod transport;
 mod types;
 

@@ -31,6 +31,7 @@ use tokio::time::Instant;
 use crate::log_writer::DiskLatency;
 use crate::network::control::ControlStream;
 use crate::replicas::{LocalReplica, Replicas, WeakReplicas};
+use crate::term::ElectionTerm;
 use crate::transport::Transport;
 use crate::types::{LeaderId, TypeConfig};
 use replica::LeaderView;
@@ -221,14 +222,14 @@ pub(crate) fn receive(replicas: &Replicas, heartbeat: &NodeHeartbeat) {
         (vote.committed && vote.leader_id == leader).then_some(liveness)
     };
     for entry in &heartbeat.leaders {
-        let leader = LeaderId { term: entry.term, node_id: entry.from };
+        let leader = LeaderId { term: ElectionTerm(entry.term), node_id: entry.from };
         let sender = GroupId { partition: entry.partition, replica: entry.from };
         if let Some(liveness) = with_leader(entry, leader) {
             liveness.confirm_leader(leader, now, || replicas.has_left(sender));
         }
     }
     for entry in &heartbeat.followers {
-        let leader = LeaderId { term: entry.term, node_id: entry.to };
+        let leader = LeaderId { term: ElectionTerm(entry.term), node_id: entry.to };
         if let Some(liveness) = with_leader(entry, leader) {
             liveness.confirm_follower(leader, entry.from, entry.committed, now);
         }
@@ -250,7 +251,7 @@ fn entry(id: GroupId, to: u64, state: &RaftMetrics<TypeConfig>) -> ReplicaHeartb
         partition: id.partition,
         from: id.replica,
         to,
-        term: state.vote.leader_id.term,
+        term: state.vote.leader_id.term.0,
         committed: committed_count(state),
     }
 }

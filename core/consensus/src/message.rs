@@ -16,6 +16,7 @@ use proto::raft::transfer_answer::Refusal;
 
 use crate::codec;
 use crate::storage::log::LogRecord;
+use crate::term::ElectionTerm;
 use crate::types::{Entry, LeaderId, LogId, TypeConfig, Vote};
 
 /// What one request carries of entries, unless a single one is larger.
@@ -70,23 +71,23 @@ pub(crate) fn receiver(way: &wire::Way) -> GroupId {
 }
 
 pub(crate) fn put_vote(vote: &Vote) -> wire::Vote {
-    let Vote { leader_id: LeaderId { term, node_id }, committed } = *vote;
+    let Vote { leader_id: LeaderId { term: ElectionTerm(term), node_id }, committed } = *vote;
     wire::Vote { term, leader: node_id, committed }
 }
 
 pub(crate) fn take_vote(vote: Option<wire::Vote>) -> Result<Vote, Malformed> {
     let wire::Vote { term, leader, committed } = vote.ok_or(Malformed::Lacks("vote"))?;
-    Ok(Vote { leader_id: LeaderId { term, node_id: leader }, committed })
+    Ok(Vote { leader_id: LeaderId { term: ElectionTerm(term), node_id: leader }, committed })
 }
 
 fn put_log_id(log_id: &LogId) -> wire::LogId {
-    let LogId { leader_id: LeaderId { term, node_id }, index } = *log_id;
+    let LogId { leader_id: LeaderId { term: ElectionTerm(term), node_id }, index } = *log_id;
     wire::LogId { term, leader: node_id, index }
 }
 
 fn take_log_id(log_id: wire::LogId) -> LogId {
     let wire::LogId { term, leader, index } = log_id;
-    LogId { leader_id: LeaderId { term, node_id: leader }, index }
+    LogId { leader_id: LeaderId { term: ElectionTerm(term), node_id: leader }, index }
 }
 
 /// Log entries, or a heartbeat, on their `way`.

@@ -31,6 +31,11 @@ pub fn seed(seed: u64) {
     chassis::jitter::seed(seed);
 }
 
+/// Whether this thread runs a simulation.
+pub(crate) fn is_seeded() -> bool {
+    SEEDED.with_borrow(Option::is_some)
+}
+
 impl SimulatedRng {
     fn draw<T>(draw: impl FnOnce(&mut dyn Rng) -> T) -> T {
         SEEDED.with_borrow_mut(|seeded| match seeded {

@@ -22,6 +22,7 @@ use crate::storage::keys::mark_key;
 use crate::storage::log::{LogOp, LogRead, LogStore, Mark};
 use crate::storage::rocks::{BlockCache, RocksLog, RocksState, Tolerance};
 use crate::storage::{LOG_FOLDER, STATE_FOLDER, read_state_id};
+use crate::term::ElectionTerm;
 use crate::types::{Entry, LeaderId, Payload, StoredMembership, Vote};
 
 pub use crate::identity::may_bootstrap;
@@ -255,8 +256,8 @@ fn purge_to_checkpoint(health: &ReplicaHealth) -> Option<LogOp> {
 /// The least vote that fits the log. A group of one voter elects itself again with the next term.
 fn vote_like_log(health: &ReplicaHealth) -> LogOp {
     let group = health.group;
-    let term = health.last.map_or(0, |last| last.leader_id.term);
-    let leader_id = LeaderId { term, node_id: group.replica };
+    let term = health.last.map_or(0, |last| last.leader_id.term.0);
+    let leader_id = LeaderId { term: ElectionTerm(term), node_id: group.replica };
     let vote = Vote { leader_id, committed: false };
     let value = codec::encode_vote(&mark_key(group, Mark::Vote), &vote);
     LogOp::Put { group, mark: Mark::Vote, value }

@@ -24,12 +24,14 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::commit_conflict::contradicts;
+use crate::codec::Applied;
+use crate::commit_conflict::{contradicts, snapshot_contradicts};
 use crate::environment::Environment;
 use crate::heartbeat;
 use crate::lease::VOTE_DELAY;
 use crate::liveness::replica::ReplicaLiveness;
 use crate::message::{self, Malformed};
+use crate::raft_log::commands::CommandReader;
 use crate::snapshot::Checkpoints;
 use crate::state_machine::StateMachine;
 use crate::types::{LogId, TypeConfig};
@@ -68,6 +70,8 @@ pub(crate) struct LocalReplica {
     pub(crate) checkpoints: Arc<Checkpoints>,
     /// An entry that was committed before it started, and may not be applied yet.
     pub(crate) committed: Option<LogId>,
+    /// Has its saved vote.
+    pub(crate) log: CommandReader,
     /// What heartbeats between nodes have confirmed.
     pub(crate) liveness: ReplicaLiveness,
 }
@@ -294,6 +298,13 @@ impl Replicas {
         self.shared.environment.has_room(bytes)
     }
 
+    /// Reports a leader's snapshot that lacks what `replica` knows to be committed.
+    pub(crate) fn compare_snapshot(&self, id: GroupId, replica: &LocalReplica, snapshot: &Applied) {
+        if replica.last_committed().is_some_and(|own| snapshot_contradicts(snapshot, own)) {
+            self.shared.environment.commits_conflict(id);
+        }
+    }
+
     /// Appends what `requests` carry to the replica that `way` leads to, and answers each in order.
     ///
     /// # Errors
@@ -310,8 +321,9 @@ impl Replicas {
         // openraft takes requests only; why there are no more is said after the last answer.
         let end = Arc::new(OnceLock::new());
         let (noted, replicas) = (Arc::clone(&end), self.clone());
-        let mut applied =
-            replica.raft.metrics().borrow_watched().last_applied.max(replica.committed);
+        let mut applied = replica.last_committed();
+        // Read second, so that it is not older than the leader that committed that entry.
+        let vote = replica.log.saved_vote();
         let valid = requests.scan((), move |(), request| {
             let read = request.map_err(|status| replicas.broken(status)).and_then(|request| {
                 let refuse = |refusal| replicas.refuse(&refusal);
@@ -325,7 +337,7 @@ impl Replicas {
                     .map_err(|malformed| refuse(malformed.into()))
             });
             if let Ok(request) = &read
-                && applied.take_if(|applied| contradicts(request, *applied)).is_some()
+                && applied.take_if(|applied| contradicts(request, *applied, vote)).is_some()
             {
                 replicas.shared.environment.commits_conflict(message::receiver(&way));
             }
@@ -338,6 +350,15 @@ impl Replicas {
         });
         let end = stream::once(async move { end.get().cloned().map(Err) });
         Ok(answers.chain(end.filter_map(future::ready)))
+    }
+}
+
+impl LocalReplica {
+    fn last_committed(&self) -> Option<LogId> {
+        // The metrics are empty for a moment after the start.
+        let checkpointed = self.checkpoints.latest().and_then(|meta| meta.last_log_id);
+        let applied = self.raft.metrics().borrow_watched().last_applied;
+        applied.max(checkpointed).max(self.committed)
     }
 }
 

@@ -39,7 +39,7 @@ use tracing::warn;
 use crate::codec::{self, Applied};
 use crate::log_writer::LogWriter;
 use crate::state_machine::AnyMachine;
-use crate::types::{LeaderId, Member, SnapshotMeta, TypeConfig};
+use crate::types::{LeaderId, LogId, Member, SnapshotMeta, TypeConfig};
 use outgoing::OutgoingSnapshot;
 use partial::PartialSnapshot;
 
@@ -86,6 +86,8 @@ pub(crate) struct EndedCheckpoints {
 pub(crate) struct SnapshotView {
     store: Arc<dyn StateStore>,
     state_id: u64,
+    /// [`Applied::term_bounds`] of a received checkpoint. openraft's metadata has no place for them.
+    pub(crate) term_bounds: Vec<LogId>,
     /// Has the log kept for whoever it is sent to.
     _outgoing: Option<Arc<OutgoingSnapshot>>,
 }
@@ -181,7 +183,12 @@ impl Checkpoints {
 
     /// A handle to the state as of the last checkpoint.
     pub(super) fn view(&self) -> SnapshotView {
-        SnapshotView { store: Arc::clone(&self.store), state_id: self.state_id(), _outgoing: None }
+        SnapshotView {
+            store: Arc::clone(&self.store),
+            state_id: self.state_id(),
+            term_bounds: Vec::new(),
+            _outgoing: None,
+        }
     }
 
     /// Makes durable what has come from another replica under `state_id`, and what it covers: a start may find it from now on.

@@ -229,7 +229,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     MachineReply::none()
                 }
             };
-            self.applied.log_id = Some(entry.log_id);
+            self.applied.advance(entry.log_id);
             self.applied_end.set(index);
             has_all = self.machine.has_all_of(group);
             if has_all {
@@ -281,8 +281,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 "the replica is leaving the group with its current state",
             ));
         }
-        let applied =
-            Applied { log_id: meta.last_log_id, membership: meta.last_membership.clone() };
+        let applied = Applied {
+            log_id: meta.last_log_id,
+            membership: meta.last_membership.clone(),
+            term_bounds: view.term_bounds.clone(),
+        };
         let (checkpoints, state_id, covers) =
             (Arc::clone(&self.checkpoints), view.state_id(), applied.clone());
         let complete = move || checkpoints.complete(state_id, &covers);

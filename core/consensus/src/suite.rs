@@ -23,6 +23,7 @@ use crate::snapshot::{Checkpoints, SnapshotBuilder, SnapshotView, StateIds};
 use crate::state_machine::{AnyMachine, StateMachine};
 use crate::storage::log::LogStore;
 use crate::storage::rocks::{BlockCache, RocksLog, RocksState, Tolerance};
+use crate::term::ElectionTerm;
 use crate::testing::Journal;
 use crate::types::{
     Entry, LeaderId, LogId, Member, Payload, SnapshotMeta, StoredMembership, TypeConfig,
@@ -142,7 +143,7 @@ async fn neither_log_nor_machine_takes_an_entry_when_one_before_it_is_missing() 
     let replicas = Replicas::new(MemoryState::default());
     let (mut log, Patient(mut machine, _)) = replicas.open(MemoryLog::default());
     let entry = |index| Entry {
-        log_id: LogId { leader_id: LeaderId { term: 1, node_id: 7 }, index },
+        log_id: LogId { leader_id: LeaderId { term: ElectionTerm(1), node_id: 7 }, index },
         payload: Payload::Blank,
     };
     let text = |error: io::Error| error.to_string();

@@ -14,6 +14,7 @@ use openraft::vote::RaftLeaderId;
 use openraft::{OptionalSend, RaftTypeConfig};
 
 use crate::random::Runtime;
+use crate::term::ElectionTerm;
 
 /// openraft's parameters.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,7 +35,7 @@ pub(crate) struct Member {
 }
 
 /// Who leads: a term and a replica.
-pub(crate) type LeaderId = leader_id_adv::LeaderId<u64, u64>;
+pub(crate) type LeaderId = leader_id_adv::LeaderId<ElectionTerm, u64>;
 /// A vote.
 pub(crate) type Vote = RaftVote<LeaderId>;
 /// The id of an entry.
@@ -55,7 +56,7 @@ impl RaftTypeConfig for TypeConfig {
     type R = MachineReply;
     type NodeId = u64;
     type Node = Member;
-    type Term = u64;
+    type Term = ElectionTerm;
     type LeaderId = LeaderId;
     type Vote = Vote;
     type Payload = Payload;

@@ -9,7 +9,7 @@ use crate::storage::log::Mark;
 const GROUP: GroupId = GroupId { partition: 2, replica: 5 };
 
 fn log_id(term: u64, node_id: u64, index: u64) -> LogId {
-    LogId { leader_id: LeaderId { term, node_id }, index }
+    LogId { leader_id: LeaderId { term: ElectionTerm(term), node_id }, index }
 }
 
 fn membership(voters: &[u64]) -> Membership {
@@ -53,7 +53,7 @@ proptest! {
 #[test]
 fn small_records_survive_and_belong_to_their_key() {
     let (vote_key, purged_key) = (mark_key(GROUP, Mark::Vote), mark_key(GROUP, Mark::Purged));
-    let vote = Vote { leader_id: LeaderId { term: 3, node_id: 5 }, committed: true };
+    let vote = Vote { leader_id: LeaderId { term: ElectionTerm(3), node_id: 5 }, committed: true };
     let value = encode_vote(&vote_key, &vote);
     assert_eq!(decode_vote(&vote_key, &value), Ok(vote));
     assert!(matches!(decode_vote(&purged_key, &value), Err(CodecError::Checksum { .. })));
@@ -62,6 +62,7 @@ fn small_records_survive_and_belong_to_their_key() {
     let applied = Applied {
         log_id: Some(id),
         membership: StoredMembership::new(Some(log_id(1, 2, 0)), membership(&[2])),
+        term_bounds: Vec::new(),
     };
     for applied in [applied, Applied::default()] {
         assert_eq!(decode_applied(b"k", &encode_applied(b"k", &applied)), Ok(applied));
@@ -86,10 +87,11 @@ fn entries_are_a_disk_contract() {
 fn golden_records() -> Vec<(&'static str, Vec<u8>)> {
     let entry = |payload| stored(&Entry { log_id: log_id(1, 2, 3), payload });
     let key = |mark| mark_key(GROUP, mark);
-    let vote = Vote { leader_id: LeaderId { term: 3, node_id: 5 }, committed: true };
+    let vote = Vote { leader_id: LeaderId { term: ElectionTerm(3), node_id: 5 }, committed: true };
     let applied = Applied {
         log_id: Some(log_id(1, 2, 3)),
         membership: StoredMembership::new(Some(log_id(1, 2, 0)), membership(&[2, 7])),
+        term_bounds: Vec::new(),
     };
     vec![
         ("blank", entry(Payload::Blank)),
@@ -110,4 +112,13 @@ fn records_are_the_golden_bytes() {
     let written: Vec<String> = lines.collect();
     let golden: Vec<&str> = include_str!("golden_v1.txt").lines().collect();
     assert_eq!(written, golden);
+}
+
+#[test]
+fn a_checkpoint_records_the_latest_changes_of_the_leader() {
+    let mut applied = Applied::default();
+    (0..900).for_each(|index| applied.advance(log_id(index / 3, 1, index)));
+    assert_eq!(applied.term_bounds.len(), 2 * LEADER_CHANGES_MAX);
+    assert!(applied.term_bounds.ends_with(&[log_id(298, 1, 896), log_id(299, 1, 897)]));
+    assert_eq!(decode_applied(b"k", &encode_applied(b"k", &applied)), Ok(applied));
 }

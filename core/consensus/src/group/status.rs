@@ -7,6 +7,7 @@ use model::machine::Machine;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Group;
+use crate::term::ElectionTerm;
 use crate::types::{LeaderId, LogId};
 
 /// Who stands for election, or leads: a replica in a term. Whoever is elected later is greater.
@@ -69,7 +70,7 @@ impl<M: Machine> Group<M> {
 }
 
 impl From<LeaderId> for Candidate {
-    fn from(LeaderId { term, node_id }: LeaderId) -> Self {
+    fn from(LeaderId { term: ElectionTerm(term), node_id }: LeaderId) -> Self {
         Self { term, replica: node_id }
     }
 }

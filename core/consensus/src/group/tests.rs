@@ -366,7 +366,7 @@ async fn a_fenced_command_is_not_logged_in_another_term() {
     let mut replies = Vec::new();
     for terms_ago in [1, 0] {
         let mut fence = node.group.fence().await.unwrap();
-        fence.leader.term -= terms_ago;
+        fence.leader.term.0 -= terms_ago;
         let proposal = node.group.propose_fenced(Bytes::from_static(b"sum"), fence).await.unwrap();
         replies.push(proposal.reply().await.ok());
     }

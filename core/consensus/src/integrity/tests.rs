@@ -10,13 +10,14 @@ use super::*;
 use crate::simulation::MemoryLog;
 use crate::storage::log::{LogOp, LogStore};
 use crate::storage::rocks::{BlockCache, RocksLog, Tolerance};
+use crate::term::ElectionTerm;
 use crate::types::{Command, Entry, LeaderId, Payload, StoredMembership};
 
 const GROUP: GroupId = GroupId { partition: 0, replica: 2 };
 const STID: u64 = 1;
 
 fn log_id(index: u64) -> LogId {
-    LogId { leader_id: LeaderId { term: 1, node_id: 2 }, index }
+    LogId { leader_id: LeaderId { term: ElectionTerm(1), node_id: 2 }, index }
 }
 
 /// A replica with entries 0 to 9 and a checkpoint at 4.
@@ -30,7 +31,7 @@ fn replica() -> (MemoryLog, MemoryState) {
 fn fill(log: &dyn LogStore, payload_bytes: usize) -> MemoryState {
     let state = MemoryState::default();
     let key = |mark| mark_key(GROUP, mark);
-    let vote = Vote { leader_id: LeaderId { term: 1, node_id: 2 }, committed: true };
+    let vote = Vote { leader_id: LeaderId { term: ElectionTerm(1), node_id: 2 }, committed: true };
     let put = |mark, value| LogOp::Put { group: GROUP, mark, value };
     let records = (0..10).map(|index| {
         let payload = Payload::Normal(Command(Bytes::from(vec![1; payload_bytes])));
@@ -42,7 +43,11 @@ fn fill(log: &dyn LogStore, payload_bytes: usize) -> MemoryState {
         LogOp::Append { group: GROUP, records: records.collect() },
     ];
     log.write(&ops).unwrap();
-    let applied = Applied { log_id: Some(log_id(4)), membership: StoredMembership::default() };
+    let applied = Applied {
+        log_id: Some(log_id(4)),
+        membership: StoredMembership::default(),
+        term_bounds: Vec::new(),
+    };
     let mut batch = state.batch();
     let applied_key = keys::applied_key(STID);
     batch.put(Column::Meta, &applied_key, &codec::encode_applied(&applied_key, &applied));
@@ -105,7 +110,7 @@ fn lost_entries_are_told_from_an_end() {
 fn entries_that_were_overruled_are_no_part_of_the_log() {
     // Others took their places, and the log has forgotten that the rest was removed.
     let overruled = found(|log, _| {
-        let leader_id = LeaderId { term: 2, node_id: 2 };
+        let leader_id = LeaderId { term: ElectionTerm(2), node_id: 2 };
         let entry = Entry { log_id: LogId { leader_id, index: 6 }, payload: Payload::Blank };
         let records = vec![codec::encode_entry(GROUP, &entry)];
         log.write(&[LogOp::Append { group: GROUP, records }]).unwrap();

@@ -8,11 +8,11 @@ use crate::types::{Command, Payload};
 const SENDER: GroupId = GroupId { partition: 3, replica: 7 };
 
 fn log_id(term: u64, index: u64) -> LogId {
-    LogId { leader_id: LeaderId { term, node_id: 7 }, index }
+    LogId { leader_id: LeaderId { term: ElectionTerm(term), node_id: 7 }, index }
 }
 
 fn vote(term: u64) -> Vote {
-    Vote { leader_id: LeaderId { term, node_id: 7 }, committed: true }
+    Vote { leader_id: LeaderId { term: ElectionTerm(term), node_id: 7 }, committed: true }
 }
 
 fn append() -> AppendEntriesRequest<TypeConfig> {

@@ -70,16 +70,17 @@ impl Acknowledged {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::term::ElectionTerm;
     use crate::types::LeaderId;
 
     const GROUP: GroupId = GroupId { partition: 0, replica: 1 };
 
     fn leader(term: u64) -> Vote {
-        Vote { leader_id: LeaderId { term, node_id: 1 }, committed: true }
+        Vote { leader_id: LeaderId { term: ElectionTerm(term), node_id: 1 }, committed: true }
     }
 
     fn entry(term: u64, index: u64) -> LogId {
-        LogId { leader_id: LeaderId { term, node_id: 1 }, index }
+        LogId { leader_id: LeaderId { term: ElectionTerm(term), node_id: 1 }, index }
     }
 
     #[test]

@@ -145,9 +145,10 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
+    use crate::term::ElectionTerm;
     use crate::types::{Command, Entry, LeaderId, LogId, Payload, Vote};
 
-    const LEADER: LeaderId = LeaderId { term: 1, node_id: 1 };
+    const LEADER: LeaderId = LeaderId { term: ElectionTerm(1), node_id: 1 };
 
     /// A request with one entry of so many KiB.
     fn request(kib: usize) -> AppendEntriesRequest<TypeConfig> {

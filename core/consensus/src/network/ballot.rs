@@ -50,6 +50,7 @@ impl Ballot {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::term::ElectionTerm;
     use crate::types::LeaderId;
 
     #[test]
@@ -57,7 +58,10 @@ mod tests {
         let ballots = Ballots::default();
         // So many voters there are beside the candidate.
         for (others, decisive) in [(1, 1), (2, 1), (3, 2), (4, 2), (6, 3)] {
-            let vote = Vote { leader_id: LeaderId { term: others, node_id: 1 }, committed: false };
+            let vote = Vote {
+                leader_id: LeaderId { term: ElectionTerm(others), node_id: 1 },
+                committed: false,
+            };
             let asked: Vec<Ballot> = (0..others).map(|_| ballots.ask(&vote)).collect();
             let makes: Vec<bool> = asked.iter().map(Ballot::grant).collect();
             let expected: Vec<bool> = (1..=others).map(|nth| nth == decisive).collect();

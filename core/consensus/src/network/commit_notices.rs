@@ -64,9 +64,10 @@ mod tests {
     use proptest::prelude::{any, prop, prop_assert, prop_assert_eq, proptest};
 
     use super::*;
+    use crate::term::ElectionTerm;
     use crate::types::{Entry, LeaderId, LogId, Payload, Vote};
 
-    const LEADER: LeaderId = LeaderId { term: 1, node_id: 1 };
+    const LEADER: LeaderId = LeaderId { term: ElectionTerm(1), node_id: 1 };
 
     /// A request that comes so many milliseconds after the start, and whether it has an entry.
     type Request = (u64, bool);

@@ -22,6 +22,7 @@ use super::install::INSTALLS_MAX;
 use super::*;
 use crate::codec::Applied;
 use crate::snapshot::{self, Checkpoints, StateIds};
+use crate::term::ElectionTerm;
 use crate::testing::{CLUSTER, Surroundings};
 use crate::types::{Command, Entry, LogId, Payload};
 
@@ -157,7 +158,8 @@ async fn a_vote_that_nobody_needs_does_not_say_how_long_elections_take() {
     hear(async |transport| {
         let network =
             Network::new(GroupId { partition: 0, replica: 1 }, transport.clone(), liveness());
-        let vote = Vote { leader_id: LeaderId { term: 1, node_id: 1 }, committed: false };
+        let vote =
+            Vote { leader_id: LeaderId { term: ElectionTerm(1), node_id: 1 }, committed: false };
         let ask = async |to| {
             let request = VoteRequest { vote, last_log_id: None, leadership_transfer: false };
             let mut peer = network.peer(to, &Member { node: NODE }, false);
@@ -189,7 +191,7 @@ async fn a_call_ends_with_whoever_waits_for_its_answers_however_slow_the_followe
             &Member { node: NODE },
             false,
         );
-        let leader_id = LeaderId { term: 1, node_id: 1 };
+        let leader_id = LeaderId { term: ElectionTerm(1), node_id: 1 };
         let request = move |index| {
             let payload = Payload::Normal(Command(vec![0; 3 << 20].into()));
             AppendEntriesRequest {
@@ -226,7 +228,8 @@ async fn a_node_is_sent_no_more_checkpoints_at_a_time_than_it_takes() {
                 &Member { node: NODE },
                 false,
             );
-            let vote = Vote { leader_id: LeaderId { term: 1, node_id: 1 }, committed: true };
+            let vote =
+                Vote { leader_id: LeaderId { term: ElectionTerm(1), node_id: 1 }, committed: true };
             let meta = snapshot::meta(&Applied::default());
             let snapshot = Snapshot { meta, snapshot: checkpoints.view() };
             peer.full_snapshot(vote, snapshot, pending(), RPCOption::new(SOON)).await.unwrap();

@@ -5,6 +5,7 @@ use model::storage::memory::MemoryState;
 use super::*;
 use crate::codec::{Applied, put_number};
 use crate::simulation::MemoryLog;
+use crate::term::ElectionTerm;
 use crate::types::{LeaderId, LogId};
 
 /// The node's replicas. Their states are under the ids 1 and 2.
@@ -13,7 +14,8 @@ const REPLICAS: [GroupId; 2] =
 
 /// Has a checkpoint stand under `state_id`, with something in it.
 fn put_checkpoint(state: &MemoryState, state_id: u64) {
-    let log_id = Some(LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index: 9 });
+    let log_id =
+        Some(LogId { leader_id: LeaderId { term: ElectionTerm(1), node_id: 1 }, index: 9 });
     let (mut batch, key) = (state.batch(), applied_key(state_id));
     let applied = Applied { log_id, ..Applied::default() };
     batch.put(Column::Meta, &key, &codec::encode_applied(&key, &applied));

@@ -175,10 +175,11 @@ pub(super) fn command_bytes(entry: &Entry) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::term::ElectionTerm;
     use crate::types::{Command, LeaderId, LogId};
 
     fn entry(index: u64, bytes: usize) -> Entry {
-        let log_id = LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index };
+        let log_id = LogId { leader_id: LeaderId { term: ElectionTerm(1), node_id: 1 }, index };
         Entry { log_id, payload: Payload::Normal(Command(vec![0; bytes].into())) }
     }
 

@@ -14,6 +14,7 @@ use crate::identity::{NodeIdentity, allow_bootstrap};
 use crate::integrity::ReplicaHealth;
 use crate::storage::keys::mark_key;
 use crate::storage::log::{LogOp, LogStore, Mark};
+use crate::term::ElectionTerm;
 use crate::types::{Command, Entry, LeaderId, LogId, Member, Membership, Payload, Vote};
 
 /// The only node that is left of a cluster, as it is going to be. Nothing of it is so before [`Survivor::write`].
@@ -34,8 +35,8 @@ impl Survivor {
     /// applies `commands`. One that was never filled stays as it is.
     pub fn take_over(&mut self, health: &ReplicaHealth, commands: impl IntoIterator<Item = Bytes>) {
         let (group, Some(last)) = (health.group, health.last) else { return };
-        let term = last.leader_id.term.max(health.voted_term) + 1;
-        let leader_id = LeaderId { term, node_id: group.replica };
+        let term = last.leader_id.term.0.max(health.voted_term) + 1;
+        let leader_id = LeaderId { term: ElectionTerm(term), node_id: group.replica };
         let members = BTreeMap::from([(group.replica, Member { node: self.node })]);
         let voters = vec![BTreeSet::from([group.replica])];
         let membership = Membership::new(voters, members).expect("the only voter is a member");

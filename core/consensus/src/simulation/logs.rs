@@ -11,6 +11,7 @@ use crate::codec;
 use crate::group::status::{Candidate, EntryId};
 use crate::storage::keys::mark_key;
 use crate::storage::log::{LogOp, LogRead, Mark};
+use crate::term::ElectionTerm;
 use crate::types::{Command, Entry, LeaderId, LogId, Member, Membership, Payload, Vote};
 
 /// An entry, as it is stored.
@@ -84,7 +85,7 @@ pub enum Content {
 /// When a group would have no voters.
 #[must_use]
 pub fn log_of(replica: GroupId, first: u64, contents: Vec<Content>) -> Vec<LogOp> {
-    let leader_id = LeaderId { term: 1, node_id: replica.replica };
+    let leader_id = LeaderId { term: ElectionTerm(1), node_id: replica.replica };
     let records = (first..).zip(contents).map(|(index, content)| {
         let payload = match content {
             Content::Command(command) => Payload::Normal(Command(command)),

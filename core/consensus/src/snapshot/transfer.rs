@@ -283,6 +283,11 @@ impl SnapshotReceiver {
         Ok(())
     }
 
+    /// What the checkpoint covers.
+    pub(crate) const fn applied(&self) -> &Applied {
+        &self.applied
+    }
+
     /// Ends once `sent` rows have come. What they are becomes durable when the replica goes on from it. Blocks.
     ///
     /// # Errors
@@ -300,7 +305,12 @@ impl SnapshotReceiver {
         self.write()?;
         self.is_finished = true;
         let store = Arc::clone(&self.checkpoints.store);
-        let view = SnapshotView { store, state_id: self.state_id, _outgoing: None };
+        let view = SnapshotView {
+            store,
+            state_id: self.state_id,
+            term_bounds: self.applied.term_bounds.clone(),
+            _outgoing: None,
+        };
         Ok(Snapshot { meta: meta(&self.applied), snapshot: view })
     }
 

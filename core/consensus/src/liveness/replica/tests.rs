@@ -3,8 +3,9 @@
 use futures::FutureExt;
 
 use super::*;
+use crate::term::ElectionTerm;
 
-const LEADER: LeaderId = LeaderId { term: 3, node_id: 1 };
+const LEADER: LeaderId = LeaderId { term: ElectionTerm(3), node_id: 1 };
 const QUIESCENT: Decision = Decision { is_listed: true, is_quiescent: true };
 const TICKING: Decision = Decision { is_listed: true, is_quiescent: false };
 const UNLISTED: Decision = Decision { is_listed: false, is_quiescent: false };
@@ -79,7 +80,7 @@ fn a_follower_rejects_votes_and_then_wakes_when_heartbeats_no_longer_list_its_le
 #[test]
 fn heartbeats_of_a_former_leader_or_of_one_that_has_left_confirm_nothing() {
     let (follower, now) = (ReplicaLiveness::new(ElectionTimeout::default()), Instant::now());
-    let next = LeaderId { term: 4, node_id: 2 };
+    let next = LeaderId { term: ElectionTerm(4), node_id: 2 };
     follower.confirm_leader(LEADER, now, || false);
     assert_eq!(follower.follow(next, now), UNLISTED);
     follower.confirm_leader(LEADER, now, || false);

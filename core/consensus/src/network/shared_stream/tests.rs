@@ -14,9 +14,10 @@ use crate::batching::GATHER_MAX;
 use crate::log_writer::ProposalCount;
 use crate::metrics::LogMetrics;
 use crate::network::append::REQUESTS_MAX;
+use crate::term::ElectionTerm;
 use crate::types::{Command, Entry, LeaderId, LogId, Payload, Vote};
 
-const LEADER: LeaderId = LeaderId { term: 1, node_id: 1 };
+const LEADER: LeaderId = LeaderId { term: ElectionTerm(1), node_id: 1 };
 /// The partition whose follower neither takes nor answers requests.
 const STUCK: u32 = 100;
 /// The partition that has no follower.

@@ -4,6 +4,7 @@ use futures::future::join_all;
 use openraft::raft::AppendEntriesRequest;
 
 use super::*;
+use crate::term::ElectionTerm;
 use crate::types::{self, Command, Entry, LeaderId, Payload};
 
 /// The replica of `partition` on `node`; node 1 founds the group.
@@ -43,7 +44,7 @@ async fn an_older_leader_replicates_on_a_call_of_its_own() {
     let follower = Node::start(2).await;
     let dialer = Dialer::new(follower.context.tasks.clone(), None);
     let mut client = RaftClient::new(dialer.channel(&follower.address()).unwrap());
-    let leader_id = LeaderId { term: 1, node_id: 1 };
+    let leader_id = LeaderId { term: ElectionTerm(1), node_id: 1 };
     let log_id = types::LogId { leader_id, index: 0 };
     let request = AppendEntriesRequest {
         vote: types::Vote { leader_id, committed: true },

@@ -18,6 +18,7 @@ use crate::codec::{self, Applied};
 use crate::integrity::state_ids;
 use crate::orphans::delete_orphans;
 use crate::simulation::{HeldState, MemoryLog};
+use crate::term::ElectionTerm;
 use crate::types::{LeaderId, LogId, StoredMembership};
 
 /// The leader's state id; the follower gives its own from 1 on.
@@ -74,8 +75,10 @@ impl Leader {
             }
             put(&mut batch, column, &index.to_le_bytes(), b"row");
         }
-        let log_id = Some(LogId { leader_id: LeaderId { term: 1, node_id: SENDER }, index });
-        let applied = Applied { log_id, membership: StoredMembership::default() };
+        let log_id =
+            Some(LogId { leader_id: LeaderId { term: ElectionTerm(1), node_id: SENDER }, index });
+        let applied =
+            Applied { log_id, membership: StoredMembership::default(), term_bounds: Vec::new() };
         let key = keys::applied_key(STID);
         batch.put(Column::Meta, &key, &codec::encode_applied(&key, &applied));
         self.0.write(batch).unwrap();
