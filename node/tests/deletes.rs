@@ -12,6 +12,8 @@ mod http;
 mod judged;
 #[path = "deletes/lifecycle.rs"]
 mod lifecycle;
+#[path = "deletes/missed.rs"]
+mod missed;
 #[expect(dead_code, reason = "these tests have their own samples")]
 #[path = "cluster/samples.rs"]
 mod samples;
