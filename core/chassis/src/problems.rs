@@ -51,6 +51,8 @@ pub enum ProblemKind {
     ClusterCopied,
     /// Recent samples of a lost cluster are not restored yet.
     RestoreInProgress,
+    /// A delete that the cluster had missed waits for an operator to purge or undo it.
+    DeleteHeld,
 }
 
 /// The current problems of one node, shared by its clones.
@@ -80,6 +82,7 @@ impl ProblemKind {
         Self::RulesUnevaluated,
         Self::ClusterCopied,
         Self::RestoreInProgress,
+        Self::DeleteHeld,
     ];
 
     /// Its name in the metric and in the cluster status.
@@ -101,6 +104,7 @@ impl ProblemKind {
             Self::RulesUnevaluated => "rules_unevaluated",
             Self::ClusterCopied => "cluster_copied",
             Self::RestoreInProgress => "restore_in_progress",
+            Self::DeleteHeld => "delete_held",
         }
     }
 }

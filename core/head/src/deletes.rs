@@ -70,15 +70,11 @@ pub(crate) fn window_range(hour: i32) -> TimeRange {
     TimeRange::new(if hour == i32::MIN { TimestampMs::MIN } else { start_ms }, end_ms)
 }
 
-/// A delete without an end, that of a tenant, covers nothing after it has ended. A partition that receives it only then may
-/// have acknowledged newer samples.
+/// A partition that receives a delete only after it has ended may have acknowledged newer samples.
 fn bounded(delete: &Arc<Delete>) -> Arc<Delete> {
-    match delete.ended_ms {
-        Some(ended_ms) if delete.range.end_ms == TimestampMs::MAX => {
-            let range = TimeRange::new(delete.range.start_ms, ended_ms);
-            Arc::new(Delete { range, ..Delete::clone(delete) })
-        }
-        _ => Arc::clone(delete),
+    match delete.bounded_range() {
+        range if range == delete.range => Arc::clone(delete),
+        range => Arc::new(Delete { range, ..Delete::clone(delete) }),
     }
 }
 

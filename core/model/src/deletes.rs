@@ -22,6 +22,9 @@ pub use self::change::{DELETE_BYTES_MAX, DeleteChange, DeleteRefusal, OPEN_DELET
 pub use self::filter::{DeleteFilter, DeletedRanges};
 use crate::{Labels, Matcher, TenantId, TimeRange, TimestampMs};
 
+/// The [`Delete::purge_at_ms`] of a delete that only a request can purge: the end of the year 9999.
+pub const HELD_PURGE_AT_MS: TimestampMs = 253_402_300_799_000;
+
 /// How far a delete is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum DeleteState {
@@ -190,6 +193,23 @@ impl Delete {
         self.selectors.iter().any(|selector| selector.iter().all(matches))
     }
 
+    /// Whether it waits for an operator to purge or undo it. See [`DeleteList::holding_after`].
+    #[must_use]
+    pub const fn is_held(&self) -> bool {
+        matches!(self.state, DeleteState::Hidden) && self.purge_at_ms == HELD_PURGE_AT_MS
+    }
+
+    /// Its range. One without an end, that of a tenant, covers nothing after the delete has ended.
+    #[must_use]
+    pub const fn bounded_range(&self) -> TimeRange {
+        match self.ended_ms {
+            Some(ended_ms) if self.range.end_ms == TimestampMs::MAX => {
+                TimeRange::new(self.range.start_ms, ended_ms)
+            }
+            _ => self.range,
+        }
+    }
+
     /// Whether the partitions are clean, and the archive's tables are next.
     #[must_use]
     pub const fn awaits_tables(&self) -> bool {
@@ -218,7 +238,8 @@ impl DeleteList {
     /// What a merge drops of a shipment or recovery copy whose writer knew `version`.
     #[must_use]
     pub fn for_shipment(&self, tenant: &TenantId, version: u64) -> DeleteFilter {
-        let applies = |it: &Delete| it.heads_clean_version.is_none_or(|clean| version < clean);
+        // A newer list may have replaced a purging delete by a held one. Otherwise its purge of the tables is still to come.
+        let applies = |it: &Delete| version < it.heads_clean_version.unwrap_or(self.version + 1);
         let all = self.deletes.iter().filter(|it| it.state.is_irreversible());
         all.filter(|it| it.tenant == *tenant && applies(it)).cloned().collect()
     }

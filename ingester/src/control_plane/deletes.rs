@@ -20,19 +20,22 @@ mod undo_window;
 
 use std::collections::BTreeMap;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use archive::deletes::ArchiveDeletes;
 use archive::store::ArchiveStore;
+use chassis::problems::ProblemKind;
 use chassis::{Tasks, Ticker};
 use cluster::ArchiveLocation;
 use futures::future::select;
+use model::deletes::DeleteList;
 use model::{Failure, FailureKind};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tracing::warn;
 
 use self::metrics::DeleteMetrics;
 use self::steps::{DeleteCluster, Driver};
@@ -54,6 +57,8 @@ pub(crate) struct DeleteControl {
     archive: Mutex<Option<(ArchiveLocation, ArchiveDeletes)>>,
     /// Whether the list of that store has yet to be compared with the table's.
     has_new_archive: AtomicBool,
+    /// The version of that store's list when it was opened.
+    archive_version: AtomicU64,
     driver: Driver,
     /// The result of the last pass.
     waiting_for: Mutex<BTreeMap<u64, String>>,
@@ -63,6 +68,13 @@ impl DeleteControl {
     /// This node may no longer write to the archive.
     pub(crate) fn close_archive(&self) {
         *self.archive.lock() = None;
+        self.archive_version.store(0, Ordering::Relaxed);
+    }
+
+    /// Whether a partition with `list` has to keep its samples for now. Merges would drop those in the ranges of the deletes
+    /// that it has missed, although they may have been written later.
+    pub(crate) fn is_behind_archive(&self, list: &DeleteList) -> bool {
+        list.version < self.archive_version.load(Ordering::Relaxed)
     }
 }
 
@@ -75,6 +87,8 @@ impl Ingester {
     ) -> Result<(), Failure> {
         self.publish_deletes(store).await?;
         let control = &self.meta().deletes;
+        let stored = Box::pin(ArchiveDeletes::new(store.clone()).newest()).await?;
+        control.archive_version.store(stored.version, Ordering::Relaxed);
         *control.archive.lock() = Some((location.clone(), ArchiveDeletes::new(store.clone())));
         control.has_new_archive.store(true, Ordering::Relaxed);
         Ok(())
@@ -125,6 +139,7 @@ async fn run(
             ingester.now_ms(),
             erase_delay,
         );
+        report_held(&ingester, held_problem(&list).filter(|_| leads));
         if leads && list.version > 0 && now >= republished + REPUBLISH_INTERVAL {
             republished = now;
             // The hand-over reports a store that fails.
@@ -140,6 +155,25 @@ async fn run(
             next_pass = Instant::now() + (busy_since.elapsed() / 8).min(PAUSE_MAX);
         }
     }
+}
+
+/// The message of [`ProblemKind::DeleteHeld`].
+fn held_problem(list: &DeleteList) -> Option<String> {
+    let mut held = list.deletes.iter().filter(|it| it.is_held());
+    let (first, count) = (held.next()?, held.count() + 1);
+    Some(format!(
+        "delete {} of tenant {} is held ({count} in total): the cluster was started from older data, so the delete \
+         may hide samples that were written after it; run `varve delete purge` or `varve delete undo`",
+        first.id, first.tenant
+    ))
+}
+
+fn report_held(ingester: &Ingester, message: Option<String>) {
+    let problems = &ingester.host().context().problems;
+    if let Some(message) = message.as_ref().filter(|_| !problems.has(ProblemKind::DeleteHeld)) {
+        warn!("{message}");
+    }
+    problems.set(ProblemKind::DeleteHeld, message);
 }
 
 fn has_work(ingester: &Ingester) -> bool {

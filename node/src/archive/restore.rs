@@ -252,7 +252,9 @@ fn check_empty(directory: &Path, has_archive: bool) -> anyhow::Result<()> {
 /// Restarts the grace periods of hidden deletes. Restoring a backup is the last way to undo one.
 fn with_new_grace(mut deletes: Arc<DeleteList>, now_ms: i64) -> Arc<DeleteList> {
     let list = Arc::make_mut(&mut deletes);
-    for delete in list.deletes.iter_mut().filter(|it| it.state == DeleteState::Hidden) {
+    for delete in
+        list.deletes.iter_mut().filter(|it| it.state == DeleteState::Hidden && !it.is_held())
+    {
         let delete = Arc::make_mut(delete);
         let grace_ms = delete.purge_at_ms.saturating_sub(delete.changed_ms);
         (delete.changed_ms, delete.purge_at_ms) = (now_ms, now_ms.saturating_add(grace_ms));

@@ -1,6 +1,7 @@
 //! Previews and receipts as text.
 
 use model::calendar::rfc3339;
+use model::deletes::HELD_PURGE_AT_MS;
 use model::{Labels, Tier};
 
 use super::api::{Bounds, Counts, Locations, Preview, Receipt};
@@ -49,6 +50,9 @@ pub(super) fn outcome(receipt: &Receipt) -> String {
 
 fn state(Receipt { id, state, purge_at_ms, .. }: &Receipt) -> String {
     match state.as_str() {
+        "hidden" if *purge_at_ms == HELD_PURGE_AT_MS => format!(
+            "delete {id} is hidden, and held until you purge or undo it; it may cover samples that were written after it"
+        ),
         "hidden" => {
             format!("delete {id} is hidden; it can be undone until {}", rfc3339(*purge_at_ms))
         }
@@ -63,7 +67,10 @@ pub(super) fn list(receipts: &[Receipt]) -> String {
     let row = |it: &Receipt| {
         vec![
             it.id.to_string(),
-            it.state.clone(),
+            match it.state.as_str() {
+                "hidden" if it.purge_at_ms == HELD_PURGE_AT_MS => "hidden (held)".to_owned(),
+                state => state.to_owned(),
+            },
             rfc3339(it.requested_ms),
             range(it.range),
             series(it),

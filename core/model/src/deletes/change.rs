@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{ArchivePurge, Delete, DeleteList, DeleteState, PurgeCounts};
+use super::{ArchivePurge, Delete, DeleteList, DeleteState, HELD_PURGE_AT_MS, PurgeCounts};
 use crate::{Failure, FailureKind, TimestampMs};
 
 /// Hidden and purging deletes of all tenants. Reads and writes check each of them.
@@ -135,6 +135,39 @@ impl DeleteList {
         *entry = Arc::new(next);
         self.version = version;
         Ok(id)
+    }
+
+    /// The next version of this list, for a cluster that knows only the deletes up to `known_id`. It may have acknowledged
+    /// samples in the ranges of the others, so they become hidden and held. `None` if there are no such deletes.
+    #[must_use]
+    pub fn holding_after(&self, known_id: u64, now_ms: TimestampMs) -> Option<Self> {
+        let is_missed = |it: &Arc<Delete>| it.id > known_id && it.state != DeleteState::Undone;
+        let (missed, mut deletes): (Vec<_>, Vec<_>) =
+            self.deletes.iter().cloned().partition(is_missed);
+        if missed.is_empty() {
+            return None;
+        }
+        let mut last_id = self.last_id;
+        for delete in missed {
+            // The archive records the progress of a purge by id, so a second purge needs a new one.
+            let has_begun = delete.state.is_irreversible();
+            last_id += u64::from(has_begun);
+            deletes.push(Arc::new(Delete {
+                id: if has_begun { last_id } else { delete.id },
+                requested_range: delete.requested_range,
+                user: delete.user.clone(),
+                requested_ms: delete.requested_ms,
+                purge_at_ms: HELD_PURGE_AT_MS,
+                changed_ms: now_ms,
+                ..Delete::new(
+                    delete.tenant.clone(),
+                    delete.selectors.clone(),
+                    delete.bounded_range(),
+                )
+            }));
+        }
+        deletes.sort_unstable_by_key(|delete| delete.id);
+        Some(Self { version: self.version + 1, last_id, deletes })
     }
 
     fn add(&mut self, new: &Delete, now_ms: TimestampMs) -> Result<u64, DeleteRefusal> {

@@ -125,3 +125,22 @@ proptest! {
         prop_assert_eq!(remaining.collect::<Vec<_>>(), kept);
     }
 }
+
+#[test]
+fn missed_deletes_are_held_and_merges_keep_what_is_shipped_afterwards() {
+    let tenant = TenantId::anonymous();
+    let whole = Delete::new(tenant.clone(), vec![vec![]], TimeRange::ALL);
+    let adds = ["known", "purging", "undone", "hidden"].map(add);
+    let more = [DeleteChange::Add(Arc::new(whole)), DeleteChange::Purge(2), DeleteChange::Undo(3)];
+    let list = after(adds.into_iter().chain(more).chain(steps(5)));
+    let held = list.holding_after(1, 40).unwrap();
+    let found: Vec<_> =
+        held.deletes.iter().map(|it| (it.id, it.is_held(), it.range.end_ms)).collect();
+    assert_eq!(
+        found,
+        [(1, false, 20), (3, false, 20), (4, true, 20), (6, true, 20), (7, true, 30)]
+    );
+    assert!(!list.for_shipment(&tenant, list.version).is_empty());
+    assert!(list.for_shipment(&tenant, held.version).is_empty());
+    assert_eq!(list.holding_after(5, 40), None);
+}

@@ -82,7 +82,7 @@ async fn record(
         DeleteAction::Undo(id) => vec![DeleteChange::Undo(*id)],
         DeleteAction::Purge(id) => vec![DeleteChange::Purge(*id)],
         DeleteAction::PurgeAll => {
-            let hidden = own.iter().filter(|it| it.state == DeleteState::Hidden);
+            let hidden = own.iter().filter(|it| it.state == DeleteState::Hidden && !it.is_held());
             hidden.map(|it| DeleteChange::Purge(it.id)).collect()
         }
     };

@@ -88,6 +88,11 @@ impl Driver {
         let copies = stored.iter().chain([&survey.newer]);
         let newer = copies.filter(|it| it.version > version).max_by_key(|it| it.version).cloned();
         if let Some(list) = newer {
+            let list = match with_holds(table, &survey, &list, cluster.now_ms())? {
+                // This is a new version, which the archive must not have yet.
+                Some(held) => stored.map(|_| Arc::new(held))?,
+                None => list,
+            };
             let to = list.version;
             commit(cluster, table, list).await?;
             warn!(
@@ -102,9 +107,7 @@ impl Driver {
             let is_behind =
                 |id: &u32| survey.partitions.get(id).is_none_or(|it| it.version < version);
             if let Some(id) = serving(table).find(is_behind) {
-                return Err(unavailable(format!(
-                    "partition {id} has not confirmed the list of deletes; check `varve cluster status`"
-                )));
+                return Err(unconfirmed(id));
             }
             let now = cluster.table();
             if (now.route_epoch, now.archive.version) != (table.route_epoch, table.archive.version)
@@ -188,6 +191,31 @@ impl Driver {
             remaining_ms.unsigned_abs().div_ceil(1_000)
         )))
     }
+}
+
+/// What to adopt in place of `newer` if partitions may have accepted samples that it deletes.
+fn with_holds(
+    table: &Table,
+    survey: &Survey,
+    newer: &DeleteList,
+    now_ms: TimestampMs,
+) -> Result<Option<DeleteList>, Failure> {
+    let version_of = |id: u32| survey.partitions.get(&id).map(|it| it.version);
+    if serving(table).all(|id| version_of(id) >= Some(newer.version)) {
+        return Ok(None);
+    }
+    let held = newer.holding_after(table.deletes.last_id, now_ms);
+    match serving(table).find(|id| version_of(*id).is_none()) {
+        // It may have an even newer list.
+        Some(id) if held.is_some() && table.level >= level::DELETES => Err(unconfirmed(id)),
+        _ => Ok(held),
+    }
+}
+
+fn unconfirmed(partition: u32) -> Failure {
+    unavailable(format!(
+        "partition {partition} has not confirmed the list of deletes; check `varve cluster status`"
+    ))
 }
 
 const fn is_due(delete: &Delete, now_ms: TimestampMs) -> bool {

@@ -335,3 +335,18 @@ async fn neither_an_outage_nor_a_jump_of_the_clock_takes_the_last_hour_for_an_un
         assert_eq!(world.settle(&driver).await, DeleteState::Erased);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_missed_delete_is_held_unless_all_partitions_have_rejected_its_range() {
+    for (outdated, expected) in [(0, DeleteState::Erased), (1, DeleteState::Hidden)] {
+        let (world, _) = World::with_hidden_delete().await;
+        world.call(|it| (it.table.deletes, it.now_ms) = (Arc::default(), 1 << 42)).unwrap();
+        world.0.lock().heads[..outdated].fill((Arc::default(), false));
+        let driver = Driver::default();
+        assert!(driver.pass(&world).await.is_err());
+        assert_eq!(world.settle(&driver).await, expected);
+        assert_eq!(held_problem(&world.table().deletes).is_some(), outdated > 0);
+        world.request(&driver, DeleteChange::Purge(1)).await.unwrap();
+        assert_eq!(world.settle(&driver).await, DeleteState::Erased);
+    }
+}

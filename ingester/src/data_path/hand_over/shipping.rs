@@ -46,9 +46,11 @@ pub(crate) struct LeaderView {
 }
 
 impl LeaderView {
-    /// How it is at this moment; `None` if another node leads.
+    /// How it is at this moment; `None` if another node leads, or the partition lacks deletes that the archive has.
     pub(crate) fn of(ingester: &Ingester, local: &LocalPartition) -> Option<Self> {
-        if !local.group.leads() {
+        if !local.group.leads()
+            || ingester.meta().deletes.is_behind_archive(&local.group.machine().deletes())
+        {
             return None;
         }
         Some(Self {
