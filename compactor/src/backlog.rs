@@ -38,7 +38,7 @@ impl Backlog {
         }
         for tenant in archive.tables.tenants().await? {
             let missing = match days_without_rollups(archive, &tenant).await {
-                // Somebody has to mend its tables first.
+                // Somebody has to repair its tables first.
                 Err(failure) if !failure.is_retryable() => continue,
                 missing => missing?,
             };

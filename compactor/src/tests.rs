@@ -275,7 +275,7 @@ async fn a_tenant_that_cannot_be_merged_keeps_no_other_from_it() {
     let merges = merge_all(&store).await;
     let newest = merges.last().unwrap();
     assert!(newest.set_aside.contains(&(other.clone(), DAY)), "{newest:?}");
-    // What the others have is there, and what is set aside waits in the inbox until somebody mends it.
+    // What the others have is there, and what is set aside waits in the inbox until somebody repairs it.
     store.advance(Duration::from_secs(100 * 3_600));
     let config = Config { retention: Retention::default(), bytes_max: None };
     upkeep(config, &store).clean_up().await.unwrap();

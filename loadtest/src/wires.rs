@@ -2,7 +2,7 @@
 //!
 //! A node is known to the others by an address of this process, which hands on what they say. A node calls
 //! from the address that it listens on, which is its own, so that it shows who is calling. What a cut link
-//! holds back arrives once it is mended, as it does when the network repeats what was lost.
+//! holds back arrives once it is repaired, as it does when the network repeats what was lost.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -90,7 +90,7 @@ impl Wires {
     }
 
     /// All links are whole again.
-    pub(crate) fn mend(&self) {
+    pub(crate) fn repair(&self) {
         self.shared.links.iter().for_each(|link| link.is_cut.store(false, Ordering::Relaxed));
     }
 }
@@ -217,7 +217,7 @@ mod tests {
         outside.write_all(&[2]).unwrap();
         wires.await_use(&[(1, 0), (0, 1)]).unwrap();
         assert!(heard.recv_timeout(POLL_INTERVAL * 5).is_err(), "a cut link carries nothing");
-        wires.mend();
+        wires.repair();
         assert_eq!(heard.recv_timeout(soon), Ok(2), "what was held back arrives");
     }
 

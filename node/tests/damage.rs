@@ -105,7 +105,7 @@ fn end_of(data: &Path, file: &Path, blow: Blow, ledger: &Path) -> End {
         assert!(exit.log.contains("varve recover"), "{what}: no remedy: {}", exit.log);
         let place = node.data.display().to_string();
         assert!(exit.log.contains(&place), "{what}: no place: {}", exit.log);
-        assert_mends(&mut node, &what);
+        assert_repairs(&mut node, &what);
         return End::Refused;
     }
     match verify(&node.url(), ledger) {
@@ -119,7 +119,7 @@ fn end_of(data: &Path, file: &Path, blow: Blow, ledger: &Path) -> End {
 
 /// What a refused node names has to help: after `varve recover --apply` it starts, unless that says that only a
 /// copy does.
-fn assert_mends(node: &mut Varve, what: &str) {
+fn assert_repairs(node: &mut Varve, what: &str) {
     let recovery = Command::new(program())
         .args(["recover", "--apply", "--storage.path"])
         .arg(&node.data)

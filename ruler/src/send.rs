@@ -125,7 +125,7 @@ impl Sender {
     /// Prepares the ways to all receivers.
     ///
     /// # Errors
-    /// When settings ask for what no file can mend, such as a proxy of an unknown kind, or for what `source` may not have.
+    /// When settings ask for what no file can fix, such as a proxy of an unknown kind, or for what `source` may not have.
     pub(crate) fn new(
         settings: SenderSettings,
         context: &Context,

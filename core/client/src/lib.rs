@@ -142,7 +142,7 @@ impl HttpClient {
     /// so one that is missing fails requests until it is there.
     ///
     /// # Errors
-    /// When the settings ask for what no file can mend, such as a proxy of an unknown kind.
+    /// When the settings ask for what no file can fix, such as a proxy of an unknown kind.
     pub fn new(settings: &Settings, context: &Context) -> Result<Self, ClientError> {
         let client = || {
             let credentials = Credentials::new(settings, context)?;

@@ -20,7 +20,7 @@ impl TcpClient {
     /// A client with these settings. Files that they name are read when they are needed.
     ///
     /// # Errors
-    /// When the settings ask for what no file can mend.
+    /// When the settings ask for what no file can fix.
     pub fn new(tls: Option<&TlsConfig>, context: &Context) -> Result<Self, ClientError> {
         let tls = Tls::new(tls).map_err(ClientError::new)?;
         Ok(Self { connector: Connector::new(tls, Proxies::default(), context) })

@@ -112,7 +112,7 @@ pub fn log_is_lost(log: &dyn LogRead, state: &dyn StateStore) -> Result<bool, St
 /// Looks at one replica. Only reads.
 ///
 /// # Errors
-/// When a store cannot read one of its files. No cut mends that: the file would still be in the way when it is
+/// When a store cannot read one of its files. No cut repairs that: the file would still be in the way when it is
 /// merged with others.
 pub fn inspect(
     log: &dyn LogRead,

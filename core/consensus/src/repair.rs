@@ -1,4 +1,4 @@
-//! What is wrong with the storage of a node that does not run, and what mends it.
+//! What is wrong with the storage of a node that does not run, and what repairs it.
 //!
 //! A cut loses what it says and nothing else. What lost entries have stored or promised beside the log is void, and the
 //! replica is marked for that ([`crate::storage::log::Mark::Cut`]): whoever opens it next sees to it before it takes a
@@ -63,7 +63,7 @@ pub struct SalvagedLog {
     pub gone_on: BTreeSet<GroupId>,
 }
 
-/// What mends one damage of a replica.
+/// What repairs one damage of a replica.
 #[derive(Debug)]
 pub struct Cut {
     ops: Vec<LogOp>,
@@ -175,7 +175,7 @@ pub fn last_known_members(log: &dyn LogRead, state: &dyn StateStore, replica: Gr
 }
 
 impl Cut {
-    /// The cut that mends `damage`.
+    /// The cut that repairs `damage`.
     #[must_use]
     pub fn of(health: &ReplicaHealth, damage: &Damage) -> Self {
         let group = health.group;

@@ -29,7 +29,7 @@ use crate::control_plane::meta::table::{Duty, Node};
 use crate::role::Error;
 pub(crate) use gone::lacks_nothing;
 
-/// Cuts of one replica before giving up; each mends one damage, and there are few kinds.
+/// Cuts of one replica before giving up; each repairs one damage, and there are few kinds.
 const CUTS_MAX: usize = 8;
 
 /// What was found, and what was done about it.
@@ -38,7 +38,7 @@ pub struct Recovery {
     lines: Vec<String>,
     damaged: usize,
     cut: bool,
-    /// Something is damaged that no cut mends.
+    /// Something is damaged that no cut repairs.
     is_beyond: bool,
     /// Why a file with samples cannot be read. That does not prevent a start.
     unreadable_samples: Option<String>,
@@ -230,7 +230,7 @@ impl Recovery {
         }
     }
 
-    /// There is a damage that no cut mends.
+    /// There is a damage that no cut repairs.
     fn give_up(&mut self, what: &str) {
         self.damaged += 1;
         self.is_beyond = true;

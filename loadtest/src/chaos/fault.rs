@@ -118,7 +118,7 @@ impl Fault {
         if was_well && self.leaves_majority() {
             stage.witness.await_acks(|node| self.spares(node))?;
         }
-        self.mend(stage)
+        self.repair(stage)
     }
 
     fn strike(self, Stage { nodes, wires, .. }: &mut Stage<'_>) -> anyhow::Result<()> {
@@ -144,12 +144,12 @@ impl Fault {
         }
     }
 
-    fn mend(self, stage: &mut Stage<'_>) -> anyhow::Result<()> {
+    fn repair(self, stage: &mut Stage<'_>) -> anyhow::Result<()> {
         let Stage { nodes, wires, versions, .. } = stage;
-        wires.mend();
+        wires.repair();
         match self.name {
             "pause" => nodes.at(self.node).thaw()?,
-            "eio" | "full" | SLOW => nodes.at(self.node).mend_disk(self.name)?,
+            "eio" | "full" | SLOW => nodes.at(self.node).repair_disk(self.name)?,
             _ => {}
         }
         nodes.choose_programs(|node| match self.name {

@@ -183,7 +183,7 @@ impl Node {
         self.signal("-CONT")
     }
 
-    /// Has its disk go wrong, as `shim/machine.c` says, until [`Node::mend_disk`]. It ends by that: what a
+    /// Has its disk go wrong, as `shim/machine.c` says, until [`Node::repair_disk`]. It ends by that: what a
     /// disk did with writes that failed is unknown.
     pub(crate) fn break_disk(&mut self, how: &str) -> anyhow::Result<()> {
         fs::write(self.folder.join(how), "")?;
@@ -193,7 +193,7 @@ impl Node {
         Ok(())
     }
 
-    /// Has its disk take long, as `shim/machine.c` says, until [`Node::mend_disk`], and waits until it has noticed.
+    /// Has its disk take long, as `shim/machine.c` says, until [`Node::repair_disk`], and waits until it has noticed.
     pub(crate) fn slow_disk(&self, how: &str) -> anyhow::Result<()> {
         fs::write(self.folder.join(how), "")?;
         let client = QueryClient::with_timeout(&self.url, LOOK_TIMEOUT);
@@ -208,8 +208,8 @@ impl Node {
         })
     }
 
-    /// Mends its disk.
-    pub(crate) fn mend_disk(&self, how: &str) -> anyhow::Result<()> {
+    /// Repairs its disk.
+    pub(crate) fn repair_disk(&self, how: &str) -> anyhow::Result<()> {
         Ok(fs::remove_file(self.folder.join(how))?)
     }
 

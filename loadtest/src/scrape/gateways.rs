@@ -100,7 +100,7 @@ pub(super) fn run(args: &ScrapeArgs, out: &mut impl Write) -> anyhow::Result<boo
     stage.wires.await_use(&links)?;
     told(&format!("node {lonely} is cut off"))?;
     pause(CALM);
-    stage.wires.mend();
+    stage.wires.repair();
     stage.nodes.await_whole().context("recover")?;
     told("it is back")?;
     pause(CALM);

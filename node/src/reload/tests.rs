@@ -83,7 +83,7 @@ async fn a_file_that_is_not_valid_changes_nothing() {
 }
 
 #[tokio::test]
-async fn a_node_that_starts_with_a_mistake_says_so_until_it_is_mended() {
+async fn a_node_that_starts_with_a_mistake_says_so_until_it_is_fixed() {
     let text = "scrape_configs:\n- {job_name: a, honor_label: true}\n- {job_name: b}\n";
     let site = Site::new(&[], text);
     assert!(site.jobs() == ["b"] && !site.is_successful());

@@ -54,7 +54,7 @@ pub struct FinishedMerge {
     pub archived: Day,
     /// What the archive has by it; nothing if it had to be given up.
     pub received: Vec<(PartitionLog, ClosedSpan)>,
-    /// Tenants' days that cannot be read until somebody has mended them. Their part of the inbox is kept. Partitions
+    /// Tenants' days that cannot be read until somebody has repaired them. Their part of the inbox is kept. Partitions
     /// give the samples up all the same, so that part has to be read whole before the merge ends.
     pub set_aside: BTreeSet<(TenantId, Day)>,
     /// What the tables have after it. A table whose log has less has lost commits. Empty if an older version has ended

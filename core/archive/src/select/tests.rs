@@ -266,7 +266,7 @@ async fn what_was_read_is_on_disk_for_the_next_start_and_for_readers_without_mem
 }
 
 #[tokio::test]
-async fn a_damaged_file_is_named_until_it_is_mended() {
+async fn a_damaged_file_is_named_until_it_is_repaired() {
     let world = world_of(40).await;
     let [path] = &world.files().await[..] else { panic!("one file") };
     let sound = world.objects().get(path).await.unwrap().bytes().await.unwrap();
@@ -326,7 +326,7 @@ async fn a_day_that_was_set_aside_fails_for_its_tenant_alone() {
     assert_eq!(snapshot.select(&world.tenant, &[], later).await.unwrap().series().len(), 1);
     let other = TenantId::new("other").unwrap();
     assert!(snapshot.select(&other, &[], TimeRange::ALL).await.unwrap().series().is_empty());
-    // It was mended.
+    // It was repaired.
     world.finish(day, BTreeSet::new()).await;
     let snapshot = reader.snapshot().await.unwrap();
     assert_eq!(read(&select_all(&snapshot, &world).await, 9).await.0, world.samples);

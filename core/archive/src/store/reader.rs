@@ -96,7 +96,7 @@ impl ObjectReader {
         self.cache.is_some()
     }
 
-    /// Forgets a range that turned out to be damaged: somebody may mend the object.
+    /// Forgets a range that turned out to be damaged: somebody may repair the object.
     pub(crate) fn forget(&self, path: &Path, range: &Range<u64>) {
         if let Some(cache) = &self.cache {
             cache.forget(path, blocks_of(range));

@@ -394,11 +394,11 @@ async fn nobody_waits_for_a_node_that_hangs_and_was_asked_while_the_leader_reste
     cluster.topology.update(|topology| topology.partitions[2].nodes = vec![2, 3]);
     cluster.set_mood(2, Mood::Hanging);
     cluster.set_mood(3, Mood::Refusing(lost()));
-    let mend = async {
+    let repair = async {
         cluster.await_call(2).await;
         cluster.set_mood(3, Mood::Good);
     };
-    let (ack, ()) = timeout(SOON, async { tokio::join!(cluster.append(2), mend) }).await.unwrap();
+    let (ack, ()) = timeout(SOON, async { tokio::join!(cluster.append(2), repair) }).await.unwrap();
     assert_eq!(ack.unwrap().accepted, 5);
     assert_eq!(cluster.calls(), [vec![], vec![vec![2]], vec![vec![2], vec![2]]]);
     cluster.stop().await;

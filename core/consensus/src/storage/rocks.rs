@@ -7,7 +7,7 @@
 //! block cache that also holds index blocks, so neither grows with what is on disk.
 
 mod log;
-mod mend;
+mod repair;
 mod state;
 mod tail;
 

@@ -94,7 +94,7 @@ fn the_product_answers_what_the_compliance_tester_asks() {
 }
 
 #[test]
-fn what_was_found_once_stays_mended() {
+fn what_was_found_once_stays_fixed() {
     for path in scripts(Path::new("found")).expect("the folder is there") {
         let name = path.display().to_string();
         for (engine, mut started) in

@@ -22,7 +22,7 @@ use rocksdb::{
     Options, ReadOptions, WriteBatch, WriteOptions,
 };
 
-use super::mend::{CopiedLog, gone_on, leave_out_damaged};
+use super::repair::{CopiedLog, gone_on, leave_out_damaged};
 use super::tail::{DamagedWal, TornTail};
 use super::{BlockCache, column, column_options, database_options, io_error, open, open_error};
 use crate::storage::keys;

@@ -89,12 +89,12 @@ pub(super) fn leave_out_damaged(folder: &Path) -> Result<(), StorageError> {
         if !leave_out(&mut wal) {
             continue;
         }
-        let mended = file.with_extension("mended");
+        let repaired = file.with_extension("repaired");
         let replace = || -> io::Result<()> {
-            let mut out = File::create(&mended)?;
+            let mut out = File::create(&repaired)?;
             out.write_all(&wal)?;
             out.sync_all()?;
-            fs::rename(&mended, &file)?;
+            fs::rename(&repaired, &file)?;
             File::open(folder)?.sync_all()
         };
         replace().map_err(|error| io_error(&file, &error))?;
