@@ -174,6 +174,35 @@ paths:
       responses:
         "200": { $ref: "#/components/responses/Success" }
         default: { $ref: "#/components/responses/Error" }
+  /api/v1/sql:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - { name: query, in: query, required: true, description: One read-only SQL statement., schema: { type: string } }
+      - name: format
+        in: query
+        description: Overrides the Accept header.
+        schema: { type: string, enum: [json, csv, arrow, parquet] }
+      - { name: limit, in: query, description: The maximum number of rows. JSON only., schema: { type: integer } }
+      - name: pushdown
+        in: query
+        description: Whether conditions are pushed down to storage.
+        schema: { type: boolean, default: true }
+      - { $ref: "#/components/parameters/timeout" }
+    get:
+      tags: [Queries]
+      summary: Run an SQL query
+      x-permission: read
+      responses:
+        "200": { $ref: "#/components/responses/SqlResult" }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Queries]
+      summary: Run an SQL query
+      x-permission: read
+      requestBody: { $ref: "#/components/requestBodies/Form" }
+      responses:
+        "200": { $ref: "#/components/responses/SqlResult" }
+        default: { $ref: "#/components/responses/Error" }
   /api/v1/format_query:
     parameters: [{ $ref: "#/components/parameters/query" }]
     get:
@@ -1981,6 +2010,36 @@ components:
       description: The query parameters can be sent as a form instead.
       content: { application/x-www-form-urlencoded: { schema: { type: object } } }
   responses:
+    SqlResult:
+      description: The rows. An error after the first MiB invalidates the body and aborts the response.
+      headers:
+        X-Varve-Warning: { description: A warning. Can be repeated., schema: { type: string } }
+        X-Varve-Info: { description: An info. Can be repeated., schema: { type: string } }
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [status, data]
+            properties:
+              status: { const: success }
+              data:
+                type: object
+                required: [columns, rows]
+                properties:
+                  columns:
+                    type: array
+                    items:
+                      type: object
+                      required: [name, type]
+                      properties:
+                        name: { type: string }
+                        type: { enum: [text, boolean, bigint, double, decimal, timestamp, date, time, interval] }
+                  rows: { type: array, items: { type: array } }
+              warnings: { type: array, items: { type: string } }
+              infos: { type: array, items: { type: string } }
+        text/csv: {}
+        application/vnd.apache.arrow.stream: {}
+        application/vnd.apache.parquet: {}
     Success:
       description: Success.
       content: { application/json: { schema: { $ref: "#/components/schemas/Success" } } }

@@ -74,7 +74,7 @@ enum Command {
     /// Back up a running node or cluster. Copies only what the destination lacks. The node needs --web.enable-admin-api.
     Backup(backup::BackupArgs),
 
-    /// Run a PromQL query against a running node. With --since, --start, --end or --step it is a range query, by default until now.
+    /// Query a running node with PromQL or SQL. With --since, --start, --end or --step, PromQL runs as a range query, by default until now.
     Query(Box<query::QueryArgs>),
 
     /// PromQL tools. Does not require a running node.

@@ -145,7 +145,7 @@ fn pages() -> BTreeMap<PathBuf, String> {
     let operations = fs::read_dir(root.join("docs/operations")).expect("the folder is there");
     let pages = operations.map(|entry| entry.expect("the folder is readable").path());
     let pages = pages.filter(|path| !path.ends_with("storage.md"));
-    let pages = pages.chain([root.join("README.md")]);
+    let pages = pages.chain([root.join("README.md"), root.join("docs/sql.md")]);
     pages.map(|path| (path.clone(), fs::read_to_string(path).expect("a page is text"))).collect()
 }
 

@@ -21,6 +21,7 @@ mod pushdown;
 mod query;
 mod read;
 mod resolution;
+mod sql;
 mod time;
 pub(crate) mod timeline;
 mod tsdb;
@@ -80,6 +81,7 @@ pub(crate) fn router(api: Arc<QueryApi>) -> Routes {
             get(expression::describe_tree).post(expression::describe_tree),
         )
         .route("/api/v1/query_exemplars", Right::Read, get(exemplars::query).post(exemplars::query))
+        .route("/api/v1/sql", Right::Read, get(sql::query).post(sql::query))
         .route("/api/v1/read", Right::Read, post(read::read))
         .route("/api/v1/fragment", Right::Read, post(pushdown::fragment))
         .route("/api/v1/index", Right::Read, post(pushdown::index))

@@ -13,7 +13,7 @@ use serde::Serialize;
 /// The header with the failure's immutable id (`err-varve-…`).
 pub const ERROR_ID: HeaderName = HeaderName::from_static("x-varve-error");
 
-/// The header with a warning about a result that is not JSON. It can be repeated.
+/// The header with a warning about an SQL result. It can be repeated.
 pub const WARNING: HeaderName = HeaderName::from_static("x-varve-warning");
 
 /// The same for an info.

@@ -125,7 +125,8 @@ async fn openapi_has_the_schemas_of_the_responses() {
         let success = resolve(&description, &item["get"]["responses"]["200"]);
         let Some(json) = success["content"].get("application/json") else { continue };
         // Endpoints ignore the parameters of other endpoints.
-        let url = format!("{}{path}?query=up&selector=up&label_names%5B%5D=job", node.url());
+        let query = if path == "/api/v1/sql" { "SELECT+1" } else { "up" };
+        let url = format!("{}{path}?query={query}&selector=up&label_names%5B%5D=job", node.url());
         let reply = node.send(Method::GET, &url.replace(['{', '}'], "")).await;
         if reply.status == 200 {
             let body: Value = serde_json::from_str(&reply.body).expect("the response is JSON");

@@ -69,8 +69,25 @@ const QUERIES: [&str; 4] = [
     r#"{__name__=~".+"} / on () {__name__=~".+"}"#,
 ];
 
+/// The same in SQL: each kind of table, and errors that suggest names or name series.
+const SQL_QUERIES: [&str; 9] = [
+    "SELECT * FROM requests_total",
+    r#"SELECT * FROM samples('{__tenant_id__=~"bravo|",owner=~".+"}')"#,
+    r#"SELECT * FROM series('{__name__=~".+"}')"#,
+    r#"SELECT * FROM promql('{__name__=~".+"}')"#,
+    "SELECT * FROM promql('requests_total / on () requests_total')",
+    "SELECT * FROM metrics",
+    "SELECT * FROM usage",
+    "SHOW TABLES",
+    "SELECT * FROM bravoSecre_total",
+];
+
+/// A drop rule that would break every query and rule.
+const DROP_ALL: &str =
+    "metric_relabel_configs: [{source_labels: [__name__], regex: '.+', action: drop}]";
+
 /// Where a tenant finds its own mark. So these would show that of others.
-const TELLING: [&str; 22] = [
+const TELLING: [&str; 26] = [
     "/alertmanager/api/v2/alerts",
     "/api/v1/alerts",
     "/api/v1/fragment",
@@ -83,8 +100,12 @@ const TELLING: [&str; 22] = [
     "/api/v1/read",
     "/api/v1/rules",
     "/api/v1/series",
+    "/api/v1/sql",
+    "/api/v1/status/metric_names_stats",
     "/api/v1/status/tsdb",
     "/api/v1/targets",
+    "/api/v1/usage",
+    "/api/v1/usage/check",
     "/api/v2/alerts",
     "/api/v2/alerts/groups",
     "/api/v2/silence/{id}",
@@ -173,6 +194,7 @@ fn form(query: &str) -> String {
         ("seconds", "1"),
         ("scrapePool", "shared"),
         ("labels", "{}"),
+        ("rules", DROP_ALL),
     ];
     let pairs = parameters.map(|(name, value)| format!("{}={}", escape(name), escape(value)));
     pairs.join("&")
@@ -334,7 +356,11 @@ impl Site {
             paths = paths.into_iter().flat_map(filled).collect();
         }
         let is_read = access.needed(&Method::POST) == Requirement::Right(Right::Read);
-        let queries = if is_read { &QUERIES[..] } else { &QUERIES[..1] };
+        let queries = match path {
+            "/api/v1/sql" => &SQL_QUERIES[..],
+            _ if is_read => &QUERIES[..],
+            _ => &QUERIES[..1],
+        };
         let mut requests = vec![];
         for path in paths {
             if is_read {
@@ -397,6 +423,13 @@ fn walk(mut site: Site) {
     site.fill(BRAVO, "bravo");
     site.await_all(ALPHA, "alpha");
     site.await_all(BRAVO, "bravo");
+    // One working query is enough for `await_all`, but each has to be able to show a mark.
+    for query in SQL_QUERIES {
+        let target = format!("/api/v1/sql?{}", form(query));
+        let asked = Asked { method: "GET", target, media_type: "", body: vec![] };
+        let (_, answer) = site.send(Some(BRAVO), &[], &asked);
+        assert!(answer.contains(&mark("bravo")), "{query}: {answer}");
+    }
     let long = "b".repeat(200);
     for tenants in [
         &[][..],
@@ -424,6 +457,7 @@ fn walk(mut site: Site) {
     assert!(telling.is_empty(), "{telling:?} tell of bravo who asks for alpha");
     let both = site.telling(Some(OPERATOR), &["alpha|bravo"], "bravo");
     assert!(both.contains("/api/v1/query"), "a query asks both: {both:?}");
+    assert!(both.contains("/api/v1/sql"), "SQL reads both: {both:?}");
     for tenant in ["alpha", "bravo"] {
         let telling = site.telling(None, &[tenant], tenant);
         assert!(telling.is_empty(), "{telling:?} tell of {tenant} without a login");

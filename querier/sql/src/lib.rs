@@ -3,5 +3,8 @@
 //! A query has its own thread, session and catalog. It can read nothing but its [`source::SqlSource`], which the querier
 //! binds to the tenants of the request.
 
+mod encode;
 pub mod source;
 mod tables;
+
+pub use encode::{SqlAnnotations, SqlFormat};

@@ -136,7 +136,7 @@ impl ReadSettings {
 }
 
 /// A boolean parameter, in any spelling that Thanos accepts.
-fn flag(form: &Form, name: &str) -> Result<Option<bool>, Failure> {
+pub(super) fn flag(form: &Form, name: &str) -> Result<Option<bool>, Failure> {
     match form.first(name) {
         "" => Ok(None),
         "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(Some(false)),

@@ -172,7 +172,7 @@ fn deprecated_statistics(form: &Form) -> Option<String> {
     })
 }
 
-fn timeout(form: &Form) -> Result<Option<Duration>, Failure> {
+pub(super) fn timeout(form: &Form) -> Result<Option<Duration>, Failure> {
     match form.first("timeout") {
         "" => Ok(None),
         text => {

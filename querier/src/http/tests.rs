@@ -13,6 +13,7 @@ mod names;
 mod pushdown;
 mod read;
 mod report;
+mod sql_formats;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

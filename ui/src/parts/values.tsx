@@ -57,11 +57,17 @@ export function queryLink(expr: string, tab: "table" | "graph" = "graph"): strin
 /** A query may have a mebibyte. */
 const EXPRESSION_CHARS_MAX = 2000;
 
+/** The lists of queries have both languages. Hardly any metric is named like an SQL keyword. */
+const SQL_START = /^[\s(]*(--\s|\/\*|(select|with|values|explain|show|describe)\s)/i;
+
 /** An expression that opens on the query page. */
 export function Expression({ expr }: { expr: string }) {
   const shown = expr.length > EXPRESSION_CHARS_MAX ? `${expr.slice(0, EXPRESSION_CHARS_MAX)}…` : expr;
+  const link = SQL_START.test(expr)
+    ? `${withParameters("query", { "g0.sql": expr, "g0.tab": "sql" })}&g0.expr=`
+    : queryLink(expr);
   return (
-    <a class="code expression" href={queryLink(expr)}>
+    <a class="code expression" href={link}>
       {shown || '""'}
     </a>
   );

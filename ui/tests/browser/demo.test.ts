@@ -19,6 +19,9 @@ import { Varve } from "../rig/varve";
 
 const METRIC = "project_ai_requests_total";
 const RATES = `sum by (endpoint) (rate(${METRIC}[5m]))`;
+const PEAKS = `SELECT endpoint, round(avg(value), 2) AS average, round(max(value), 2) AS peak
+FROM promql('${RATES}', now() - INTERVAL '1 hour', now(), '1m')
+GROUP BY endpoint ORDER BY peak DESC`;
 const SILENCE_COMMENT = "Planned maintenance of the staging database";
 
 let demo: Varve;
@@ -199,8 +202,9 @@ visit("the first load is small, and the query page works before the editor has c
   await haveTexts(page.locator("td"), ["scalar", "21"]);
 });
 
-/** Each page, and a text that it has once its answers are there. */
-const PAGES: [string, string | RegExp][] = [
+/** Each page, a text that it has once its answers are there, and a name if the path does not give one. */
+const PAGES: [string, string | RegExp, string?][] = [
+  [queryPath("", { tab: "sql", sql: PEAKS }), "rows in", "sql"],
   [`${queryPath(RATES, { tab: "graph" })}&g1.expr=up`, 'job="varve"'],
   [`explore?search=project_ai_re&metric=${METRIC}`, "series in"],
   ["cardinality", "Label pairs with the most series"],
@@ -214,8 +218,7 @@ const PAGES: [string, string | RegExp][] = [
   ["status?search=web", "--web.listen-address"],
 ];
 
-for (const [path, text] of PAGES) {
-  const [name] = path.split("?");
+for (const [path, text, name = path.split("?")[0]] of PAGES) {
   visit(`${name} is accessible in both themes at three widths`, {}, async (page) => {
     await page.goto(`${demo.pages}/${path}`);
     await shows(page, text);

@@ -83,10 +83,6 @@ pub(super) fn value_bytes(column: &ArrayRef) -> usize {
     let variable = match column.data_type() {
         DataType::Utf8View => column.as_string_view().total_bytes_len(),
         DataType::BinaryView => column.as_binary_view().total_bytes_len(),
-        DataType::List(_) => {
-            column.as_list::<i32>().iter().flatten().map(|list| value_bytes(&list)).sum()
-        }
-        DataType::Struct(_) => column.as_struct().columns().iter().map(value_bytes).sum(),
         DataType::Dictionary(..) => {
             let values = column.as_any_dictionary().values();
             let sizes = (0..values.len()).map(|index| value_bytes(&values.slice(index, 1)));

@@ -10,10 +10,12 @@ use axum::body::Body;
 use axum::http::Version;
 use bytes::Bytes;
 use chassis::status::error_marker;
-use futures::stream::{self, BoxStream, StreamExt};
+use futures::stream::{self, StreamExt};
 use model::Failure;
 use sql::SqlFormat;
 use tokio::sync::oneshot;
+
+use super::Pieces;
 
 /// The status is sent when the result has ended, or has reached this size.
 const BUFFERED_BYTES: usize = 1 << 20;
@@ -23,8 +25,6 @@ const ARROW_MESSAGE_START: [u8; 8] = [0xff, 0xff, 0xff, 0xff, 0, 0, 0x10, 0];
 
 /// How long an abort waits for the marker to be sent.
 const MARKER_TIMEOUT: Duration = Duration::from_secs(2);
-
-type Pieces = BoxStream<'static, Result<Vec<u8>, Failure>>;
 
 enum Progress {
     /// The last byte of a piece waits for the next piece. Arrow readers accept a stream that ends between two messages,

@@ -9,6 +9,8 @@ import { useStore } from "../../store";
 const PLACEHOLDER = "Type an expression";
 
 interface ExpressionFieldProps {
+  /** SQL gets no editor. Must not change while the field is mounted. */
+  isSql?: boolean;
   text: string;
   onChange: (text: string) => void;
   onRun: (text: string) => void;
@@ -23,7 +25,9 @@ export function ExpressionField(props: ExpressionFieldProps) {
   const [bundle, setBundle] = useState<typeof import("../../lazy/editor")>();
   const [hasEditor, setHasEditor] = useState(false);
 
-  useEffect(() => void import("../../lazy/editor").then(setBundle, () => {}), []);
+  useEffect(() => {
+    if (!props.isSql) void import("../../lazy/editor").then(setBundle, () => {});
+  }, []);
   // Each tenant gets a new editor, since an editor remembers its completions.
   useLayoutEffect(() => {
     if (!bundle) return;
@@ -53,10 +57,10 @@ export function ExpressionField(props: ExpressionFieldProps) {
         <textarea
           ref={plain}
           data-search
-          aria-label="Expression"
-          placeholder={PLACEHOLDER}
+          aria-label={props.isSql ? "SQL query" : "Expression"}
+          placeholder={props.isSql ? "Type an SQL query. Shift+Enter inserts a line break." : PLACEHOLDER}
           spellcheck={false}
-          rows={props.text.split("\n").length}
+          rows={Math.max(props.isSql ? 3 : 1, props.text.split("\n").length)}
           value={props.text}
           onInput={(event) => props.onChange(event.currentTarget.value)}
           onKeyDown={runOnEnter}

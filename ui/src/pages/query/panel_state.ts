@@ -3,7 +3,7 @@
 import { formatDuration, parseDuration } from "../../text/duration";
 import { formatTime, parseTime } from "../../text/time";
 
-export type Tab = "table" | "graph" | "explain" | "trace";
+export type Tab = "table" | "graph" | "explain" | "trace" | "sql";
 
 /** About how many steps a graph has at each density. */
 const STEPS = { low: 100, medium: 250, high: 750 };
@@ -14,6 +14,8 @@ export type DisplayMode = "lines" | "stacked" | "heatmap";
 
 export interface PanelState {
   expr: string;
+  /** The SQL tab has its own text. */
+  sql: string;
   tab: Tab;
   /** Whether the query is a range query. Explain and trace keep that of the tab before them. */
   isRange: boolean;
@@ -29,6 +31,7 @@ export interface PanelState {
 
 export const NEW_PANEL: PanelState = {
   expr: "",
+  sql: "",
   tab: "table",
   isRange: false,
   rangeMs: 3_600_000,
@@ -48,6 +51,7 @@ const TABS = new Map<string, Tab>([
   ["graph", "graph"],
   ["explain", "explain"],
   ["trace", "trace"],
+  ["sql", "sql"],
 ]);
 
 export function isDensity(text: string): text is Density {
@@ -71,6 +75,7 @@ function readPanel(get: (key: string) => string): PanelState {
   const mode = get("display_mode") || (get("stacked") === "1" ? "stacked" : "lines");
   return {
     expr: get("expr"),
+    sql: get("sql"),
     tab,
     isRange: tab === "graph" || (tab !== "table" && get("as") === "range"),
     rangeMs: parseDuration(get("range_input")) ?? NEW_PANEL.rangeMs,
@@ -91,6 +96,7 @@ export function writePanels(panels: PanelState[]): string {
     const { expr, tab, isRange, rangeMs, endMs, resolution, displayMode, isFromZero, hasExemplars } = panel;
     const set = (key: string, value: string) => parameters.set(`g${i}.${key}`, value);
     set("expr", expr);
+    if (panel.sql !== "") set("sql", panel.sql);
     set("tab", tab);
     if (isRange && tab !== "graph") set("as", "range");
     set("range_input", formatDuration(rangeMs));
