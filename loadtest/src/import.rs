@@ -3,8 +3,8 @@
 //! Each row starts a new node. An import counts until its samples can be queried, and only if a query finds all of them.
 
 mod command;
-mod recovery;
-mod source;
+pub(crate) mod recovery;
+pub(crate) mod source;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};

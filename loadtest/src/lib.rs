@@ -19,6 +19,7 @@
 //!  peers: the same load, targets and queries for Varve, Prometheus and VictoriaMetrics in one run
 //!  protocols: CPU per sample of remote write, OTLP and Influx lines, beside VictoriaMetrics
 //!  ranges: queries over hours, days and a week, beside VictoriaMetrics
+//!  sql: SQL beside PromQL and DuckDB, and the cost of usage recording and drop rules
 //!  global: several servers behind one endpoint against one cluster, an HA pair, and the cost of sources
 //!  promqltest, fuzz: the commands of the PromQL oracle (`core/promql/oracle`), which servers are engines to, too
 //! ```
@@ -72,6 +73,7 @@ pub mod server;
 pub mod shim;
 mod shipped;
 pub mod snappy;
+pub mod sql;
 pub mod template;
 pub mod verify;
 pub mod webhooks;

@@ -32,6 +32,7 @@ use loadtest::protocols::ProtocolsArgs;
 use loadtest::ranges::RangesArgs;
 use loadtest::ranges::deletes::DeletesArgs;
 use loadtest::scrape::ScrapeArgs;
+use loadtest::sql::SqlBenchArgs;
 use loadtest::template::Compression;
 use loadtest::verify::{VerifyReport, verify};
 use loadtest::year::YearArgs;
@@ -82,6 +83,8 @@ enum Command {
     Ranges(RangesArgs),
     /// Measure how soon a delete is hidden, and queries with and without open deletes.
     Deletes(DeletesArgs),
+    /// Measure SQL beside PromQL and DuckDB, usage recording, and drop rules.
+    Sql(SqlBenchArgs),
     /// Measure imports beside vmctl and promtool, recovery copies, and a restore.
     Import(ImportBenchArgs),
     /// Check the results of a global query endpoint over real clusters and Prometheus servers.
@@ -190,6 +193,7 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::Growth(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Protocols(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Peers(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
+        Command::Sql(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Import(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),
         Command::Global(args) => args.run(&mut out).map(verdict),
         Command::GlobalBench(args) => args.run(&mut out).map(|()| ExitCode::SUCCESS),

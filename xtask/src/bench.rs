@@ -38,6 +38,9 @@ struct Subject {
     /// How soon a delete is hidden, and queries with and without open deletes.
     #[arg(long)]
     deletes: bool,
+    /// SQL beside PromQL and DuckDB, and the cost of usage recording and drop rules.
+    #[arg(long)]
+    sql: bool,
     /// Clusters of 1, 3, 6 and 12 nodes, idle and under a steady load; with `--saturation`, three at their maximum rate.
     #[arg(long)]
     cluster: bool,
@@ -76,7 +79,7 @@ impl Bench {
         if self.subject.instructions {
             return instructions::count(cargo);
         }
-        if !self.subject.ranges {
+        if !self.subject.ranges && !self.subject.sql {
             machine::provide(&[PEERS])?;
         }
         let before = self.before.map(|commit| before::build(cargo, &commit)).transpose()?;
@@ -93,6 +96,7 @@ impl Bench {
             Subject { import: true, .. } => {
                 command.args(["import", "--weed"]).arg(servers::seaweedfs()?)
             }
+            Subject { sql: true, .. } => command.args(["sql", "--python"]).arg(servers::readers()?),
             Subject { protocols: true, .. } => command.arg("protocols"),
             Subject { ranges: true, .. } => command.arg("ranges"),
             Subject { deletes: true, .. } => command.arg("deletes"),

@@ -21,6 +21,8 @@ const DELTA_RS: &str = "1.7.0";
 /// The extension is for this version alone.
 const DUCKDB: &str = "1.4.4";
 const DUCKDB_DELTA: &str = "1.4.4.20260205";
+const PYARROW: &str = "27.0.0";
+const PANDAS: &str = "3.1.2";
 const FLASK_EXPORTER: &str = "0.23.2";
 const OPENTELEMETRY_PYTHON: &str = "1.46.2";
 /// The exporter, which pins the SDK, and the Node.js that it needs.
@@ -51,15 +53,18 @@ pub(crate) fn object_stores() -> Result<OsString> {
     std::env::join_paths(dirs).context("a folder's name has a colon")
 }
 
-/// The Python that has DuckDB and delta-rs, by which tests read our tables as others do.
+/// The Python that has DuckDB, delta-rs, pyarrow and pandas, by which tests read our tables and SQL results as others do.
 ///
 /// # Errors
 /// When it cannot be installed.
 pub(crate) fn readers() -> Result<PathBuf> {
+    machine::provide(&[PYTHON])?;
+    let (pyarrow, pandas) = (format!("pyarrow=={PYARROW}"), format!("pandas=={PANDAS}"));
     let duckdb = format!("duckdb=={DUCKDB}");
     let extension = format!("duckdb-ext-delta=={DUCKDB_DELTA}");
-    let packages = [&*duckdb, &extension, &format!("deltalake=={DELTA_RS}")];
-    Ok(python(&format!("readers-{DELTA_RS}-{DUCKDB}"), &packages)?.join("python3"))
+    let packages = [&*duckdb, &extension, &format!("deltalake=={DELTA_RS}"), &pyarrow, &pandas];
+    Ok(python(&format!("readers-{DELTA_RS}-{DUCKDB}-{PYARROW}-{PANDAS}"), &packages)?
+        .join("python3"))
 }
 
 /// The Python that has Flask, with the exporter that most applications use.

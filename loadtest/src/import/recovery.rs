@@ -116,7 +116,7 @@ impl Bench<'_> {
     }
 }
 
-pub(super) fn await_archive(node: &ServerProcess) -> anyhow::Result<()> {
+pub(crate) fn await_archive(node: &ServerProcess) -> anyhow::Result<()> {
     let client = QueryClient::new(&node.url);
     await_that("the archive", || {
         Ok(client.data::<Value>("/api/v1/status/archive", &[])?["state"] == "used")

@@ -24,7 +24,7 @@ const UPTIME_TICKS: u32 = 5 * TICKS_PER_DAY;
 const SERIES_PER_HOST_MAX: u32 = 500;
 
 #[derive(Debug)]
-pub(super) struct History {
+pub(crate) struct History {
     fleet: Fleet,
     start_ms: i64,
     days: u32,
@@ -32,14 +32,19 @@ pub(super) struct History {
 
 impl History {
     /// Whole days that ended `age_days` before today began.
-    pub(super) fn new(series: u32, days: u32, age_days: u32) -> Self {
+    pub(crate) fn new(series: u32, days: u32, age_days: u32) -> Self {
         let hosts = series.div_ceil(SERIES_PER_HOST_MAX).max(1);
         let (series_per_host, run) = ((series / hosts).max(1), "history".to_owned());
         let fleet = Fleet { hosts, series_per_host, run, shape: Shape::Typical };
         Self { fleet, start_ms: (now_ms() / DAY_MS - i64::from(days + age_days)) * DAY_MS, days }
     }
 
-    pub(super) fn samples(&self) -> u64 {
+    pub(crate) const fn with_shape(mut self, shape: Shape) -> Self {
+        self.fleet.shape = shape;
+        self
+    }
+
+    pub(crate) fn samples(&self) -> u64 {
         u64::from(self.fleet.n_series()) * u64::from(self.days * TICKS_PER_DAY)
     }
 
@@ -64,7 +69,7 @@ impl History {
     }
 
     /// Writes a block for each day into a new directory below `parent`.
-    pub(super) fn write_blocks(&self, parent: &Path) -> anyhow::Result<PathBuf> {
+    pub(crate) fn write_blocks(&self, parent: &Path) -> anyhow::Result<PathBuf> {
         let directory = parent.join(format!("blocks-{}", self.start_ms));
         fs::create_dir_all(&directory)?;
         let series =
@@ -106,7 +111,7 @@ impl History {
     }
 
     /// Checks that the server at `url` has each sample once.
-    pub(super) fn check(&self, url: &str) -> anyhow::Result<()> {
+    pub(crate) fn check(&self, url: &str) -> anyhow::Result<()> {
         let end_ms = self.start_ms + i64::from(self.days) * DAY_MS;
         let found = count(url, &self.fleet, &format!("{}d", self.days), end_ms)?;
         ensure!(found == self.samples(), "found {found} of {} samples", self.samples());

@@ -1,0 +1,59 @@
+//! SQL requests, and the Python programs that send their own.
+
+use std::fs;
+use std::process::Command;
+
+use serde_json::Value;
+
+use crate::http::{HttpResponse, send};
+use crate::varve::Varve;
+
+const SCRIPTS: [(&str, &str); 3] = [
+    ("compare.py", include_str!("compare.py")),
+    ("formats.py", include_str!("formats.py")),
+    ("random_queries.py", include_str!("random_queries.py")),
+];
+
+pub(crate) fn post(path: &str, content_type: &str, body: &[u8]) -> Vec<u8> {
+    let head = format!(
+        "POST {path} HTTP/1.1\r\nHost: varve\r\nContent-Type: {content_type}\r\n\
+         Content-Length: {}\r\nConnection: close\r\n\r\n",
+        body.len()
+    );
+    [head.as_bytes(), body].concat()
+}
+
+pub(crate) fn request(query: &str, timeout: &str) -> Vec<u8> {
+    let form = url::form_urlencoded::Serializer::new(String::new())
+        .extend_pairs([("query", query), ("timeout", timeout)])
+        .finish();
+    post("/api/v1/sql", "application/x-www-form-urlencoded", form.as_bytes())
+}
+
+pub(crate) fn respond(node: &Varve, query: &str) -> HttpResponse {
+    send(&node.address, &request(query, "50s"))
+}
+
+/// The JSON response to a query that must succeed.
+#[track_caller]
+pub(crate) fn answer(node: &Varve, query: &str) -> Value {
+    let response = respond(node, query);
+    assert_eq!(response.status, 200, "{query}: {}", response.text());
+    serde_json::from_slice(&response.body).expect("it is JSON")
+}
+
+#[track_caller]
+pub(crate) fn rows(node: &Varve, query: &str) -> Value {
+    answer(node, query)["data"]["rows"].take()
+}
+
+/// Runs one of the scripts, which must succeed.
+pub(crate) fn python(script: &str, arguments: &[String]) {
+    let directory = tempfile::tempdir().expect("there is room");
+    for (name, text) in SCRIPTS {
+        fs::write(directory.path().join(name), text).expect("there is room");
+    }
+    let python = std::env::var_os("VARVE_PYTHON3").unwrap_or_else(|| "python3".into());
+    let status = Command::new(python).arg(directory.path().join(script)).args(arguments).status();
+    assert!(status.expect("Python is installed").success(), "{script} failed; see its output");
+}
