@@ -88,7 +88,7 @@ class Formats(unittest.TestCase):
     def test_an_error_after_the_first_byte_fails_transfer_and_readers(self, media_type):
         # Parquet sends nothing until a row group is full.
         rows = 1_500_000 if media_type == PARQUET else 150_000
-        query = f"SELECT random() AS noise, 1 / (value - {rows}) AS quotient FROM range({rows + 1})"
+        query = f"SELECT random() AS a, random() AS b, 1 / (value - {rows}) AS quotient FROM range({rows + 1})"
         with self.assertRaises(http.client.IncompleteRead) as broken:
             download(query, media_type)
         body = broken.exception.partial

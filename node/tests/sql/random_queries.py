@@ -11,8 +11,9 @@ COMPARISONS = ["=", "!=", "<", "<=", ">", ">="]
 DAY_MS = 86_400_000
 REGEXES = ["", "^$", ".*", ".+", "^.*$", "^a|b$", "a.", "(?i)API", "[0-9]{3}", "^[^a]", "^(api|db)$", "e.b", r"\.", "^5.."]
 
+REQUESTS = '«"requests_total"¦expected__requests_total_»'
 # The first seeds are conditions that are too rare for a short run, and that an optimizer easily gets wrong.
-REGRESSIONS = [f"SELECT path, count(*) FROM «¦expected__»requests_total«¦_» WHERE {condition} GROUP BY path" for condition in (
+REGRESSIONS = [f"SELECT path, count(*) FROM {REQUESTS} WHERE {condition} GROUP BY path" for condition in (
     r"«path ~ 'k\\s'¦contains(path, 'k\s')»",
     r"«path !~* '^BACK\\'¦NOT starts_with(path, 'back\')»",
     "NOT (code ~ '.*' AND job = 'api')",
