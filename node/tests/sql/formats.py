@@ -32,7 +32,7 @@ def pyarrow_csv(file):
 
 READERS = {
     JSON: [pandas_json],
-    CSV: [lambda file: pd.read_csv(file, float_precision="round_trip"), pyarrow_csv],
+    CSV: [pd.read_csv, pyarrow_csv],
     ARROW: [lambda file: pa.ipc.open_stream(file).read_pandas()],
     PARQUET: [pd.read_parquet, lambda file: pa.parquet.ParquetFile(file).read().to_pandas()],
 }
