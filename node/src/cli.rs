@@ -12,7 +12,7 @@ use crate::config::Config;
 use crate::config::prometheus::without_negations;
 use crate::{
     archive, backup, check, cluster, delete, demo, dev, export, hash_password, import, promql,
-    query, recover, routes, rules, run, test, version,
+    query, recover, routes, rules, run, test, usage, version,
 };
 
 mod completions;
@@ -76,6 +76,9 @@ enum Command {
 
     /// Query a running node with PromQL or SQL. With --since, --start, --end or --step, PromQL runs as a range query, by default until now.
     Query(Box<query::QueryArgs>),
+
+    /// Show the metrics and labels that no query, rule or dashboard uses, and how many series would be left without them.
+    Usage(Box<usage::UsageArgs>),
 
     /// PromQL tools. Does not require a running node.
     #[command(subcommand)]
@@ -165,6 +168,7 @@ impl Cli {
             Command::Delete(delete) => delete.run(),
             Command::Backup(backup) => backup.run(),
             Command::Query(query) => query.run(),
+            Command::Usage(usage) => usage.run(),
             Command::Promql(promql) => promql.run(),
             Command::Routes(routes) => routes.run(),
             Command::HashPassword(hash_password) => hash_password.run(),

@@ -19,6 +19,7 @@ mod check;
 mod cli;
 mod cluster;
 mod config;
+mod dashboard;
 mod delete;
 mod demo;
 mod dev;
@@ -37,6 +38,7 @@ mod run;
 mod server;
 mod status;
 mod test;
+mod usage;
 mod version;
 
 pub use self::config::Config;

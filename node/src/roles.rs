@@ -458,6 +458,8 @@ async fn routes_over(
             tenancy_enabled,
             context,
         ));
+        let records = ingesters.records();
+        querier.count_rules(move |tenant| crate::usage::loaded_rules(records.clone(), tenant));
         ingesters.share_queries(&querier, reads);
         // Rules read and write in their own process, whether others can do that here or not.
         let started = parts.ruler.start(querier.evaluator(), gateway.appender(), context)?;

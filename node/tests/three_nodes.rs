@@ -16,6 +16,8 @@ use crate::varve::{await_for, program};
 mod load;
 #[path = "cluster/trio.rs"]
 mod trio;
+#[path = "three_nodes/usage_report.rs"]
+mod usage_report;
 #[path = "cluster/varve.rs"]
 mod varve;
 

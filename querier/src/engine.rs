@@ -18,6 +18,7 @@ mod served_fragments;
 mod served_shards;
 mod shared_runs;
 pub(crate) mod tenant_limits;
+pub(crate) mod usage_report;
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -90,6 +91,7 @@ pub(crate) struct QueryEngine {
     shard_admission: Admission,
     runs: Arc<SharedRuns<RangeQuery, QueryAnswer>>,
     sources: Arc<OnceLock<Sources>>,
+    loaded_rules: Arc<OnceLock<usage_report::LoadedRules>>,
     merger: Merger,
 }
 
@@ -147,6 +149,7 @@ impl QueryEngine {
             shard_admission,
             runs: Arc::default(),
             sources: Arc::default(),
+            loaded_rules: Arc::default(),
             merger: Merger::default(),
         })
     }

@@ -25,6 +25,7 @@ mod sql;
 mod time;
 pub(crate) mod timeline;
 mod tsdb;
+mod usage;
 
 use std::sync::Arc;
 
@@ -106,6 +107,9 @@ pub(crate) fn router(api: Arc<QueryApi>) -> Routes {
             Right::Read,
             get(cardinality::active_series).post(cardinality::active_series),
         )
+        .route("/api/v1/usage", Right::Read, get(usage::report).post(usage::report))
+        .route("/api/v1/usage/check", Right::Read, post(usage::check))
+        .route("/api/v1/status/metric_names_stats", Right::Read, get(usage::metric_names))
         .route("/api/v1/status/tsdb", Right::Read, get(tsdb::status))
         .route("/api/v1/status/tsdb/blocks", Right::Read, get(tsdb::blocks))
         .route("/api/v1/status/top_queries", Right::Read, get(activity::top))

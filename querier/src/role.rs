@@ -8,13 +8,15 @@ use cluster::deletes::DeleteRegistry;
 use cluster::shards::{QuerierPeers, ShardRunner};
 use cluster::{Evaluate, IngesterClient};
 use config::RangeError;
-use model::{TenantId, Tier};
+use model::{Failure, TenantId, Tier};
+use promql::usage::SelectorUse;
 use sources::Sources;
 
 use crate::activity::QueryActivity;
 use crate::archive::{Archive, ArchiveClient};
 use crate::config::Config;
 use crate::engine::QueryEngine;
+use crate::engine::usage_report::LoadedRules;
 use crate::exec::node_fan_in::NodeFanIn;
 use crate::http::{self, QueryApi};
 use crate::lowest_timestamp;
@@ -95,6 +97,14 @@ impl Querier {
     /// Includes `sources` in queries from now on.
     pub fn read_from(&self, sources: Sources) {
         self.api.engine.read_from(sources);
+    }
+
+    /// Makes usage reports count loaded rules. `list` returns the selectors of a tenant's rules, each with its rule's name.
+    pub fn count_rules<F>(&self, list: impl Fn(TenantId) -> F + Send + Sync + 'static)
+    where
+        F: Future<Output = Result<Vec<(String, SelectorUse<'static>)>, Failure>> + Send + 'static,
+    {
+        self.api.engine.count_rules(LoadedRules(Box::new(move |tenant| Box::pin(list(tenant)))));
     }
 
     /// Computes the shards of other queriers, for as long as this querier or its routes exist.

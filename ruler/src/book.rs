@@ -7,10 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use alerting::group::{RuleGroup, RuleGroupId};
+use alerting::record_key;
 use alerting::rule_file::RuleFileOptions;
 use cluster::records::{Record, RecordEvent, Records};
 use futures::StreamExt;
-use model::TenantId;
+use model::{Failure, FailureKind, TenantId};
+use promql::parse::ParseOptions;
 use tokio::sync::watch;
 use tracing::error;
 
@@ -76,6 +78,22 @@ impl RuleBook {
         own.sort_unstable_by(|one, other| one.id.cmp(&other.id));
         Some(own)
     }
+}
+
+/// Reads the groups of `tenant` once.
+pub(crate) async fn read_groups(
+    records: &dyn Records,
+    tenant: &TenantId,
+) -> Result<Vec<RuleGroup>, Failure> {
+    let found = records.read(&record_key::prefix(RULES, &[tenant.as_str()])).await?;
+    let options = RuleFileOptions { promql: ParseOptions::all(), ignores_unknown_keys: true };
+    let read = |record: &Record| {
+        HeldGroup::read(record, &options).map(|group| group.rules).map_err(|error| {
+            let text = format!("cannot read the rule group {}: {error}", record.key);
+            Failure::new(FailureKind::Internal, "err-varve-internal", text)
+        })
+    };
+    found.records.iter().map(read).collect()
 }
 
 async fn follow(

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use alerting::group::RuleGroup;
 use alerting::rule_file::RuleFileOptions;
 use bytes::Bytes;
 use chassis::{Context, Routes};
@@ -11,12 +12,12 @@ use cluster::records::{Records, RulerLease};
 use cluster::{Append, Evaluate};
 use config::RangeError;
 use futures::future::select;
-use model::Failure;
+use model::{Failure, TenantId};
 use tokio::sync::watch;
 use tracing::warn;
 
 use crate::alertmanagers::{AlertmanagerQueues, Alertmanagers};
-use crate::book::RuleBook;
+use crate::book::{RuleBook, read_groups};
 use crate::builtin::BuiltinAlerts;
 use crate::config::Config;
 use crate::dispatch::{Dispatcher, is_configured};
@@ -154,6 +155,17 @@ impl Ruler {
             Err(failure) => format!("the configuration of the cluster cannot be read ({failure})"),
         };
         Err(Error::AlertmanagerFile { errors: settings.alertmanager_errors.join("\n"), fallback })
+    }
+
+    /// The rule groups of `tenant`. Needs no running ruler.
+    ///
+    /// # Errors
+    /// When the records or one of the groups cannot be read.
+    pub async fn groups(
+        records: &dyn Records,
+        tenant: &TenantId,
+    ) -> Result<Vec<RuleGroup>, Failure> {
+        read_groups(records, tenant).await
     }
 
     /// The routes of Prometheus' API for a process without a ruler: where people send their queries, they look for rules,

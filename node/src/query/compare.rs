@@ -3,7 +3,6 @@
 //! Each system gets one query at a time, and only its own credentials. Every query that is not shown to be equal is named: two
 //! empty results prove nothing.
 
-mod dashboard;
 mod difference;
 mod variables;
 
@@ -21,7 +20,6 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 use url::Url;
 
-use self::dashboard::{Dashboard, PanelQuery, elements, text};
 use self::difference::Equality;
 use self::variables::Variables;
 use super::api::{ApiClient, QueryError, RequestFlags};
@@ -29,6 +27,7 @@ use super::parse_pair;
 use super::times::{RangeFlags, RangeSteps, Times, parse_positive_ms};
 use crate::cli::output::report;
 use crate::cli::{ExitWith, print};
+use crate::dashboard::{self, Dashboard, PanelQuery, elements, text};
 use crate::server::endpoint;
 
 /// Newer samples may not have reached both systems.

@@ -166,7 +166,6 @@ impl QueryEngine {
             matchers: request.matchers.clone(),
             metrics: request.metrics.iter().cloned().collect(),
             limiter: Arc::clone(limiter),
-            batch_series: batches::BATCH_SERIES,
         };
         let (engine, request, offload) = (self.clone(), request.clone(), Offload::default());
         let own_offload = offload.clone();

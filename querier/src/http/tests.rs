@@ -14,6 +14,7 @@ mod pushdown;
 mod read;
 mod report;
 mod sql_formats;
+mod usage_report;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -8,7 +8,7 @@ use model::time::format_duration;
 use regex::Regex;
 use serde_json::Value;
 
-use super::dashboard::{elements, text};
+use crate::dashboard::{elements, text};
 use crate::query::times::RangeSteps;
 
 /// `$name`, `${name:format}` and `[[name:format]]`.

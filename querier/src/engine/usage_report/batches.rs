@@ -16,7 +16,7 @@ use crate::exec::limiter::QueryLimiter;
 use crate::global::lists::text_bytes;
 
 /// The intended size of a batch.
-pub(super) const BATCH_SERIES: u64 = 50_000;
+const BATCH_SERIES: u64 = 50_000;
 
 /// Also limits batches of evicted or archived series, which are not counted in advance.
 const BATCH_SELECTORS_MAX: usize = 128;
@@ -40,7 +40,6 @@ pub(super) struct SeriesScope {
     /// All metrics if empty.
     pub(super) metrics: BTreeSet<String>,
     pub(super) limiter: Arc<QueryLimiter>,
-    pub(super) batch_series: u64,
 }
 
 /// Matchers, and about how many series they select.
@@ -121,14 +120,14 @@ impl SeriesScope {
         matchers: &[Matcher],
         series: u64,
     ) -> Result<Option<String>, Failure> {
-        if series <= 2 * self.batch_series {
+        if series <= 2 * BATCH_SERIES {
             return Ok(None);
         }
         let mut labels = self.count(matchers, vec![], 1).await?;
         labels.retain(|label| (2..=DIVIDING_VALUES_MAX).contains(&label.values));
         let best = labels.into_iter().min_by_key(|label| {
             let largest = label.largest.first().map_or(0, |value| value.count);
-            (largest.max(series.saturating_sub(label.series)).max(self.batch_series), label.values)
+            (largest.max(series.saturating_sub(label.series)).max(BATCH_SERIES), label.values)
         });
         Ok(best.map(|label| label.name))
     }
@@ -152,7 +151,7 @@ impl SeriesScope {
         for (matchers, series) in parts {
             match batches.last_mut() {
                 Some((sets, total))
-                    if *total + series <= self.batch_series && sets.len() < BATCH_SELECTORS_MAX =>
+                    if *total + series <= BATCH_SERIES && sets.len() < BATCH_SELECTORS_MAX =>
                 {
                     sets.push(matchers);
                     *total += series;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use chassis::form::bad_data;
 use chassis::limits::drop_rules::DropRules;
 use model::labels::METRIC_NAME;
 use model::{Failure, Labels, MatchOp, Matcher, TenantId};
@@ -42,8 +43,9 @@ struct BrokenSelector {
 pub(super) async fn run(
     scope: SeriesScope,
     readers: Readers,
-    rules: DropRules,
+    rules: String,
 ) -> Result<DropCheck, Failure> {
+    let rules = parse_rules(&rules, &scope.tenant)?;
     let Readers { selectors, coverage, mut warnings, .. } = readers;
     let selectors = Vec::from_iter(selectors);
     let (mut series, mut dropped) = (0, vec![0_u64; rules.rules().len()]);
@@ -102,6 +104,17 @@ pub(super) async fn run(
         warnings.push(CHANGES_LABELS.to_owned());
     }
     Ok(DropCheck { coverage, series, dropped, broken, warnings })
+}
+
+fn parse_rules(text: &str, tenant: &TenantId) -> Result<DropRules, Failure> {
+    match DropRules::parse("rules", text, tenant) {
+        // A check of the wrong file must not pass.
+        Ok(rules) if rules.is_empty() => {
+            Err(bad_data(format!("found no metric_relabel_configs for tenant {tenant}")))
+        }
+        Ok(rules) => Ok(rules),
+        Err(mistake) => Err(bad_data(format!("invalid drop rules: {mistake}"))),
+    }
 }
 
 /// The rule that would drop series of `metric` that do not exist yet, such as an error counter that an alert waits for. Only

@@ -154,7 +154,7 @@ impl Readers {
         );
         known.selector.labels.merge(&labels);
         known.readers.insert(reader);
-        known.aggregations.extend(aggregation.map(|op| op.name().to_owned()));
+        known.aggregations.extend(aggregation.map(|op| op.as_str().to_owned()));
         Some(known)
     }
 

@@ -15,20 +15,20 @@ const PROMQL_PLUGINS: [&str; 3] =
 
 /// A dashboard in Grafana's classic JSON model.
 #[derive(Debug)]
-pub(super) struct Dashboard(Value);
+pub(crate) struct Dashboard(pub(crate) Value);
 
 /// One query of a panel.
 #[derive(Debug)]
-pub(super) struct PanelQuery<'a> {
+pub(crate) struct PanelQuery<'a> {
     /// The panel's title and the query's letter.
-    pub(super) place: String,
+    pub(crate) place: String,
     /// With variables; or the reason why it is skipped.
-    pub(super) expression: Result<&'a str, String>,
-    pub(super) is_instant: bool,
+    pub(crate) expression: Result<&'a str, String>,
+    pub(crate) is_instant: bool,
 }
 
 /// The dashboards at or below `paths`, each once.
-pub(super) fn read_all(paths: &[PathBuf]) -> anyhow::Result<Vec<(PathBuf, Dashboard)>> {
+pub(crate) fn read_all(paths: &[PathBuf]) -> anyhow::Result<Vec<(PathBuf, Dashboard)>> {
     let mut pending: Vec<PathBuf> = paths.iter().rev().cloned().collect();
     let (mut seen, mut dashboards) = (HashSet::new(), vec![]);
     while let Some(path) = pending.pop() {
@@ -71,16 +71,16 @@ fn read(path: &Path) -> anyhow::Result<Dashboard> {
 
 impl Dashboard {
     /// Grafana's APIs wrap the model in `dashboard` or `spec`.
-    pub(super) fn new(mut json: Value) -> Self {
+    pub(crate) fn new(mut json: Value) -> Self {
         let wrapper = ["dashboard", "spec"].into_iter().find(|key| json[key].is_object());
         Self(wrapper.map(|key| json[key].take()).unwrap_or(json))
     }
 
-    pub(super) fn variables(&self) -> &[Value] {
+    pub(crate) fn variables(&self) -> &[Value] {
         elements(&self.0["templating"]["list"])
     }
 
-    pub(super) fn queries(&self) -> Vec<PanelQuery<'_>> {
+    pub(crate) fn queries(&self) -> Vec<PanelQuery<'_>> {
         let mut queries = vec![];
         self.collect(&self.0, &mut queries);
         queries
@@ -123,9 +123,7 @@ impl Dashboard {
     fn expression<'a>(&self, panel: &Value, target: &'a Value) -> Result<&'a str, String> {
         let owner = if target["datasource"].is_null() { panel } else { target };
         let plugin = self.plugin(&owner["datasource"]);
-        if let Some(plugin) =
-            plugin.filter(|it| !PROMQL_PLUGINS.iter().any(|name| it.contains(name)))
-        {
+        if let Some(plugin) = plugin.filter(|it| !is_promql_plugin(it)) {
             return Err(format!("its data source has the type {plugin:?}"));
         }
         match text(&target["expr"]).trim() {
@@ -136,7 +134,7 @@ impl Dashboard {
     }
 
     /// The type of a data source, if the file has it.
-    fn plugin<'a>(&'a self, source: &'a Value) -> Option<&'a str> {
+    pub(crate) fn plugin<'a>(&'a self, source: &'a Value) -> Option<&'a str> {
         source["type"].as_str().filter(|it| !it.is_empty()).or_else(|| {
             let reference = source.as_str().or(source["uid"].as_str())?;
             let name = reference.strip_prefix('$')?.trim_matches(['{', '}']);
@@ -147,12 +145,16 @@ impl Dashboard {
     }
 }
 
+pub(crate) fn is_promql_plugin(plugin: &str) -> bool {
+    PROMQL_PLUGINS.iter().any(|name| plugin.contains(name))
+}
+
 /// Empty unless `value` is an array.
-pub(super) fn elements(value: &Value) -> &[Value] {
+pub(crate) fn elements(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Empty unless `value` is a string.
-pub(super) fn text(value: &Value) -> &str {
+pub(crate) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
