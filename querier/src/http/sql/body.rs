@@ -97,6 +97,9 @@ impl Progress {
     ) -> (Bytes, Self) {
         if format == SqlFormat::Arrow {
             bytes.extend(ARROW_MESSAGE_START);
+        } else if format == SqlFormat::Csv {
+            // pyarrow only checks the number of fields, which cannot be right in both this line and the marker.
+            bytes.extend_from_slice(b"INCOMPLETE,RESULT");
         }
         bytes.extend(error_marker(&failure).into_bytes());
         // In HTTP/1.0, an abort looks like the regular end, which also flushes all buffers.
