@@ -17,6 +17,7 @@ mod request;
 mod served_fragments;
 mod served_shards;
 mod shared_runs;
+mod sql_reads;
 pub(crate) mod tenant_limits;
 pub(crate) mod usage_report;
 
@@ -341,11 +342,8 @@ impl QueryEngine {
         expr: &Expr,
         view: Option<Arc<SourceView>>,
     ) -> Result<PlannedQuery, Failure> {
-        check_type(query, expr)?;
-        self.allowance.check_expression(query, expr)?;
+        self.check_allowed(query, expr)?;
         let tenants = query.tenants.ids();
-        let range_ms = query.range_end_ms.map_or(0, |end_ms| end_ms - query.grid.start_ms);
-        self.allowance.check_length(tenants, range_ms)?;
         let _place = self.allowance.begin(tenants)?;
         let deadline = self.deadline(started, query);
         let waiting = Instant::now();
@@ -357,6 +355,27 @@ impl QueryEngine {
         let cache_use = query.uses_cache.then(CacheUse::default);
         let limiter = QueryLimiter::new(&self.pool, tenants, limits, deadline, permit);
         let limiter = Arc::new(limiter.with(recorder, cache_use));
+        let _stop = limiter.stop().clone().drop_guard();
+        let (program, execution) = self.plan_admitted(query, expr, view, limiter, timings)?;
+        Ok(PlannedQuery { program, execution, deadline, _stop, _place })
+    }
+
+    fn check_allowed(&self, query: &QueryRequest, expr: &Expr) -> Result<(), Failure> {
+        check_type(query, expr)?;
+        self.allowance.check_expression(query, expr)?;
+        let tenants = query.tenants.ids();
+        let range_ms = query.range_end_ms.map_or(0, |end_ms| end_ms - query.grid.start_ms);
+        self.allowance.check_length(tenants, range_ms)
+    }
+
+    fn plan_admitted(
+        &self,
+        query: &QueryRequest,
+        expr: &Expr,
+        view: Option<Arc<SourceView>>,
+        limiter: Arc<QueryLimiter>,
+        timings: Timings,
+    ) -> Result<(Program, Execution), Failure> {
         let mut context = self.plan_context(query, &*limiter);
         let mut program = Program::plan(&query.text, expr, &context)?;
         let is_external = |name: &str| {
@@ -368,7 +387,6 @@ impl QueryEngine {
             program = Program::plan(&query.text, expr, &context)?;
         }
         program.annotations.iter().for_each(|annotation| limiter.annotate(annotation.clone()));
-        let _stop = limiter.stop().clone().drop_guard();
         let mut shared = self.shared.clone();
         if let Some(client) = &query.client {
             shared.cache = Arc::new(shared.cache.bypass(Arc::clone(client)));
@@ -387,7 +405,7 @@ impl QueryEngine {
             timings,
             traces: vec![],
         };
-        Ok(PlannedQuery { program, execution, deadline, _stop, _place })
+        Ok((program, execution))
     }
 
     fn plan_context<'a>(

@@ -8,7 +8,6 @@ use async_trait::async_trait;
 use datafusion::arrow::array::RecordBatch;
 use futures::stream::BoxStream;
 use model::metadata::FamilyMetadata;
-use model::usage_report::MetricUsage;
 use model::{Failure, Labels, Matcher, TenantId, TimeRange, TimestampMs};
 use parking_lot::Mutex;
 
@@ -25,7 +24,7 @@ pub trait SqlSource: Debug + Send + Sync {
     async fn metadata(&self) -> Result<Vec<FamilyMetadata>, Failure>;
 
     /// The usage report of each tenant.
-    async fn usage(&self, now_ms: TimestampMs) -> Result<Vec<(TenantId, MetricUsage)>, Failure>;
+    async fn usage(&self, now_ms: TimestampMs) -> Result<Vec<UsageRow>, Failure>;
 
     /// The sorted label names of the matching series in `range`; without one, in the time that has raw samples.
     async fn label_names(
@@ -88,6 +87,33 @@ pub struct PromqlCall {
     pub range: TimeRange,
     /// Positive; `None` for an instant query.
     pub step_ms: Option<i64>,
+}
+
+/// A row of the table `usage`.
+#[derive(Debug, Clone)]
+pub struct UsageRow {
+    /// The tenant.
+    pub tenant: TenantId,
+    /// The metric name.
+    pub metric: String,
+    /// The number of series.
+    pub series: u64,
+    /// Whether anything reads the metric.
+    pub used: bool,
+    /// Labels on which some result depends.
+    pub used_labels: Vec<String>,
+    /// All other labels.
+    pub unused_labels: Vec<String>,
+    /// The number of series without the unused labels.
+    pub series_needed: u64,
+    /// The aggregations that queries apply.
+    pub aggregations: Vec<String>,
+    /// How often it was read.
+    pub reads: u64,
+    /// When it was last read.
+    pub last_read_ms: Option<TimestampMs>,
+    /// Dashboards, rules and APIs that read it.
+    pub read_by: Vec<String>,
 }
 
 /// Warnings and infos, without duplicates.

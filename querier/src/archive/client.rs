@@ -7,7 +7,7 @@ mod resume;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use ::archive::select::ArchiveSnapshot;
+use ::archive::select::{ArchiveSnapshot, TierDays};
 use async_trait::async_trait;
 use bytes::Bytes;
 use cluster::client::reads::{ReadOptions, SourceResolution};
@@ -88,7 +88,7 @@ impl ArchiveClient {
     }
 
     /// The times of which the partitions have every sample.
-    fn complete(&self) -> TimeRange {
+    pub(crate) fn complete(&self) -> TimeRange {
         TimeRange::new(self.completeness.since_ms(), TimestampMs::MAX)
     }
 
@@ -162,6 +162,15 @@ impl ArchiveClient {
         Ok(archive)
     }
 
+    /// As [`ArchiveSnapshot::tier_days`]. Lost days are no error until they are read.
+    pub(crate) async fn tier_days(
+        &self,
+        tenant: &TenantId,
+        matchers: &[Matcher],
+    ) -> Result<TierDays, Failure> {
+        self.snapshot(tenant, TimeRange::new(0, -1)).await?.tier_days(tenant, matchers).await
+    }
+
     /// For reads from `start_ms` on whose results have no annotations. Call it before them, and the returned function
     /// afterwards: it gives a warning if they have overlapped a restore, even one that has ended since.
     pub(crate) fn watch_restore(
@@ -182,7 +191,11 @@ impl ArchiveClient {
 
     /// Whether the partitions have all series and samples from `since_ms` on. Call it after they have answered: days
     /// only leave, so they were complete before if they are now.
-    async fn is_complete(&self, tenant: &TenantId, since_ms: TimestampMs) -> Result<bool, Failure> {
+    pub(crate) async fn is_complete(
+        &self,
+        tenant: &TenantId,
+        since_ms: TimestampMs,
+    ) -> Result<bool, Failure> {
         if since_ms < self.completeness.since_ms() {
             return Ok(false);
         }

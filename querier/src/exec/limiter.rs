@@ -167,6 +167,11 @@ impl QueryLimiter {
         self.samples.store(samples, Ordering::Relaxed);
     }
 
+    /// Subtracts samples that were counted and have been passed on.
+    pub(crate) fn release_samples(&self, samples: usize) {
+        self.samples.fetch_sub(samples, Ordering::Relaxed);
+    }
+
     /// Samples in memory now.
     pub(crate) fn samples(&self) -> usize {
         self.samples.load(Ordering::Relaxed)

@@ -71,6 +71,11 @@ impl QueryPool {
         &self.total
     }
 
+    /// The memory of the whole process.
+    pub(crate) const fn process(&self) -> &ProcessMemory {
+        &self.process
+    }
+
     /// The memory of a new query of `tenants`.
     pub(crate) fn register(&self, tenants: &[TenantId]) -> QueryMemory {
         let mut pool = Arc::clone(&self.total);

@@ -4,6 +4,8 @@
 //! the meantime are queued. Each source is a partition of the plan, and they have to be read in their order: tenant by
 //! tenant, if the query asks several.
 
+pub(crate) mod unordered;
+
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;

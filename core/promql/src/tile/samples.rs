@@ -16,6 +16,9 @@ use super::{TILE_CELLS, TILE_ROWS_MAX, list_size, malformed, series_column};
 use crate::op::OpError;
 use crate::source::SeriesSamples;
 
+/// This many native histograms take about as much memory as [`TILE_CELLS`] floats.
+const TILE_HISTOGRAMS: usize = 4_096;
+
 /// Gathers the samples of whole series until a tile is full.
 #[derive(Debug, Default)]
 pub struct SamplesBuilder {
@@ -81,7 +84,9 @@ impl SamplesBuilder {
     /// Whether the tile should be taken before the next series.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.values.len() >= TILE_CELLS || self.series.len() >= TILE_ROWS_MAX
+        self.values.len() >= TILE_CELLS
+            || self.histograms.values.len() >= TILE_HISTOGRAMS
+            || self.series.len() >= TILE_ROWS_MAX
     }
 
     /// Appends one series.

@@ -13,12 +13,12 @@ use datafusion::datasource::MemTable;
 use datafusion::error::Result;
 use datafusion::logical_expr::{Expr, TableType};
 use datafusion::physical_plan::ExecutionPlan;
+use model::Failure;
 use model::metadata::FamilyMetadata;
-use model::usage_report::MetricUsage;
-use model::{Failure, TenantId};
 
 use super::columns::TIME_ZONE;
 use super::{Tables, external};
+use crate::source::UsageRow;
 
 /// What the name of a metric may add to that of its family.
 const SUFFIXES: [&str; 9] =
@@ -110,16 +110,15 @@ fn metrics(names: &[String], metadata: &[FamilyMetadata]) -> NamedColumns {
     ]
 }
 
-fn usage(rows: &[(TenantId, MetricUsage)]) -> NamedColumns {
-    let all = || rows.iter().map(|(_, usage)| usage);
-    let list = |part: fn(&MetricUsage) -> &[String]| texts(all().map(|it| part(it).join(", ")));
-    let number = |part: fn(&MetricUsage) -> u64| -> ArrayRef {
-        Arc::new(all().map(|it| i64::try_from(part(it)).ok()).collect::<Int64Array>())
+fn usage(rows: &[UsageRow]) -> NamedColumns {
+    let list = |part: fn(&UsageRow) -> &[String]| texts(rows.iter().map(|it| part(it).join(", ")));
+    let number = |part: fn(&UsageRow) -> u64| -> ArrayRef {
+        Arc::new(rows.iter().map(|it| i64::try_from(part(it)).ok()).collect::<Int64Array>())
     };
-    let used: BooleanArray = all().map(|it| Some(it.used)).collect();
-    let last_read: TimestampMillisecondArray = all().map(|it| it.last_read_ms).collect();
+    let used: BooleanArray = rows.iter().map(|it| Some(it.used)).collect();
+    let last_read: TimestampMillisecondArray = rows.iter().map(|it| it.last_read_ms).collect();
     vec![
-        ("metric", texts(all().map(|it| &it.metric))),
+        ("metric", texts(rows.iter().map(|it| &it.metric))),
         ("series", number(|it| it.series)),
         ("used", Arc::new(used) as ArrayRef),
         ("used_labels", list(|it| &it.used_labels)),
@@ -128,8 +127,8 @@ fn usage(rows: &[(TenantId, MetricUsage)]) -> NamedColumns {
         ("aggregations", list(|it| &it.aggregations)),
         ("reads", number(|it| it.reads)),
         ("last_read", Arc::new(last_read.with_timezone(TIME_ZONE)) as ArrayRef),
-        ("read_by", texts(all().map(|it| it.read_by.join("; ")))),
-        ("tenant", texts(rows.iter().map(|(tenant, _)| tenant.as_str()))),
+        ("read_by", texts(rows.iter().map(|it| it.read_by.join("; ")))),
+        ("tenant", texts(rows.iter().map(|it| it.tenant.as_str()))),
     ]
 }
 

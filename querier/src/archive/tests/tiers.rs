@@ -7,6 +7,7 @@ mod imported;
 mod month;
 mod old_graphs;
 mod shards;
+mod sql_tables;
 
 use std::fmt::Debug;
 use std::io::Write as _;
