@@ -431,7 +431,7 @@ alerting: { alertmanagers: [{ pasword: hidden }] }
             - <secret>
             - <secret>
         remote_write:
-        - url: https://me:xxxxx@example.org/write?a=b@c
+        - url: https://me:xxxxx@example.org/write?xxxxx
           name: "007"
           headers:
             X-Api-Key: <secret>

@@ -290,3 +290,20 @@ async fn the_samples_of_a_series_keep_their_order_in_any_number_of_shards() {
         assert_eq!(times, (1..=20).collect::<Vec<_>>(), "{series}");
     }
 }
+
+#[tokio::test]
+async fn the_query_string_is_in_no_label_warning_or_error() {
+    let context = Context::system();
+    let receiver = Receiver::start(&[Answer::Never], &context).await;
+    let url = &receiver.url;
+    let yaml = format!(
+        "remote_write: [{{url: '{url}?p=hidden', remote_timeout: 1ms, round_robin_dns: true}}]"
+    );
+    let settings = settings_of(&yaml, false);
+    let requests = request::Requests::new(&settings.storages[0], "", &context).unwrap();
+    let version = settings.storages[0].content.version;
+    let outcome = requests.send(version, &TenantId::anonymous(), Vec::new(), 0).await;
+    for text in [&settings.storages[0].shown_url, &settings.unused[0], &format!("{outcome:?}")] {
+        assert!(text.contains(&format!("{url}?xxxxx")) && !text.contains("hidden"), "{text}");
+    }
+}
