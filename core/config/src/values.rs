@@ -261,6 +261,22 @@ fn shown_url(text: &str) -> String {
     format!("{scheme}://{user}:{URL_COVER}@{host}{path}")
 }
 
+/// Hides a URL's password, its query, and a user name without a password. Each may be a token. Other text is unchanged.
+#[must_use]
+pub fn redacted_url(text: &str) -> String {
+    let mut url = shown_url(text);
+    let Some(start) = url.find("://").map(|at| at + "://".len()) else { return url };
+    if let Some(at) = url[start..].find('?') {
+        url.replace_range(start + at + 1.., URL_COVER);
+    }
+    let authority = url[start..].split(['/', '?', '#']).next().unwrap_or_default();
+    let token_bytes = authority.rfind('@').filter(|at| !authority[..*at].contains(':'));
+    if let Some(bytes) = token_bytes {
+        url.replace_range(start..start + bytes, URL_COVER);
+    }
+    url
+}
+
 impl fmt::Debug for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&shown_url(&self.0))
@@ -274,22 +290,12 @@ impl Serialize for Url {
 }
 
 impl HttpUrl {
-    /// Also hides the query, and a user name without a password. Either may be a token.
+    /// As [`redacted_url`].
     pub(crate) fn serialize_redacted<S: Serializer>(
         &self,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        let mut url = self.to_string();
-        if let Some(at) = url.find('?') {
-            url.replace_range(at + 1.., URL_COVER);
-        }
-        let start = self.0.scheme().len() + "://".len();
-        let authority = url[start..].split(['/', '?', '#']).next().unwrap_or_default();
-        let token_bytes = authority.rfind('@').filter(|at| !authority[..*at].contains(':'));
-        if let Some(bytes) = token_bytes {
-            url.replace_range(start..start + bytes, URL_COVER);
-        }
-        serializer.serialize_str(&url)
+        serializer.serialize_str(&redacted_url(self.as_ref()))
     }
 }
 

@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chassis::Context;
 use client::{AwsSigner, ClientRequest, ClientResponse, HttpClient, retry_after};
+use config::values::redacted_url;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use model::forwarded::FORWARDED_BY_HEADER;
@@ -99,7 +100,11 @@ impl Requests {
         let deadline = Instant::now() + self.settings.timeout;
         match self.client.send_by(request, deadline).await {
             Ok(response) => self.outcome(version, response).await,
-            Err(error) => Outcome::Failed { reason: error.to_string(), after: None },
+            Err(error) => {
+                // The error quotes the URL, or that of a redirect.
+                let parts: Vec<String> = error.to_string().split('"').map(redacted_url).collect();
+                Outcome::Failed { reason: parts.join("\""), after: None }
+            }
         }
     }
 

@@ -16,7 +16,7 @@ use config::sections::client::Http;
 use config::sections::global::ValidationScheme;
 use config::sections::relabel::compile;
 use config::sections::remote::{Metadata, ProtobufMessage, Queue, RemoteWrite};
-use config::values::{Count, HttpUrl, Period};
+use config::values::{Count, HttpUrl, Period, redacted_url};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use model::Labels;
 use xxhash_rust::xxh3::xxh3_64;
@@ -237,10 +237,9 @@ fn digest(
     Ok(hasher.finish())
 }
 
-/// The URL without its password.
+/// The URL without its secrets.
 fn shown_url(section: &Http<RemoteWrite>) -> String {
-    let url = serde_json::to_value(&section.own.url).unwrap_or_default();
-    url.as_str().unwrap_or_default().to_owned()
+    redacted_url(section.own.url.as_ref())
 }
 
 impl SentContent {

@@ -12,6 +12,7 @@ use crate::values::{Count, HttpUrl, LabelSet, Parameters, Period, Secret, Text, 
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct RemoteWrite {
+    #[serde(serialize_with = "HttpUrl::serialize_redacted")]
     pub url: HttpUrl,
     pub name: Option<String>,
     /// Thirty seconds unless given.
