@@ -109,6 +109,20 @@ fn deltas_of_one_millisecond_add_up_in_a_frame_and_are_rejected_in_another() {
 }
 
 #[test]
+fn a_different_delta_at_a_used_timestamp_is_never_taken_for_a_retry() {
+    let mut rig = TestHead::new();
+    add(&mut rig, &[(0, 100, 1.0), (100, 200, 0.0), (300, 400, 2.0)]);
+    add(&mut rig, &[(200, 300, 4.0)]);
+    let stored = [(1, 0.0), (100, 1.0), (200, 1.0), (300, 1.0), (400, 3.0), (401, 7.0)];
+    // At 401, the total rose by 4 because of the delta at 300.
+    for (t, value) in stored.map(|(t, _)| (t, 5.0)).into_iter().chain([(401, 4.0)]) {
+        let rejected = add(&mut rig, &[(0, t, value)]).rejected;
+        assert_eq!(rejected, [(RejectReason::DuplicateTimestamp, 1)], "{value} at {t}");
+    }
+    assert_eq!(floats(&rig), stored);
+}
+
+#[test]
 fn a_rejected_delta_leaves_the_total_unchanged() {
     let mut rig = TestHead::new();
     let ack =
