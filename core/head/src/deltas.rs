@@ -1,7 +1,7 @@
 //! Converts a frame of deltas into an ordinary frame of running totals, which the leader then proposes.
 //!
 //! There is no state but the samples: the total of a series is its newest sample, and a sample at the timestamp of a delta
-//! proves that it was counted. So totals survive whatever samples survive. [`series`] has the rules.
+//! keeps it from counting again. So totals survive whatever samples survive. [`series`] has the rules.
 //!
 //! The result is valid only if nothing else writes to its series between the read and the apply. The caller ensures that.
 

@@ -46,8 +46,9 @@ fn attempt(url: &str, request: &[u8]) -> Option<()> {
     if response.is_empty() || response.starts_with("HTTP/1.1 503") {
         return None;
     }
-    let has_no_rejections = response.ends_with("\r\n\r\n");
-    assert!(response.starts_with("HTTP/1.1 200") && has_no_rejections, "{response}");
+    // The retry of a late delta is reported as a duplicate.
+    let is_counted = response.ends_with("\r\n\r\n") || response.contains("duplicate sample");
+    assert!(response.starts_with("HTTP/1.1 200") && is_counted, "{response}");
     Some(())
 }
 

@@ -5,8 +5,11 @@
 //! | the first, or incompatible with the total | 0 one millisecond after its start, and the delta at `t` |
 //! | newer than all samples | total + delta at `t` |
 //! | older, and `t` is free | the previous value at `t`, and total + delta one millisecond after the newest sample |
-//! | `t` has a sample that it could have produced | none: it is a retry |
+//! | the total rose by the delta at `t` | none: it is a retry |
 //! | `t` has another sample | none: it is rejected |
+//!
+//! A late delta leaves no record of its value at `t`, so its retry is rejected too: it could be a different delta, which must not
+//! be lost silently.
 //!
 //! The 0 is not at the start itself: the sender's previous delta ends there, and may still arrive. A staleness marker is
 //! stored if it is the newest sample, and does not change the total.
@@ -138,12 +141,7 @@ impl SeriesSum<'_> {
         }
         let Self { state, store, series, .. } = self;
         if let Some(stored) = state.stored(t, *series, store)? {
-            let is_explained = |before: StoredValue| {
-                let sum = before.plus(delta).or_else(|| delta.zero().plus(delta));
-                stored.is_same(&before) || sum.is_some_and(|sum| stored.is_same(&sum))
-            };
-            let before = state.value_before(t, *series, store)?;
-            return Ok(match !stored.is_stale() && before.is_none_or(is_explained) {
+            return Ok(match self.is_retry(t, delta, &stored)? {
                 true => SampleOutcome::Duplicate,
                 false => SampleOutcome::Rejected(RejectReason::DuplicateTimestamp),
             });
@@ -167,6 +165,26 @@ impl SeriesSum<'_> {
         out.push(*series, t, &neighbor.unwrap_or(zero).without_hint());
         (total.value, total.has_late_deltas, out.has_late_samples) = (Some(sum), true, true);
         Ok(SampleOutcome::Accepted)
+    }
+
+    /// Whether an equal delta at `t` has produced the sample `stored` there.
+    fn is_retry(
+        &self,
+        t: TimestampMs,
+        delta: &StoredValue,
+        stored: &StoredValue,
+    ) -> Result<bool, StorageError> {
+        let Self { state, store, series, .. } = self;
+        let before = state.value_before(t, *series, store)?;
+        let sum = before.and_then(|it| it.plus(delta)).or_else(|| delta.zero().plus(delta));
+        if !sum.is_some_and(|sum| stored.is_same(&sum)) {
+            return Ok(false);
+        }
+        // An increase directly after another sample may be that of late deltas, which have left a sample before both.
+        let previous_ms = t.saturating_sub(1);
+        let is_adjacent = self.deleted.contains(previous_ms)
+            || state.stored(previous_ms, *series, store)?.is_some();
+        Ok(!is_adjacent || state.value_before(previous_ms, *series, store)?.is_none())
     }
 
     /// The first timestamp after `t` at which the series accepts a sample.

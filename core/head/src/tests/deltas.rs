@@ -92,7 +92,9 @@ fn a_delta_that_its_successor_has_overtaken_counts_once() {
     let mut rig = TestHead::new();
     let points = [(100, 200, 2.0), (0, 100, 1.0), (300, 400, 8.0), (200, 300, 4.0)];
     assert_eq!(points.map(|point| add(&mut rig, &[point]).accepted), [1; 4]);
-    assert_eq!(add(&mut rig, &points).duplicates, 4);
+    let retried = add(&mut rig, &points);
+    assert_eq!(retried.duplicates, 2);
+    assert_eq!(retried.rejected, [(RejectReason::DuplicateTimestamp, 2)], "the late ones");
     let expected =
         [(100, 0.0), (101, 0.0), (200, 2.0), (201, 3.0), (300, 3.0), (400, 11.0), (401, 15.0)];
     assert_eq!(floats(&rig), expected);
@@ -260,8 +262,9 @@ fn delta_of(interval: i32) -> Option<f64> {
     (interval % 5 != 4).then(|| 2_f64.powi(interval))
 }
 
-/// Sends the same deltas for `f` and `h`. Two senders with different offsets share these series.
-fn send_intervals(rig: &mut TestHead, intervals: &[i32], by_ref: bool) {
+/// Sends the same deltas for `f` and `h`. Two senders with different offsets share these series. Only `retries`
+/// of the intervals may be rejected.
+fn send_intervals(rig: &mut TestHead, intervals: &[i32], retries: usize, by_ref: bool) {
     let applied = send(rig, i64::MAX, |builder| {
         let [f, h] = [(0, "f"), (1, "h")].map(|(known, name)| match by_ref {
             true => FrameRef::Known(SeriesRef(known)),
@@ -276,7 +279,8 @@ fn send_intervals(rig: &mut TestHead, intervals: &[i32], by_ref: bool) {
             builder.push_histogram(h, t, Some(start_ms), &histogram).unwrap();
         }
     });
-    assert_eq!((applied.stored() as usize, applied.rejected), (2 * intervals.len(), vec![]));
+    assert!(applied.stored() as usize >= 2 * (intervals.len() - retries));
+    assert!(applied.rejected.iter().all(|(reason, _)| *reason == RejectReason::DuplicateTimestamp));
 }
 
 proptest! {
@@ -285,14 +289,15 @@ proptest! {
     #[test]
     fn each_delta_counts_once_and_totals_never_decrease(steps in prop::collection::vec(step(), 1..30)) {
         let (mut rig, mut sent) = (TestHead::new(), std::collections::BTreeSet::from([3]));
-        send_intervals(&mut rig, &[3], false);
+        send_intervals(&mut rig, &[3], 0, false);
         // The first page is full and idle, so that it can be evicted.
         let other = |n: i64| (metric(&format!("m{n}")), BASE_MS + n / 256 * 9 * WINDOW_MS, 0);
         rig.write(&(2..=256).map(other).collect::<Vec<_>>());
         for step in steps {
             match step {
                 Step::Send { intervals, by_ref } => {
-                    send_intervals(&mut rig, &Vec::from_iter(intervals.clone()), by_ref);
+                    let retries = intervals.intersection(&sent).count();
+                    send_intervals(&mut rig, &Vec::from_iter(intervals.clone()), retries, by_ref);
                     sent.extend(intervals);
                 }
                 Step::Evict => {
