@@ -71,3 +71,25 @@ fn a_querier_accepts_a_tenants_import_for_a_separate_compactor() {
         assert!(response.contains(expected), "{request}: {response}");
     }
 }
+
+#[test]
+fn a_recent_write_that_conflicts_with_an_imported_sample_is_rejected() {
+    let directory = tempfile::tempdir().expect("there is room");
+    let mut node = Varve::new(directory.path()).with_variable("VARVE_WEB_ENABLE_ADMIN_API", "true");
+    node.start();
+    let (file, at_ms) = (directory.path().join("history.txt"), this_second_ms() - 600_000);
+    fs::write(&file, format!("level 1 {at_ms}\n")).expect("there is room");
+    assert_eq!(result(import(&node, "text", &file).arg("--yes"))["imported_days"], 1);
+    for (value, offset_ms, expected) in [
+        (2, 0, "400 err-varve-duplicate-timestamp"),
+        (1, 0, "204"),
+        (4, -1_000, "204"),
+        (8, 1_000, "204"),
+    ] {
+        let line = format!("level {value} {}\n", at_ms + offset_ms);
+        let response = call(&node, "anonymous", "POST /api/v1/import/prometheus", &line);
+        assert!(response.starts_with(expected), "{line}{response}");
+    }
+    let sum = call(&node, "anonymous", "GET /api/v1/query?query=sum_over_time(level%5B1h%5D)", "");
+    assert!(sum.contains(r#","13"]"#), "{sum}");
+}

@@ -12,7 +12,9 @@ use cluster::{
 };
 use consensus::simulation::{MemoryLog, SlowSync};
 use consensus::{GroupId, NodeIdentity, RaftNode, Storage};
+use head::command::encode_receipt;
 use model::clock::ManualClock;
+use model::closed_days::Receipt;
 use model::storage::memory::MemoryState;
 use model::{Labels, SeriesRef, SlotMap, TenantId, TimestampMs};
 
@@ -67,6 +69,15 @@ impl Bench {
     }
 
     async fn start_with(sync_delay: Duration, timeout: Duration, series_max: usize) -> Self {
+        Self::start_with_config(sync_delay, timeout, series_max, &Config::default()).await
+    }
+
+    async fn start_with_config(
+        sync_delay: Duration,
+        timeout: Duration,
+        series_max: usize,
+        config: &Config,
+    ) -> Self {
         let tasks = Tasks::new();
         let (usage, partitions) = (Usage::default(), LocalPartitions::default());
         let gate = Gate::new(Box::new(usage.clone()), MEMORY_LIMIT);
@@ -88,7 +99,7 @@ impl Bench {
                 ..TenantLimits::default()
             }),
             retention: CurrentRetention::of(&Config::default()),
-            archived: ArchiveLookup::of(&Config::default()),
+            archived: ArchiveLookup::of(config),
             out_of_order: OutOfOrderPermits::default(),
             queue_bytes_max: 1 << 20,
         };
@@ -304,4 +315,16 @@ async fn what_is_loaded_in_its_order_is_taken_however_old_it_is() {
             assert_eq!(ack.accepted, 1, "day {day} of series {series}");
         }
     }
+}
+
+#[tokio::test]
+async fn only_samples_up_to_an_imported_one_need_the_archive() {
+    let config = Config { awaits_stored_retention: true, ..Config::default() };
+    let bench = Bench::start_with_config(Duration::ZERO, LONG, 0, &config).await;
+    let receipt = Receipt { merge: 1, generation: 1, reach_ms: NOW_MS - 1, ..Receipt::default() };
+    bench.appender.group.execute(encode_receipt(&receipt).into()).await.unwrap();
+    assert_eq!(bench.append(frame(1, NOW_MS, 1.0)).await.unwrap().accepted, 1);
+    tokio::time::pause();
+    let failure = bench.append(frame(1, NOW_MS - 1, 1.0)).await.unwrap_err();
+    assert_eq!((failure.id, failure.is_retryable()), ("err-varve-archive-away", true));
 }
