@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use model::TimestampMs;
 
-use crate::state::Counters;
+use crate::state::State;
 
 /// The time range of some samples.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,11 +15,12 @@ pub struct Extent {
     pub newest_ms: TimestampMs,
 }
 
-/// The time range of one head, copied from its counters after each entry.
+/// The time range of one head, copied from its state after each entry.
 #[derive(Debug)]
 pub(crate) struct AtomicExtent {
     dropped_before_ms: AtomicI64,
     newest_ms: AtomicI64,
+    reach_ms: AtomicI64,
 }
 
 impl Extent {
@@ -38,16 +39,22 @@ impl Extent {
 }
 
 impl AtomicExtent {
-    pub(crate) const fn new(counters: &Counters) -> Self {
+    pub(crate) const fn new(State { counters, closed, .. }: &State) -> Self {
         Self {
             dropped_before_ms: AtomicI64::new(counters.dropped_before_ms),
             newest_ms: AtomicI64::new(counters.newest_ms),
+            reach_ms: AtomicI64::new(closed.reach_ms()),
         }
     }
 
-    pub(crate) fn follow(&self, counters: &Counters) {
+    pub(crate) fn follow(&self, State { counters, closed, .. }: &State) {
         self.dropped_before_ms.store(counters.dropped_before_ms, Ordering::Relaxed);
         self.newest_ms.store(counters.newest_ms, Ordering::Relaxed);
+        self.reach_ms.store(closed.reach_ms(), Ordering::Relaxed);
+    }
+
+    pub(crate) fn reach_ms(&self) -> TimestampMs {
+        self.reach_ms.load(Ordering::Relaxed)
     }
 
     pub(crate) fn get(&self) -> Extent {

@@ -73,7 +73,7 @@ impl Head {
         let is_damaged = AtomicBool::new(false);
         let view = StoreView { store: &*store, state_id, is_damaged: &is_damaged };
         let state = State::restore(partition, &view)?;
-        let (extent, digest) = (AtomicExtent::new(&state.counters), Mutex::default());
+        let (extent, digest) = (AtomicExtent::new(&state), Mutex::default());
         let (state_id, state) = (AtomicU64::new(state_id), RwLock::new(state));
         let (failure, compaction) = (OnceLock::new(), CompactionLock::default());
         Ok(Self {
@@ -131,6 +131,12 @@ impl Head {
     #[must_use]
     pub fn extent(&self) -> Extent {
         self.extent.get()
+    }
+
+    /// The newest timestamp that an import or a restore has added to the archive. Takes no lock.
+    #[must_use]
+    pub fn reach_ms(&self) -> TimestampMs {
+        self.extent.reach_ms()
     }
 
     /// The log index of the last command.
@@ -300,7 +306,7 @@ impl Machine for Head {
             state.is_applying = true;
             let applied = state.apply(index, command, &self.store());
             state.is_applying = false;
-            self.extent.follow(&state.counters);
+            self.extent.follow(&state);
             (applied, state.sealed.take_full_spill())
         };
         let reply = applied.unwrap_or_else(|error| {
@@ -387,7 +393,7 @@ impl Machine for Head {
         })?;
         let mut state = self.state.write();
         self.state_id.store(state_id, Ordering::Relaxed);
-        self.extent.follow(&new.counters);
+        self.extent.follow(&new);
         *state = new;
         *self.digest.lock() = None;
         Ok(())

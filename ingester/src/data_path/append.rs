@@ -310,7 +310,8 @@ impl AdmittedFrame {
     }
 
     fn may_be_archived(&self) -> bool {
-        self.appender.archived.may_have(self.admitted.oldest_ms, self.moment.now_ms)
+        let reach_ms = self.appender.group.machine().reach_ms();
+        self.appender.archived.may_have(self.admitted.oldest_ms, self.moment.now_ms, reach_ms)
     }
 
     fn is_clock_behind(&self) -> bool {

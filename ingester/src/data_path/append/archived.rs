@@ -7,8 +7,8 @@
 //! | only a rollup from before it to after it | is refused: it could not be added |
 //! | nothing | goes on to the head |
 //!
-//! If the store does not answer, the samples go on unchecked, unless their raw samples are known to expire: then the write
-//! is retried.
+//! If the store does not answer, the samples go on unchecked, unless their raw samples are known to expire or they may
+//! conflict with an import: then the write is retried.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use super::bounds::{FUTURE_MS_MAX, Moment};
 use super::sift::{FirstRefused, Verdict, sift};
 use crate::config::Config;
 
-/// A day leaves when the next one is archived, so newer samples need no lookup.
+/// A day leaves when the next one is archived, so newer samples need a lookup only after an import.
 const AGE_MS_MIN: i64 = 23 * 3_600_000;
 
 /// Frames that are looked up at a time. Each holds the labels of the series that it selects.
@@ -51,7 +51,7 @@ struct LeftSamples {
     /// By encoded [`FrameRef`].
     labels: HashMap<u32, Labels>,
     by_day: BTreeMap<Day, SoughtSeries>,
-    /// Whether some of them may fall into a rollup without raw samples.
+    /// Whether some of them may fall into a rollup without raw samples, or conflict with an import.
     needs_lookup: bool,
 }
 
@@ -65,9 +65,14 @@ impl ArchiveLookup {
         self.reader.send_replace(Some(reader));
     }
 
-    /// Whether the day of a sample at `t` may have left.
-    pub(super) const fn may_have(&self, t: TimestampMs, now_ms: TimestampMs) -> bool {
-        self.is_expected && t < now_ms.saturating_sub(AGE_MS_MIN)
+    /// Whether the day of a sample at `t` may have left, or an import extends to it.
+    pub(super) const fn may_have(
+        &self,
+        t: TimestampMs,
+        now_ms: TimestampMs,
+        reach_ms: TimestampMs,
+    ) -> bool {
+        self.is_expected && (t <= reach_ms || t < now_ms.saturating_sub(AGE_MS_MIN))
     }
 
     async fn look_up(&self, left: &mut LeftSamples) -> Result<(), Failure> {
@@ -96,8 +101,7 @@ impl Appender {
         moment: Moment,
     ) -> Result<Admitted, Failure> {
         let closed = self.group.machine().closed().days;
-        // Recent samples must not wait for the store, however far an import reaches.
-        let reach_ms = closed.reach_ms().min(moment.now_ms.saturating_sub(AGE_MS_MIN));
+        let reach_ms = closed.reach_ms();
         let left_ms = closed.left().end_ms().max(reach_ms);
         if admitted.oldest_ms > left_ms {
             return Ok(admitted);
@@ -106,6 +110,7 @@ impl Appender {
         if left.by_day.is_empty() {
             return Ok(admitted);
         }
+        left.needs_lookup |= admitted.oldest_ms <= reach_ms;
         let looked = tokio::time::timeout(self.timeout / 2, self.archived.look_up(&mut left)).await;
         let failure = match looked {
             Ok(looked) => looked.err().map(|failure| unchecked(&failure.message)),
@@ -202,7 +207,8 @@ impl LeftSamples {
 }
 
 fn unchecked(reason: &str) -> Failure {
-    let text =
-        format!("samples of archived days cannot be compared with the archive, retry: {reason}");
+    let text = format!(
+        "samples of archived or imported days cannot be compared with the archive, retry: {reason}"
+    );
     Failure::new(FailureKind::Unavailable, "err-varve-archive-away", text)
 }
