@@ -326,6 +326,9 @@ impl Node {
         if let Err(error) = drained {
             tracing::warn!(%error, "stopping anyway");
         }
+        if let Some(querier) = &self.clients.querier {
+            querier.stop().await;
+        }
         if let Some(ingester) = &self.ingester {
             ingester.drain().await?;
         }
@@ -408,6 +411,7 @@ struct RouteParts {
 struct ClientRoles {
     /// This process among those that evaluate rules.
     ruler: Option<RunningRuler>,
+    querier: Option<Querier>,
     appender: Option<Arc<dyn Append>>,
 }
 
@@ -461,6 +465,8 @@ async fn routes_over(
         let records = ingesters.records();
         querier.count_rules(move |tenant| crate::usage::loaded_rules(records.clone(), tenant));
         ingesters.share_queries(&querier, reads);
+        querier.store_usage_in(Arc::new(ingesters.records()), context);
+        clients.querier = Some(querier.clone());
         // Rules read and write in their own process, whether others can do that here or not.
         let started = parts.ruler.start(querier.evaluator(), gateway.appender(), context)?;
         clients.ruler = started.0;

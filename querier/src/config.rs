@@ -82,6 +82,20 @@ pub struct Config {
     #[arg(long = "query.shard-rollups", value_parser = parse_count, default_value_t = 1_000_000)]
     pub shard_rollups: usize,
 
+    /// Record which metrics and labels queries use, for `varve usage`. Use the same value on all nodes.
+    #[arg(long = "query.usage.enabled", value_name = "BOOL", action = clap::ArgAction::Set, num_args = 0..=1)]
+    #[arg(require_equals = true, default_value = "true", default_missing_value = "true")]
+    pub usage_enabled: bool,
+
+    /// How often newly used metrics and labels are stored in the cluster. A crash loses those of one interval.
+    #[arg(
+        long = "query.usage.flush-interval",
+        value_name = "DURATION",
+        value_parser = parse_duration_ms,
+        default_value = "1m"
+    )]
+    pub usage_flush_interval_ms: i64,
+
     /// Experimental features to enable, separated by commas: promql-experimental-functions,
     /// promql-extended-range-selectors, promql-binop-fill-modifiers, promql-delayed-name-removal,
     /// use-start-timestamps, type-and-unit-labels, otlp-native-delta-ingestion.
@@ -168,6 +182,7 @@ impl Config {
         check_durations_ms([
             ("query.timeout", self.timeout_ms, 1, DURATION_MS_MAX),
             ("query.lookback-delta", self.lookback_ms, 1, DURATION_MS_MAX),
+            ("query.usage.flush-interval", self.usage_flush_interval_ms, 100, DURATION_MS_MAX),
         ])?;
         check_numbers([
             ("query.max-samples", self.samples_max, 1, 1 << 40),
@@ -196,6 +211,8 @@ impl Default for Config {
             cache_bytes_max: 128 * MIB,
             archive_cache_bytes_max: None,
             shard_rollups: 1_000_000,
+            usage_enabled: true,
+            usage_flush_interval_ms: 60_000,
             features: vec![],
             tenancy_enabled: false,
             takes_writes: false,

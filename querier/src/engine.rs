@@ -56,6 +56,7 @@ use crate::features::Features;
 use crate::global::{SourceOptions, SourceView};
 use crate::merged::Merger;
 use crate::metrics::QuerierMetrics;
+use crate::usage::{UsageReader, UsageRecorder};
 use crate::value::Value;
 use admission::Admission;
 use execution::{Executed, Execution, SharedResources};
@@ -94,6 +95,7 @@ pub(crate) struct QueryEngine {
     sources: Arc<OnceLock<Sources>>,
     loaded_rules: Arc<OnceLock<usage_report::LoadedRules>>,
     merger: Merger,
+    usage: Arc<UsageRecorder>,
 }
 
 /// A query's value with whatever belongs beside it, or why it has none.
@@ -152,6 +154,7 @@ impl QueryEngine {
             sources: Arc::default(),
             loaded_rules: Arc::default(),
             merger: Merger::default(),
+            usage: Arc::default(),
         })
     }
 
@@ -194,20 +197,34 @@ impl QueryEngine {
         &self.allowance
     }
 
+    /// Records which metrics and labels are read.
+    pub(crate) const fn usage(&self) -> &Arc<UsageRecorder> {
+        &self.usage
+    }
+
     /// The language features that are enabled.
     pub(crate) const fn features(&self) -> &Features {
         &self.features
     }
 
-    /// Answers `query`, with the warnings and whatever else belongs beside the value.
+    /// Answers `query`, with the warnings and whatever else belongs beside the value. With a `reader`, it counts as usage.
     ///
     /// # Errors
     /// When the text is not a query that can be executed, a limit is exceeded, or a partition cannot
     /// be read.
-    pub(crate) async fn answer(&self, query: QueryRequest) -> QueryAnswer {
+    pub(crate) async fn answer(
+        &self,
+        query: QueryRequest,
+        reader: Option<&UsageReader>,
+    ) -> QueryAnswer {
         let started = Instant::now();
         let answer = match self.parse(&query.text) {
-            Ok(expr) => self.answer_shared(started, query, &expr).await,
+            Ok(expr) => {
+                if let Some(reader) = reader {
+                    self.usage.record_expr(&query.tenants, &expr, reader);
+                }
+                self.answer_shared(started, query, &expr).await
+            }
             Err(failure) => Err(failure),
         };
         self.observe(started, answer.as_ref().err());

@@ -62,6 +62,7 @@ mod sql_source;
 mod tenant_federation;
 #[cfg(test)]
 mod testing;
+mod usage;
 mod value;
 
 pub use self::archive::{Archive, ArchiveCache};

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chassis::{Context, Routes};
 use cluster::deletes::DeleteRegistry;
+use cluster::records::Records;
 use cluster::shards::{QuerierPeers, ShardRunner};
 use cluster::{Evaluate, IngesterClient};
 use config::RangeError;
@@ -21,6 +22,7 @@ use crate::exec::node_fan_in::NodeFanIn;
 use crate::http::{self, QueryApi};
 use crate::lowest_timestamp;
 use crate::metrics::QuerierMetrics;
+use crate::usage::UsageRecorder;
 
 /// The querier of one node. Cheap to clone; all clones are the same querier.
 #[derive(Debug, Clone)]
@@ -63,6 +65,9 @@ impl Querier {
         metrics.register(&mut context.metrics.lock(), engine.memory_pool());
         ingesters.set_fan_in(Arc::new(NodeFanIn(Arc::clone(engine.memory_pool()))));
         let clock = Arc::clone(&context.clock);
+        if config.usage_enabled {
+            engine.usage().enable(Arc::clone(&clock));
+        }
         let (engine, client) = (Arc::new(engine), Arc::new(client));
         lowest_timestamp::register(&config, context, &client);
         let activity = QueryActivity::new(config.slow());
@@ -92,6 +97,21 @@ impl Querier {
     /// Sends shards of large archive queries to `peers` from now on.
     pub fn spread_over(&self, peers: QuerierPeers) {
         self.api.engine.spread_over(peers);
+    }
+
+    /// Stores in `records` which metrics and labels are read, from now on.
+    pub fn store_usage_in(&self, records: Arc<dyn Records>, context: &Context) {
+        let interval_ms = self.api.config.usage_flush_interval_ms;
+        Arc::clone(self.usage()).start(records, interval_ms, &context.tasks);
+    }
+
+    /// Stores the usage of the last queries. Call it after they have ended, and before the ingester stops.
+    pub async fn stop(&self) {
+        self.usage().close().await;
+    }
+
+    pub(crate) fn usage(&self) -> &Arc<UsageRecorder> {
+        self.api.engine.usage()
     }
 
     /// Includes `sources` in queries from now on.

@@ -26,6 +26,8 @@ pub use map::RecordMap;
 pub const UNIT_PREFIX: &str = "unit/";
 /// Begins the keys that say who owns a unit.
 pub const OWNER_PREFIX: &str = "owner/";
+/// Begins the keys of recorded query usage, the only ones that queriers may access.
+pub const USAGE_PREFIX: &str = "usage/";
 
 /// A record.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -124,6 +126,18 @@ impl RecordWrite {
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.puts.is_empty() && self.deletes.is_empty()
+    }
+
+    /// The keys that it puts or deletes.
+    pub fn changed_keys(&self) -> impl Iterator<Item = &str> {
+        self.puts.iter().map(|(key, _)| key).chain(&self.deletes).map(String::as_str)
+    }
+
+    /// Whether it changes usage, and neither changes nor tests any other record.
+    #[must_use]
+    pub fn is_usage(&self) -> bool {
+        let mut keys = self.changed_keys().chain(self.conditions.iter().map(|it| it.key.as_str()));
+        !self.is_empty() && self.fence.is_none() && keys.all(|key| key.starts_with(USAGE_PREFIX))
     }
 }
 

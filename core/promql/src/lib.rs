@@ -45,5 +45,6 @@ pub mod stage;
 #[cfg(test)]
 mod testing;
 pub mod tile;
+pub mod usage;
 
 pub use lex::quote::quote;

@@ -16,6 +16,7 @@
 //! | 12 | imports and restores: receipts with a reach in the logs of partitions, and merge records of format 2 |
 //! | 13 | deltas: frames that the leader of a partition sums before the log |
 //! | 14 | deletes: their list in the meta group's table, and their commands in the logs of partitions |
+//! | 15 | usage: queriers record it. The table is never raised to this level, because older nodes keep its records |
 //!
 //! Nodes are upgraded one after the other. A replica that does not know a command skips it, and has another state
 //! than the others from then on. So whatever needs a level is refused until every node has it. Each tells its own
@@ -70,8 +71,10 @@ pub(crate) const REACH: u32 = 12;
 pub(crate) const DELTAS: u32 = 13;
 /// Samples can be deleted.
 pub(crate) const DELETES: u32 = 14;
+/// Queriers record which metrics and labels are read.
+pub(crate) const USAGE: u32 = 15;
 /// What this version knows.
-pub(crate) const NEWEST: u32 = DELETES;
+pub(crate) const NEWEST: u32 = USAGE;
 
 /// After a failure to store the level.
 const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(5);

@@ -12,6 +12,7 @@ mod leases;
 mod rulers;
 mod session;
 mod units;
+mod usage;
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -158,7 +159,11 @@ impl RecordsNode for LocalRecords {
             return Err(NodeError::Final(failure));
         }
         let (ingester, group) = (self.ingester()?, self.led_group()?);
-        self.rulers.enable(&ingester).await.map_err(NodeError::Final)?;
+        if write.is_usage() {
+            usage::admit(&write, &ingester, &group).await.map_err(NodeError::Final)?;
+        } else {
+            self.rulers.enable(&ingester).await.map_err(NodeError::Final)?;
+        }
         let has_room = group.machine().records(|records, _| records.check_room(&write));
         has_room.map_err(|limit| NodeError::Final(beyond_limit(&limit)))?;
         let timeout = Duration::from_millis(ingester.host().config().write_timeout_ms);
@@ -216,7 +221,7 @@ impl Follower {
             };
             self.known = Some(revision);
             let nothing = RecordEvent::Changed { puts: Vec::new(), deletes: Vec::new(), revision };
-            if let Some(event) = news.or_else(|| is_late.then_some(nothing)) {
+            if let Some(event) = news.map(usage::omit).or_else(|| is_late.then_some(nothing)) {
                 return Ok(Some((event, self)));
             }
             is_late = tokio::time::timeout(SIGN_INTERVAL, self.news.changed()).await.is_err();

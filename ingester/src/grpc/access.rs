@@ -35,7 +35,7 @@ const UNREADABLE: [Code; 4] =
     [Code::OutOfRange, Code::ResourceExhausted, Code::Internal, Code::Unimplemented];
 
 /// Every method, and the roles that have a use for it.
-const TABLE: [(&str, &[&str]); 34] = [
+const TABLE: [(&str, &[&str]); 36] = [
     ("/varve.raft.v1.Raft/Control", &["ingester"]),
     ("/varve.raft.v1.Raft/Append", &["ingester"]),
     ("/varve.raft.v1.Raft/Replicate", &["ingester"]),
@@ -72,6 +72,8 @@ const TABLE: [(&str, &[&str]); 34] = [
     ("/varve.records.v1.Records/Lease", &["ruler"]),
     // Where people send their queries, they look for rules, too.
     ("/varve.records.v1.Records/Ask", &["ruler", "querier"]),
+    ("/varve.records.v1.Records/ReadUsage", &["ruler", "querier"]),
+    ("/varve.records.v1.Records/WriteUsage", &["ruler", "querier"]),
     ("/varve.ha_pairs.v1.HaPairs/Report", &["gateway"]),
     ("/varve.ha_pairs.v1.HaPairs/List", &["gateway"]),
     ("/varve.ingester.v1.Querier/RunShard", &["querier", "ruler"]),

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::{QueryEngine, QueryRequest, invalid};
 use crate::global::{SourceOptions, SourceScope};
+use crate::usage::ReaderKind;
 use crate::value::{ResultRow, ResultRows, Value};
 
 #[async_trait]
@@ -41,6 +42,7 @@ impl Evaluate for QueryEngine {
             omissions: None,
             sources,
         };
+        self.usage.record_expr(&query.tenants, expression.expr(), &ReaderKind::Rule.into());
         let started = Instant::now();
         let answer = self.answer_parsed(started, query, expression.expr()).await;
         self.observe(started, answer.as_ref().err());

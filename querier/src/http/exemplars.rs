@@ -21,6 +21,7 @@ use crate::encode::number::{put_float, put_timestamp};
 use crate::encode::{put_comma, put_labels};
 use crate::global::lists::exemplars_bytes;
 use crate::tenant_federation::SeriesQuery;
+use crate::usage::{ReaderKind, UsageReader};
 
 pub(super) async fn query(State(api): State<Arc<QueryApi>>, request: Request) -> Response {
     match find(&api, request).await.transpose() {
@@ -33,6 +34,7 @@ pub(super) async fn query(State(api): State<Arc<QueryApi>>, request: Request) ->
 async fn find(api: &QueryApi, request: Request) -> Result<Option<Body>, Failure> {
     let tenants = &api.tenants(&request)?;
     let consistency = ConsistencyHeader::of_list(request.headers());
+    let reader = UsageReader::of(ReaderKind::Query, request.headers());
     let form = Form::read(request).await?;
     let start_ms = time_or(&form, "start", TimeRange::ALL.start_ms)?;
     let end_ms = time_or(&form, "end", TimeRange::ALL.end_ms)?;
@@ -41,6 +43,7 @@ async fn find(api: &QueryApi, request: Request) -> Result<Option<Body>, Failure>
     }
     let expr = parse(form.first("query"), &api.engine.features().parse)
         .map_err(|errors| bad_data(errors.to_string()))?;
+    api.engine.usage().record_expr(tenants, &expr, &reader);
     let matcher_sets: Vec<_> = expr.selectors().into_iter().map(<[Matcher]>::to_vec).collect();
     if matcher_sets.is_empty() {
         // Without a selector, the ingesters would return those of every series.

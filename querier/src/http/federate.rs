@@ -9,6 +9,7 @@ use axum::response::Response;
 use chassis::status::text;
 use model::{Failure, TimeRange};
 use promql::parse::parse_selector;
+use promql::usage::LabelUse;
 
 use super::accept::Accepted;
 use super::form::Form;
@@ -16,6 +17,7 @@ use super::{QueryApi, bad_data, typed};
 use crate::encode::exposition::{ExposedSeries, ExposedValue, Syntax};
 use crate::engine::read::StoredSelection;
 use crate::names::Escaping;
+use crate::usage::ReaderKind;
 use crate::value::{ResultRow, ResultRows};
 
 pub(super) async fn federate(State(api): State<Arc<QueryApi>>, request: Request) -> Response {
@@ -29,6 +31,9 @@ async fn answer(api: &QueryApi, request: Request) -> Result<Response, Failure> {
     let matcher_sets = form.all("match[]").map(parse_selector).collect::<Result<Vec<_>, _>>();
     let matcher_sets = matcher_sets.map_err(|errors| bad_data(errors.to_string()))?;
     api.engine.check_selectors(&tenants, &matcher_sets, 0)?;
+    for matchers in &matcher_sets {
+        api.engine.usage().record(&tenants, matchers, LabelUse::ALL, &ReaderKind::Federate.into());
+    }
     let now_ms = api.clock.now_ms();
     let range = TimeRange::new(now_ms.saturating_sub(api.config.lookback_ms), now_ms);
     let select = |matchers| StoredSelection { tenants: tenants.clone(), matchers, range };

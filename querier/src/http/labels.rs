@@ -9,6 +9,7 @@ use axum::body::Body;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
+use model::labels::METRIC_NAME;
 use model::{Failure, Matcher, TimeRange};
 use promql::op::OperatorRuntime;
 use promql::parse::parse_match;
@@ -26,6 +27,7 @@ use crate::exec::limiter::QueryLimiter;
 use crate::global::lists::text_bytes;
 use crate::names::unescape;
 use crate::tenant_federation::SeriesQuery;
+use crate::usage::{ReaderKind, UsageReader};
 
 /// The series that a request is about, and how many entries it wants of them.
 struct LabelQuery {
@@ -71,6 +73,7 @@ fn quoted_name(request: &Request) -> String {
 async fn list_series(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let tenants = &api.tenants(&request)?;
     let consistency = ConsistencyHeader::of_list(request.headers());
+    let reader = UsageReader::of(ReaderKind::List, request.headers());
     let form = Form::read(request).await?.whole()?;
     if form.all("match[]").next().is_none() {
         return Err(bad_data("no match[] parameter provided"));
@@ -79,6 +82,7 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Body, Failure> 
     let query = LabelQuery::read(&form, blame)?;
     api.engine.check_selectors(tenants, &query.series.matcher_sets, 0)?;
     let settings = ReadSettings::new(api, consistency, &form)?;
+    api.engine.usage().record_list(tenants, &query.series.matcher_sets, None, &reader);
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);
         api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
@@ -96,10 +100,15 @@ async fn list_series(api: &QueryApi, request: Request) -> Result<Body, Failure> 
 async fn list_names(api: &QueryApi, request: Request) -> Result<Body, Failure> {
     let tenants = &api.tenants(&request)?;
     let consistency = ConsistencyHeader::of_list(request.headers());
+    let reader = UsageReader::of(ReaderKind::List, request.headers());
     let form = Form::read(request).await?;
     let query = LabelQuery::read(&form, identity)?;
     api.engine.check_selectors(tenants, &query.series.matcher_sets, 0)?;
     let settings = ReadSettings::new(api, consistency, &form)?;
+    // Outside dashboards, lists of label and metric names serve autocompletion, and would mark everything as used.
+    if reader.dashboard.is_some() {
+        api.engine.usage().record_list(tenants, &query.series.matcher_sets, None, &reader);
+    }
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);
         api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;
@@ -113,6 +122,7 @@ async fn list_names(api: &QueryApi, request: Request) -> Result<Body, Failure> {
 async fn list_values(api: &QueryApi, name: &str, request: Request) -> Result<Body, Failure> {
     let tenants = &api.tenants(&request)?;
     let consistency = ConsistencyHeader::of_list(request.headers());
+    let reader = UsageReader::of(ReaderKind::List, request.headers());
     let name = unescape(name);
     if name.is_empty() {
         return Err(bad_data("invalid label name: \"\""));
@@ -121,6 +131,9 @@ async fn list_values(api: &QueryApi, name: &str, request: Request) -> Result<Bod
     let query = LabelQuery::read(&form, identity)?;
     api.engine.check_selectors(tenants, &query.series.matcher_sets, 0)?;
     let settings = ReadSettings::new(api, consistency, &form)?;
+    if reader.dashboard.is_some() || name != METRIC_NAME {
+        api.engine.usage().record_list(tenants, &query.series.matcher_sets, Some(&*name), &reader);
+    }
     let answer = api.engine.as_query(tenants, |limiter| async move {
         let reads = ListReads::new(api, &settings, &limiter);
         api.engine.enter_archive_from(query.series.range.start_ms, &limiter).await?;

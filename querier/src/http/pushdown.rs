@@ -16,15 +16,18 @@ use cluster::pushdown::{
     encode_index_response, invalid_request,
 };
 use futures::StreamExt;
+use model::labels::METRIC_NAME;
 use model::{Failure, FailureKind, TenantId, Tenants};
 use promql::op::OperatorRuntime;
 use promql::roster::labels_bytes;
+use promql::usage::SelectorUse;
 use sources::varve::CALLER_HEADER;
 
 use super::{QueryApi, typed};
 use crate::activity::Origin;
 use crate::exec::query_pool::QueryMemory;
 use crate::global::lists::GlobalIndex;
+use crate::usage::ReaderKind;
 
 /// The most memory that decoding takes for each byte of a request: an empty message in a list has only two.
 const DECODED_BYTES_PER_BYTE: usize = 64;
@@ -52,6 +55,8 @@ async fn run_fragment(api: &QueryApi, request: Request) -> Result<Vec<Bytes>, Fa
     let origin = Origin::of(request.headers());
     let (fragment, options) = read(api, request, decode_fragment_request).await?;
     let (text, tenants) = (format!("fragment {fragment}"), Tenants::from(fragment.tenant.clone()));
+    let used = SelectorUse::of_fragment(&fragment);
+    api.engine.usage().record_use(&tenants, used, &ReaderKind::Cluster.into());
     let active = api.activity.begin(&text, &tenants, fragment.grid, origin, api.clock.now_ms());
     active.finish(Box::pin(api.engine.serve_fragment(fragment, options))).await
 }
@@ -61,6 +66,15 @@ async fn list(api: &QueryApi, request: Request) -> Result<Vec<Bytes>, Failure> {
     let by = ServedBy { cluster: api.engine.cluster_id(), tenant: query.request.tenant.clone() };
     let (tenants, start_ms) = (Tenants::from(by.tenant.clone()), query.request.range.start_ms);
     api.engine.check_selectors(&tenants, &query.request.matcher_sets, 0)?;
+    let (usage, selectors, reader) =
+        (api.engine.usage(), &query.request.matcher_sets, ReaderKind::Cluster.into());
+    match &query.subject {
+        IndexQueryKind::Series => usage.record_list(&tenants, selectors, None, &reader),
+        IndexQueryKind::LabelValues(name) if name != METRIC_NAME => {
+            usage.record_list(&tenants, selectors, Some(name.as_str()), &reader);
+        }
+        _ => {}
+    }
     let is_archived =
         !matches!(query.subject, IndexQueryKind::Metadata(_) | IndexQueryKind::Exemplars);
     let frames = api.engine.as_query(&tenants, |limiter| async move {

@@ -21,6 +21,7 @@ use crate::encode::AnswerFormat;
 use crate::engine::QueryRequest;
 use crate::engine::report::StatisticsWanted;
 use crate::global::{SourceOptions, SourceScope};
+use crate::usage::{ReaderKind, UsageReader};
 
 /// The most steps between the first and the last point of a series.
 const POINTS_MAX: i128 = 11_000;
@@ -43,6 +44,7 @@ async fn ask(api: &QueryApi, request: Request, grid_of: GridOf) -> Result<Respon
     let tenants = api.tenants(&request)?;
     let consistency = ConsistencyHeader::of(request.headers());
     let (wanted, origin) = (value_form(request.headers()), Origin::of(request.headers()));
+    let reader = UsageReader::of(ReaderKind::Query, request.headers());
     let form = Form::read(request).await?;
     let limit = limit_of(&form)?;
     let reads = ReadSettings::new(api, consistency, &form)?;
@@ -50,7 +52,7 @@ async fn ask(api: &QueryApi, request: Request, grid_of: GridOf) -> Result<Respon
     let query = reads.apply(query_request(api, tenants, form, grid_of)?);
     let active =
         api.activity.begin(&query.text, &query.tenants, query.grid, origin, api.clock.now_ms());
-    let (mut value, mut details) = active.finish(api.engine.answer(query)).await?;
+    let (mut value, mut details) = active.finish(api.engine.answer(query, Some(&reader))).await?;
     details.warnings.extend(reads.warnings());
     if limit > 0 && value.truncate(limit) {
         details.warnings.extend(warning().iter().map(|text| (*text).to_owned()));

@@ -20,6 +20,7 @@ use chassis::status::text;
 use futures::stream::{self, BoxStream, StreamExt};
 use model::{Failure, FailureKind, Labels, MatchOp, Matcher, Tenants, TimeRange};
 use promql::op::OperatorRuntime;
+use promql::usage::LabelUse;
 use prost::Message;
 use proto::remote_read::label_matcher::Type;
 use proto::remote_read::read_request::ResponseType;
@@ -29,6 +30,7 @@ use super::time::clamp_time;
 use super::{QueryApi, typed};
 use crate::encode::samples::{put_element, put_frames, put_series};
 use crate::engine::read::{Pages, StoredSelection};
+use crate::usage::ReaderKind;
 use crate::value::{ResultRow, ResultRows};
 use external::ExternalLabels;
 use joined::MergedSamples;
@@ -78,6 +80,10 @@ async fn answer(api: Arc<QueryApi>, request: Request) -> Result<Response, Failur
     for Selection { stored, .. } in &selections {
         let range_ms = stored.range.end_ms.saturating_sub(stored.range.start_ms);
         api.engine.check_selectors(&tenants, std::slice::from_ref(&stored.matchers), range_ms)?;
+    }
+    let reader = ReaderKind::RemoteRead.into();
+    for Selection { stored, .. } in &selections {
+        api.engine.usage().record(&tenants, &stored.matchers, LabelUse::ALL, &reader);
     }
     match form {
         ResponseType::Samples => {

@@ -12,6 +12,7 @@ mod limits;
 mod names;
 mod pushdown;
 mod read;
+mod recorded_usage;
 mod report;
 mod sql_formats;
 mod usage_report;

@@ -6,13 +6,13 @@ use std::task::{Context, Poll};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, Stream, StreamExt};
-use model::Failure;
-use model::records::RecordRefusal;
+use model::records::{RecordRefusal, USAGE_PREFIX};
+use model::{Failure, FailureKind};
 use proto::questions::{AskReply, AskRequest};
 use proto::records as pb;
 use proto::records::records_client::RecordsClient as Calls;
 use tonic::transport::Channel;
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 use super::node::NodeError;
 use super::questions::MESSAGE_BYTES_MAX;
@@ -39,6 +39,19 @@ impl RemoteRecords {
         Self { node, cluster: Bytes::copy_from_slice(&cluster), calls }
     }
 
+    /// An older node lacks the calls for usage. It must not count as unreachable, which would affect other calls.
+    fn usage_refusal(&self, status: &Status) -> NodeError {
+        if status.code() != Code::Unimplemented {
+            return refusal(self.node, status);
+        }
+        let text = format!("node {} is too old to store query usage; upgrade it", self.node);
+        NodeError::Final(Failure::new(
+            FailureKind::Unavailable,
+            "err-varve-usage-unavailable",
+            text,
+        ))
+    }
+
     /// News that come in pieces.
     fn events(&self, pages: Streaming<pb::RecordPage>) -> RecordNews {
         let (node, reader) = (self.node, RecordPageReader::default());
@@ -62,8 +75,12 @@ impl RemoteRecords {
 impl RecordsNode for RemoteRecords {
     async fn read(&self, prefix: &str) -> Result<RecordSet, NodeError> {
         let request = pb::ReadRequest { cluster: self.cluster.clone(), prefix: prefix.to_owned() };
-        let pages = self.calls.clone().read(request).await;
-        let pages = pages.map_err(|status| refusal(self.node, &status))?.into_inner();
+        let pages = if prefix.starts_with(USAGE_PREFIX) {
+            self.calls.clone().read_usage(request).await.map_err(|it| self.usage_refusal(&it))
+        } else {
+            self.calls.clone().read(request).await.map_err(|it| refusal(self.node, &it))
+        };
+        let pages = pages?.into_inner();
         match self.events(pages).next().await.transpose()? {
             Some(RecordEvent::All(records)) => Ok(records),
             Some(RecordEvent::Changed { .. }) | None => {
@@ -74,8 +91,11 @@ impl RecordsNode for RemoteRecords {
 
     async fn write(&self, write: RecordWrite) -> Result<Result<u64, RecordRefusal>, NodeError> {
         let request = encode_write(self.cluster.clone(), &write);
-        let reply = self.calls.clone().write(request).await;
-        let reply = reply.map_err(|status| refusal(self.node, &status))?;
+        let reply = if write.is_usage() {
+            self.calls.clone().write_usage(request).await.map_err(|it| self.usage_refusal(&it))?
+        } else {
+            self.calls.clone().write(request).await.map_err(|it| refusal(self.node, &it))?
+        };
         let written = decode_written(reply.into_inner());
         written.map_err(|error| NodeError::Lost(error.of_answer(self.node)))
     }

@@ -7,7 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use chassis::grpc;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
-use model::Failure;
+use model::records::USAGE_PREFIX;
+use model::{Failure, FailureKind};
 use proto::questions::{AskReply, AskRequest};
 use proto::records as pb;
 use proto::records::records_server::{Records, RecordsServer};
@@ -76,6 +77,28 @@ impl Records for RecordsService {
         Ok(Response::new(encode_written(written)))
     }
 
+    type ReadUsageStream = Pages;
+
+    async fn read_usage(
+        &self,
+        request: Request<pb::ReadRequest>,
+    ) -> Result<Response<Self::ReadUsageStream>, Status> {
+        if !request.get_ref().prefix.starts_with(USAGE_PREFIX) {
+            return Err(not_usage());
+        }
+        self.read(request).await
+    }
+
+    async fn write_usage(
+        &self,
+        request: Request<pb::WriteRequest>,
+    ) -> Result<Response<pb::WriteReply>, Status> {
+        if !decode_write(request.get_ref()).is_ok_and(|write| write.is_usage()) {
+            return Err(not_usage());
+        }
+        self.write(request).await
+    }
+
     type FollowStream = Pages;
 
     async fn follow(
@@ -114,6 +137,11 @@ impl Records for RecordsService {
         let replies = self.node.ask(request).await;
         Ok(Response::new(replies.map_err(|refusal| self.refuse(refusal))?))
     }
+}
+
+fn not_usage() -> Status {
+    let text = format!("this call is restricted to records below {USAGE_PREFIX}");
+    grpc::status(&Failure::new(FailureKind::Invalid, "err-varve-malformed-call", text))
 }
 
 /// The next piece is made when the last one has left.

@@ -294,3 +294,18 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_write_of_usage_involves_no_other_record() {
+    let usage = RecordWrite { deletes: vec!["usage/a".to_owned()], ..RecordWrite::default() };
+    assert!(usage.is_usage());
+    let key = || "silence/a".to_owned();
+    for write in [
+        RecordWrite::default(),
+        RecordWrite { puts: vec![(key(), Bytes::new())], ..usage.clone() },
+        RecordWrite { conditions: vec![Condition { key: key(), revision: 0 }], ..usage.clone() },
+        RecordWrite { fence: Some(Fence { unit: key().into(), term: 1 }), ..usage },
+    ] {
+        assert!(!write.is_usage(), "{write:?}");
+    }
+}

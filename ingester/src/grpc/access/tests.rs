@@ -138,6 +138,12 @@ async fn call_enlisted(channel: Channel, method: &str) -> Status {
         "Records/Follow" => records.follow(proto::records::FollowRequest::default()).await.err(),
         "Records/Lease" => records.lease(stream::empty()).await.err(),
         "Records/Ask" => records.ask(proto::questions::AskRequest::default()).await.err(),
+        "Records/ReadUsage" => {
+            records.read_usage(proto::records::ReadRequest::default()).await.err()
+        }
+        "Records/WriteUsage" => {
+            records.write_usage(proto::records::WriteRequest::default()).await.err()
+        }
         "HaPairs/Report" => ha_pairs.report(proto::ha_pairs::ReportRequest::default()).await.err(),
         "HaPairs/List" => ha_pairs.list(proto::ha_pairs::ListRequest::default()).await.err(),
         "Querier/RunShard" => {

@@ -123,3 +123,27 @@ async fn records_and_owners_outlive_the_node_that_leads_them() {
         node.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn usage_is_stored_once_all_nodes_record_it_and_prevents_no_downgrade() {
+    let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
+    let peers = free_addresses(3);
+    let start = |at: usize| Node::start(folders[at].path(), Node::settings(&peers, &peers[at]));
+    let nodes = futures::future::join_all((0..3).map(start)).await;
+    until("three replicas of everything", || nodes.iter().all(Node::is_whole)).await;
+    nodes.iter().for_each(|node| node.ingester.set_level(level::DELETES));
+    let too_old = nodes[0].ingester.records().write(put("usage/state/00", None)).await.unwrap_err();
+    assert!(too_old.to_string().contains("has level 14"), "{too_old}");
+    nodes.iter().for_each(|node| node.ingester.set_level(level::NEWEST));
+    for node in &nodes {
+        let records = node.ingester.records();
+        records.write(put("usage/state/00", None)).await.unwrap();
+        assert_eq!(records.read("usage/").await.unwrap().records.len(), 1);
+        let followed = records.follow("usage/").next().await;
+        assert!(matches!(followed, Some(RecordEvent::All(all)) if all.records.is_empty()));
+        assert!(node.ingester.meta().group.machine().table().level < level::USAGE);
+    }
+    for node in nodes {
+        node.stop().await;
+    }
+}
