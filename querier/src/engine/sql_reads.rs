@@ -97,7 +97,7 @@ fn grouping(expr: &Expr, is_empty: bool) -> Vec<String> {
         }
         ExprKind::Aggregate(it) if is_empty && it.param.is_some() => grouping(&it.inner, true),
         ExprKind::Binary(it) if is_empty => {
-            [grouping(&it.lhs, true), grouping(&it.rhs, true)].concat()
+            [grouping(&it.left, true), grouping(&it.right, true)].concat()
         }
         ExprKind::Call { args, .. } if is_empty => {
             args.iter().flat_map(|arg| grouping(arg, true)).collect()
