@@ -207,22 +207,16 @@ impl QueryEngine {
         &self.features
     }
 
-    /// Answers `query`, with the warnings and whatever else belongs beside the value. With a `reader`, it counts as usage.
+    /// Answers `query`, with the warnings and whatever else belongs beside the value. It counts as usage by `reader`.
     ///
     /// # Errors
     /// When the text is not a query that can be executed, a limit is exceeded, or a partition cannot
     /// be read.
-    pub(crate) async fn answer(
-        &self,
-        query: QueryRequest,
-        reader: Option<&UsageReader>,
-    ) -> QueryAnswer {
+    pub(crate) async fn answer(&self, query: QueryRequest, reader: &UsageReader) -> QueryAnswer {
         let started = Instant::now();
         let answer = match self.parse(&query.text) {
             Ok(expr) => {
-                if let Some(reader) = reader {
-                    self.usage.record_expr(&query.tenants, &expr, reader);
-                }
+                self.usage.record_expr(&query.tenants, &expr, reader);
                 self.answer_shared(started, query, &expr).await
             }
             Err(failure) => Err(failure),

@@ -52,7 +52,7 @@ async fn ask(api: &QueryApi, request: Request, grid_of: GridOf) -> Result<Respon
     let query = reads.apply(query_request(api, tenants, form, grid_of)?);
     let active =
         api.activity.begin(&query.text, &query.tenants, query.grid, origin, api.clock.now_ms());
-    let (mut value, mut details) = active.finish(api.engine.answer(query, Some(&reader))).await?;
+    let (mut value, mut details) = active.finish(api.engine.answer(query, &reader)).await?;
     details.warnings.extend(reads.warnings());
     if limit > 0 && value.truncate(limit) {
         details.warnings.extend(warning().iter().map(|text| (*text).to_owned()));

@@ -29,7 +29,7 @@ pub(super) const RETENTION_MS: i64 = 90 * 86_400_000;
 /// What a regular expression counts for, because each report compiles it.
 const REGEX_BYTES: usize = 8 << 10;
 
-/// A matcher that compiles to more is left out of reports, so that its entry covers more series.
+/// A matcher that compiles to more matches every value in reports.
 const REGEX_BYTES_MAX: usize = 64 << 10;
 
 const AGGREGATIONS: [AggregateOp; 14] = [
@@ -181,7 +181,9 @@ impl EntryKey {
     fn into_entry(self, count: ReadCount) -> UsageEntry {
         let matchers = self.matchers.iter().filter_map(|(name, symbol, value)| {
             let op = MatchOp::ALL.into_iter().find(|op| *symbol == op.symbol())?;
-            Matcher::with_size_limit(name, op, value, REGEX_BYTES_MAX).ok()
+            let matcher = Matcher::with_size_limit(name, op, value, REGEX_BYTES_MAX);
+            // With a plain `.*`, the entry would pass for an export, which reports do not count.
+            matcher.or_else(|_| Matcher::new(name, MatchOp::Regex, "(.*)")).ok()
         });
         let matchers: Vec<Matcher> = matchers.collect();
         let aggregation =

@@ -156,7 +156,7 @@ const OPERATIONS: &[&str] = &[
     "info(A)",
     "A + B",
     "A - on (L) B",
-    "A + on (L) group_left (pod) sum by (L) B",
+    "A + on (L) group_left () sum by (L) B",
     "A and on (L) B",
     "A unless ignoring (L) B",
     "A or on (L) B",
