@@ -439,6 +439,94 @@ paths:
       responses:
         "200": { $ref: "#/components/responses/Success" }
         default: { $ref: "#/components/responses/Error" }
+  /api/v1/usage:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - name: since
+        in: query
+        description: Period in which queries count.
+        schema: { type: string, default: 30d }
+      - name: lookback
+        in: query
+        description: Series count if they have a sample in this period.
+        schema: { type: string, default: 20m }
+      - { $ref: "#/components/parameters/selector" }
+      - name: "metric[]"
+        in: query
+        description: Only these metrics.
+        schema: { type: array, items: { type: string } }
+      - { $ref: "#/components/parameters/limit" }
+    get:
+      tags: [Cardinality]
+      summary: List unused metrics and labels
+      x-permission: read
+      responses:
+        "200":
+          description: Success.
+          content: { application/json: { schema: { $ref: "#/components/schemas/UsageReport" } } }
+        default: { $ref: "#/components/responses/Error" }
+    post:
+      tags: [Cardinality]
+      summary: List unused metrics and labels
+      x-permission: read
+      requestBody:
+        content:
+          application/x-www-form-urlencoded: { schema: { type: object } }
+          application/json: { schema: { $ref: "#/components/schemas/UsageRequest" } }
+      responses:
+        "200":
+          description: Success.
+          content: { application/json: { schema: { $ref: "#/components/schemas/UsageReport" } } }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/usage/check:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - name: since
+        in: query
+        description: Period in which queries count.
+        schema: { type: string, default: 30d }
+      - name: lookback
+        in: query
+        description: Series count if they have a sample in this period.
+        schema: { type: string, default: 25h }
+      - name: rules
+        in: query
+        description: Drop rules or a limits file, in YAML.
+        schema: { type: string }
+    post:
+      tags: [Cardinality]
+      summary: List the readers that drop rules would break
+      x-permission: read
+      requestBody:
+        content:
+          application/x-www-form-urlencoded: { schema: { type: object } }
+          application/json: { schema: { $ref: "#/components/schemas/UsageRequest" } }
+      responses:
+        "200":
+          description: Success.
+          content: { application/json: { schema: { $ref: "#/components/schemas/UsageCheck" } } }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/metric_names_stats:
+    parameters:
+      - { $ref: "#/components/parameters/tenant" }
+      - name: le
+        in: query
+        description: Only metrics with at most this many reads.
+        schema: { type: integer }
+      - name: match_pattern
+        in: query
+        description: Unanchored regular expression for metric names.
+        schema: { type: string }
+      - { $ref: "#/components/parameters/limit" }
+    get:
+      tags: [Cardinality]
+      summary: Count the reads of each metric, in VictoriaMetrics' format
+      x-permission: read
+      responses:
+        "200":
+          description: Success.
+          content: { application/json: { schema: { $ref: "#/components/schemas/MetricNamesStats" } } }
+        default: { $ref: "#/components/responses/Error" }
   /api/v1/cardinality/label_names:
     parameters:
       - { $ref: "#/components/parameters/tenant" }
@@ -2310,6 +2398,94 @@ components:
         since: { type: number, description: "When the query started, in Unix seconds." }
         seconds: { type: number, description: The duration. }
         outcome: { type: string, description: The outcome of a finished query. }
+    UsageRequest:
+      type: object
+      properties:
+        rules: { type: [string, "null"], description: The drop rules of a check. }
+        readers:
+          type: array
+          description: Additional selectors. Each uses its `labels`, or else all labels except `ignoredLabels`.
+          items:
+            type: object
+            required: [reader, matchers]
+            properties:
+              reader: { type: string }
+              matchers:
+                type: array
+                description: Each is a label name, an operator and a value.
+                items: { type: array, items: { type: string } }
+              labels: { type: array, items: { type: string } }
+              ignoredLabels: { type: array, items: { type: string } }
+    UsageReport:
+      type: object
+      required: [status, data]
+      properties:
+        status: { const: success }
+        warnings: { type: array, items: { type: string } }
+        data:
+          type: object
+          properties:
+            sinceMs: { type: [integer, "null"], description: Queries since this time count. }
+            conclusive: { type: boolean, description: At least a week was recorded without gaps. }
+            bulkReaders: { type: array, items: { type: string } }
+            series: { type: integer }
+            seriesNeeded: { type: integer }
+            metricCount: { type: integer }
+            metrics:
+              type: array
+              items:
+                type: object
+                properties:
+                  metric: { type: string }
+                  series: { type: integer }
+                  used: { type: boolean }
+                  usedLabels: { type: array, items: { type: string } }
+                  unusedLabels: { type: array, items: { type: string } }
+                  seriesNeeded: { type: integer, description: Series without the unused labels. }
+                  aggregations: { type: array, items: { type: string } }
+                  reads: { type: integer, description: Includes earlier reads by the same readers. }
+                  lastReadMs: { type: [integer, "null"] }
+                  readBy: { type: array, items: { type: string }, maxItems: 20 }
+                  readerCount: { type: integer }
+    UsageCheck:
+      type: object
+      required: [status, data]
+      properties:
+        status: { const: success }
+        warnings: { type: array, items: { type: string } }
+        data:
+          type: object
+          properties:
+            sinceMs: { type: [integer, "null"], description: Queries since this time count. }
+            conclusive: { type: boolean, description: At least a week was recorded without gaps. }
+            bulkReaders: { type: array, items: { type: string } }
+            series: { type: integer }
+            dropped: { type: array, items: { type: integer }, description: Series that each rule drops. }
+            broken:
+              type: array
+              items:
+                type: object
+                properties:
+                  rule: { type: integer, minimum: 1 }
+                  selector: { type: string }
+                  series: { type: integer, description: Lost series; 0 if only future series are dropped. }
+                  readBy: { type: array, items: { type: string } }
+    MetricNamesStats:
+      type: object
+      required: [status, records]
+      properties:
+        status: { const: success }
+        warnings: { type: array, items: { type: string } }
+        statsCollectedSince: { type: integer }
+        statsCollectedRecordsTotal: { type: integer }
+        records:
+          type: array
+          items:
+            type: object
+            properties:
+              metricName: { type: string }
+              queryRequestsCount: { type: integer }
+              lastRequestTimestamp: { type: integer }
     TopQueries:
       type: object
       required: [windowSeconds, slowerThanSeconds, top, slow]

@@ -12,6 +12,7 @@ import { queryLink, Time } from "../parts/values";
 import { setParameters, useParameter } from "../shell/address";
 import { narrowed, quote } from "../text/labels";
 import { counted, formatBytes, formatCount } from "../text/number";
+import { type TextColumn, useUsage } from "./usage";
 
 interface Count {
   name: string;
@@ -75,8 +76,8 @@ export function CardinalityPage() {
         {(selector || label) && <a href="cardinality">Show everything</a>}
       </div>
       {isWhole && <Loaded asked={tsdb}>{({ headStats }) => <Totals {...headStats} />}</Loaded>}
+      <LabelValues selector={selector} label={label || "__name__"} />
       <div class="columns">
-        <LabelValues selector={selector} label={label || "__name__"} />
         <LabelNames selector={selector} />
         {tsdb.answer && <WholeHead {...tsdb.answer.value} />}
       </div>
@@ -154,6 +155,8 @@ function LabelValues({ selector, label }: { selector: string; label: string }) {
   const path = withParameters("api/v1/cardinality/label_values", { selector, "label_names[]": label, ...scope });
   const asked = useAnswer<ValuesAnswer>(path);
   const isMetric = label === "__name__";
+  const values = asked.answer?.value.labels[0]?.cardinality.map((row) => row.label_value) ?? [];
+  const usage = useUsage(selector, isMetric ? values : []);
   const name = (value: string) => {
     const chosen = narrowed(selector, label, value);
     const href = isMetric ? withParameters("cardinality", { selector: chosen, ...scope }) : queryLink(chosen, "table");
@@ -180,12 +183,14 @@ function LabelValues({ selector, label }: { selector: string; label: string }) {
           <Counts
             heads={[isMetric ? "Metric" : "Value", "Series"]}
             total={series_count_total}
+            extra={usage.columns}
             name={name}
             summary={counted(found?.label_values_count ?? 0, isMetric ? "metric" : "value")}
             counts={(found?.cardinality ?? []).map((row) => ({ name: row.label_value, value: row.series_count }))}
           />
         )}
       </Loaded>
+      {usage.note}
     </Card>
   );
 }
@@ -198,11 +203,12 @@ interface CountsProps {
   summary?: string;
   name: (name: string) => ComponentChildren;
   format?: (value: number) => string;
+  extra?: TextColumn[];
 }
 
-function Counts({ heads, counts, total, summary, name, format = formatCount }: CountsProps) {
+function Counts({ heads, counts, total, summary, name, format = formatCount, extra = [] }: CountsProps) {
   const columns: Column<Count>[] = [
-    { title: heads[0], kind: "wide", cell: (count) => name(count.name) },
+    { title: heads[0], kind: extra.length > 0 ? "tight" : "wide", cell: (count) => name(count.name) },
     { title: heads[1], kind: "number", cell: ({ value }) => format(value) },
     {
       title: "Share",
@@ -213,6 +219,11 @@ function Counts({ heads, counts, total, summary, name, format = formatCount }: C
         </>
       ),
     },
+    ...extra.map(({ title, kind, text }) => ({ title, kind, cell: (count: Count) => text(count.name) })),
+  ];
+  const csv = () => [
+    [...heads, ...extra.map(({ title }) => title)],
+    ...counts.map(({ name, value }) => [name, value, ...extra.map(({ text }) => text(name))]),
   ];
   return (
     <>
@@ -226,7 +237,7 @@ function Counts({ heads, counts, total, summary, name, format = formatCount }: C
       {counts.length > 0 && (
         <div class="row apart">
           <span class="muted">{summary && `${formatCount(counts.length)} of ${summary}`}</span>
-          <CsvButton name="cardinality" rows={() => [heads, ...counts.map((count) => [count.name, count.value])]} />
+          <CsvButton name="cardinality" rows={csv} />
         </div>
       )}
     </>

@@ -1,7 +1,7 @@
 // All pages on `varve demo`: their looks, the way from typing to a shared graph, and what each page answers.
 
 import assert from "node:assert/strict";
-import { before } from "node:test";
+import { before, test } from "node:test";
 import { POLICY } from "../../scripts/serve.mjs";
 import {
   assertAccessible,
@@ -15,6 +15,7 @@ import {
   visit,
 } from "../rig/browser";
 import { eventually } from "../rig/eventually";
+import { assertDashboardUsage } from "../rig/usage";
 import { Varve } from "../rig/varve";
 
 const METRIC = "project_ai_requests_total";
@@ -39,6 +40,9 @@ before(async () => {
   const headers = { "content-type": "application/json" };
   await eventually(() => demo.ask("api/v2/silences", { method: "POST", headers, body }));
 });
+
+test("dashboard files predict the usage that their queries record, and savings equal PromQL's counts", () =>
+  assertDashboardUsage(demo));
 
 visit(
   "a user types, chooses a completion, runs, draws, shares, and the link opens the same graph",
