@@ -113,7 +113,7 @@ fn parse_rules(text: &str, tenant: &TenantId) -> Result<DropRules, Failure> {
             Err(bad_data(format!("found no metric_relabel_configs for tenant {tenant}")))
         }
         Ok(rules) => Ok(rules),
-        Err(mistake) => Err(bad_data(format!("invalid drop rules: {mistake}"))),
+        Err(mistake) => Err(bad_data(format!("invalid drop rules: {}", mistake.line))),
     }
 }
 

@@ -93,7 +93,7 @@ impl Readers {
         request: &UsageRequest,
         now_ms: TimestampMs,
     ) -> Result<Self, Failure> {
-        let start_ms = now_ms.saturating_sub(request.period_ms.min(KEPT_MS));
+        let start_ms = now_ms.saturating_sub(request.period_ms).max(0);
         let recorded = engine.usage().read(&scope.tenant, start_ms).await?;
         let since_ms = recorded.recorded_since_ms.map(|ms| ms.max(start_ms));
         let mut readers = Self::new(since_ms, now_ms, recorded.gaps);

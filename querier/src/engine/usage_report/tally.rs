@@ -71,7 +71,7 @@ impl<'a> Tallies<'a> {
                 None => {
                     self.limiter.reserve(ENTRY_BYTES + label.name.len())?;
                     let name = String::from_utf8_lossy(label.name);
-                    let is_used = name == METRIC_NAME || tally.used_labels.contains(&name);
+                    let is_used = tally.used_labels.contains(&name);
                     tally.labels.insert(label.name.to_vec(), is_used);
                     is_used
                 }
