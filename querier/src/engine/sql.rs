@@ -1,0 +1,102 @@
+//! Runs SQL under the rules of a PromQL query: tenant limits, admission, deadline, and the list of running queries.
+//!
+//! An SQL query holds a thread until its client has read the result. So it first waits for one of a few SQL slots, and
+//! only then for an ordinary one: slow exports cannot take the slots of dashboards.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::sql::{SqlQuery, SqlRows};
+use datafusion::common::runtime::SpawnedTask;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use model::{Failure, FailureKind, Tenants};
+use promql::grid::Grid;
+use tokio::time::Instant;
+
+use super::{QueryEngine, finish_by};
+use crate::activity::Origin;
+use crate::exec::limiter::{QueryLimiter, canceled};
+use crate::http::QueryApi;
+use crate::sql_source::QuerierSource;
+
+/// An SQL query as a client sent it.
+#[derive(Debug)]
+pub(crate) struct SqlRequest {
+    pub(crate) text: String,
+    pub(crate) tenants: Tenants,
+    pub(crate) origin: Origin,
+    /// It can only shorten `--query.timeout`.
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) pushdown: bool,
+}
+
+/// The outcome of a running query. Dropping it cancels the query.
+pub(crate) type SqlRun = BoxFuture<'static, Result<(), Failure>>;
+
+/// Starts `request`, whose rows `consume` reads on the query's thread. It runs in a task, so that deadline and
+/// cancellation take effect even if the client does not read.
+pub(crate) fn start<F>(
+    api: &Arc<QueryApi>,
+    request: SqlRequest,
+    consume: impl FnOnce(SqlRows, Arc<QueryLimiter>) -> F + Send + 'static,
+) -> SqlRun
+where
+    F: Future<Output = Result<(), Failure>> + Send + 'static,
+{
+    let api = Arc::clone(api);
+    let task = SpawnedTask::spawn(async move {
+        let (started, now_ms) = (Instant::now(), api.clock.now_ms());
+        let (grid, origin) = (Grid::instant(now_ms), request.origin.clone());
+        let active = api.activity.begin(&request.text, &request.tenants, grid, origin, now_ms);
+        let outcome = active.finish(api.engine.run_sql(request, now_ms, consume)).await;
+        let metrics = &api.engine.shared.metrics;
+        match &outcome {
+            Ok(()) => metrics.sql_duration.observe(started.elapsed().as_secs_f64()),
+            Err(failure) => metrics.count_failure(failure.id),
+        }
+        outcome
+    });
+    task.join_unwind().map(|joined| joined.unwrap_or_else(|_| Err(canceled().failure))).boxed()
+}
+
+impl QueryEngine {
+    async fn run_sql<F>(
+        &self,
+        request: SqlRequest,
+        now_ms: i64,
+        consume: impl FnOnce(SqlRows, Arc<QueryLimiter>) -> F + Send + 'static,
+    ) -> Result<(), Failure>
+    where
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
+    {
+        let SqlRequest { text, tenants, timeout, pushdown, .. } = request;
+        let sql_admission = self.sql_admission.as_ref().ok_or_else(disabled)?;
+        ::sql::check_length(&text)?;
+        let deadline = Instant::now() + timeout.map_or(self.timeout, |own| own.min(self.timeout));
+        let _place = self.allowance.begin(tenants.ids())?;
+        let sql_permit = sql_admission.acquire(&tenants, deadline).await?;
+        let permit = self.admission.acquire(&tenants, deadline).await?;
+        let limits = self.allowance.per_query(tenants.ids());
+        let limiter =
+            Arc::new(QueryLimiter::new(&self.pool, tenants.ids(), limits, deadline, permit));
+        let _stop = limiter.stop().clone().drop_guard();
+        let source = Arc::new(QuerierSource::new(self.clone(), tenants, Arc::clone(&limiter)));
+        let limits = Arc::clone(&limiter);
+        let query = SqlQuery { text, source, limits, now_ms, pushdown };
+        let charged = Arc::clone(&limiter);
+        let run = query.run(move |rows| async move {
+            // The thread owns its slot, so canceled queries cannot pile up threads.
+            let _sql_permit = sql_permit;
+            consume(rows, charged).await
+        });
+        let outcome = finish_by(deadline, run).await;
+        limiter.release_permit();
+        outcome
+    }
+}
+
+fn disabled() -> Failure {
+    let text = "SQL is turned off on this node; set --query.sql-max-concurrency to 1 or more";
+    Failure::new(FailureKind::Disabled, "err-varve-sql-disabled", text)
+}
