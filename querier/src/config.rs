@@ -40,6 +40,11 @@ pub struct Config {
     #[arg(long = "query.max-concurrency", value_parser = parse_count, default_value_t = 20)]
     pub concurrency_max: usize,
 
+    /// Maximum number of SQL queries that run at the same time, each on a low-priority thread; further ones wait.
+    /// 0 turns SQL off.
+    #[arg(long = "query.sql-max-concurrency", default_value_t = 4)]
+    pub sql_concurrency_max: usize,
+
     /// Maximum number of queued queries; further ones get 503.
     #[arg(long = "query.max-queued", default_value_t = 200)]
     pub queued_max: usize,
@@ -187,6 +192,7 @@ impl Config {
         check_numbers([
             ("query.max-samples", self.samples_max, 1, 1 << 40),
             ("query.max-concurrency", self.concurrency_max, 1, 1 << 16),
+            ("query.sql-max-concurrency", self.sql_concurrency_max, 0, 1 << 10),
             ("query.max-queued", self.queued_max, 0, 1 << 16),
             ("query.memory-bytes-max", self.query_memory_bytes_max, MIB, 1 << 44),
             ("query.total-memory-bytes-max", self.total_memory_bytes(), MIB, 1 << 44),
@@ -203,6 +209,7 @@ impl Default for Config {
             timeout_ms: 120_000,
             samples_max: 50_000_000,
             concurrency_max: 20,
+            sql_concurrency_max: 4,
             queued_max: 200,
             lookback_ms: 300_000,
             slow_ms: 10_000,

@@ -17,6 +17,7 @@ mod request;
 mod served_fragments;
 mod served_shards;
 mod shared_runs;
+pub(crate) mod sql;
 mod sql_reads;
 pub(crate) mod tenant_limits;
 pub(crate) mod usage_report;
@@ -91,6 +92,8 @@ pub(crate) struct QueryEngine {
     admission: Admission,
     /// For the shards of other queriers.
     shard_admission: Admission,
+    /// `None` if SQL is turned off.
+    sql_admission: Option<Admission>,
     runs: Arc<SharedRuns<RangeQuery, QueryAnswer>>,
     sources: Arc<OnceLock<Sources>>,
     loaded_rules: Arc<OnceLock<usage_report::LoadedRules>>,
@@ -140,6 +143,7 @@ impl QueryEngine {
         client.sharding.get_or_init(|| sharding);
         let cache = Cache::new(client, config.cache_bytes_max, Arc::clone(&metrics));
         let admission = Admission::for_users(config, &metrics);
+        let sql_admission = Admission::for_sql(config, &metrics);
         Ok(Self {
             shared: SharedResources { cache: Arc::new(cache), context, metrics },
             allowance: QueryAllowance::new(config.limits()),
@@ -150,6 +154,7 @@ impl QueryEngine {
             pushdown: config.pushdown,
             admission,
             shard_admission,
+            sql_admission,
             runs: Arc::default(),
             sources: Arc::default(),
             loaded_rules: Arc::default(),

@@ -22,6 +22,8 @@ const QUERY_BUCKETS_S: [f64; 12] =
 pub(crate) struct QuerierMetrics {
     failures: Family<ReasonLabel, Counter>,
     duration: Histogram,
+    /// Separate from PromQL, since exports would distort its latency.
+    pub(crate) sql_duration: Histogram,
     /// Queries that are being evaluated.
     pub(crate) running: Gauge,
     /// Queries that wait for admission.
@@ -90,6 +92,12 @@ impl QuerierMetrics {
             "Time from a parsed query to its result, including time in the queue",
             Unit::Seconds,
             self.duration.clone(),
+        );
+        querier.register_with_unit(
+            "sql_duration",
+            "Time from an SQL query to its last row, including time in the queue",
+            Unit::Seconds,
+            self.sql_duration.clone(),
         );
         querier.register("queries_running", "Queries being evaluated", self.running.clone());
         querier.register("queries_queued", "Queries waiting to run", self.queued.clone());
@@ -169,6 +177,7 @@ impl Default for QuerierMetrics {
         Self {
             failures: Family::default(),
             duration: Histogram::new(QUERY_BUCKETS_S),
+            sql_duration: Histogram::new(QUERY_BUCKETS_S),
             running: Gauge::default(),
             queued: Gauge::default(),
             shared_queries: Counter::default(),

@@ -72,7 +72,10 @@ pub fn lower_to_idle() {
     }
 }
 
-fn lower() {
+/// Gives this thread a low priority until it ends.
+///
+/// As with [`run_low`], it MUST NOT start threads or blocking work afterwards.
+pub fn lower() {
     IS_LOW.set(true);
     let Ok(low) = LOW.try_into() else { return };
     // As when the whole process has a lower one.

@@ -95,7 +95,7 @@ impl Shared {
         Self { queue, queued_max, name: "query queue", archive: None, running, queued }
     }
 
-    /// Updates the metric of waiting queries, which two queues share.
+    /// Updates the metric of waiting queries, which the queues share.
     fn report(&self, queue: &mut WaitQueue) {
         self.queued.inc_by(gauge(queue.queued) - gauge(queue.reported));
         queue.reported = queue.queued;
@@ -121,6 +121,18 @@ impl Admission {
         };
         let archive = Some(Self(Arc::new(archive)));
         Self(Arc::new(Shared { archive, ..queue(config.concurrency_max) }))
+    }
+
+    /// The slots that SQL queries need in addition to an ordinary one; `None` if SQL is turned off.
+    pub(crate) fn for_sql(config: &Config, metrics: &QuerierMetrics) -> Option<Self> {
+        let slots = Slots::new(config.sql_concurrency_max, config.tenancy_enabled);
+        let shared = Shared {
+            name: "SQL query queue",
+            // Its queries are counted by their ordinary slots.
+            running: Gauge::default(),
+            ..Shared::new(slots, config.queued_max, metrics)
+        };
+        (config.sql_concurrency_max > 0).then(|| Self(Arc::new(shared)))
     }
 
     /// Waits for a permit until `deadline`. After it none is given, even if one is free: a small query would be done
