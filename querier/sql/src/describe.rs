@@ -12,11 +12,10 @@ use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use futures::stream;
 
 use crate::catalog::sorted_names;
+use crate::encode::columns::type_name;
 use crate::guard::GuardExec;
 
-pub(crate) fn tables(mut names: Vec<String>) -> Result<SendableRecordBatchStream> {
-    names.sort_unstable();
-    names.dedup();
+pub(crate) fn tables(names: Vec<String>) -> Result<SendableRecordBatchStream> {
     strings([("name", names)])
 }
 
@@ -37,7 +36,7 @@ pub(crate) fn functions(state: &SessionState) -> Result<SendableRecordBatchStrea
 
 pub(crate) fn columns(schema: &Schema) -> Result<SendableRecordBatchStream> {
     let names = schema.fields().iter().map(|field| field.name().clone());
-    let types = schema.fields().iter().map(|field| field.data_type().to_string());
+    let types = schema.fields().iter().map(|field| type_name(field.data_type()).to_owned());
     strings([("name", names.collect()), ("type", types.collect())])
 }
 

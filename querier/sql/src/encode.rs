@@ -3,7 +3,7 @@
 //! The rows of a batch share their label values, so its encoding can be far larger than the batch. Batches are therefore
 //! encoded in slices of bounded size.
 
-mod columns;
+pub(crate) mod columns;
 mod text;
 
 use std::fmt::Display;

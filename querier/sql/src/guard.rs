@@ -220,7 +220,7 @@ impl DisplayAs for GuardExec {
 }
 
 /// The length of the longest string in `column`; 0 for other types.
-pub(crate) fn longest_value(column: &ArrayRef) -> usize {
+fn longest_value(column: &ArrayRef) -> usize {
     let longest = match column.data_type() {
         DataType::Utf8View => column.as_string_view().lengths().max().map(|bytes| bytes as usize),
         DataType::BinaryView => column.as_binary_view().lengths().max().map(|bytes| bytes as usize),

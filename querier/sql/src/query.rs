@@ -13,6 +13,7 @@ use datafusion::execution::{SendableRecordBatchStream, SessionState};
 use datafusion::logical_expr::LogicalPlan;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use futures::TryStreamExt;
+use futures::future::BoxFuture;
 use model::{Failure, FailureKind};
 use promql::op::OperatorRuntime;
 use tokio::sync::oneshot;
@@ -20,17 +21,13 @@ use tokio::sync::oneshot;
 use crate::failure::{internal, to_datafusion};
 use crate::footprint::{self, Footprint, LABEL_BYTES};
 use crate::pool::ChargedPool;
-use crate::session::{self, BATCH_ROWS_MAX};
 use crate::source::SqlSource;
 use crate::statement::{self, QueryOutput, Statement};
 use crate::tables::Tables;
-use crate::{catalog, describe, guard};
+use crate::{catalog, describe, guard, patterns, session};
 
 /// A stack overflow would end the process. Only the pages that a query touches take memory.
 const STACK_BYTES: usize = 64 << 20;
-
-/// The text in a batch of the result, unless one row has more.
-const RESULT_TEXT_BYTES_MAX: usize = 4 << 20;
 
 /// A query that was admitted.
 #[derive(Debug)]
@@ -56,9 +53,6 @@ pub struct SqlRows {
     /// Less important notes.
     pub infos: Vec<String>,
     batches: SendableRecordBatchStream,
-    /// The rows of the current batch that were not returned yet.
-    rest: RecordBatch,
-    piece_rows: usize,
     pool: Arc<ChargedPool>,
 }
 
@@ -74,27 +68,9 @@ impl SqlQuery {
         consume: impl FnOnce(SqlRows) -> F + Send + 'static,
     ) -> Result<(), Failure>
     where
-        F: Future<Output = Result<(), Failure>> + Send,
+        F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
-        let (mut sender, receiver) = oneshot::channel();
-        let work = move || {
-            chassis::priority::lower();
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-            let outcome = runtime.map_err(no_thread).and_then(|runtime| {
-                let query = Box::pin(async move { consume(self.open().await?).await });
-                runtime.block_on(async {
-                    tokio::select! {
-                        outcome = query => outcome,
-                        () = sender.closed() => Ok(()),
-                    }
-                })
-            });
-            let _ = sender.send(outcome);
-        };
-        let thread =
-            std::thread::Builder::new().name("varve-sql".to_owned()).stack_size(STACK_BYTES);
-        thread.spawn(work).map_err(no_thread)?;
-        receiver.await.unwrap_or_else(|_| Err(internal("it panicked; the node's log shows where")))
+        on_own_thread(Box::pin(async move { consume(self.open().await?).await })).await
     }
 
     async fn open(self) -> Result<SqlRows, Failure> {
@@ -107,8 +83,6 @@ impl SqlQuery {
             schema: batches.schema(),
             warnings: tables.warnings(),
             infos: tables.infos(),
-            rest: RecordBatch::new_empty(batches.schema()),
-            piece_rows: BATCH_ROWS_MAX,
             batches,
             pool,
         })
@@ -135,7 +109,7 @@ async fn start(
             (catalog::plan(query, columns_max, &state, tables, pool).await?, output)
         }
     };
-    let plan = physical_plan(&logical, &mut state, tables, pool).await?;
+    let plan = physical_plan(logical, &mut state, tables, pool).await?;
     match output {
         QueryOutput::Rows => execute_stream(plan, state.task_ctx()),
         QueryOutput::Columns => describe::columns(&plan.schema()),
@@ -149,13 +123,13 @@ async fn start(
 }
 
 async fn physical_plan(
-    logical: &LogicalPlan,
+    logical: LogicalPlan,
     state: &mut SessionState,
     tables: &Tables,
     pool: &Arc<ChargedPool>,
 ) -> Result<Arc<dyn ExecutionPlan>> {
-    footprint::check(logical)?;
-    let optimized = state.optimize(logical)?;
+    footprint::check(&logical)?;
+    let optimized = state.optimize(&patterns::protect_backslashes(logical)?)?;
     pool.check()?;
     // Unused columns are gone now, so rows are narrower.
     let footprint = Footprint::of(&optimized)?;
@@ -165,33 +139,59 @@ async fn physical_plan(
     guard::guard_operators(plan, Arc::clone(pool), footprint)
 }
 
+async fn on_own_thread(query: BoxFuture<'static, Result<(), Failure>>) -> Result<(), Failure> {
+    let (mut sender, receiver) = oneshot::channel();
+    let work = move || {
+        chassis::priority::lower();
+        let while_awaited = async {
+            tokio::select! {
+                outcome = query => outcome,
+                () = sender.closed() => Ok(()),
+            }
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+        let outcome =
+            runtime.map_err(no_thread).and_then(|runtime| runtime.block_on(while_awaited));
+        let _ = sender.send(outcome);
+    };
+    let thread = std::thread::Builder::new().name("varve-sql".to_owned()).stack_size(STACK_BYTES);
+    thread.spawn(work).map_err(no_thread)?;
+    receiver.await.unwrap_or_else(|_| Err(internal("it panicked; the node's log shows where")))
+}
+
 fn no_thread(error: std::io::Error) -> Failure {
     let text = format!("cannot start a thread for the query: {error}; please retry");
     Failure::new(FailureKind::Unavailable, "err-varve-too-many-queries", text)
 }
 
 impl SqlRows {
-    /// The next rows, at least one; `None` after the last.
+    /// The next rows; `None` after the last.
     ///
     /// # Errors
     /// When the query fails. The rows before are then not a complete result.
     pub async fn next(&mut self) -> Result<Option<RecordBatch>, Failure> {
-        while self.rest.num_rows() == 0 {
-            let batch = self.batches.try_next().await.map_err(|error| self.pool.failure(&error))?;
-            let Some(batch) = batch else { return Ok(None) };
-            let text_bytes: usize = batch.columns().iter().map(guard::longest_value).sum();
-            self.piece_rows = (RESULT_TEXT_BYTES_MAX / text_bytes.max(1)).clamp(1, BATCH_ROWS_MAX);
-            self.rest = batch;
-        }
-        let rows = self.piece_rows.min(self.rest.num_rows());
-        let piece = self.rest.slice(0, rows);
-        self.rest = self.rest.slice(rows, self.rest.num_rows() - rows);
-        Ok(Some(piece))
+        self.batches.try_next().await.map_err(|error| self.pool.failure(&error))
     }
 }
 
 impl fmt::Debug for SqlRows {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SqlRows").field("schema", &self.schema).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_fails_only_its_query_and_the_next_runs_at_low_priority() {
+        let failure = on_own_thread(Box::pin(async { panic!("a bug") })).await.unwrap_err();
+        assert_eq!(failure.id, "err-varve-datafusion");
+        let next = async {
+            assert!(chassis::priority::is_low());
+            Ok(())
+        };
+        assert_eq!(on_own_thread(Box::pin(next)).await, Ok(()));
     }
 }

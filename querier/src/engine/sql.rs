@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use super::{QueryEngine, finish_by};
 use crate::activity::Origin;
+use crate::cache::CacheUse;
 use crate::exec::limiter::{QueryLimiter, canceled};
 use crate::http::QueryApi;
 use crate::sql_source::QuerierSource;
@@ -78,8 +79,8 @@ impl QueryEngine {
         let sql_permit = sql_admission.acquire(&tenants, deadline).await?;
         let permit = self.admission.acquire(&tenants, deadline).await?;
         let limits = self.allowance.per_query(tenants.ids());
-        let limiter =
-            Arc::new(QueryLimiter::new(&self.pool, tenants.ids(), limits, deadline, permit));
+        let limiter = QueryLimiter::new(&self.pool, tenants.ids(), limits, deadline, permit);
+        let limiter = Arc::new(limiter.with(None, Some(CacheUse::default())));
         let _stop = limiter.stop().clone().drop_guard();
         let source = Arc::new(QuerierSource::new(self.clone(), tenants, Arc::clone(&limiter)));
         let limits = Arc::clone(&limiter);

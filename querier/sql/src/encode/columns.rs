@@ -50,7 +50,7 @@ fn output_type(data_type: &DataType, format: SqlFormat) -> DataType {
 }
 
 /// The name of an output type in JSON.
-pub(super) fn type_name(data_type: &DataType) -> &'static str {
+pub(crate) fn type_name(data_type: &DataType) -> &'static str {
     match data_type {
         DataType::Boolean => "boolean",
         DataType::Timestamp(..) => "timestamp",

@@ -4,10 +4,11 @@ use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
 use datafusion::logical_expr::expr::WindowFunction;
-use datafusion::logical_expr::{Expr, LogicalPlan, Operator, WindowFrameBound, WindowFrameUnits};
+use datafusion::logical_expr::{Expr, LogicalPlan, WindowFrameBound, WindowFrameUnits};
 
 use super::expression::string_of;
 use crate::failure::{invalid, to_datafusion, too_complex};
+use crate::patterns::REGEX_OPERATORS;
 
 /// A character class of two bytes takes kilobytes when it is parsed.
 const PATTERN_BYTES_MAX: usize = 4_096;
@@ -71,14 +72,8 @@ pub(super) fn check_expression(expr: &Expr) -> Result<usize> {
 
 /// The regular expression that `expr` applies.
 pub(super) fn pattern_of(expr: &Expr) -> Option<&Expr> {
-    const OPERATORS: [Operator; 4] = [
-        Operator::RegexMatch,
-        Operator::RegexIMatch,
-        Operator::RegexNotMatch,
-        Operator::RegexNotIMatch,
-    ];
     match expr {
-        Expr::BinaryExpr(binary) if OPERATORS.contains(&binary.op) => Some(&binary.right),
+        Expr::BinaryExpr(binary) if REGEX_OPERATORS.contains(&binary.op) => Some(&binary.right),
         Expr::SimilarTo(similar) => Some(&similar.pattern),
         Expr::ScalarFunction(call) if call.name().starts_with("regexp_") => call.args.get(1),
         _ => None,
