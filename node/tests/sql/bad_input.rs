@@ -81,7 +81,7 @@ fn large_results() -> Vec<Case> {
         ("sql-limit", recursion("1", "n + 1")),
         (memory, recursion("'a'", "n || n")),
         (memory, format!("SELECT {replaced}")),
-        (memory, format!("SELECT max(s) FROM ({wide}) t")),
+        (memory, format!("SELECT s FROM ({wide}) t ORDER BY s")),
         ("sql-too-complex sql-limit query-memory", format!("{open}{wide}{close}")),
         (memory, "SELECT value FROM range(90000000) ORDER BY value % 7".to_owned()),
         (memory, "SELECT median(value) FROM range(90000000)".to_owned()),
