@@ -150,12 +150,7 @@ impl Table {
         for line in &lines {
             let cells = line.iter().zip(&widths).map(|(cell, &width)| format!("{cell:width$}"));
             let text = cells.collect::<Vec<_>>().join("  ");
-            // The lines of a query plan are indented like their column.
-            let indent: usize = widths.iter().rev().skip(1).map(|width| width + 2).sum();
-            let is_plan = self.columns.first().is_some_and(|column| column.name == "plan_type");
-            let line_break =
-                if is_plan { format!("\n{}", " ".repeat(indent)) } else { "\\n".to_owned() };
-            writeln!(out, "{}", text.trim_end().replace('\n', &line_break))?;
+            writeln!(out, "{}", text.trim_end())?;
         }
         out.flush()
     }
@@ -173,7 +168,7 @@ fn cell(value: &RawValue) -> String {
 fn printable(text: &str) -> String {
     let mut shown = String::new();
     for character in text.chars() {
-        if character.is_control() && character != '\n' {
+        if character.is_control() {
             shown.extend(character.escape_default());
         } else {
             shown.push(character);
