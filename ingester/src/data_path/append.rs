@@ -310,7 +310,7 @@ impl AdmittedFrame {
     }
 
     fn may_be_archived(&self) -> bool {
-        let reach_ms = self.appender.group.machine().reach_ms();
+        let reach_ms = self.appender.checked_reach_ms(self.moment.now_ms);
         self.appender.archived.may_have(self.admitted.oldest_ms, self.moment.now_ms, reach_ms)
     }
 

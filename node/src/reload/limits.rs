@@ -50,7 +50,8 @@ impl LimitsSource {
         let (file, default) = (config.limits_file.clone(), Arc::new(default));
         let digest = file.as_deref().and_then(digest);
         if let Some(path) = &file {
-            limits.replace(read(path, &default)?.table);
+            limits
+                .replace(LimitsFile::read_at_startup(path, &default).inspect(log_warnings)?.table);
         }
         let is_successful = Gauge::default();
         is_successful.set(1);
@@ -97,7 +98,9 @@ impl LimitsSource {
     pub(super) async fn reload(&mut self) -> Result<(), String> {
         let Some(path) = self.file.clone() else { return Ok(()) };
         let default = Arc::clone(&self.default);
-        let read = blocking::run(move || (digest(&path), read(&path, &default)));
+        let read = blocking::run(move || {
+            (digest(&path), LimitsFile::read(&path, &default).inspect(log_warnings))
+        });
         let (tried, read) = read.await.map_err(|given_up| given_up.to_string())?;
         self.tried = tried;
         self.is_successful.set(read.is_ok().into());
@@ -116,11 +119,9 @@ impl LimitsSource {
     }
 }
 
-/// Reads the file, and logs what has no effect in it.
-fn read(path: &Path, default: &Arc<TenantLimits>) -> Result<LimitsFile, config::Error> {
-    let file = LimitsFile::read(path, default)?;
+/// Logs what has no effect in a file.
+fn log_warnings(file: &LimitsFile) {
     file.warnings.iter().for_each(|line| warn!("{line}"));
-    Ok(file)
 }
 
 /// Another number if the file has changed; `None` if it cannot be read.
@@ -199,6 +200,30 @@ mod tests {
         std::fs::remove_file(site.folder.path().join("limits.yml")).unwrap();
         site.source.look().await;
         site.source.look().await;
+        assert_eq!(site.state("a"), (1, false));
+    }
+
+    #[tokio::test]
+    async fn invalid_rules_are_skipped_at_startup_and_fail_a_reload() {
+        let mut site = Site::new(
+            "
+overrides:
+  a:
+    blocked_queries: [{pattern: '(', regex: true}, {pattern: up}, {unknown: 1}]
+    metric_relabel_configs: [{action: drop}, {action: unknown}]
+    metric_relabeling_enabled: true
+    max_global_series_per_user: 1
+  b: {blocked_queries: 7, metric_relabeling_enabled: maybe, metric_relabel_configs: [{action: drop}]}
+",
+        );
+        for (tenant, blocked) in [("a", 1), ("b", 0)] {
+            let limits = site.source.limits().of(&TenantId::new(tenant).unwrap());
+            assert_eq!((limits.blocked_queries.len(), limits.drop_rules()), (blocked, None));
+        }
+        let file =
+            LimitsFile::read_at_startup(&site.folder.path().join("limits.yml"), &Arc::default());
+        assert_eq!(file.unwrap().warnings.len(), 5);
+        assert!(site.source.reload().await.is_err());
         assert_eq!(site.state("a"), (1, false));
     }
 

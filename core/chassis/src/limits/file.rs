@@ -18,8 +18,10 @@ use config::mistake::{Mistake, refused, unknown_key};
 use config::yaml::{Dialect, YamlDocument};
 use config::{Error, read_text};
 use model::TenantId;
+use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
 
+use super::blocked_queries::BlockedQuery;
 use super::drop_rules::DropRules;
 use super::{LimitsTable, TenantLimits, unused};
 
@@ -36,21 +38,32 @@ pub struct LimitsFile {
 struct Sections<'a> {
     default: &'a TenantLimits,
     tenants: Option<HashMap<TenantId, Arc<TenantLimits>>>,
-    /// Names without effect.
-    unused: BTreeSet<&'static str>,
+    ignored: Ignored,
 }
+
+/// What a file is accepted with, but has no effect.
+#[derive(Default)]
+struct Ignored {
+    names: BTreeSet<&'static str>,
+    /// A warning for each invalid rule; `None` if those are errors.
+    invalid_rules: Option<Vec<String>>,
+}
+
+/// A value, or why it is invalid. The decoder walks a parsed tree, so it can continue after an error.
+struct MaybeInvalid<T>(Result<T, String>);
 
 /// Reads `overrides`.
 struct Tenants<'a> {
     default: &'a TenantLimits,
     tenants: HashMap<TenantId, Arc<TenantLimits>>,
-    unused: &'a mut BTreeSet<&'static str>,
+    ignored: &'a mut Ignored,
 }
 
 /// Reads the section of one tenant.
 struct Tenant<'a> {
     limits: TenantLimits,
-    unused: &'a mut BTreeSet<&'static str>,
+    id: &'a TenantId,
+    ignored: &'a mut Ignored,
 }
 
 /// Reads a mapping, entry by entry.
@@ -77,12 +90,33 @@ impl LimitsFile {
         file.map_err(|mistake| Error::invalid(path, [&mistake]))
     }
 
-    /// The same for a text that was read already.
+    /// As [`LimitsFile::read`], but invalid drop rules and blocked queries are skipped with a warning. Version 0.2 accepted any
+    /// value for them, and its file must still start a node.
+    ///
+    /// # Errors
+    /// When it cannot be read, or has another mistake.
+    pub fn read_at_startup(path: &Path, default: &Arc<TenantLimits>) -> Result<Self, Error> {
+        let ignored = Ignored { invalid_rules: Some(Vec::new()), ..Ignored::default() };
+        let file =
+            Self::parse_with(&path.display().to_string(), &read_text(path)?, default, ignored);
+        file.map_err(|mistake| Error::invalid(path, [&mistake]))
+    }
+
+    /// As [`LimitsFile::read`], for a text that was read already.
     ///
     /// # Errors
     /// For the first mistake in it.
     pub fn parse(name: &str, text: &str, default: &Arc<TenantLimits>) -> Result<Self, Mistake> {
-        let mut sections = Sections { default, tenants: None, unused: BTreeSet::new() };
+        Self::parse_with(name, text, default, Ignored::default())
+    }
+
+    fn parse_with(
+        name: &str,
+        text: &str,
+        default: &Arc<TenantLimits>,
+        ignored: Ignored,
+    ) -> Result<Self, Mistake> {
+        let mut sections = Sections { default, tenants: None, ignored };
         let read = YamlDocument::parse(text, Dialect::Own).and_then(|document| {
             document.check_end()?;
             document.decode(document.root(), Mapping(&mut sections))
@@ -92,7 +126,9 @@ impl LimitsFile {
             let reason = "overrides is missing; write `overrides: {}` if no tenant has overrides";
             Mistake::between_lines(name, reason)
         })?;
-        let unused = sections.unused.into_iter();
+        let unused = sections.ignored.names.into_iter();
+        let invalid = sections.ignored.invalid_rules.into_iter().flatten();
+        let invalid = invalid.map(|warning| format!("{name}: {warning}"));
         let warnings =
             unused.map(|key| format!("{name}: {key} is a Mimir setting that has no effect here"));
         let relabeled = overrides
@@ -108,7 +144,7 @@ impl LimitsFile {
             .collect();
         Ok(Self {
             table: LimitsTable { default: Arc::clone(default), overrides },
-            warnings: warnings.chain(relabeled).collect(),
+            warnings: warnings.chain(relabeled).chain(invalid).collect(),
         })
     }
 }
@@ -116,10 +152,10 @@ impl LimitsFile {
 impl EntryReader for Sections<'_> {
     fn read<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> Result<(), A::Error> {
         if key != "overrides" {
-            return skip(key, &[&["overrides"], unused::SECTIONS], map, &mut self.unused);
+            return skip(key, &[&["overrides"], unused::SECTIONS], map, &mut self.ignored.names);
         }
-        let (default, unused) = (self.default, &mut self.unused);
-        let mut tenants = Tenants { default, tenants: HashMap::new(), unused };
+        let (default, ignored) = (self.default, &mut self.ignored);
+        let mut tenants = Tenants { default, tenants: HashMap::new(), ignored };
         map.next_value_seed(Mapping(&mut tenants))?;
         self.tenants = Some(tenants.tenants);
         Ok(())
@@ -129,17 +165,21 @@ impl EntryReader for Sections<'_> {
 impl EntryReader for Tenants<'_> {
     fn read<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> Result<(), A::Error> {
         let id = TenantId::new(key).map_err(|error| refused(&error.to_string()))?;
-        let mut tenant = Tenant { limits: self.default.clone(), unused: self.unused };
+        let mut tenant = Tenant { limits: self.default.clone(), id: &id, ignored: self.ignored };
         map.next_value_seed(Mapping(&mut tenant))?;
-        self.tenants.insert(id, Arc::new(tenant.limits));
+        let limits = Arc::new(tenant.limits);
+        self.tenants.insert(id, limits);
         Ok(())
     }
 }
 
 impl EntryReader for Tenant<'_> {
     fn read<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> Result<(), A::Error> {
+        if self.read_rules_leniently(key, map) {
+            return Ok(());
+        }
         if !self.limits.read(key, map)? {
-            return skip(key, &[TenantLimits::NAMES, unused::LIMITS], map, self.unused);
+            return skip(key, &[TenantLimits::NAMES, unused::LIMITS], map, &mut self.ignored.names);
         }
         if key == "ingestion_rate" {
             if self.limits.ingestion_rate == 0.0 {
@@ -157,6 +197,44 @@ impl EntryReader for Tenant<'_> {
 
     fn check(&self) -> Result<(), String> {
         self.limits.check()
+    }
+}
+
+impl Tenant<'_> {
+    /// Returns whether it has read the value of `key`.
+    fn read_rules_leniently<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> bool {
+        let Some(warnings) = &mut self.ignored.invalid_rules else { return false };
+        let (id, limits) = (self.id, &mut self.limits);
+        let mut warn = |what: &str, reason: &str| {
+            warnings.push(format!("ignoring {what} of tenant {id}: {reason}"));
+        };
+        match key {
+            // Later rules may depend on the invalid one, so none is applied.
+            "metric_relabel_configs" | "metric_relabeling_enabled" => {
+                if let Err(error) = limits.read(key, map) {
+                    limits.metric_relabeling_enabled = false;
+                    warn("metric_relabel_configs", &error.to_string());
+                }
+            }
+            "blocked_queries" => {
+                let entries = map.next_value::<Option<Vec<MaybeInvalid<BlockedQuery>>>>();
+                let entries = entries.inspect_err(|error| warn(key, &error.to_string()));
+                for MaybeInvalid(entry) in entries.ok().flatten().unwrap_or_default() {
+                    match entry {
+                        Ok(entry) => limits.blocked_queries.push(entry),
+                        Err(reason) => warn("an entry in blocked_queries", &reason),
+                    }
+                }
+            }
+            _ => return false,
+        }
+        true
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for MaybeInvalid<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Ok(Self(T::deserialize(deserializer).map_err(|error| error.to_string())))
     }
 }
 

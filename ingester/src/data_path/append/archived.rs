@@ -29,6 +29,9 @@ use crate::config::Config;
 /// A day leaves when the next one is archived, so newer samples need a lookup only after an import.
 const AGE_MS_MIN: i64 = 23 * 3_600_000;
 
+/// Newer samples never wait for the store, however far an import or a restore extends.
+const IMPORTED_AGE_MS_MIN: i64 = 5 * 60_000;
+
 /// Frames that are looked up at a time. Each holds the labels of the series that it selects.
 const LOOKUPS_MAX: usize = 4;
 
@@ -91,6 +94,11 @@ impl ArchiveLookup {
 }
 
 impl Appender {
+    /// The time up to which samples are compared with imported ones.
+    pub(super) fn checked_reach_ms(&self, now_ms: TimestampMs) -> TimestampMs {
+        self.group.machine().reach_ms().min(now_ms.saturating_sub(IMPORTED_AGE_MS_MIN))
+    }
+
     /// Takes out of a frame what the archive has, and what it could not add.
     ///
     /// # Errors
@@ -101,7 +109,7 @@ impl Appender {
         moment: Moment,
     ) -> Result<Admitted, Failure> {
         let closed = self.group.machine().closed().days;
-        let reach_ms = closed.reach_ms();
+        let reach_ms = self.checked_reach_ms(moment.now_ms);
         let left_ms = closed.left().end_ms().max(reach_ms);
         if admitted.oldest_ms > left_ms {
             return Ok(admitted);

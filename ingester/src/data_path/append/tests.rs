@@ -318,13 +318,14 @@ async fn what_is_loaded_in_its_order_is_taken_however_old_it_is() {
 }
 
 #[tokio::test]
-async fn only_samples_up_to_an_imported_one_need_the_archive() {
+async fn after_an_import_late_samples_need_the_archive_and_current_ones_do_not() {
     let config = Config { awaits_stored_retention: true, ..Config::default() };
     let bench = Bench::start_with_config(Duration::ZERO, LONG, 0, &config).await;
-    let receipt = Receipt { merge: 1, generation: 1, reach_ms: NOW_MS - 1, ..Receipt::default() };
+    let receipt =
+        Receipt { merge: 1, generation: 1, reach_ms: NOW_MS + 60_000, ..Receipt::default() };
     bench.appender.group.execute(encode_receipt(&receipt).into()).await.unwrap();
     assert_eq!(bench.append(frame(1, NOW_MS, 1.0)).await.unwrap().accepted, 1);
     tokio::time::pause();
-    let failure = bench.append(frame(1, NOW_MS - 1, 1.0)).await.unwrap_err();
+    let failure = bench.append(frame(1, NOW_MS - 300_000, 1.0)).await.unwrap_err();
     assert_eq!((failure.id, failure.is_retryable()), ("err-varve-archive-away", true));
 }
