@@ -36,7 +36,7 @@ pub struct SqlBenchArgs {
         long,
         value_enum,
         value_delimiter = ',',
-        default_value = "short,group,export,writes,usage,drop"
+        default_value = "short,group,export,writes,usage,report,drop"
     )]
     rows: Vec<Row>,
     /// Formats of the row `export`.
@@ -56,6 +56,8 @@ enum Row {
     Writes,
     /// A short query with and without usage recording.
     Usage,
+    /// A usage report over a million series.
+    Report,
     /// CPU of a dropped sample and a stored one.
     Drop,
 }
@@ -87,6 +89,7 @@ impl SqlBenchArgs {
                 Row::Export => bench.export(),
                 Row::Writes => bench.writes(),
                 Row::Usage => bench.usage(),
+                Row::Report => bench.usage_report(),
                 Row::Drop => bench.dropped(),
             };
             failures.extend(measured.err().map(|error| format!("{row:?}: {error:#}")));

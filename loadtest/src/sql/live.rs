@@ -12,6 +12,7 @@ use crate::clock::now_ms;
 use crate::fleet::{Fleet, Shape};
 use crate::identity::Cadence;
 use crate::ledger::LoadPlan;
+use crate::process;
 use crate::query::{NO_CACHE, QueryClient, seconds};
 use crate::report::median;
 use crate::server::ServerProcess;
@@ -94,6 +95,32 @@ impl Bench<'_> {
             percents[percents.len() - 1]
         );
         self.report.add("recording usage", "≤ 1 % of a short query", text);
+        Ok(())
+    }
+
+    pub(super) fn usage_report(&mut self) -> anyhow::Result<()> {
+        let (node, end_ms) = (self.node("node", &[])?, now_ms());
+        history(&node, 1_000, 2, end_ms).run(&AtomicBool::new(false))?;
+        let (client, pid) = (QueryClient::new(&node.url), node.pid()?);
+        // Savings are counted only for metrics that are read.
+        let names: Vec<String> = client.data("/api/v1/label/__name__/values", &[])?;
+        for name in &names {
+            client.vector(&format!("sum by (instance, le) ({name})"), end_ms)?;
+        }
+        self.report.tell(&format!("requesting usage reports from process {pid}"))?;
+        let (before, mut times_ms) = (process::peak_memory_bytes(pid)?, Vec::new());
+        for _ in 0..3 {
+            let (took_ms, data) = timed(&client, "/api/v1/usage", &[])?;
+            let (series, needed) = (&data["series"], &data["seriesNeeded"]);
+            // Each host needs one series of each metric, but ten of its histogram.
+            let is_exact = *series == 1_000_000 && *needed == (names.len() + 9) * 1_000;
+            ensure!(is_exact, "{} metrics have {series} series, and need {needed}", names.len());
+            times_ms.push(took_ms);
+        }
+        let growth = process::peak_memory_bytes(pid)?.saturating_sub(before) / 1_000_000;
+        let text =
+            format!("{:.2} s; the node's peak grows by {growth} MB", median(&times_ms) / 1e3);
+        self.report.add("usage report over 1 M series", "≤ 2 s", text);
         Ok(())
     }
 
