@@ -17,6 +17,7 @@ mod requests;
 pub(crate) mod rpc;
 mod steps;
 mod undo_window;
+mod usage;
 
 use std::collections::BTreeMap;
 use std::pin::pin;

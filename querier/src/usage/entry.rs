@@ -105,6 +105,8 @@ pub(super) struct ReadCount {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct TenantEntries {
     pub(super) entries: Vec<(EntryKey, ReadCount)>,
+    /// When they were first stored. The tenant may be younger than the cluster, or may have been deleted.
+    pub(super) since_ms: Option<TimestampMs>,
     /// The last read that was discarded because of a limit.
     pub(super) lost_ms: Option<TimestampMs>,
 }

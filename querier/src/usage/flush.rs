@@ -138,7 +138,7 @@ impl Flusher {
         let mut state = self.store.state().await?;
         let mut stored = self.store.tenant(tenant).await?;
         stored.lost_ms = stored.lost_ms.max(state.lost_ms);
-        usage.recorded_since_ms = Some(state.since_ms.unwrap_or(now_ms));
+        usage.recorded_since_ms = Some(stored.since_ms.unwrap_or(now_ms));
         state.due_ms.remove(&self.id);
         let missed =
             state.due_ms.into_values().filter(|due_ms| (since_ms..now_ms).contains(due_ms));
@@ -222,7 +222,6 @@ impl Flusher {
         let (id, now_ms, lost_ms) = (self.id, self.clock.now_ms(), pending.lock().lost_ms);
         let due_ms = is_active.then_some(now_ms + 2 * self.interval_ms + DEADLINE_SLACK_MS);
         let change = move |state: &mut RecordingState| {
-            state.since_ms.get_or_insert(now_ms);
             state.lost_ms = state.lost_ms.max(lost_ms);
             let is_full = state.due_ms.len() >= DEADLINES_MAX;
             let oldest_ms = state.due_ms.values().copied().min().filter(|_| is_full);

@@ -72,7 +72,7 @@ impl PendingUsage {
         let Some(own) = self.tenants.get(tenant) else { return TenantEntries::default() };
         let read = own.entries.iter().filter(|(_, entry)| entry.count.reads > 0);
         let entries = read.map(|(key, entry)| (key.clone(), entry.count)).collect();
-        TenantEntries { entries, lost_ms: own.lost_ms }
+        TenantEntries { entries, since_ms: None, lost_ms: own.lost_ms }
     }
 
     /// The tenants with new or lost entries, and if `with_counts`, those that have only repeated stored ones.

@@ -38,7 +38,6 @@ pub(super) struct UsageStore(pub(super) Arc<dyn Records>);
 /// How complete the usage of all tenants is.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct RecordingState {
-    pub(super) since_ms: Option<TimestampMs>,
     /// The last read that was discarded without a record of its tenant.
     pub(super) lost_ms: Option<TimestampMs>,
     /// When the documents of inactive tenants were last deleted.
@@ -76,6 +75,7 @@ impl UsageStore {
         now_ms: TimestampMs,
     ) -> Result<(), Failure> {
         let rewrite = move |mut all: TenantEntries| {
+            all.since_ms.get_or_insert(now_ms);
             all.merge(&added);
             all.trim(now_ms);
             loop {

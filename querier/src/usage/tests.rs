@@ -85,6 +85,7 @@ async fn repeated_queries_are_stored_less_often_and_an_idle_querier_writes_nothi
     let usage = cluster.usage("a", 0).await;
     assert_eq!((counts(&usage), usage.gaps.len()), (vec![("x", 12)], 0));
     assert_eq!(usage.recorded_since_ms, Some(START_MS));
+    assert_eq!(cluster.usage("new", 0).await.recorded_since_ms, Some(cluster.clock.now_ms()));
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! How the driver reaches the meta group, the partitions and the archive.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use archive::deletes::ArchiveDeletes;
@@ -76,6 +76,11 @@ impl DeleteCluster for Ingester {
     }
 
     async fn purged_tables(&self, table: &Table, id: u64) -> Result<Option<ArchivePurge>, Failure> {
+        if let Some(delete) = table.deletes.get(id) {
+            let shared = self.meta().deletes.ingester.get().and_then(Weak::upgrade);
+            let records = shared.ok_or_else(|| unavailable("this node is starting"))?.records();
+            super::usage::purge(&records, delete).await?;
+        }
         let Some(archive) = archive_of(self, table)? else {
             return Ok(Some(ArchivePurge::default()));
         };

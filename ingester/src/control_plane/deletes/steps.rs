@@ -39,6 +39,7 @@ pub(super) trait DeleteCluster: Sync {
     async fn erased_versions(&self, table: &Table) -> Vec<(u64, Option<u64>)>;
     /// Publishes the table's list, and returns the archive's, which may be newer.
     async fn publish(&self, table: &Table) -> Result<Arc<DeleteList>, Failure>;
+    /// Also removes the query usage of a deleted tenant, so that the delete does not end without that.
     async fn purged_tables(&self, table: &Table, id: u64) -> Result<Option<ArchivePurge>, Failure>;
     /// Requests the erasure, and returns whether it is complete.
     async fn erase(&self, table: &Table, id: u64) -> Result<bool, Failure>;

@@ -1,4 +1,5 @@
-//! When queriers may store usage in the records. It needs no `varve cluster enable`, and never prevents a downgrade.
+//! When queriers may store usage in the records. It needs no `varve cluster enable`, and never prevents a return to a
+//! version that the cluster has run.
 
 use std::collections::HashSet;
 

@@ -110,3 +110,11 @@ async fn rules_are_never_blocked() {
     assert_eq!(fixture.get("/api/v1/query", &[("query", "up")]).await.0, 400);
     assert_eq!(evaluate(&fixture, "up", INSTANT).await.err(), None);
 }
+
+#[tokio::test]
+async fn an_evaluation_counts_as_usage() {
+    let fixture = Fixture::usual(1);
+    evaluate(&fixture, "sum(up)", INSTANT).await.unwrap();
+    let expected = [r#"[__name__="up"] Only({}): 1 by rules"#];
+    assert_eq!(recorded_usage::recorded(&fixture).await, expected);
+}

@@ -151,3 +151,11 @@ async fn blocked_selectors_are_not_served() {
     let (status, body) = fixture.send(request(&rates())).await;
     assert!(status == 400 && body.contains("blocked_queries"), "{status} {body}");
 }
+
+#[tokio::test]
+async fn a_served_fragment_counts_as_usage() {
+    let fixture = Fixture::new(counters());
+    serve(&fixture, &rates()).await;
+    let expected = [r#"[__name__="x"] Only({"job"}): 1 by other clusters"#];
+    assert_eq!(recorded_usage::recorded(&fixture).await, expected);
+}

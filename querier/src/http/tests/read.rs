@@ -275,3 +275,12 @@ async fn a_blocked_selector_rejects_the_whole_request() {
         assert_eq!(send(&fixture, snappy(&request(queries, vec![CHUNKS]))).await.0, expected);
     }
 }
+
+#[tokio::test]
+async fn a_remote_read_counts_as_usage() {
+    let fixture = Fixture::usual(1);
+    samples(&fixture, vec![query("up", any(), 0, 60)]).await;
+    chunks(&fixture, vec![query("up", any(), 0, 60)]).await;
+    let expected = [r#"[__name__="up"] AllExcept({}): 2 by remote read"#];
+    assert_eq!(recorded_usage::recorded(&fixture).await, expected);
+}

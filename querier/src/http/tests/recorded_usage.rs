@@ -4,7 +4,7 @@ use model::TenantId;
 
 use super::*;
 
-async fn recorded(fixture: &Fixture) -> Vec<String> {
+pub(super) async fn recorded(fixture: &Fixture) -> Vec<String> {
     let usage = fixture.querier.usage().read(&TenantId::anonymous(), 0).await.unwrap();
     let lines = usage.entries.iter().map(|it| {
         format!(
