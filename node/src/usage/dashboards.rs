@@ -69,7 +69,14 @@ impl<'a> Search<'a> {
     }
 
     fn add_queries(&mut self, reader: &str, value: &'a Value) {
-        self.filters.extend(elements(&value["filters"]).iter().filter_map(|it| it["key"].as_str()));
+        let filters = elements(&value["filters"]).iter().chain(elements(&value["baseFilters"]));
+        self.filters.extend(filters.filter_map(|it| it["key"].as_str()));
+        if value["type"] == "groupby" {
+            let options = elements(&value["options"]).iter().map(|it| &it["value"]);
+            self.filters.extend(
+                options.chain(elements(&value["current"]["value"])).filter_map(Value::as_str),
+            );
+        }
         self.add_query(reader, text(&value["expr"]), None);
         let query = match (text(&value["type"]), text(&value["kind"])) {
             ("query", _) => &value["query"],
@@ -89,7 +96,11 @@ impl<'a> Search<'a> {
                     };
                     self.add_query(reader, selector, Some(label));
                 }
-                None => self.readers.add(reader, vec![], LabelUse::only([arguments])),
+                None => {
+                    let labels =
+                        variants(&self.readers.token, arguments, self.dashboard.variables());
+                    self.readers.add(reader, vec![], LabelUse::only(labels));
+                }
             },
             Some(("query_result" | "label_names", inner)) => self.add_query(reader, inner, None),
             Some(("metrics", "" | ".*" | ".+")) => self.readers.add(reader, vec![], LabelUse::NONE),

@@ -56,6 +56,18 @@ impl FileReaders {
             let entries =
                 fs::read_dir(path).with_context(|| format!("cannot read {}", path.display()))?;
             files = entries.map(|entry| entry.map(|it| it.path())).collect::<Result<_, _>>()?;
+            // Kubernetes mounts files through hidden directories.
+            let is_hidden = |path: &Path| {
+                path.file_name().is_some_and(|it| it.as_encoded_bytes().starts_with(b"."))
+            };
+            for skipped in
+                files.iter().filter(|it| it.is_dir() && !is_hidden(it) && !it.ends_with("tests"))
+            {
+                self.warnings.insert(format!(
+                    "the subdirectory {} is read only with its own --rules",
+                    skipped.display()
+                ));
+            }
             files.retain(|file| {
                 file.extension().is_some_and(|it| it == "yml" || it == "yaml" || it == "rules")
             });

@@ -13,6 +13,9 @@ use super::batches::SeriesScope;
 use super::readers::{Coverage, Readers};
 use super::tally::{ENTRY_BYTES, is_named, matches_name};
 
+/// Combinations of the values in a selector such as `code=~"500|503"` that are tried as future series.
+const CANDIDATES_MAX: usize = 64;
+
 const CHANGES_LABELS: &str = "only dropped series were checked, because Varve does not change labels; if a sender removes \
                               labels, compare them with the unused labels of `varve usage`";
 
@@ -125,10 +128,25 @@ fn drops_future(
     metric: &str,
     matchers: &[Matcher],
 ) -> Option<usize> {
-    let stated = matchers.iter().filter(|it| it.op() == MatchOp::Equal);
-    let labels =
-        Labels::from_pairs(stated.map(|it| (it.name(), it.value())).chain([(METRIC_NAME, metric)]));
-    let rule = rules.dropped_by(tenant, labels.iter())?;
-    let sources = &rules.rules()[rule].settings().source_labels;
-    sources.iter().all(|name| labels.get(name).is_some()).then_some(rule)
+    let mut candidates = vec![vec![(METRIC_NAME, metric)]];
+    for matcher in matchers.iter().filter(|it| it.name() != METRIC_NAME) {
+        let values: Vec<&str> = match (matcher.op(), matcher.listed()) {
+            (MatchOp::Equal, _) => vec![matcher.value()],
+            (MatchOp::Regex, Some(values)) if values.len() * candidates.len() <= CANDIDATES_MAX => {
+                values.iter().map(|value| &**value).collect()
+            }
+            _ => continue,
+        };
+        for pairs in std::mem::take(&mut candidates) {
+            candidates.extend(
+                values.iter().map(|value| [&pairs[..], &[(matcher.name(), *value)]].concat()),
+            );
+        }
+    }
+    candidates.into_iter().find_map(|pairs| {
+        let labels = Labels::from_pairs(pairs);
+        let rule = rules.dropped_by(tenant, labels.iter())?;
+        let sources = &rules.rules()[rule].settings().source_labels;
+        sources.iter().all(|name| labels.get(name).is_some()).then_some(rule)
+    })
 }

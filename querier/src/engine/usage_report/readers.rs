@@ -3,11 +3,14 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
+use std::sync::Arc;
 
 use chassis::form::bad_data;
 use futures::future::BoxFuture;
+use model::labels::METRIC_NAME;
+use model::tenant::TENANT_LABEL;
 use model::time::format_duration;
-use model::{Failure, MatchOp, Matcher, TenantId, TimestampMs};
+use model::{Failure, MatchOp, Matcher, TenantId, Tenants, TimestampMs};
 use promql::op::OperatorRuntime;
 use promql::usage::{LabelUse, SelectorUse};
 use serde::{Deserialize, Serialize};
@@ -16,6 +19,8 @@ use super::batches::SeriesScope;
 use super::{DAY_MS, UsageRequest};
 use crate::engine::QueryEngine;
 use crate::exec::limiter::QueryLimiter;
+use crate::global::{SourceOptions, SourceView};
+use crate::usage::ReaderKind;
 
 /// A shorter period misses weekly reports.
 const CONCLUSIVE_MS: i64 = 7 * DAY_MS;
@@ -50,6 +55,8 @@ pub(super) struct Readers {
     pub(super) bulk_labels: LabelUse,
     pub(super) coverage: Coverage,
     pub(super) warnings: Vec<String>,
+    /// Knows the labels that queries see but series do not store.
+    external: Option<(Arc<SourceView>, Tenants)>,
 }
 
 pub(super) struct SelectorReaders {
@@ -98,8 +105,17 @@ impl Readers {
         let since_ms = recorded.recorded_since_ms.map(|ms| ms.max(start_ms));
         let mut readers = Self::new(since_ms, now_ms, recorded.gaps);
         readers.coverage.conclusive &= !recorded.overflowed;
+        let (view, tenants) =
+            (engine.view(&SourceOptions::default()), Tenants::from(scope.tenant.clone()));
+        readers.external = view.map(|view| (view, tenants));
         for entry in recorded.entries {
-            if let Some(known) = readers.add(entry.reader.to_string(), entry.selector) {
+            let is_export = matches!(
+                entry.reader.kind,
+                ReaderKind::RemoteRead | ReaderKind::Federate | ReaderKind::List
+            );
+            if is_export && entry.selector.is_bulk() {
+                readers.add_bulk(entry.reader.to_string(), &entry.selector);
+            } else if let Some(known) = readers.add(entry.reader.to_string(), entry.selector) {
                 known.reads += entry.reads;
                 known.last_read_ms = known.last_read_ms.max(Some(entry.last_read_ms));
             }
@@ -125,20 +141,24 @@ impl Readers {
         }
         let coverage =
             Coverage { since_ms, conclusive: warnings.is_empty(), bulk_readers: BTreeSet::new() };
-        Self { selectors: BTreeMap::new(), bulk_labels: LabelUse::NONE, coverage, warnings }
+        Self {
+            selectors: BTreeMap::new(),
+            bulk_labels: LabelUse::NONE,
+            coverage,
+            warnings,
+            external: None,
+        }
     }
 
     /// Returns `None` for a bulk reader.
     fn add(
         &mut self,
         reader: String,
-        selector: SelectorUse<'static>,
+        mut selector: SelectorUse<'static>,
     ) -> Option<&mut SelectorReaders> {
-        if selector.is_bulk() {
-            if matches!(selector.labels, LabelUse::Only(_)) {
-                self.bulk_labels.merge(&selector.labels);
-            }
-            self.coverage.bulk_readers.insert(reader);
+        selector.matchers.to_mut().retain(|it| !self.is_external(it.name()));
+        if selector.is_bulk() && selector.matchers.iter().all(|it| it.name() == METRIC_NAME) {
+            self.add_bulk(reader, &selector);
             return None;
         }
         let matchers: Vec<String> = selector.matchers.iter().map(ToString::to_string).collect();
@@ -156,6 +176,19 @@ impl Readers {
         known.readers.insert(reader);
         known.aggregations.extend(aggregation.map(|op| op.as_str().to_owned()));
         Some(known)
+    }
+
+    fn add_bulk(&mut self, reader: String, selector: &SelectorUse<'_>) {
+        if matches!(selector.labels, LabelUse::Only(_)) {
+            self.bulk_labels.merge(&selector.labels);
+        }
+        selector.matchers.iter().for_each(|it| self.bulk_labels.insert(it.name()));
+        self.coverage.bulk_readers.insert(reader);
+    }
+
+    fn is_external(&self, label: &str) -> bool {
+        label == TENANT_LABEL
+            || self.external.as_ref().is_some_and(|(view, tenants)| view.adds_label(tenants, label))
     }
 
     fn add_declared(&mut self, json: &[u8], limiter: &QueryLimiter) -> Result<(), Failure> {

@@ -73,7 +73,8 @@ async fn a_metric_that_is_larger_than_a_batch_is_counted_once() {
 async fn a_check_lists_the_readers_that_lose_present_or_future_series() {
     let rules = "[{source_labels: [code], regex: '5..', action: drop}, {source_labels: [__name__], regex: 'up|panics', action: drop}]";
     let readers = json!([
-        {"reader": "errors", "matchers": [["__name__", "=~", ".+_total"], ["code", "!=", "200"]]},
+        {"reader": "errors", "matchers": [["__name__", "=~", ".+_total"], ["code", "!=", "200"], ["__tenant_id__", "=", "anonymous"]]},
+        {"reader": "outages", "matchers": [["__name__", "=~", "rpc_.+"], ["code", "=~", "429|503"]]},
         {"reader": "successes", "matchers": [["__name__", "=", "http_total"], ["code", "=", "200"]]},
         {"reader": "alert", "matchers": [["__name__", "=", "panics"]]},
     ]);
@@ -83,7 +84,7 @@ async fn a_check_lists_the_readers_that_lose_present_or_future_series() {
     assert_eq!(check["data"]["dropped"], json!([4, 4]));
     assert_eq!(
         columns(&check["data"]["broken"], &["rule", "series", "readBy"]),
-        json!([[1, 4, ["errors"]], [2, 0, ["alert"]]])
+        json!([[1, 4, ["errors"]], [1, 0, ["outages"]], [2, 0, ["alert"]]])
     );
 }
 
