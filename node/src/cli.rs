@@ -232,8 +232,8 @@ fn with_variables(command: clap::Command) -> clap::Command {
 fn headings(command: &clap::Command) -> BTreeMap<clap::Id, &'static str> {
     let headings = command.get_groups().filter_map(|group| {
         let heading = match group.get_id().as_str() {
-            "gateway" | "ha_tracker" => "Writing",
-            "querier" => "Asking",
+            "gateway" | "ha_tracker" => "Ingestion",
+            "querier" => "Queries",
             "alertmanagers" | "notifications" => "Rules and alerts",
             "ingester" | "storage" | "archive" => "Storage",
             "cluster" => "Cluster",
@@ -249,7 +249,7 @@ fn headings(command: &clap::Command) -> BTreeMap<clap::Id, &'static str> {
             ("rules", _) => "Rules and alerts",
             ("archive", "read-only") => "Storage",
             ("limits", "file") => return None,
-            ("gateway" | "otlp" | "scrape" | "limits", _) => "Writing",
+            ("gateway" | "otlp" | "scrape" | "limits", _) => "Ingestion",
             _ => return None,
         };
         Some((flag.get_id().clone(), heading))

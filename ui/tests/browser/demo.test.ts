@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { before, test } from "node:test";
+import type { Page } from "playwright-core";
 import { POLICY } from "../../scripts/serve.mjs";
 import {
   assertAccessible,
@@ -228,11 +229,7 @@ for (const [path, text, name = path.split("?")[0]] of PAGES) {
     await shows(page, text);
     await hasLoaded(page);
     await haveTexts(page.locator(".error-id"), []);
-    const folder = process.env.VARVE_SCREENSHOTS;
-    if (folder) {
-      const mask = [page.getByText(demo.folder)];
-      await page.screenshot({ path: `${folder}/${name}.png`, mask, maskColor: "#eee" });
-    }
+    await screenshot(page, name!);
     for (const colorScheme of ["light", "dark"] as const) {
       await page.emulateMedia({ colorScheme });
       for (const width of [1440, 768, 360]) {
@@ -241,4 +238,24 @@ for (const [path, text, name = path.split("?")[0]] of PAGES) {
       }
     }
   });
+}
+
+visit("a node that queries the demo lists it as a source", {}, async (page) => {
+  const sources = [{ name: "us-east", type: "varve", urls: [`http://${demo.address}`], labels: { site: "us-east" } }];
+  const node = await Varve.run(["--config.file=varve.yml"], {
+    "varve.yml": { query: { labels: { site: "eu-west" }, sources } },
+  });
+  await node.ask("api/v1/query?query=up");
+  await page.goto(`${node.pages}/sources`);
+  await haveTexts(card(page, "us-east").locator(".card-head .badge"), ["varve", "up"]);
+  await screenshot(page, "sources");
+});
+
+/** Only with `npm run screenshots`. */
+async function screenshot(page: Page, name: string): Promise<void> {
+  const folder = process.env.VARVE_SCREENSHOTS;
+  if (folder) {
+    const mask = [page.getByText(demo.folder)];
+    await page.screenshot({ path: `${folder}/${name}.png`, mask, maskColor: "#eee" });
+  }
 }
