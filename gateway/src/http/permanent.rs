@@ -13,7 +13,7 @@ const PROXY: &str = "look for a proxy that changes request bodies";
 const LABELS: &str = "drop the label at its source, or raise the limit";
 
 /// Id, kind (which decides on the status) and remedy of each. `docs/errors.md` has the same ids and statuses.
-const FOR_GOOD: &[(&str, FailureKind, &str)] = &[
+const PERMANENT_ERRORS: &[(&str, FailureKind, &str)] = &[
     ("err-varve-unsupported-media-type", Unsupported, "use the path for the sender's protocol"),
     (
         "err-varve-unsupported-encoding",
@@ -102,7 +102,7 @@ pub(super) fn remedy(id: &str) -> &'static str {
 }
 
 fn find(id: &str) -> Option<&'static (&'static str, FailureKind, &'static str)> {
-    FOR_GOOD.iter().find(|row| row.0 == id)
+    PERMANENT_ERRORS.iter().find(|row| row.0 == id)
 }
 
 #[cfg(test)]
@@ -124,13 +124,13 @@ mod tests {
     #[test]
     fn a_write_gets_4xx_only_where_it_is_documented_to_be_permanent() {
         let errors = include_str!("../../../docs/errors.md");
-        let (requests, others) = errors.split_once("\n## Writing: the node").unwrap();
+        let (requests, others) = errors.split_once("\n## Write failures").unwrap();
         let mut permanent = documented(requests);
         // A retry later helps against 429; the rest of this part is 503, or fails no request.
         permanent.retain(|_, status| status.starts_with('4') && *status != "429");
         let status = |kind| chassis::status::http_status(kind).as_u16().to_string();
         let table: BTreeMap<_, _> =
-            FOR_GOOD.iter().map(|(id, kind, _)| (*id, status(*kind))).collect();
+            PERMANENT_ERRORS.iter().map(|(id, kind, _)| (*id, status(*kind))).collect();
         let documented_statuses: BTreeMap<_, _> =
             permanent.iter().map(|(id, status)| (*id, (*status).to_owned())).collect();
         assert_eq!(table, documented_statuses);
