@@ -45,6 +45,8 @@ pub(crate) struct Footprint {
     pub(crate) row_bytes: usize,
     /// For a row that a window function buffers.
     pub(crate) window_row_bytes: usize,
+    /// How many rows a window function may keep after it has returned them.
+    pub(crate) window_kept_rows: usize,
     /// For the computed keys of a row that a join buffers.
     pub(crate) join_key_bytes: usize,
     /// Whether the length of a string can grow with the number of rows.

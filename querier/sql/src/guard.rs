@@ -144,11 +144,14 @@ impl GuardExec {
     fn piece(&self, batch: &RecordBatch, start: usize, rows: usize) -> Result<RecordBatch> {
         self.guards.pool.check()?;
         let rows = rows.min(batch.num_rows() - start);
+        let scale = self.guards.label_bytes.load(Ordering::Relaxed).div_ceil(LABEL_BYTES);
         if let Some(buffer) = &self.drains {
-            buffer.memory.shrink((rows * buffer.row_bytes).min(buffer.memory.size()));
+            let row_bytes = buffer.row_bytes * scale;
+            let kept = self.guards.footprint.window_kept_rows.saturating_mul(row_bytes);
+            buffer.memory.shrink((rows * row_bytes).min(buffer.memory.size().saturating_sub(kept)));
         }
         if let Some(buffer) = &self.fills {
-            buffer.memory.try_grow(rows * buffer.row_bytes)?;
+            buffer.memory.try_grow(rows * buffer.row_bytes * scale)?;
         }
         if rows == batch.num_rows() || batch.num_columns() == 0 {
             return Ok(batch.slice(start, rows));

@@ -14,6 +14,7 @@ mod encode;
 mod failure;
 mod footprint;
 mod guard;
+mod moving;
 mod patterns;
 mod pool;
 mod query;

@@ -24,7 +24,7 @@ use crate::pool::ChargedPool;
 use crate::source::SqlSource;
 use crate::statement::{self, QueryOutput, Statement};
 use crate::tables::Tables;
-use crate::{catalog, describe, guard, patterns, session};
+use crate::{catalog, describe, guard, moving, patterns, session};
 
 /// A stack overflow would end the process. Only the pages that a query touches take memory.
 const STACK_BYTES: usize = 64 << 20;
@@ -134,7 +134,7 @@ async fn physical_plan(
     // Unused columns are gone now, so rows are narrower.
     let footprint = Footprint::of(&optimized)?;
     session::limit_batches(state, footprint.batch_rows(LABEL_BYTES)?);
-    let optimized = guard::guard_joins(tables.optimize(optimized)?, pool)?;
+    let optimized = guard::guard_joins(moving::rewrite(tables.optimize(optimized)?)?, pool)?;
     let plan = state.query_planner().create_physical_plan(&optimized, &*state).await?;
     guard::guard_operators(plan, Arc::clone(pool), footprint)
 }

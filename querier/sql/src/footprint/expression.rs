@@ -3,7 +3,8 @@
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::error::Result;
-use datafusion::logical_expr::{Expr, Operator, Subquery};
+use datafusion::logical_expr::expr::WindowFunction;
+use datafusion::logical_expr::{Expr, Operator, Subquery, WindowFrameBound, WindowFrameUnits};
 
 use super::restrictions::pattern_of;
 use super::{
@@ -39,6 +40,9 @@ impl Estimator {
             let value = outputs.iter().map(|size| size.value).max().unwrap_or(0);
             children.push(Size { value, tree, inlined_tree: tree });
         }
+        if let Expr::WindowFunction(call) = expr {
+            self.footprint.window_kept_rows = self.footprint.window_kept_rows.max(kept_rows(call));
+        }
         let lengths: Vec<_> = children.iter().map(|child| child.value).collect();
         let value = match expr {
             Expr::AggregateFunction(call) if call.func.name() == "string_agg" => {
@@ -62,6 +66,28 @@ impl Estimator {
         }
         Ok(size)
     }
+}
+
+/// How many rows before the current one `call` may need.
+fn kept_rows(call: &WindowFunction) -> usize {
+    let frame = &call.params.window_frame;
+    let reach = |bound: &WindowFrameBound| match (bound, frame.units) {
+        _ if bound.is_unbounded() => 0,
+        (WindowFrameBound::Preceding(ScalarValue::UInt64(Some(rows))), WindowFrameUnits::Rows) => {
+            *rows
+        }
+        (WindowFrameBound::Preceding(_), _) => u64::MAX,
+        _ => 0,
+    };
+    let offset = match (call.fun.name(), call.params.args.get(1)) {
+        ("lag" | "lead" | "nth_value", Some(Expr::Literal(ScalarValue::Int64(Some(rows)), _))) => {
+            rows.unsigned_abs()
+        }
+        ("lag" | "lead" | "nth_value", Some(_)) => u64::MAX,
+        _ => 0,
+    };
+    let rows = offset.max(reach(&frame.start_bound)).max(reach(&frame.end_bound));
+    usize::try_from(rows).unwrap_or(usize::MAX)
 }
 
 fn subquery_of(expr: &Expr) -> Option<&Subquery> {

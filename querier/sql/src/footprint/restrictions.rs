@@ -93,6 +93,14 @@ fn check_window(call: &WindowFunction) -> Result<TreeNodeRecursion> {
         || (frame.units == WindowFrameUnits::Rows && bounds.into_iter().all(is_near));
     match call.fun.name() {
         "string_agg" => reject("string_agg() is not supported with OVER; use GROUP BY"),
+        // They would have the fault that `crate::moving` describes.
+        name if !frame.start_bound.is_unbounded()
+            && ["corr", "covar_", "regr_"].iter().any(|it| name.starts_with(it)) =>
+        {
+            reject(&format!(
+                "the window of {name}() must start at UNBOUNDED PRECEDING; or group by date_bin()"
+            ))
+        }
         name @ ("median" | "percentile_cont") if !is_linear => reject(&format!(
             "the window of {name}() must be a whole partition, or ROWS within {QUANTILE_FRAME_ROWS_MAX} of the current \
              row; for a time range, use quantile_over_time in promql()"

@@ -9,7 +9,8 @@ use std::ops::ControlFlow;
 
 use datafusion::sql::sqlparser::ast::{
     Expr, GroupByExpr, Ident, NamedWindowDefinition, ObjectName, Query, Select, SelectItem,
-    SetExpr, Statement, TableFactor, ValueWithSpan, VisitMut, VisitorMut, With,
+    SetExpr, SetOperator, SetQuantifier, Statement, TableFactor, ValueWithSpan, VisitMut,
+    VisitorMut, With,
 };
 use model::Failure;
 
@@ -176,6 +177,7 @@ impl VisitorMut for Expansion {
     }
 
     fn pre_visit_query(&mut self, query: &mut Query) -> ControlFlow<Failure> {
+        check_set_operations(&query.body)?;
         self.scopes.push(Scope::default());
         let mut with = query.with.take();
         for cte in with.iter_mut().flat_map(|with| &mut with.cte_tables) {
@@ -269,6 +271,18 @@ impl VisitorMut for Expansion {
     fn pre_visit_value(&mut self, value: &mut ValueWithSpan) -> ControlFlow<Failure> {
         self.add_bytes(value.to_string().len())
     }
+}
+
+/// DataFusion plans `EXCEPT ALL` and `INTERSECT ALL` as joins that do not count duplicates.
+fn check_set_operations(body: &SetExpr) -> ControlFlow<Failure> {
+    if let SetExpr::SetOperation { left, op, set_quantifier, right } = body {
+        require(*op == SetOperator::Union || *set_quantifier != SetQuantifier::All, || {
+            invalid(format!("{op} ALL is not supported; use {op}, which removes duplicates"))
+        })?;
+        check_set_operations(left)?;
+        check_set_operations(right)?;
+    }
+    ControlFlow::Continue(())
 }
 
 fn require(holds: bool, failure: impl FnOnce() -> Failure) -> ControlFlow<Failure> {

@@ -118,6 +118,33 @@ async fn queries_within_the_limits_run() {
 }
 
 #[tokio::test]
+async fn a_moving_aggregate_equals_the_aggregate_of_its_frame() {
+    let fixture = Fixture::usual(1);
+    for function in ["sum", "avg", "var", "var_pop", "stddev", "stddev_pop"] {
+        // The first three rows have left all compared frames.
+        let query = format!(
+            "WITH t AS (SELECT value AS i, CASE value WHEN 0 THEN 'NaN'::double WHEN 1 THEN 'inf'::double \
+               WHEN 2 THEN 1e18 WHEN 9 THEN NULL ELSE value * value % 7 END AS v FROM range(20)), \
+             moving AS (SELECT i, {function}(v) OVER (ORDER BY i ROWS 3 PRECEDING) AS x FROM t), \
+             grouped AS (SELECT a.i, {function}(b.v) AS y FROM t a JOIN t b ON b.i BETWEEN a.i - 3 AND a.i GROUP BY a.i) \
+             SELECT count(*) FROM moving JOIN grouped USING (i) WHERE i >= 6 AND abs(x - y) < 1e-9"
+        );
+        check_rows(&fixture, &[(query.as_str(), json!([[14]]))]).await;
+    }
+}
+
+#[tokio::test]
+async fn features_that_would_give_wrong_results_are_rejected() {
+    let queries = [
+        "SELECT 1 UNION SELECT 1 INTERSECT ALL SELECT 1",
+        "SELECT 1 EXCEPT ALL SELECT 1",
+        "SELECT corr(value, value) OVER (ORDER BY time ROWS 3 PRECEDING) FROM up",
+        "SELECT * FROM up TABLESAMPLE BERNOULLI (10)",
+    ];
+    check_ids(&Fixture::usual(1), "sql-invalid", &queries).await;
+}
+
+#[tokio::test]
 async fn errors_name_the_place_and_a_remedy() {
     let (fixture, mut messages) = (Fixture::usual(1), vec![]);
     for query in [
@@ -191,6 +218,7 @@ async fn buffers_of_operators_count_against_the_memory_limit() {
         "SELECT max(a.value + b.value) FROM range(1e7) a, range(1e7) b",
         "SELECT sum(value) OVER () FROM range(1e7)",
         "SELECT lead(value, 9000000) OVER (ORDER BY value) FROM range(1e7)",
+        "SELECT max(n) FROM (SELECT lag(value, 9000000) OVER (ORDER BY value) AS n FROM range(1e7))",
         long_keys.as_str(),
     ];
     check_ids(&fixture, "query-memory", &queries).await;
