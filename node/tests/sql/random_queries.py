@@ -105,6 +105,8 @@ class Generator(random.Random):
             f'{self.timestamp()} {operator} "time"',
             f"time {self.maybe('NOT ')}BETWEEN {self.timestamp()} AND {self.timestamp()}",
             f"date_trunc('hour', time) {operator} {self.timestamp()}",
+            f"time::date {operator} DATE '2026-01-0{self.randint(1, 3)}'",
+            f"date_bin(INTERVAL '7 hours', time) {operator} {self.timestamp()}",
             f"extract(hour FROM time) {operator} {self.randrange(24)}",
             f"value {operator} {self.randint(-40, 200) / 4}",
             f"{self.choice(['value IS NOT', 'histogram IS', 'value IS'])} NULL",
@@ -177,9 +179,13 @@ class Generator(random.Random):
         return f"SELECT {keys}, {self.aggregate()} {self.source()} GROUP BY ROLLUP ({keys}) HAVING count(*) > 0"
 
     def windowed(self):
-        function = self.choice(["value - lag(value)", "lead(time)", "row_number()", "sum(value)", "first_value(value)"])
+        function = self.choice(["value - lag(value)", "lead(time)", "row_number()", "first_value(value)"])
+        frame = ""
+        if self.random() < 0.6:
+            function = f"{self.choice(['sum', 'avg', 'max', 'count', 'var_pop'])}(value)"
+            frame = self.choice(["", "ROWS 3 PRECEDING", "ROWS BETWEEN 1 FOLLOWING AND 2 FOLLOWING", "RANGE INTERVAL '2 hours' PRECEDING"])
         series = ", ".join(f'"{name}"' for name in self.table.labels)
-        inner = f"SELECT *, {function} OVER (PARTITION BY {series} ORDER BY time) AS w {self.source()}"
+        inner = f"SELECT *, {function} OVER (PARTITION BY {series} ORDER BY time {frame}) AS w {self.source()}"
         return f"SELECT {self.label()}, time, w FROM ({inner}) t WHERE {self.condition(0)}"
 
     def nested(self):
