@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use tracing::{debug, info, warn};
 
 pub(crate) use self::holders::record_holdings;
-use self::holders::{Holding, former_holding};
+use self::holders::{ForeignFiles, Holding, former_holding};
 use crate::book::RuleBook;
 use crate::dispatch::CONFIGURATION;
 use crate::lost_jobs::job_key;
@@ -49,6 +49,7 @@ pub(crate) struct FileRemoval {
     seen: BTreeSet<String>,
     /// The files that nobody had in the last survey, with the number of such surveys in a row.
     missing: BTreeMap<String, u32>,
+    foreign: ForeignFiles,
 }
 
 impl LoadedFiles {
@@ -96,7 +97,14 @@ impl LoadedFiles {
 impl FileRemoval {
     pub(crate) fn new(parts: &RulerParts, book: &RuleBook) -> Self {
         let (tenant, seen) = (parts.config.tenant_of_files(), names(&parts.settings.borrow()));
-        Self { parts: parts.clone(), book: book.clone(), tenant, seen, missing: BTreeMap::new() }
+        Self {
+            parts: parts.clone(),
+            book: book.clone(),
+            tenant,
+            seen,
+            missing: BTreeMap::new(),
+            foreign: ForeignFiles::default(),
+        }
     }
 
     /// Never completes.
@@ -116,12 +124,18 @@ impl FileRemoval {
         let own = names(&settings);
         self.seen.retain(|name| active.contains(name));
         self.seen.extend(own.iter().cloned());
+        self.foreign.retain(|name| active.contains(name) && !self.seen.contains(name));
         let before = std::mem::take(&mut self.missing);
         if active.is_subset(&own) || !self.parts.lease.is_fresh() {
             return Ok(());
         }
         let loaded = LoadedFiles::of_cluster(&self.parts).await?;
         for name in active.difference(&own) {
+            if self.parts.node.is_none()
+                && loaded.0.contains(&key(RULES, &[self.tenant.as_str(), name]))
+            {
+                self.foreign.observe(name);
+            }
             if loaded.has_rule_file(&self.tenant, name) {
                 continue;
             }
@@ -132,6 +146,7 @@ impl FileRemoval {
             }
             let (held, was_seen) =
                 (former_holding(&self.parts, name).await?, self.seen.contains(name));
+            let held = held.filter(|_| !self.foreign.contains(name));
             if held.is_some_and(|held| is_removed(&settings, name, &held, was_seen)) {
                 self.end(name).await?;
             } else if surveys == 2 {

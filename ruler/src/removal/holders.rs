@@ -1,7 +1,8 @@
 //! Which nodes have had a rule file, and in which folder: the records `holder/TENANT/FILE/NODE`.
 //!
 //! Only a node that has had a file can miss it. A node is known by its id, which survives a change of host name and port.
-//! Rulers without an ingester have none, and replace each other in a rollout, so they count as one node.
+//! Rulers without an ingester have none, and replace each other in a rollout, so they count as one node, except for
+//! [`ForeignFiles`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use chassis::jitter;
 use cluster::records::{RecordWrite, RecordWriteError};
 use model::Failure;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 use tracing::debug;
 
 use super::{active_files, names};
@@ -27,6 +29,30 @@ const STATELESS: &str = "stateless";
 
 /// Until records that could not be read or written are tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The longest time that a ruler is assumed to run beside the one that it replaces.
+const ROLLOUT_MAX: Duration = Duration::from_mins(10);
+
+/// The files that this process has never had, with the first and last time that another ruler had them. After longer than a
+/// rollout, this process is not that ruler's replacement, so lacking the file is no evidence of its removal.
+#[derive(Debug, Default)]
+pub(super) struct ForeignFiles(BTreeMap<String, (Instant, Instant)>);
+
+impl ForeignFiles {
+    /// Records that another ruler has `file` now.
+    pub(super) fn observe(&mut self, file: &str) {
+        let now = Instant::now();
+        self.0.entry(file.to_owned()).or_insert((now, now)).1 = now;
+    }
+
+    pub(super) fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
+        self.0.retain(|file, _| keeps(file));
+    }
+
+    pub(super) fn contains(&self, file: &str) -> bool {
+        self.0.get(file).is_some_and(|(first, last)| *last - *first > ROLLOUT_MAX)
+    }
+}
 
 /// The value of a record.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

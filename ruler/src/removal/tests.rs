@@ -139,3 +139,15 @@ async fn the_record_of_a_holder_has_its_documented_form() {
     let holding: Holding = unpack(br#"{"folder":"131-1767361020000000000","later":1}"#).unwrap();
     assert_eq!(holding.folder.as_deref(), Some("131-1767361020000000000"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_file_belongs_to_other_rulers_if_they_have_had_it_for_longer_than_a_rollout() {
+    let (mut foreign, files) = (ForeignFiles::default(), ["replaced", "other"]);
+    for running in [&files[..], &files[..], &files[1..]] {
+        running.iter().for_each(|file| foreign.observe(file));
+        tokio::time::advance(Duration::from_mins(6)).await;
+    }
+    assert_eq!(files.map(|file| foreign.contains(file)), [false, true]);
+    foreign.retain(|_| false);
+    assert!(!foreign.contains("other"));
+}
