@@ -19,7 +19,7 @@ use super::batches::SeriesScope;
 use super::{DAY_MS, UsageRequest};
 use crate::engine::QueryEngine;
 use crate::exec::limiter::QueryLimiter;
-use crate::global::{SourceOptions, SourceView};
+use crate::global::{SourceOptions, SourceScope, SourceView};
 use crate::usage::ReaderKind;
 
 /// A shorter period misses weekly reports.
@@ -105,8 +105,10 @@ impl Readers {
         let since_ms = recorded.recorded_since_ms.map(|ms| ms.max(start_ms));
         let mut readers = Self::new(since_ms, now_ms, recorded.gaps);
         readers.coverage.conclusive &= !recorded.overflowed;
-        let (view, tenants) =
-            (engine.view(&SourceOptions::default()), Tenants::from(scope.tenant.clone()));
+        let (view, tenants) = (
+            engine.view(&SourceOptions::new(SourceScope::All)),
+            Tenants::from(scope.tenant.clone()),
+        );
         readers.external = view.map(|view| (view, tenants));
         for entry in recorded.entries {
             let is_export = matches!(
