@@ -23,9 +23,9 @@ pub(super) fn add(readers: &mut FileReaders, path: &Path, dashboard: &Dashboard)
     let title = model["title"].as_str().map_or_else(|| path.display().to_string(), str::to_owned);
     let mut search = Search { readers: &mut *readers, dashboard, title, filters: vec![] };
     search.visit(model, "query", true);
-    let filters = search.filters;
+    let filters = LabelUse::only(search.filters);
     for (_, selector) in &mut readers.selectors[first..] {
-        selector.labels.merge(&LabelUse::only(filters.iter().copied()));
+        selector.labels.merge(&filters);
     }
     if readers.selectors.len() == first
         && ["panels", "rows", "elements"].iter().all(|key| model[key].is_null())
