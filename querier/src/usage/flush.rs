@@ -205,7 +205,7 @@ impl Flusher {
         let (added, now_ms) = (Arc::new(pending.lock().of(tenant)), self.clock.now_ms());
         match self.store.add(tenant, Arc::clone(&added), now_ms).await {
             Err(failure) if failure.id == "err-varve-record-limit" => {
-                pending.lock().lost_ms = Some(now_ms)
+                pending.lock().lost_ms = Some(now_ms);
             }
             stored => stored?,
         }
