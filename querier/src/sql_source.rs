@@ -105,7 +105,7 @@ impl Reads {
         self.list(range.start_ms, self.index().label_names(&query)).await
     }
 
-    /// The label names of a table of samples. Queries of recent samples keep working while the archive cannot be read.
+    /// The label names of a table of samples. A damaged day in the archive fails only the scans that read it.
     async fn columns(&self, matchers: &[Matcher]) -> Result<Vec<String>, Failure> {
         let failure = match self.columns_with_archive(matchers).await {
             Ok(names) => return Ok(names),
@@ -173,6 +173,15 @@ impl SqlSource for QuerierSource {
         let names = names.await?;
         self.0.limiter.reserve(names.iter().map(String::as_str).map(text_bytes).sum())?;
         Ok(names)
+    }
+
+    async fn recent_since_ms(&self) -> Result<Option<TimestampMs>, Failure> {
+        self.run(|reads| async move {
+            let client = reads.engine.archive_client();
+            let is_complete = client.is_complete(reads.tenants.first(), ALL_TIME.start_ms).await?;
+            Ok((!is_complete).then(|| client.complete().start_ms))
+        })
+        .await
     }
 
     async fn metadata(&self) -> Result<Vec<FamilyMetadata>, Failure> {

@@ -96,7 +96,7 @@ async fn start(
     now_ms: i64,
 ) -> Result<SendableRecordBatchStream> {
     let mut state = session::new(Arc::<ChargedPool>::clone(pool), now_ms)?;
-    let (logical, output) = match statement {
+    let (query, output, columns_max) = match statement {
         Statement::ShowTables => {
             return describe::tables(tables.names().await.map_err(to_datafusion)?);
         }
@@ -105,11 +105,18 @@ async fn start(
             let table = catalog::find_table(tables, &name).await.map_err(to_datafusion)?;
             return describe::columns(&table.schema());
         }
-        Statement::Query { query, output, columns_max } => {
-            (catalog::plan(query, columns_max, &state, tables, pool).await?, output)
+        Statement::Query { query, output, columns_max } => (query, output, columns_max),
+    };
+    let mut tables = if output == QueryOutput::Columns { tables.clone() } else { tables.recent() };
+    let plan = loop {
+        let planned = match catalog::plan(query.clone(), columns_max, &state, &tables, pool).await {
+            Ok(logical) => physical_plan(logical, &mut state, &tables, pool).await,
+            Err(error) => Err(error),
+        };
+        if planned.is_ok() || !tables.include_archive() {
+            break planned?;
         }
     };
-    let plan = physical_plan(logical, &mut state, tables, pool).await?;
     match output {
         QueryOutput::Rows => execute_stream(plan, state.task_ctx()),
         QueryOutput::Columns => describe::columns(&plan.schema()),

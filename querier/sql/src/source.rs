@@ -26,6 +26,9 @@ pub trait SqlSource: Debug + Send + Sync {
     /// The usage report of each tenant.
     async fn usage(&self, now_ms: TimestampMs) -> Result<Vec<UsageRow>, Failure>;
 
+    /// From when on the ingesters have all samples; `None` if nothing is archived.
+    async fn recent_since_ms(&self) -> Result<Option<TimestampMs>, Failure>;
+
     /// The sorted label names of the matching series in `range`; without one, in the time that has raw samples.
     async fn label_names(
         &self,

@@ -95,13 +95,8 @@ impl Columns {
         self.content(expr)?.label()
     }
 
-    /// Whether `expr` is `time`, possibly in a cast that changes neither the instant nor the time of day.
     pub(super) fn is_time(&self, expr: &Expr) -> bool {
-        let Expr::Cast(cast) = expr else { return self.content(expr) == Some(&Content::Time) };
-        let DataType::Timestamp(unit, zone) = cast.field.data_type() else { return false };
-        *unit != TimeUnit::Second
-            && matches!(zone.as_deref(), None | Some(TIME_ZONE | "+00:00" | "+00"))
-            && self.is_time(&cast.expr)
+        self.content(without_exact_casts(expr)) == Some(&Content::Time)
     }
 
     /// The name of the column with `content`, which is added if necessary.
@@ -122,6 +117,18 @@ impl Content {
     pub(super) fn label(&self) -> Option<&str> {
         if let Self::Label(name) = self { Some(name) } else { None }
     }
+}
+
+/// Removes casts that change neither an instant nor its time of day.
+pub(super) fn without_exact_casts(mut expr: &Expr) -> &Expr {
+    while let Expr::Cast(cast) = expr
+        && let DataType::Timestamp(unit, zone) = cast.field.data_type()
+        && *unit != TimeUnit::Second
+        && matches!(zone.as_deref(), None | Some(TIME_ZONE | "+00:00" | "+00"))
+    {
+        expr = &cast.expr;
+    }
+    expr
 }
 
 fn time_type() -> DataType {

@@ -16,17 +16,16 @@ use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::datasource::{provider_as_source, source_as_provider};
 use datafusion::error::Result;
 use datafusion::functions_aggregate::expr_fn::sum;
-use datafusion::logical_expr::expr::{AggregateFunction, ScalarFunction};
+use datafusion::logical_expr::expr::AggregateFunction;
 use datafusion::logical_expr::utils::conjunction;
 use datafusion::logical_expr::{
-    Aggregate, Expr, Filter, LogicalPlan, LogicalPlanBuilder, Projection, TableScan, cast, ident,
+    Aggregate, Expr, Filter, LogicalPlan, Projection, TableScan, TableScanBuilder, cast, ident,
     lit, when,
 };
 
-use super::arguments::interval_ms;
-use super::columns::{Columns, Content, DAY_MS};
+use super::buckets::{TimeBucket, gcd};
+use super::columns::{Columns, Content};
 use super::provider::{Input, SeriesTable};
-use super::pushdown::{instant_ms, text};
 
 /// Larger expressions are not inlined, because nested projections could grow them exponentially.
 const NODES_MAX: usize = 64;
@@ -72,11 +71,10 @@ fn over_summaries(aggregate: &Aggregate) -> Option<LogicalPlan> {
     let used: HashSet<&String> = used.map(|column| &column.name).collect();
     let projection = (0..columns.0.len()).filter(|at| used.contains(&columns.0[*at].0)).collect();
     let source = provider_as_source(Arc::new(table.summarized(columns, interval_ms)));
-    let (name, filters) = (scan.table_name.clone(), scan.filters.clone());
-    let mut input = LogicalPlanBuilder::scan_with_filters(name, source, Some(projection), filters)
-        .ok()?
-        .build()
-        .ok()?;
+    let summaries = TableScanBuilder::new(scan.table_name.clone(), source)
+        .with_projection(Some(projection))
+        .with_filters(scan.filters.clone());
+    let mut input = LogicalPlan::TableScan(summaries.build().ok()?);
     if let Some(condition) = conjunction(conditions.into_iter().rev()) {
         input = LogicalPlan::Filter(Filter::try_new(condition, Arc::new(input)).ok()?);
     }
@@ -158,8 +156,8 @@ impl Summary {
     /// Shortens the interval so that `expr` is the same for all samples of a row. `None` if no interval does that.
     fn require_constant(&mut self, expr: &Expr) -> Option<()> {
         let end = expr.apply(|expr| {
-            if let Some(bucket_ms) = self.bucket_ms(expr) {
-                self.interval_ms = gcd(self.interval_ms, bucket_ms);
+            if let Some(bucket) = TimeBucket::of(expr, &self.columns) {
+                self.interval_ms = gcd(self.interval_ms, bucket.step_ms);
                 return Ok(TreeNodeRecursion::Jump);
             }
             let is_constant = match expr {
@@ -180,31 +178,6 @@ impl Summary {
             Ok(if is_constant { TreeNodeRecursion::Continue } else { TreeNodeRecursion::Stop })
         });
         (end.ok()? != TreeNodeRecursion::Stop).then_some(())
-    }
-
-    /// If `expr` is a function of `time` that changes only at multiples of an interval: that interval.
-    fn bucket_ms(&self, expr: &Expr) -> Option<i64> {
-        if let Expr::Cast(cast) = expr {
-            return (*cast.field.data_type() == DataType::Date32
-                && self.columns.is_time(&cast.expr))
-            .then_some(DAY_MS);
-        }
-        let Expr::ScalarFunction(ScalarFunction { func, args }) = expr else { return None };
-        args.get(1).filter(|time| self.columns.is_time(time))?;
-        match (func.name(), &args[0]) {
-            ("date_bin", Expr::Literal(stride, _)) => {
-                let stride_ms = interval_ms(stride).filter(|ms| *ms > 0)?;
-                let (floor_ms, ceil_ms) = args.get(2).map_or(Some((0, 0)), instant_ms)?;
-                (floor_ms == ceil_ms).then(|| gcd(stride_ms, floor_ms.abs()))
-            }
-            ("date_trunc" | "date_part", unit) => match text(unit)?.to_lowercase().as_str() {
-                "minute" => Some(60_000),
-                "hour" => Some(3_600_000),
-                "day" | "dow" | "doy" | "week" | "month" | "quarter" | "year" => Some(DAY_MS),
-                _ => None,
-            },
-            _ => None,
-        }
     }
 
     /// An expression over [`Self::aggregates`] that equals `call`.
@@ -253,8 +226,4 @@ impl Summary {
         self.aggregates.push(call.alias(&name));
         ident(name)
     }
-}
-
-const fn gcd(a: i64, b: i64) -> i64 {
-    if b == 0 { a } else { gcd(b, a % b) }
 }

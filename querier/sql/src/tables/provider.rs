@@ -18,6 +18,7 @@ use super::columns::Columns;
 use super::pushdown::{bounds, exact_range, intersection, is_on_labels, matchers};
 use super::rows::RowLayout;
 use super::scan::SeriesScanExec;
+use super::value_filter::ValueFilter;
 use super::{Tables, external};
 use crate::source::{ALL_TIME, TileSource};
 
@@ -61,7 +62,7 @@ impl SeriesTable {
 
     /// Prepares the read, and describes it for `EXPLAIN`.
     async fn open(&self, filters: &[Expr]) -> Result<(Arc<dyn TileSource>, String), Failure> {
-        let Tables { source, now_ms, pushdown } = &self.tables;
+        let Tables { source, now_ms, pushdown, .. } = &self.tables;
         let pushed = if *pushdown { filters } else { &[] };
         let narrowed = |own: &[Matcher]| [own.to_vec(), matchers(pushed, &self.columns)].concat();
         match &self.input {
@@ -72,6 +73,7 @@ impl SeriesTable {
                 Ok((source.series(matchers, *range).await?, text))
             }
             Input::Samples(own) => {
+                self.tables.check_columns(self.range(filters).start_ms)?;
                 let matchers = narrowed(own);
                 let raw = self.raw_range(&matchers, self.range(filters)).await?;
                 let range = intersection(raw, self.range(pushed));
@@ -144,6 +146,10 @@ impl SeriesTable {
             labels,
             label_schema,
             filter,
+            values: filters
+                .iter()
+                .filter_map(|it| ValueFilter::of(it, &self.columns))
+                .reduce(ValueFilter::and),
             interval_ms: self.interval_ms,
         })
     }
@@ -166,6 +172,7 @@ impl TableProvider for SeriesTable {
         let (columns, is_stored) = (&self.columns, matches!(self.input, Input::Samples(_)));
         let support = |filter: &&Expr| {
             let is_exact = is_on_labels(filter, columns)
+                || ValueFilter::of(filter, columns).is_some()
                 || (is_stored && exact_range(filter, columns).is_some());
             if self.tables.pushdown && is_exact {
                 TableProviderFilterPushDown::Exact

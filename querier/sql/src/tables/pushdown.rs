@@ -8,6 +8,7 @@ use datafusion::common::tree_node::TreeNode;
 use datafusion::logical_expr::{BinaryExpr, Expr, Like, Operator};
 use model::{MatchOp, Matcher, TimeRange};
 
+use super::buckets::bucket_bounds;
 use super::columns::{Columns, NANOS_PER_MS};
 use crate::source::ALL_TIME;
 
@@ -161,7 +162,9 @@ pub(super) fn bounds(filter: &Expr, columns: &Columns) -> TimeRange {
             let range = |time| instant_ms(time).map_or(ALL_TIME, |(ms, _)| TimeRange::new(ms, ms));
             list.list.iter().map(range).reduce(hull).unwrap_or(ALL_TIME)
         }
-        _ => exact_range(filter, columns).unwrap_or(ALL_TIME),
+        _ => exact_range(filter, columns)
+            .or_else(|| bucket_bounds(filter, columns))
+            .unwrap_or(ALL_TIME),
     }
 }
 

@@ -25,6 +25,7 @@ use promql::tile::SamplesView;
 
 use super::columns::{Columns, Content, TIME_ZONE};
 use super::external;
+use super::value_filter::ValueFilter;
 use crate::source::LabeledTile;
 
 /// What a scan returns.
@@ -36,6 +37,8 @@ pub(super) struct RowLayout {
     pub(super) labels: Columns,
     pub(super) label_schema: SchemaRef,
     pub(super) filter: Option<Arc<dyn PhysicalExpr>>,
+    /// Also removes native histograms, whose value is NULL.
+    pub(super) values: Option<ValueFilter>,
     /// Set if a row summarizes samples of a series. It then spans no multiple of this; 0 is no limit.
     pub(super) interval_ms: Option<i64>,
 }
@@ -84,8 +87,8 @@ impl Rows {
             let view = SamplesView::new(tile).map_err(external)?;
             for number in series.drain(..) {
                 let row = part.start + number as usize;
-                samples.push(Samples::of_floats(number, view.samples(row)));
-                if !view.histogram_times(row).is_empty() {
+                samples.push(Samples::of_floats(number, view.samples(row)).filtered(layout.values));
+                if layout.values.is_none() && !view.histogram_times(row).is_empty() {
                     samples.push(Samples::of_histograms(
                         number,
                         view.histograms(row).map_err(external)?,
@@ -161,6 +164,24 @@ impl<'a> Samples<'a> {
         let (times, floats): (Vec<TimestampMs>, Vec<f64>) =
             present.map(|(t, value)| (*t, if value.is_nan() { f64::NAN } else { *value })).unzip();
         Self { series, times: times.into(), floats: floats.into(), histograms: vec![] }
+    }
+
+    fn filtered(mut self, filter: Option<ValueFilter>) -> Self {
+        let Some(filter) = filter else { return self };
+        let Some(mut kept) = self.floats.iter().position(|value| !filter.passes(*value)) else {
+            return self;
+        };
+        let (times, floats) = (self.times.to_mut(), self.floats.to_mut());
+        // Without a branch, which would often be mispredicted.
+        let rest = kept..floats.len();
+        for i in rest {
+            let (t, value) = (times[i], floats[i]);
+            (times[kept], floats[kept]) = (t, value);
+            kept += usize::from(filter.passes(value));
+        }
+        times.truncate(kept);
+        floats.truncate(kept);
+        self
     }
 
     fn of_histograms(series: u32, all: Vec<(TimestampMs, Histogram)>) -> Self {

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ::archive::Path;
-use ::archive::day_files::{DayWriter, delete_files, mark_distributions, replace_rollups};
+use ::archive::day_files::{
+    DayWriter, delete_files, mark_distributions, mark_rest, replace_rollups,
+};
 use ::archive::delta::{DeltaTable, TableChange, TableOperation};
 use ::archive::hand_over::FinishedMerge;
 use ::archive::merges::Merges;
@@ -167,6 +169,31 @@ impl FilledArchive {
             let over: Vec<_> = over.cloned().collect();
             table.commit(&delete_files(&snapshot, &over)).await.unwrap();
         }
+    }
+
+    /// Rewrites the raw floats of a day with only the series that a retention override keeps.
+    pub(super) async fn keep_only(&self, day: Day, series: &[MemorySeries], kept: Matcher) {
+        let table = self.tables().tier(&TenantId::anonymous(), Tier::Raw);
+        let snapshot = table.snapshot().await.unwrap().unwrap();
+        let old: Vec<_> = snapshot.files().filter(|it| day_of(it) == Some(day)).cloned().collect();
+        let days = BTreeMap::from([(day, DayVersion::of(old.iter().map(|file| &**file)))]);
+        let (partition, now_ms) = (Partition::of(Tier::Raw, day), self.clock.now_ms());
+        let mut writer = DayWriter::<Floats>::new(
+            &self.store,
+            table.clone(),
+            partition,
+            label_columns(),
+            now_ms,
+        );
+        for of in
+            series.iter().filter(|of| kept.matches(of.labels.get(kept.name()).unwrap_or_default()))
+        {
+            let samples = samples_of(day, of.numbers.iter().map(|(t, value)| (*t, *value, 0)));
+            writer.push(&of.labels, samples.samples()).await.unwrap();
+        }
+        let add = mark_rest(&writer.finish().await.unwrap(), &days, &[vec![kept]]);
+        let add = add.into_iter().map(Arc::unwrap_or_clone).collect();
+        table.commit(&TableChange { add, ..delete_files(&snapshot, &old) }).await.unwrap();
     }
 
     /// Deletes all samples from the store. The tables still name their files.

@@ -1,5 +1,9 @@
 //! SQL tables over the archive have the rows of ingesters that have everything, and none from rollups.
 
+use ::archive::deletes::ArchiveDeletes;
+use model::deletes::{Delete, DeleteChange, DeleteList};
+use model::{Matcher, TimeRange};
+
 use super::*;
 
 const FIRST_HOURS: &str = "time BETWEEN '2025-12-28T01:00:00Z' AND '2025-12-28T03:00:00Z'";
@@ -36,6 +40,12 @@ async fn preaggregated_samples_of_both_sides_equal_plain_rows() {
         ),
         "SELECT max(n), sum(n) FROM (SELECT count(*) AS n FROM up GROUP BY CAST(time AS DATE))"
             .to_owned(),
+        format!(
+            "SELECT {all} FROM up WHERE value > 5 AND value <= 500 AND time::date = '2025-12-30'"
+        ),
+        format!(
+            "SELECT {all} FROM up WHERE date_trunc('week', time) <= '2025-12-29' AND time::date > '2025-12-28'"
+        ),
         "SELECT DISTINCT instance FROM latency ORDER BY 1".to_owned(),
     ] {
         let expected = rows(&sides.whole, &query, false).await;
@@ -111,6 +121,45 @@ async fn only_queries_of_archived_samples_fail_without_the_archive() {
     sides.hand_over(&history, false).await;
     sides.opened.set_failure(unopened());
     let recent = "SELECT count(*) FROM up WHERE time > '2026-01-01T00:00:00Z'";
-    assert_eq!(rows(&sides.divided, recent, true).await, rows(&sides.whole, recent, true).await);
+    // No warning either: the archive is not even tried.
+    assert_eq!(ask(&sides.divided, recent, true).await, ask(&sides.whole, recent, true).await);
     assert_eq!(ask(&sides.divided, "SELECT count(*) FROM up", true).await["status"], "error");
+}
+
+#[tokio::test]
+async fn a_retention_override_extends_the_table_for_queries_that_select_its_series() {
+    let (history, first) = (history(1), days().next().unwrap());
+    let sides = archived(&history, |_, _| false).await;
+    sides.archive.keep_only(first, &history.series, Matcher::equal("instance", "a")).await;
+    let clock = Arc::new(ManualClock::new((MIDNIGHT + HELD) * 1000));
+    sides.opened.set(ArchiveReader::new(sides.archive.store.clone(), clock, 1 << 20));
+    let all = "SELECT count(*), sum(value) FROM up WHERE time::date = '2025-12-28'";
+    let kept = format!("{all} AND instance = 'a'");
+    assert_eq!(rows(&sides.divided, &kept, true).await, rows(&sides.whole, &kept, true).await);
+    let body = ask(&sides.divided, all, true).await;
+    assert!(body["error"].as_str().unwrap().contains("expired"), "{body}");
+}
+
+#[tokio::test]
+async fn an_open_delete_hides_rows_of_a_metric_that_only_the_archive_has() {
+    let history = History::new(1);
+    let mut sides = Sides::new(&history, &history, 2, features(false));
+    sides.hand_over(&history, false).await;
+    sides.archive.merge(Day::of(MIDNIGHT * 1000), &history.series).await;
+    sides.ingesters.give_up(MIDNIGHT * 1000, |_, _| false);
+    let all = "SELECT time, value FROM gone_total ORDER BY time";
+    let before = rows(&sides.divided, all, true).await;
+    let selectors = vec![vec![Matcher::equal("__name__", "gone_total")]];
+    let delete =
+        Delete::new(TenantId::anonymous(), selectors, TimeRange::new(0, (MIDNIGHT - 300) * 1000));
+    let stored = ArchiveDeletes::new(sides.archive.store.clone());
+    let mut list = DeleteList::clone(&stored.newest().await.unwrap());
+    let change = DeleteChange::Add(Arc::new(Delete { purge_at_ms: i64::MAX, ..delete }));
+    list.apply(&change, MIDNIGHT * 1000).unwrap();
+    stored.publish(&list).await.unwrap();
+    let later =
+        "SELECT time, value FROM gone_total WHERE time > '2025-12-31T23:55:00Z' ORDER BY time";
+    let after = rows(&sides.divided, all, true).await;
+    assert_eq!(after, rows(&sides.whole, later, true).await);
+    assert_ne!(after, before);
 }
