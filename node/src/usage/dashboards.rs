@@ -106,7 +106,7 @@ impl<'a> Search<'a> {
             Some(("metrics", "" | ".*" | ".+")) => self.readers.add(reader, vec![], LabelUse::NONE),
             // Panels go on to read the metrics that this offers.
             Some(("metrics", pattern)) => {
-                self.add_query(reader, &format!("{{__name__=~`.*(?:{pattern}).*`}}"), None)
+                self.add_query(reader, &format!("{{__name__=~`.*(?:{pattern}).*`}}"), None);
             }
             _ => self.add_query(reader, query, None),
         }
