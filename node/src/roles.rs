@@ -180,7 +180,7 @@ impl Node {
     pub async fn start(config: Config) -> Result<Self, StartError> {
         let context = Context::system();
         let readiness = Readiness::new();
-        Self::start_with(config, context, readiness).await
+        Box::pin(Self::start_with(config, context, readiness)).await
     }
 
     /// As [`Node::start`], on a clock, metrics and readiness that the caller keeps.
