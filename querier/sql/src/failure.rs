@@ -35,14 +35,28 @@ pub(crate) fn from_datafusion(error: &DataFusionError) -> Failure {
             other => invalid(format!("{at}{other}")),
         },
         DataFusionError::SQL(error, _) => invalid(format!("{at}{error}")),
-        DataFusionError::Plan(text) if text.starts_with("Invalid function") => {
-            invalid(format!("{at}{text} SHOW FUNCTIONS lists the available functions"))
-        }
-        DataFusionError::Plan(text) => invalid(format!("{at}{text}")),
+        DataFusionError::Plan(text) => invalid(format!("{at}{}", reworded(text))),
         DataFusionError::NotImplemented(text) => invalid(format!("{at}not supported: {text}")),
         DataFusionError::Internal(text) => internal(text),
         DataFusionError::ExecutionJoin(error) => internal(error),
         other => execution(other.message()),
+    }
+}
+
+/// Shortens the planner's messages about the most common mistakes.
+fn reworded(text: &str) -> String {
+    let between = |start: &str, end: &str| Some(text.split_once(start)?.1.split_once(end)?.0);
+    if let Some(call) = between("the given name and argument types '", "'") {
+        let call = call.replace("Utf8View", "text").replace("Utf8", "text");
+        format!(
+            "wrong number or types of arguments in {call}; convert a value with CAST(value AS type)"
+        )
+    } else if let Some(column) = between("While expanding wildcard, column ", " must appear") {
+        format!("column {column} must be in GROUP BY or in an aggregate function")
+    } else if text.starts_with("Invalid function") {
+        format!("{text} SHOW FUNCTIONS lists the available functions")
+    } else {
+        text.to_owned()
     }
 }
 

@@ -53,7 +53,7 @@ pub(crate) struct Footprint {
     pub(crate) accumulates_text: bool,
 }
 
-/// Upper bounds for an expression or column, in bytes.
+/// Upper bounds for an expression or column; the first three in bytes.
 #[derive(Debug, Clone, Copy, Default)]
 struct Size {
     value: usize,
@@ -61,6 +61,10 @@ struct Size {
     tree: usize,
     /// The same when columns are replaced with their definitions, as in a filter that is pushed down.
     inlined_tree: usize,
+    /// How often a `CASE` around it would visit its innermost `CASE`, once subqueries are merged.
+    case_visits: usize,
+    /// How many visits each further level in between adds.
+    case_step: usize,
 }
 
 /// The input columns of a plan node.
@@ -116,7 +120,7 @@ impl Footprint {
 
 impl Size {
     const fn leaf(value: usize) -> Self {
-        Self { value, tree: NODE_BYTES, inlined_tree: NODE_BYTES }
+        Self { value, tree: NODE_BYTES, inlined_tree: NODE_BYTES, case_visits: 0, case_step: 0 }
     }
 
     fn larger(self, other: Self) -> Self {
@@ -124,6 +128,8 @@ impl Size {
             value: self.value.max(other.value),
             tree: self.tree.max(other.tree),
             inlined_tree: self.inlined_tree.max(other.inlined_tree),
+            case_visits: self.case_visits.max(other.case_visits),
+            case_step: self.case_step.max(other.case_step),
         }
     }
 }

@@ -11,7 +11,9 @@ use model::Failure;
 
 use crate::failure::{invalid, position, read_only, too_complex};
 use dialect::BoundedDialect;
-pub(crate) use expansion::{CALL_SEPARATOR, SCANS_MAX, too_many_columns, too_many_tables};
+pub(crate) use expansion::{
+    CALL_SEPARATOR, CASE_VISITS_MAX, SCANS_MAX, too_many_cases, too_many_columns, too_many_tables,
+};
 
 const TEXT_BYTES_MAX: usize = 256 << 10;
 

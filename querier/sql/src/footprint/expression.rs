@@ -10,6 +10,8 @@ use super::restrictions::pattern_of;
 use super::{
     ACCUMULATED_BYTES_MAX, Columns, Estimator, FIXED_BYTES, LABEL_BYTES, NODE_BYTES, Size,
 };
+use crate::failure::to_datafusion;
+use crate::statement::{CASE_VISITS_MAX, too_many_cases};
 
 /// The output of `to_char` for a byte of its format: `%+` gives up to 35 bytes.
 const FORMAT_GROWTH: usize = 18;
@@ -38,7 +40,7 @@ impl Estimator {
             let outputs = self.plan(&subquery.subquery)?;
             let tree = std::mem::replace(&mut self.plan_bytes, before) - before;
             let value = outputs.iter().map(|size| size.value).max().unwrap_or(0);
-            children.push(Size { value, tree, inlined_tree: tree });
+            children.push(Size { tree, inlined_tree: tree, ..Size::leaf(value) });
         }
         if let Expr::WindowFunction(call) = expr {
             self.footprint.window_kept_rows = self.footprint.window_kept_rows.max(kept_rows(call));
@@ -52,8 +54,10 @@ impl Estimator {
             _ => value_bytes(expr, &lengths).max(FIXED_BYTES),
         };
         self.add_row_bytes(value)?;
+        let (case_visits, case_step) = nested_cases(expr, &children)?;
         // Constant folding may replace the node with its value.
-        let mut size = Size { value, tree: NODE_BYTES + value, inlined_tree: NODE_BYTES + value };
+        let tree = NODE_BYTES + value;
+        let mut size = Size { value, tree, inlined_tree: tree, case_visits, case_step };
         for (at, child) in children.iter().enumerate() {
             let copies = copies(expr, at, children.len());
             size.tree = size.tree.saturating_add(child.tree.saturating_mul(copies));
@@ -62,9 +66,27 @@ impl Estimator {
         }
         // No filter is pushed through these.
         if matches!(expr, Expr::AggregateFunction(_) | Expr::WindowFunction(_)) {
-            size.inlined_tree = NODE_BYTES;
+            size = Size { tree: size.tree, ..Size::leaf(value) };
         }
         Ok(size)
+    }
+}
+
+/// The fields `case_visits` and `case_step` of the size of `expr`.
+fn nested_cases(expr: &Expr, children: &[Size]) -> Result<(usize, usize)> {
+    let inner = children.iter().copied().fold(Size::default(), Size::larger);
+    let is_case = match expr {
+        Expr::ScalarFunction(call) => matches!(call.name(), "coalesce" | "nvl" | "nvl2"),
+        other => matches!(other, Expr::Case(_)),
+    };
+    if !is_case {
+        return Ok((inner.case_visits + inner.case_step, inner.case_step));
+    }
+    let visits = inner.case_visits.max(1);
+    if visits > CASE_VISITS_MAX {
+        Err(to_datafusion(too_many_cases()))
+    } else {
+        Ok((visits, visits))
     }
 }
 
@@ -115,7 +137,8 @@ fn copies(expr: &Expr, at: usize, children: usize) -> usize {
         Expr::BinaryExpr(_) if at == 0 && pattern_of(expr).is_some() => 4,
         Expr::ScalarFunction(call) => match call.name() {
             "regexp_like" if at == 0 => 4,
-            "coalesce" | "nvl" if !is_last => 2,
+            // Two copies, and the one in the condition is visited repeatedly.
+            "coalesce" | "nvl" | "nvl2" if !is_last => 3,
             // Comparing their results becomes a range check of the argument.
             "floor" | "ceil" | "date_part" | "date_trunc" => 2,
             _ => 1,

@@ -6,8 +6,9 @@ use std::any::TypeId;
 use std::cell::Cell;
 
 use datafusion::sql::sqlparser::ast::Expr;
-use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect};
+use datafusion::sql::sqlparser::dialect::{Dialect, GenericDialect, Precedence};
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
+use datafusion::sql::sqlparser::tokenizer::Token;
 
 /// How often the parser may begin an expression.
 const ATTEMPTS_MAX: usize = 5 * super::TOKENS_MAX;
@@ -32,6 +33,12 @@ impl Dialect for BoundedDialect {
     fn parse_prefix(&self, _: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
         self.attempts.set(self.attempts.get() + 1);
         self.is_exhausted().then_some(Err(ParserError::RecursionLimitExceeded))
+    }
+
+    /// As in PostgreSQL and DuckDB, arithmetic binds tighter than `||`.
+    fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
+        let is_concat = parser.peek_token_ref().token == Token::StringConcat;
+        is_concat.then(|| Ok(self.prec_value(Precedence::PgOther)))
     }
 
     fn is_identifier_start(&self, ch: char) -> bool {

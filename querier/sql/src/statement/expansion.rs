@@ -23,6 +23,10 @@ pub(crate) const SCANS_MAX: usize = 64;
 /// Separates the name of a table function from the number of its call.
 pub(crate) const CALL_SEPARATOR: char = '#';
 
+/// To find out whether a `CASE` can be NULL, DataFusion visits a `CASE` inside it once for each level between them. So
+/// nesting takes exponential time, and that cannot be canceled.
+pub(crate) const CASE_VISITS_MAX: usize = 1_024;
+
 const DEPTH_MAX: usize = 256;
 const NAME_BYTES_MAX: usize = 2_048;
 const GROUPING_SETS_MAX: usize = 64;
@@ -45,6 +49,8 @@ struct Expansion {
     /// How often each table function was called.
     calls: HashMap<String, usize>,
     depth: usize,
+    /// The enclosing `CASE`s: the depth of each, and how often the planner visits it.
+    cases: Vec<(usize, usize)>,
     bytes: usize,
     scans: usize,
     scans_peak: usize,
@@ -76,6 +82,13 @@ pub(super) fn check(query: &mut Query) -> Result<usize, Failure> {
 
 pub(crate) fn too_many_columns() -> Failure {
     too_complex("it combines too many columns", "join fewer tables, and name columns instead of *")
+}
+
+pub(crate) fn too_many_cases() -> Failure {
+    too_complex(
+        "it nests too many CASE or coalesce() expressions",
+        "use one CASE with several branches",
+    )
 }
 
 pub(crate) fn too_many_tables() -> Failure {
@@ -247,15 +260,24 @@ impl VisitorMut for Expansion {
         }
     }
 
-    fn pre_visit_expr(&mut self, _: &mut Expr) -> ControlFlow<Failure> {
+    fn pre_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Failure> {
         self.depth += 1;
+        if matches!(expr, Expr::Case { .. }) {
+            let visits =
+                self.cases.last().map_or(1, |(depth, visits)| visits * (self.depth - depth));
+            require(visits <= CASE_VISITS_MAX, too_many_cases)?;
+            self.cases.push((self.depth, visits));
+        }
         require(self.depth <= DEPTH_MAX, || {
             too_complex(format!("an expression chains more than {DEPTH_MAX} operators"), SHORTEN)
         })?;
         self.add_bytes(NODE_BYTES)
     }
 
-    fn post_visit_expr(&mut self, _: &mut Expr) -> ControlFlow<Failure> {
+    fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<Failure> {
+        if matches!(expr, Expr::Case { .. }) {
+            self.cases.pop();
+        }
         self.depth -= 1;
         ControlFlow::Continue(())
     }

@@ -5,8 +5,7 @@ use serde_json::{Value, json};
 use super::*;
 
 const ACTIVE: &str = "/api/v1/status/active_queries";
-const CROSS_JOIN: &str =
-    "SELECT max(a.value + b.value + c.value) FROM range(1e5) a, range(1e5) b, range(1e5) c";
+const CROSS_JOIN: &str = "SELECT max(a.value + b.value) FROM range(1e6) a, range(1e6) b";
 
 fn with_config(config: Config) -> Fixture {
     Fixture::with_config(MemoryIngesters::new(1, usual_series()), config)
@@ -177,6 +176,14 @@ async fn short_queries_with_huge_plans_are_rejected() {
         format!("SELECT {} FROM up", nested("coalesce(", "value", ", 1)", 25)),
         format!("SELECT {} FROM up", nested("(", "value > 0", ") BETWEEN false AND true", 30)),
         nested("SELECT (", "SELECT 1", ") AS a ORDER BY a + a + a + a", 20),
+        format!("SELECT {}", nested("position(", "'a'", ", 'a')", 30)),
+        format!("SELECT {} FROM up", nested("CASE WHEN ", "value", " > 0 THEN value END", 30)),
+        nested(
+            "SELECT coalesce(value, abs(n)) AS n, value FROM (",
+            "SELECT value AS n, value FROM up",
+            ")",
+            30,
+        ),
         format!("SELECT 1 FROM up{}", ", up".repeat(64)),
         format!("SELECT 1 FROM up WHERE false{}", " OR instance ~ 'a+'".repeat(65)),
     ];
