@@ -19,7 +19,8 @@ use crate::server::ServerProcess;
 
 const QUERY_PATH: &str = "/api/v1/query";
 const RATES: &str = "sum by (mode) (rate(node_cpu_seconds_total[5m]))";
-const CROSS_JOIN: &str = "SELECT max(a.value * b.value) FROM node_cpu_seconds_total a, node_cpu_seconds_total b, range(1000) c";
+const CROSS_JOIN: &str =
+    "SELECT max(a.value * b.value) FROM node_cpu_seconds_total a, range(1e6) b";
 const DROP_ALL: &str = "overrides: {anonymous: {metric_relabel_configs: [{source_labels: [__name__], regex: '(node|http)_.*', action: drop}]}}";
 const STEP_MS: i64 = 15_000;
 const PHASE: Duration = Duration::from_secs(5);

@@ -16,7 +16,7 @@ use crate::samples::T0_MS;
 use crate::varve::Varve;
 
 const ACTIVE: &str = "/api/v1/status/active_queries";
-const CROSS_JOIN: &str = "SELECT max(a.value * b.value + c.value) FROM range(100000) a, range(100000) b, range(100000) c";
+const CROSS_JOIN: &str = "SELECT max(a.value * b.value) FROM range(1e6) a, range(1e6) b";
 const SECRET: &str = "contents-of-the-file";
 const QUERY_BYTES_MAX: u64 = 64 << 20;
 /// Includes the code that is paged in, and freed memory that the allocator has not returned yet.
