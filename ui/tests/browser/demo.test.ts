@@ -22,7 +22,8 @@ import { Varve } from "../rig/varve";
 const METRIC = "project_ai_requests_total";
 const RATES = `sum by (endpoint) (rate(${METRIC}[5m]))`;
 const PEAKS = `SELECT endpoint, round(avg(value), 2) AS average, round(max(value), 2) AS peak
-FROM promql('${RATES}', now() - INTERVAL '1 hour', now(), '1m')
+FROM promql('${RATES}',
+            now() - INTERVAL '1 hour', now(), '1m')
 GROUP BY endpoint ORDER BY peak DESC`;
 const SILENCE_COMMENT = "Planned maintenance of the staging database";
 

@@ -202,33 +202,37 @@ visit("Stop ends a query in the node, too", {}, async (page) => {
   await runs(0);
 });
 
-visit("the SQL tab shows text as text, reports errors and truncation, and keeps the expression", {}, async (page) => {
-  const note = "=<img src=x>";
-  await remoteWrite(node, [{ labels: { __name__: "sql_notes", note }, value: 3 }]);
-  await page.goto(`${node.pages}/${queryPath("sql_notes")}`);
-  await page.getByRole("tab", { name: "SQL" }).click();
-  await page.getByRole("button", { name: "Your expression" }).click();
-  await shows(page, "1 row in");
-  const run = async (sql: string) => {
-    await page.getByLabel("SQL query").fill(sql);
-    await page.keyboard.press("Enter");
-  };
-  await run("SELECT note, value, histogram, 9007199254740993 AS big FROM sql_notes");
-  await page.reload();
-  await haveTexts(page.locator("td"), [note, "3", "NULL", "9007199254740993"]);
-  assert.equal((await downloadCsv(page)).split("\r\n")[1], `"'${note}",3,"",9007199254740993`);
-  await assertAccessible(page);
+visit(
+  "the SQL tab shows text as text, reports errors and truncation, and keeps the expression",
+  { failures: /status of 400.*sql/ },
+  async (page) => {
+    const note = "=<img src=x>";
+    await remoteWrite(node, [{ labels: { __name__: "sql_notes", note }, value: 3 }]);
+    await page.goto(`${node.pages}/${queryPath("sql_notes")}`);
+    await page.getByRole("tab", { name: "SQL" }).click();
+    await page.getByRole("button", { name: "Your expression" }).click();
+    await shows(page, "1 row in");
+    const run = async (sql: string) => {
+      await page.getByLabel("SQL query").fill(sql);
+      await page.keyboard.press("Enter");
+    };
+    await run("SELECT note, value, histogram, 9007199254740993 AS big FROM sql_notes");
+    await page.reload();
+    await haveTexts(page.locator("td"), [note, "3", "NULL", "9007199254740993"]);
+    assert.equal((await downloadCsv(page)).split("\r\n")[1], `"'${note}",3,"",9007199254740993`);
+    await assertAccessible(page);
 
-  await run("SELECT * FROM range(20000)");
-  await shows(page, "results truncated due to limit");
-  assert.equal(await button(page, "Download CSV").count(), 0);
-  await run("DROP TABLE sql_notes");
-  await haveTexts(page.locator(".error-id"), ["err-varve-sql-read-only"]);
-  await haveTexts(page.locator("td"), []);
-  await page.getByRole("tab", { name: "Table" }).click();
-  await haveTexts(page.locator(".cm-content"), ["sql_notes"]);
+    await run("SELECT * FROM range(20000)");
+    await shows(page, "results truncated due to limit");
+    assert.equal(await button(page, "Download CSV").count(), 0);
+    await run("DROP TABLE sql_notes");
+    await haveTexts(page.locator(".error-id"), ["err-varve-sql-read-only"]);
+    await haveTexts(page.locator("td"), []);
+    await page.getByRole("tab", { name: "Table" }).click();
+    await haveTexts(page.locator(".cm-content"), ["sql_notes"]);
 
-  await page.goto(`${node.pages}/queries?search=9007199254740993`);
-  await page.getByRole("link", { name: "SELECT note" }).first().click();
-  await shows(page, "1 row in");
-});
+    await page.goto(`${node.pages}/queries?search=9007199254740993`);
+    await page.getByRole("link", { name: "SELECT note" }).first().click();
+    await shows(page, "1 row in");
+  },
+);
