@@ -178,6 +178,7 @@ function LabelValues({ selector, label }: { selector: string; label: string }) {
         )
       }
     >
+      {usage.note}
       <Loaded asked={asked}>
         {({ labels: [found], series_count_total }) => (
           <Counts
@@ -190,7 +191,6 @@ function LabelValues({ selector, label }: { selector: string; label: string }) {
           />
         )}
       </Loaded>
-      {usage.note}
     </Card>
   );
 }

@@ -29,7 +29,7 @@ export interface TextColumn {
   text: (name: string) => string;
 }
 
-const READERS_SHOWN = 2;
+const READERS_SHOWN = 1;
 
 function readers({ readBy, readerCount }: MetricUsage): string {
   const more = readerCount - READERS_SHOWN;
