@@ -442,6 +442,10 @@ paths:
   /api/v1/usage:
     parameters:
       - { $ref: "#/components/parameters/tenant" }
+      - name: "ignore[]"
+        in: query
+        description: Selectors whose recorded queries do not count.
+        schema: { type: array, items: { type: string } }
       - name: since
         in: query
         description: Period in which queries count.
@@ -481,6 +485,10 @@ paths:
   /api/v1/usage/check:
     parameters:
       - { $ref: "#/components/parameters/tenant" }
+      - name: "ignore[]"
+        in: query
+        description: Selectors whose recorded queries do not count.
+        schema: { type: array, items: { type: string } }
       - name: since
         in: query
         description: Period in which queries count.

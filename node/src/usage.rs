@@ -39,7 +39,7 @@ pub(crate) struct UsageArgs {
     #[command(subcommand)]
     command: Option<UsageCommand>,
     /// Report only on these series, such as `{job="node"}`.
-    #[arg(long, value_name = "SELECTOR")]
+    #[arg(long, value_name = "MATCHERS")]
     selector: Option<String>,
     /// Number of metrics to list, largest savings first; 0 for all. Defaults to 50 for text, and to all for JSON.
     #[arg(long, value_name = "COUNT")]
@@ -77,6 +77,9 @@ struct UsageFlags {
     /// Also count a rule file, or the `*.yml`, `*.yaml` and `*.rules` files in a directory. Loaded rules always count. Can be repeated.
     #[arg(long, value_name = "PATH")]
     rules: Vec<PathBuf>,
+    /// Do not count recorded queries with exactly this selector, such as a one-time `{job="node"}`. Can be repeated.
+    #[arg(long, value_name = "MATCHERS")]
+    ignore: Vec<String>,
     /// Output format.
     #[arg(short, long, value_enum, default_value = "text", value_name = "FORMAT")]
     output: Output,
@@ -113,7 +116,14 @@ impl UsageFlags {
             File::open(file).and_then(read)
         };
         let rules = rules.with_context(|| format!("cannot read {}", file.display()))?;
-        let result = self.request("/api/v1/usage/check", &[], Some(&rules))?;
+        let result = self.request("/api/v1/usage/check", &[], Some(&rules)).map_err(|error| {
+            // The node knows the file only as the parameter `rules`.
+            anyhow::Error::msg(format!("{error:#}").replacen(
+                "rules: rules:",
+                &format!("rules: {}:", file.display()),
+                1,
+            ))
+        })?;
         self.print(&result, show::check)?;
         match elements(&result["broken"]) {
             [] => Ok(()),
@@ -147,6 +157,7 @@ impl UsageFlags {
         let query = form_urlencoded::Serializer::new(String::new())
             .extend_pairs(periods.map(|(name, period)| (name, format!("{}ms", period.as_millis()))))
             .extend_pairs(parameters)
+            .extend_pairs(self.ignore.iter().map(|selector| ("ignore[]", selector)))
             .finish();
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();

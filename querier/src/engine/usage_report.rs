@@ -35,6 +35,8 @@ pub(crate) struct UsageRequest {
     pub(crate) matchers: Vec<Matcher>,
     /// All metrics if empty.
     pub(crate) metrics: Vec<String>,
+    /// Recorded queries with one of these selectors do not count.
+    pub(crate) ignored: Vec<Vec<Matcher>>,
     /// A JSON object with additional `readers`, or nothing. It is parsed after admission.
     pub(crate) declared: bytes::Bytes,
 }
@@ -79,6 +81,7 @@ impl Default for UsageRequest {
             lookback_ms: 20 * 60_000,
             matchers: vec![],
             metrics: vec![],
+            ignored: vec![],
             declared: bytes::Bytes::new(),
         }
     }

@@ -28,6 +28,9 @@ const BODY_BYTES_MAX: usize = 16 << 20;
 /// Includes the series of daily jobs.
 const DAILY_LOOKBACK_MS: i64 = 25 * 3_600_000;
 
+/// As many as a query may have regular expressions.
+const IGNORED_MATCHERS_MAX: usize = 128;
+
 /// VictoriaMetrics' default.
 const RECORDS_LIMIT: usize = 1000;
 
@@ -146,6 +149,17 @@ impl Parameters {
         usage.period_ms = optional(&form, "since", parse_duration_ms)?.unwrap_or(usage.period_ms);
         usage.lookback_ms =
             optional(&form, "lookback", parse_duration_ms)?.unwrap_or(usage.lookback_ms);
+        for text in form.all("ignore[]") {
+            usage
+                .ignored
+                .push(parse_match(text).map_err(|error| bad_parameter("ignore[]", error))?);
+            if usage.ignored.iter().map(Vec::len).sum::<usize>() > IGNORED_MATCHERS_MAX {
+                return Err(bad_parameter(
+                    "ignore[]",
+                    format!("more than {IGNORED_MATCHERS_MAX} matchers"),
+                ));
+            }
+        }
         let mut rules = form.first("rules").to_owned();
         if !usage.declared.is_empty() {
             let body = serde_json::from_slice::<JsonBody>(&usage.declared);

@@ -25,6 +25,9 @@ use crate::usage::ReaderKind;
 /// A shorter period misses weekly reports.
 const CONCLUSIVE_MS: i64 = 7 * DAY_MS;
 
+/// The stored start of recording is the first flush. Reads of up to this time before it show the real start.
+const FIRST_FLUSH_MS: i64 = 10 * 60_000;
+
 /// Regular expressions do not report their size, so each is charged the first of these limits that it fits.
 const REGEX_BYTES: [usize; 2] = [32 << 10, 1 << 20];
 
@@ -102,7 +105,13 @@ impl Readers {
     ) -> Result<Self, Failure> {
         let start_ms = now_ms.saturating_sub(request.period_ms).max(0);
         let recorded = engine.usage().read(&scope.tenant, start_ms).await?;
-        let since_ms = recorded.recorded_since_ms.map(|ms| ms.max(start_ms));
+        let since_ms = recorded.recorded_since_ms.map(|stored_ms| {
+            let reads = recorded.entries.iter().map(|entry| entry.last_read_ms);
+            reads
+                .filter(|ms| *ms >= stored_ms - FIRST_FLUSH_MS)
+                .fold(stored_ms, i64::min)
+                .max(start_ms)
+        });
         let mut readers = Self::new(since_ms, now_ms, recorded.gaps);
         readers.coverage.conclusive &= !recorded.overflowed;
         let (view, tenants) = (
@@ -111,13 +120,28 @@ impl Readers {
         );
         readers.external = view.map(|view| (view, tenants));
         for entry in recorded.entries {
+            let matchers = &entry.selector.matchers[..];
+            let is_same = |other: &Vec<Matcher>| {
+                other.iter().all(|it| matchers.contains(it))
+                    && matchers.iter().all(|it| other.contains(it))
+            };
+            if request.ignored.iter().any(is_same) {
+                continue;
+            }
+            // One such selector can make many metrics used, so users need to see it.
+            let reader = match entry.selector.metric() {
+                None if !matchers.is_empty() => {
+                    format!("{} with {}", entry.reader, selector_text(matchers))
+                }
+                _ => entry.reader.to_string(),
+            };
             let is_export = matches!(
                 entry.reader.kind,
                 ReaderKind::RemoteRead | ReaderKind::Federate | ReaderKind::List
             );
             if is_export && entry.selector.is_bulk() {
-                readers.add_bulk(entry.reader.to_string(), &entry.selector);
-            } else if let Some(known) = readers.add(entry.reader.to_string(), entry.selector) {
+                readers.add_bulk(reader, &entry.selector);
+            } else if let Some(known) = readers.add(reader, entry.selector) {
                 known.reads += entry.reads;
                 known.last_read_ms = known.last_read_ms.max(Some(entry.last_read_ms));
             }
@@ -163,17 +187,15 @@ impl Readers {
             self.add_bulk(reader, &selector);
             return None;
         }
-        let matchers: Vec<String> = selector.matchers.iter().map(ToString::to_string).collect();
+        let text = selector_text(&selector.matchers);
         let (labels, aggregation) = (selector.labels.clone(), selector.aggregation);
-        let known = self.selectors.entry(format!("{{{}}}", matchers.join(","))).or_insert(
-            SelectorReaders {
-                selector,
-                readers: BTreeSet::new(),
-                aggregations: BTreeSet::new(),
-                reads: 0,
-                last_read_ms: None,
-            },
-        );
+        let known = self.selectors.entry(text).or_insert(SelectorReaders {
+            selector,
+            readers: BTreeSet::new(),
+            aggregations: BTreeSet::new(),
+            reads: 0,
+            last_read_ms: None,
+        });
         known.selector.labels.merge(&labels);
         known.readers.insert(reader);
         known.aggregations.extend(aggregation.map(|op| op.as_str().to_owned()));
@@ -215,6 +237,11 @@ impl Readers {
         }
         Ok(())
     }
+}
+
+fn selector_text(matchers: &[Matcher]) -> String {
+    let matchers: Vec<String> = matchers.iter().map(ToString::to_string).collect();
+    format!("{{{}}}", matchers.join(","))
 }
 
 fn compile(

@@ -54,6 +54,18 @@ async fn savings_follow_the_queries_and_ignore_bulk_readers() {
 }
 
 #[tokio::test]
+async fn a_selector_without_a_metric_is_shown_and_can_be_ignored() {
+    let fixture = Fixture::usual(1);
+    fixture.instant(r#"count({instance="a"})"#).await;
+    let report = parsed(fixture.get(USAGE, &[]).await);
+    assert_eq!(report["data"]["metrics"][0]["readBy"], json!([r#"queries with {instance="a"}"#]));
+    for (ignored, needed) in [("{instance='a'}", 0), ("{instance='b'}", 13)] {
+        let report = parsed(fixture.get(USAGE, &[("ignore[]", ignored)]).await);
+        assert_eq!(report["data"]["seriesNeeded"], needed);
+    }
+}
+
+#[tokio::test]
 async fn a_metric_that_is_larger_than_a_batch_is_counted_once() {
     let series = (0..101_000).map(|i| {
         let (zone, id) = (["", "a", "b"][i % 3], (i / 3).to_string());
