@@ -98,6 +98,9 @@ pub(crate) async fn find_table(
     let names = tables.names().await.unwrap_or_default();
     let hint = match closest(name, names.iter().map(String::as_str)) {
         _ if tables::FUNCTIONS.contains(&name) => format!("it is a function: {name}('up')"),
+        _ if name.starts_with("information_schema.") || name.starts_with("pg_catalog.") => {
+            "use SHOW TABLES and DESCRIBE table".to_owned()
+        }
         Some(other) => format!("did you mean {other:?}?"),
         None if name.contains(['/', '.']) => {
             "SQL reads no files or URLs, only the metrics that SHOW TABLES lists".to_owned()

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
+use datafusion::arrow::compute::kernels::comparison::like;
 use datafusion::arrow::datatypes::Schema;
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, SessionState};
@@ -15,8 +16,11 @@ use crate::catalog::sorted_names;
 use crate::encode::columns::type_name;
 use crate::guard::GuardExec;
 
-pub(crate) fn tables(names: Vec<String>) -> Result<SendableRecordBatchStream> {
-    strings([("name", names)])
+/// The `names` that are `LIKE` `pattern`.
+pub(crate) fn tables(names: Vec<String>, pattern: &str) -> Result<SendableRecordBatchStream> {
+    let matches = like(&StringArray::from_iter_values(&names), &StringArray::new_scalar(pattern))?;
+    let matching = names.into_iter().enumerate().filter(|(at, _)| matches.value(*at));
+    strings([("name", matching.map(|(_, name)| name).collect())])
 }
 
 pub(crate) fn functions(state: &SessionState) -> Result<SendableRecordBatchStream> {

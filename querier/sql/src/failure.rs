@@ -53,11 +53,39 @@ fn reworded(text: &str) -> String {
         )
     } else if let Some(column) = between("While expanding wildcard, column ", " must appear") {
         format!("column {column} must be in GROUP BY or in an aggregate function")
-    } else if text.starts_with("Invalid function") {
-        format!("{text} SHOW FUNCTIONS lists the available functions")
+    } else if let Some(name) = between("Invalid function '", "'") {
+        let similar = closest(name, between("Did you mean '", "'").into_iter());
+        match (replacement(&name.to_ascii_lowercase()), similar) {
+            (Some(other), _) => format!("unknown function {name:?}; use {other}"),
+            (None, Some(other)) => format!("unknown function {name:?}; did you mean {other:?}?"),
+            (None, None) => {
+                format!("unknown function {name:?}; SHOW FUNCTIONS lists the available ones")
+            }
+        }
+    } else if text.starts_with("Cannot ") && text.contains("Timestamp(") {
+        format!(
+            "{text}; write Unix time as to_timestamp(1700000000), and a duration as INTERVAL '1 hour'"
+        )
     } else {
         text.to_owned()
     }
+}
+
+/// What to use instead of a function of PromQL or of another database.
+fn replacement(function: &str) -> Option<&'static str> {
+    const PROMQL: &str = "PromQL, as in SELECT * FROM promql('rate(metric[5m])')";
+    Some(match function {
+        "time_bucket" => "date_bin(INTERVAL '5 minutes', time)",
+        "first" | "arg_min" | "min_by" => "first_value(value ORDER BY time)",
+        "last" | "arg_max" | "max_by" => "last_value(value ORDER BY time)",
+        "strftime" => "to_char(time, '%Y-%m-%d %H:%M')",
+        "quantile" | "approx_percentile_cont" => {
+            "percentile_cont(0.95) WITHIN GROUP (ORDER BY value)"
+        }
+        "rate" | "irate" | "increase" | "delta" | "deriv" | "histogram_quantile" => PROMQL,
+        _ if function.ends_with("_over_time") => PROMQL,
+        _ => return None,
+    })
 }
 
 /// The prefix of a message about a place in the query.

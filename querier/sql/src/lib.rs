@@ -9,13 +9,13 @@
 //! 4. `guard` enforces deadline, cancellation and memory while the operators run.
 
 mod catalog;
+mod corrections;
 mod describe;
 mod encode;
 mod failure;
 mod footprint;
 mod guard;
 mod moving;
-mod patterns;
 mod pool;
 mod query;
 mod range;

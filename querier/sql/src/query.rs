@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use datafusion::arrow::array::RecordBatch;
-use datafusion::arrow::datatypes::SchemaRef;
+use datafusion::arrow::datatypes::{Schema, SchemaRef};
 use datafusion::error::Result;
 use datafusion::execution::{SendableRecordBatchStream, SessionState};
 use datafusion::logical_expr::LogicalPlan;
@@ -24,7 +24,7 @@ use crate::pool::ChargedPool;
 use crate::source::SqlSource;
 use crate::statement::{self, QueryOutput, Statement};
 use crate::tables::Tables;
-use crate::{catalog, describe, guard, moving, patterns, session};
+use crate::{catalog, corrections, describe, guard, moving, session};
 
 /// A stack overflow would end the process. Only the pages that a query touches take memory.
 const STACK_BYTES: usize = 64 << 20;
@@ -46,7 +46,7 @@ pub struct SqlQuery {
 
 /// The result of a query, which is computed as it is read.
 pub struct SqlRows {
-    /// Its columns.
+    /// Its columns. Those of the batches may have other names.
     pub schema: SchemaRef,
     /// Reasons why it may be incomplete or misleading.
     pub warnings: Vec<String>,
@@ -75,18 +75,27 @@ impl SqlQuery {
 
     async fn open(self) -> Result<SqlRows, Failure> {
         let statement = statement::parse(&self.text)?;
+        let titles = statement.column_titles();
         let tables = Tables::new(self.source, self.now_ms, self.pushdown);
         let pool = Arc::new(ChargedPool::new(self.limits));
         let started = Box::pin(start(statement, &tables, &pool, self.now_ms)).await;
         let batches = started.map_err(|error| pool.failure(&error))?;
         Ok(SqlRows {
-            schema: batches.schema(),
+            schema: with_titles(&batches.schema(), &titles),
             warnings: tables.warnings(),
             infos: tables.infos(),
             batches,
             pool,
         })
     }
+}
+
+fn with_titles(schema: &Schema, titles: &[Option<String>]) -> SchemaRef {
+    let fields = schema.fields().iter().enumerate().map(|(at, field)| match titles.get(at) {
+        Some(Some(title)) => field.as_ref().clone().with_name(title.as_str()),
+        _ => field.as_ref().clone(),
+    });
+    Arc::new(Schema::new(fields.collect::<Vec<_>>()))
 }
 
 async fn start(
@@ -97,8 +106,8 @@ async fn start(
 ) -> Result<SendableRecordBatchStream> {
     let mut state = session::new(Arc::<ChargedPool>::clone(pool), now_ms)?;
     let (query, output, columns_max) = match statement {
-        Statement::ShowTables => {
-            return describe::tables(tables.names().await.map_err(to_datafusion)?);
+        Statement::ShowTables(pattern) => {
+            return describe::tables(tables.names().await.map_err(to_datafusion)?, &pattern);
         }
         Statement::ShowFunctions => return describe::functions(&state),
         Statement::Describe(name) => {
@@ -136,7 +145,7 @@ async fn physical_plan(
     pool: &Arc<ChargedPool>,
 ) -> Result<Arc<dyn ExecutionPlan>> {
     footprint::check(&logical)?;
-    let optimized = state.optimize(&patterns::protect_backslashes(logical)?)?;
+    let optimized = state.optimize(&corrections::apply(logical)?)?;
     pool.check()?;
     // Unused columns are gone now, so rows are narrower.
     let footprint = Footprint::of(&optimized)?;

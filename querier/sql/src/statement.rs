@@ -3,10 +3,10 @@
 mod dialect;
 mod expansion;
 
-use datafusion::sql::sqlparser::ast::Query;
+use datafusion::sql::sqlparser::ast::{Expr, Query, SelectItem, SetExpr};
 use datafusion::sql::sqlparser::keywords::Keyword;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
-use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
+use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer, Whitespace};
 use model::Failure;
 
 use crate::failure::{invalid, position, read_only, too_complex};
@@ -41,7 +41,8 @@ pub(crate) enum Statement {
         /// How many columns each of its tables may have.
         columns_max: usize,
     },
-    ShowTables,
+    /// With a pattern for `LIKE`.
+    ShowTables(String),
     ShowFunctions,
     Describe(String),
 }
@@ -56,6 +57,23 @@ pub(crate) enum QueryOutput {
     Plan,
     /// `EXPLAIN ANALYZE`.
     MeasuredPlan,
+}
+
+impl Statement {
+    /// The text of each unnamed expression before the first `*`. DataFusion's own names show its internal types.
+    pub(crate) fn column_titles(&self) -> Vec<Option<String>> {
+        let Self::Query { query, output: QueryOutput::Rows, .. } = self else { return vec![] };
+        let SetExpr::Select(select) = &*query.body else { return vec![] };
+        let titles = select.projection.iter().map_while(|item| match item {
+            SelectItem::ExprWithAlias { .. }
+            | SelectItem::UnnamedExpr(Expr::Identifier(_) | Expr::CompoundIdentifier(_)) => {
+                Some(None)
+            }
+            SelectItem::UnnamedExpr(expr) => Some(Some(expr.to_string())),
+            _ => None,
+        });
+        titles.collect()
+    }
 }
 
 /// Rejects a query that is too long, so that it need not wait for admission.
@@ -88,11 +106,21 @@ fn check_tokens(tokens: &[TokenWithSpan]) -> Result<(), Failure> {
     let (mut count, mut selects) = (0, 0);
     for TokenWithSpan { token, span } in tokens {
         match token {
+            // The comment would hide the following lines.
+            Token::Whitespace(Whitespace::SingleLineComment { comment, .. })
+                if comment.trim_end().contains('\r') =>
+            {
+                return Err(invalid("a comment ends with CR alone; use LF or CRLF line endings"));
+            }
             Token::Whitespace(_) => continue,
+            // DataFusion would compute XOR.
+            Token::Caret => {
+                return Err(invalid("the operator ^ is not supported; use power(x, y)"));
+            }
             // This also rejects types such as `INT[1000000000]`, whose NULL takes gigabytes.
             Token::LBracket | Token::LBrace => {
                 return Err(invalid(format!(
-                    "{}arrays and structs are not supported; for PromQL, use SELECT * FROM promql('...')",
+                    "{}arrays and structs are not supported; use IN ('a', 'b') for a list, and promql('...') for PromQL",
                     position(span.start.line, span.start.column)
                 )));
             }
@@ -115,7 +143,10 @@ fn check_tokens(tokens: &[TokenWithSpan]) -> Result<(), Failure> {
 
 fn parse_statement(parser: &mut Parser<'_>) -> Result<Statement, Failure> {
     if parser.parse_keywords(&[Keyword::SHOW, Keyword::TABLES]) {
-        return Ok(Statement::ShowTables);
+        if parser.parse_keyword(Keyword::LIKE) {
+            return parser.parse_literal_string().map(Statement::ShowTables).map_err(syntax_error);
+        }
+        return Ok(Statement::ShowTables("%".to_owned()));
     }
     if parser.parse_keywords(&[Keyword::SHOW, Keyword::FUNCTIONS]) {
         return Ok(Statement::ShowFunctions);
@@ -169,6 +200,10 @@ fn syntax_error(error: ParserError) -> Failure {
         Some((position(line.parse().ok()?, column.parse().ok()?), text))
     });
     let (at, text) = located.unwrap_or((String::new(), text.as_str()));
+    let text = text.replace(
+        "Expected: MATCH_CONDITION",
+        "expected MATCH_CONDITION (a.time >= b.time) before ON",
+    );
     let text = text.replacen("Expected:", "expected", 1).replacen(", found:", ", found", 1);
     invalid(format!(
         "{at}syntax error: {}",

@@ -74,7 +74,8 @@ impl QueryEngine {
         let SqlRequest { text, tenants, timeout, pushdown, .. } = request;
         let sql_admission = self.sql_admission.as_ref().ok_or_else(disabled)?;
         ::sql::check_length(&text)?;
-        let deadline = Instant::now() + timeout.map_or(self.timeout, |own| own.min(self.timeout));
+        let timeout = timeout.map_or(self.timeout, |own| own.min(self.timeout));
+        let deadline = Instant::now() + timeout;
         let _place = self.allowance.begin(tenants.ids())?;
         let sql_permit = sql_admission.acquire(&tenants, deadline).await?;
         let permit = self.admission.acquire(&tenants, deadline).await?;
@@ -93,7 +94,15 @@ impl QueryEngine {
         });
         let outcome = finish_by(deadline, run).await;
         limiter.release_permit();
-        outcome
+        outcome.map_err(|mut failure| {
+            if failure.kind == FailureKind::Timeout && Instant::now() >= deadline {
+                let text = format!(
+                    "{failure}, after {timeout:?} (--query.timeout, or the timeout parameter); select fewer rows"
+                );
+                failure.message = text.into();
+            }
+            failure
+        })
     }
 }
 

@@ -7,8 +7,8 @@ use datafusion::logical_expr::expr::WindowFunction;
 use datafusion::logical_expr::{Expr, LogicalPlan, WindowFrameBound, WindowFrameUnits};
 
 use super::expression::string_of;
+use crate::corrections::REGEX_OPERATORS;
 use crate::failure::{invalid, to_datafusion, too_complex};
-use crate::patterns::REGEX_OPERATORS;
 
 /// A character class of two bytes takes kilobytes when it is parsed.
 const PATTERN_BYTES_MAX: usize = 4_096;
@@ -59,6 +59,11 @@ pub(super) fn check_expression(expr: &Expr) -> Result<usize> {
                     && !call.args.iter().skip(2).all(is_literal) =>
             {
                 reject(&format!("the arguments of {}() after the second must be literals", call.name()))
+            }
+            Expr::ScalarFunction(call)
+                if call.name() == "to_char" && call.args.get(1).and_then(string_of).is_some_and(|it| !it.contains('%')) =>
+            {
+                reject("to_char() needs a strftime format, such as '%Y-%m-%d %H:%M'")
             }
             Expr::WindowFunction(call) => check_window(call),
             Expr::Placeholder(parameter) => {

@@ -59,6 +59,8 @@ async fn tables_columns_and_functions_are_resolved() {
     ]);
     let cases = [
         ("SHOW TABLES", json!([["http_total"], ["metrics"], ["rpc_total"], ["up"], ["usage"]])),
+        ("SHOW TABLES LIKE '%total'", json!([["http_total"], ["rpc_total"]])),
+        ("SELECT 2.7::int, max((value * -0.9)::int) FROM range(1, 3)", json!([[3, -1]])),
         ("DESCRIBE up", columns.clone()),
         ("show columns from \"up\";", columns),
         ("DESCRIBE SELECT 1 AS Job", json!([["Job", "bigint"]])),
@@ -80,6 +82,12 @@ async fn tables_columns_and_functions_are_resolved() {
         ),
     ];
     check_rows(&Fixture::usual(2), &cases).await;
+}
+
+#[tokio::test]
+async fn an_unnamed_column_has_the_text_of_its_expression() {
+    let (_, body) = send(&Fixture::usual(1), "SELECT now() - INTERVAL '1 hour'", "1m").await;
+    assert_eq!(body["data"]["columns"][0]["name"], "now() - INTERVAL '1 hour'");
 }
 
 #[tokio::test]
@@ -136,6 +144,9 @@ async fn a_moving_aggregate_equals_the_aggregate_of_its_frame() {
 async fn features_that_would_give_wrong_results_are_rejected() {
     let queries = [
         "SELECT 1 UNION SELECT 1 INTERSECT ALL SELECT 1",
+        "SELECT 2 ^ 3",
+        "SELECT to_char(now(), 'YYYY-MM-DD')",
+        "SELECT 1 -- none\rWHERE false",
         "SELECT 1 EXCEPT ALL SELECT 1",
         "SELECT corr(value, value) OVER (ORDER BY time ROWS 3 PRECEDING) FROM up",
         "SELECT * FROM up TABLESAMPLE BERNOULLI (10)",
@@ -154,6 +165,10 @@ async fn errors_name_the_place_and_a_remedy() {
         "SELECT * FROM 'a.csv'",
         "SELECT Instance FROM up",
         "SELECT 1 FROM up WHERE instance = \"a\"",
+        "SELECT rate(value) FROM up",
+        "SELECT * FROM up WHERE time > 1700000000",
+        "SELECT now() - '1 hour'",
+        "SELECT * FROM information_schema.columns",
         "SELECT summ(value) FROM up",
         "SELECT sum(instance) FROM up",
         "SELECT instance, max(value) FROM up",
