@@ -12,6 +12,9 @@ use crate::source::{ALL_TIME, PromqlCall};
 /// The same limit as in `/api/v1/query_range`.
 const STEPS_MAX: i64 = 11_000;
 
+/// The start of the year 10000. A recent time in milliseconds, read as seconds, is later.
+const YEAR_10000_MS: TimestampMs = 253_402_300_800_000;
+
 /// A call with valid arguments.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum TableCall {
@@ -82,6 +85,11 @@ fn range(start: &ScalarValue, end: &ScalarValue) -> Result<TimeRange, String> {
         })
     };
     let range = TimeRange::new(read(start)?, read(end)?);
+    if range.start_ms.max(range.end_ms) >= YEAR_10000_MS {
+        return Err(
+            "a time is after the year 9999 (numbers are Unix seconds, not milliseconds)".to_owned()
+        );
+    }
     if range.is_empty() { Err("the end is before the start".to_owned()) } else { Ok(range) }
 }
 
@@ -157,6 +165,7 @@ mod tests {
             ("samples", &["{a=~\".*\"}"], "non-empty matcher"),
             ("series", &["up", "1"], "2 arguments"),
             ("promql", &["up", "yesterday"], "yesterday is not a timestamp"),
+            ("promql", &["up", "1798441080000"], "not milliseconds"),
             ("promql", &["up", "1e300"], "not a timestamp"),
             ("promql", &["up", "2", "1", "1s"], "before the start"),
             ("promql", &["up", "1", "2", "0"], "positive"),
