@@ -42,6 +42,10 @@ async fn answer(api: &Arc<QueryApi>, request: Request) -> Result<Response, Failu
     let (accepted, origin) = (accepted_format(request.headers()), Origin::of(request.headers()));
     let version = request.version();
     let form = Form::read(request).await?.whole()?;
+    if form.all("query").next().is_none() {
+        let remedy = "it is missing; send a form instead of JSON or plain text, such as with curl --data-urlencode 'query=SELECT 1'";
+        return Err(bad_parameter("query", remedy));
+    }
     let format = format_of(&form, accepted)?;
     let (timeout, pushdown) = (timeout(&form)?, flag(&form, "pushdown")?.unwrap_or(true));
     let request = SqlRequest { text: form.take("query"), tenants, origin, timeout, pushdown };

@@ -90,3 +90,16 @@ async fn a_streamed_result_has_every_row_once() {
     let expected = format!("value,b\n{}", rows.concat()).into_bytes();
     assert!(read_body(response).await == (expected, false));
 }
+
+#[tokio::test]
+async fn a_json_body_is_rejected_with_a_hint() {
+    let fixture = Fixture::usual(1);
+    let request = Request::builder()
+        .method(Method::POST)
+        .uri("/api/v1/sql")
+        .header(header::CONTENT_TYPE, "application/json");
+    let (status, body) =
+        fixture.send(request.body(Body::from(r#"{"query":"SELECT 1"}"#)).unwrap()).await;
+    assert_eq!(status, StatusCode::BAD_REQUEST);
+    assert!(body.contains("send a form"), "{body}");
+}
