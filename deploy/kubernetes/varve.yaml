@@ -526,7 +526,7 @@ data:
               description: The process is crashing or being killed repeatedly.
               runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varverestarts"
           - alert: VarveConfigNotLoaded
-            expr: prometheus_config_last_reload_successful{job="varve"} == 0
+            expr: prometheus_config_last_reload_successful{job="varve"} == 0 or varve_limits_last_reload_successful{job="varve"} == 0
             for: 10m
             labels:
               severity: warning

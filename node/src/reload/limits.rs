@@ -54,7 +54,9 @@ impl LimitsSource {
                 .replace(LimitsFile::read_at_startup(path, &default).inspect(log_warnings)?.table);
         }
         let is_successful = Gauge::default();
-        is_successful.set(1);
+        // A file whose invalid rules were skipped is not fully in effect.
+        let is_valid = file.as_deref().is_none_or(|path| LimitsFile::read(path, &default).is_ok());
+        is_successful.set(i64::from(is_valid));
         Ok(Self { file, default, limits, tried: digest, seen: digest, is_successful })
     }
 
@@ -216,6 +218,7 @@ overrides:
   b: {blocked_queries: 7, metric_relabeling_enabled: maybe, metric_relabel_configs: [{action: drop}]}
 ",
         );
+        assert_eq!(site.state("a"), (1, false));
         for (tenant, blocked) in [("a", 1), ("b", 0)] {
             let limits = site.source.limits().of(&TenantId::new(tenant).unwrap());
             assert_eq!((limits.blocked_queries.len(), limits.drop_rules()), (blocked, None));
