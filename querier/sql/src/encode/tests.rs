@@ -34,7 +34,12 @@ async fn json_and_csv_preserve_special_values() {
     let columns: Vec<(&str, ArrayRef)> = vec![
         ("f", Arc::new(Float64Array::from(vec![1.0, f64::NAN, f64::NEG_INFINITY]))),
         ("i", Arc::new(Int64Array::from(vec![Some(1 << 53), Some(i64::MIN), None]))),
-        ("t", Arc::new(TimestampNanosecondArray::from(vec![Some(0), Some(-1), None]))),
+        (
+            "t",
+            Arc::new(
+                TimestampNanosecondArray::from(vec![Some(0), Some(-1), None]).with_timezone("UTC"),
+            ),
+        ),
         ("s", texts(&[Some("a,\"b\""), Some(""), None])),
     ];
     let body: Value = serde_json::from_str(&encoded(JSON, columns.clone()).await).unwrap();
@@ -91,4 +96,10 @@ async fn wide_batches_are_sliced_and_oversized_rows_are_rejected() {
     assert_eq!(sliced.concat().len(), 2 + 25 * 100_001);
     let failure = pieces(SqlFormat::Csv, vec![("a", column); 100]).await.unwrap_err();
     assert_eq!(failure.id, "err-varve-sql-encoding");
+}
+
+#[tokio::test]
+async fn a_timestamp_without_a_zone_is_not_marked_as_utc() {
+    let local: ArrayRef = Arc::new(TimestampNanosecondArray::from(vec![0_i64]));
+    assert_eq!(encoded(SqlFormat::Csv, vec![("t", local)]).await, "t\n1970-01-01T00:00:00.000\n");
 }

@@ -34,6 +34,8 @@ pub(super) struct TextWriter {
 struct Column<'a> {
     nulls: Option<NullBuffer>,
     values: Values<'a>,
+    /// A timestamp without a time zone may be a local time, and must not be marked as UTC.
+    has_zone: bool,
 }
 
 enum Values<'a> {
@@ -152,7 +154,8 @@ impl<'a> Column<'a> {
             other if other.is_numeric() && !other.is_floating() => Values::Exact(formatter()?),
             _ => Values::Other(formatter()?),
         };
-        Ok(Self { nulls: array.logical_nulls(), values })
+        let has_zone = matches!(array.data_type(), DataType::Timestamp(_, Some(_)));
+        Ok(Self { nulls: array.logical_nulls(), values, has_zone })
     }
 
     fn cell<'b>(&'b self, row: usize, buffer: &'b mut String) -> Result<Cell<'b>, ArrowError> {
@@ -170,6 +173,9 @@ impl<'a> Column<'a> {
                 if nanos > 0 {
                     buffer.pop();
                     write!(buffer, "{nanos:06}Z").expect("a String accepts any text");
+                }
+                if !self.has_zone {
+                    buffer.pop();
                 }
                 Cell::Token(buffer)
             }
