@@ -126,7 +126,10 @@ pub(super) fn with_progress<T>(importer: &Importer<'_>, work: impl FnOnce() -> T
 
 fn progress(progress: &ImportProgress, elapsed: Duration) -> String {
     let ImportProgress { stage, days, days_done, samples_read, .. } = *progress;
-    let read = format!("{:.1} M samples read", samples_read as f64 / 1e6);
+    let read = match samples_read {
+        0..1_000_000 => format!("{samples_read} samples read"),
+        _ => format!("{:.1} M samples read", samples_read as f64 / 1e6),
+    };
     let done = format!("{days_done} of {days} days");
     match stage {
         ImportStage::Planning => format!("planning: {read}"),

@@ -11,7 +11,9 @@ pub enum ImportFailure {
     #[error(transparent)]
     Source(#[from] InputError),
     /// A part of the source is damaged, and the user has not allowed to skip it.
-    #[error("{0}; to import the rest, add --skip-damaged")]
+    #[error(
+        "{0}; check the format of the input, or add --skip-damaged to import whatever is readable"
+    )]
     Damaged(String),
     /// The work directory is full or unusable.
     #[error(

@@ -85,8 +85,14 @@ impl RestoreReport {
         let rows = [
             ("cluster", self.old_cluster.clone()),
             ("last write", time(self.last_write_ms)),
-            ("archived through", self.archived_through.as_deref().unwrap_or("-").to_owned()),
-            ("all slots copied up to", time(self.copied_until_ms)),
+            (
+                "archived through",
+                format!(
+                    "{} (imported days may be later)",
+                    self.archived_through.as_deref().unwrap_or("-")
+                ),
+            ),
+            ("recovery copies up to", time(self.copied_until_ms)),
             ("samples to merge", format!("{}B", short(self.unmerged_bytes))),
             ("rule groups", self.rule_groups.to_string()),
             ("alerts", self.alerts.to_string()),
@@ -110,7 +116,7 @@ impl RestoreReport {
 fn warnings(survey: &RestoreSurvey, stored: Option<&StoredState>) -> Vec<String> {
     let mut warnings = Vec::new();
     if survey.copied_until_ms.is_none() {
-        let text = "some or all slots have no recovery copy: their samples are restored only as far as they were \
+        let text = "some or all series have no recovery copy: their samples are restored only as far as they were \
                     uploaded for archiving, which leaves out at least the last 12 hours";
         warnings.push(text.to_owned());
     }
