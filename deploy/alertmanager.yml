@@ -64,6 +64,13 @@ receivers:
       - api_url_file: /etc/varve/slack-url
         channel: '#alerts'
         send_resolved: true
+        # The default text is empty. `<` is escaped, so that a label value cannot mention a channel.
+        text: |-
+          {{ range .Alerts -}}
+          *{{ or .Annotations.summary .Labels.alertname | reReplaceAll "<" "&lt;" }}* ({{ .Status }})
+          {{- with .Annotations.runbook_url }} <{{ . }}|Runbook>{{ end }}
+          {{ .Annotations.description | reReplaceAll "<" "&lt;" }}
+          {{ end }}
 
   - name: on-call
     pagerduty_configs:
