@@ -340,7 +340,9 @@ async fn who_restarts_votes_for_nobody_until_no_leader_counts_on_it() {
     let node = Node::start_on(disk, 2, "127.0.0.1:0").await;
     let address = node.address();
     let channel = Dialer::new(node.context.tasks.clone(), None).channel(&address).unwrap();
-    let is_granted = async |term: u64, is_transfer: bool| {
+    let saved_term = node.group.saved_vote().unwrap().term;
+    let is_granted = async |terms_later: u64, is_transfer: bool| {
+        let term = saved_term + terms_later;
         let way = Way { cluster: CLUSTER.to_vec().into(), partition: 0, from: 3, to: 2 };
         let vote = Some(Vote { term, leader: 3, committed: false });
         let last = Some(LogId { term, leader: 3, index: term });

@@ -100,5 +100,11 @@ async fn the_archive_gets_all_days_but_what_is_damaged_and_that_is_told() {
     }
     // A block of the file has some 60 of them, and the bit is in one.
     assert!((1..100).contains(&lacking), "{lacking} of 600 windows of series are damaged");
-    node.stop().await;
+    // The last checkpoint fails if a background compaction has reached the damaged file by now.
+    let Node { ingester, context, .. } = node;
+    if let Err(error) = ingester.drain().await {
+        assert!(format!("{error:?}").contains("found a damaged file"), "{error:?}");
+    }
+    drop(ingester);
+    context.tasks.drain(DEADLINE).await.unwrap();
 }
