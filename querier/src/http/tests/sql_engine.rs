@@ -180,7 +180,25 @@ async fn errors_name_the_place_and_a_remedy() {
         let (id, body) = send(&fixture, query, "1m").await;
         messages.push(format!("{id}: {}", body["error"].as_str().unwrap()));
     }
-    expect![[""]].assert_eq(&messages.join("\n"));
+    expect![[r#"
+        sql-invalid: syntax error: expected SELECT, VALUES, or a subquery in the query body, found the end of the query
+        sql-invalid: line 2, column 3: syntax error: expected an expression, found )
+        sql-invalid: unknown table "http_totl"; did you mean "http_total"?
+        sql-invalid: line 1, column 18: syntax error: unexpected :; put names with special characters in double quotes
+        sql-invalid: unknown table "a.csv"; SQL reads no files or URLs, only the metrics that SHOW TABLES lists
+        sql-invalid: line 1, column 8: unknown column "Instance"; did you mean "instance"?
+        sql-invalid: line 1, column 35: unknown column "a"; the columns are histogram, instance, time, value, and strings need single quotes
+        sql-invalid: line 1, column 8: unknown function "rate"; use PromQL, as in SELECT * FROM promql('rate(metric[5m])')
+        sql-invalid: Cannot infer common argument type for comparison operation Timestamp(ms, "UTC") > Int64; write Unix time as to_timestamp(1700000000), and a duration as INTERVAL '1 hour'
+        sql-invalid: Cannot coerce arithmetic expression Timestamp(ns, "UTC") - Utf8 to valid types; write Unix time as to_timestamp(1700000000), and a duration as INTERVAL '1 hour'
+        sql-invalid: unknown table "information_schema.columns"; use SHOW TABLES and DESCRIBE table
+        sql-invalid: line 1, column 8: unknown function "summ"; did you mean "sum"?
+        sql-invalid: wrong number or types of arguments in sum(text); convert a value with CAST(value AS type)
+        sql-invalid: line 1, column 8: column "up.instance" must be in GROUP BY or in an aggregate function
+        sql-invalid: line 1, column 16: arrays and structs are not supported; use IN ('a', 'b') for a list, and promql('...') for PromQL
+        sql-execution: Divide by zero error
+        sql-limit: range() would return 1000000000000000 rows, more than 100000000; use a shorter range or a larger step
+        sql-read-only: SQL is read-only, and COPY is not allowed; send one SELECT, EXPLAIN, DESCRIBE or SHOW statement"#]].assert_eq(&messages.join("\n"));
 }
 
 #[tokio::test]
