@@ -23,12 +23,17 @@ const ESCAPES: [&str; 4] = [r"\\", r"\x", r"\u", r"\U"];
 pub(crate) fn apply(plan: LogicalPlan) -> Result<LogicalPlan> {
     let corrected = plan.transform_up_with_subqueries(|node| {
         let (names, schema) = (NamePreserver::new(&node), merge_schema(&node.inputs()));
-        node.map_expressions(|expr| {
+        let correct = |expr: Expr| -> Result<Transformed<Expr>> {
             let name = names.save(&expr);
             let expr = expr.transform_up(|expr| {
                 protect_backslashes(expr).transform_data(|expr| Ok(round_cast(expr, &schema)))
             })?;
             Ok(if expr.transformed { expr.update_data(|expr| name.restore(expr)) } else { expr })
+        };
+        node.map_expressions(|expr| match expr {
+            // Each of its keys is a column with its own name.
+            Expr::GroupingSet(_) => expr.map_children(correct),
+            _ => correct(expr),
         })
     })?;
     Ok(corrected.data)

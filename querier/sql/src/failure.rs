@@ -32,6 +32,10 @@ pub(crate) fn from_datafusion(error: &DataFusionError) -> Failure {
             SchemaError::FieldNotFound { field, valid_fields } => {
                 invalid(format!("{at}{}", unknown_column(field, valid_fields)))
             }
+            SchemaError::AmbiguousReference { field } => invalid(format!(
+                "{at}column {:?} is in several tables; write it as table.column",
+                field.name()
+            )),
             other => invalid(format!("{at}{other}")),
         },
         DataFusionError::SQL(error, _) => invalid(format!("{at}{error}")),

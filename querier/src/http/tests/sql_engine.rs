@@ -61,6 +61,10 @@ async fn tables_columns_and_functions_are_resolved() {
         ("SHOW TABLES", json!([["http_total"], ["metrics"], ["rpc_total"], ["up"], ["usage"]])),
         ("SHOW TABLES LIKE '%total'", json!([["http_total"], ["rpc_total"]])),
         ("SELECT 2.7::int, max((value * -0.9)::int) FROM range(1, 3)", json!([[3, -1]])),
+        (
+            "SELECT CAST(value * 0.9 AS int) AS n FROM range(1, 2) GROUP BY ROLLUP (CAST(value * 0.9 AS int), value) ORDER BY n",
+            json!([[1], [1], [null]]),
+        ),
         ("DESCRIBE up", columns.clone()),
         ("show columns from \"up\";", columns),
         ("DESCRIBE SELECT 1 AS Job", json!([["Job", "bigint"]])),
@@ -134,7 +138,7 @@ async fn a_moving_aggregate_equals_the_aggregate_of_its_frame() {
                WHEN 2 THEN 1e18 WHEN 9 THEN NULL ELSE value * value % 7 END AS v FROM range(20)), \
              moving AS (SELECT i, {function}(v) OVER (ORDER BY i ROWS 3 PRECEDING) AS x FROM t), \
              grouped AS (SELECT a.i, {function}(b.v) AS y FROM t a JOIN t b ON b.i BETWEEN a.i - 3 AND a.i GROUP BY a.i) \
-             SELECT count(*) FROM moving JOIN grouped USING (i) WHERE i >= 6 AND abs(x - y) < 1e-9"
+             SELECT count(*) FROM moving JOIN grouped USING (i) WHERE moving.i >= 6 AND abs(x - y) < 1e-9"
         );
         check_rows(&fixture, &[(query.as_str(), json!([[14]]))]).await;
     }
