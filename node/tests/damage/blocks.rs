@@ -43,15 +43,13 @@ fn corrupt_blocks(data: &Path) {
     Blow::FlipMiddle.strike(&largest.expect("blocks are on disk").1);
 }
 
-/// Asks that `node` lead all three partitions. Returns whether that was accepted.
-fn take_leadership(node: &Varve) -> bool {
+/// Asks that `node` lead `partition`. Returns whether that was accepted. The cluster then moves another one away from it.
+fn take_leadership(node: &Varve, partition: &str) -> bool {
     let log = node.log();
     let opened = log.lines().find(|line| line.contains("the ingester is open"));
     let id = opened.and_then(|line| line.split(' ').find_map(|field| field.strip_prefix("node=")));
     let (id, url) = (id.expect("the node logs its ID"), node.url());
-    let transfer =
-        |partition| trio::ask(&["cluster", "transfer-leader", partition, id, "--url", &url]);
-    ["0", "1", "2"].map(transfer).iter().all(Result::is_ok)
+    trio::ask(&["cluster", "transfer-leader", partition, id, "--url", &url]).is_ok()
 }
 
 #[test]
@@ -116,8 +114,10 @@ fn a_replica_with_a_corrupted_block_is_replaced_by_a_snapshot_with_blocks() {
     corrupt_blocks(&node.data);
     node.start();
     // Only a leader serves queries, and so finds the damage.
+    let partitions = ["0", "1", "2"];
+    let mut turns = partitions.into_iter().cycle();
     let is_replaced = || {
-        take_leadership(node);
+        take_leadership(node, turns.next()?);
         if let Ok(verdict) = verify(&node.url(), &ledger) {
             assert!(verdict.is_clean(), "{verdict:#?}");
         }
@@ -128,6 +128,9 @@ fn a_replica_with_a_corrupted_block_is_replaced_by_a_snapshot_with_blocks() {
     assert!(await_for("a snapshot", TIMEOUT, has_snapshot).is_some(), "{}", node.log());
     await_health(node);
     assert_eq!(node.await_blocks(), 0, "the snapshot had blocks");
-    assert!(await_for("leadership", TIMEOUT, || take_leadership(node).then_some(())).is_some());
-    assert_all_there(&node.url(), &ledger);
+    for partition in partitions {
+        let leads = || take_leadership(node, partition).then_some(());
+        assert!(await_for("leadership", TIMEOUT, leads).is_some());
+        assert_all_there(&node.url(), &ledger);
+    }
 }
