@@ -38,18 +38,25 @@ alerting: {alertmanagers: [{static_configs: [{targets: [\"127.0.0.1:1\"]}]}]}
 
 const RULES: &str = "groups: [{name: a, rules: [{record: b, expr: up}]}]\n";
 
+const LIMITS: &str = "\
+overrides:
+  anonymous:
+    metric_relabel_configs: [{source_labels: [__name__], regex: scrape_series_added, action: drop}]
+";
+
 const NOTIFIED: &str = "\
 route: {receiver: hook}
 receivers: [{name: hook, webhook_configs: [{url: \"http://127.0.0.1:1/\"}]}]
 ";
 
 /// What shows once all of that has begun.
-const SCRAPED_METRICS: [&str; 8] = [
+const SCRAPED_METRICS: [&str; 9] = [
     "\nprometheus_sd_discovered_targets{",
     "\nprometheus_sd_refresh_failures_total{",
     "\nprometheus_target_interval_length_seconds_count{",
     "\nprometheus_target_sync_failed_total{",
     "\nprometheus_target_sync_length_seconds_count{",
+    "\nvarve_gateway_relabel_dropped_samples_total{",
     "\nvarve_notifications_errors_total{",
     "\nvarve_notifications_failed_total{",
     "\nvarve_rules_file_differs{",
@@ -64,15 +71,20 @@ fn metrics_are_documented_and_promtool_finds_no_fault() {
     let archive = format!("--archive.url={}/archive", dir.path().display());
     let file = dir.path().join("prometheus.yml");
     let notified = dir.path().join("alertmanager.yml");
-    for (path, text) in
-        [(&file, SCRAPED), (&dir.path().join("rules.yml"), RULES), (&notified, NOTIFIED)]
-    {
+    let limits = dir.path().join("limits.yml");
+    for (path, text) in [
+        (&file, SCRAPED),
+        (&dir.path().join("rules.yml"), RULES),
+        (&notified, NOTIFIED),
+        (&limits, LIMITS),
+    ] {
         std::fs::write(path, text).expect("there is room for a file");
     }
     let notified = format!("--alertmanager.config-file={}", notified.display());
     let file = format!("--config.file={}", file.display());
+    let limits = format!("--limits.file={}", limits.display());
     let address = "--web.listen-address=127.0.0.1:0";
-    let config = Config::from_args([&storage, &archive, &file, &notified, address]);
+    let config = Config::from_args([&storage, &archive, &file, &notified, &limits, address]);
     let runtime = tokio::runtime::Runtime::new().expect("the system has threads left");
     let text = runtime.block_on(async {
         let node = Node::start(config.expect("the arguments are valid")).await.expect("it starts");

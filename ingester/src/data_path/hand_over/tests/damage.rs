@@ -104,6 +104,10 @@ async fn the_archive_gets_all_days_but_what_is_damaged_and_that_is_told() {
     let Node { ingester, context, .. } = node;
     if let Err(error) = ingester.drain().await {
         assert!(format!("{error:?}").contains("found a damaged file"), "{error:?}");
+        for local in &ingester.partitions() {
+            local.group.stop().await;
+        }
+        ingester.meta().group.stop().await;
     }
     drop(ingester);
     context.tasks.drain(DEADLINE).await.unwrap();
