@@ -131,7 +131,9 @@ impl SeriesTable {
         };
         let on_labels =
             filters.iter().filter(|it| self.tables.pushdown && is_on_labels(it, &self.columns));
-        let filter = conjunction(on_labels.cloned());
+        // A condition can be reduced to a constant: `a NOT IN ('x', NULL)` becomes `a != 'x'` and `NULL`.
+        let constants = filters.iter().filter(|it| it.column_refs().is_empty());
+        let filter = conjunction(on_labels.chain(constants).cloned());
         let filtered = filter.iter().flat_map(Expr::column_refs).map(|column| &column.name);
         let needed: HashSet<&String> =
             filtered.chain(output.0.iter().map(|(name, _)| name)).collect();

@@ -65,6 +65,7 @@ async fn tables_columns_and_functions_are_resolved() {
             "SELECT CAST(value * 0.9 AS int) AS n FROM range(1, 2) GROUP BY ROLLUP (CAST(value * 0.9 AS int), value) ORDER BY n",
             json!([[1], [1], [null]]),
         ),
+        ("SELECT count(*) FROM up WHERE instance NOT IN ('x', NULL)", json!([[0]])),
         ("DESCRIBE up", columns.clone()),
         ("show columns from \"up\";", columns),
         ("DESCRIBE SELECT 1 AS Job", json!([["Job", "bigint"]])),
