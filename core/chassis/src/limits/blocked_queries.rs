@@ -51,7 +51,7 @@ struct Section {
 }
 
 impl BlockedQuery {
-    /// What the client is told; may be empty.
+    /// Returned to the client; may be empty.
     #[must_use]
     pub fn reason(&self) -> &str {
         &self.section.reason.0
