@@ -12,7 +12,7 @@ scrape_configs:
   - job_name: varve
     static_configs:
       - targets: ["127.0.0.1:9009"]
-    # For a node with TLS and logins (docs/operations/security.md); the login needs the right `cluster`:
+    # For a node with TLS and logins (docs/operations/security.md); the login needs the permission `cluster`:
     # scheme: https
     # tls_config: {ca_file: /etc/varve/tls/ca.crt}
     # authorization: {credentials_file: /etc/varve/tls/metrics.token}

@@ -15,7 +15,7 @@ services:
       GF_DATABASE_PASSWORD: ${POSTGRES_PASSWORD:?write POSTGRES_PASSWORD into .env}
       # Encrypts the passwords of data sources, so both need the same.
       GF_SECURITY_SECRET_KEY: ${GRAFANA_SECRET_KEY:?write GRAFANA_SECRET_KEY into .env}
-      # Alert rules of Grafana's own are evaluated by both, and their messages sent once.
+      # Both evaluate Grafana-managed alert rules, and notifications are deduplicated.
       GF_UNIFIED_ALERTING_HA_LISTEN_ADDRESS: 0.0.0.0:9094
       GF_UNIFIED_ALERTING_HA_PEERS: grafana:9094,grafana-b:9094
     depends_on: &depends_on

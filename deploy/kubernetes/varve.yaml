@@ -860,7 +860,7 @@ subjects:
 
 ---
 # Source: varve/templates/ingester.yaml
-# Gives each ingester a name of its own, under which the others reach it.
+# Gives each ingester a stable DNS name.
 apiVersion: v1
 kind: Service
 metadata:
@@ -976,7 +976,7 @@ spec:
       serviceAccountName: varve
       # For the discovery of targets by gateways, and of Alertmanagers by rulers.
       automountServiceAccountToken: true
-      # Kubernetes would describe services in variables that begin with VARVE_, as settings do.
+      # Service link variables would collide with the VARVE_ settings.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 60
       securityContext:
@@ -1099,7 +1099,7 @@ spec:
       serviceAccountName: varve
       # For the discovery of targets by gateways, and of Alertmanagers by rulers.
       automountServiceAccountToken: false
-      # Kubernetes would describe services in variables that begin with VARVE_, as settings do.
+      # Service link variables would collide with the VARVE_ settings.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 60
       securityContext:
@@ -1225,7 +1225,7 @@ spec:
       serviceAccountName: varve
       # For the discovery of targets by gateways, and of Alertmanagers by rulers.
       automountServiceAccountToken: true
-      # Kubernetes would describe services in variables that begin with VARVE_, as settings do.
+      # Service link variables would collide with the VARVE_ settings.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 60
       securityContext:
@@ -1354,7 +1354,7 @@ spec:
       serviceAccountName: varve
       # For the discovery of targets by gateways, and of Alertmanagers by rulers.
       automountServiceAccountToken: false
-      # Kubernetes would describe services in variables that begin with VARVE_, as settings do.
+      # Service link variables would collide with the VARVE_ settings.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 300
       securityContext:

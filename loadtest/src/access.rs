@@ -15,7 +15,7 @@ pub struct AccessArgs {
     /// The varve binary.
     #[arg(long, value_parser = crate::shipped::program)]
     varve: PathBuf,
-    /// How often each node takes half a million samples. More rounds leave less noise.
+    /// Number of rounds of half a million samples per node. More rounds reduce noise.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     rounds: u32,
 }

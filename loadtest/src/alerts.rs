@@ -53,16 +53,16 @@ pub struct AlertsArgs {
     /// The varve binary.
     #[arg(long, value_parser = crate::shipped::program)]
     varve: PathBuf,
-    /// Have three nodes on this machine share the work instead of one.
+    /// Use three local nodes instead of one.
     #[arg(long)]
     cluster: bool,
-    /// Rules that find nothing, each evaluated once a minute.
+    /// Number of rules with empty results, each evaluated once a minute.
     #[arg(long, default_value_t = 10_000)]
     rules: u32,
-    /// New alerts a minute; rounded up to whole hundreds.
+    /// New alerts per minute; rounded up to whole hundreds.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(100..=100_000))]
     alerts: u32,
-    /// For how many minutes these come.
+    /// Duration of the alert load, in minutes.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=60))]
     minutes: u32,
 }
@@ -132,7 +132,7 @@ impl AlertsArgs {
     fn watch_quiet(&self, site: &AlertingSite, report: &mut Report) -> anyhow::Result<()> {
         report.tell(&format!("{} rules are evaluated for the first time", self.rules))?;
         pause(WARM_UP);
-        report.tell("rules that find nothing are watched")?;
+        report.tell("measuring rules with empty results")?;
         let (before, cpu_s) = (Counters::read(&site.urls)?, site.cpu_seconds()?);
         pause(QUIET);
         let (after, cpu_s) = (Counters::read(&site.urls)?, site.cpu_seconds()? - cpu_s);

@@ -44,10 +44,10 @@ pub struct ArchiveArgs {
     /// The varve binary.
     #[arg(long)]
     pub varve: PathBuf,
-    /// That of SeaweedFS, which keeps the cluster's archive (package `seaweedfs` of conda-forge).
+    /// The SeaweedFS binary, for the cluster's archive (package `seaweedfs` of conda-forge).
     #[arg(long, default_value = "weed")]
     pub weed: PathBuf,
-    /// Folder for data, logs and ledgers. Nothing is left of it if all is well.
+    /// Folder for data, logs and ledgers. It is removed if the run passes.
     #[arg(long, default_value = "archive")]
     pub folder: PathBuf,
     /// Simulated hosts of a thousand series each.
@@ -56,10 +56,10 @@ pub struct ArchiveArgs {
     /// Seconds between two samples of a series.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=3_600))]
     pub step_s: u32,
-    /// How long they are sent, in seconds; with 0, as fast as they are taken.
+    /// Duration of the load, in seconds; 0 sends at the maximum rate.
     #[arg(long, default_value_t = 120)]
     pub length_s: u32,
-    /// Decides what fails, and when; by default the present does.
+    /// Random seed for the faults. Defaults to the current time.
     #[arg(long)]
     pub seed: Option<u64>,
 }
@@ -76,15 +76,15 @@ impl ArchiveArgs {
         let seed = self.seed.unwrap_or_else(|| mix(now_ms().unsigned_abs()) % 1_000_000);
         writeln!(out, "seed {seed}")?;
         let [one, three] = ["one-node", "three-nodes"].map(|name| self.folder.join(name));
-        fs::create_dir_all(&one).with_context(|| format!("make {}", one.display()))?;
-        fs::create_dir_all(&three).with_context(|| format!("make {}", three.display()))?;
+        fs::create_dir_all(&one).with_context(|| format!("create {}", one.display()))?;
+        fs::create_dir_all(&three).with_context(|| format!("create {}", three.display()))?;
         let is_clean = report("one node", &one_node::run(self, seed, &one, out)?, out)?
             && report("three nodes", &three_nodes::run(self, seed, &three, out)?, out)?;
         if is_clean {
             fs::remove_dir_all(&one)?;
             fs::remove_dir_all(&three)?;
         } else {
-            writeln!(out, "all that is left of it is in {}", self.folder.display())?;
+            writeln!(out, "data and logs are in {}", self.folder.display())?;
         }
         Ok(is_clean)
     }
@@ -141,7 +141,7 @@ fn read_back(
         let has_left = partitions.all(|one| one.left_ms.is_some_and(|left| left >= left_ms));
         (has_left && !now.partitions.is_empty()).then_some(())
     };
-    Overview::await_that(url, has_left).context("have the first days leave for the archive")?;
+    Overview::await_that(url, has_left).context("archive the first days")?;
     let ledgers = loads.iter().filter_map(|blast| blast.ledger.as_deref());
     sent.into_iter().zip(ledgers).map(|(sent, ledger)| Ok((sent, verify(url, ledger)?))).collect()
 }
@@ -153,7 +153,7 @@ fn report(part: &str, loads: &[LoadResult], out: &mut impl Write) -> anyhow::Res
         let (samples, rate) = (sent.samples_acked, sent.samples_per_second / 1e3);
         write!(out, "{part}: {samples} samples acked, {rate:.0} k a second")?;
         if found.is_clean() {
-            writeln!(out, ", each of them there once")?;
+            writeln!(out, ", each stored once")?;
             continue;
         }
         is_clean = false;

@@ -68,6 +68,6 @@ impl Backfill {
             ensure!(!(400..500).contains(&response.status), "it is refused: {last}");
             Ok((200..300).contains(&response.status).then_some(()))
         })?;
-        taken.with_context(|| format!("it is not taken after {TIMEOUT:?}: {last}"))
+        taken.with_context(|| format!("it is not accepted after {TIMEOUT:?}: {last}"))
     }
 }

@@ -43,7 +43,7 @@ pub struct Blast {
     pub path: String,
     /// What the samples are.
     pub load: LoadPlan,
-    /// Samples a series.
+    /// Samples per series.
     pub ticks: u32,
     /// Pace and shape.
     pub pace: Pace,
@@ -69,7 +69,7 @@ pub struct Pace {
     pub headers: &'static str,
     /// Who compresses.
     pub compression: Compression,
-    /// Of a hundred acked requests, how many are sent a second time.
+    /// Percentage of acknowledged requests that are sent twice.
     pub resend_percent: u64,
     /// How long a request is tried again before the run fails.
     pub patience: Duration,

@@ -44,16 +44,16 @@ pub struct ChaosArgs {
     /// The varve binary.
     #[arg(long)]
     pub varve: PathBuf,
-    /// That of an earlier version. Clusters begin with it, run both while they suffer, and end with --varve.
+    /// An earlier varve binary. Clusters start with it, run both during the faults, and end with --varve.
     #[arg(long)]
     pub varve_before: Option<PathBuf>,
-    /// Folder for what the schedules leave; one that passes leaves nothing.
+    /// Folder for data and logs, which are kept only for failed schedules.
     #[arg(long, default_value = "chaos")]
     pub folder: PathBuf,
-    /// How many schedules.
+    /// Number of schedules.
     #[arg(long, default_value_t = 1)]
     pub schedules: u64,
-    /// The first schedule's seed; by default the present decides.
+    /// The first schedule's seed. Defaults to the current time.
     #[arg(long)]
     pub seed: Option<u64>,
     /// Nodes of the cluster.
@@ -62,17 +62,17 @@ pub struct ChaosArgs {
     /// Faults in a schedule. Without --only, an idle-kill follows them.
     #[arg(long, default_value_t = 6)]
     pub faults: u64,
-    /// Only this fault, to look at one kind.
+    /// Inject only this kind of fault.
     #[arg(long, value_parser = PossibleValuesParser::new(all_names()))]
     pub only: Option<String>,
-    /// Let the cluster recover before each fault, to measure how long each alone is felt. Otherwise half
-    /// of them meet a cluster that still suffers from the last.
+    /// Let the cluster recover before each fault, to measure each outage separately. Otherwise half
+    /// of them start during the recovery from the previous one.
     #[arg(long)]
     pub calm: bool,
-    /// Have nodes speak to each other by TLS.
+    /// Use TLS between nodes.
     #[arg(long)]
     pub tls: bool,
-    /// Samples a second, over all nodes.
+    /// Samples per second, over all nodes.
     #[arg(long, default_value_t = 60_000)]
     pub rate: u32,
 }
@@ -88,7 +88,7 @@ impl ChaosArgs {
         let (watch, mut failed, mut outcomes) = (Stopwatch::start(), 0, Vec::new());
         for seed in first..first + self.schedules {
             let folder = self.folder.join(seed.to_string());
-            fs::create_dir_all(&folder).with_context(|| format!("make {}", folder.display()))?;
+            fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
             let schedule = Schedule {
                 versions: Versions { newer: &self.varve, before: self.varve_before.as_deref() },
                 folder: &folder,
@@ -115,13 +115,13 @@ impl ChaosArgs {
             if let Some(error) = failure {
                 let folder = folder.display();
                 return Err(
-                    error.context(format!("schedule {seed} came to no verdict; see {folder}"))
+                    error.context(format!("schedule {seed} was inconclusive; see {folder}"))
                 );
             }
             if is_clean {
                 fs::remove_dir_all(&folder)?;
             } else {
-                writeln!(out, "  all that is left of it is in {}", folder.display())?;
+                writeln!(out, "  data and logs are in {}", folder.display())?;
             }
         }
         let mut felt_ms: BTreeMap<&str, Vec<u64>> = BTreeMap::new();

@@ -28,18 +28,18 @@ pub struct FuzzArgs {
     /// The seed of the first series; the next ones have the next one.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Who is tried: `local:4`, the product's planner and kernels over four partitions in memory;
+    /// Engine to test: `local:4`, the product's planner and kernels over four partitions in memory;
     /// `local:4:whole`, the same without aggregating in them; `head:chunks`, `head:blocks` and `head:mixed`,
-    /// real heads with that layout; `reference`, the naive evaluator. Given several times, each pair is tried with all of them.
+    /// real heads with that layout; `reference`, the naive evaluator. Can be repeated.
     #[arg(long = "engine", value_name = "ENGINE", default_values = [&LOCAL[..], &HEADS].concat())]
     engines: Vec<String>,
     /// Draw eight hours of samples instead of 15 minutes, and long windows and steps.
     #[arg(long, conflicts_with = "oracle")]
     hours: bool,
-    /// Who is right.
+    /// The engine that provides the expected results.
     #[arg(long, value_enum, default_value = "reference")]
     oracle: Oracle,
-    /// Differences after which it ends.
+    /// Stop after this many differences.
     #[arg(long, default_value_t = 1)]
     findings: usize,
     /// The folder to which a script is written for each difference.
@@ -68,7 +68,7 @@ impl FuzzArgs {
             false => CaseGenerator::new(self.oracle.language()),
         };
         let names: Vec<_> = fuzzer.engines.iter().map(|(name, _)| name.as_str()).collect();
-        writeln!(out, "{} beside the oracle {:?}", names.join(", "), self.oracle)?;
+        writeln!(out, "{} against the oracle {:?}", names.join(", "), self.oracle)?;
         let (watch, mut told) = (Stopwatch::start(), Duration::ZERO);
         let (mut pairs, mut undecided_pairs, mut findings, mut seed) = (0, 0, 0, self.seed);
         while pairs < self.pairs && findings < self.findings {
@@ -88,7 +88,7 @@ impl FuzzArgs {
         let (first, last, seconds) = (self.seed, seed - 1, watch.elapsed().as_secs());
         writeln!(out, "seeds {first} to {last}, {seconds} s")?;
         if undecided_pairs > 0 {
-            writeln!(out, "{undecided_pairs} pairs differ where the answer hangs on a last bit")?;
+            writeln!(out, "{undecided_pairs} pairs differ where the result depends on rounding")?;
         }
         writeln!(out, "{pairs} pairs agree, {findings} differ")?;
         for (name, engine) in &fuzzer.engines {
@@ -126,7 +126,7 @@ impl FuzzArgs {
         let script = mismatch.script();
         writeln!(out, "\n{script}")?;
         fs::create_dir_all(&self.keep)
-            .with_context(|| format!("cannot make {}", self.keep.display()))?;
+            .with_context(|| format!("cannot create {}", self.keep.display()))?;
         let path = self.keep.join(format!("seed-{}.test", mismatch.seed));
         fs::write(&path, script).with_context(|| format!("cannot write {}", path.display()))?;
         writeln!(out, "kept as {}", path.display())?;

@@ -219,7 +219,7 @@ fn query_ms(load: &Blast, query: &str) -> anyhow::Result<f64> {
     let (client, end_ms) = (QueryClient::new(&load.url), load.load.cadence.at(load.ticks));
     let ask = |_| {
         let watch = Stopwatch::start();
-        ensure!(client.vector(query, end_ms)?.len() == 1, "{query} has found nothing");
+        ensure!(client.vector(query, end_ms)?.len() == 1, "{query} returned no data");
         Ok(watch.seconds() * 1e3)
     };
     Ok(median(&(0..REPETITIONS).map(ask).collect::<anyhow::Result<Vec<f64>>>()?))

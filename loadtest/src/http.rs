@@ -21,11 +21,11 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 /// A version of remote write.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Protocol {
-    /// Each series has the texts of its labels.
+    /// Each series contains its label strings.
     #[default]
     #[value(name = "1.0")]
     V1,
-    /// A request has each text once, and series have their numbers.
+    /// Series refer to the request's symbol table.
     #[value(name = "2.0")]
     V2,
 }

@@ -63,11 +63,11 @@ pub struct ImportBenchArgs {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Row {
-    /// Blocks into raw and all tiers, beside vmctl.
+    /// Blocks into raw and all tiers, compared with vmctl.
     Raw,
     /// Blocks into 1h and 1d.
     Rollups,
-    /// OpenMetrics, beside promtool.
+    /// OpenMetrics, compared with promtool.
     Openmetrics,
     /// Ten times the days.
     Tenfold,

@@ -42,7 +42,7 @@ pub struct KillArgs {
     /// What the hosts expose.
     #[arg(long, value_enum, default_value = "node")]
     pub shape: Shape,
-    /// Decides the moments; by default the present does.
+    /// Random seed for the kill times. Defaults to the current time.
     #[arg(long)]
     pub seed: Option<u64>,
 }

@@ -185,7 +185,7 @@ fn read_request(connection: &mut impl BufRead, request: &mut Vec<u8>) -> io::Res
         None => Some(0),
     };
     let length =
-        length.ok_or_else(|| io::Error::other("the length of a body is no number, or too much"))?;
+        length.ok_or_else(|| io::Error::other("the length of a body is invalid or too large"))?;
     let head_end = request.len();
     request.resize(head_end + length, 0);
     connection.read_exact(&mut request[head_end..])?;

@@ -47,23 +47,23 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Send identity-carrying samples as fast as the server takes them.
+    /// Send verifiable samples as fast as the server accepts them.
     Blast(BlastArgs),
-    /// Read everything back and judge it against a ledger.
+    /// Read all samples back and verify them against a ledger.
     Verify(VerifyArgs),
-    /// Send load to a Varve that is killed with SIGKILL again and again, then verify.
+    /// Send load to a Varve that is repeatedly killed with SIGKILL, then verify.
     Kill(KillArgs),
-    /// Let a cluster of real processes suffer under load, then verify.
+    /// Inject faults into a cluster of real processes under load, then verify.
     Chaos(ChaosArgs),
-    /// Send five days of samples to nodes that are killed while these leave for the archive, then verify.
+    /// Send five days of samples to nodes that are killed during archiving, then verify.
     Archive(ArchiveArgs),
-    /// Have a cluster with a year in its archive answer Grafana, beside a Prometheus, and measure queries.
+    /// Compare Grafana's queries over an archived year with Prometheus, and measure queries.
     Year(YearArgs),
     /// Compare the shipped dashboards over two downsampled years with a Prometheus that has the raw samples.
     OldGraphs(OldGraphsArgs),
-    /// Try which object stores an archive can have.
+    /// Test which object stores are safe for an archive.
     Stores(StoresArgs),
-    /// Have a node scrape the same targets as a Prometheus, or three nodes share them, and compare what is stored.
+    /// Scrape the same targets as a Prometheus, or shard them across three nodes, and compare what is stored.
     Scrape(ScrapeArgs),
     /// Measure clusters of 1 to 12 nodes, idle and under a steady load; or three nodes at their maximum rate.
     Cluster(ClusterArgs),
@@ -71,21 +71,21 @@ enum Command {
     Alerts(AlertsArgs),
     /// Measure what passwords, TLS, HA pairs and the limits of tenants cost.
     Access(AccessArgs),
-    /// Measure what a noisy tenant costs the others, and a query over everything the writes.
+    /// Measure the impact of a noisy tenant on others, and of a query over all series on writes.
     Neighbors(NeighborsArgs),
     /// Measure how costs grow with series, churn, partitions and the days of the archive.
     Growth(GrowthArgs),
     /// Run the same load and queries against Varve, Prometheus and VictoriaMetrics.
     Peers(PeersArgs),
-    /// Measure the CPU per sample of remote write, OTLP and Influx lines, beside VictoriaMetrics.
+    /// Measure the CPU per sample of remote write, OTLP and Influx lines, compared with VictoriaMetrics.
     Protocols(ProtocolsArgs),
-    /// Measure queries over hours, days and a week, beside VictoriaMetrics.
+    /// Measure queries over hours, days and a week, compared with VictoriaMetrics.
     Ranges(RangesArgs),
     /// Measure how soon a delete is hidden, and queries with and without open deletes.
     Deletes(DeletesArgs),
-    /// Measure SQL beside PromQL and DuckDB, usage recording, and drop rules.
+    /// Measure SQL against PromQL and DuckDB, usage recording, and drop rules.
     Sql(SqlBenchArgs),
-    /// Measure imports beside vmctl and promtool, recovery copies, and a restore.
+    /// Measure imports against vmctl and promtool, recovery copies, and a restore.
     Import(ImportBenchArgs),
     /// Check the results of a global query endpoint over real clusters and Prometheus servers.
     Global(GlobalArgs),
@@ -93,7 +93,7 @@ enum Command {
     GlobalBench(GlobalBenchArgs),
     /// Run Prometheus' test scripts through an engine.
     Promqltest(SuiteArgs),
-    /// Ask engines random queries over random series, and compare what they say.
+    /// Run random queries over random series, and compare the engines' results.
     Fuzz(FuzzArgs),
 }
 
@@ -114,40 +114,40 @@ struct BlastArgs {
     /// What a host exposes.
     #[arg(long, value_enum, default_value = "node")]
     shape: Shape,
-    /// Samples a series.
+    /// Samples per series.
     #[arg(long, default_value_t = 60)]
     ticks: u32,
     /// Milliseconds between two samples of a series.
     #[arg(long, default_value_t = 15_000)]
     step_ms: i64,
-    /// Timestamp of the first sample; by default the last sample is at the present.
+    /// Timestamp of the first sample; by default the last sample has the current time.
     #[arg(long)]
     start_ms: Option<i64>,
     /// Value of the `run` label.
     #[arg(long, default_value = "a")]
     run: String,
-    /// Series, one sample each, a request carries.
+    /// Series per request, with one sample each.
     #[arg(long, default_value_t = 2000)]
     samples_per_request: u32,
     /// Parallel connections.
     #[arg(long, default_value_t = 4)]
     connections: u32,
-    /// Samples a second; by default as many as the server takes.
+    /// Samples per second; by default as many as the server accepts.
     #[arg(long)]
     rate: Option<f64>,
     /// The version of remote write; 2.0 is for floats.
     #[arg(long, value_enum, default_value = "1.0")]
     protocol: Protocol,
-    /// Who compresses: patched costs the sender nothing, stock is the usual encoder.
+    /// Snappy encoder: patched costs the sender nothing, stock is the usual encoder.
     #[arg(long, value_enum, default_value = "patched")]
     compression: Compression,
-    /// Of a hundred acked requests, how many are sent a second time.
+    /// Percentage of acknowledged requests that are sent twice.
     #[arg(long, default_value_t = 0)]
     resend_percent: u64,
-    /// Seconds a request is tried again before the run fails.
+    /// Seconds to retry a request before the run fails.
     #[arg(long, default_value_t = 120)]
     patience_s: u64,
-    /// Stop after so many seconds even if there are ticks left.
+    /// Stop after this many seconds even if there are ticks left.
     #[arg(long)]
     duration_s: Option<u64>,
     /// Where to write the ledger, which must not exist.
@@ -274,7 +274,7 @@ fn print_verdict(verdict: &VerifyReport, out: &mut impl Write) -> anyhow::Result
     for example in &verdict.examples {
         writeln!(out, "  {example}")?;
     }
-    let word = if verdict.is_clean() { "every acked sample is there once" } else { "VIOLATED" };
+    let word = if verdict.is_clean() { "every acked sample is stored once" } else { "VIOLATED" };
     writeln!(out, "{word}")?;
     Ok(exit_code(verdict))
 }

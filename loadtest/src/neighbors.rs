@@ -84,7 +84,7 @@ impl NeighborsArgs {
     }
 
     fn noisy_tenant(&self, folder: &Path, report: &mut Report) -> anyhow::Result<()> {
-        report.tell("one tenant writes and asks ten times as much as the others")?;
+        report.tell("one tenant writes and queries ten times as much as the others")?;
         let node = self.start(folder, &["--tenancy.enabled"])?;
         for tenant in [OTHERS, NOISY] {
             let start_ms = now_ms() - i64::from(HISTORY_TICKS) * STEP_MS;
@@ -114,7 +114,7 @@ impl NeighborsArgs {
     }
 
     fn query_over_everything(&self, folder: &Path, report: &mut Report) -> anyhow::Result<()> {
-        report.tell("a query over everything runs beside a full load")?;
+        report.tell("running a query over all series under full write load")?;
         let (node, end_ms) = (self.start(folder, &[])?, now_ms());
         let (hosts, ticks) = EVERYTHING;
         writes::blast(&node, hosts, ticks, end_ms - i64::from(ticks) * STEP_MS)?
@@ -139,7 +139,7 @@ impl NeighborsArgs {
         let lost = (1.0 - beside / alone) * 100.0;
         let measured =
             format!("{lost:.0} %: {alone:.2} M samples/s alone, {beside:.2} M beside it");
-        report.add("what a full load loses beside a query over everything", "≤ 10 %", measured);
+        report.add("write throughput lost during a query over all series", "≤ 10 %", measured);
         report.add("… and the query takes", "", format!("{:.1} s", median(&query_s)));
         Ok(())
     }

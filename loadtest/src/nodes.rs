@@ -34,7 +34,7 @@ pub(crate) fn trust(varve: &Path, folder: &Path, is_tls: bool) -> anyhow::Result
     let mut make = Command::new(varve);
     make.args(["cluster", "certificates"]).arg(&certificates).stdout(Stdio::null());
     let made = make.status().with_context(|| format!("start {}", varve.display()))?;
-    ensure!(made.success(), "{} makes no certificates: {made}", varve.display());
+    ensure!(made.success(), "{} failed to create certificates: {made}", varve.display());
     Ok(format!("--cluster.certificates={}", certificates.display()))
 }
 
@@ -148,7 +148,7 @@ impl Nodes {
             last = self.nodes.iter().try_for_each(look).err().unwrap_or_default();
             anyhow::Ok(last.is_empty().then_some(()))
         })?;
-        whole.with_context(|| format!("the cluster is not whole after {TIMEOUT:?}: {last}"))
+        whole.with_context(|| format!("the cluster is not healthy after {TIMEOUT:?}: {last}"))
     }
 
     /// Whether all of that is so right now, and every node leads something.

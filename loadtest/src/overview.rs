@@ -109,7 +109,7 @@ impl Overview {
             anyhow::Ok(now.ok().as_ref().and_then(&wanted))
         })?;
         seen.with_context(|| {
-            format!("the cluster is not as it should be after {timeout:?}: {last}")
+            format!("the cluster is not in the expected state after {timeout:?}: {last}")
         })
     }
 
@@ -120,7 +120,7 @@ impl Overview {
             let has_left = partitions.all(|one| one.left_ms.is_some_and(|left| left >= left_ms));
             (has_left && !now.partitions.is_empty()).then_some(())
         })
-        .context("have days leave for the archive")
+        .context("archive days")
     }
 
     /// Whether every node answers and every partition has all of its replicas, and no others.

@@ -74,14 +74,14 @@ pub struct PeersArgs {
     /// Loads to write.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "new,steady,million,wide")]
     loads: Vec<WriteLoad>,
-    /// Measure samples that are days old instead: five days of 1,000 series, which leave for Varve's archive. Prometheus
+    /// Measure samples that are days old instead: five days of 1,000 series, which Varve archives. Prometheus
     /// takes too long for that, unless `--only` names it.
     #[arg(long)]
     old_samples: bool,
     /// Measure scraping instead: these targets, or all.
     #[arg(long, value_enum, value_delimiter = ',', num_args = 0.., default_missing_values = ["gzipped", "plain", "small", "many"])]
     scraping: Vec<ScrapeLoad>,
-    /// The program of SeaweedFS, where Varve has its archive then (package `seaweedfs` of conda-forge).
+    /// The SeaweedFS binary, for Varve's archive (package `seaweedfs` of conda-forge).
     #[arg(long, default_value = "weed")]
     weed: PathBuf,
     /// Skip the queries (they need the loads `new`, `steady` and `wide`).
@@ -211,7 +211,7 @@ impl PeersArgs {
                 if !load.is_for(product) || !takes(product) {
                     continue;
                 }
-                progress(&format!("{product} takes the load {load}, round {round}"))?;
+                progress(&format!("{product} ingests the load {load}, round {round}"))?;
                 let mut server =
                     ServerProcess::new(product, binary, folder.join(product.to_string()))?;
                 server.start()?;
@@ -246,7 +246,7 @@ impl PeersArgs {
             if !is_measured(product) {
                 continue;
             }
-            progress(&format!("{product} takes five days of samples"))?;
+            progress(&format!("{product} ingests five days of samples"))?;
             let own = folder.join(product.to_string());
             let bench = OldSamplesBench {
                 product,
@@ -284,7 +284,7 @@ impl PeersArgs {
         servers: &[(ServerProcess, TimestampMs)],
         figures: &mut Figures,
     ) -> anyhow::Result<()> {
-        progress("all answer queries")?;
+        progress("querying all servers")?;
         servers.iter().try_for_each(|(server, _)| server.thaw())?;
         pause(SETTLE);
         for _ in 0..self.rounds {
@@ -295,7 +295,7 @@ impl PeersArgs {
         }
         servers.iter().try_for_each(|(server, _)| server.freeze())?;
         for (server, _) in servers {
-            progress(&format!("{} answers queries beside writes", server.product))?;
+            progress(&format!("{} serves queries during writes", server.product))?;
             server.thaw()?;
             for _ in 0..self.rounds {
                 figures.smallest.push(queries::smallest(server)?);

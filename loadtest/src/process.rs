@@ -86,7 +86,7 @@ pub(crate) fn sockets(pid: u32) -> anyhow::Result<usize> {
 /// There is no such process.
 pub fn signal(pid: u32, signal: &str) -> anyhow::Result<()> {
     let sent = Command::new("kill").arg(signal).arg(pid.to_string()).status()?;
-    ensure!(sent.success(), "process {pid} has ended by itself");
+    ensure!(sent.success(), "process {pid} exited unexpectedly");
     Ok(())
 }
 

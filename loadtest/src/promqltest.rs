@@ -17,7 +17,7 @@ pub struct SuiteArgs {
     /// Run only this engine; may be given several times.
     #[arg(long = "engine", value_name = "ENGINE")]
     engines: Vec<String>,
-    /// Instead change one expectation of each file, and demand that the file fails.
+    /// Instead change one expectation of each file, and check that the file fails.
     #[arg(long)]
     mutate: bool,
     /// Run only the files whose names contain this text.
@@ -69,7 +69,7 @@ impl SuiteArgs {
             }
             if self.mutate {
                 let line = run_mutated(&path, engine)?;
-                writeln!(out, "  {name}: fails as it must with line {line} changed")?;
+                writeln!(out, "  {name}: fails as expected with line {line} changed")?;
                 counts.passed += 1;
                 continue;
             }

@@ -29,19 +29,19 @@ pub struct ScrapeArgs {
     /// The Prometheus binary (Debian package `prometheus`).
     #[arg(long, default_value = "/usr/bin/prometheus")]
     pub prometheus: PathBuf,
-    /// That of `node_exporter` (Debian package `prometheus-node-exporter`).
+    /// The `node_exporter` binary (Debian package `prometheus-node-exporter`).
     #[arg(long, default_value = "/usr/bin/prometheus-node-exporter")]
     pub node_exporter: PathBuf,
     /// A Python that has `prometheus-flask-exporter`.
     #[arg(long, default_value = "python3")]
     pub python: PathBuf,
-    /// Folder for data and logs. Nothing is left of it if all is well.
+    /// Folder for data and logs. It is removed if the run passes.
     #[arg(long, default_value = "scrape")]
     pub folder: PathBuf,
     /// How long both scrape, in seconds.
     #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u32).range(30..=86_400))]
     pub length_s: u32,
-    /// Have three nodes share 300 targets instead, for about four minutes.
+    /// Shard 300 targets across three nodes instead, for about four minutes.
     #[arg(long)]
     pub gateways: bool,
 }
@@ -54,13 +54,13 @@ impl ScrapeArgs {
     pub fn run(&self, out: &mut impl Write) -> anyhow::Result<bool> {
         // What an earlier run has left there would get into this one.
         fs::create_dir(&self.folder)
-            .with_context(|| format!("make the folder {}", self.folder.display()))?;
+            .with_context(|| format!("create the folder {}", self.folder.display()))?;
         let is_right =
             if self.gateways { gateways::run(self, out)? } else { beside::run(self, out)? };
         if is_right {
             fs::remove_dir_all(&self.folder)?;
         } else {
-            writeln!(out, "all that is left of it is in {}", self.folder.display())?;
+            writeln!(out, "data and logs are in {}", self.folder.display())?;
         }
         Ok(is_right)
     }

@@ -46,13 +46,13 @@ pub struct SqlBenchArgs {
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 enum Row {
-    /// `SELECT 1`, and `promql()` beside the query API.
+    /// `SELECT 1`, and `promql()` compared with the query API.
     Short,
-    /// Grouping 10 million archived samples, beside DuckDB.
+    /// Grouping 10 million archived samples, compared with DuckDB.
     Group,
     /// Memory of an export of 100 million samples.
     Export,
-    /// Write latency beside a cross join.
+    /// Write latency during a cross join.
     Writes,
     /// A short query with and without usage recording.
     Usage,

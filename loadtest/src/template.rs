@@ -23,7 +23,7 @@ const TIMESTAMP_MS: Range<i64> = 1 << 35..1 << 42;
 pub enum Compression {
     /// Once, with the samples as literals; nothing is compressed while sending.
     Patched,
-    /// The `snap` crate, every time: smaller on the wire, dearer for the sender.
+    /// The `snap` crate, every time: smaller on the wire, more CPU for the sender.
     Stock,
 }
 

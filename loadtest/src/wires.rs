@@ -86,7 +86,7 @@ impl Wires {
         let used = await_some(USE_TIMEOUT, || {
             anyhow::Ok(links.iter().any(|link| held_bytes(link) > 0).then_some(()))
         })?;
-        used.with_context(|| format!("nobody has used the links {links:?} since they were cut"))
+        used.with_context(|| format!("no node has used the links {links:?} since they were cut"))
     }
 
     /// All links are whole again.

@@ -42,7 +42,7 @@ pub struct YearArgs {
     /// The program that writes days into an archive (the example `archive_year` in `node`).
     #[arg(long)]
     pub writer: PathBuf,
-    /// That of SeaweedFS, which keeps the archive (package `seaweedfs` of conda-forge).
+    /// The SeaweedFS binary, for the archive (package `seaweedfs` of conda-forge).
     #[arg(long, default_value = "weed")]
     pub weed: PathBuf,
     /// The Prometheus binary (Debian package `prometheus`).
@@ -51,7 +51,7 @@ pub struct YearArgs {
     /// The `VictoriaMetrics` binary (Debian package `victoria-metrics`).
     #[arg(long, default_value = "/usr/bin/victoria-metrics")]
     pub victoria_metrics: PathBuf,
-    /// Folder for data and logs. Nothing is left of it if all is well.
+    /// Folder for data and logs. It is removed if the run passes.
     #[arg(long, default_value = "year")]
     pub folder: PathBuf,
     /// Simulated hosts of 100 series each, for the queries that are measured.
@@ -67,7 +67,7 @@ impl YearArgs {
     pub fn run(&self, out: &mut impl Write) -> anyhow::Result<bool> {
         // What an earlier run has left there would get into this one.
         fs::create_dir(&self.folder)
-            .with_context(|| format!("make the folder {}", self.folder.display()))?;
+            .with_context(|| format!("create the folder {}", self.folder.display()))?;
         let (load, watch) = (YearLoad::new(now_ms(), self.hosts), Stopwatch::start());
         let mut told = |what: &str| writeln!(out, "{:.0} s: {what}", watch.seconds());
         let mut store =
@@ -86,7 +86,7 @@ impl YearArgs {
         told("the nodes have the last days")?;
         // The second day, too, so that both sides of that are asked.
         Overview::await_left(&urls[0], load.first_sent_end_ms() + DAY_MS)?;
-        told("two of these have left for the archive")?;
+        told("two of these are archived")?;
 
         let (fleet, end_ms) = (&load.fleets[0], load.end_ms);
         let sides = Sides { nodes: &urls, prometheus: &prometheus.url, fleet, end_ms };
@@ -99,7 +99,7 @@ impl YearArgs {
         for product in [Product::Prometheus, Product::VictoriaMetrics] {
             writeln!(
                 out,
-                "{:.0} s: {product} takes a month of the measured samples",
+                "{:.0} s: {product} ingests a month of the measured samples",
                 watch.seconds()
             )?;
             let peer = self.start_peer(product, &load.fleets[1..], &load, load.last_month())?;
@@ -109,7 +109,7 @@ impl YearArgs {
         if is_right {
             fs::remove_dir_all(&self.folder)?;
         } else {
-            writeln!(out, "all that is left of it is in {}", self.folder.display())?;
+            writeln!(out, "data and logs are in {}", self.folder.display())?;
         }
         Ok(is_right)
     }

@@ -220,7 +220,7 @@ fn the_command_says_what_it_found_and_fails() {
     let bench = Bench::new();
     let (code, text) = check(&bench);
     assert_eq!(code, Some(0), "{text}");
-    assert!(text.ends_with("every acked sample is there once\n"), "{text}");
+    assert!(text.ends_with("every acked sample is stored once\n"), "{text}");
     bench.liar.store().series("node_metric", 0).pop_first();
     let (code, text) = check(&bench);
     assert_eq!(code, Some(1), "{text}");

@@ -31,7 +31,7 @@ pub(crate) fn build(cargo: &Cargo, commit: &str) -> Result<PathBuf> {
     // It must outlive the copy: with a shared target folder, the next build replaces the program.
     let build = cargo.in_checkout(worktree.path()).shipped()?;
     let built = build.program("varve")?;
-    fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     // Under its name only once it is whole.
     let part = program.with_extension("part");
     let kept = fs::copy(built, &part);

@@ -26,28 +26,28 @@ pub(crate) struct Bench {
 #[group(multiple = false)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag, and clap admits only one")]
 struct Subject {
-    /// The whole product beside its peers: writes, scraping, queries of an hour, a week and a year, rules, and `--ranges`.
+    /// The whole product against its peers: writes, scraping, queries of an hour, a week and a year, rules, and `--ranges`.
     #[arg(long)]
     all: bool,
     /// Queries over hours, days and a week; with `--victoria-metrics PROGRAM`, their ratios to that peer.
     #[arg(long)]
     ranges: bool,
-    /// CPU per sample of remote write, OTLP and Influx lines, beside VictoriaMetrics.
+    /// CPU per sample of remote write, OTLP and Influx lines, compared with VictoriaMetrics.
     #[arg(long)]
     protocols: bool,
     /// How soon a delete is hidden, and queries with and without open deletes.
     #[arg(long)]
     deletes: bool,
-    /// SQL beside PromQL and DuckDB, and the cost of usage recording and drop rules.
+    /// SQL against PromQL and DuckDB, and the cost of usage recording and drop rules.
     #[arg(long)]
     sql: bool,
     /// Clusters of 1, 3, 6 and 12 nodes, idle and under a steady load; with `--saturation`, three at their maximum rate.
     #[arg(long)]
     cluster: bool,
-    /// What samples cost that have left for the archive, and queries of them.
+    /// The cost of archiving samples, and of querying them.
     #[arg(long)]
     archive: bool,
-    /// Imports beside `vmctl` and `promtool`, the cost of recovery copies, and the time of a restore.
+    /// Imports against `vmctl` and `promtool`, the cost of recovery copies, and the time of a restore.
     #[arg(long)]
     import: bool,
     /// The global query endpoint: pushdown to three clusters, remote read, pruning, and 200 sources.
@@ -59,13 +59,13 @@ struct Subject {
     /// What passwords, TLS, HA pairs and the limits of tenants cost.
     #[arg(long)]
     access: bool,
-    /// What a noisy tenant costs the others, and a query over everything the writes.
+    /// The impact of a noisy tenant on others, and of a query over all series on writes.
     #[arg(long)]
     neighbors: bool,
     /// How costs grow with series, churn, partitions and the days of the archive.
     #[arg(long)]
     growth: bool,
-    /// The instructions of hot loops; installs valgrind and what drives it.
+    /// The instructions of hot loops; installs valgrind and the benchmark runner.
     #[arg(long)]
     instructions: bool,
 }

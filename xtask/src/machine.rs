@@ -61,8 +61,8 @@ pub(crate) const TESTS: &[Need] = &[
 
 /// What installs the object stores that tests talk to.
 pub(crate) const SERVERS: &[Need] = &[
-    need("virtualenv", "holds moto, which plays S3 in tests", Sign::Program("virtualenv")),
-    need("npm", "installs azurite, which plays Azure in tests", Sign::Program("npm")),
+    need("virtualenv", "installs moto, which emulates S3 in tests", Sign::Program("virtualenv")),
+    need("npm", "installs azurite, which emulates Azure in tests", Sign::Program("npm")),
 ];
 
 /// What builds the web pages, and drives them.
@@ -73,7 +73,7 @@ pub(crate) const PAGES: &[Need] = &[
 
 /// What holds Python packages.
 pub(crate) const PYTHON: &[Need] =
-    &[need("virtualenv", "holds a web application with metrics", Sign::Program("virtualenv"))];
+    &[need("virtualenv", "runs a web application with metrics", Sign::Program("virtualenv"))];
 
 /// What is scraped beside that application, and who else scrapes.
 pub(crate) const SCRAPED: &[Need] = &[
@@ -127,7 +127,7 @@ pub(crate) fn provide(needs: &[&[Need]]) -> Result<()> {
     install.args(["install", "--yes", "--no-install-recommends"]);
     install.args(missing.iter().map(|need| need.package));
     if !Sign::Program("apt-get").is_there() {
-        bail!("this is not Debian: install what these packages hold, then try again");
+        bail!("this is not Debian: install the equivalents of these packages, then try again");
     }
     if !is_root() {
         bail!("run this, then try again:\n  sudo apt-get update && sudo {}", typed(&install));

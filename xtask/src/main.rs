@@ -69,15 +69,15 @@ enum Command {
     Lint,
     /// Check everything and change nothing: format, lints, tests, documentation, house rules.
     Verify,
-    /// Change what can be changed mechanically: format, lints, generated documents.
+    /// Apply automatic fixes: format, lints, generated documents.
     Fix,
-    /// Measure Varve beside its peers.
+    /// Measure Varve against its peers.
     Bench(bench::Bench),
     /// Run Prometheus' PromQL test scripts, and show the counts of each file.
     Promqltest {
         /// The folder whose `*.test` files are run.
         folder: PathBuf,
-        /// More arguments, as of `varve-loadtest promqltest`.
+        /// More arguments for `varve-loadtest promqltest`.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
@@ -90,13 +90,13 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
-    /// Kill nodes and their store while samples leave for the archive; `archive -- --help` lists all arguments.
+    /// Kill nodes and their store during archiving; `archive -- --help` lists all arguments.
     Archive {
         /// Arguments for `varve-loadtest archive`.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
-    /// Compare what Grafana gets of a year in the archive with Prometheus, and measure queries of it; `year -- --help` lists
+    /// Compare Grafana's queries over an archived year with Prometheus, and measure queries; `year -- --help` lists
     /// all arguments.
     Year {
         /// Arguments for `varve-loadtest year`.
@@ -110,14 +110,14 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
-    /// Have a node scrape the same targets as a Prometheus, and compare what both have stored; with `--gateways`, have three
+    /// Scrape the same targets as a Prometheus, and compare what both have stored; with `--gateways`, have three
     /// nodes share targets while one of them leaves, is killed, or is cut off. `scrape -- --help` lists all arguments.
     Scrape {
         /// Arguments for `varve-loadtest scrape`.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
-    /// Let a changing fleet pass through three simulated years of retention, and check what each tier keeps.
+    /// Simulate three years of retention with series churn, and check what each tier keeps.
     Retention,
     /// Have two Prometheus servers send the same samples for ten minutes, while first one and then the other is killed.
     HaPairs,
@@ -145,9 +145,9 @@ enum Command {
     },
     /// Inject faults into simulated clusters; the same seed gives the same run.
     Simulate(simulate::Simulate),
-    /// Ask engines random queries over random series, and compare; `fuzz -- --help` lists all arguments.
+    /// Compare engines on random queries over random series; `fuzz -- --help` lists all arguments.
     Fuzz {
-        /// Compare what the archive's tiers give with what samples do instead, for so many queries that both can answer.
+        /// Compare results from downsampled tiers and raw samples instead, for this many queries that both support.
         /// Must come first.
         #[arg(long, value_name = "QUERIES")]
         archive: Option<u32>,
@@ -163,7 +163,7 @@ enum Command {
     Dev(up::Dev),
     /// Generate Grafana's dashboards again, after their sources have changed.
     Dashboards,
-    /// Check the house rules that no compiler knows.
+    /// Check the house rules that the compiler does not enforce.
     Tidy,
     #[command(hide = true)]
     Greet(greeting::Greet),

@@ -21,10 +21,10 @@ const BUGS_TEST: &str = "simulation::planted_bugs_are_found";
 /// Which simulations to run.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Simulate {
-    /// How many seeds.
+    /// Number of seeds.
     #[arg(long, default_value_t = 100)]
     seeds: u64,
-    /// The first of them; by default the present decides.
+    /// The first seed. Defaults to the current time.
     #[arg(long)]
     first: Option<u64>,
     /// Simulated seconds of faults for each seed.
@@ -33,7 +33,7 @@ pub(crate) struct Simulate {
     /// Only odd seeds. They have no archive, and take a fraction of the time.
     #[arg(long)]
     no_archive: bool,
-    /// Plant this bug, and say which seed finds it; `all` for one after the other.
+    /// Inject this bug, and report which seed finds it; `all` tries each in turn.
     #[arg(long, value_name = "NAME")]
     bug: Option<String>,
 }
@@ -80,7 +80,7 @@ impl Simulate {
         );
         match failed.as_slice() {
             [] if *runs == self.seeds => Ok(()),
-            [] => bail!("{} simulations did not come to an end", self.seeds - runs),
+            [] => bail!("{} simulations did not finish", self.seeds - runs),
             failed => bail!("{}", remedy(failed, self.seconds)),
         }
     }

@@ -42,7 +42,7 @@ pub(crate) fn run(root: &Path) -> Result<()> {
     if breaches.is_empty() {
         Ok(())
     } else {
-        bail!("{} breaches of the house rules", breaches.len())
+        bail!("{} violations of the house rules", breaches.len())
     }
 }
 

@@ -34,13 +34,13 @@ pub(crate) fn fuzz(cargo: &Cargo, queries: u32) -> Result<()> {
         let before = compared / TOLD_EVERY;
         compared += more.parse::<u32>()?;
         if compared / TOLD_EVERY > before {
-            println!("{compared} queries give the same");
+            println!("{compared} queries have equal results");
         }
         Ok(())
     })?;
-    ensure!(status.success(), "after {compared} queries one gives something else ({status})");
+    ensure!(status.success(), "after {compared} queries a result differs ({status})");
     ensure!(compared >= queries, "only {compared} queries were compared");
-    println!("{compared} queries of tiers and of samples give the same, within 1e-9");
+    println!("{compared} queries of tiers and of samples have equal results, within 1e-9");
     Ok(())
 }
 

@@ -34,11 +34,11 @@ const CONFIG_VARIABLE: &str = "VARVE_CONFIG_FILE";
 /// Brings one node up.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Up {
-    /// Folder for all that is stored.
+    /// Data directory.
     #[arg(long = "storage.path", default_value = "./data", value_name = "DIR")]
     storage_path: PathBuf,
 
-    /// Address on which to serve.
+    /// Listen address.
     #[arg(long = "web.listen-address", default_value = "127.0.0.1:9009", value_name = "ADDRESS")]
     listen_address: String,
 
@@ -50,15 +50,15 @@ pub(crate) struct Up {
 /// Runs a node, or a cluster of several, with the log on the terminal.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Dev {
-    /// How many nodes.
+    /// Number of nodes.
     #[arg(long, default_value_t = 1)]
     nodes: u16,
 
-    /// Folder for all that is stored.
+    /// Data directory.
     #[arg(long = "storage.path", value_name = "DIR")]
     storage_path: Option<PathBuf>,
 
-    /// Address on which to serve; of a cluster, the first node does.
+    /// Listen address; in a cluster, that of the first node.
     #[arg(long = "web.listen-address", value_name = "ADDRESS")]
     listen_address: Option<String>,
 
@@ -75,7 +75,7 @@ impl Up {
         // Known before the build rather than after it.
         ensure!(
             TcpStream::connect(&address).is_err(),
-            "something answers on {address} already; stop it, or choose another \
+            "another process is listening on {address}; stop it, or choose another \
              --web.listen-address"
         );
         println!("building; the first build on a machine takes 30 to 60 minutes on two cores");
@@ -84,10 +84,11 @@ impl Up {
             Some(_) => None,
             None => starter(&self.storage_path, &address, &self.args)?,
         };
-        let mut greet = Command::new(std::env::current_exe().context("cannot find myself")?);
+        let mut greet =
+            Command::new(std::env::current_exe().context("cannot locate the xtask executable")?);
         greet.args(["greet", "--address", &address]);
         greet.args(["--pid", &std::process::id().to_string()]);
-        greet.spawn().context("cannot start the greeting")?;
+        greet.spawn().context("cannot start the readiness check")?;
         let mut node = Command::new(varve);
         node.arg("run").arg("--storage.path").arg(&self.storage_path);
         node.args(["--web.listen-address", &self.listen_address]);

@@ -23,7 +23,7 @@ pub(crate) fn verify(cargo: &Cargo) -> Result<()> {
     checks.record("doc", doc(cargo));
     checks.record("test", Test::default().run(cargo));
     checks.finish()?;
-    println!("verify: all is well");
+    println!("verify: all checks passed");
     Ok(())
 }
 

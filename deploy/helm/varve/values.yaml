@@ -12,7 +12,7 @@ ingester:
   allowSharedNodes: false   # true: several may run on one Kubernetes node, whose loss can then stop the cluster or lose samples
   imageTag: ""        # overrides image.tag, to upgrade only the ingesters
   storage: 100Gi
-  storageClass: ""    # a local disk, if you can choose: each write waits for it
+  storageClass: ""    # prefer a local disk: each write waits for a sync
   resources:
     requests: {cpu: "1", memory: 4Gi}
     limits: {memory: 4Gi}
@@ -55,7 +55,7 @@ archive:
 # Mutual TLS between processes: a Secret for each component, such as varve-ingester, with ca.pem, node.pem and node.key.
 certificates:
   enabled: true       # false: any client that reaches port 9095 is trusted
-  issuer: {}          # {kind: ClusterIssuer, name: …}: cert-manager makes the certificates
+  issuer: {}          # {kind: ClusterIssuer, name: …}: cert-manager issues the certificates
 
 # TLS and logins of the API: a Secret with web.yml (--web.config.file) and logins.yml (--web.logins.file).
 web:
@@ -82,7 +82,7 @@ alertmanagerYml: |
   route: {receiver: nobody}
   receivers: [{name: nobody}]
 
-# The service account's annotations can name a role of the cloud, for the archive.
+# The service account's annotations can name a cloud IAM role for the archive.
 # GKE Workload Identity also needs VARVE_ARCHIVE_INSTANCE_CREDENTIALS: "true" in env.
 serviceAccount:
   annotations: {}

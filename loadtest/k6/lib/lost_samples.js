@@ -27,7 +27,7 @@ function number(urls, query) {
     }
     sleep(1);
   }
-  throw new Error(`nobody answers ${query}`);
+  throw new Error(`no node responds to ${query}`);
 }
 
 /** Counts what k6 has counted, over its own API. */

@@ -93,7 +93,7 @@ const SCENARIOS = {
 /** k6's options for a scenario. No scenario may lose a sample. */
 export function options_of(name, profile) {
   if (!SCENARIOS[name]) {
-    throw new Error(`there is no scenario "${name}", only ${Object.keys(SCENARIOS).join(', ')}`);
+    throw new Error(`unknown scenario "${name}"; expected one of ${Object.keys(SCENARIOS).join(', ')}`);
   }
   const { scenarios, thresholds } = SCENARIOS[name](profile);
   return {

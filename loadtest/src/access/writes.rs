@@ -48,7 +48,7 @@ pub(super) fn measure(
     rounds: u32,
     report: &mut Report,
 ) -> anyhow::Result<()> {
-    report.tell("five nodes take the same samples in turn")?;
+    report.tell("writing the same samples to five nodes in turn")?;
     let open = |name: &str| MeasuredNode::plain(start_node(varve, folder.join(name), &[])?, "");
     let (password, tls) = (with_password(varve, folder)?, with_tls(varve, folder)?);
     let mut storing = [open("open")?, open("twin")?, password, tls];
@@ -79,7 +79,11 @@ pub(super) fn measure(
     let used_s: Vec<f64> = after.iter().zip(before).map(|(after, before)| after - before).collect();
     let open_s = f64::midpoint(used_s[0], used_s[1]);
     let more = |node: usize| format!("{:+.1} %", (used_s[node] / open_s - 1.0) * 100.0);
-    report.add("CPU of an open node, µs a sample", "", format!("{:.3}", open_s * 1e6 / samples));
+    report.add(
+        "CPU without authentication, µs a sample",
+        "",
+        format!("{:.3}", open_s * 1e6 / samples),
+    );
     report.add("… noise: one of two equal nodes", "", more(0));
     report.add("… with a password", "≤ +2 %", more(2));
     report.add("… with TLS", "≤ +10 %", more(3));

@@ -28,7 +28,7 @@ pub(super) fn measure(varve: &Path, report: &mut Report) -> anyhow::Result<()> {
     let site = AlertingSite::start(varve, folder.path(), &[], false)?;
     let client = QueryClient::new(&site.urls[0]);
     let before = Counters::read(&site.urls)?.sum(ALLOCATED);
-    report.tell(&format!("{SILENCES} silences judge {JUDGED} alerts"))?;
+    report.tell(&format!("matching {SILENCES} silences against {JUDGED} alerts"))?;
     post_alerts(&client, 0, JUDGED)?;
     for number in 0..SILENCES {
         post(&client, "/api/v2/silences", &silence(number))?;
@@ -37,10 +37,10 @@ pub(super) fn measure(varve: &Path, report: &mut Report) -> anyhow::Result<()> {
     let (silent, took_ms) = (ask(&client, "true")?, judge(&client)?);
     ensure!(
         silent.0 == SILENCES as usize,
-        "{SILENCES} alerts should be silent, and {} are",
+        "{SILENCES} alerts should be silenced, and {} are",
         silent.0
     );
-    report.add("1,000 silences and 10,000 alerts judged", "< 50 ms", format!("{took_ms:.1} ms"));
+    report.add("1,000 silences and 10,000 alerts matched", "< 50 ms", format!("{took_ms:.1} ms"));
 
     report.tell(&format!("{ALERTS} alerts are held"))?;
     post_alerts(&client, JUDGED, ALERTS)?;

@@ -61,7 +61,7 @@ impl Storm<'_> {
             watch.wait_until(MINUTE * minute);
             told.add(self.sinks.webhook.take());
             let count = told.firing.len();
-            report.tell(&format!("minute {minute} of the storm: people know {count} alerts"))?;
+            report.tell(&format!("minute {minute} of the storm: {count} alerts notified"))?;
         }
         await_some(TIMEOUT, || {
             told.add(self.sinks.webhook.take());
@@ -75,14 +75,10 @@ impl Storm<'_> {
         let missed = since.sum("varve_rule_group_iterations_missed_total");
         report.add("new alerts a minute", "", a_minute.to_string());
         report.add("… for minutes", "", self.minutes.to_string());
-        report.add("… of which nobody was told", "0", lost.to_string());
-        report.add("… said to have ended, which they have not", "0", told.resolved.to_string());
-        report.add(
-            "… a webhook has them after they are due, p99",
-            "< 1 s",
-            p99(told.deliveries_ms),
-        );
-        report.add("… a mail has arrived, p99", "< 5 s", p99(self.mail_deliveries_ms()));
+        report.add("… without a notification", "0", lost.to_string());
+        report.add("… wrongly reported as resolved", "0", told.resolved.to_string());
+        report.add("… webhook delay after they are due, p99", "< 1 s", p99(told.deliveries_ms));
+        report.add("… email delay, p99", "< 5 s", p99(self.mail_deliveries_ms()));
         report.add("… after the instant of the rule and group_wait, p99", "", p99(told.waits_ms));
         report.add("… until their record is committed, p99", "< 100 ms", since.p99(RECORD_WRITE));
         report.add("… evaluation meanwhile, p99", "", since.p99(EVALUATION));

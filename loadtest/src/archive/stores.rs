@@ -32,13 +32,13 @@ pub struct StoresArgs {
     /// `MinIO`, which is safe.
     #[arg(long)]
     pub minio: PathBuf,
-    /// `SeaweedFS` 4.09, which looks first and then writes.
+    /// `SeaweedFS` 4.09, whose conditional writes are not atomic.
     #[arg(long)]
     pub old_weed: PathBuf,
     /// Garage 2.2, which ignores conditions.
     #[arg(long)]
     pub garage: PathBuf,
-    /// Folder for data, logs and ledgers. Nothing is left of it if all is well.
+    /// Folder for data, logs and ledgers. It is removed if the run passes.
     #[arg(long, default_value = "stores")]
     pub folder: PathBuf,
 }

@@ -110,7 +110,7 @@ pub(super) fn run(
             faults += 1;
         }
         let sent = join(senders)?;
-        ensure!(faults > 2, "the load was sent before three things had happened");
+        ensure!(faults > 2, "the load was sent before three faults were injected");
         anyhow::Ok(sent)
     })?;
     stage.nodes.await_whole().context("recover from the last fault")?;

@@ -51,10 +51,10 @@ pub(super) fn echo(loads: &[Blast], seed: u64, stop: &AtomicBool) -> anyhow::Res
 /// What is wrong with the answer to a copy that `differs` from what is stored, or does not.
 const fn breach(differs: bool, status: u16) -> Option<&'static str> {
     match status {
-        200..=299 if differs => Some("second values that were acked"),
+        200..=299 if differs => Some("conflicting values that were acked"),
         // Later it may be taken.
         429 => None,
-        400..=499 if !differs => Some("copies that were refused"),
+        400..=499 if !differs => Some("duplicates that were rejected"),
         _ => None,
     }
 }

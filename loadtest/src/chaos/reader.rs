@@ -100,7 +100,7 @@ impl Reader<'_> {
         } else {
             let run = &fleet.run;
             let example = || format!("{q} of series {s} of {run}, by node {node}");
-            self.readings.breaches.note("acked samples that were not shown", example);
+            self.readings.breaches.note("acked samples that were not returned", example);
         }
         let sight = Sight { load, s, asked, shown };
         if self.sights.len() < SIGHTS_MAX {
@@ -118,7 +118,9 @@ impl Reader<'_> {
         let sight = &self.sights[at];
         if before.iter().any(|q| !sight.shown.contains(q)) {
             let example = || format!("{before:?}, then by node {node} {sight:?}");
-            self.readings.breaches.note("samples that were shown once and not again", example);
+            self.readings
+                .breaches
+                .note("samples that were returned once and then missing", example);
         }
     }
 
@@ -202,8 +204,8 @@ mod tests {
     fn what_was_acked_or_shown_has_to_be_shown() {
         assert_eq!(breaches(&[19, 20], &[19, 20, 21]), "");
         let missing = breaches(&[19], &[19, 20]);
-        assert!(missing.contains("1 × acked samples that were not shown"), "{missing}");
+        assert!(missing.contains("1 × acked samples that were not returned"), "{missing}");
         let gone = breaches(&[20, 21], &[20]);
-        assert!(gone.contains("1 × samples that were shown once and not again"), "{gone}");
+        assert!(gone.contains("1 × samples that were returned once and then missing"), "{gone}");
     }
 }

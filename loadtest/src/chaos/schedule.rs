@@ -103,7 +103,7 @@ impl Schedule<'_> {
             (happened, join(reader), join(echoing), join(senders))
         });
         // A sender that fails ends the load, and so everything else.
-        let reports = reports.context("a node refused for good")?;
+        let reports = reports.context("a node returned a non-retryable error")?;
         let (happened, Readings { shown, mut breaches }) = (happened?, readings?);
         breaches.extend(echoes?);
         let faults = happened.len() as u64;
@@ -211,7 +211,7 @@ impl Schedule<'_> {
             pause(CALM);
             if is_well { stage.await_well() } else { Ok(()) }
         };
-        settled.with_context(|| format!("be well before {fault}"))?;
+        settled.with_context(|| format!("become healthy before {fault}"))?;
         let is_idle = fault.name == IDLE_KILL;
         if is_idle {
             fault.node = stage.leader_from(fault.node)?;
@@ -271,10 +271,10 @@ impl fmt::Display for ScheduleResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { faults, samples_acked, outages_ms, shown, .. } = self;
         let Self { breaches, violations, examples, .. } = self;
-        write!(f, "{faults} faults, silent for {outages_ms:?} ms, {shown} samples read back ")?;
+        write!(f, "{faults} faults, outages of {outages_ms:?} ms, {shown} samples read back ")?;
         write!(f, "meanwhile; {samples_acked} samples acked")?;
         if violations.is_empty() {
-            return write!(f, ", each of them there once{breaches}");
+            return write!(f, ", each stored once{breaches}");
         }
         write!(f, ", {violations:?}{breaches}")?;
         examples.iter().try_for_each(|example| write!(f, "\n  {example}"))

@@ -57,7 +57,7 @@ impl Relocation<'_> {
         let staying = &urls[NODES];
         let address = newcomer.to_string();
         let settled = || Overview::await_that(staying, |now| Move::to_newcomer(now, &address));
-        settled().context("have a fourth node get its share")?;
+        settled().context("rebalance to a fourth node")?;
         let mut traffic =
             Traffic::begin(&urls, self.series * PARTITIONS, self.rate, folder.to_owned())?;
         // Under load another one may lead by now.
@@ -70,7 +70,7 @@ impl Relocation<'_> {
 
         let address = Overview::await_that(staying, |now| Some(now.node(from)?.address.clone()))?;
         let leaving = addresses.iter().position(|known| known.to_string() == address);
-        let leaving = leaving.with_context(|| format!("nobody was started on {address}"))?;
+        let leaving = leaving.with_context(|| format!("no node was started on {address}"))?;
         traffic.avoid(&urls[leaving]);
         let drained = traffic.during(|| {
             order(staying, &format!("drain?node={from}"))?;

@@ -28,10 +28,10 @@ pub(super) struct SaturationArgs {
     /// Hosts that send to each node, of a thousand series each.
     #[arg(long, default_value_t = 7, requires = "saturation")]
     hosts: u32,
-    /// Samples a series.
+    /// Samples per series.
     #[arg(long, default_value_t = 480, requires = "saturation")]
     ticks: u32,
-    /// Series of the partition that is moved, more or less.
+    /// Approximate number of series in the partition that is moved.
     #[arg(long, default_value_t = 250_000, requires = "saturation")]
     series_moved: u32,
 }

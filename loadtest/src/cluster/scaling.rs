@@ -34,7 +34,7 @@ pub(super) struct ScalingArgs {
     /// Numbers of nodes: 1, or at least 3.
     #[arg(long, value_delimiter = ',', default_value = "1,3,6,12")]
     nodes: Vec<usize>,
-    /// What to measure of these.
+    /// Rows to measure.
     #[arg(
         long,
         value_enum,

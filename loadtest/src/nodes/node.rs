@@ -152,7 +152,7 @@ impl Node {
     pub(crate) fn stop(&mut self) -> anyhow::Result<()> {
         self.signal("-TERM")?;
         let status = self.await_end()?;
-        ensure!(status.success(), "node {} did not stop in good order: {status}", self.number);
+        ensure!(status.success(), "node {} did not shut down cleanly: {status}", self.number);
         Ok(())
     }
 
@@ -188,7 +188,11 @@ impl Node {
     pub(crate) fn break_disk(&mut self, how: &str) -> anyhow::Result<()> {
         fs::write(self.folder.join(how), "")?;
         let status = self.await_end().context("its disk has failed")?;
-        ensure!(!status.success(), "node {} ended as if its disk were well", self.number);
+        ensure!(
+            !status.success(),
+            "node {} exited without reporting its disk failure",
+            self.number
+        );
         self.is_damaged = true;
         Ok(())
     }
@@ -239,7 +243,7 @@ impl Node {
         if let Some(status) = ended {
             let last = said.lines().last().unwrap_or_default();
             let refuses = self.is_damaged && last.contains("cannot start from");
-            ensure!(refuses, "node {} has ended by itself ({status}): {last}", self.number);
+            ensure!(refuses, "node {} exited unexpectedly ({status}): {last}", self.number);
         } else if said.lines().any(stores_nothing) {
             self.shoot()?;
             self.fall()?;

@@ -45,7 +45,7 @@ pub fn run(
     progress("a year is written into an archive")?;
     let history = History::write(YearLoad::of_days(now_ms(), HOSTS, DAYS), writer, folder)?;
     let start = |(product, binary): &(Product, PathBuf)| {
-        progress(&format!("{product} takes a year"))?;
+        progress(&format!("{product} ingests a year"))?;
         history.start(*product, binary)
     };
     let servers = products.iter().map(start).collect::<anyhow::Result<Vec<_>>>()?;

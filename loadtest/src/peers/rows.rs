@@ -66,7 +66,7 @@ type DashboardQuantity = (&'static str, fn(&DashboardFigure) -> Option<f64>);
 
 const DASHBOARD_QUANTITIES: [DashboardQuantity; 2] = [
     ("a dashboard of 20 panels over 6 h, 20 k series, s", |it| it.alone_s),
-    ("the same for 100 people at once, p95, s", |it| it.crowd_p95_s),
+    ("the same for 100 concurrent users, p95, s", |it| it.crowd_p95_s),
 ];
 
 /// The table of everything measured.

@@ -31,7 +31,7 @@ pub enum WriteLoad {
     New,
     /// 20 k series, 1,440 ticks.
     Steady,
-    /// The same in remote write 2.0, which no peer knows.
+    /// The same in remote write 2.0, which no peer supports.
     SteadyV2,
     /// 1 M new series, 8 ticks.
     Million,

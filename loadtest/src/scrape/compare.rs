@@ -63,7 +63,7 @@ pub(super) fn compare(
 ) -> anyhow::Result<Comparison> {
     let asked = |side: &Side<'_>| side.asked_ms.partition_point(|at_ms| *at_ms < until_ms);
     let pages = asked(&sides[0]).min(asked(&sides[1]));
-    let last = pages.checked_sub(1).context("a server has asked for no page")?;
+    let last = pages.checked_sub(1).context("a server has not scraped")?;
     // What the last page says of an earlier time is older than that page.
     let first_asked_ms = sides[0].asked_ms[last].min(sides[1].asked_ms[last]);
     let mut stored = [StoredSeries::new(), StoredSeries::new()];

@@ -72,7 +72,7 @@ pub(super) fn run(args: &ScrapeArgs, out: &mut impl Write) -> anyhow::Result<boo
     let from_ms = now_ms();
     pause(CALM);
     let shares = stage.shares(from_ms);
-    told(&format!("they have asked for {shares:?} pages"))?;
+    told(&format!("scrapes per node: {shares:?}"))?;
     let is_shared = shares.iter().all(|share| *share > TARGETS / NODES / 2);
     ensure!(is_shared, "some node has far less than its share");
 
@@ -153,7 +153,7 @@ impl Stage {
             metrics.is_ok_and(|(_, text)| text.contains("\nvarve_ingester_scrape_job_sets 1\n"))
         };
         let leader = await_some(TIMEOUT, || anyhow::Ok((0..NODES).find(leads)))?;
-        leader.with_context(|| format!("nobody leads the meta group after {TIMEOUT:?}"))
+        leader.with_context(|| format!("the meta group has no leader after {TIMEOUT:?}"))
     }
 
     /// For how many pages each node has asked since then.

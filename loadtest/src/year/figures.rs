@@ -116,7 +116,7 @@ impl Figure {
         let params = [("query", &*query), ("time", &seconds(end_ms)), NO_CACHE];
         let watch = Stopwatch::start();
         let answer: serde_json::Value = client.data("/api/v1/query", &params)?;
-        ensure!(answer["result"][0].is_object(), "{query} has found nothing");
+        ensure!(answer["result"][0].is_object(), "{query} returned no data");
         Ok(watch.seconds() * 1e3)
     }
 }

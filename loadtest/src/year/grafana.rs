@@ -161,7 +161,7 @@ fn same_list<T: DeserializeOwned + Ord + Debug>(
     };
     let (ours, theirs) = (read(ours)?, read(theirs)?);
     let (n, expected) = (ours.len(), theirs.len());
-    ensure!(!theirs.is_empty(), "{path}: Prometheus has nothing");
+    ensure!(!theirs.is_empty(), "{path}: Prometheus returned no data");
     let first = ours.iter().zip(&theirs).find(|(a, b)| a != b);
     ensure!(ours == theirs, "{path}: {n} and not {expected}; first difference {first:?}");
     Ok(())
@@ -174,17 +174,17 @@ fn judge(mut ours: QueryResult, mut theirs: QueryResult, is_exact: bool) -> anyh
         series.sort_by(|a, b| a.labels.cmp(&b.labels));
         series.len()
     });
-    ensure!(expected > 0, "Prometheus has nothing");
+    ensure!(expected > 0, "Prometheus returned no data");
     ensure!(n == expected, "there are {n} series and not {expected}");
     let told = ours.annotations.iter().find(|it| it.text.contains(APPROXIMATE));
     if is_exact {
-        ensure!(told.is_none(), "it should be exact, and says: {told:?}");
+        ensure!(told.is_none(), "it should be exact, but has the annotations {told:?}");
         return same_values(&Ok(ours), &Ok(theirs)).map_err(anyhow::Error::msg);
     }
-    ensure!(told.is_some(), "it cannot be exact, and does not say so");
+    ensure!(told.is_some(), "it is approximate, but has no annotation");
     match (&ours.value, &theirs.value) {
         (QueryValue::Matrix(ours), QueryValue::Matrix(theirs)) => is_near(ours, theirs),
-        _ => anyhow::bail!("it is no matrix"),
+        _ => anyhow::bail!("the result is not a matrix"),
     }
 }
 

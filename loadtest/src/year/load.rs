@@ -94,7 +94,7 @@ impl YearLoad {
         std::fs::write(&path, serde_json::to_vec(self)?)?;
         let written = Command::new(writer).args(flags).arg(&path).status();
         let written = written.with_context(|| format!("start {}", writer.display()))?;
-        ensure!(written.success(), "{} writes no archive: {written}", writer.display());
+        ensure!(written.success(), "{} failed to write the archive: {written}", writer.display());
         Ok(())
     }
 

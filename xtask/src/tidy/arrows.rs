@@ -254,18 +254,21 @@ fn check_arrows(manifest: &Manifest, files: &[TextFile], breaches: &mut Vec<Stri
     let allowed: BTreeSet<&str> = allowed.iter().copied().collect();
     for extra in used.difference(&allowed) {
         let place = place(manifest, extra, files);
-        breaches.push(format!("{place}: {name} → {extra} is a new arrow; {DECISION}"));
+        breaches.push(format!("{place}: {name} → {extra} is a new dependency; {DECISION}"));
     }
     for lacking in allowed.difference(&used) {
         let path = &manifest.manifest_path;
-        breaches.push(format!("{path}:1: {name} → {lacking} is not there; take it out of {PAGE}"));
+        breaches
+            .push(format!("{path}:1: {name} → {lacking} does not exist; remove it from {PAGE}"));
     }
     for dependency in manifest.dependencies.iter().filter(is_ours) {
         let other = dependency.name.as_str();
         let may_meet = is_test(dependency) && MEETINGS.contains(&(name, other));
         if ROLES.contains(&name) && ROLES.contains(&other) && !may_meet {
             let place = place(manifest, other, files);
-            breaches.push(format!("{place}: {name} → {other}: no role knows another; use cluster"));
+            breaches.push(format!(
+                "{place}: {name} → {other}: roles must not depend on each other; use cluster"
+            ));
         }
     }
     if PURE.contains(&name) {
@@ -283,7 +286,7 @@ fn check_fences(manifest: &Manifest, files: &[TextFile], breaches: &mut Vec<Stri
         let owners: Vec<&str> = owners.map(|(owner, ..)| *owner).collect();
         if !owners.is_empty() && !owners.contains(&manifest.name.as_str()) {
             let (place, owners) = (place(manifest, library, files), owners.join(" or "));
-            breaches.push(format!("{place}: only {owners} may name {library}; go through it"));
+            breaches.push(format!("{place}: only {owners} may depend on {library}; go through it"));
         }
     }
 }
@@ -349,15 +352,15 @@ mod tests {
         let gateway = manifest("gateway", &gateway);
         let text = "[dependencies]\nmodel.workspace = true\nquerier.workspace = true\n";
         let expected = [
-            format!("gateway/Cargo.toml:3: gateway → querier is a new arrow; {DECISION}"),
-            "gateway/Cargo.toml:3: gateway → querier: no role knows another; use cluster"
+            format!("gateway/Cargo.toml:3: gateway → querier is a new dependency; {DECISION}"),
+            "gateway/Cargo.toml:3: gateway → querier: roles must not depend on each other; use cluster"
                 .to_owned(),
         ];
         assert_eq!(breaches(gateway, text), expected);
         let model = manifest("model", &[("rocksdb", Some("dev"), false), ("tokio", None, false)]);
         let expected = [
             "model/Cargo.toml:1: model is pure; what needs tokio belongs to a role",
-            "model/Cargo.toml:2: only consensus may name rocksdb; go through it",
+            "model/Cargo.toml:2: only consensus may depend on rocksdb; go through it",
         ];
         assert_eq!(breaches(model, "tokio = \"1\"\nrocksdb = \"0.25\"\n"), expected);
     }
@@ -378,7 +381,7 @@ mod tests {
     fn roles_meet_only_in_tests_that_are_known_for_it() {
         let is_refused = |name: &str, other: &str, kind: Option<&str>| {
             let breaches = breaches(manifest(name, &[(other, kind, true)]), "");
-            breaches.iter().any(|breach| breach.contains("no role knows another"))
+            breaches.iter().any(|breach| breach.contains("roles must not depend on each other"))
         };
         assert!(!is_refused("ingester", "gateway", Some("dev")));
         assert!(is_refused("ingester", "gateway", None));
@@ -404,7 +407,7 @@ mod tests {
         gateway[4].1 = Some("dev");
         let gateway = manifest("gateway", &gateway);
         let expected = [
-            "gateway/Cargo.toml:1: gateway → chassis is not there; take it out of ARCHITECTURE.md",
+            "gateway/Cargo.toml:1: gateway → chassis does not exist; remove it from ARCHITECTURE.md",
         ];
         assert_eq!(breaches(gateway, ""), expected);
     }

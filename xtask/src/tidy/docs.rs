@@ -26,7 +26,7 @@ pub(super) fn check(files: &[TextFile]) -> Vec<String> {
         }
     }
     for path in GENERATED.iter().filter(|path| !known.contains(**path)) {
-        breaches.push(format!("{path}:1: is not there; `cargo xtask fix` writes it"));
+        breaches.push(format!("{path}:1: is missing; `cargo xtask fix` writes it"));
     }
     check_flags(files, &mut breaches);
     check_mentions(files, &mut breaches);
@@ -78,7 +78,7 @@ fn check_links(file: &TextFile, known: &BTreeSet<&str>, breaches: &mut Vec<Strin
         for link in links.filter(|link| !link.contains("://") && !link.starts_with('#')) {
             let target = resolve(path, link);
             if !known.contains(target.as_str()) {
-                breaches.push(format!("{path}:{number}: links to {target}, which is not there"));
+                breaches.push(format!("{path}:{number}: links to {target}, which does not exist"));
             }
         }
     }
@@ -111,7 +111,7 @@ fn check_paths(file: &TextFile, known: &BTreeSet<&str>, breaches: &mut Vec<Strin
     for (number, line) in prose(&file.text) {
         let quoted = line.split('`').skip(1).step_by(2).map(|word| word.trim_end_matches('/'));
         for path in quoted.filter(is_path).filter(|path| !known.contains(path)) {
-            breaches.push(format!("{}:{number}: names {path}, which is not there", file.path));
+            breaches.push(format!("{}:{number}: names {path}, which does not exist", file.path));
         }
     }
 }
@@ -132,9 +132,10 @@ fn check_flags(files: &[TextFile], breaches: &mut Vec<String>) {
         }
     }
     shown.retain(|flag| flag.contains('.') && !found.contains(flag));
-    let remedy = "`cargo xtask fix` writes it anew";
+    let remedy = "`cargo xtask fix` regenerates it";
     breaches.extend(missing.iter().map(|flag| format!("{flag} is not in {}; {remedy}", page.path)));
-    let stale = shown.iter().map(|flag| format!("{}:1: --{flag} is no flag; {remedy}", page.path));
+    let stale =
+        shown.iter().map(|flag| format!("{}:1: --{flag} is not a flag; {remedy}", page.path));
     breaches.extend(stale);
 }
 
@@ -153,7 +154,7 @@ fn check_mentions(files: &[TextFile], breaches: &mut Vec<String>) {
         for (at, line) in production(file).enumerate() {
             for flag in mentioned_flags(line).filter(|flag| !shown.contains(flag)) {
                 let place = format!("{}:{}", file.path, at + 1);
-                breaches.push(format!("{place}: --{flag} is no flag; see {}", page.path));
+                breaches.push(format!("{place}: --{flag} is not a flag; see {}", page.path));
             }
         }
     }
@@ -209,7 +210,7 @@ fn check_metrics(files: &[TextFile], breaches: &mut Vec<String>) {
         for (at, line) in file.text.lines().enumerate() {
             for name in mentioned_metrics(line).filter(|name| !is_shown(name)) {
                 let place = format!("{}:{}", file.path, at + 1);
-                breaches.push(format!("{place}: {name} is no metric; see {}", page.path));
+                breaches.push(format!("{place}: {name} is not a metric; see {}", page.path));
             }
         }
     }
@@ -256,8 +257,8 @@ mod tests {
             file("c.md", "C\n"),
         ]);
         let expected = [
-            "ARCHITECTURE.md:2: names core/b.rs, which is not there",
-            "docs/invariants.md:2: names core/c.rs, which is not there",
+            "ARCHITECTURE.md:2: names core/b.rs, which does not exist",
+            "docs/invariants.md:2: names core/c.rs, which does not exist",
             "b.md:2: a second title; make it a section, `## …`",
             "c.md:1: has no title; begin with `# …`",
         ];
@@ -268,7 +269,7 @@ mod tests {
     fn a_link_into_the_void_is_named() {
         let text = "# A\n[up](../README.md#x) [gone](b.md) [out](https://a.example) [in](#a)\n";
         let breaches = check_with(vec![file("docs/a.md", text), file("README.md", "# R\n")]);
-        assert_eq!(breaches, ["docs/a.md:2: links to docs/b.md, which is not there"]);
+        assert_eq!(breaches, ["docs/a.md:2: links to docs/b.md, which does not exist"]);
     }
 
     #[test]
@@ -276,8 +277,8 @@ mod tests {
         let text = "//! Use --a.b, --p.a, --p.b, --h.h or --a.*, not --a.c.\n";
         let breaches = check_with(vec![file("core/c.rs", text), file("d.md", "# D\n`--d.e=1`\n")]);
         let expected = [
-            "core/c.rs:1: --a.c is no flag; see docs/reference/flags.md",
-            "d.md:2: --d.e is no flag; see docs/reference/flags.md",
+            "core/c.rs:1: --a.c is not a flag; see docs/reference/flags.md",
+            "d.md:2: --d.e is not a flag; see docs/reference/flags.md",
         ];
         assert_eq!(breaches, expected);
     }
@@ -285,7 +286,7 @@ mod tests {
     #[test]
     fn a_metric_that_does_not_exist_is_named() {
         let page = "# A\n`varve_up`, varve_up_count{a=\"b\"} and `varve_*`\n```yaml\nexpr: varve_down > 0\n```\n";
-        let expected = "a.md:4: varve_down is no metric; see docs/reference/metrics.md";
+        let expected = "a.md:4: varve_down is not a metric; see docs/reference/metrics.md";
         assert_eq!(check_with(vec![file("a.md", page)]), [expected]);
     }
 
@@ -293,12 +294,12 @@ mod tests {
     fn a_stale_reference_is_named() {
         let breaches = check_with(vec![file("core/c.rs", "//! C.\nlong = \"c.d\",\n")]);
         let expected = "core/c.rs:2: --c.d is not in docs/reference/flags.md; `cargo xtask fix` \
-                        writes it anew";
+                        regenerates it";
         assert_eq!(breaches, [expected]);
         let files = [file("docs/reference/flags.md", "# Flags\n| `--gone.flag` |\n")];
         let expected = [
-            "docs/reference/metrics.md:1: is not there; `cargo xtask fix` writes it",
-            "docs/reference/flags.md:1: --gone.flag is no flag; `cargo xtask fix` writes it anew",
+            "docs/reference/metrics.md:1: is missing; `cargo xtask fix` writes it",
+            "docs/reference/flags.md:1: --gone.flag is not a flag; `cargo xtask fix` regenerates it",
         ];
         assert_eq!(check(&files), expected);
     }

@@ -28,7 +28,7 @@ pub(super) fn check(files: &[TextFile]) -> Vec<String> {
     let mut seen = BTreeSet::new();
     for (number, id) in sections {
         if !used.contains_key(id) {
-            breaches.push(format!("{PAGE}:{number}: nothing answers with {id}; take it out"));
+            breaches.push(format!("{PAGE}:{number}: no code returns {id}; remove it"));
         }
         if !seen.insert(id) {
             breaches.push(format!("{PAGE}:{number}: a second section of {id}; join them"));
@@ -91,7 +91,7 @@ mod tests {
         let expected = [
             "gateway/src/b.rs:2: err-varve-b has no section in docs/errors.md; say there what it \
              means and what to do",
-            "docs/errors.md:4: nothing answers with err-varve-gone; take it out",
+            "docs/errors.md:4: no code returns err-varve-gone; remove it",
             "docs/errors.md:5: a second section of err-varve-a; join them",
         ];
         assert_eq!(check(&files), expected);

@@ -49,7 +49,7 @@ pub(super) fn check(lock: &str) -> Vec<String> {
             let first = versions[0].0;
             breaches.push(format!(
                 "Cargo.lock:{number}: {name} {version} beside {first}; `cargo tree --invert \
-                 {name}@{version}` shows who wants it, agree on one"
+                 {name}@{version}` shows its dependents; use one version"
             ));
         }
     }
@@ -73,8 +73,7 @@ mod tests {
             + &package("syn", "2.0.0", "registry+https://a.example");
         let expected = [
             "Cargo.lock:17: syn does not come from the public registry; take it from there",
-            "Cargo.lock:7: arrow 60.1.0 beside 59.3.2; `cargo tree --invert arrow@60.1.0` shows \
-             who wants it, agree on one",
+            "Cargo.lock:7: arrow 60.1.0 beside 59.3.2; `cargo tree --invert arrow@60.1.0` shows its dependents; use one version",
         ];
         assert_eq!(check(&lock), expected);
     }

@@ -36,12 +36,12 @@ pub(super) fn check(files: &[TextFile]) -> Vec<String> {
             [first, others @ ..] if !others.is_empty() && !is_excused => {
                 let others = others.join(", ");
                 breaches.push(format!(
-                    "{first}: {name} is also the public type at {others}; say in each name what it is"
+                    "{first}: {name} is also the public type at {others}; give them distinct names"
                 ));
             }
             [only] if TO_BE_RENAMED.contains(name) => {
                 breaches
-                    .push(format!("{only}: {name} is one thing now; strike it from TO_BE_RENAMED"));
+                    .push(format!("{only}: {name} is unique now; remove it from TO_BE_RENAMED"));
             }
             _ => {}
         }
@@ -91,8 +91,7 @@ mod tests {
             file("core/c/tests/e.rs", "pub struct Point;\n"),
             file("core/c/src/f.rs", "pub enum Error {\nmod tests {\npub struct Point;\n"),
         ];
-        let expected = "a/src/lib.rs:2: Span is also the public type at core/c/src/d.rs:1; say in each name \
-                        what it is";
+        let expected = "a/src/lib.rs:2: Span is also the public type at core/c/src/d.rs:1; give them distinct names";
         assert_eq!(check(&files), [expected]);
     }
 

@@ -53,8 +53,7 @@ fn check_source(file: &TextFile, breaches: &mut Vec<String>) {
     let lines = production(file).count();
     if lines > FILE_LINES_MAX {
         breaches.push(format!(
-            "{path}:{lines}: {lines} lines without tests, more than {FILE_LINES_MAX}; find the \
-             noun that is hidden in it and give that a file"
+            "{path}:{lines}: {lines} lines without tests, more than {FILE_LINES_MAX}; split it into modules"
         ));
     }
     for (number, line) in text.lines().enumerate() {
@@ -69,9 +68,7 @@ fn check_source(file: &TextFile, breaches: &mut Vec<String>) {
         let Some(name) = declared(line) else { continue };
         if let Some(end) = BANNED_ENDS.iter().find(|end| name.ends_with(**end)) {
             let number = number + 1;
-            breaches.push(format!(
-                "{path}:{number}: {name} ends in {end}; name what it is, not that it does something"
-            ));
+            breaches.push(format!("{path}:{number}: {name} ends in {end}; use a domain noun"));
         }
     }
 }
@@ -110,7 +107,7 @@ fn check_functions(TextFile { path, text }: &TextFile, breaches: &mut Vec<String
             let number = at + 1;
             breaches.push(format!(
                 "{path}:{number}: fn {name} has {length} lines, more than {FUNCTION_LINES_MAX}; \
-                 give its steps names of their own"
+                 split it into functions"
             ));
         }
     }
@@ -154,7 +151,7 @@ fn check_origin(TextFile { path, text }: &TextFile, breaches: &mut Vec<String>) 
             if is_path {
                 let number = number + 1;
                 breaches.push(format!(
-                    "{path}:{number}: {home} is a folder of one machine; name one that all have"
+                    "{path}:{number}: {home} is a machine-specific path; use a portable one"
                 ));
             }
         }
@@ -187,9 +184,7 @@ mod tests {
             let body = line.repeat(lines);
             check_one("a.rs", &format!("//! A.\nimpl A {{\n    {signature} {{\n{body}    }}\n}}\n"))
         };
-        let expected =
-            ["a.rs:3: fn run has 71 lines, more than 70; give its steps names of their \
-             own"];
+        let expected = ["a.rs:3: fn run has 71 lines, more than 70; split it into functions"];
         assert_eq!(check_body("fn run()", "        a();\n", 71), expected);
         assert_eq!(check_body("pub(crate) async fn run<T>()", "        a();\n", 71), expected);
         let wrapped = "fn run(\n        a: u8,\n    ) -> u8";
@@ -224,8 +219,7 @@ mod tests {
     fn a_machines_folder_is_named() {
         let path = ["", "root", "x"].join("/");
         let home = &path[..6];
-        let expected =
-            [format!("a.md:2: {home} is a folder of one machine; name one that all have")];
+        let expected = [format!("a.md:2: {home} is a machine-specific path; use a portable one")];
         assert_eq!(check_one("a.md", &format!("# A\nsee {path}")), expected);
         assert_eq!(check_one("a.md", &format!("# A\nhttps://a.example{path}")), [""; 0]);
     }

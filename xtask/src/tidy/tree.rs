@@ -53,8 +53,7 @@ pub(super) fn check(files: &[TextFile]) -> Vec<String> {
     let mut breaches = Vec::new();
     let top: BTreeSet<&str> = files.iter().filter_map(|file| file.path.split('/').next()).collect();
     for name in top.iter().filter(|name| !TOP_LEVEL.contains(name)) {
-        breaches
-            .push(format!("{name}:1: has no place at the top level; put it into a folder there"));
+        breaches.push(format!("{name}:1: is not allowed at the top level; move it into a folder"));
     }
     for name in TOP_LEVEL.iter().filter(|name| !top.contains(*name)) {
         breaches.push(format!("{name}:1: is missing at the top level"));
@@ -71,11 +70,14 @@ pub(super) fn check(files: &[TextFile]) -> Vec<String> {
     for file in files {
         let stem = file.path.rsplit('/').next().and_then(|name| name.strip_suffix(".rs"));
         if let Some(stem) = stem.filter(|stem| BANNED_FILES.contains(stem)) {
-            breaches.push(format!("{}:1: {stem} names no subject; name what it holds", file.path));
+            breaches.push(format!(
+                "{}:1: {stem} is too generic; name it after its contents",
+                file.path
+            ));
         }
         if file.path.ends_with("/Cargo.toml") && !file.text.contains("[lints]\nworkspace = true") {
             let remedy = "add `[lints]` with `workspace = true`";
-            breaches.push(format!("{}:1: keeps out of the lints; {remedy}", file.path));
+            breaches.push(format!("{}:1: does not use the workspace lints; {remedy}", file.path));
         }
     }
     breaches
@@ -98,11 +100,11 @@ mod tests {
         add("junk/a");
         add("node/Cargo.toml");
         let expected = [
-            "junk:1: has no place at the top level; put it into a folder there",
+            "junk:1: is not allowed at the top level; move it into a folder",
             ".cargo:1: is missing at the top level",
             "ruler/src/rpc.rs:1: is called grpc.rs in every role",
-            "node/src/util.rs:1: util names no subject; name what it holds",
-            "node/Cargo.toml:1: keeps out of the lints; add `[lints]` with `workspace = true`",
+            "node/src/util.rs:1: util is too generic; name it after its contents",
+            "node/Cargo.toml:1: does not use the workspace lints; add `[lints]` with `workspace = true`",
         ];
         assert_eq!(check(&files), expected);
     }

@@ -49,7 +49,7 @@ Varve, a Prometheus-compatible metrics store
   GET  /api/v1/query_explain         how a query would be evaluated
   GET  /api/v1/query_exemplars       exemplars of a query's series
   POST /api/v1/sql                   SQL query
-  GET  /api/v1/format_query          a query, neatly printed
+  GET  /api/v1/format_query          format a query
   GET  /api/v1/labels                label names
   GET  /api/v1/label/NAME/values     label values
   GET  /api/v1/series                series

@@ -11,12 +11,12 @@ datasources:
     isDefault: true
     jsonData:
       httpMethod: POST
-      # As often as targets are scraped, or less often.
+      # At least the scrape interval.
       timeInterval: 15s
       prometheusType: Prometheus
       # The version of the API. Without it, older Grafana versions list series to find label values.
       prometheusVersion: 3.14.0
-      # Panels that are refreshed ask for the newest ten minutes alone.
+      # A panel refresh queries only the last ten minutes.
       incrementalQuerying: true
       incrementalQueryOverlapWindow: 10m
       # Rules can be viewed and edited in Grafana, and their alerts silenced.
@@ -41,7 +41,7 @@ datasources:
     jsonData:
       implementation: mimir
 
-  # Logs beside metrics, if you have a Loki:
+  # To add logs from Loki:
   # - name: Loki
   #   uid: loki
   #   type: loki

@@ -22,7 +22,7 @@ spec:
   serviceAccountName: {{ $name }}
   # For the discovery of targets by gateways, and of Alertmanagers by rulers.
   automountServiceAccountToken: {{ has $component (list "gateway" "ruler") }}
-  # Kubernetes would describe services in variables that begin with VARVE_, as settings do.
+  # Service link variables would collide with the VARVE_ settings.
   enableServiceLinks: false
   terminationGracePeriodSeconds: {{ ternary 300 60 $isIngester }}
   securityContext:

@@ -25,7 +25,7 @@ spec:
         resources: {requests: {storage: {{ .Values.ingester.storage }}}}
   template: {{- include "varve.pod" $part | nindent 4 }}
 ---
-# Gives each ingester a name of its own, under which the others reach it.
+# Gives each ingester a stable DNS name.
 apiVersion: v1
 kind: Service
 metadata:

@@ -49,7 +49,7 @@ impl Api {
         }
         let login = request.extensions().get::<Arc<Login>>();
         if login.is_some_and(|login| login.scope != Scope::All || !login.may(Right::Read)) {
-            let text = "a backup has the data of all tenants; use a login with the rights admin and read that is not restricted to tenants";
+            let text = "a backup has the data of all tenants; use a login with the permissions admin and read that is not restricted to tenants";
             return Err(Failure { kind: FailureKind::Forbidden, ..rejected(text.to_owned()) });
         }
         let backups = self.backups.ok_or_else(|| {
@@ -65,9 +65,9 @@ impl Api {
     async fn store(self, id: &str, request: Request) -> Result<(ArchiveStore, Form), Failure> {
         let (backups, form) = self.admit(request).await?;
         let store = match form.first("node") {
-            "" => backups
-                .archive()?
-                .ok_or_else(|| incomplete("this node knows no archive; please retry".to_owned()))?,
+            "" => backups.archive()?.ok_or_else(|| {
+                incomplete("the archive's location is not known yet; please retry".to_owned())
+            })?,
             node => backups.staged(parse("id", id)?, parse("node", node)?)?,
         };
         Ok((store, form))
