@@ -132,6 +132,17 @@ impl Cache {
         }
     }
 
+    /// The same cache in front of [`ArchiveClient::bulk`].
+    pub(crate) fn bulk(&self) -> Self {
+        Self {
+            client: self.client.bulk(),
+            origin: self.origin.clone(),
+            lru: Arc::clone(&self.lru),
+            omissions: self.omissions.clone(),
+            metrics: Arc::clone(&self.metrics),
+        }
+    }
+
     /// Waits for one of the archive's query slots, if a read from `start_ms` on may need the archive.
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use parquet::errors::ParquetError;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 
 /// A row group ends when it has grown by this much since its first batch.
-const ROW_GROUP_BYTES: usize = 16 << 20;
+const ROW_GROUP_BYTES: usize = 8 << 20;
 
 /// The footer has an entry for each column of each row group, and stays in memory until the end.
 const COLUMN_CHUNKS_MAX: usize = 50_000;

@@ -50,6 +50,8 @@ pub(crate) struct ArchiveClient {
     pub(super) completeness: Completeness,
     pub(super) resolution: SourceResolution,
     pub(super) runs: LocalRuns,
+    /// See [`Self::bulk`].
+    pub(super) is_bulk: bool,
     /// How many snapshots all clones have taken during a restore.
     restoring_reads: Arc<AtomicU64>,
     /// Set by the engine, for all clones.
@@ -64,6 +66,7 @@ impl ArchiveClient {
             completeness: Completeness::default(),
             resolution: SourceResolution::default(),
             runs: LocalRuns::default(),
+            is_bulk: false,
             restoring_reads: Arc::default(),
             sharding: Arc::default(),
         }
@@ -74,6 +77,11 @@ impl ArchiveClient {
         let archive = Archive::default();
         archive.set_absent();
         Self::new(partitions, archive)
+    }
+
+    /// A client for bulk reads, which add nothing to the archive's row cache and read less ahead.
+    pub(crate) fn bulk(&self) -> Self {
+        Self { is_bulk: true, ..self.clone() }
     }
 
     /// Whether `fragment` looks at samples that have left the partitions, as far as these have told.

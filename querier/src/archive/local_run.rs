@@ -29,7 +29,7 @@ use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::partition_answers::PartitionAnswers;
-use super::read_ahead::{ArchivePages, PageReader, pages, usual_bytes};
+use super::read_ahead::{ArchivePages, BULK_PAGE_BYTES, PageReader, pages, usual_bytes};
 use super::scan::JoinedSamples;
 use crate::exec::limiter::canceled;
 
@@ -104,8 +104,11 @@ pub(super) fn read_ahead(
     rt: &Arc<LocalRuntime>,
 ) -> (Vec<Labels>, ArchivePages<SampleReader>, PageReader<SamplePage>) {
     let (runs, series) = wanted_series(fragment, archived.series(), shard);
-    let (pages, archived) = pages(archived.reader(runs), usual_bytes(range), rt);
-    (series, pages, archived)
+    let (mut pages, reader) = pages(archived.reader(runs), usual_bytes(range), rt);
+    if archived.is_bulk() {
+        pages.page_bytes = BULK_PAGE_BYTES;
+    }
+    (series, pages, reader)
 }
 
 /// Those of `series` in `shard` that `fragment` wants, and where the ones stand whose samples it reads.

@@ -21,6 +21,9 @@ const PAGE_BYTES: usize = 7 << 20;
 /// usual.
 const FIRST_PAGE_BYTES: usize = PAGE_BYTES / 4;
 
+/// The page size of a bulk read. Its consumer is usually slower than the archive, so larger pages would only take memory.
+pub(super) const BULK_PAGE_BYTES: usize = 1 << 20;
+
 /// How far samples are apart as a rule.
 const USUAL_INTERVAL_MS: i64 = 15_000;
 
@@ -61,6 +64,8 @@ pub(super) struct ArchivePages<R: SeriesReader> {
     series: R,
     /// How many series the next page has.
     page_series: usize,
+    /// The intended size of each page after the first.
+    pub(super) page_bytes: usize,
     rt: Arc<LocalRuntime>,
     pages: Sender<Result<ChargedPage<R::Page>, Failure>>,
 }
@@ -92,8 +97,8 @@ pub(super) fn pages<R: SeriesReader>(
     let (sender, pages) = channel(PAGES_AHEAD);
     let (rt_of_reader, cost) = (Arc::clone(rt), ReadCost::default());
     let reader = PageReader { pages, current: None, rt: rt_of_reader, cost };
-    let page_series = first_page_series(series_bytes);
-    (ArchivePages { series, page_series, rt: Arc::clone(rt), pages: sender }, reader)
+    let (page_series, page_bytes) = (first_page_series(series_bytes), PAGE_BYTES);
+    (ArchivePages { series, page_series, page_bytes, rt: Arc::clone(rt), pages: sender }, reader)
 }
 
 fn first_page_series(series_bytes: usize) -> usize {
@@ -129,7 +134,7 @@ impl<R: SeriesReader> ArchivePages<R> {
         let page = self.series.next(self.page_series, &mut cost).await?;
         let bytes = page.bytes();
         self.rt.reserve(bytes)?;
-        let fitting = PAGE_BYTES / (bytes / page.series_left().max(1)).max(1);
+        let fitting = self.page_bytes / (bytes / page.series_left().max(1)).max(1);
         self.page_series = fitting.clamp(1, PAGE_SERIES_MAX.min(self.page_series * PAGE_GROWTH));
         Ok(ChargedPage { page, bytes, cost })
     }

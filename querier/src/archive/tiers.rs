@@ -197,8 +197,11 @@ async fn join_with_archive(
     // Only now: what a partition gave up before it answered was in the archive already.
     let archive = client.snapshot(&fragment.tenant, fragment.needs()).await?;
     let demand = demand(client.resolution, &fragment, sent.since_ms, fragment.rolls_up());
-    let selected =
+    let mut selected =
         Selected::new(&archive, &fragment, &demand, &sent, client.resolution.mode).await?;
+    if client.is_bulk {
+        selected.samples.set_bulk();
+    }
     tell(&fragment, &selected.plan.cover);
     let answers = sent.samples.without_series();
     let whole = PreparedRun { fragment, sent, selected };

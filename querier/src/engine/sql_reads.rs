@@ -46,7 +46,8 @@ impl QueryEngine {
     ) -> Result<OpenFragment, Failure> {
         let fragment = Fragment { reads_samples: true, account: limiter.account(), ..fragment };
         let metrics = Arc::clone(&self.shared.metrics);
-        OpenFragment::open(&self.shared.cache, fragment, None, Arc::clone(limiter), metrics).await
+        let cache = self.shared.cache.bulk();
+        OpenFragment::open(&cache, fragment, None, Arc::clone(limiter), metrics).await
     }
 
     /// As [`Self::answer`], under the `limiter` of an SQL query.

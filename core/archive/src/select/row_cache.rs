@@ -35,6 +35,7 @@ pub(super) enum CachedRows {
 pub(super) struct CacheShare {
     cache: Arc<RowCache>,
     used_bytes: Arc<AtomicUsize>,
+    pub(super) is_read_only: bool,
 }
 
 /// The series of a piece, each with its entry if it has one.
@@ -68,7 +69,7 @@ impl CachedRows {
 
 impl CacheShare {
     pub(super) fn new(cache: &Arc<RowCache>) -> Self {
-        Self { cache: Arc::clone(cache), used_bytes: Arc::default() }
+        Self { cache: Arc::clone(cache), used_bytes: Arc::default(), is_read_only: false }
     }
 
     /// Whether the rollups of a selection are cached. Decoded rollups are large, and only a small selection spends most of
@@ -127,13 +128,13 @@ impl CacheShare {
         mut decode: impl FnMut(&SeriesRows) -> Result<CachedRows, FileError> + Send + 'static,
     ) -> Decoder<Vec<CachedRows>> {
         let is_cached = lookup.missing().next().is_none();
-        let (Self { cache, used_bytes }, group) = (self.clone(), lookup.group);
+        let (Self { cache, used_bytes, is_read_only }, group) = (self.clone(), lookup.group);
         let mut all = lookup.series.into_iter().map(move |(series, cached)| {
             let is_new = cached.is_none();
             let rows = cached.map_or_else(|| decode(&series), Ok)?;
             let bytes = rows.memory_bytes();
             let used = used_bytes.fetch_add(ENTRY_BYTES + bytes, Ordering::Relaxed) + bytes;
-            if is_new && used <= cache.bytes_max / 4 * 3 {
+            if is_new && !is_read_only && used <= cache.bytes_max / 4 * 3 {
                 cache.entries.put((group, series.rows.start), rows.clone(), bytes);
             }
             Ok(rows)

@@ -274,6 +274,17 @@ impl ArchivedSeries {
         Self { cache: CacheShare::new(&shared.rows), shared, selected: Arc::new(selected) }
     }
 
+    /// Marks a bulk read, such as an export. It uses cached rows but adds none, so it cannot evict those of dashboards.
+    pub const fn set_bulk(&mut self) {
+        self.cache.is_read_only = true;
+    }
+
+    /// See [`Self::set_bulk`].
+    #[must_use]
+    pub const fn is_bulk(&self) -> bool {
+        self.cache.is_read_only
+    }
+
     /// In the order of [`compare_series`], each once.
     #[must_use]
     pub fn series(&self) -> &[Labels] {

@@ -5,23 +5,27 @@ use std::sync::Arc;
 
 use cluster::IngesterClient;
 use cluster::client::{CountedLabel, LabelCardinalityRequest, SeriesRequest};
+use datafusion::common::runtime::SpawnedTask;
 use futures::stream::{self, BoxStream};
-use futures::{StreamExt, TryStreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use model::labels::METRIC_NAME;
 use model::{Failure, Labels, Matcher, TenantId, TimeRange};
 use promql::op::OperatorRuntime;
 use promql::roster::labels_bytes;
 
-use crate::exec::limiter::QueryLimiter;
+use crate::exec::limiter::{QueryLimiter, canceled};
 use crate::global::lists::text_bytes;
 
-/// The intended size of a batch.
-const BATCH_SERIES: u64 = 50_000;
+/// The intended size of a batch. Sorting and counting are much faster while its labels fit into the CPU's cache.
+const BATCH_SERIES: u64 = 5_000;
+
+/// The intended size of a part of a large metric. Smaller parts would often need a label with very many values.
+const PART_SERIES: u64 = 50_000;
 
 /// Also limits batches of evicted or archived series, which are not counted in advance.
 const BATCH_SELECTORS_MAX: usize = 128;
 
-const BATCHES_IN_FLIGHT: usize = 3;
+const BATCHES_IN_FLIGHT: usize = 4;
 
 /// A label with more values would divide a metric into too many requests.
 const DIVIDING_VALUES_MAX: u64 = 200_000;
@@ -120,14 +124,14 @@ impl SeriesScope {
         matchers: &[Matcher],
         series: u64,
     ) -> Result<Option<String>, Failure> {
-        if series <= 2 * BATCH_SERIES {
+        if series <= 2 * PART_SERIES {
             return Ok(None);
         }
         let mut labels = self.count(matchers, vec![], 1).await?;
         labels.retain(|label| (2..=DIVIDING_VALUES_MAX).contains(&label.values));
         let best = labels.into_iter().min_by_key(|label| {
             let largest = label.largest.first().map_or(0, |value| value.count);
-            (largest.max(series.saturating_sub(label.series)).max(BATCH_SERIES), label.values)
+            (largest.max(series.saturating_sub(label.series)).max(PART_SERIES), label.values)
         });
         Ok(best.map(|label| label.name))
     }
@@ -159,8 +163,12 @@ impl SeriesScope {
                 _ => batches.push((vec![matchers], series)),
             }
         }
-        let lists =
-            stream::iter(batches).map(move |(sets, _)| self.client.series(self.request(sets)));
+        let lists = stream::iter(batches).map(move |(sets, _)| {
+            let (client, request) = (Arc::clone(&self.client), self.request(sets));
+            // A task makes progress while the caller visits an earlier batch.
+            let task = SpawnedTask::spawn(async move { client.series(request).await });
+            task.join_unwind().map(|list| list.unwrap_or_else(|_| Err(canceled().failure)))
+        });
         lists.buffer_unordered(BATCHES_IN_FLIGHT).boxed()
     }
 

@@ -1,6 +1,6 @@
 //! Assigns readers to metrics, and counts the series that remain without the unused labels.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hasher};
 
 use model::labels::METRIC_NAME;
@@ -20,9 +20,7 @@ const READERS_MAX: usize = 20;
 pub(super) const ENTRY_BYTES: usize = 64;
 
 pub(super) struct Tallies<'a> {
-    metrics: BTreeMap<&'a str, Tally<'a>>,
-    /// Hashes of the series without their unused labels.
-    remaining: HashSet<u64>,
+    metrics: HashMap<&'a str, Tally<'a>>,
     limiter: &'a QueryLimiter,
 }
 
@@ -34,6 +32,8 @@ struct Tally<'a> {
     last_read_ms: Option<TimestampMs>,
     /// The labels of its series, and whether each is used.
     labels: BTreeMap<Vec<u8>, bool>,
+    /// Hashes of the series without their unused labels.
+    remaining: HashSet<u64>,
     series: u64,
     series_needed: u64,
 }
@@ -46,7 +46,7 @@ impl<'a> Tallies<'a> {
     ) -> Result<Self, Failure> {
         let limiter = &*scope.limiter;
         limiter.reserve(names.len() * (size_of::<Tally<'_>>() + size_of::<MetricUsage>()))?;
-        let mut metrics: BTreeMap<&str, Tally<'a>> =
+        let mut metrics: HashMap<&str, Tally<'a>> =
             names.iter().map(|name| (name.as_str(), Tally::new())).collect();
         for known in readers.selectors.values() {
             limiter.check()?;
@@ -59,20 +59,23 @@ impl<'a> Tallies<'a> {
         for tally in metrics.values_mut().filter(|tally| !tally.readers.is_empty()) {
             limiter.reserve(tally.use_labels(&readers.bulk_labels))?;
         }
-        Ok(Self { metrics, remaining: HashSet::new(), limiter })
+        Ok(Self { metrics, limiter })
     }
 
     pub(super) fn count(&mut self, series: &Labels) -> Result<(), Failure> {
         let Some(tally) = self.metrics.get_mut(series.metric_name()) else { return Ok(()) };
         let mut hasher = DefaultHasher::new();
+        let (mut known, mut added) = (tally.labels.iter(), vec![]);
         for label in series.raw() {
-            let is_used = match tally.labels.get(label.name) {
-                Some(is_used) => *is_used,
+            // Most series have all label names of their metric, and need no search.
+            let next = known.next().filter(|(name, _)| name.as_slice() == label.name);
+            let is_used = match next.or_else(|| tally.labels.get_key_value(label.name)) {
+                Some((_, is_used)) => *is_used,
                 None => {
                     self.limiter.reserve(ENTRY_BYTES + label.name.len())?;
                     let name = String::from_utf8_lossy(label.name);
                     let is_used = tally.used_labels.contains(&name);
-                    tally.labels.insert(label.name.to_vec(), is_used);
+                    added.push((label.name.to_vec(), is_used));
                     is_used
                 }
             };
@@ -80,16 +83,17 @@ impl<'a> Tallies<'a> {
                 hasher.write(label.encoded);
             }
         }
+        tally.labels.extend(added);
         tally.series += 1;
         if tally.used_labels == LabelUse::ALL {
             tally.series_needed += 1;
         } else if !tally.readers.is_empty() {
-            let capacity = self.remaining.capacity();
-            tally.series_needed += u64::from(self.remaining.insert(hasher.finish()));
-            if self.remaining.capacity() > capacity {
+            let capacity = tally.remaining.capacity();
+            tally.series_needed += u64::from(tally.remaining.insert(hasher.finish()));
+            if tally.remaining.capacity() > capacity {
                 // Twice the size covers free slots, and the old table during growth.
                 self.limiter
-                    .reserve((self.remaining.capacity() - capacity) * 2 * size_of::<u64>())?;
+                    .reserve((tally.remaining.capacity() - capacity) * 2 * size_of::<u64>())?;
             }
         }
         Ok(())
@@ -97,7 +101,10 @@ impl<'a> Tallies<'a> {
 
     /// Sorted by name.
     pub(super) fn finish(self) -> Vec<MetricUsage> {
-        self.metrics.into_iter().map(|(name, tally)| tally.usage(name)).collect()
+        let mut metrics: Vec<MetricUsage> =
+            self.metrics.into_iter().map(|(name, tally)| tally.usage(name)).collect();
+        metrics.sort_unstable_by(|a, b| a.metric.cmp(&b.metric));
+        metrics
     }
 }
 
@@ -110,6 +117,7 @@ impl<'a> Tally<'a> {
             reads: 0,
             last_read_ms: None,
             labels: BTreeMap::new(),
+            remaining: HashSet::new(),
             series: 0,
             series_needed: 0,
         }
