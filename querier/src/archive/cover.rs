@@ -144,7 +144,7 @@ impl Cover {
             ),
             Loss::Shared => format!(
                 "up to {until}, samples were read as rollups of {tier}; a window that begins or ends inside one \
-                 includes a share of it, which may be off by what happened in these {tier}"
+                 includes an estimated share of it"
             ),
         };
         Some(Annotation::info(span, text))
