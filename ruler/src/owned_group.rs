@@ -15,11 +15,11 @@ use alerting::group::Rule;
 use alerting::posted_alert::Fingerprint;
 use alerting::record_key::parts;
 use cluster::records::{Fence, RecordWriteError};
-use futures::future::join_all;
 use model::labels::METRIC_NAME;
 use model::{Failure, Labels, LabelsBuilder, TimestampMs};
 use parking_lot::Mutex;
 use promql::grid::Grid;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -83,8 +83,8 @@ impl OwnedGroup {
 
     /// Evaluates all rules, as `group` has them by now, for one instant. Never called while another call goes on.
     pub(crate) async fn evaluate(
-        &self,
-        runner: &RuleRunner,
+        self: &Arc<Self>,
+        runner: &Arc<RuleRunner>,
         group: &Arc<HeldGroup>,
         at_ms: TimestampMs,
     ) {
@@ -97,7 +97,7 @@ impl OwnedGroup {
             return;
         }
         for batch in &group.batches {
-            if !self.evaluate_batch(&evaluation, batch).await {
+            if !self.evaluate_batch(runner, group, at_ms, batch).await {
                 info!(group = %group.id, "discarding evaluation: another ruler owns the group");
                 return;
             }
@@ -143,23 +143,45 @@ impl OwnedGroup {
         Ok(())
     }
 
-    /// Evaluates rules at the same time. `false` if the group has another owner.
-    async fn evaluate_batch(&self, evaluation: &RuleEvaluation<'_>, batch: &Range<usize>) -> bool {
-        let (state, counters) = (&self.state, &self.counters);
-        let evaluated = join_all(batch.clone().map(|index| async move {
-            let turn = evaluation.turn(index).await;
-            let mut rule = state.lock().rules[index].clone();
-            if !evaluation.runner.owns(evaluation.fence)
-                || !evaluation.run(index, &mut rule, turn).await
-            {
-                return false;
-            }
-            counters.evaluations.inc();
-            counters.failures.inc_by(u64::from(rule.error.is_some()));
-            state.lock().rules[index] = rule;
-            true
-        }));
-        evaluated.await.into_iter().all(|is_owned| is_owned)
+    /// Evaluates independent rules concurrently. `false` if the group has another owner, or the runtime is shutting down.
+    async fn evaluate_batch(
+        self: &Arc<Self>,
+        runner: &Arc<RuleRunner>,
+        group: &Arc<HeldGroup>,
+        at_ms: TimestampMs,
+        batch: &Range<usize>,
+    ) -> bool {
+        // Turns are granted in order, so one batch often holds them all. In a single task, it would limit the ruler to one core.
+        let mut tasks = JoinSet::new();
+        for index in batch.clone() {
+            let (owned, runner, group) = (Arc::clone(self), Arc::clone(runner), Arc::clone(group));
+            tasks.spawn(async move {
+                let evaluation =
+                    RuleEvaluation { runner: &runner, group: &group, fence: &owned.fence, at_ms };
+                owned.evaluate_rule(&evaluation, index).await
+            });
+        }
+        let mut is_owned = true;
+        while let Some(joined) = tasks.join_next().await {
+            is_owned &= match joined {
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                joined => joined.unwrap_or(false),
+            };
+        }
+        is_owned
+    }
+
+    /// `false` if the group has another owner.
+    async fn evaluate_rule(&self, evaluation: &RuleEvaluation<'_>, index: usize) -> bool {
+        let turn = evaluation.turn(index).await;
+        let mut rule = self.state.lock().rules[index].clone();
+        if !evaluation.runner.owns(&self.fence) || !evaluation.run(index, &mut rule, turn).await {
+            return false;
+        }
+        self.counters.evaluations.inc();
+        self.counters.failures.inc_by(u64::from(rule.error.is_some()));
+        self.state.lock().rules[index] = rule;
+        true
     }
 
     /// Ends what nobody goes on with. Mostly there is nothing.

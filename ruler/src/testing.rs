@@ -2,7 +2,7 @@
 
 pub(crate) mod flaws;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -68,6 +68,8 @@ pub(crate) struct MemorySamples {
     pub(crate) sources_hang: Mutex<bool>,
     /// How long a write takes.
     pub(crate) write_delay: Mutex<Option<Duration>>,
+    /// The tasks that have run a query.
+    pub(crate) query_tasks: Mutex<HashSet<tokio::task::Id>>,
 }
 
 /// A ruler, and all that it works with.
@@ -160,6 +162,7 @@ impl Evaluate for MemorySamples {
     }
 
     async fn evaluate(&self, evaluation: Evaluation) -> Result<Evaluated, Failure> {
+        self.query_tasks.lock().extend(tokio::task::try_id());
         if let Some(why) = *self.failure.lock() {
             return Err(Failure::new(FailureKind::Unavailable, "err-varve-no-leader", why));
         }

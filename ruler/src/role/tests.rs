@@ -1,9 +1,9 @@
 //! Whole rulers, as time goes by.
 
 mod archive;
+mod concurrency;
 mod faults;
 mod holds;
-mod slow_writes;
 mod sources;
 
 use cluster::records::Records;

@@ -1,4 +1,4 @@
-//! Many rules whose writes take much longer than their queries.
+//! Concurrent evaluation of independent rules.
 
 use std::time::Duration;
 
@@ -26,4 +26,14 @@ async fn a_limited_number_of_rules_wait_for_their_writes_without_delaying_others
     let expected = PENDING_RESULTS_MAX + Config::default().evaluations_max;
     assert_eq!(concurrent_writes("record", "rule").await, expected);
     assert_eq!(concurrent_writes("alert", "firing").await, expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn independent_rules_of_a_group_run_in_separate_tasks() {
+    let rules: Vec<_> = (0..4).map(|i| format!("{{alert: rule{i}, expr: up}}")).collect();
+    let site = RulerSite::start(&format!("groups: [{{name: g, rules: [{}]}}]", rules.join(", ")));
+    site.at(120).await;
+    site.samples.query_tasks.lock().clear();
+    site.at(180).await;
+    assert_eq!(site.samples.query_tasks.lock().len(), rules.len());
 }
