@@ -18,7 +18,7 @@ use model::{Labels, LabelsBuilder, TimestampMs};
 use crate::alert::{ALERT_NAME, Alert, AlertState};
 use crate::group::{AlertingRule, RecordingRule, RuleText};
 use crate::posted_alert::Fingerprint;
-use crate::template::{Expansion, QueryAnswers, RuleScope};
+use crate::template::{Expansion, QueryAnswers, RuleScope, escape_query};
 use crate::zone::TimeZone;
 
 /// How long an alert is kept after its end, so that nobody misses it. As long as in Prometheus.
@@ -350,8 +350,7 @@ impl AlertingStep<'_> {
 
     /// Where people see the graph of the expression.
     fn generator_url(&self) -> Arc<str> {
-        let expression = self.rule.expression.expr().to_string();
-        let expression: String = expression.bytes().map(query_byte).collect();
+        let expression = escape_query(&self.rule.expression.expr().to_string());
         Arc::from(format!("{}/graph?g0.expr={expression}&g0.tab=1", self.external_url))
     }
 }
@@ -366,17 +365,6 @@ const fn times(alert: &Alert) -> Times {
 
 fn whole_ms(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
-}
-
-/// A byte of a parameter in a URL, as Go writes it.
-fn query_byte(byte: u8) -> String {
-    match byte {
-        b' ' => "+".to_owned(),
-        b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-            char::from(byte).to_string()
-        }
-        _ => format!("%{byte:02X}"),
-    }
 }
 
 #[cfg(test)]

@@ -29,6 +29,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 pub(crate) use clock::duration_text;
+pub(crate) use functions::escape_query;
 use functions::{Environment, FunctionSet};
 use html::{Cursor, Plan};
 use limits::Limits;

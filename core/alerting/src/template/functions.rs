@@ -13,7 +13,8 @@ mod texts;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) use escape::{escape_html, escape_query};
+pub(super) use escape::escape_html;
+pub(crate) use escape::escape_query;
 pub(super) use json::to_json;
 use model::{GoSearch, Labels, TimestampMs};
 pub(super) use notifications::join;

@@ -52,7 +52,7 @@ pub(super) fn escape_js(text: &str) -> String {
 }
 
 /// A text in the query of a URL.
-pub(in crate::template) fn escape_query(text: &str) -> String {
+pub(crate) fn escape_query(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {
         _ = match byte {
