@@ -139,12 +139,12 @@ impl Cover {
                 "up to {until}, quantiles come from sketches of each {tier}, and may be off by 1 %"
             ),
             Loss::Widened => format!(
-                "up to {until}, samples were read as distributions of {tier}; a window that begins or ends inside one \
-                 includes all of it"
+                "Data up to {until} is downsampled to distributions of {tier}, so these values are approximate: ranges \
+                 are widened to whole intervals."
             ),
             Loss::Shared => format!(
-                "up to {until}, samples were read as rollups of {tier}; a window that begins or ends inside one \
-                 includes an estimated share of it"
+                "Data up to {until} is downsampled to {tier}, so these values are approximate: ranges that start or \
+                 end within an interval are interpolated."
             ),
         };
         Some(Annotation::info(span, text))

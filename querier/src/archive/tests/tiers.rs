@@ -244,8 +244,8 @@ async fn where_only_rollups_are_left_results_are_exact_or_say_that_they_are_not(
     sides.archive.expire(Tier::FiveMinutes, days().next().unwrap()).await;
     let clock = Arc::new(ManualClock::new((MIDNIGHT + HELD) * 1000));
     sides.opened.set(ArchiveReader::new(sides.archive.store.clone(), clock, 1 << 20));
-    let until = "2025-12-30, samples were read as rollups of 5m";
-    let hours = "2025-12-28, samples were read as rollups of 1h";
+    let until = "2025-12-30 is downsampled to 5m";
+    let hours = "2025-12-28 is downsampled to 1h";
     let thinned = "2025-12-30, only the first and the last sample of each 5m are left";
     for (query, start, step, expected) in [
         // Windows begin and end where rollups do, or where there are samples.
