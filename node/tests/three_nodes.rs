@@ -10,7 +10,7 @@ use loadtest::clock::pause;
 
 use crate::load::{assert_all_there, blast};
 use crate::trio::{ask, form, varve};
-use crate::varve::{await_for, program};
+use crate::varve::{Varve, await_for, program};
 
 #[path = "cluster/load.rs"]
 mod load;
@@ -22,6 +22,20 @@ mod usage_report;
 mod varve;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// An import sends such requests too, one for each day.
+#[test]
+fn concurrent_requests_for_a_feature_level_succeed_on_every_node() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let nodes = form(folder.path(), &[]);
+    for feature in ["scraping", "rules", "forwarding"] {
+        thread::scope(|scope| {
+            for url in nodes.iter().map(Varve::url).cycle().take(18) {
+                scope.spawn(move || varve(&["cluster", "enable", feature, "--url", &url]));
+            }
+        });
+    }
+}
 
 #[test]
 fn a_killed_node_costs_no_acked_sample() {

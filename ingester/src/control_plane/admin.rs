@@ -16,6 +16,9 @@ use crate::control_plane::overview::{NodeOverview, Overview, PartitionOverview, 
 /// How long a node may take to hear of a change that it has asked for.
 const NEWS_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a node waits to apply a committed feature level.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// One thing to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AdminCommand {
@@ -202,7 +205,10 @@ pub(crate) async fn raise(level: u32, now: &Overview, meta: &MetaAccess) -> Resu
     demand(now, level)?;
     let nodes = now.nodes.iter().map(|node| node.node).collect();
     let reply = propose(meta, &MetaCommand::Raise { level, nodes }).await?;
-    // Several features raise the level at the first start, and only one of them changes it.
+    // Only one of several concurrent requests changes the level, and a follower can get its reply before it applies that change.
+    let mut epoch = meta.group.machine().epoch();
+    let applied = async { while !is_raised() && epoch.changed().await.is_ok() {} };
+    tokio::time::timeout(LEVEL_TIMEOUT, applied).await.ok();
     if reply == MetaReply::Changed || is_raised() {
         return Ok(());
     }
