@@ -162,15 +162,15 @@ impl Backup {
         Ok(Some(BackupDamage { path: entry.location().to_string(), error }))
     }
 
-    /// Makes `to` an ordinary archive of the original cluster. It can be repeated until a node uses `to`, also after a
-    /// restore has transferred it.
-    ///
-    /// Returns the objects that differ from the manifest. They do not keep the rest from being restored.
+    /// Checks that the backup can be restored to `to`. Returns the sizes of the objects that an earlier attempt left there.
     ///
     /// # Errors
-    /// When `to` has other objects, the backup is replaced meanwhile, or a store fails.
-    pub async fn copy_to(&self, to: &ArchiveStore) -> Result<Vec<Path>, Failure> {
-        let (stored, present) = (self.stored_sizes().await?, sizes(to).await?);
+    /// When `to` has other objects, or a store fails.
+    pub async fn check_destination(
+        &self,
+        to: &ArchiveStore,
+    ) -> Result<BTreeMap<Path, u64>, Failure> {
+        let present = sizes(to).await?;
         let (ours, theirs) = (self.store.owner().await?, to.owner().await?);
         let is_transferred = theirs.is_some() && self.is_transferred(to).await?;
         // An interrupted restore may have written these after the copy was complete.
@@ -186,6 +186,18 @@ impl Backup {
                 "{to} is not empty; restore the backup to an empty directory or prefix"
             )));
         }
+        Ok(present)
+    }
+
+    /// Makes `to` an ordinary archive of the original cluster. It can be repeated until a node uses `to`, also after a
+    /// restore has transferred it.
+    ///
+    /// Returns the objects that differ from the manifest. They do not keep the rest from being restored.
+    ///
+    /// # Errors
+    /// When `to` has other objects, the backup is replaced meanwhile, or a store fails.
+    pub async fn copy_to(&self, to: &ArchiveStore) -> Result<Vec<Path>, Failure> {
+        let (stored, present) = (self.stored_sizes().await?, self.check_destination(to).await?);
         let copy = ArchiveCopy::new(self.store.clone(), to.clone());
         let (copy, mut copies, mut damaged) = (&copy, Vec::new(), Vec::new());
         for entry in self.manifest.objects.iter().filter(|entry| entry.path.as_ref() != OWNER) {
@@ -214,7 +226,7 @@ impl Backup {
         }
         let owner = Path::from(OWNER);
         let bytes = self.manifest.get(&owner).map_or(0, |entry| entry.bytes);
-        if theirs.is_none() {
+        if !present.contains_key(&owner) {
             copy.copy_as(&owner, bytes, &owner).await?;
         }
         if self.manifest.objects.iter().any(|entry| top(&entry.path) == crate::deletes::LISTS) {

@@ -157,6 +157,10 @@ impl RestoreArgs {
             let backup = Backup::open(&store).await?.with_context(|| {
                 format!("there is no backup at {store}; to restore the archive of a lost cluster, use --archive.url without --from")
             })?;
+            // So that a dry run reports it too.
+            if let Some(to) = open_for_reading(&Config { url: Some(url.to_owned()), ..config })? {
+                backup.check_destination(&to).await?;
+            }
             return Ok((backup.archive(), Some(backup)));
         }
         ensure!(

@@ -140,6 +140,8 @@ fn three_nodes_that_are_destroyed_under_load_are_restored_from_the_bucket() {
     let backed_up = restore(&data, &["--from", &backup, &key]).expect("it is a backup");
     let has_samples = backed_up["copied_until_ms"].as_i64() > Some(since_ms);
     assert!(has_samples && backed_up["silences"] == 1, "{backed_up}");
+    let occupied = restore(&data, &[&flags[..], &["--from", &backup]].concat());
+    assert!(occupied.expect_err("the archive is in use").contains("is not empty"));
     let rejected = restore(&data, &[&flags[..], &["--apply"]].concat()).expect_err("it runs");
     assert!(rejected.contains("is still running at"), "{rejected}");
     nodes.iter_mut().for_each(Varve::kill);
