@@ -220,6 +220,8 @@ fn tools_log_in_and_the_audit_log_says_who_has_changed_what() {
     site.write("nobody.yml", &format!("tls_config: {{ca_file: {}}}\n", site.path("ca.crt")));
     assert!(site.run(&varve("check ready", "nobody")).contains("is ready"));
     assert!(site.run_in_vain(&varve("cluster nodes", "nobody")).contains("--http.config.file"));
+    let plain = site.run_in_vain(&format!("varve cluster status --url=http://{address}"));
+    assert!(plain.contains("requires TLS: use an https:// URL"), "{plain}");
 
     let log = site.log();
     for line in [
