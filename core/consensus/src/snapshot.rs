@@ -61,7 +61,7 @@ pub(crate) struct Checkpoints {
     latest: Mutex<Option<SnapshotMeta>>,
     /// What came of a checkpoint that broke off.
     partial: Mutex<Option<PartialSnapshot>>,
-    /// Nothing more is kept of such.
+    /// Once set, partial snapshots are discarded.
     is_closed: AtomicBool,
     /// What has come of the one that is on its way.
     received_bytes: Mutex<Option<u64>>,

@@ -82,8 +82,10 @@ mod tests {
         }
 
         #[test]
-        fn nonsense_is_refused(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-            decompress_front(&bytes, 100);
+        fn arbitrary_bytes_yield_a_bounded_front(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+            let front = decompress_front(&bytes, 100).unwrap_or_default();
+            // The last element is a literal, or a copy of at most 64 bytes.
+            prop_assert!(front.len() < 100 + bytes.len().max(64));
         }
     }
 

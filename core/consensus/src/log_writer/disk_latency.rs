@@ -2,7 +2,7 @@
 //!
 //! A slow disk costs a follower little: the others are a majority. A leader's clients wait for it, and for
 //! all of its groups at once. So a node whose syncs stay slow says that others should lead, and goes on
-//! saying so for a while, lest leaders wander with every whim of a disk. There may be other reasons not to lead.
+//! saying so for a while, to avoid leader flapping. There may be other reasons not to lead.
 //!
 //! A leader that dies is replaced only if votes are synced in time, so the election timeout follows what syncs take
 //! ([`crate::election`]).

@@ -44,7 +44,7 @@ pub(super) struct Terms<'a> {
     pub(super) room: Room<'a>,
 }
 
-/// Checks `frame`, and takes out of it what the `terms` have something against.
+/// Checks `frame`, and drops the samples that `terms` reject.
 ///
 /// # Errors
 /// When the bytes are no frame.
