@@ -249,8 +249,7 @@ pub(crate) async fn read_response(
     end.with_context(broken)?;
     let text =
         String::from_utf8(body).with_context(|| format!("{shown} returned a non-text response"))?;
-    if status == StatusCode::BAD_REQUEST
-        && text.starts_with("Client sent an HTTP request to an HTTPS")
+    if status == StatusCode::BAD_REQUEST && text.contains("Client sent an HTTP request to an HTTPS")
     {
         bail!(
             "{shown} requires TLS: use an https:// URL, and --http.config.file for a private CA or a login"

@@ -373,7 +373,8 @@ mod tests {
             breaches
         };
         assert!(fences("chassis").is_empty() && fences("client").is_empty());
-        let expected = ["ruler/Cargo.toml:1: only chassis or client may name hyper; go through it"];
+        let expected =
+            ["ruler/Cargo.toml:1: only chassis or client may depend on hyper; go through it"];
         assert_eq!(fences("ruler"), expected);
     }
 

@@ -34,6 +34,7 @@ async fn independent_rules_of_a_group_run_in_separate_tasks() {
     let site = RulerSite::start(&format!("groups: [{{name: g, rules: [{}]}}]", rules.join(", ")));
     site.at(120).await;
     site.samples.query_tasks.lock().clear();
-    site.at(180).await;
+    // One evaluation interval.
+    site.at(150).await;
     assert_eq!(site.samples.query_tasks.lock().len(), rules.len());
 }
