@@ -4,7 +4,13 @@
 #   varve routes test --config.file=deploy/alertmanager.yml alertname=DiskFull severity=critical
 #   varve run --alertmanager.config-file=deploy/alertmanager.yml
 #
-# Write your own addresses below `receivers` first. Secrets are read from files, so that this one can be shared.
+#   severity   receivers                                              secret files
+#   critical   Slack; PagerDuty after 15 minutes, and after an hour   slack-url, pagerduty-key, pagerduty-key-second
+#   warning    Slack; email after 30 minutes                          slack-url, smtp-password
+#   info       a webhook                                              webhook-url
+#
+# Set your mail addresses below, and put the secret files beside this one, so that it can be shared. Remove the receivers that
+# you do not use, and their routes.
 
 route:
   # The default receiver.
@@ -24,9 +30,18 @@ route:
     #   receiver: watchdog
     #   repeat_interval: 5m
 
-    # Informational alerts are only for inhibition rules and dashboards.
+    # Informational alerts interrupt nobody. They are posted as JSON, for example to an event log.
     - matchers: [severity="info"]
-      receiver: nobody
+      receiver: webhook
+
+    # A warning is handled during working hours. One that lasts is also mailed, once a day.
+    - matchers: [severity="warning"]
+      receiver: chat
+      continue: true
+    - matchers: [severity="warning"]
+      receiver: email
+      group_wait: 30m
+      repeat_interval: 24h
 
     # A critical alert escalates. `continue` passes it to the next routes, each of which waits longer, and sends nothing if
     # the alert resolves first. To stop the escalation, silence the alert. The wait starts with the first alert of a group;
@@ -56,12 +71,22 @@ inhibit_rules:
     equal: [alertname, cluster, namespace, instance, service]
 
 receivers:
-  # A receiver without integrations sends nothing.
-  - name: nobody
+  - name: webhook
+    webhook_configs:
+      - url_file: webhook-url
+
+  - name: email
+    email_configs:
+      - to: team@example.com
+        from: varve@example.com
+        smarthost: smtp.example.com:587
+        auth_username: varve@example.com
+        auth_password_file: smtp-password
+        send_resolved: true
 
   - name: chat
     slack_configs:
-      - api_url_file: /etc/varve/slack-url
+      - api_url_file: slack-url
         channel: '#alerts'
         send_resolved: true
         # The default text is empty. `<` is escaped, so that a label value cannot mention a channel.
@@ -74,8 +99,8 @@ receivers:
 
   - name: on-call
     pagerduty_configs:
-      - routing_key_file: /etc/varve/pagerduty-key
+      - routing_key_file: pagerduty-key
 
   - name: second-on-call
     pagerduty_configs:
-      - routing_key_file: /etc/varve/pagerduty-key-second
+      - routing_key_file: pagerduty-key-second

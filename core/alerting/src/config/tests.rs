@@ -178,6 +178,6 @@ fn the_file_that_comes_with_varve_escalates() {
         told("critical"),
         ["chat after 30s", "on-call after 15m", "second-on-call after 1h"]
     );
-    assert_eq!(told("warning"), ["chat after 30s"]);
-    assert_eq!(told("info"), ["nobody after 30s"]);
+    assert_eq!(told("warning"), ["chat after 30s", "email after 30m"]);
+    assert_eq!(told("info"), ["webhook after 30s"]);
 }

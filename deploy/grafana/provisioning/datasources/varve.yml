@@ -40,10 +40,3 @@ datasources:
     url: $VARVE_URL/alerting/grafana
     jsonData:
       implementation: mimir
-
-  # To add logs from Loki:
-  # - name: Loki
-  #   uid: loki
-  #   type: loki
-  #   access: proxy
-  #   url: http://loki:3100
