@@ -3,6 +3,7 @@
 #[path = "forwarding/cases.rs"]
 mod cases;
 #[path = "cluster/earlier.rs"]
+#[expect(dead_code, reason = "it needs only some of the versions")]
 mod earlier;
 #[path = "forwarding/receiver.rs"]
 mod receiver;

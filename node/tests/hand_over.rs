@@ -7,6 +7,7 @@ mod answers;
 #[path = "hand_over/bucket.rs"]
 mod bucket;
 #[path = "cluster/earlier.rs"]
+#[expect(dead_code, reason = "it needs only some of the versions")]
 mod earlier;
 #[path = "hand_over/found.rs"]
 mod found;

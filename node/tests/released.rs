@@ -13,6 +13,8 @@ mod cluster;
 mod earlier;
 #[path = "released/flags.rs"]
 mod flags;
+#[path = "released/lifecycle.rs"]
+mod lifecycle;
 #[path = "released/names.rs"]
 mod names;
 #[path = "released/single.rs"]
@@ -57,6 +59,14 @@ versions! {
         commands_and_flags_still_exist: flags,
         a_node_with_an_archive_answers_as_before: archive,
         routes_metrics_and_error_ids_still_exist: names,
+    }
+    v0_3_0: V0_3_0 {
+        a_single_node_answers_as_before: single,
+        a_cluster_answers_as_before: cluster,
+        commands_and_flags_still_exist: flags,
+        a_node_with_an_archive_answers_as_before: archive,
+        routes_metrics_and_error_ids_still_exist: names,
+        a_node_with_imports_and_deletes_and_its_backup_answer_as_before: lifecycle,
     }
 }
 

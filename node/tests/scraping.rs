@@ -3,6 +3,7 @@
 #[path = "scraping/discovery.rs"]
 mod discovery;
 #[path = "cluster/earlier.rs"]
+#[expect(dead_code, reason = "it needs only some of the versions")]
 mod earlier;
 #[path = "cluster/varve.rs"]
 mod varve;

@@ -10,6 +10,8 @@ pub(crate) const FOLDER: &str = "tests/released";
 pub(crate) const V0_1_0: &str = "e3e442c";
 /// Feature levels up to 9.
 pub(crate) const V0_2_0: &str = "97ff368c";
+/// Feature levels up to 15.
+pub(crate) const V0_3_0: &str = "20dc5296";
 
 /// The path of one of a version's files.
 pub(crate) fn file(version: &str, name: &str) -> PathBuf {
