@@ -58,6 +58,15 @@ groups:
           summary: The gateways have {{ $value }} different sets of scrape jobs.
           description: Some targets may be scraped by too few gateways, or not at all.
           runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvescrapejobsdiffer"
+      - alert: VarveCertificateExpiring
+        expr: varve_certificate_expiry_timestamp_seconds - time() < clamp_max(varve_certificate_lifetime_seconds / 5, 14 * 86400)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} is about to expire."
+          description: New connections fail once it has expired.
+          runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvecertificateexpiring"
       - alert: VarveClockWrong
         expr: abs(varve_ingester_clock_ahead_seconds) > 10
         for: 10m

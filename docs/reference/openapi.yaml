@@ -10,7 +10,8 @@ info:
 
     Authentication is off by default. When it is on, `x-permission` is the permission that an operation requires: `read`,
     `write`, `rules`, `cluster` or `admin`. `any` means any login, and `none` means no login. Unauthenticated requests get
-    401, and requests without the permission get 403.
+    401, and requests without the permission get 403. `admin` operations on a node or the cluster also require a login
+    that is not restricted to tenants.
 externalDocs: { description: The manual, url: ../../docs/api.md }
 servers:
   - { url: ../.., description: The node that serves this description. }
@@ -669,7 +670,7 @@ paths:
       - name: Content-Encoding
         in: header
         description: The compression of the body.
-        schema: { type: string, enum: [gzip, identity] }
+        schema: { type: string, enum: [gzip, zstd, identity] }
     post:
       tags: [Ingestion]
       summary: Export OpenTelemetry metrics (OTLP)
@@ -1341,7 +1342,7 @@ paths:
     post:
       tags: [Cluster]
       summary: Move the archive
-      description: "Requires the `ingester` role."
+      description: "Requires the `ingester` role. Without logins, also `--web.enable-admin-api` or a client on localhost that uses no proxy."
       x-permission: admin
       responses:
         "200":

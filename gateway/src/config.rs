@@ -12,6 +12,12 @@ use crate::ha_pairs::config::HaTrackerConfig;
 
 const MIB: usize = 1 << 20;
 
+/// The default size limit of a request, as in Prometheus.
+const REQUEST_BYTES: usize = 32 * MIB;
+
+/// The same for OTLP, as its specification recommends.
+const OTLP_REQUEST_BYTES: usize = 64 * MIB;
+
 /// The default lookback delta of queries.
 const LOOKBACK_MS: i64 = 300_000;
 
@@ -21,13 +27,14 @@ const LOOKBACK_MS: i64 = 300_000;
 #[serde(default, deny_unknown_fields)]
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Config {
-    /// Maximum size of a compressed write request; larger ones get 413.
-    #[arg(long = "gateway.request-bytes-max", value_parser = parse_bytes::<usize>, default_value_t = 32 * MIB)]
-    pub request_bytes_max: usize,
+    /// Maximum size of a compressed write request; larger ones get 413. By default 32 MiB, and 64 MiB for OTLP.
+    #[arg(long = "gateway.request-bytes-max", value_parser = parse_bytes::<usize>)]
+    pub request_bytes_max: Option<usize>,
 
-    /// Maximum size of a write request after decompression; larger ones get 400.
-    #[arg(long = "gateway.decoded-bytes-max", value_parser = parse_bytes::<usize>, default_value_t = 32 * MIB)]
-    pub decoded_bytes_max: usize,
+    /// Maximum size of a write request after decompression; larger ones get 400 or 413. By default 32 MiB, and 64 MiB
+    /// for OTLP.
+    #[arg(long = "gateway.decoded-bytes-max", value_parser = parse_bytes::<usize>)]
+    pub decoded_bytes_max: Option<usize>,
 
     /// Maximum number of samples, histograms and exemplars in a write request; larger ones get 400.
     #[arg(long = "gateway.request-samples-max", default_value_t = 2_000_000)]
@@ -128,6 +135,13 @@ pub struct Config {
     pub limits: Option<LimitsWatch>,
 }
 
+/// The size limits of one protocol's requests.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RequestSizes {
+    pub(crate) sent_bytes_max: usize,
+    pub(crate) decoded_bytes_max: usize,
+}
+
 impl Config {
     /// Checks that the settings can work.
     ///
@@ -139,8 +153,8 @@ impl Config {
         let text_max = model::labels::LABEL_BYTES_MAX;
         self.ha_tracker.validate()?;
         check_numbers([
-            ("gateway.request-bytes-max", self.request_bytes_max, 1, body_max),
-            ("gateway.decoded-bytes-max", self.decoded_bytes_max, 1, body_max),
+            ("gateway.request-bytes-max", self.sizes().sent_bytes_max, 1, body_max),
+            ("gateway.decoded-bytes-max", self.sizes().decoded_bytes_max, 1, body_max),
             ("gateway.request-samples-max", self.request_samples_max, 1, body_max),
             ("gateway.in-flight-bytes-max", self.in_flight_bytes_max, 1, 1 << 40),
             ("gateway.series-cache-entries-max", self.series_cache_entries_max, 0, 1 << 31),
@@ -149,6 +163,22 @@ impl Config {
             ("limits.label-value-bytes-max", self.label_value_bytes_max, 1, text_max),
             ("limits.histogram-buckets-max", self.histogram_buckets_max, 1, HISTOGRAM_BUCKETS_MAX),
         ])
+    }
+
+    /// The limits of all protocols except OTLP.
+    pub(crate) fn sizes(&self) -> RequestSizes {
+        self.sizes_or(REQUEST_BYTES)
+    }
+
+    pub(crate) fn otlp_sizes(&self) -> RequestSizes {
+        self.sizes_or(OTLP_REQUEST_BYTES)
+    }
+
+    fn sizes_or(&self, default: usize) -> RequestSizes {
+        RequestSizes {
+            sent_bytes_max: self.request_bytes_max.unwrap_or(default),
+            decoded_bytes_max: self.decoded_bytes_max.unwrap_or(default),
+        }
     }
 
     /// How many series the cache may know: as set, or what suits the machine.
@@ -180,8 +210,8 @@ impl Config {
 impl Default for Config {
     fn default() -> Self {
         Self {
-            request_bytes_max: 32 * MIB,
-            decoded_bytes_max: 32 * MIB,
+            request_bytes_max: None,
+            decoded_bytes_max: None,
             request_samples_max: 2_000_000,
             in_flight_bytes_max: 128 * MIB,
             body_timeout_ms: 30_000,
@@ -244,7 +274,7 @@ mod tests {
 
     #[test]
     fn a_setting_that_cannot_work_is_named() {
-        let config = Config { decoded_bytes_max: 1 << 32, ..Config::default() };
+        let config = Config { decoded_bytes_max: Some(1 << 32), ..Config::default() };
         assert_eq!(
             config.validate().unwrap_err().to_string(),
             "--gateway.decoded-bytes-max is 4294967296, it must be between 1 and 1073741824"

@@ -5,7 +5,7 @@
 
 mod body;
 mod buffers;
-mod gzip;
+mod decompression;
 mod ha_pairs;
 pub(crate) mod lines;
 mod media_type;
@@ -35,7 +35,7 @@ use tokio::sync::Semaphore;
 
 use crate::append::TimeSeriesSource;
 use crate::batch::BatchSource;
-use crate::config::Config;
+use crate::config::{Config, RequestSizes};
 use crate::distribute::sharder::PartitionBuffers;
 use crate::distribute::{Distributor, WriteOutcome};
 use crate::ha_pairs::HaTracker;
@@ -111,13 +111,18 @@ impl WriteApi {
         let version = version.map_err(|error| error.failure())?;
         let tenant = tenant?;
         self.check_origin(request.headers())?;
-        let mut received = self.read(request, tenant).await?;
+        let mut received = self.read(request, tenant, self.config.sizes()).await?;
         let Received { tenant, buffers, lease } = &mut received;
         Ok(self.store(version, tenant, lease, buffers).await?)
     }
 
     /// Reads the body as it is sent, unless the tenant has exceeded its rate.
-    async fn read(&self, request: Request, tenant: TenantId) -> Result<Received<'_>, RequestError> {
+    async fn read(
+        &self,
+        request: Request,
+        tenant: TenantId,
+        sizes: RequestSizes,
+    ) -> Result<Received<'_>, RequestError> {
         self.rates.check(&tenant).map_err(|too_fast| {
             self.metrics.count_limited(&tenant, rate::TOO_FAST);
             RequestError::TooFast(too_fast)
@@ -126,7 +131,7 @@ impl WriteApi {
         let mut lease = body::Lease::new(&self.in_flight, self.config.in_flight_bytes_max);
         let mut buffers = self.buffers.borrow();
         let limits = body::BodyLimits {
-            bytes_max: self.config.request_bytes_max,
+            bytes_max: sizes.sent_bytes_max,
             timeout: Duration::from_millis(self.config.body_timeout_ms),
         };
         body::read(request, limits, &mut lease, &mut buffers.compressed).await?;
@@ -150,7 +155,7 @@ impl WriteApi {
         lease: &mut body::Lease<'_>,
         buffers: &mut RequestBuffers,
     ) -> Result<WriteOutcome, Failure> {
-        let decoded_bytes = buffers.measure(self.config.decoded_bytes_max)?;
+        let decoded_bytes = buffers.measure(self.config.sizes().decoded_bytes_max)?;
         lease.extend(decoded_bytes)?;
         self.metrics.count_bytes(buffers.compressed.len(), decoded_bytes);
         let replica = match self.admit(version, tenant, buffers).await? {

@@ -159,7 +159,7 @@ async fn who_sends_what_is_not_understood_is_told_what_is() {
 
 #[tokio::test]
 async fn a_body_of_unknown_length_is_cut_off_at_the_limit() {
-    let config = Config { request_bytes_max: 1_000, ..Config::default() };
+    let config = Config { request_bytes_max: Some(1_000), ..Config::default() };
     let (router, _) = gateway(config, &Partitions::new(1));
     // An endless body: the answer can only come if the gateway stops reading.
     let chunk = Ok::<_, Infallible>(Bytes::from_static(&[0; 100]));

@@ -10,6 +10,7 @@ use axum::extract::State;
 use axum::routing::{get, post};
 use chassis::Routes;
 use chassis::access::Right;
+use chassis::routes::AdminScope;
 use model::storage::Column;
 use model::{Day, TimestampMs};
 use serde::Serialize;
@@ -52,7 +53,7 @@ pub(crate) fn router(ingester: &Arc<Ingester>) -> Routes {
         .route("/api/v1/status/cluster", Right::Cluster, get(cluster::overview))
         .route("/api/v1/cluster/compare", Right::Admin, post(cluster::compare))
         .route("/api/v1/cluster/{order}", Right::Admin, post(cluster::order))
-        .route("/api/v1/cluster/move-archive", Right::Admin, post(cluster::move_archive))
+        .route("/api/v1/cluster/move-archive", AdminScope::AllData, post(cluster::move_archive))
         .with_state(Arc::clone(ingester))
 }
 

@@ -23,6 +23,8 @@ mod reference;
 mod remote;
 #[path = "inside/rights.rs"]
 mod rights;
+#[path = "inside/route_table.rs"]
+mod route_table;
 #[path = "inside/scripts.rs"]
 mod scripts;
 #[path = "inside/tenants.rs"]

@@ -37,7 +37,7 @@ use axum::routing::{delete, get, post};
 use chassis::access::Right;
 use chassis::form::{self, bad_data, bad_parameter};
 use chassis::memory::ProcessMemory;
-use chassis::routes::RouteAccess;
+use chassis::routes::{AdminScope, RouteAccess};
 use chassis::{Routes, accept, tenant};
 use cluster::IngesterClient;
 use model::{Clock, Failure, Tenants};
@@ -114,7 +114,7 @@ pub(crate) fn router(api: Arc<QueryApi>) -> Routes {
         .route("/api/v1/status/tsdb/blocks", Right::Read, get(tsdb::blocks))
         .route("/api/v1/status/top_queries", Right::Read, get(activity::top))
         .route("/api/v1/status/active_queries", Right::Read, get(activity::active))
-        .route("/api/v1/status/active_queries/{id}", Right::Admin, delete(activity::cancel))
+        .route("/api/v1/status/active_queries/{id}", AdminScope::Tenant, delete(activity::cancel))
         .with_state(api)
 }
 

@@ -58,7 +58,7 @@ struct Definition {
 const CONTESTED: &str = "VarveArchiveContested";
 
 /// Problems that stop notifications have none: it would not be delivered either.
-const DEFINITIONS: [Definition; 12] = [
+const DEFINITIONS: [Definition; 13] = [
     Definition {
         kind: ProblemKind::WritesRefused,
         name: "VarveWritesRefused",
@@ -124,6 +124,12 @@ const DEFINITIONS: [Definition; 12] = [
         name: "VarveDiscoveryFailing",
         severity: "warning",
         summary: "Targets are not scraped because service discovery fails.",
+    },
+    Definition {
+        kind: ProblemKind::CertificateExpired,
+        name: "VarveCertificateExpired",
+        severity: "critical",
+        summary: "A certificate of Varve has expired.",
     },
     Definition {
         kind: ProblemKind::DeleteHeld,

@@ -7,7 +7,7 @@
 //! ts=… level=info target=varve::audit msg=audit who=alice from=10.0.0.7:51622 action="POST /-/reload" result=success
 //! ```
 //!
-//! They never have a URL's parameters or a body, in which there may be passwords.
+//! Parameters and bodies may contain passwords, so a line has only what its handler adds as an [`AuditDetail`].
 
 use std::borrow::Cow;
 use std::net::SocketAddr;

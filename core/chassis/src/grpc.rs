@@ -30,7 +30,6 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus_client::metrics::counter::Counter;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::Semaphore;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 use tonic::Status;
@@ -38,7 +37,7 @@ use tonic::server::NamedService;
 use tower::{Service, ServiceExt};
 
 use crate::context::Context;
-use crate::listener::{Accepting, Listener, Socket, bind_tcp};
+use crate::listener::{Accepting, ConnectionLimit, ConnectionSlot, Listener, Socket, bind_tcp};
 use crate::open_files::OpenFileLimit;
 use crate::task::Tasks;
 
@@ -149,9 +148,9 @@ impl GrpcServer {
         let accepting = Accepting {
             accept_task: "grpc-accept",
             connection_task: "grpc-connection",
-            room: Arc::new(Semaphore::new(
+            limit: ConnectionLimit::strict(
                 CONNECTIONS_MAX.min(OpenFileLimit::current().listener_connections()),
-            )),
+            ),
         };
         let tls = tls.map(Arc::new);
         let tls_to_greet = tls.clone();
@@ -159,7 +158,7 @@ impl GrpcServer {
         let (current, calls) = (Arc::clone(&routes), Calls(tasks.clone()));
         let draining = Draining::default();
         let draining_of_calls = draining.clone();
-        let serve = move |stream: TokioIo<Greeted<L::Stream>>| {
+        let serve = move |stream: TokioIo<Greeted<L::Stream>>, _: Arc<ConnectionSlot>| {
             let (current, caller) = (Arc::clone(&current), caller(tls.as_deref(), &stream));
             let draining = draining_of_calls.clone();
             let service = service_fn(move |mut request: Request<Incoming>| {

@@ -24,6 +24,7 @@ pub mod address;
 pub mod allocator;
 pub mod audit;
 pub mod blocking;
+mod certificates;
 pub mod clock;
 pub mod context;
 pub mod egress;

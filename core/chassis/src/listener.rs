@@ -6,21 +6,25 @@
 use std::fmt::Display;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use hyper_util::server::graceful::{GracefulConnection, GracefulShutdown};
+use hyper_util::server::graceful::GracefulConnection;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
+pub(crate) use self::limit::{ConnectionLimit, ConnectionMetrics, ConnectionSlot};
 use crate::network::{Connection, Incoming};
 use crate::open_files::OpenFileLimit;
 use crate::task::Tasks;
+
+mod limit;
 
 /// The pause after a failed `accept`, which mostly means that no file descriptor is free: without it
 /// the loop would spin, with it connections end in the meantime.
@@ -52,6 +56,11 @@ pub(crate) trait Socket: Send + Sync + 'static {
     fn caller(_stream: &Self::Stream) -> Option<SocketAddr> {
         None
     }
+
+    /// Whether it has one of the last descriptors that connections may use.
+    fn is_scarce(_stream: &Self::Stream) -> bool {
+        false
+    }
 }
 
 /// How the connections of a listener are bounded and named.
@@ -61,8 +70,7 @@ pub(crate) struct Accepting {
     pub(crate) accept_task: &'static str,
     /// The tasks that serve one connection each.
     pub(crate) connection_task: &'static str,
-    /// Room for connections; without it, further ones wait to be accepted.
-    pub(crate) room: Arc<Semaphore>,
+    pub(crate) limit: Arc<ConnectionLimit>,
 }
 
 impl Listener {
@@ -73,7 +81,7 @@ impl Listener {
         accepting: Accepting,
         tasks: &Tasks,
         greet: impl Fn(L::Stream) -> G + Send + Sync + 'static,
-        serve: impl Fn(TokioIo<S>) -> C + Send + Sync + 'static,
+        serve: impl Fn(TokioIo<S>, Arc<ConnectionSlot>) -> C + Send + Sync + 'static,
     ) -> io::Result<Self>
     where
         L: Socket,
@@ -85,7 +93,7 @@ impl Listener {
         let (stop, cut) = (CancellationToken::new(), CancellationToken::new());
         let accept = Accept {
             socket,
-            room: accepting.room,
+            limit: accepting.limit,
             connection_task: accepting.connection_task,
             tasks: tasks.clone(),
             stop: stop.clone(),
@@ -123,7 +131,7 @@ impl Drop for Listener {
 /// The accepting side of a [`Listener`].
 struct Accept<L> {
     socket: L,
-    room: Arc<Semaphore>,
+    limit: Arc<ConnectionLimit>,
     connection_task: &'static str,
     tasks: Tasks,
     stop: CancellationToken,
@@ -135,65 +143,88 @@ impl<L: Socket> Accept<L> {
     async fn run<G, S, C>(
         self,
         greet: impl Fn(L::Stream) -> G + Send + Sync + 'static,
-        serve: impl Fn(TokioIo<S>) -> C + Send + Sync + 'static,
+        serve: impl Fn(TokioIo<S>, Arc<ConnectionSlot>) -> C + Send + Sync + 'static,
     ) where
         G: Future<Output = io::Result<S>> + Send + 'static,
         S: Send + 'static,
         C: GracefulConnection<Error: Display> + Send + 'static,
     {
-        let (connections, serve) = (GracefulShutdown::new(), Arc::new(serve));
-        while let Some((stream, permit)) = self.next().await {
-            let (greeted, serve) = (greet(stream), Arc::clone(&serve));
-            let (watcher, cut) = (connections.watcher(), self.cut.clone());
-            let stop = self.stop.clone();
-            let served = async move {
-                let greeted = tokio::select! {
-                    biased;
-                    greeted = greeted => greeted,
-                    // It has asked for nothing yet.
-                    () = stop.cancelled() => return,
-                };
-                let stream = match greeted {
-                    Ok(stream) => stream,
-                    Err(error) => return debug!(%error, "client authentication failed"),
-                };
-                if let Err(error) = watcher.watch(serve(TokioIo::new(stream))).await {
-                    debug!(%error, "a connection ended early");
-                }
-            };
+        let (connections, serve) = (TaskTracker::new(), Arc::new(serve));
+        while let Some((stream, slot)) = self.next().await {
+            let (greeted, serve) = (Box::pin(greet(stream)), Arc::clone(&serve));
+            let (open, slot) = (connections.token(), Arc::new(slot));
             self.tasks.spawn(self.connection_task, async move {
                 tokio::select! {
-                    () = served => {}
-                    () = cut.cancelled() => {}
+                    biased;
+                    () = serve_connection(greeted, &*serve, &slot) => {}
+                    () = slot.cut() => {}
                 }
-                drop(permit);
+                drop(open);
             });
         }
         drop(self.socket);
+        connections.close();
         tokio::select! {
-            () = connections.shutdown() => {}
+            () = connections.wait() => {}
             () = self.cut.cancelled() => {}
         }
     }
 
-    /// The next connection, once there is room for it; `None` when it is time to stop.
-    async fn next(&self) -> Option<(L::Stream, OwnedSemaphorePermit)> {
+    /// The next connection, once it has a slot; `None` when it is time to stop.
+    async fn next(&self) -> Option<(L::Stream, ConnectionSlot)> {
         let accepted = async {
-            let permit = Arc::clone(&self.room).acquire_owned().await.ok()?;
-            loop {
+            let stream = loop {
                 match self.socket.accept().await {
-                    Ok(stream) => return Some((stream, permit)),
+                    Ok(stream) => break stream,
                     Err(error) => {
                         warn!(%error, "cannot accept a connection");
                         tokio::time::sleep(ACCEPT_PAUSE).await;
                     }
                 }
-            }
+            };
+            let (finish, cut) = (self.stop.child_token(), self.cut.child_token());
+            let is_scarce = L::is_scarce(&stream);
+            (stream, self.limit.slot(is_scarce, finish, cut).await)
         };
         tokio::select! {
-            accepted = accepted => accepted,
+            accepted = accepted => Some(accepted),
             () = self.stop.cancelled() => None,
         }
+    }
+}
+
+async fn serve_connection<S, C>(
+    greeted: impl Future<Output = io::Result<S>>,
+    serve: &(impl Fn(TokioIo<S>, Arc<ConnectionSlot>) -> C + Sync),
+    slot: &Arc<ConnectionSlot>,
+) where
+    C: GracefulConnection<Error: Display>,
+{
+    let greeted = tokio::select! {
+        biased;
+        greeted = greeted => greeted,
+        // It has sent no request yet.
+        () = slot.finishing() => return,
+    };
+    let mut connection = pin!(match greeted {
+        Ok(stream) => serve(TokioIo::new(stream), Arc::clone(slot)),
+        Err(error) => return debug!(%error, "client authentication failed"),
+    });
+    let report = |ended: Result<(), C::Error>| {
+        if let Err(error) = ended {
+            debug!(%error, "a connection ended early");
+        }
+    };
+    tokio::select! {
+        biased;
+        () = slot.finishing() => {}
+        ended = connection.as_mut() => return report(ended),
+    }
+    connection.as_mut().graceful_shutdown();
+    tokio::select! {
+        biased;
+        ended = connection => report(ended),
+        () = slot.overdue() => {}
     }
 }
 
@@ -222,6 +253,10 @@ impl Socket for TcpListener {
     fn caller(stream: &TcpStream) -> Option<SocketAddr> {
         // A dual-stack socket reports IPv4 clients as `::ffff:10.0.0.7`.
         stream.peer_addr().ok().map(|peer| SocketAddr::new(peer.ip().to_canonical(), peer.port()))
+    }
+
+    fn is_scarce(stream: &TcpStream) -> bool {
+        OpenFileLimit::current().check_outgoing(stream).is_err()
     }
 }
 

@@ -21,6 +21,9 @@ const DATABASE_FILES_MAX: u32 = 4_096;
 /// Descriptors that are reserved for all other files, if the limit allows.
 const OTHER_FILES_MAX: u32 = 1_024;
 
+/// One listener leaves a quarter of the sockets to others, but at least half of them up to this number.
+const OTHER_SOCKETS_MIN: u32 = 2_048;
+
 /// The limit of open files of this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OpenFileLimit(u32);
@@ -55,7 +58,9 @@ impl OpenFileLimit {
 
     /// Connections that one listener may have, so that the other listener and outgoing connections have room, too.
     pub(crate) fn listener_connections(self) -> usize {
-        (self.sockets() / 2).max(1) as usize
+        let sockets = self.sockets();
+        let left = (sockets / 4).max((sockets / 2).min(OTHER_SOCKETS_MIN));
+        (sockets - left).max(1) as usize
     }
 
     /// Checks a socket that was just accepted.
@@ -94,9 +99,12 @@ mod tests {
 
     #[test]
     fn the_shares_follow_from_the_limit() {
-        for (limit, expected) in
-            [(256, (32, 160, 80)), (1_024, (128, 640, 320)), (65_536, (4_096, 56_320, 28_160))]
-        {
+        for (limit, expected) in [
+            (256, (32, 160, 80)),
+            (1_024, (128, 640, 320)),
+            (20_000, (2_500, 13_976, 10_482)),
+            (65_536, (4_096, 56_320, 42_240)),
+        ] {
             let limit = OpenFileLimit(limit);
             let shares = (limit.database_files(), limit.sockets(), limit.listener_connections());
             assert_eq!(shares, expected);

@@ -17,6 +17,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
 pub use self::refused_series::RefusedSeries;
+use crate::certificates::CertificateReports;
 
 /// A condition that an operator has to know about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +46,10 @@ pub enum ProblemKind {
     ScrapeJobsLost,
     /// The service discovery of a scrape job has failed since it started.
     DiscoveryFailing,
+    /// A certificate of the API port or the cluster port has expired.
+    CertificateExpired,
+    /// Changed certificates, web settings or logins were rejected.
+    AccessFilesInvalid,
     /// The cluster has rule groups, and no ruler runs.
     RulesUnevaluated,
     /// The cluster is a copy of another one, and sends no notifications.
@@ -62,6 +67,7 @@ pub struct Problems {
     /// What the processes of the cluster have reported, one message for each kind.
     reported: Arc<Mutex<BTreeMap<ProblemKind, String>>>,
     refused_series: RefusedSeries,
+    certificates: CertificateReports,
 }
 
 impl ProblemKind {
@@ -79,6 +85,8 @@ impl ProblemKind {
         Self::SeriesRefused,
         Self::ScrapeJobsLost,
         Self::DiscoveryFailing,
+        Self::CertificateExpired,
+        Self::AccessFilesInvalid,
         Self::RulesUnevaluated,
         Self::ClusterCopied,
         Self::RestoreInProgress,
@@ -101,6 +109,8 @@ impl ProblemKind {
             Self::SeriesRefused => "series_refused",
             Self::ScrapeJobsLost => "scrape_jobs_lost",
             Self::DiscoveryFailing => "discovery_failing",
+            Self::CertificateExpired => "certificate_expired",
+            Self::AccessFilesInvalid => "access_files_invalid",
             Self::RulesUnevaluated => "rules_unevaluated",
             Self::ClusterCopied => "cluster_copied",
             Self::RestoreInProgress => "restore_in_progress",
@@ -110,9 +120,10 @@ impl ProblemKind {
 }
 
 impl Problems {
-    /// Exports `varve_problem`, with a series for each kind.
+    /// Exports `varve_problem`, with a series for each kind, and the expiry of certificates.
     pub fn register(&self, registry: &mut Registry) {
         registry.register_collector(Box::new(self.clone()));
+        registry.register_collector(Box::new(self.certificates.clone()));
     }
 
     /// Sets a problem, with a message that names the cause and the remedy, or clears it with `None`.
@@ -140,6 +151,10 @@ impl Problems {
     #[must_use]
     pub const fn refused_series(&self) -> &RefusedSeries {
         &self.refused_series
+    }
+
+    pub(crate) const fn certificates(&self) -> &CertificateReports {
+        &self.certificates
     }
 
     /// Each problem that is set, with its message.

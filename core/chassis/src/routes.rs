@@ -5,6 +5,9 @@
 //!                                    └──► table    who may ask: looked up for each request, by the route that it matched
 //! ```
 //!
+//! A route with [`Right::Admin`] is cluster-wide unless it states another [`AdminScope`]. `docs/operations/ports.md` has a
+//! table of what each route can do, which a test compares with the router.
+//!
 //! The server asks for rights. Whoever calls [`Routes`] as a service, such as a test, may do everything.
 
 use std::collections::BTreeMap;
@@ -42,6 +45,20 @@ pub struct RouteAccess {
     changing: Requirement,
     /// Whether the audit log has those changes that need `rules` or `admin`.
     is_audited: bool,
+    /// Applies to the methods that need `admin`.
+    admin_scope: AdminScope,
+}
+
+/// What a request that needs [`Right::Admin`] can affect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AdminScope {
+    /// Only the tenant of the request, which the handler gets from [`crate::tenant`].
+    Tenant,
+    /// A node or the cluster. The login must not be restricted to tenants.
+    Cluster,
+    /// It can disclose or destroy the data of all tenants. As [`Self::Cluster`]; without logins, it also needs
+    /// `--web.enable-admin-api` or a client on the node's machine.
+    AllData,
 }
 
 /// What a caller needs.
@@ -69,7 +86,7 @@ impl RouteAccess {
     }
 
     const fn of(reading: Requirement, changing: Requirement) -> Self {
-        Self { reading, changing, is_audited: true }
+        Self { reading, changing, is_audited: true, admin_scope: AdminScope::Cluster }
     }
 
     /// Keeps its changes out of the audit log. For what programs send all the time, such as alerts.
@@ -82,6 +99,12 @@ impl RouteAccess {
     #[must_use]
     pub fn needed(&self, method: &Method) -> Requirement {
         if method.is_safe() { self.reading } else { self.changing }
+    }
+
+    /// What a request with `method` can affect, if it needs `admin`.
+    #[must_use]
+    pub fn admin_scope(&self, method: &Method) -> Option<AdminScope> {
+        (self.needed(method) == Requirement::Right(Right::Admin)).then_some(self.admin_scope)
     }
 
     /// Whether a request with `method` changes what others rely on, such as rules or a node.
@@ -100,6 +123,13 @@ impl From<Right> for RouteAccess {
     /// The same right for all methods.
     fn from(right: Right) -> Self {
         Self::by_method(right, right)
+    }
+}
+
+impl From<AdminScope> for RouteAccess {
+    /// [`Right::Admin`] for all methods.
+    fn from(admin_scope: AdminScope) -> Self {
+        Self { admin_scope, ..Self::from(Right::Admin) }
     }
 }
 

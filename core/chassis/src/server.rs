@@ -38,7 +38,7 @@ use tracing::warn;
 
 use crate::address::parse_listen_address;
 use crate::context::Context;
-use crate::listener::{Accepting, Listener, Socket, bind_tcp};
+use crate::listener::{Accepting, ConnectionLimit, ConnectionSlot, Listener, Socket, bind_tcp};
 use crate::open_files::OpenFileLimit;
 use crate::readiness::Readiness;
 use crate::routes::{RouteAccess, RouteTable, Routes};
@@ -84,6 +84,12 @@ pub use web_ui::WebUi;
 /// the answer's memory until then.
 const TAKING_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The default of `--web.max-connections`. OTLP has a connection for each process of an application.
+const CONNECTIONS_DEFAULT: usize = 16_384;
+
+/// The open file limit may reduce the default to this number without a warning.
+const CONNECTIONS_EXPECTED: usize = 512;
+
 /// Where and within which limits a node serves HTTP.
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 #[group(id = "web")]
@@ -108,8 +114,9 @@ pub struct Config {
     #[arg(long = "web.logins.file", value_name = "FILE", value_parser = parse_path)]
     pub web_logins_file: Option<PathBuf>,
 
-    /// Maximum number of connections; additional connections wait to be accepted.
-    #[arg(long = "web.max-connections", default_value_t = 512, value_name = "COUNT")]
+    /// Maximum number of persistent connections on each port, if the open file limit allows as many. At the limit,
+    /// connections are closed after their response.
+    #[arg(long = "web.max-connections", default_value_t = CONNECTIONS_DEFAULT, value_name = "COUNT")]
     pub web_max_connections: usize,
 
     /// Timeout for reading a request body, and for closing idle connections.
@@ -144,7 +151,8 @@ pub struct Config {
     #[arg(long = "web.enable-lifecycle")]
     pub web_enable_lifecycle: bool,
 
-    /// Enable deletes, imports, backups and snapshots over HTTP (`/api/v1/admin`).
+    /// Enable deletes, imports, backups and snapshots over HTTP (`/api/v1/admin`). Without logins, also lets
+    /// other machines move the archive.
     #[arg(long = "web.enable-admin-api")]
     pub web_enable_admin_api: bool,
 
@@ -190,6 +198,8 @@ struct Reach {
     /// Before every route; empty, or with a slash before and none behind.
     prefix: String,
     origins: CorsOrigin,
+    /// `--web.enable-admin-api`.
+    has_admin_api: bool,
 }
 
 /// What clients may do that is off by default.
@@ -257,7 +267,11 @@ impl Server {
         let (route_prefix, url) = (&config.web_route_prefix, &config.web_external_url);
         let prefix = prefix::route_prefix(route_prefix.as_deref(), url.as_deref());
         let metrics = HttpMetrics::register(&mut context.metrics.lock());
-        let reach = Reach { prefix, origins: config.web_cors_origin.clone() };
+        let reach = Reach {
+            prefix,
+            origins: config.web_cors_origin.clone(),
+            has_admin_api: config.web_enable_admin_api,
+        };
         let permissions = Permissions {
             lifecycle: config.web_enable_lifecycle,
             profiles: config.web_enable_pprof.then(|| Arc::new(Semaphore::new(1))),
@@ -293,7 +307,7 @@ impl Server {
         let listener = listener.map_err(|source| Error::Listen { address, source })?;
         if let (Some(files), Some(authenticator)) = (files, &shared.authenticator) {
             let (authenticator, right) = (Arc::clone(authenticator), shared.metrics.files.clone());
-            let watch = files.watch(authenticator, right, context.tasks.stopping());
+            let watch = files.watch(authenticator, right, context.clone());
             context.tasks.spawn("watch-web-files", watch);
         }
         Ok(Self { listener, grpc: None, shared, restricts_tenants })
@@ -377,10 +391,10 @@ fn listen<L>(socket: L, config: &Config, shared: &Arc<Shared>) -> io::Result<Lis
 where
     L: Socket<Stream: AsyncRead + AsyncWrite + Unpin>,
 {
-    let room = Arc::new(Semaphore::new(connections_max(config)));
-    let idle = IdleLimits { timeout: config.web_read_timeout, room: Arc::clone(&room) };
+    let idle = connection_limits(config, "api", &shared.metrics);
+    let limit = Arc::clone(&idle.limit);
     let accepting =
-        Accepting { accept_task: "http-accept", connection_task: "http-connection", room };
+        Accepting { accept_task: "http-accept", connection_task: "http-connection", limit };
     let greeting = Arc::clone(shared);
     let greet = move |stream: L::Stream| {
         let caller = L::caller(&stream);
@@ -389,8 +403,11 @@ where
     };
     let tasks = &shared.context.tasks;
     let shared = Arc::clone(shared);
-    let serve = move |connection: TokioIo<OpenConnection<L::Stream>>| {
+    let serve = move |connection: TokioIo<OpenConnection<L::Stream>>, slot: Arc<ConnectionSlot>| {
         let OpenConnection { requests, caller, certificate } = connection.into_inner();
+        if let Some(certificate) = &certificate {
+            slot.expire_after(certificate.remaining);
+        }
         let (shared, exchange) = (Arc::clone(&shared), Arc::clone(requests.exchange()));
         let service = service_fn(move |mut request: Request<Incoming>| {
             if let Some(caller) = caller {
@@ -401,7 +418,8 @@ where
             }
             // At once: what comes next on the connection is another request's.
             let next = exchange.begin();
-            let answer = service::answer(Arc::clone(&shared), Arc::clone(&exchange), next, request);
+            let (shared, slot) = (Arc::clone(&shared), Arc::clone(&slot));
+            let answer = service::answer(shared, slot, Arc::clone(&exchange), next, request);
             async { Ok::<_, Infallible>(answer.await) }
         });
         // The requests' heads have their limits before hyper sees them.
@@ -413,16 +431,27 @@ where
     Listener::start(socket, accepting, tasks, greet, serve)
 }
 
-/// `--web.max-connections`, or as many as the limit of open files allows.
-fn connections_max(config: &Config) -> usize {
-    let allowed = OpenFileLimit::current().listener_connections();
-    if config.web_max_connections > allowed {
+/// The limits of `port`: `--web.max-connections`, or as many connections as the open file limit allows.
+fn connection_limits(config: &Config, port: &'static str, metrics: &HttpMetrics) -> IdleLimits {
+    let (wanted, allowed) =
+        (config.web_max_connections, OpenFileLimit::current().listener_connections());
+    if allowed < if wanted == CONNECTIONS_DEFAULT { CONNECTIONS_EXPECTED } else { wanted } {
         warn!(
             allowed,
             "the open file limit allows fewer connections than --web.max-connections; raise it (ulimit -n, LimitNOFILE)"
         );
     }
-    config.web_max_connections.clamp(1, allowed)
+    let connections = wanted.clamp(1, allowed);
+    let setting = if allowed < wanted {
+        "the open file limit (ulimit -n, LimitNOFILE)"
+    } else {
+        "--web.max-connections"
+    };
+    let remedy =
+        format!("to keep more than {connections} open on the {port} port, raise {setting}");
+    let metrics = metrics.connections(port, connections);
+    let limit = ConnectionLimit::with_lobby(connections, allowed, metrics, remedy);
+    IdleLimits::new(config.web_read_timeout, limit)
 }
 
 const fn scheme(is_encrypted: bool) -> &'static str {

@@ -94,6 +94,12 @@ impl<'a> Certificate<'a> {
     }
 }
 
+/// When an encoded certificate is valid, in seconds since 1970. `None` if it is malformed.
+#[must_use]
+pub fn validity(der: &[u8]) -> Option<RangeInclusive<i64>> {
+    Certificate::parse(der)?.validity()
+}
+
 /// Go also accepts a time zone offset, and a time without seconds.
 fn time(times: &mut Der<'_>) -> Option<i64> {
     let (tag, text) = times.any()?;

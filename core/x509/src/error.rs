@@ -141,7 +141,9 @@ pub(crate) fn malformed() -> Error {
     CertificateError::BadEncoding.into()
 }
 
-pub(crate) fn date(seconds: i64) -> String {
+/// Formats seconds since 1970 as in RFC 3339.
+#[must_use]
+pub fn date(seconds: i64) -> String {
     DateTime::from_timestamp(seconds, 0)
         .unwrap_or_default()
         .to_rfc3339_opts(SecondsFormat::Secs, true)

@@ -23,8 +23,9 @@ mod pem;
 mod server;
 mod signature;
 
+pub use self::certificate::validity;
 pub use self::chain::{TlsPeer, TrustedAuthorities};
-pub use self::error::error_text;
+pub use self::error::{date, error_text};
 pub use self::identity::{certificates, identity, private_key};
 pub use self::names::CertificateNames;
 pub use self::server::ServerVerifier;

@@ -3,6 +3,21 @@
 rule_files: [../varve.yml]
 
 tests:
+  - name: certificates expire, and short-lived ones are renewed in time
+    interval: 1m
+    input_series:
+      - { series: 'varve_certificate_expiry_timestamp_seconds{certificate="cluster"}', values: 1123200x10 }
+      - { series: 'varve_certificate_lifetime_seconds{certificate="cluster"}', values: 31536000x10 }
+      - { series: 'varve_certificate_expiry_timestamp_seconds{certificate="cluster_ca"}', values: 1296000x10 }
+      - { series: 'varve_certificate_lifetime_seconds{certificate="cluster_ca"}', values: 31536000x10 }
+      - { series: 'varve_certificate_expiry_timestamp_seconds{certificate="web"}', values: 28800x10 }
+      - { series: 'varve_certificate_lifetime_seconds{certificate="web"}', values: 86400x10 }
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (certificate) (ALERTS{alertname="VarveCertificateExpiring", alertstate="firing"})
+        exp_samples:
+          - { labels: '{certificate="cluster"}', value: 1 }
+
   - name: all is well
     interval: 1m
     input_series:

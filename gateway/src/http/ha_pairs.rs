@@ -171,7 +171,7 @@ impl WriteApi {
         buffers: &mut RequestBuffers,
     ) -> Result<WriteOutcome, Failure> {
         let mut lease = Lease::new(&self.in_flight, self.config.in_flight_bytes_max);
-        lease.extend(buffers.measure(self.config.decoded_bytes_max)?)?;
+        lease.extend(buffers.measure(self.config.sizes().decoded_bytes_max)?)?;
         self.store_as(Some(replica), version, &replica.pair.tenant, &mut lease, buffers).await
     }
 

@@ -131,7 +131,7 @@ impl LinesApi {
             Parameters::parse(request.uri().query().unwrap_or_default(), grouping_key)?;
         let content_type = request.headers().get(header::CONTENT_TYPE).cloned();
         let writes = &*self.writes;
-        let mut received = writes.receive(request, tenant).await?;
+        let mut received = writes.receive(request, tenant, writes.config.sizes()).await?;
         let (tenant, body, partitions, lease) = received.parts();
         let push = Push {
             body: body.as_slice(),

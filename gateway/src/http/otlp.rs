@@ -85,12 +85,13 @@ impl WriteApi {
         encoding: Encoding,
         tenant: Result<TenantId, Failure>,
     ) -> Result<(WriteOutcome, u64), RequestError> {
+        let sizes = self.config.otlp_sizes();
         let mut received = match encoding {
             Encoding::Grpc => self.receive_grpc(request, tenant).await?,
-            Encoding::Protobuf | Encoding::Json => self.receive(request, tenant).await?,
+            Encoding::Protobuf | Encoding::Json => self.receive(request, tenant, sizes).await?,
         };
         if encoding == Encoding::Json {
-            transcode(&mut received, self.config.decoded_bytes_max).await?;
+            transcode(&mut received, sizes.decoded_bytes_max).await?;
         }
         let (tenant, body, partitions, lease) = received.parts();
         let limits = RequestLimits {
@@ -110,9 +111,10 @@ impl WriteApi {
         tenant: Result<TenantId, Failure>,
     ) -> Result<Received<'_>, RequestError> {
         let declared = Compression::of(request.headers(), GRPC_ENCODING)?;
-        let mut received = self.receive_compressed(request, tenant).await?;
+        let sizes = self.config.otlp_sizes();
+        let mut received = self.receive_compressed(request, tenant, sizes).await?;
         let compression = remove_grpc_prefix(&mut received.buffers.compressed, declared)?;
-        self.decompress(&mut received, compression).await?;
+        self.decompress(&mut received, compression, sizes).await?;
         Ok(received)
     }
 }
@@ -128,7 +130,7 @@ fn remove_grpc_prefix(body: &mut Vec<u8>, declared: Compression) -> Result<Compr
     body.drain(..GRPC_PREFIX_BYTES);
     match (flag, declared) {
         (0, _) => Ok(Compression::None),
-        (1, Compression::Gzip) => Ok(Compression::Gzip),
+        (1, Compression::With(_)) => Ok(declared),
         _ => Err(not_otlp("the compression flag of the gRPC message does not match grpc-encoding")),
     }
 }
@@ -164,10 +166,11 @@ fn not_otlp(text: &str) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::http::decompression::Codec;
 
     #[test]
     fn a_grpc_body_is_exactly_one_message() {
-        let (plain, gzip) = (Compression::None, Compression::Gzip);
+        let (plain, gzip) = (Compression::None, Compression::With(Codec::Gzip));
         for (mut body, declared, expected) in [
             (vec![0, 0, 0, 0, 0], plain, Some((plain, vec![]))),
             (vec![0, 0, 0, 0, 1, 7], gzip, Some((plain, vec![7]))),

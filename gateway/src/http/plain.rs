@@ -1,4 +1,4 @@
-//! Receives requests whose body is uncompressed or gzip: those of all protocols except remote write.
+//! Receives requests whose body is uncompressed, gzip or zstd: those of all protocols except remote write.
 
 use axum::extract::Request;
 use axum::http::header::CONTENT_ENCODING;
@@ -6,10 +6,12 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use chassis::server::check_web_page;
 use model::{Failure, FailureKind, TenantId};
 
+use super::WriteApi;
 use super::body::{self, Lease};
 use super::buffers::{Loan, RequestBuffers};
+use super::decompression::Codec;
 use super::response::RequestError;
-use super::{WriteApi, gzip};
+use crate::config::RequestSizes;
 use crate::distribute::sharder::PartitionBuffers;
 
 /// A request that is in memory.
@@ -25,7 +27,7 @@ pub(super) struct Received<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Compression {
     None,
-    Gzip,
+    With(Codec),
 }
 
 impl Compression {
@@ -37,10 +39,13 @@ impl Compression {
             return Ok(Self::None);
         }
         if is("gzip") || is("x-gzip") {
-            return Ok(Self::Gzip);
+            return Ok(Self::With(Codec::Gzip));
+        }
+        if is("zstd") {
+            return Ok(Self::With(Codec::Zstd));
         }
         let text = format!(
-            "compression \"{:.100}\" is not supported; use gzip or no compression",
+            "compression \"{:.100}\" is not supported; use gzip, zstd or no compression",
             String::from_utf8_lossy(value)
         );
         Err(Failure::new(FailureKind::Unsupported, "err-varve-unsupported-encoding", text))
@@ -63,10 +68,11 @@ impl WriteApi {
         &self,
         request: Request,
         tenant: Result<TenantId, Failure>,
+        sizes: RequestSizes,
     ) -> Result<Received<'_>, RequestError> {
         let compression = Compression::of(request.headers(), CONTENT_ENCODING)?;
-        let mut received = self.receive_compressed(request, tenant).await?;
-        self.decompress(&mut received, compression).await?;
+        let mut received = self.receive_compressed(request, tenant, sizes).await?;
+        self.decompress(&mut received, compression, sizes).await?;
         Ok(received)
     }
 
@@ -75,9 +81,10 @@ impl WriteApi {
         &self,
         request: Request,
         tenant: Result<TenantId, Failure>,
+        sizes: RequestSizes,
     ) -> Result<Received<'_>, RequestError> {
         check_web_page(request.headers(), self.config.cors_origin.as_ref())?;
-        self.read(request, tenant?).await
+        self.read(request, tenant?, sizes).await
     }
 
     /// The second half of [`Self::receive`].
@@ -85,12 +92,13 @@ impl WriteApi {
         &self,
         received: &mut Received<'_>,
         compression: Compression,
+        sizes: RequestSizes,
     ) -> Result<(), Failure> {
         let RequestBuffers { compressed, decoded, .. } = &mut *received.buffers;
-        let (sent_bytes, bytes_max) = (compressed.len(), self.config.decoded_bytes_max);
+        let (sent_bytes, bytes_max) = (compressed.len(), sizes.decoded_bytes_max);
         match compression {
-            Compression::Gzip => {
-                gzip::decompress(compressed, bytes_max, &mut received.lease, decoded).await?;
+            Compression::With(codec) => {
+                codec.decompress(compressed, bytes_max, &mut received.lease, decoded).await?;
             }
             Compression::None if sent_bytes > bytes_max => {
                 return Err(body::decoded_too_large(bytes_max));

@@ -93,6 +93,7 @@ impl ClusterMembership {
             Advertised { configured, bound: address }.resolve(None)?;
         }
         let dialer = config.dialer(&context.tasks)?.through(context.network.clone());
+        dialer.watch_certificates(context);
         let tls = dialer.certificates().map(|certificates| MutualTls {
             certificates: certificates.clone(),
             refused: metrics.unproven(),

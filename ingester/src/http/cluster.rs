@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use archive::store::check_url;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::Response;
@@ -82,8 +83,14 @@ pub(super) async fn move_archive(
         return status::api_error(&failure);
     }
     let url = parameters.remove("url").filter(|url| !url.is_empty());
+    let detail = match &url {
+        // A valid URL has no secrets, but an invalid one may.
+        Some(url) if check_url(url).is_ok() => format!("to {url}"),
+        Some(_) => "to an invalid URL".to_owned(),
+        None => "cancel".to_owned(),
+    };
     let moved = ingester.move_archive(url).await;
-    status::api(moved.map(|has_changed| Executed { has_changed }))
+    AuditDetail::of(detail, status::api(moved.map(|has_changed| Executed { has_changed })))
 }
 
 /// Refuses an order from a page of another site, and most orders from any page.

@@ -1,7 +1,7 @@
 //! Prometheus' routes for deletes in a gateway without a querier, whose certificate does not allow deleting.
 
 use axum::routing::post;
-use chassis::access::Right;
+use chassis::routes::AdminScope;
 use chassis::{Routes, status};
 use model::{Failure, FailureKind};
 
@@ -15,6 +15,6 @@ pub(super) fn rejecting_router(has_admin_api: bool) -> Routes {
         status::api_error(&Failure::new(FailureKind::Disabled, "err-varve-admin-disabled", text))
     };
     Routes::new()
-        .route("/api/v1/admin/tsdb/delete_series", Right::Admin, post(reject).put(reject))
-        .route("/api/v1/admin/tsdb/clean_tombstones", Right::Admin, post(reject).put(reject))
+        .route("/api/v1/admin/tsdb/delete_series", AdminScope::Tenant, post(reject).put(reject))
+        .route("/api/v1/admin/tsdb/clean_tombstones", AdminScope::Tenant, post(reject).put(reject))
 }

@@ -9,8 +9,8 @@ use archive::imports::{ImportTarget, PieceId, PieceManifest, PieceState, PieceSt
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
 use axum::routing::{get, put};
-use chassis::access::Right;
 use chassis::form::{Form, bad_parameter};
+use chassis::routes::AdminScope;
 use chassis::{Routes, status, tenant};
 use compactor::ImportService;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -74,9 +74,13 @@ impl ImportAccess {
 impl ImportApi {
     pub(super) fn router(self) -> Routes {
         Routes::new()
-            .route("/api/v1/admin/imports", Right::Admin, get(get_target))
-            .route("/api/v1/admin/imports/{day}/{id}", Right::Admin, get(get_day).put(put_day))
-            .route("/api/v1/admin/imports/{day}/{id}/{file}", Right::Admin, put(put_file))
+            .route("/api/v1/admin/imports", AdminScope::Tenant, get(get_target))
+            .route(
+                "/api/v1/admin/imports/{day}/{id}",
+                AdminScope::Tenant,
+                get(get_day).put(put_day),
+            )
+            .route("/api/v1/admin/imports/{day}/{id}/{file}", AdminScope::Tenant, put(put_file))
             .with_state(Arc::new(self))
     }
 

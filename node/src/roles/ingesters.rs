@@ -59,6 +59,7 @@ impl Ingesters {
         readiness: &Readiness,
     ) -> Result<Self, StartError> {
         let dialer = config.dialer(&context.tasks)?;
+        dialer.watch_certificates(context);
         loop {
             match cluster::client::follow(&config.peers, &dialer).await {
                 Ok((routes, topology)) => {

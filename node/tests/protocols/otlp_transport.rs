@@ -58,7 +58,8 @@ fn a_bad_request_is_rejected_and_stores_nothing() {
         (GZIP, &valid[..], 400, "not-gzip"),
         (JSON, deep.as_bytes(), 400, "not-otlp"),
         (JSON, &valid[..valid.len() - 1], 400, "not-otlp"),
-        (&*format!("{JSON}\r\nContent-Encoding: zstd"), &valid[..], 415, "unsupported-encoding"),
+        (&*format!("{JSON}\r\nContent-Encoding: zstd"), &valid[..], 400, "not-zstd"),
+        (&*format!("{JSON}\r\nContent-Encoding: br"), &valid[..], 415, "unsupported-encoding"),
         (&*format!("{JSON}\r\nOrigin: http://other.example"), &valid[..], 400, "foreign-web-page"),
     ] {
         let response = post(&node, "/v1/metrics", headers, body);

@@ -47,9 +47,18 @@ pub(crate) fn from_datafusion(error: &DataFusionError) -> Failure {
     }
 }
 
+/// For errors of planning, which depend only on the query. DataFusion reports some mistakes in it as internal errors.
+pub(crate) fn caused_by_query(error: DataFusionError) -> DataFusionError {
+    match error.find_root() {
+        DataFusionError::Internal(text) => DataFusionError::Plan(text.clone()),
+        _ => error,
+    }
+}
+
 /// Shortens the planner's messages about the most common mistakes.
 fn reworded(text: &str) -> String {
     let between = |start: &str, end: &str| Some(text.split_once(start)?.1.split_once(end)?.0);
+    let is_coercion = text.starts_with("Failed to coerce types");
     if let Some(call) = between("the given name and argument types '", "'") {
         let call = call.replace("Utf8View", "text").replace("Utf8", "text");
         format!(
@@ -66,10 +75,12 @@ fn reworded(text: &str) -> String {
                 format!("unknown function {name:?}; SHOW FUNCTIONS lists the available ones")
             }
         }
-    } else if text.starts_with("Cannot ") && text.contains("Timestamp(") {
+    } else if (text.starts_with("Cannot ") || is_coercion) && text.contains("Timestamp(") {
         format!(
             "{text}; write Unix time as to_timestamp(1700000000), and a duration as INTERVAL '1 hour'"
         )
+    } else if is_coercion {
+        format!("{text}; convert a value with CAST(value AS type)")
     } else {
         text.to_owned()
     }

@@ -18,7 +18,7 @@ use model::{Failure, FailureKind};
 use promql::op::OperatorRuntime;
 use tokio::sync::oneshot;
 
-use crate::failure::{internal, to_datafusion};
+use crate::failure::{caused_by_query, internal, to_datafusion};
 use crate::footprint::{self, Footprint, LABEL_BYTES};
 use crate::pool::ChargedPool;
 use crate::source::SqlSource;
@@ -120,7 +120,7 @@ async fn start(
     let plan = loop {
         let planned = match catalog::plan(query.clone(), columns_max, &state, &tables, pool).await {
             Ok(logical) => physical_plan(logical, &mut state, &tables, pool).await,
-            Err(error) => Err(error),
+            Err(error) => Err(caused_by_query(error)),
         };
         if planned.is_ok() || !tables.include_archive() {
             break planned?;
@@ -145,7 +145,7 @@ async fn physical_plan(
     pool: &Arc<ChargedPool>,
 ) -> Result<Arc<dyn ExecutionPlan>> {
     footprint::check(&logical)?;
-    let optimized = state.optimize(&corrections::apply(logical)?)?;
+    let optimized = state.optimize(&corrections::apply(logical)?).map_err(caused_by_query)?;
     pool.check()?;
     // Unused columns are gone now, so rows are narrower.
     let footprint = Footprint::of(&optimized)?;

@@ -12,8 +12,9 @@ use axum::extract::{OriginalUri, Path, Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use chassis::access::{Login, Right};
+use chassis::access::Login;
 use chassis::form::{Form, bad_data, bad_parameter};
+use chassis::routes::AdminScope;
 use chassis::{Routes, status, tenant};
 use cluster::deletes::{DeleteAction, DeleteReceipts, DeleteRegistry};
 use model::deletes::{Delete, DeleteRefusal, DeleteState};
@@ -51,16 +52,20 @@ pub(crate) fn router(queries: Arc<QueryApi>, registry: Option<Arc<dyn DeleteRegi
     Routes::new()
         .route(
             "/api/v1/admin/tsdb/delete_series",
-            Right::Admin,
+            AdminScope::Tenant,
             post(delete_series).put(delete_series),
         )
-        .route("/api/v1/admin/tsdb/clean_tombstones", Right::Admin, post(purge_all).put(purge_all))
-        .route("/api/v1/admin/tsdb/delete_tenant", Right::Admin, post(delete_tenant))
-        .route("/api/v1/admin/tsdb/deletes", Right::Admin, get(list))
-        .route("/api/v1/admin/tsdb/deletes/{id}", Right::Admin, get(show).delete(undo))
-        .route("/api/v1/admin/tsdb/deletes/{id}/purge", Right::Admin, post(purge))
-        .route("/compactor/delete_tenant", Right::Admin, post(mimir_delete_tenant))
-        .route("/compactor/delete_tenant_status", Right::Admin, get(mimir_tenant_status))
+        .route(
+            "/api/v1/admin/tsdb/clean_tombstones",
+            AdminScope::Tenant,
+            post(purge_all).put(purge_all),
+        )
+        .route("/api/v1/admin/tsdb/delete_tenant", AdminScope::Tenant, post(delete_tenant))
+        .route("/api/v1/admin/tsdb/deletes", AdminScope::Tenant, get(list))
+        .route("/api/v1/admin/tsdb/deletes/{id}", AdminScope::Tenant, get(show).delete(undo))
+        .route("/api/v1/admin/tsdb/deletes/{id}/purge", AdminScope::Tenant, post(purge))
+        .route("/compactor/delete_tenant", AdminScope::Tenant, post(mimir_delete_tenant))
+        .route("/compactor/delete_tenant_status", AdminScope::Tenant, get(mimir_tenant_status))
         .with_state(Arc::new(DeleteApi { queries, registry }))
 }
 

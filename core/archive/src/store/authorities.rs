@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use tokio_rustls::rustls::ClientConfig;
+use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::crypto::ring;
 use x509::{ServerVerifier, TrustedAuthorities};
 
@@ -46,7 +47,10 @@ pub(super) fn trust(
     let config = config.map_err(|error| Error::Url { reason: error.to_string() })?;
     let verifier = Arc::new(ServerVerifier::Trusted { authorities, name: None });
     let config = config.dangerous().with_custom_certificate_verifier(verifier);
-    Ok(Some(Arc::new(config.with_no_client_auth())))
+    let mut config = config.with_no_client_auth();
+    // A resumed session would skip verification.
+    config.resumption = Resumption::disabled();
+    Ok(Some(Arc::new(config)))
 }
 
 fn read(file: &Path) -> Result<TrustedAuthorities, Error> {

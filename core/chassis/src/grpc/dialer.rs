@@ -5,12 +5,15 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint, Uri};
-use tower::service_fn;
+use tower::{BoxError, ServiceExt, service_fn};
 
 use super::{CONNECT_TIMEOUT, Calls, Certificates, Error, FRAME_BYTES_MAX, HEADER_BYTES_MAX, PING};
-use crate::network::Network;
+use crate::context::Context;
+use crate::network::{Connection, Network};
 use crate::task::Tasks;
 
 /// What an answer may bring before its caller has taken it. A query reads no answer before all of them have
@@ -72,6 +75,14 @@ impl Dialer {
         self.certificates.as_ref()
     }
 
+    /// Reloads the certificates of all clones when their files change, and reports their expiry. Call it once for each
+    /// process.
+    pub fn watch_certificates(&self, context: &Context) {
+        if let Some(certificates) = &self.certificates {
+            certificates.watch(context);
+        }
+    }
+
     /// A connection to another node's [`GrpcServer`](super::GrpcServer), at `host:port`. Made when it is first
     /// used, and made again when it is lost; a call fails while it cannot be. Clones share the connection.
     ///
@@ -83,19 +94,10 @@ impl Dialer {
         if !matches!(port, Some(Ok(_))) {
             return Err(wrong());
         }
-        let scheme = if self.certificates.is_some() { "https" } else { "http" };
-        let endpoint = Endpoint::from_shared(format!("{scheme}://{address}"));
-        let mut endpoint = endpoint.map_err(|_| wrong())?;
-        if let Some(certificates) = &self.certificates {
-            // The kernel of a frozen node accepts connections, and pings start only after the handshake.
-            let tls = certificates.client().timeout(PING.1);
-            endpoint = endpoint.tls_config(tls).map_err(|_| wrong())?;
-        }
-        let endpoint = endpoint
+        // The connector adds TLS. With `https`, tonic would use the certificates of this moment for every reconnect.
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))
+            .map_err(|_| wrong())?
             .executor(Calls(self.tasks.clone()))
-            .local_address(self.local_address)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
             .initial_stream_window_size(UNREAD_BYTES_MAX)
             .initial_connection_window_size(ALL_UNREAD_BYTES_MAX)
             .max_frame_size(FRAME_BYTES_MAX)
@@ -103,12 +105,27 @@ impl Dialer {
             .http2_keep_alive_interval(PING.0)
             .keep_alive_timeout(PING.1)
             .keep_alive_while_idle(true);
-        let Some(network) = self.network.clone() else { return Ok(endpoint.connect_lazy()) };
-        Ok(endpoint.connect_with_connector_lazy(service_fn(move |uri: Uri| {
-            let connecting =
-                network.connect(uri.authority().map(ToString::to_string).unwrap_or_default());
-            async move { Ok::<_, io::Error>(TokioIo::new(connecting.await?)) }
-        })))
+        let dialer = self.clone();
+        Ok(endpoint.connect_with_connector_lazy(service_fn(move |uri| dialer.clone().connect(uri))))
+    }
+
+    async fn connect(self, uri: Uri) -> Result<TokioIo<Box<dyn Connection>>, BoxError> {
+        let mut stream: Box<dyn Connection> = if let Some(network) = &self.network {
+            let address = uri.authority().map(ToString::to_string).unwrap_or_default();
+            timeout(CONNECT_TIMEOUT, network.connect(address)).await.map_err(io::Error::from)??
+        } else {
+            let mut tcp = HttpConnector::new();
+            tcp.set_nodelay(true);
+            tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+            tcp.set_local_address(self.local_address);
+            Box::new(tcp.oneshot(uri).await?.into_inner())
+        };
+        if let Some(certificates) = &self.certificates {
+            // The kernel of a frozen node accepts connections, and pings start only after the handshake.
+            let handshake = timeout(PING.1, certificates.connect(stream));
+            stream = Box::new(handshake.await.map_err(io::Error::from)??);
+        }
+        Ok(TokioIo::new(stream))
     }
 }
 

@@ -20,13 +20,13 @@ use axum::response::Response;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use model::{Failure, FailureKind};
-use x509::CertificateNames;
 
 use self::accounts::Accounts;
 use self::failures::FailedCalls;
 use self::passwords::{PasswordChecks, QueueFull};
 use self::rules::AccessRules;
 use super::prefix::COMPATIBLE;
+use super::tls::ClientCertificate;
 use crate::access::Login;
 use crate::audit::{self, AuditRecord};
 use crate::hashed::TokenHash;
@@ -55,10 +55,6 @@ pub(crate) struct Authenticator {
     /// Before the paths of probes, as before all others.
     prefix: String,
 }
-
-/// The names of the certificate that a connection's client has proved to be its own.
-#[derive(Debug, Clone)]
-pub(super) struct ClientCertificate(pub(super) Arc<CertificateNames>);
 
 /// Why a request is refused before it reaches a route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -106,7 +102,7 @@ impl Authenticator {
 
     /// Leaves with `request` who calls, if anybody has to say that. Otherwise returns the answer that refuses it.
     pub(super) async fn admit<B>(&self, request: &mut Request<B>) -> Result<(), Response> {
-        if self.is_probe(request.uri().path()) {
+        if is_probe(request.uri().path(), &self.prefix) {
             return Ok(());
         }
         let rules = self.rules();
@@ -125,7 +121,7 @@ impl Authenticator {
         request: &mut Request<B>,
     ) -> Result<Arc<Login>, Refusal> {
         let certificate = request.extensions().get::<ClientCertificate>();
-        if let Some(login) = certificate.and_then(|shown| accounts.of_certificate(&shown.0)) {
+        if let Some(login) = certificate.and_then(|shown| accounts.of_certificate(&shown.names)) {
             return Ok(Arc::clone(login));
         }
         let Some(credentials) = Credentials::read(request.headers()) else {
@@ -161,11 +157,12 @@ impl Authenticator {
             });
         }
     }
+}
 
-    fn is_probe(&self, path: &str) -> bool {
-        let prefix = PROBES.iter().find_map(|probe| path.strip_suffix(probe));
-        prefix.is_some_and(|prefix| ["", COMPATIBLE, &self.prefix].contains(&prefix))
-    }
+/// Whether `path` is one of [`PROBES`], on a server with this route prefix.
+pub(super) fn is_probe(path: &str, route_prefix: &str) -> bool {
+    let prefix = PROBES.iter().find_map(|probe| path.strip_suffix(probe));
+    prefix.is_some_and(|prefix| ["", COMPATIBLE, route_prefix].contains(&prefix))
 }
 
 impl Credentials {

@@ -1,21 +1,25 @@
 //! Whether a caller has the right that a route needs, and the audit log of what callers change.
 //!
-//! Who calls was found out before ([`Login`]). Where nobody has to log in, everybody may do everything. A request that
-//! matches no route needs no right: there is nothing to be had.
+//! The caller was identified before ([`Login`]). Without logins, only [`AdminScope::AllData`] is restricted. A request
+//! that matches no route needs no permission.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, MatchedPath, Request, State};
+use axum::http::HeaderName;
 use axum::middleware::Next;
 use axum::response::Response;
+use hyper::body::Body as _;
 use model::{Failure, FailureKind};
+use tokio::sync::Semaphore;
 
 use super::prefix::COMPATIBLE;
+use super::requests::{LARGE_REQUESTS_MAX, SMALL_BYTES_MAX};
 use super::{Reach, check_web_page};
-use crate::access::{Login, Right};
+use crate::access::{Login, Right, Scope};
 use crate::audit::{self, AuditDetail, AuditRecord};
-use crate::routes::{Requirement, RouteAccess, RouteTable};
+use crate::routes::{AdminScope, Requirement, RouteAccess, RouteTable};
 use crate::status::{self, ERROR_ID};
 
 /// The result of what was begun when its caller hung up.
@@ -26,6 +30,8 @@ const UNANSWERED: &str = "unanswered";
 pub(super) struct ServedRoutes {
     table: RouteTable,
     reach: Reach,
+    /// Handlers keep whole bodies in memory, and there can be many more connections than memory for them.
+    large_bodies: Semaphore,
 }
 
 /// A request that changes something. It is in the audit log even if its caller hangs up before there is an answer.
@@ -33,7 +39,7 @@ struct AuditedRequest(AuditRecord);
 
 impl ServedRoutes {
     pub(super) fn new(table: RouteTable, reach: &Reach) -> Self {
-        Self { table, reach: reach.clone() }
+        Self { table, reach: reach.clone(), large_bodies: Semaphore::new(LARGE_REQUESTS_MAX) }
     }
 
     /// The route that `request` has matched: its path without any prefix, and who may call it.
@@ -46,7 +52,7 @@ impl ServedRoutes {
         let paths = [behind(&self.reach.prefix), behind(COMPATIBLE), Some(path)];
         let found = paths.into_iter().flatten().find_map(|path| self.table.entry(path));
         // The table has every route. One that it lacked would be for the fewest.
-        Some(found.unwrap_or(("unknown", Right::Admin.into())))
+        Some(found.unwrap_or(("unknown", AdminScope::AllData.into())))
     }
 
     /// Answers a request for a route with `access`; `None` if there is no such route.
@@ -62,6 +68,10 @@ impl ServedRoutes {
         let mut audited = is_recorded.then(|| AuditedRequest::new(&request));
         let response = match refusal {
             Some(refusal) => refusal,
+            None if has_large_body(access, &request) => {
+                let _permit = self.large_bodies.acquire().await;
+                next.run(request).await
+            }
             None => next.run(request).await,
         };
         if let Some(audited) = &mut audited {
@@ -70,22 +80,60 @@ impl ServedRoutes {
         response
     }
 
-    /// Refuses a caller who has logged in and lacks the right, and a web page that gives orders: a browser shows the
-    /// login of the person before it to any page's requests.
+    /// Rejects a caller without the permission, and a command from another site's web page: a browser adds its user's
+    /// login to the requests of any page.
     fn refusal(&self, access: RouteAccess, request: &Request) -> Option<Response> {
-        let (method, path) = (request.method(), request.uri().path());
-        let needed = access.needed(method);
-        if let Some(login) = request.extensions().get::<Arc<Login>>()
-            && let Requirement::Right(right) = needed
+        let method = request.method();
+        let mut checked = self.check_caller(access, request);
+        if checked.is_ok() && access.is_order(method) {
+            checked = check_web_page(request.headers(), Some(&self.reach.origins));
+        }
+        checked.err().map(|failure| refuse(&failure, access.needed(method), request.uri().path()))
+    }
+
+    fn check_caller(&self, access: RouteAccess, request: &Request) -> Result<(), Failure> {
+        let admin_scope = access.admin_scope(request.method());
+        let Some(login) = request.extensions().get::<Arc<Login>>() else {
+            let is_allowed = admin_scope != Some(AdminScope::AllData)
+                || self.reach.has_admin_api
+                || is_local(request);
+            return if is_allowed { Ok(()) } else { Err(not_local()) };
+        };
+        if let Requirement::Right(right) = access.needed(request.method())
             && !login.may(right)
         {
-            return Some(refuse(&lacks(login, right), needed, path));
+            return Err(lacks(login, right));
         }
-        let is_order = access.is_order(method);
-        let checked =
-            is_order.then(|| check_web_page(request.headers(), Some(&self.reach.origins)));
-        checked?.err().map(|failure| refuse(&failure, needed, path))
+        match admin_scope {
+            Some(AdminScope::Cluster | AdminScope::AllData) if login.scope != Scope::All => {
+                Err(restricted(login))
+            }
+            _ => Ok(()),
+        }
     }
+}
+
+/// Writes are exempt: the gateway has its own limit for their memory.
+fn has_large_body(access: RouteAccess, request: &Request) -> bool {
+    let needed = access.needed(request.method());
+    !matches!(needed, Requirement::Nothing | Requirement::Right(Right::Write))
+        && request.body().size_hint().upper().is_none_or(|bytes| bytes > SMALL_BYTES_MAX as u64)
+}
+
+/// Whether the request comes from this machine, and not from a proxy on it.
+fn is_local(request: &Request) -> bool {
+    let caller = request.extensions().get::<ConnectInfo<SocketAddr>>();
+    caller.is_some_and(|caller| caller.0.ip().to_canonical().is_loopback())
+        && !request.headers().keys().any(is_forwarding_header)
+}
+
+/// Proxies use many names, such as `Forwarded`, `X-Forwarded-For`, `X-Real-IP` and `CF-Connecting-IP`.
+fn is_forwarding_header(name: &HeaderName) -> bool {
+    let name = name.as_str();
+    name == "via"
+        || name.contains("forwarded")
+        || name.ends_with("-ip")
+        || name.starts_with("x-envoy-")
 }
 
 /// Lets those through who have the right that their route needs.
@@ -105,6 +153,22 @@ fn lacks(login: &Login, right: Right) -> Failure {
         right.name()
     );
     Failure::new(FailureKind::Forbidden, "err-varve-not-allowed", text)
+}
+
+fn restricted(login: &Login) -> Failure {
+    let text = format!(
+        "login {:?} is not authorized: this operation affects all tenants; use a login with the permission \"admin\" \
+         that is not restricted to tenants",
+        login.name
+    );
+    Failure::new(FailureKind::Forbidden, "err-varve-not-allowed", text)
+}
+
+fn not_local() -> Failure {
+    let text = "this operation affects all data, so without logins it is accepted only from localhost, and not through \
+        a proxy; run the command on the node's machine, or start the node with --web.enable-admin-api or \
+        --web.logins.file";
+    Failure::new(FailureKind::Forbidden, "err-varve-admin-disabled", text)
 }
 
 /// The failure in the form in which a route at `path` answers other errors.

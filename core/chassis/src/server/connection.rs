@@ -9,10 +9,10 @@ use tokio_util::either::Either;
 use tracing::warn;
 
 use super::Shared;
-use super::authentication::{Authenticator, ClientCertificate};
+use super::authentication::Authenticator;
 use super::requests::{IdleLimits, Requests};
 use super::timed::Timed;
-use super::tls::{Greeted, MaybeEncrypted, Protocol};
+use super::tls::{ClientCertificate, Greeted, MaybeEncrypted, Protocol};
 
 /// A connection on which requests can come.
 pub(super) struct OpenConnection<S> {
@@ -41,7 +41,7 @@ where
     match Box::pin(tls.greet(stream, Protocol::Http1)).await {
         Ok(Greeted::Encrypted { stream, certificate }) => {
             let requests = Requests::new(Either::Right(stream), idle);
-            Ok(open(requests, certificate.map(ClientCertificate)))
+            Ok(open(requests, certificate))
         }
         Ok(Greeted::Plain { stream, first }) => {
             Ok(open(Requests::misplaced(Either::Left(stream), idle, &first), None))

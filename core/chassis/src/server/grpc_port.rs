@@ -28,20 +28,17 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use model::{Failure, FailureKind};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio_util::either::Either;
 use tower::ServiceExt;
 
 use self::idle::UntilIdle;
-use super::authentication::ClientCertificate;
 use super::authorize::ServedRoutes;
 use super::measure::{MeasuredRoutes, measure};
-use super::requests::IdleLimits;
 use super::timed::Timed;
-use super::tls::{Greeted, MaybeEncrypted, Protocol};
-use super::{Config, Shared, TAKING_TIMEOUT, connection, connections_max, routes};
+use super::tls::{ClientCertificate, Greeted, MaybeEncrypted, Protocol};
+use super::{Config, Shared, TAKING_TIMEOUT, connection, connection_limits, routes};
 use crate::grpc::Calls;
-use crate::listener::{Accepting, Listener, Socket, bind_tcp};
+use crate::listener::{Accepting, ConnectionSlot, Listener, Socket, bind_tcp};
 use crate::routes::Routes;
 use crate::status;
 
@@ -76,19 +73,21 @@ impl GrpcPort {
         let starting: Router =
             Router::new().fallback(routes::not_yet).with_state(shared.readiness.clone());
         let methods = Arc::new(ArcSwap::from_pointee(starting));
-        let room = Arc::new(Semaphore::new(connections_max(config)));
-        let idle = IdleLimits { timeout: config.web_read_timeout, room: Arc::clone(&room) };
+        let idle = connection_limits(config, "otlp", &shared.metrics);
         let accepting = Accepting {
             accept_task: "api-grpc-accept",
             connection_task: "api-grpc-connection",
-            room,
+            limit: Arc::clone(&idle.limit),
         };
         let tasks = &shared.context.tasks;
         let (greeting, shared) = (Arc::clone(shared), Arc::clone(shared));
         let greet = move |stream| open(Arc::clone(&greeting), stream);
         let current = Arc::clone(&methods);
-        let serve = move |client: TokioIo<Client>| {
+        let serve = move |client: TokioIo<Client>, slot: Arc<ConnectionSlot>| {
             let Client { stream, caller, certificate } = client.into_inner();
+            if let Some(certificate) = &certificate {
+                slot.expire_after(certificate.remaining);
+            }
             let (reader, writer) = tokio::io::split(stream);
             let reader = UntilIdle::new(reader, idle.clone(), shared.readiness.clone());
             let (activity, calls) = (reader.activity(), Calls(shared.context.tasks.clone()));
@@ -102,9 +101,13 @@ impl GrpcPort {
                     request.extensions_mut().insert(certificate.clone());
                 }
                 let (shared, methods) = (Arc::clone(&shared), Router::clone(&current.load()));
-                let call = activity.begin_call();
+                let (call, slot) = (activity.begin_call(), Arc::clone(&slot));
                 async move {
+                    slot.admit().await;
                     let response = route(&shared, methods, request).await;
+                    if slot.must_close() {
+                        slot.finish();
+                    }
                     drop(call);
                     Ok::<_, Infallible>(response::from_http(response).await)
                 }
@@ -140,7 +143,6 @@ async fn open(shared: Arc<Shared>, stream: TcpStream) -> io::Result<Client> {
     };
     let error = match Box::pin(tls.greet(stream, Protocol::Http2)).await {
         Ok(Greeted::Encrypted { stream, certificate }) => {
-            let certificate = certificate.map(ClientCertificate);
             return Ok(Client { stream: Either::Right(stream), caller, certificate });
         }
         Ok(Greeted::Plain { .. }) => {

@@ -14,6 +14,7 @@ use prometheus_client::registry::{Registry, Unit};
 use tokio::time::Instant;
 
 use super::authorize::ServedRoutes;
+use crate::listener::ConnectionMetrics;
 use crate::status::ERROR_ID;
 
 /// Upper bounds in seconds: from the cost of a cached answer to the longest query allowed.
@@ -26,6 +27,9 @@ pub struct HttpMetrics {
     requests: Family<RequestLabels, Counter>,
     errors: Family<ErrorLabels, Counter>,
     duration: Family<RouteLabels, Histogram, fn() -> Histogram>,
+    connections: Family<PortLabels, Gauge>,
+    connections_limit: Family<PortLabels, Gauge>,
+    closed_at_limit: Family<PortLabels, Counter>,
     pub(super) failed_handshakes: Counter,
     /// 1 while the files that say who may call are as they should be.
     pub(super) files: Gauge,
@@ -56,6 +60,11 @@ struct RouteLabels {
     handler: String,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct PortLabels {
+    port: &'static str,
+}
+
 impl HttpMetrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
         let (requests, errors) = (Family::default(), Family::default());
@@ -80,7 +89,33 @@ impl HttpMetrics {
             "Whether the last reload of --web.config.file and --web.logins.file was successful",
             files.clone(),
         );
-        Self { requests, errors, duration, failed_handshakes, files }
+        let (connections, connections_limit) = (Family::default(), Family::default());
+        registry.register("connections", "Open client connections, by port", connections.clone());
+        let help = "Maximum number of persistent client connections, by port";
+        registry.register("connections_limit", help, connections_limit.clone());
+        let closed_at_limit = Family::default();
+        let help = "Connections that were closed because their port was at its limit";
+        registry.register("connections_closed_at_limit", help, closed_at_limit.clone());
+        Self {
+            requests,
+            errors,
+            duration,
+            connections,
+            connections_limit,
+            closed_at_limit,
+            failed_handshakes,
+            files,
+        }
+    }
+
+    /// The metrics of a `port` that may have `limit` connections.
+    pub(super) fn connections(&self, port: &'static str, limit: usize) -> ConnectionMetrics {
+        let labels = PortLabels { port };
+        self.connections_limit.get_or_create(&labels).set(limit.try_into().unwrap_or(i64::MAX));
+        ConnectionMetrics {
+            open: self.connections.get_or_create(&labels).clone(),
+            closed_at_limit: self.closed_at_limit.get_or_create(&labels).clone(),
+        }
     }
 
     /// Counts an answer by the route that gave it.

@@ -23,17 +23,25 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep_until};
+use tokio_util::sync::PollSemaphore;
 
 use super::exchange::{Exchange, NextRequest};
 use super::head::{BodyLength, HEAD_BYTES_MAX, Head, HeadError, head_end, is_token};
+use crate::listener::ConnectionLimit;
 
 /// The time a client has to send a head once it has begun, and the least that an idle connection is kept.
 pub(super) const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Room for what is read at a time while a head is awaited. Most heads are much smaller.
 const READ_BYTES: usize = 8 << 10;
+
+/// Every connection may have a head or a body of this size in memory.
+pub(super) const SMALL_BYTES_MAX: usize = 16 << 10;
+
+/// Larger heads that are read at a time, and larger bodies other than writes. Further ones wait.
+pub(super) const LARGE_REQUESTS_MAX: usize = 512;
 
 /// How long a connection lingers at most.
 pub(super) const LINGER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -51,6 +59,8 @@ pub(super) struct Requests<S> {
     received: BytesMut,
     /// How many bytes of `received` have been searched for the end of a head.
     searched: usize,
+    /// Held while a large head arrives.
+    large_head: Option<OwnedSemaphorePermit>,
     /// When the head in `received` began to arrive.
     head_since: Instant,
     /// What hyper has yet to read of a head.
@@ -66,12 +76,20 @@ pub(super) struct Requests<S> {
     timer: Option<Pin<Box<Sleep>>>,
 }
 
-/// How long an idle connection is kept.
+/// Limits the time and memory that a connection takes while it has no complete request.
 #[derive(Debug, Clone)]
 pub(super) struct IdleLimits {
     pub(super) timeout: Duration,
-    /// Room for further connections. Where there is none, [`HEAD_TIMEOUT`] holds.
-    pub(super) room: Arc<Semaphore>,
+    /// While it is reached, the timeout is [`HEAD_TIMEOUT`].
+    pub(super) limit: Arc<ConnectionLimit>,
+    large_heads: PollSemaphore,
+}
+
+impl IdleLimits {
+    pub(super) fn new(timeout: Duration, limit: Arc<ConnectionLimit>) -> Self {
+        let large_heads = PollSemaphore::new(Arc::new(Semaphore::new(LARGE_REQUESTS_MAX)));
+        Self { timeout, limit, large_heads }
+    }
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Requests<S> {
@@ -82,6 +100,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Requests<S> {
             idle,
             received: BytesMut::new(),
             searched: 0,
+            large_head: None,
             head_since: Instant::now(),
             head: Bytes::new(),
             body: BodyLength::Known(0),
@@ -109,7 +128,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Requests<S> {
             self.received.advance(self.received.iter().take_while(is_newline).count());
             if let Some(end) = head_end(&self.received, self.searched) {
                 let head = self.received.split_to(end).freeze();
-                self.searched = 0;
+                (self.searched, self.large_head) = (0, None);
                 if self.received.is_empty() {
                     // An idle connection would keep the room that a head of a mebibyte took.
                     self.received = BytesMut::new();
@@ -134,21 +153,29 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Requests<S> {
                 let error = if is_http { HeadError::TooLong } else { HeadError::RequestLine };
                 return self.refuse_received(error);
             }
-            self.received.reserve(READ_BYTES);
-            let read = pin!(self.stream.read_buf(&mut self.received)).poll(cx)?;
-            match read {
+            match self.poll_more_head(cx)? {
                 Poll::Ready(0) if self.searched == 0 => return Poll::Ready(Ok(())),
                 Poll::Ready(0) => return self.refuse_received(HeadError::Cut),
                 Poll::Ready(_) => {}
+                Poll::Pending if self.searched == 0 => {
+                    // An idle connection needs no buffer.
+                    self.received = BytesMut::new();
+                    return self.poll_timeout(cx).map(Ok);
+                }
                 Poll::Pending => {
                     ready!(self.poll_timeout(cx));
-                    if self.searched == 0 {
-                        return Poll::Ready(Ok(()));
-                    }
                     return self.refuse_received(HeadError::TooSlow(HEAD_TIMEOUT.as_secs()));
                 }
             }
         }
+    }
+
+    fn poll_more_head(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        if self.searched > SMALL_BYTES_MAX && self.large_head.is_none() {
+            self.large_head = ready!(self.idle.large_heads.poll_acquire(cx));
+        }
+        self.received.reserve(READ_BYTES);
+        pin!(self.stream.read_buf(&mut self.received)).poll(cx)
     }
 
     /// Reads into hyper's buffer. A head that arrived whole and needs no change stays there, with what has arrived of
@@ -175,7 +202,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Requests<S> {
     }
 
     fn refuse_received(&mut self, error: HeadError) -> Poll<io::Result<()>> {
-        let received = self.received.split().freeze();
+        let received = std::mem::take(&mut self.received).freeze();
+        self.large_head = None;
         self.refuse(error, &received);
         Poll::Ready(Ok(()))
     }
@@ -228,7 +256,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Requests<S> {
         let look_again = now + HEAD_TIMEOUT;
         let end = if self.received.is_empty() {
             let Some(since) = self.exchange.idle_since() else { return Some(look_again) };
-            let is_full = self.idle.room.available_permits() == 0;
+            let is_full = self.idle.limit.is_full();
             since + if is_full { HEAD_TIMEOUT.min(self.idle.timeout) } else { self.idle.timeout }
         } else {
             self.head_since + HEAD_TIMEOUT
@@ -337,7 +365,7 @@ mod tests {
     #[tokio::test]
     async fn an_idle_connection_keeps_no_room_for_long_heads() {
         let (mut client, server) = tokio::io::duplex(HEAD_BYTES_MAX);
-        let idle = IdleLimits { timeout: HEAD_TIMEOUT, room: Arc::new(Semaphore::new(1)) };
+        let idle = IdleLimits::new(HEAD_TIMEOUT, ConnectionLimit::strict(1));
         let mut requests = Requests::new(server, idle);
         let query = "a".repeat(HEAD_BYTES_MAX / 2);
         let head = format!("GET /?{query} HTTP/1.1\r\nHost: a\r\n\r\n");

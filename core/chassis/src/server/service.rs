@@ -13,11 +13,13 @@ use hyper::body::{Body as _, Incoming};
 use tower::ServiceExt;
 
 use super::Shared;
+use super::authentication::is_probe;
 use super::body::Deadlined;
 use super::exchange::{AnswerBody, Exchange, NextRequest};
 use super::head::HeadError;
 use super::measure::HttpMetrics;
 use crate::form::LongQuery;
+use crate::listener::ConnectionSlot;
 use crate::status;
 
 /// The longest rest of an unread body that is read and dropped so that the connection can stay open, as in Go.
@@ -29,17 +31,21 @@ const UNREAD_TIMEOUT: Duration = Duration::from_secs(1);
 /// Answers `request`; `next` is what was announced with it.
 pub(super) async fn answer(
     shared: Arc<Shared>,
+    slot: Arc<ConnectionSlot>,
     exchange: Arc<Exchange>,
     next: Option<NextRequest>,
     mut request: Request<Incoming>,
 ) -> Response<AnswerBody> {
-    let response = match next {
+    let mut response = match next {
         // If hyper saw another end of the body than we did, a client could smuggle a second request in the first.
         Some(NextRequest::Accepted { long_query, body_length })
             if request.body().size_hint().exact() == body_length =>
         {
             if let Some(query) = long_query {
                 request.extensions_mut().insert(LongQuery(query));
+            }
+            if !is_probe(request.uri().path(), &shared.reach.prefix) {
+                slot.admit().await;
             }
             route(&shared, &exchange, request).await
         }
@@ -48,6 +54,9 @@ pub(super) async fn answer(
             refuse(&shared.metrics, &HeadError::ContentLength, false)
         }
     };
+    if slot.must_close() {
+        close(&mut response);
+    }
     response.map(|body| AnswerBody::new(body, exchange))
 }
 

@@ -333,20 +333,17 @@ async fn a_caller_that_does_not_read_its_answer_is_given_up() {
 }
 
 #[tokio::test]
-async fn connections_beyond_the_cap_wait_their_turn() {
+async fn beyond_the_limit_probes_and_requests_get_one_response_each() {
     let bench = Bench::start(|config| config.web_max_connections = 1).await;
+    bench.ready(Routes::new().route("/hello", Right::Read, get(async || "")));
     let mut first = bench.connect().await;
-    first.write_all(b"GET /-/healthy HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
-    let mut head = [0; 12];
-    first.read_exact(&mut head).await.unwrap();
-    assert_eq!(&head, b"HTTP/1.1 200");
-    let mut second = bench.connect().await;
-    let request = b"GET /-/healthy HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
-    second.write_all(request).await.unwrap();
-    let waits = tokio::time::timeout(Duration::from_millis(50), second.readable()).await;
-    assert!(waits.is_err(), "the second connection was served beside the first");
-    drop(first);
-    assert!(read_all(&mut second).await.starts_with("HTTP/1.1 200"));
+    for path in ["/-/healthy", "/-/ready", "/hello"] {
+        let response = bench.exchange(&format!("GET {path} HTTP/1.1\r\nHost: a\r\n\r\n")).await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+        assert!(response.contains("\r\nconnection: close\r\n"), "{response}");
+    }
+    first.write_all(b"GET /hello HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
+    assert!(read_all(&mut first).await.contains("\r\nconnection: close\r\n"));
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Encrypted connections, as `tls_server_config` asks for them.
 //!
 //! A connection keeps what it has begun with; the next one gets what the file and the certificates say by then.
+//! A client certificate grants access only until it expires: sessions are not resumed, and its connections end then.
 
 use std::io;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{ServerConfig, SupportedProtocolVersion};
 use tokio_rustls::server::TlsStream;
@@ -20,6 +22,7 @@ use tokio_util::either::Either;
 use x509::CertificateNames;
 
 use self::clients::ClientVerifier;
+use crate::certificates::{CertificateUse, disable_resumption};
 use crate::server::web_config::TlsServerConfig;
 
 mod clients;
@@ -29,6 +32,9 @@ pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The bytes before each part of an encrypted connection, by which Go tells HTTP from TLS as well.
 const RECORD_HEAD_BYTES: usize = 5;
+
+/// Bounds the timer that ends a connection with its client's certificate.
+const CONNECTION_AGE_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// A connection, encrypted or not.
 pub(super) type MaybeEncrypted<S> = Either<S, Box<TlsStream<S>>>;
@@ -40,6 +46,15 @@ pub(crate) struct ServerTls {
     http2: Arc<ServerConfig>,
     /// Whether a client's certificate says who it is.
     verifies_clients: bool,
+    pub(crate) certificates: Vec<CertificateUse>,
+}
+
+/// A verified certificate whose key the client has.
+#[derive(Debug, Clone)]
+pub(super) struct ClientCertificate {
+    pub(super) names: Arc<CertificateNames>,
+    /// How long it was still valid at the handshake.
+    pub(super) remaining: Duration,
 }
 
 /// What a port offers by ALPN.
@@ -54,7 +69,7 @@ pub(super) enum Greeted<S> {
     Encrypted {
         stream: Box<TlsStream<S>>,
         /// Who is at the other end, if the certificate proves it.
-        certificate: Option<Arc<CertificateNames>>,
+        certificate: Option<ClientCertificate>,
     },
     /// The client speaks plain HTTP. The first bytes have been read.
     Plain { stream: S, first: Bytes },
@@ -72,6 +87,9 @@ impl ServerTls {
         let identity = x509::identity(&chain, &key, &provider)
             .map_err(|why| format!("the certificate and the key cannot be used: {why}"))?;
         let clients = ClientVerifier::new(settings)?;
+        let asks_clients = clients.is_some();
+        let authorities = clients.as_ref().and_then(|clients| clients.listed.clone());
+        let certificates = CertificateUse::of_chain("web", &chain).into_iter().chain(authorities);
         let versions = versions(settings.min_version, settings.max_version);
         let builder = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&versions)
@@ -84,12 +102,15 @@ impl ServerTls {
         };
         let mut config = builder.with_cert_resolver(identity);
         config.ignore_client_order = settings.prefer_server_cipher_suites != Some(false);
+        if asks_clients {
+            disable_resumption(&mut config);
+        }
         let [http1, http2] = ["http/1.1", "h2"].map(|name| {
             config.alpn_protocols = vec![name.into()];
             Arc::new(config.clone())
         });
         let verifies_clients = settings.client_authentication().is_verified();
-        Ok(Self { http1, http2, verifies_clients })
+        Ok(Self { http1, http2, verifies_clients, certificates: certificates.collect() })
     }
 
     /// Whether a client's certificate says who it is.
@@ -122,11 +143,28 @@ impl ServerTls {
             });
             let stream = Box::new(accepted.await?);
             let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-            let shown = chain.first().filter(|_| self.verifies_clients);
-            let certificate = shown.map(|shown| Arc::new(CertificateNames::of(shown)));
+            let certificate = self.verifies_clients.then(|| ClientCertificate::of(chain)).flatten();
             Ok(Greeted::Encrypted { stream, certificate })
         };
         timeout(HANDSHAKE_TIMEOUT, greeted).await?
+    }
+}
+
+impl ClientCertificate {
+    /// `None` if the verified `chain` is empty.
+    fn of(chain: &[CertificateDer<'_>]) -> Option<Self> {
+        let (own, intermediates) = chain.split_first()?;
+        let now_s = UnixTime::now().as_secs();
+        // A certificate is valid through the second in which it expires.
+        let remaining_s = |certificate: &CertificateDer<'_>| {
+            let end_s = u64::try_from(*x509::validity(certificate)?.end()).ok()?;
+            (end_s + 1).checked_sub(now_s).filter(|seconds| *seconds > 0)
+        };
+        // Verification cannot have used an intermediate that has expired.
+        let own_s = remaining_s(own).unwrap_or(0);
+        let seconds = intermediates.iter().filter_map(remaining_s).fold(own_s, u64::min);
+        let remaining = Duration::from_secs(seconds).min(CONNECTION_AGE_MAX);
+        Some(Self { names: Arc::new(CertificateNames::of(own)), remaining })
     }
 }
 

@@ -20,7 +20,6 @@ spec:
   dnsNames: [querier.{{ $cluster }}]
   {{- end }}
   usages: [client auth, server auth]
-  # Varve reads them when it starts: restart the pods after a renewal, and before the old certificate expires.
   duration: 8760h
   renewBefore: 2920h
 {{- end }}

@@ -14,6 +14,8 @@ use super::login_history::HistoryFile;
 use super::rules::{AccessRules, WebFile};
 use super::watched_file::WatchedFile;
 use crate::blocking;
+use crate::certificates::CertificateSource;
+use crate::context::Context;
 use crate::hashed::PasswordHash;
 use crate::server::logins::LoginFile;
 use crate::server::web_config::WebFileError;
@@ -92,10 +94,12 @@ impl AccessFiles {
         mut self,
         authenticator: Arc<Authenticator>,
         is_successful: Gauge,
-        stopping: impl Future<Output = ()>,
+        context: Context,
     ) {
+        let stopping = context.tasks.stopping();
         tokio::pin!(stopping);
         loop {
+            self.report_status(&context);
             tokio::select! {
                 () = tokio::time::sleep(LOOK_INTERVAL) => {}
                 () = &mut stopping => return,
@@ -111,6 +115,18 @@ impl AccessFiles {
                 authenticator.change(rules);
             }
         }
+    }
+
+    /// Updates the metrics and problems that follow from the files.
+    fn report_status(&self, context: &Context) {
+        let web = self.web.as_ref().filter(|file| !file.is_right()).map(WatchedFile::path);
+        let logins = self.logins.as_ref().filter(|file| !file.is_right()).map(WatchedFile::path);
+        let rejected = web.or(logins).map(|path| {
+            format!("{} or a file that it names is invalid; the log has the reason", path.display())
+        });
+        let tls = self.web.as_ref().and_then(|file| file.value().tls.as_deref());
+        let in_use = tls.map_or(&[][..], |tls| &tls.certificates);
+        CertificateSource::Web.report(in_use, rejected, context);
     }
 
     /// Whether the newest version of each file can be read.

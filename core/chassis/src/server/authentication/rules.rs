@@ -29,7 +29,7 @@ pub(crate) struct AccessRules {
 /// What the file of `--web.config.file` asks for, with the certificates that it names.
 #[derive(Debug, Default)]
 pub(super) struct WebFile {
-    tls: Option<Arc<ServerTls>>,
+    pub(super) tls: Option<Arc<ServerTls>>,
     headers: Arc<ResponseHeaders>,
     rate_limit: Option<Arc<RateLimiter>>,
     pub(super) users: BTreeMap<String, PasswordHash>,

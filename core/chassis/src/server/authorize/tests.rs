@@ -7,7 +7,6 @@ use axum::{Router, middleware};
 use tower::ServiceExt;
 
 use super::*;
-use crate::access::Scope;
 use crate::form::bad_data;
 use crate::routes::Routes;
 
@@ -22,6 +21,8 @@ fn router(prefix: &str) -> Router {
         .route("/", RouteAccess::ANY_LOGIN, get(ok))
         .route("/-/ready", RouteAccess::EVERYBODY, get(ok))
         .route("/-/reload", Right::Admin, post(ok))
+        .route("/delete", AdminScope::Tenant, post(ok))
+        .route("/move", AdminScope::AllData, post(ok))
         .route("/api/v1/query", Right::Read, get(ok))
         .route("/api/v1/write", Right::Write, post(ok))
         .route(
@@ -30,7 +31,8 @@ fn router(prefix: &str) -> Router {
             get(ok).post(ok),
         );
     let (routes, table) = routes.into_parts();
-    let reach = Reach { prefix: prefix.to_owned(), origins: ".*".parse().unwrap() };
+    let reach =
+        Reach { prefix: prefix.to_owned(), origins: ".*".parse().unwrap(), has_admin_api: false };
     let served = Arc::new(ServedRoutes::new(table, &reach));
     let routes = routes.layer(middleware::from_fn_with_state(served, authorize));
     let below = Router::new().nest(COMPATIBLE, routes.clone());
@@ -74,6 +76,45 @@ async fn a_login_gets_what_its_rights_allow_and_nothing_else() {
         }
     }
     assert_eq!(ask(&router, Some(&[]), "GET /nothing").await.0, 404);
+}
+
+#[tokio::test]
+async fn the_administrator_of_a_tenant_changes_only_that_tenant() {
+    let tenant = Scope::Listed(vec![model::TenantId::new("a").unwrap()]);
+    for (scope, expected) in [(tenant, [200, 403, 403]), (Scope::All, [200; 3])] {
+        for (path, expected) in ["/delete", "/-/reload", "/move"].into_iter().zip(expected) {
+            let login = Arc::new(Login { scope: scope.clone(), ..Login::anybody() });
+            let request = Request::post(path).extension(login).body(Body::empty()).unwrap();
+            let response = router("").oneshot(request).await.unwrap();
+            assert_eq!(response.status(), expected, "{path} with {scope:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn without_logins_only_a_direct_local_client_reaches_all_data() {
+    for (caller, header, expected) in [
+        ("127.0.0.1:1", "accept", 200),
+        ("[::1]:1", "accept", 200),
+        ("[::ffff:127.0.0.1]:1", "accept", 200),
+        ("[::ffff:192.0.2.1]:1", "accept", 403),
+        ("192.0.2.1:1", "accept", 403),
+        ("unknown", "accept", 403),
+        ("127.0.0.1:1", "Forwarded", 403),
+        ("127.0.0.1:1", "X-Forwarded-For", 403),
+        ("127.0.0.1:1", "X-Forwarded-Proto", 403),
+        ("127.0.0.1:1", "X-Real-IP", 403),
+        ("127.0.0.1:1", "Via", 403),
+    ] {
+        for (path, expected) in [("/move", expected), ("/-/reload", 200)] {
+            let mut request = Request::post(path).header(header, "").body(Body::empty()).unwrap();
+            if let Ok(caller) = caller.parse::<SocketAddr>() {
+                request.extensions_mut().insert(ConnectInfo(caller));
+            }
+            let response = router("").oneshot(request).await.unwrap();
+            assert_eq!(response.status(), expected, "{path} from {caller} with {header}");
+        }
+    }
 }
 
 #[tokio::test]

@@ -48,7 +48,7 @@ impl<R> UntilIdle<R> {
     fn remaining(&self) -> Duration {
         let timeout = if self.readiness.phase() == Phase::Stopping {
             STOPPING_TIMEOUT
-        } else if self.limits.room.available_permits() == 0 {
+        } else if self.limits.limit.is_full() {
             HEAD_TIMEOUT
         } else {
             self.limits.timeout.max(HEAD_TIMEOUT)
@@ -101,9 +101,9 @@ impl Drop for RunningCall {
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt, duplex};
-    use tokio::sync::Semaphore;
 
     use super::*;
+    use crate::listener::ConnectionLimit;
 
     #[tokio::test(start_paused = true)]
     async fn an_idle_connection_ends_sooner_if_clients_wait_or_the_node_stops() {
@@ -113,7 +113,7 @@ mod tests {
             if is_stopping {
                 readiness.stopping();
             }
-            let limits = IdleLimits { timeout, room: Arc::new(Semaphore::new(free)) };
+            let limits = IdleLimits::new(timeout, ConnectionLimit::strict(free));
             let mut reader = UntilIdle::new(stream, limits, readiness);
             let call = reader.activity().begin_call();
             assert!(tokio::time::timeout(timeout * 2, reader.read_u8()).await.is_err());

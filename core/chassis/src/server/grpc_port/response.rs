@@ -30,7 +30,7 @@ pub(super) async fn from_http(response: Response) -> Response {
     };
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-    headers.insert("grpc-accept-encoding", HeaderValue::from_static("gzip,identity"));
+    headers.insert("grpc-accept-encoding", HeaderValue::from_static("gzip,zstd,identity"));
     if let Some(id) = head.headers.get(ERROR_ID) {
         headers.insert(ERROR_ID, id.clone());
     }

@@ -10,6 +10,7 @@ use tokio_rustls::rustls::{
 use x509::{CertificateNames, TlsPeer, TrustedAuthorities};
 
 use super::read;
+use crate::certificates::CertificateUse;
 use crate::server::web_config::{ClientAuthentication, TlsServerConfig};
 
 /// Looks at the certificates of clients. Each of them has to prove that the certificate is its own.
@@ -21,6 +22,8 @@ pub(super) struct ClientVerifier {
     /// What clients with several certificates choose by.
     subjects: Vec<DistinguishedName>,
     allowed_names: Option<Vec<String>>,
+    /// The authorities of the configuration, if clients are verified with them.
+    pub(super) listed: Option<CertificateUse>,
 }
 
 impl ClientVerifier {
@@ -31,8 +34,10 @@ impl ClientVerifier {
             return Ok(None);
         }
         let (file, inline) = (settings.client_ca_file.as_ref(), settings.client_ca.as_ref());
+        let mut in_use = None;
         let listed = if is_given(file) || is_given(inline) {
             let pem = read("client_ca_file", file, inline)?;
+            in_use = CertificateUse::of_authorities("web_client_ca", &pem);
             let source = file.map_or_else(|| "client_ca".to_owned(), |path| format!("file {path}"));
             let unusable = format!("there is no certificate in {source}");
             Some(TrustedAuthorities::read(&pem, source).ok_or(unusable)?)
@@ -45,7 +50,13 @@ impl ClientVerifier {
             || TrustedAuthorities::of_system(rustls_native_certs::load_native_certs().certs);
         let authorities = policy.is_verified().then(|| listed.unwrap_or_else(of_system));
         let allowed_names = settings.client_allowed_sans.clone();
-        Ok(Some(Self { policy, authorities, subjects, allowed_names }))
+        Ok(Some(Self {
+            policy,
+            authorities,
+            subjects,
+            allowed_names,
+            listed: in_use.filter(|_| policy.is_verified()),
+        }))
     }
 }
 

@@ -1,0 +1,16 @@
+//! Real processes and their ports: who may change the cluster, certificates that expire, and many connections.
+
+#[path = "access/admin.rs"]
+mod admin;
+#[path = "access/certificates.rs"]
+mod certificates;
+#[path = "access/clients.rs"]
+mod clients;
+#[path = "access/connections.rs"]
+mod connections;
+#[path = "cluster/http.rs"]
+mod http;
+#[path = "access/requests.rs"]
+mod requests;
+#[path = "cluster/varve.rs"]
+mod varve;
