@@ -1356,6 +1356,24 @@ paths:
                   status: { const: success }
                   data: { $ref: "#/components/schemas/Change" }
         default: { $ref: "#/components/responses/Error" }
+  /api/v1/cluster/release-archive:
+    post:
+      tags: [Cluster]
+      summary: Let samples expire that a paused local archive lacks
+      description: "Requires the `ingester` role."
+      x-permission: admin
+      responses:
+        "200":
+          description: Success.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [status, data]
+                properties:
+                  status: { const: success }
+                  data: { $ref: "#/components/schemas/Change" }
+        default: { $ref: "#/components/responses/Error" }
   /api/v1/admin/imports:
     parameters:
       - { $ref: "#/components/parameters/tenant" }
@@ -2256,6 +2274,7 @@ components:
       properties:
         url: { type: string }
         node: { type: integer, description: The node whose data directory holds the archive. }
+        is_released: { type: boolean, description: Whether samples expire that the paused archive lacks. }
         moves_to: { type: string, description: The destination of a move in progress. }
         copied_bytes: { type: integer }
         total_bytes: { type: integer }

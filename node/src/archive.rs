@@ -4,6 +4,7 @@
 //! `restore` transfers the archive to a new cluster.
 
 mod contents;
+mod emptied;
 mod restore;
 mod retention;
 mod show;
@@ -22,8 +23,8 @@ pub(crate) use self::show::short;
 pub(crate) use self::verify::ProgressLine;
 use crate::cli::output::Output;
 use crate::cli::print;
-use crate::cluster::command::WaitArgs;
-use crate::cluster::progress;
+use crate::cluster::command::{CommandArgs, WaitArgs};
+use crate::cluster::{overview, progress};
 
 /// What to look at.
 #[derive(Debug, Subcommand)]
@@ -56,8 +57,16 @@ pub(crate) enum Archive {
         args: ArchiveArgs,
     },
     /// Allow queries to return the remaining data of days that have lost samples. Until then, queries of these days
-    /// fail.
+    /// fail. If the location is empty, a running node begins a new archive there.
     AcceptLoss(ArchiveArgs),
+    /// Copy a backup into the emptied archive of a cluster whose nodes are intact.
+    Refill {
+        /// The backup, in the format of --archive.url.
+        #[arg(long, value_name = "URL")]
+        from: String,
+        #[command(flatten)]
+        args: ArchiveArgs,
+    },
     /// Show the retention stored in the archive, and any pending shorter retention.
     Retention {
         /// Apply the pending retention now instead of after 24 hours. This deletes data.
@@ -75,6 +84,9 @@ pub(crate) enum Archive {
     /// Copy the archive to another store and switch to it, without downtime. Waits for completion; if interrupted, the
     /// move continues in the background.
     Move(MoveArgs),
+    /// While archiving is paused because the archive is local to one of several nodes, let unarchived samples expire with the
+    /// raw retention. This deletes data, without rollups. If that node has left the cluster, give up its archive.
+    Release(CommandArgs),
 }
 
 /// Where an archive is to be.
@@ -113,6 +125,7 @@ impl Archive {
     async fn answer(self) -> anyhow::Result<()> {
         match self {
             Self::Move(order) => order.run(),
+            Self::Release(args) => args.give("release-archive"),
             Self::Ls(args) => {
                 let overview = args.open().await?.overview().await?;
                 print(&match args.output {
@@ -122,6 +135,7 @@ impl Archive {
             }
             Self::Retention { apply, args } => retention::run(&args, apply).await,
             Self::Restore(args) => Box::pin(args.run()).await,
+            Self::Refill { from, args } => Box::pin(emptied::refill(&from, &args)).await,
             Self::TakeOver(args) => take_over::run(&args).await,
             Self::Show { day, args } => {
                 let files = args.open().await?.files(&[day]).await?;
@@ -138,6 +152,7 @@ impl Archive {
                 verify::verify(&contents, backup.as_ref(), &days, args.output).await
             }
             Self::AcceptLoss(args) => {
+                emptied::begin_again(&args).await?;
                 let contents = args.open().await?;
                 let accepted = contents.gaps().accept().await?;
                 let mut days: Vec<String> = accepted.iter().map(ToString::to_string).collect();
@@ -179,7 +194,8 @@ impl MoveArgs {
             None => self.args.give_at_once("move-archive"),
             Some(url) => {
                 let command = format!("move-archive?url={}", escape(url));
-                self.args.give(&command, |now| progress::archive_move(now, url))
+                let before = overview(self.args.server())?;
+                self.args.give(&command, |now| progress::archive_move(&before, now, url))
             }
         }
     }
@@ -229,6 +245,7 @@ impl ArchiveArgs {
 
 /// Resolves a relative path. Only commands accept one: the nodes of a cluster must agree on a location.
 pub(crate) fn absolute_url(url: &str) -> anyhow::Result<String> {
+    // `memory:` is rejected as a URL, and must not become the name of a directory.
     if url.contains(":/") || url == "memory:" {
         return Ok(url.to_owned());
     }

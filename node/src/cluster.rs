@@ -177,7 +177,7 @@ impl Cluster {
     }
 }
 
-fn overview(server: &Server) -> anyhow::Result<Overview> {
+pub(crate) fn overview(server: &Server) -> anyhow::Result<Overview> {
     server.get("/api/v1/status/cluster")
 }
 

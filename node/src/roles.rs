@@ -223,6 +223,7 @@ impl Node {
             let name = target.process_name(&server);
             Ingesters::follow(cluster, name, &target, &context, &readiness).await?
         };
+        archive.process.check_owner(ingesters.own().map(AsRef::as_ref)).await;
         ingesters.health_monitor(&archive.process, &context, &readiness).start().await;
         let ingester = ingesters.own().cloned();
         if let Some(ingester) = &ingester {

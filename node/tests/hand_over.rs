@@ -319,7 +319,7 @@ fn the_store_of_another_cluster_gets_nothing() {
     let (_, metrics) = second.client().get("/metrics", &[]).expect("it answers");
     let down = "varve_archive_up{reason=\"err-varve-archive-other-owner\"} 0";
     assert!(metrics.contains(down), "{metrics}");
-    assert_everything_stays(&second);
+    assert_eq!(second.client().get("/-/ready", &[]).expect("it answers").0, 503);
 }
 
 /// A node without its archive takes samples, answers, and says so in its log.

@@ -55,6 +55,8 @@ use model::{Day, Failure, FailureKind, TenantId};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
+use self::completeness::Completeness;
+
 pub(crate) use client::{ArchiveBasis, ArchiveClient, DeleteCounts, ResumableAnswer};
 pub(crate) use completeness::SAMPLES_ARCHIVED;
 pub(crate) use cover::thinned_until;
@@ -73,7 +75,10 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The archive of this process, once it is known to be the cluster's. Until then, queries that need it wait for a moment,
 /// and fail with 503 then. All clones are the same archive.
 #[derive(Debug, Clone)]
-pub struct Archive(watch::Sender<ArchiveAccess>);
+pub struct Archive {
+    access: watch::Sender<ArchiveAccess>,
+    completeness: Completeness,
+}
 
 /// How a process reaches the archive of its cluster.
 #[derive(Debug, Clone)]
@@ -88,17 +93,18 @@ enum ArchiveAccess {
 impl Archive {
     /// From now on queries read `reader`.
     pub fn set(&self, reader: ArchiveReader) {
-        self.0.send_replace(ArchiveAccess::Open(reader));
+        self.access.send_replace(ArchiveAccess::Open(reader));
     }
 
     /// The cluster has no archive: the partitions have all samples that there are.
     pub fn set_absent(&self) {
-        self.0.send_replace(ArchiveAccess::Absent);
+        self.access.send_replace(ArchiveAccess::Absent);
+        self.completeness.reset();
     }
 
     /// Queries that need the archive fail with this, until it can be read.
     pub fn set_failure(&self, failure: Failure) {
-        self.0.send_replace(ArchiveAccess::Closed(Some(failure)));
+        self.access.send_replace(ArchiveAccess::Closed(Some(failure)));
     }
 
     /// What each tier has of a tenant; nothing if the cluster has no archive.
@@ -114,7 +120,7 @@ impl Archive {
 
     /// Whether the partitions have all samples that there are, as far as this process has heard.
     pub(crate) fn is_absent(&self) -> bool {
-        matches!(*self.0.borrow(), ArchiveAccess::Absent)
+        matches!(*self.access.borrow(), ArchiveAccess::Absent)
     }
 
     /// As [`Archive::snapshot`], for another process that has seen all days up to `archived` in it.
@@ -126,7 +132,7 @@ impl Archive {
     /// The archive as it is now, or as it is when this process has opened it.
     async fn snapshot(&self) -> Result<ArchiveSnapshot, Failure> {
         let deadline = Instant::now() + OPEN_TIMEOUT;
-        let mut access = self.0.subscribe();
+        let mut access = self.access.subscribe();
         loop {
             let now = access.borrow_and_update().clone();
             let failure = match now {
@@ -144,6 +150,10 @@ impl Archive {
             };
             // Partitions have given samples up, so there is an archive, and this process is about to hear of its place.
             if !matches!(timeout_at(deadline, access.changed()).await, Ok(Ok(()))) {
+                if self.is_absent() {
+                    // A replica may have answered before it learned that the archive was given up.
+                    self.completeness.reset();
+                }
                 return Err(failure);
             }
         }
@@ -153,7 +163,8 @@ impl Archive {
 impl Default for Archive {
     /// Not open yet.
     fn default() -> Self {
-        Self(watch::Sender::new(ArchiveAccess::Closed(None)))
+        let access = watch::Sender::new(ArchiveAccess::Closed(None));
+        Self { access, completeness: Completeness::default() }
     }
 }
 

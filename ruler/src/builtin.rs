@@ -84,6 +84,12 @@ const DEFINITIONS: [Definition; 13] = [
         summary: "Varve cannot use its archive.",
     },
     Definition {
+        kind: ProblemKind::ArchivePaused,
+        name: "VarveArchivePaused",
+        severity: "warning",
+        summary: "Archiving is paused, and samples accumulate on the nodes.",
+    },
+    Definition {
         kind: ProblemKind::ArchiveIncomplete,
         name: "VarveArchiveIncomplete",
         severity: "critical",

@@ -125,6 +125,13 @@ impl StoredRetention {
         self.0.inputs.send_modify(|inputs| (inputs.store, inputs.may_write) = (Some(store), false));
     }
 
+    /// The cluster has no archive, so only the settings apply from now on.
+    pub fn forget_store(&self) {
+        self.0.inputs.send_modify(|inputs| inputs.store = None);
+        *self.0.last.lock() = None;
+        self.publish();
+    }
+
     /// Whether this process may write to that store.
     pub fn allow_writes(&self, may_write: bool) {
         self.0.inputs.send_modify(|inputs| inputs.may_write = may_write);

@@ -87,7 +87,8 @@ impl Backup {
     /// # Errors
     /// When no run has completed there, the manifest is damaged, or the store fails.
     pub async fn open(store: &ArchiveStore) -> Result<Option<Self>, Failure> {
-        if store.read_if_there(&Path::from(STARTED)).await?.is_none() {
+        // A backup that was copied into an archive's location is that archive once nodes use it.
+        if store.read_if_there(&Path::from(STARTED)).await?.is_none() || store.is_in_use().await? {
             return Ok(None);
         }
         let Some(manifest) = Manifest::newest(store).await? else {

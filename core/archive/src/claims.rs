@@ -244,10 +244,9 @@ impl Claim {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::Config;
 
     fn store() -> ArchiveStore {
-        ArchiveStore::open("memory:", &Config::default(), |_| None).unwrap()
+        ArchiveStore::in_memory()
     }
 
     async fn ours(claims: &Claims, work: &Path) -> Claim {

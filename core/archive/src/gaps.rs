@@ -145,6 +145,16 @@ impl ArchiveGaps {
         Ok(gaps)
     }
 
+    /// Continues after the days up to `left`, which had no samples when they left the partitions for an earlier archive.
+    ///
+    /// # Errors
+    /// As [`Self::catch_up`].
+    pub async fn skip_empty_days(&self, left: Day) -> Result<(), Failure> {
+        let mut merge = FinishedMerge::after(self.newest().await?.as_ref());
+        merge.archived = merge.archived.max(left);
+        self.add(merge).await.map(drop)
+    }
+
     /// The recorded gaps, and those that commits have left which tables lack. Reads the logs of all tables.
     ///
     /// # Errors

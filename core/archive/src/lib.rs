@@ -18,6 +18,7 @@
 //!  raw         what a file has: samples to the bit, or their rollups        │
 //!  store       where they are: a folder, S3, Azure or Google Cloud Storage  ┘
 //!  copy        brings all of it to another store
+//!  relocation  whether a store has samples, and how an archive can move there
 //!  backup      a copy of one moment, with a manifest
 //!  restore     transfers it to a new cluster
 //! ```
@@ -60,6 +61,7 @@ pub mod merges;
 pub mod parquet_stream;
 mod random_id;
 pub mod raw;
+pub mod relocation;
 pub mod restore;
 pub mod retention;
 mod sealed_json;

@@ -2,8 +2,7 @@
 //!
 //! ```text
 //!  --archive.url ─► location ─┬─ /folder        folder   files and names synced before anybody is told
-//!                             ├─ s3: az: gs:    bucket   object_store, over our own HTTP client
-//!                             └─ memory:                 for tests
+//!                             └─ s3: az: gs:    bucket   object_store, over our own HTTP client
 //!  another node's folder ───────── remote                 read only, through that node
 //!                                  │
 //!  ArchiveStore ◄──────────────────┘   owner   whose it is: another cluster's is refused
@@ -194,7 +193,6 @@ impl ArchiveStore {
         let name = location.to_string();
         let access = || Access::new(&name, config, &value_of);
         let objects: Arc<dyn ObjectStore> = match &location {
-            Location::Memory => Arc::new(InMemory::new()),
             Location::Folder(path) => {
                 let folder = Folder::open(path);
                 Arc::new(folder.map_err(|source| Error::Folder { path: path.clone(), source })?)
@@ -204,11 +202,16 @@ impl ArchiveStore {
             Location::Gcs(bucket) => access()?.gcs(bucket)?,
         };
         let kind = match &location {
-            Location::Memory => StoreKind::Memory,
             Location::Folder(_) => StoreKind::Folder,
             Location::S3(_) | Location::Azure(_) | Location::Gcs(_) => StoreKind::Remote,
         };
         Ok(Self { kind, ..Self::new(&name, objects) })
+    }
+
+    /// An empty store in the memory of this process, for tests. No URL names it, so it is never a cluster's archive.
+    #[must_use]
+    pub fn in_memory() -> Self {
+        Self { kind: StoreKind::Memory, ..Self::new("memory:", Arc::new(InMemory::new())) }
     }
 
     /// A store that is reached in another way, such as through the node that has the folder. Errors call it `name`.

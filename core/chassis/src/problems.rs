@@ -30,6 +30,8 @@ pub enum ProblemKind {
     NodeForgotten,
     /// The archive cannot be read or written.
     ArchiveFailing,
+    /// No samples are archived, although the store works.
+    ArchivePaused,
     /// The archive lacks something that was handed over to it.
     ArchiveIncomplete,
     /// Another live cluster with the same id uses the archive.
@@ -77,6 +79,7 @@ impl ProblemKind {
         Self::QuorumLost,
         Self::NodeForgotten,
         Self::ArchiveFailing,
+        Self::ArchivePaused,
         Self::ArchiveIncomplete,
         Self::ArchiveContested,
         Self::RetentionStuck,
@@ -101,6 +104,7 @@ impl ProblemKind {
             Self::QuorumLost => "quorum_lost",
             Self::NodeForgotten => "node_forgotten",
             Self::ArchiveFailing => "archive_failing",
+            Self::ArchivePaused => "archive_paused",
             Self::ArchiveIncomplete => "archive_incomplete",
             Self::ArchiveContested => "archive_contested",
             Self::RetentionStuck => "retention_stuck",

@@ -30,7 +30,8 @@ pub const RETRY_AFTER_S: u32 = 1;
 
 /// Errors that last until an operator acts. Their answers have no `Retry-After`: with one, a Prometheus retries at
 /// that pace for ever; without, it doubles its own wait after each attempt.
-const LASTING: [&str; 4] = [
+const LASTING: [&str; 5] = [
+    "err-varve-archive-foreign",
     "err-varve-disk-full",
     "err-varve-foreign-cluster",
     "err-varve-memory-full",

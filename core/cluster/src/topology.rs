@@ -43,6 +43,8 @@ pub struct ClusterArchive {
     pub former_clusters: Vec<[u8; 16]>,
     /// Whether samples of a lost cluster are still being merged into it.
     pub is_restoring: bool,
+    /// Whether an operator lets nodes delete expired samples that the paused archive of a node lacks.
+    pub is_released: bool,
 }
 
 /// Where an archive is.

@@ -22,6 +22,7 @@
 //!  kind 24, receipt         reach_ms i64 │ as kind 15
 //!  kind 25, deletes         see `core/model/src/deletes/codec.rs`
 //!  kind 26, purge           no fields
+//!  kind 27, forget archive  no fields
 //! ```
 //!
 //! Integers are little endian. A frame's own bytes are described in [`model::frame`].
@@ -65,6 +66,7 @@ const FRAMES_OF_GENERATIONS: u8 = 23;
 const RECEIPT_WITH_REACH: u8 = 24;
 const DELETES: u8 = 25;
 const PURGE: u8 = 26;
+const FORGET_ARCHIVE: u8 = 27;
 
 /// A command that has been read.
 #[derive(Debug, Clone)]
@@ -120,6 +122,8 @@ pub(crate) enum Command<'a> {
     Deletes(DeleteList),
     /// Remove the deleted samples of the next few series.
     Purge,
+    /// Forget the receipts of an archive that has no samples.
+    ForgetArchive,
     /// Accept samples again for windows that retention has dropped.
     Readmit {
         /// An instant in the first of these windows.
@@ -343,6 +347,12 @@ pub fn encode_purge() -> Vec<u8> {
     vec![VERSION, PURGE]
 }
 
+/// The command that forgets the receipts of an archive without samples. Needs feature level 16.
+#[must_use]
+pub fn encode_forget_archive() -> Vec<u8> {
+    vec![VERSION, FORGET_ARCHIVE]
+}
+
 /// Whether a payload is a step of a purge.
 pub(crate) fn is_purge(payload: &[u8]) -> bool {
     *payload == [VERSION, PURGE]
@@ -435,6 +445,7 @@ impl<'a> Command<'a> {
                 DeleteList::decode(list).map(Self::Deletes).map_err(|_| malformed())
             }
             [VERSION, PURGE] => Ok(Self::Purge),
+            [VERSION, FORGET_ARCHIVE] => Ok(Self::ForgetArchive),
             [VERSION] | [] => Err(malformed()),
             [VERSION, kind, ..] => Err(CommandError::Kind(*kind)),
             [version, ..] => Err(CommandError::Version(*version)),

@@ -91,7 +91,7 @@ impl State {
     /// Whether samples have left for an archive. Where they never have, older versions may have replicas, which know
     /// nothing else than to drop old series.
     fn has_archive(&self) -> bool {
-        self.closed.left() > Day::NONE
+        self.closed.ever_left() > Day::NONE
     }
 
     /// Late samples are older than their series' newest, so that one alone decides.

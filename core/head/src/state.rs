@@ -191,6 +191,7 @@ impl State {
             Command::Release(release) => self.release(&release, store)?,
             Command::Close { before_ms } => self.close(before_ms),
             Command::Receipt(receipt) => self.receive(&receipt, store)?,
+            Command::ForgetArchive => self.closed.forget_archive(),
             Command::KeepWindow { start_ms, series } => self.closed.keep(start_ms, series),
             Command::WriteRecords(write) => {
                 let written = self.records.write(index, write, self.progress.epoch);

@@ -173,6 +173,11 @@ impl ClosedDays {
         self.days.retain(|day, closed| *day > left || !closed.is_received(*day));
     }
 
+    /// Forgets the receipts of an archive that has no samples. The partition is then complete for all times.
+    pub const fn forget_archive(&mut self) {
+        (self.merge, self.generation, self.reach_ms) = (0, 0, TimestampMs::MIN);
+    }
+
     /// Nothing leaves any more of the window that begins at `start_ms`: the archive gets the rest of it, but not all that
     /// these series have there. Whoever asks for that is told so by the partition.
     pub fn keep(&mut self, start_ms: TimestampMs, series: impl IntoIterator<Item = SeriesRef>) {
@@ -258,6 +263,12 @@ impl ClosedDays {
     /// The newest day that has left. Of this and older ones, the partition has only what the archive may lack.
     #[must_use]
     pub const fn left(&self) -> Day {
+        if self.merge == 0 { Day::NONE } else { self.left }
+    }
+
+    /// As [`Self::left`], but [`Self::forget_archive`] does not reset it: it decides where a head stores late samples.
+    #[must_use]
+    pub const fn ever_left(&self) -> Day {
         self.left
     }
 
@@ -270,7 +281,7 @@ impl ClosedDays {
     /// From this instant on, the archive has no sample that the partition lacks.
     #[must_use]
     pub fn complete_since_ms(&self) -> TimestampMs {
-        match self.left.end_ms().max(self.reach_ms) {
+        match self.left().end_ms().max(self.reach_ms) {
             TimestampMs::MIN => TimestampMs::MIN,
             last_ms => last_ms.saturating_add(1),
         }

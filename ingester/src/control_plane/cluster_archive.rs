@@ -2,16 +2,22 @@
 //!
 //! This file has what an ingester does about it: proposing a location, sharing its own folder, and switching to a new
 //! store. [`process_archive`] starts the tasks that call these, [`follower`] and [`mover`], and [`status`] reports their state.
+//! [`founding`] proposes the first location, and [`local`] handles an archive in the directory of one of several nodes.
+//! [`pause`] reports that nothing is archived, and [`emptied`] begins a new archive after a loss.
 //! [`audit`] reports what the archive has lost. [`backup`] serves backups and snapshots.
 //! [`lease`] keeps a started copy of the data folder from writing to the archive.
 //! [`fence`] does the same for a cluster that a restore has replaced.
 
 mod audit;
 pub(crate) mod backup;
+mod emptied;
 mod fence;
 mod follower;
+mod founding;
 mod lease;
+mod local;
 mod mover;
+mod pause;
 mod process_archive;
 mod status;
 
@@ -30,6 +36,7 @@ use crate::control_plane::level::{self, NotRaised};
 use crate::control_plane::meta::{MetaCommand, MetaReply};
 use crate::data_path::hand_over::ShipmentProgress;
 use crate::data_path::partitions::LocalPartition;
+use crate::data_path::retention::RetentionLimits;
 use crate::data_path::{copies, hand_over};
 use crate::role::Ingester;
 
@@ -69,6 +76,17 @@ impl ArchiveUse {
         let topology = self.topology.current();
         (self.is_configured || topology.archive.location.is_some())
             && topology.lone_archive_node().is_none()
+    }
+
+    /// Whether archiving is paused, and the nodes keep expired samples until it resumes.
+    pub(crate) fn is_holding(&self) -> bool {
+        let topology = self.topology.current();
+        topology.lone_archive_node().is_some() && !topology.archive.is_released
+    }
+
+    /// The part of `limits` by which samples are deleted: only the size, while [`Self::is_holding`].
+    pub(crate) fn hold(&self, limits: RetentionLimits) -> RetentionLimits {
+        RetentionLimits { age_ms: if self.is_holding() { 0 } else { limits.age_ms }, ..limits }
     }
 
     /// Whether the cluster has an archive or will have one, even if no samples leave for it.
@@ -125,6 +143,13 @@ impl Ingester {
         *self.leaving.lock() = Some(hand_over::start(self, store));
     }
 
+    /// Whether the cluster reaches this process as its node, and another node of it holds a lease in the archive.
+    async fn is_accepted(&self) -> bool {
+        let Some(membership) = &self.membership else { return false };
+        let Some(address) = membership.address().await else { return false };
+        self.overview().await.accepts(&address)
+    }
+
     /// From now on no samples leave.
     pub(crate) fn keep_samples(&self) {
         self.meta().deletes.close_archive();
@@ -154,13 +179,17 @@ impl Ingester {
     /// # Errors
     /// When some node is too old to know it, or the meta group has no leader.
     pub(crate) async fn found_archive(&self, location: ArchiveLocation) -> Result<(), Failure> {
-        level::begin(level::ARCHIVE, self).await.map_err(|error| match error {
+        self.begin_level(level::ARCHIVE).await?;
+        admin::propose(self.meta(), &MetaCommand::FoundArchive { location }).await.map(drop)
+    }
+
+    async fn begin_level(&self, level: u32) -> Result<(), Failure> {
+        Box::pin(level::begin(level, self)).await.map_err(|error| match error {
             NotRaised::Refused(failure) => failure,
             NotRaised::Group(error) => {
                 Failure::new(FailureKind::Unavailable, "err-varve-no-leader", error.to_string())
             }
-        })?;
-        admin::propose(self.meta(), &MetaCommand::FoundArchive { location }).await.map(drop)
+        })
     }
 
     /// Has this node know where the archive is from its next start on, before it hears of others.
@@ -189,16 +218,6 @@ impl Ingester {
         group.ensure_linearizable().await.map(|()| true).map_err(|error| {
             Failure::new(FailureKind::Unavailable, "err-varve-no-leader", error.to_string())
         })
-    }
-
-    /// Has the cluster use the archive's new place, which has everything. `version` is that of the archive since the copy
-    /// began. Returns `false` if somebody wants another place since.
-    ///
-    /// # Errors
-    /// When the meta group has no leader. It may have happened all the same.
-    pub(crate) async fn switch_archive(&self, version: u64) -> Result<bool, Failure> {
-        let reply = admin::propose(self.meta(), &MetaCommand::SwitchArchive { version }).await?;
-        Ok(reply == MetaReply::Changed)
     }
 
     /// Has the cluster do without the archive, which has nothing. `version` is that of the archive when this was seen.

@@ -129,7 +129,7 @@ impl HealthMonitor {
             let forgotten = self.forgotten();
             let awaited = awaited.filter(|_| !*self.was_ready.borrow());
             let is_waiting = awaited.is_some() || self.verdict.lacks_quorum();
-            self.publish(forgotten.or(awaited));
+            self.publish(forgotten.or_else(|| self.suspension()).or(awaited));
             jitter::sleep(if is_waiting { WAITING_INTERVAL } else { INTERVAL }).await;
         }
     }
@@ -185,6 +185,12 @@ impl HealthMonitor {
     /// The message of the problem, if the node was forgotten.
     fn forgotten(&self) -> Option<String> {
         self.context.problems.current().remove(&ProblemKind::NodeForgotten)
+    }
+
+    /// Why the node serves no writes or reads, if so.
+    fn suspension(&self) -> Option<String> {
+        let Source::Ingester(ingester) = &self.source else { return None };
+        ingester.host().gate().suspension().map(|failure| failure.to_string())
     }
 
     /// Has `/-/ready` give `reason`, or succeed without one.

@@ -17,6 +17,7 @@
 //! | 13 | deltas: frames that the leader of a partition sums before the log |
 //! | 14 | deletes: their list in the meta group's table, and their commands in the logs of partitions |
 //! | 15 | usage: queriers record it. The table is never raised to this level, because older nodes keep its records |
+//! | 16 | local archives: `forget archive` in the logs of partitions; `ReturnArchive` and `ReleaseArchive` in the meta group's |
 //!
 //! Nodes are upgraded one after the other. A replica that does not know a command skips it, and has another state
 //! than the others from then on. So whatever needs a level is refused until every node has it. Each tells its own
@@ -73,8 +74,10 @@ pub(crate) const DELTAS: u32 = 13;
 pub(crate) const DELETES: u32 = 14;
 /// Queriers record which metrics and labels are read.
 pub(crate) const USAGE: u32 = 15;
+/// A local archive can be given up after empty merges, released, and returned to.
+pub(crate) const LOCAL_ARCHIVE: u32 = 16;
 /// What this version knows.
-pub(crate) const NEWEST: u32 = USAGE;
+pub(crate) const NEWEST: u32 = LOCAL_ARCHIVE;
 
 /// After a failure to store the level.
 const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(5);

@@ -39,6 +39,7 @@ use ha_pairs::HaElections;
 use scrapers::ClusterFeature;
 use table::{Duty, Node, Table};
 
+pub(crate) use self::archive::ABANDONED;
 pub(crate) use command::MetaCommand;
 
 /// The last byte of the table's key.

@@ -81,6 +81,8 @@ struct Shared {
     last: RwLock<Figures>,
     /// What helps when the disk is full.
     relief: RwLock<String>,
+    /// Why the node serves neither writes nor reads, however much room it has.
+    suspension: RwLock<Option<Failure>>,
 }
 
 /// The process uses more memory than it may for something.
@@ -119,7 +121,18 @@ impl Gate {
     pub(crate) fn new(measure: Box<dyn Measure>, memory_limit_bytes: u64) -> Self {
         let last = RwLock::default();
         let relief = RwLock::new("free disk space or lower --storage.retention.time".to_owned());
-        Self { shared: Arc::new(Shared { measure, memory_limit_bytes, last, relief }) }
+        let suspension = RwLock::default();
+        Self { shared: Arc::new(Shared { measure, memory_limit_bytes, last, relief, suspension }) }
+    }
+
+    /// Rejects writes and reads with `failure`, or ends that.
+    pub(crate) fn suspend(&self, failure: Option<Failure>) {
+        *self.shared.suspension.write() = failure;
+    }
+
+    /// What was passed to [`Self::suspend`].
+    pub(crate) fn suspension(&self) -> Option<Failure> {
+        self.shared.suspension.read().clone()
     }
 
     /// Has refusals say what helps when the disk is full.
@@ -132,6 +145,7 @@ impl Gate {
     /// # Errors
     /// `Unavailable` with the figures while it may not.
     pub(crate) fn check(&self) -> Result<(), Failure> {
+        self.suspension().map_or(Ok(()), Err)?;
         let Figures { disk, memory_bytes } = self.last();
         if let Some(disk) = disk.filter(|disk| disk.is_full()) {
             return Err(Failure::new(

@@ -42,7 +42,7 @@ use chassis::jitter;
 use head::command::{encode_close, encode_receipt};
 use model::closed_days::ClosedDays;
 use model::shard::SLOT_COUNT;
-use model::{SlotSet, TimestampMs};
+use model::{Day, SlotSet, TimestampMs};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
@@ -62,6 +62,7 @@ use status::HandOverStatus;
 use steps::{HandOverStep, PartitionInputs};
 
 pub(crate) use damage::DamagedWindow;
+pub(crate) use lag::ArchiveLag;
 pub(crate) use shipping::{LeaderView, has_delete_ended, is_replaceable};
 pub use status::ShipmentProgress;
 
@@ -267,6 +268,12 @@ impl HandOver {
             self.state = ArchiveState::default();
             return Ok((Next::Now, None));
         }
+        // Days without samples may have left for an archive that the cluster has given up.
+        let left = forgotten_left(ingester).filter(|left| *left > self.state.archived());
+        if let Some(left) = left {
+            Box::pin(self.gaps.skip_empty_days(left)).await?;
+            return Ok((Next::Now, None));
+        }
         self.status.set_archived(self.state.archived());
         self.close_before_ms = self.newest_closed(ingester).max(self.state.closed_before());
         let (mut due, mut next, mut failure) = (Vec::new(), Next::Later, None);
@@ -409,6 +416,12 @@ impl HandOver {
         let is_ready = |it: &Shipment| self.ships_partial_days || it.span.to.is_past(it.day);
         due.into_iter().filter(is_ready).map(|shipment| (local.clone(), view, shipment)).collect()
     }
+}
+
+/// The newest day that has left a partition of this node which has no receipt, or has forgotten its receipts.
+fn forgotten_left(ingester: &Ingester) -> Option<Day> {
+    let closed = ingester.partitions().into_iter().map(|local| local.group.machine().closed().days);
+    closed.filter(|closed| closed.merge() == 0).map(|closed| closed.ever_left()).max()
 }
 
 /// The merges that a partition's log knows, if it knows its generation.

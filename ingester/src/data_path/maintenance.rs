@@ -163,10 +163,13 @@ impl Due {
 
 impl Retention {
     async fn run(self, ticker: Ticker) {
-        let (mut last, mut told) = (None, BTreeMap::new());
+        let (mut last, mut told, mut was_holding) = (None, BTreeMap::new(), false);
         let mut due = Instant::now() + RETENTION_INTERVAL_MAX;
         loop {
             ticker.next(RETENTION_INTERVAL).await;
+            if std::mem::replace(&mut was_holding, self.archive.is_holding()) && !was_holding {
+                (last, told) = (None, BTreeMap::new());
+            }
             let cut = self.cut();
             let has_moved = cut != last;
             last = cut;
@@ -205,7 +208,7 @@ impl Retention {
         }
         let (mut held, limits) = (Held::of(&self.partitions.all()), self.limits());
         held.newest_ms = held.confirmed_ms(self.clock.now_ms(), limits.gap_ms());
-        retention::cut(&held, limits).unwrap_or(i64::MIN)
+        retention::cut(&held, self.archive.hold(limits)).unwrap_or(i64::MIN)
     }
 
     /// Has the partition forget what is older than `cut_ms`, and seal what idle series hold open. Followers hear it from

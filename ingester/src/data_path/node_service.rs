@@ -52,6 +52,12 @@ impl Ingester {
     /// The heads of the partitions that `scope` names, each as fresh as it wants.
     async fn heads_in(&self, scope: &ReadScope) -> Result<Vec<Arc<Head>>, NodeError> {
         self.check_epoch(scope.epoch)?;
+        // Without partitions, the caller wants only the node's votes.
+        if let Some(failure) =
+            self.host().gate().suspension().filter(|_| !scope.partitions.is_empty())
+        {
+            return Err(failure.into());
+        }
         let local = scope.partitions.iter().map(|id| self.local_partition(*id));
         let local = local.collect::<Result<Vec<LocalPartition>, NodeError>>()?;
         self.prepare_read(&local, scope).await?;

@@ -93,6 +93,17 @@ pub(super) async fn move_archive(
     AuditDetail::of(detail, status::api(moved.map(|has_changed| Executed { has_changed })))
 }
 
+/// `POST /api/v1/cluster/release-archive`.
+pub(super) async fn release_archive(
+    State(ingester): State<Arc<Ingester>>,
+    headers: HeaderMap,
+) -> Response {
+    if let Err(failure) = refuse_pages(&headers) {
+        return status::api_error(&failure);
+    }
+    status::api(ingester.release_archive().await.map(|has_changed| Executed { has_changed }))
+}
+
 /// Refuses an order from a page of another site, and most orders from any page.
 fn check_sender(order: &str, headers: &HeaderMap) -> Result<(), Failure> {
     let is_allowed = PAGE_ORDERS.contains(&order) && check_web_page(headers, None).is_ok();

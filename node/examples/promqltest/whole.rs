@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use archive::select::ArchiveReader;
-use archive::store::{self, ArchiveStore};
+use archive::store::ArchiveStore;
 use axum::body::Body;
 use axum::http::{HeaderMap, Request, header};
 use chassis::{Context, Readiness, Routes};
@@ -184,7 +184,7 @@ async fn open_archive(
     ingester: &Arc<Ingester>,
     context: &Context,
 ) -> anyhow::Result<querier::Archive> {
-    let store = ArchiveStore::open("memory:", &store::Config::default(), |_| None)?;
+    let store = ArchiveStore::in_memory();
     store.claim(ingester.cluster_id()).await?;
     let archive = querier::Archive::default();
     archive.set(ArchiveReader::new(store.clone(), Arc::clone(&context.clock), CACHE_BYTES));

@@ -64,7 +64,7 @@ struct Progress {
 
 impl CommandArgs {
     /// Gives a command.
-    pub(super) fn give(&self, command: &str) -> anyhow::Result<()> {
+    pub(crate) fn give(&self, command: &str) -> anyhow::Result<()> {
         print(&execute(&self.server, command)?.said(self.output)?)
     }
 
@@ -84,7 +84,7 @@ impl CommandArgs {
 
 impl WaitArgs {
     /// The node that is told.
-    pub(super) const fn server(&self) -> &Server {
+    pub(crate) const fn server(&self) -> &Server {
         &self.server
     }
 

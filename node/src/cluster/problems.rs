@@ -34,9 +34,36 @@ pub(super) fn of_availability(overview: &Overview) -> Vec<String> {
     lines
 }
 
+/// Why archiving is stopped, which `--wait` also waits for.
+pub(super) fn of_archiving(overview: &Overview) -> Vec<String> {
+    let mut lines = lines(overview.problems.iter().filter(|it| stops_archiving(it)));
+    let Some(archive) = &overview.archive else { return lines };
+    lines.extend(super::show::one_copy(overview).filter(|_| !archive.is_released));
+    let waiting = archive.waiting_nodes.iter();
+    lines.extend(waiting.map(|id| {
+        format!("node {id} is not archiving yet: it is opening the archive, or waits for its lease")
+    }));
+    let copied = archive.copied_nodes.iter();
+    lines.extend(
+        copied.map(|id| format!("node {id} is not archiving: another process holds its lease")),
+    );
+    lines
+}
+
+fn stops_archiving(problem: &ProblemOverview) -> bool {
+    let kinds =
+        [ProblemKind::ArchiveFailing, ProblemKind::ArchivePaused, ProblemKind::ClusterCopied];
+    kinds.into_iter().any(|kind| problem.is(kind))
+}
+
 /// The other problems. A rolling restart need not wait for them, and may be their remedy.
 pub(super) fn others(overview: &Overview) -> Vec<String> {
-    lines(overview.problems.iter().filter(|problem| !is_of_availability(problem, overview)))
+    lines(
+        overview
+            .problems
+            .iter()
+            .filter(|it| !is_of_availability(it, overview) && !stops_archiving(it)),
+    )
 }
 
 fn is_of_availability(problem: &ProblemOverview, overview: &Overview) -> bool {

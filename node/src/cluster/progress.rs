@@ -122,12 +122,15 @@ pub(super) fn split(before: &Overview, now: &Overview, origin: u32) -> CommandSt
     }
 }
 
-/// The archive moves to `url`.
-pub(crate) fn archive_move(now: &Overview, url: &str) -> CommandState {
+/// The archive moves to `url`; the cluster was as in `before` when that was ordered.
+pub(crate) fn archive_move(before: &Overview, now: &Overview, url: &str) -> CommandState {
     let Some(archive) = &now.archive else {
         return CommandState::Gone("the cluster has no archive".to_owned());
     };
-    if archive.url.as_deref().is_some_and(|there| is_same_place(there, url)) {
+    // The directory of a node is known by the node's id.
+    let has_returned =
+        archive.node.is_some() && before.archive.as_ref().is_some_and(|it| it.node.is_none());
+    if has_returned || archive.url.as_deref().is_some_and(|there| is_same_place(there, url)) {
         return CommandState::Done(format!(
             "the archive is at {url} now; the old store is unchanged and no longer needed"
         ));
@@ -254,14 +257,15 @@ mod tests {
                 failure,
                 ..ArchiveOverview::default()
             };
-            archive_move(&Overview { archive: Some(archive), ..now(1, Vec::new()) }, "s3://b")
+            let now = Overview { archive: Some(archive), ..now(1, Vec::new()) };
+            archive_move(&now, &now, "s3://b")
         };
         assert_eq!(with("/a", Some("s3://b"), None), going("1.50 MB of 3.00 MB copied"));
         assert_eq!(with("/a", Some("s3://b"), Some("no")), going("waiting: no"));
         let end = "the archive is at s3://b now; the old store is unchanged and no longer needed";
         assert_eq!(with("s3://b/", None, None), done(end));
         assert!(nothing(&with("/a", Some("s3://c"), None)) && nothing(&with("/a", None, None)));
-        assert!(nothing(&archive_move(&now(1, Vec::new()), "s3://b")));
+        assert!(nothing(&archive_move(&now(1, Vec::new()), &now(1, Vec::new()), "s3://b")));
     }
 
     #[test]

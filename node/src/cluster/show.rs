@@ -18,7 +18,9 @@ const BEHIND_MAX_MS: u64 = 60_000;
 pub(super) fn status(overview: &Overview) -> String {
     let Overview { cluster, replication_factor, nodes, partitions, .. } = overview;
     let (level, amiss) = (level(overview), amiss(overview));
-    let advice = || [one_copy, unscraped, unevaluated].into_iter().filter_map(|it| it(overview));
+    let advice = || {
+        [released, blocked_move, unscraped, unevaluated].into_iter().filter_map(|it| it(overview))
+    };
     let lags = |storage: &ForwardingOverview| storage.behind_ms > BEHIND_MAX_MS;
     let is_well = amiss.is_empty()
         && overview.problems.is_empty()
@@ -101,6 +103,7 @@ pub(super) fn amiss(overview: &Overview) -> Vec<String> {
         }
     }
     lines.extend(too_few(overview));
+    lines.extend(problems::of_archiving(overview));
     lines
 }
 
@@ -119,11 +122,33 @@ fn drain(overview: &Overview, node: &NodeOverview) -> String {
 /// What there is to say when the archive is in the folder of one of several nodes.
 pub(super) fn one_copy(overview: &Overview) -> Option<String> {
     overview.lone_archive_node().map(|node| {
+        if overview.nodes.iter().all(|known| known.node != node) {
+            return "the node that had the archive has left, and archiving is paused; run varve archive move with the \
+                    location of a copy, or varve archive release to give up all archived days"
+                .to_owned();
+        }
         format!(
             "the archive has one copy, in the data directory of node {node}, and archiving is paused; move it to \
              a store that all nodes can reach: varve archive move URL"
         )
     })
+}
+
+/// An operator has chosen to run with a paused archive, so nothing waits for it.
+fn released(overview: &Overview) -> Option<String> {
+    let text = one_copy(overview)
+        .filter(|_| overview.archive.as_ref().is_some_and(|it| it.is_released))?;
+    Some(format!("{text}; until then, newer samples are deleted without rollups when they expire"))
+}
+
+/// A rolling restart may be its remedy, so nothing waits for it.
+fn blocked_move(overview: &Overview) -> Option<String> {
+    let archive = overview.archive.as_ref()?;
+    Some(format!(
+        "the archive cannot move to {}: {}",
+        archive.moves_to.as_ref()?,
+        archive.failure.as_ref()?
+    ))
 }
 
 /// What there is to say when gateways have scrape jobs that are not executed, or not by all.

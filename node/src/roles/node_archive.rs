@@ -180,6 +180,7 @@ impl ArchiveUsers for Users {
     }
 
     fn query_without_archive(&self) {
+        self.retention.forget_store();
         self.queries.set_absent();
     }
 

@@ -62,8 +62,8 @@ impl ArchiveClient {
     pub(crate) fn new(partitions: Arc<dyn IngesterClient>, archive: Archive) -> Self {
         Self {
             partitions,
+            completeness: archive.completeness.clone(),
             archive,
-            completeness: Completeness::default(),
             resolution: SourceResolution::default(),
             runs: LocalRuns::default(),
             is_bulk: false,

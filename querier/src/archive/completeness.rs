@@ -7,11 +7,15 @@ use cluster::FragmentMessage;
 use cluster::client::FragmentStream;
 use futures::stream::StreamExt;
 use model::{Day, Failure, FailureKind, TimeRange, TimestampMs};
+use promql::annotation::{Annotation, Level};
 
 /// The error of a fragment that looked at days which have left a partition. Sent again, it asks the archive, too.
 pub(crate) const SAMPLES_ARCHIVED: &str = "err-varve-samples-archived";
 
-/// Since when all partitions have every sample. Days only leave and the reach only rises, so this only grows; all clones are the same.
+const HOUR_MS: i64 = 3_600_000;
+
+/// Since when all partitions have every sample. Days only leave and the reach only rises, so this only grows while
+/// the cluster has an archive. All clones are the same.
 #[derive(Debug, Clone)]
 pub(super) struct Completeness(Arc<Observed>);
 
@@ -38,6 +42,31 @@ impl Completeness {
     /// in the archive may include later samples of the partitions. So all of that day is joined sample by sample.
     pub(super) fn whole_days_since_ms(&self) -> TimestampMs {
         Day::of(self.since_ms().saturating_sub(1)).end_ms().saturating_add(1)
+    }
+
+    /// Forgets what partitions have said, because the cluster has given up an archive without samples.
+    pub(super) fn reset(&self) {
+        self.0.since_ms.store(TimestampMs::MIN, Ordering::Relaxed);
+    }
+
+    /// A warning if `needs` includes times that partitions have deleted after `archived`, the archive's newest day.
+    pub(super) fn deletion_warning(&self, archived: Day, needs: TimeRange) -> Option<Annotation> {
+        let since_ms = self.since_ms();
+        let deleted =
+            TimeRange::new(archived.end_ms().saturating_add(1), since_ms.saturating_sub(1));
+        // Retention cuts at the start of a window. Any other instant follows a day that has left, or the reach.
+        let is_cut = archived > Day::NONE && since_ms % HOUR_MS == 0 && !deleted.is_empty();
+        let text = || {
+            let (first, last) = (Day::of(deleted.start_ms), Day::of(deleted.end_ms));
+            format!(
+                "samples of {first} to {last} (UTC) are missing: the nodes deleted them while archiving was paused"
+            )
+        };
+        (is_cut && deleted.overlaps(needs)).then(|| Annotation {
+            level: Level::Warning,
+            text: text(),
+            span: None,
+        })
     }
 
     /// Whether any partition has answered yet.

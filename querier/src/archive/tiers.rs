@@ -199,6 +199,8 @@ async fn join_with_archive(
     let demand = demand(client.resolution, &fragment, sent.since_ms, fragment.rolls_up());
     let mut selected =
         Selected::new(&archive, &fragment, &demand, &sent, client.resolution.mode).await?;
+    let deleted = client.completeness.deletion_warning(archive.archived(), fragment.needs());
+    deleted.into_iter().for_each(|warning| rt.annotate(warning));
     if client.is_bulk {
         selected.samples.set_bulk();
     }
@@ -276,7 +278,8 @@ pub(super) async fn annotations(
     let cover = Cover::new(&demand, &days, &BTreeSet::new());
     let infos =
         Widening::new(client.resolution.mode, fragment, &cover).annotations(fragment, &cover);
-    Ok(infos.into_iter().chain(restore_warning(archive)).collect())
+    let deleted = client.completeness.deletion_warning(archive.archived(), fragment.needs());
+    Ok(infos.into_iter().chain(restore_warning(archive)).chain(deleted).collect())
 }
 
 fn restore_warning(archive: &ArchiveSnapshot) -> Option<Annotation> {

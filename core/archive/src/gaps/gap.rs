@@ -56,8 +56,8 @@ impl ArchiveGap {
         let mut named: Vec<String> = gaps.iter().take(NAMED_MAX).map(ToString::to_string).collect();
         named.extend((gaps.len() > NAMED_MAX).then(|| "more days".to_owned()));
         let text = format!(
-            "the archive lacks samples of {} (UTC): it was restored from an older backup, or objects were deleted; \
-             queries of these days fail; restore a newer backup, or run `varve archive accept-loss` to query what is left",
+            "the archive lacks samples of {} (UTC): it was restored from an older backup, objects were deleted, or \
+             the nodes deleted the samples while archiving was paused; queries of these days fail; restore a newer backup, or run `varve archive accept-loss` to query what is left",
             named.join(", ")
         );
         let failure = Failure::new(FailureKind::Corrupt, "err-varve-archive-incomplete", text);

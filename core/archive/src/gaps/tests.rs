@@ -62,7 +62,7 @@ async fn a_merge_that_is_under_way_ends_first_and_the_gap_is_recorded_meanwhile(
 
 #[tokio::test]
 async fn nothing_is_written_to_a_folder_that_is_not_mounted() {
-    let store = ArchiveStore::open("memory:", &<_>::default(), |_| None).unwrap();
+    let store = ArchiveStore::in_memory();
     let gaps = ArchiveGaps::new(store, Arc::new(ManualClock::new(0)));
     let failure = gaps.catch_up(&handed_over(5, 13, &[])).await.unwrap_err();
     assert_eq!(failure.id, "err-varve-archive-gone");

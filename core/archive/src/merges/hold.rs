@@ -75,6 +75,17 @@ impl Merges {
         Ok(())
     }
 
+    /// The last merge that has ended here, and the location that the archive has left for, if it has.
+    ///
+    /// # Errors
+    /// As [`Merges::hold`].
+    pub async fn last_here(&self) -> Result<(Option<FinishedMerge>, Option<String>), ArchiveError> {
+        let newest = self.newest_number().await?;
+        let hold = self.read_hold::<FinishedMerge>(newest).await?;
+        let last = self.finished(newest.saturating_sub(u64::from(hold.is_some()))).await?;
+        Ok((last, hold.map(|hold| hold.moves_to)))
+    }
+
     async fn create_hold<R: Record>(&self, number: u64, hold: &Hold) -> Result<(), ArchiveError> {
         let path = path_of::<R>(number);
         let object = hold.encode(&path)?;
@@ -107,7 +118,7 @@ mod tests {
     use crate::store::ArchiveStore;
 
     fn merges() -> Merges {
-        Merges::new(ArchiveStore::open("memory:", &<_>::default(), |_| None).unwrap())
+        Merges::new(ArchiveStore::in_memory())
     }
 
     fn plan(number: u64) -> MergePlan {

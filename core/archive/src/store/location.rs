@@ -31,8 +31,6 @@ pub(super) const AZURE_PUBLIC_DOMAIN: &str = "core.windows.net";
 pub(super) enum Location {
     /// A folder, on this machine or shared by several.
     Folder(PathBuf),
-    /// The memory of this process, for tests.
-    Memory,
     /// Whatever speaks S3.
     S3(Bucket),
     /// Azure Blob Storage.
@@ -97,7 +95,6 @@ impl Location {
         }
         match url.scheme() {
             "file" => folder(&url),
-            "memory" if url.path().is_empty() => Ok(Self::Memory),
             "s3" | "s3a" => Bucket::of(&url).map(Self::S3),
             "az" | "azure" | "abfs" | "abfss" => Container::of(&url).map(Self::Azure),
             "gs" | "gcs" => Bucket::of_google(&url).map(Self::Gcs),
@@ -141,7 +138,6 @@ impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (scheme, name, prefix) = match self {
             Self::Folder(path) => return write!(f, "{}", path.display()),
-            Self::Memory => return f.write_str("memory:"),
             Self::S3(bucket) => ("s3", &bucket.name, &bucket.prefix),
             Self::Azure(container) => ("az", &container.name, &container.prefix),
             Self::Gcs(bucket) => ("gs", &bucket.name, &bucket.prefix),
@@ -317,7 +313,6 @@ mod tests {
         for (text, location, name) in [
             ("/var/lib/a b", Location::Folder("/var/lib/a b".into()), "/var/lib/a b"),
             ("file:///var/lib/a%20b", Location::Folder("/var/lib/a b".into()), "/var/lib/a b"),
-            ("memory:", Location::Memory, "memory:"),
             ("gcs://my_metrics/x/", Location::Gcs(bucket("my_metrics", "x")), "gs://my_metrics/x"),
             ("s3://metrics", Location::S3(bucket("metrics", "")), "s3://metrics"),
             ("s3://Metrics/eu/1/", Location::S3(bucket("Metrics", "eu/1")), "s3://Metrics/eu/1"),
@@ -392,6 +387,7 @@ mod tests {
         for (text, part) in [
             ("", "it must be an absolute path like"),
             ("archive", "it must be an absolute path like"),
+            ("memory:", "it must be an absolute path like"),
             ("ftp://h/x", "it must be an absolute path like"),
             ("gs:///x", "names no bucket; for example, gs://"),
             ("gs://metrics?region=s3cret", "gs:// supports only endpoint"),

@@ -16,6 +16,7 @@ use object_store::path::Path as ObjectPath;
 use uuid::Uuid;
 
 use super::{ArchiveStore, Error};
+use crate::leases::NodeLease;
 
 const FOLDER: &str = "nodes";
 /// Every node has been here, and the store was probed.
@@ -79,13 +80,24 @@ impl ArchiveStore {
         Ok(false)
     }
 
-    /// The nodes that have been here.
+    /// Whether any node has used this location.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub async fn is_in_use(&self) -> Result<bool, Error> {
+        Ok(!self.nodes().await?.is_empty())
+    }
+
+    /// The nodes that have been here. After a refill, those that kept running have only renewed their leases.
     async fn nodes(&self) -> Result<BTreeSet<u64>, Error> {
         let objects = self.objects().list(Some(&ObjectPath::from(FOLDER)));
         let numbers = objects.try_filter_map(async |object| {
             Ok(object.location.filename().and_then(|name| name.parse::<u64>().ok()))
         });
-        numbers.try_collect().await.map_err(|error| self.explain(&error))
+        let mut nodes: BTreeSet<u64> =
+            numbers.try_collect().await.map_err(|error| self.explain(&error))?;
+        nodes.extend(NodeLease::all(self).await?.into_iter().map(|(node, _)| node));
+        Ok(nodes)
     }
 
     async fn write_name(&self, path: &ObjectPath) -> Result<(), Error> {
@@ -97,10 +109,9 @@ impl ArchiveStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::Config;
 
     fn store() -> ArchiveStore {
-        ArchiveStore::open("memory:", &Config::default(), |_| None).unwrap()
+        ArchiveStore::in_memory()
     }
 
     fn member(node: Option<u64>, nodes: &[u64]) -> Member {
@@ -156,8 +167,8 @@ mod tests {
         assert!(said.is_retryable() && !said.is_final(), "its folder may be mounted late");
         assert_eq!(
             said.to_string(),
-            "the archive memory: is empty, but previously held samples of this cluster. Mount its directory, or correct \
-             --archive.url"
+            "the archive memory: is empty, but previously held samples of this cluster. Mount its directory, or restore \
+             its objects; if they are lost, run `varve archive accept-loss`"
         );
         assert_eq!(store.owner().await.unwrap(), None, "nothing is left in the wrong place");
         own.has_handed_over = false;

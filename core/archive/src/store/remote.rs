@@ -403,7 +403,7 @@ mod tests {
     }
 
     fn near_and_far() -> (ArchiveStore, ArchiveStore) {
-        let near = ArchiveStore::open("memory:", &<_>::default(), |_| None).unwrap();
+        let near = ArchiveStore::in_memory();
         let far = ArchiveStore::of_node("node 1", Arc::new(Near(near.clone())));
         (near, far)
     }

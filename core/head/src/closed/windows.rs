@@ -73,7 +73,7 @@ impl ClosedWindows {
         let closed_ms = days.last().before_ms;
         self.closed_before = window_hour(closed_ms);
         // Midnight is in the next day's first window, which stays.
-        self.left_before = window_hour(days.left().end_ms().min(closed_ms));
+        self.left_before = window_hour(days.ever_left().end_ms().min(closed_ms));
     }
 
     /// Of windows before this hour samples may have left.

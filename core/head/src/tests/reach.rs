@@ -42,6 +42,23 @@ fn the_reach_only_rises_survives_a_restart_and_counts_until_its_day_has_left() {
 }
 
 #[test]
+fn a_partition_that_forgets_its_archive_is_complete_and_keeps_its_late_samples() {
+    let mut rig = TestHead::new();
+    rig.write(&[(labels(&[("__name__", "up")]), BASE_MS + 1, 1)]);
+    first_day_leaves(&mut rig);
+    rig.write(&[(labels(&[("__name__", "late")]), BASE_MS + 2, 1)]);
+    // Seals the late sample.
+    rig.apply(encode_close(BASE_MS + 7_200_000));
+    let before = rig.read(&[], TimeRange::ALL).len();
+    assert!(before > 0 && complete_since_ms(&rig.head) > BASE_MS);
+    rig.apply(crate::command::encode_forget_archive());
+    rig.checkpoint();
+    rig.crash();
+    assert_eq!(complete_since_ms(&rig.head), TimestampMs::MIN);
+    assert_eq!(rig.read(&[], TimeRange::ALL).len(), before);
+}
+
+#[test]
 fn the_reach_is_in_the_digest_and_in_both_halves_of_a_split() {
     let (stays, leaves) = SlotSet::owned(SlotMap::even(1, 1).owners(), PartitionId(0)).halves();
     let split = Split { to: PartitionId(4), replicas: Vec::new(), slots: leaves.clone() };

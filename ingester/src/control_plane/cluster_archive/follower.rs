@@ -8,14 +8,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use archive::leases::{NodeLease, POLL_INTERVAL};
-use archive::merges::Merges;
 use archive::store::{self, ArchiveStore, Member, is_same_place};
 use chassis::problems::ProblemKind;
 use chassis::{Tasks, jitter};
 use cluster::{ArchiveLocation, ClusterArchive, Topology};
 use futures::FutureExt as _;
-use futures::future::select;
-use model::{Failure, FailureKind};
+use futures::future::{join3, select};
+use model::Failure;
 use tracing::{error, info, warn};
 
 use super::lease::{LeaseKeeper, Standing};
@@ -27,7 +26,7 @@ use crate::http::observer::Observer;
 use crate::role::Ingester;
 
 /// Between two tries to join the archive.
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// Follows the archive for one process.
 #[derive(Debug)]
@@ -42,19 +41,19 @@ pub(super) struct Follower {
 
 /// What there is to know of the cluster: when it changes, the roles may need something else.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Situation {
-    location: Option<ArchiveLocation>,
+pub(super) struct Situation {
+    pub(super) location: Option<ArchiveLocation>,
     former_clusters: Vec<[u8; 16]>,
     /// Whether it is in the folder of one of several nodes.
-    has_one_copy: bool,
+    pub(super) has_one_copy: bool,
 }
 
 /// Why the archive cannot be used.
 #[derive(Debug)]
-struct Refusal {
-    failure: Failure,
+pub(super) struct Refusal {
+    pub(super) failure: Failure,
     /// Whether it is so however often the store is asked.
-    is_final: bool,
+    pub(super) is_final: bool,
 }
 
 impl Follower {
@@ -74,8 +73,14 @@ impl Follower {
                     std::future::pending::<()>().await;
                 }
             };
+            let beside = join3(
+                self.give_up_if_empty(&now),
+                self.report_pause(),
+                self.await_accepted_loss(&now),
+            );
             tokio::select! {
                 () = changed => {}
+                _ = beside.boxed() => {}
                 () = self.settle(&now) => {}
             }
         }
@@ -84,6 +89,9 @@ impl Follower {
     /// Tries until the roles have what they should have, and waits then. Dropped as soon as the situation is another one.
     async fn settle(&self, now: &Situation) {
         self.warn_of_other_place(now);
+        if now.location.is_some() {
+            self.end_founding();
+        }
         self.archive.problems.set(ProblemKind::ArchiveContested, None);
         self.report_lease(LeaseState::Undecided);
         // How often each error has come. Nodes that start together find each other a moment later: only what comes twice is
@@ -227,6 +235,7 @@ impl Follower {
                 });
             }
             let holds = matches!(last, Some(Standing::Holds { .. }));
+            keeper.is_accepted = !holds && ingester.is_accepted().boxed().await;
             let cluster = async { ingester.overview().await.leases() }.boxed();
             let polled = keeper.poll(cluster).await;
             let is_silent = &ingester.meta().health.is_original_silent;
@@ -330,9 +339,13 @@ impl Follower {
         }
         self.users.compact((!is_remote).then(|| store.clone()));
         if now.has_one_copy {
-            return self.only_read(store, now).await;
+            self.pause(store);
+            return Ok(());
         }
         if let Some(ingester) = own {
+            if now.location == self.own_location() {
+                ingester.record_dropped_days(store).await?;
+            }
             ingester.hand_over(store.clone());
         }
         info!(archive = %store, "using the archive for samples and queries");
@@ -340,70 +353,7 @@ impl Follower {
         Ok(())
     }
 
-    /// Has the cluster, which has no archive, use the one that this node was told of. All hear of that by the topology.
-    async fn found(&self) -> Result<(), Refusal> {
-        let ProcessArchive { stores, has_own_folder, status, .. } = &self.archive;
-        let own = self.ingester.as_ref();
-        if let Some(ingester) = own {
-            ingester.keep_samples();
-        }
-        self.users.compact(None);
-        if !self.has_handed_over() {
-            self.users.query_without_archive();
-        }
-        let Some(ingester) = own else {
-            // Those that keep samples agree on an archive, if they were told of the same one.
-            match stores.configured() {
-                Some(known) => status.note(&known.store.to_string(), ArchiveState::Joining, None),
-                None => status.note("", ArchiveState::None, None),
-            }
-            return Ok(());
-        };
-        let (location, store) = match stores.configured() {
-            Some(known) => (ArchiveLocation::Url(known.url.clone()), known.store.clone()),
-            None if *has_own_folder => {
-                (ArchiveLocation::Node(ingester.node()), stores.own_folder()?)
-            }
-            None if self.has_handed_over() => return Err(unknown_place()),
-            None => {
-                status.note("", ArchiveState::None, None);
-                return Ok(());
-            }
-        };
-        // Nobody could take back what all have agreed on: it has to be good.
-        store.visit(&ingester.member()).await?;
-        Ok(ingester.found_archive(location).await?)
-    }
-
-    /// No more samples leave for the archive in the folder of one of several nodes. One that has nothing yet is given up: the
-    /// cluster is as if it had always had several.
-    async fn only_read(&self, store: &ArchiveStore, now: &Situation) -> Result<(), Refusal> {
-        if let Some(ingester) = self.ingester.as_ref() {
-            ingester.keep_samples();
-        }
-        let is_own = now.location == self.own_location();
-        if let Some(ingester) = self.ingester.as_ref().filter(|_| is_own) {
-            // What was under way has ended by then.
-            jitter::sleep(RETRY_PAUSE).await;
-            let version = self.observer.topology().current().archive.version;
-            let newest = Merges::new(store.clone()).newest().await.map_err(Failure::from)?;
-            if newest.is_none() && !ingester.member().has_handed_over {
-                ingester.give_up_archive(version).await?;
-                info!(archive = %store, "this node's archive holds no days, so the cluster no longer uses it");
-                return Ok(());
-            }
-        }
-        let text = format!(
-            "the archive {store} is in the directory of one of several nodes, so its data has only one copy and \
-             archiving is paused; move it to a store that all nodes can reach: varve archive move URL"
-        );
-        let failure = Failure::new(FailureKind::Unavailable, "err-varve-archive-one-copy", text);
-        warn!(error_id = failure.id, "{failure}");
-        self.archive.status.note(&store.to_string(), ArchiveState::ReadOnly, Some(failure));
-        Ok(())
-    }
-
-    fn store(&self, location: &ArchiveLocation) -> Result<ArchiveStore, store::Error> {
+    pub(super) fn store(&self, location: &ArchiveLocation) -> Result<ArchiveStore, store::Error> {
         match location {
             ArchiveLocation::Url(url) => self.archive.stores.at(url),
             _ if Some(location) == self.own_location().as_ref() => self.archive.stores.own_folder(),
@@ -412,7 +362,7 @@ impl Follower {
     }
 
     /// Whether days have left this node, so that it needs an archive.
-    fn has_handed_over(&self) -> bool {
+    pub(super) fn has_handed_over(&self) -> bool {
         self.ingester.as_ref().is_some_and(|ingester| ingester.member().has_handed_over)
     }
 
@@ -424,7 +374,7 @@ impl Follower {
         }
     }
 
-    fn own_location(&self) -> Option<ArchiveLocation> {
+    pub(super) fn own_location(&self) -> Option<ArchiveLocation> {
         self.ingester.as_ref().map(|ingester| ArchiveLocation::Node(ingester.node()))
     }
 
@@ -438,12 +388,9 @@ impl Follower {
     /// Somebody wants another place than the one that all have agreed on.
     fn warn_of_other_place(&self, now: &Situation) {
         let Some(known) = self.archive.stores.configured() else { return };
-        let is_it = match &now.location {
-            None => return,
-            Some(ArchiveLocation::Url(url)) => is_same_place(url, &known.url),
-            Some(ArchiveLocation::Node(_)) => false,
-        };
-        if !is_it {
+        // The mover takes a local archive there.
+        if matches!(&now.location, Some(ArchiveLocation::Url(url)) if !is_same_place(url, &known.url))
+        {
             warn!(
                 archive = self.name(now),
                 "the cluster's archive differs from --archive.url ({}) and remains in use; to move it there: varve \
@@ -452,14 +399,6 @@ impl Follower {
             );
         }
     }
-}
-
-/// Days have left, and nobody knows for where.
-fn unknown_place() -> Refusal {
-    let text = "this node has archived data, but its cluster does not know the archive's location; start it with \
-         --archive.url set to the previous location";
-    let failure = Failure::new(FailureKind::Unavailable, "err-varve-archive-gone", text);
-    Refusal { failure, is_final: true }
 }
 
 impl Situation {

@@ -5,8 +5,11 @@
 //! | missing, and no other node has one | takes it |
 //! | missing, although other nodes have one | takes it if those of its own cluster hold theirs: it may have joined a copy |
 //! | the folder's or an older one, and the folder is where it was | takes it: the folder's lock shows that the last run has ended |
-//! | the same, but the machine was restarted, or the folder is on another device | contends, and takes it if the holder does not respond |
-//! | any other, or the folder has another creation time | contends until an operator transfers it: this folder is a copy |
+//! | the same, but the machine was restarted, or the folder was moved | contends, and takes it if the holder does not respond |
+//! | any other, or the folder is a copy | the same if its cluster accepts it; otherwise contends until an operator transfers it |
+//!
+//! A folder with another creation time is a copy, unless it has replaced its original: on the same host, it has the original's
+//! path, or that path no longer has a lease.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -67,6 +70,10 @@ pub(super) struct LeaseKeeper {
     folder: PathBuf,
     identity: Option<String>,
     created_ns: Option<u64>,
+    /// Whether the folder in which the saved lease was taken is gone, or this one is in its place.
+    has_replaced_original: bool,
+    /// Whether the cluster treats this process as its node. Set by the caller before a poll.
+    pub(super) is_accepted: bool,
     /// What this run writes as a contender.
     own: Lease,
     saved: Option<SavedLease>,
@@ -81,6 +88,8 @@ pub(super) struct LeaseKeeper {
     renewed: Option<Instant>,
     /// In a copy: the holder's lease, and since when it is unchanged.
     unchanged: Option<(Lease, Instant)>,
+    /// In a copy: whether the holder was seen renewing its lease.
+    has_holder_responded: bool,
     /// In a copy: whether the holder has missed its chance to renew the lease.
     is_holder_silent: bool,
 }
@@ -89,25 +98,31 @@ impl LeaseKeeper {
     /// Reads what `folder` has. A file that cannot be read is no lease.
     pub(super) async fn open(node: NodeLease, folder: &Path) -> Self {
         let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
-        let path = folder.clone();
-        let read = blocking::run(move || {
-            (fs::read(path.join(FILE)).ok(), identity(&path), created_ns(&path))
-        });
-        let (file, identity, created_ns) = read.await.unwrap_or_default();
         let process = format!("{}:{}", process::hostname(), folder.display());
+        let (path, own) = (folder.clone(), process.clone());
+        let read = blocking::run(move || {
+            let file = fs::read(path.join(FILE)).unwrap_or_default();
+            let saved = serde_json::from_slice::<SavedLease>(&file).ok();
+            let has_replaced = saved.as_ref().is_some_and(|it| replaces(&own, &it.lease.process));
+            (saved, identity(&path), created_ns(&path), has_replaced)
+        });
+        let (saved, identity, created_ns, has_replaced_original) = read.await.unwrap_or_default();
         Self {
             node,
             folder,
             identity,
             created_ns,
             own: Lease::new(0, Uuid::new_v4().to_string(), process),
-            saved: file.and_then(|file| serde_json::from_slice(&file).ok()),
+            has_replaced_original,
+            is_accepted: false,
+            saved,
             contender: None,
             contended: None,
             has_polled: false,
             waits_since: None,
             renewed: None,
             unchanged: None,
+            has_holder_responded: false,
             is_holder_silent: false,
         }
     }
@@ -132,29 +147,14 @@ impl LeaseKeeper {
             }
         }
         if let Some(stored) = stored.as_ref().filter(|stored| stored.run != self.own.run) {
-            let is_current = |saved: &&SavedLease| {
-                let is_copy = saved.created_ns.zip(self.created_ns).is_some_and(|(a, b)| a != b);
-                !is_copy && (saved.lease == *stored || saved.lease.serial > stored.serial)
-            };
-            let Some(saved) = self.saved.as_ref().filter(is_current) else {
-                (self.waits_since, self.renewed) = (None, None);
-                // A copy may have read-only credentials.
-                let has_contended = self.contend().await.is_ok();
-                self.note_holder(stored, has_contended);
-                return Ok(Standing::Outdated { holder: stored.process.clone() });
-            };
-            let is_in_place = self.identity.is_some() && saved.identity == self.identity;
-            let has_waited = |since: Instant| since.elapsed() >= POLL_INTERVAL * RESPONSE_POLLS;
-            if !is_in_place && !self.waits_since.is_some_and(has_waited) {
-                self.contend().await?;
-                self.waits_since.get_or_insert_with(Instant::now);
-                return Ok(Standing::Waits);
-            }
             self.renewed = None;
+            if let Some(standing) = self.challenge(stored).await? {
+                return Ok(standing);
+            }
         }
         if stored.is_none() || self.renewed.is_none_or(|at| at.elapsed() >= RENEWAL_INTERVAL) {
             match self.renew(stored.as_ref()).await {
-                Ok(()) => self.renewed = Some(Instant::now()),
+                Ok(()) => (self.renewed, self.waits_since) = (Some(Instant::now()), None),
                 // A full disk must not stop the archiving that frees it.
                 Err(error) => debug!(%error, "failed to renew the archive lease"),
             }
@@ -164,6 +164,43 @@ impl LeaseKeeper {
         Ok(Standing::Holds { contender: contender.map(|(_, process)| process.clone()) })
     }
 
+    /// Contends for the lease of another run. Returns `None` once this run may take it.
+    async fn challenge(&mut self, stored: &Lease) -> Result<Option<Standing>, Failure> {
+        let is_latest = |it: &&SavedLease| it.lease == *stored || it.lease.serial > stored.serial;
+        let latest = self.saved.as_ref().filter(is_latest);
+        let is_copy = |it: &&SavedLease| {
+            !self.has_replaced_original
+                && it.created_ns.zip(self.created_ns).is_some_and(|(a, b)| a != b)
+        };
+        let is_latest = latest.is_some();
+        if let Some(saved) = latest.filter(|it| !is_copy(it)) {
+            let is_in_place = self.identity.is_some() && saved.identity == self.identity;
+            if is_in_place || self.has_waited() {
+                return Ok(None);
+            }
+            self.contend().await?;
+            self.waits_since.get_or_insert_with(Instant::now);
+            return Ok(Some(Standing::Waits));
+        }
+        // A copy may have read-only credentials.
+        let has_contended = self.contend().await.is_ok();
+        self.note_holder(stored, has_contended);
+        // The original has not run since it was copied, so it is not in a restart.
+        self.is_holder_silent |= is_latest && self.has_waited();
+        if self.is_accepted && self.has_waited() {
+            return Ok(None);
+        }
+        if self.is_accepted && has_contended && !self.has_holder_responded {
+            return Ok(Some(Standing::Waits));
+        }
+        Ok(Some(Standing::Outdated { holder: stored.process.clone() }))
+    }
+
+    /// Whether a running holder would have responded by now.
+    fn has_waited(&self) -> bool {
+        self.waits_since.is_some_and(|since| since.elapsed() >= POLL_INTERVAL * RESPONSE_POLLS)
+    }
+
     /// Whether the original of this copy is down. Meaningful while the standing is [`Standing::Outdated`].
     pub(super) const fn is_holder_silent(&self) -> bool {
         self.is_holder_silent
@@ -171,7 +208,9 @@ impl LeaseKeeper {
 
     /// A holder responds to a contender by renewing its lease. Without a contender, it does so only when a renewal is due.
     fn note_holder(&mut self, stored: &Lease, has_contended: bool) {
-        self.unchanged.take_if(|(known, _)| known != stored);
+        self.has_holder_responded |= self.unchanged.take_if(|(known, _)| known != stored).is_some();
+        let since = self.waits_since.filter(|_| self.unchanged.is_some());
+        self.waits_since = has_contended.then(|| since.unwrap_or_else(Instant::now));
         let (_, since) = self.unchanged.get_or_insert_with(|| (stored.clone(), Instant::now()));
         let due = if has_contended { Duration::ZERO } else { RENEWAL_INTERVAL };
         self.is_holder_silent = since.elapsed() >= due + SILENCE_TIMEOUT;
@@ -267,6 +306,13 @@ impl Standing {
         };
         Some(Failure::new(FailureKind::Unavailable, "err-varve-archive-contested", text))
     }
+}
+
+/// Whether the folder of the process `own` has replaced that of `earlier`. Both are `host:path`.
+fn replaces(own: &str, earlier: &str) -> bool {
+    let is_gone = |path: &str| Path::new(path).join(FILE).try_exists().is_ok_and(|exists| !exists);
+    let parts = own.split_once(':').zip(earlier.split_once(':'));
+    own == earlier || parts.is_some_and(|((host, _), (other, path))| host == other && is_gone(path))
 }
 
 fn identity(folder: &Path) -> Option<String> {

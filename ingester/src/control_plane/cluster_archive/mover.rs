@@ -11,20 +11,30 @@
 //!
 //! **No sample is missed.** Until the table changes, merges are the same in both stores. The next one begins in the new
 //! store, when whoever looks at the old one hears that it is old. Partitions keep what has not been merged.
+//!
+//! [`archive::relocation`] decides what happens to a destination that has an archive of this cluster. [`unasked`] has the moves
+//! that need no command, and [`lost`] those whose source cannot be read.
+
+mod lost;
+mod unasked;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use archive::backup::Backup;
 use archive::copy::ArchiveCopy;
 use archive::merges::{HeldMerge, Merges};
-use archive::store::{ArchiveStore, Member, Stores, is_nested_place};
+use archive::relocation::MoveMethod;
+use archive::store::{self, ArchiveStore, Member, Stores, is_nested_place, is_same_place};
 use chassis::jitter;
 use cluster::{ArchiveLocation, ClusterArchive};
 use model::{Failure, FailureKind};
 use tracing::{info, warn};
 
 use super::MoveProgress;
+use crate::control_plane::meta::{MetaCommand, MetaReply};
+use crate::control_plane::{admin, level};
 use crate::role::Ingester;
 
 /// Between two looks at what is to be done, after a failure, and while a merge is awaited.
@@ -44,13 +54,24 @@ pub(super) struct Mover {
     may_move: Arc<AtomicBool>,
 }
 
-/// One move.
+/// The destination of a move.
 #[derive(Debug)]
-struct Move {
-    from: ArchiveStore,
-    to: ArchiveStore,
+struct Destination {
+    store: ArchiveStore,
     url: String,
+    /// Whether it is this node's directory for a local archive.
+    is_own: bool,
+    /// The archive's version when the move began.
     version: u64,
+}
+
+/// What a process does only once.
+#[derive(Debug, Default)]
+struct Done {
+    /// The version of the archive at which it has released the merges of canceled moves.
+    released: Option<u64>,
+    /// The location from which a move has begun, so that `--archive.url` does not repeat a canceled one.
+    moved_from: Option<ArchiveLocation>,
 }
 
 impl Mover {
@@ -63,7 +84,7 @@ impl Mover {
     }
 
     pub(super) async fn run(self) {
-        let (mut topology, mut released) = (self.ingester.topology().subscribe(), None);
+        let (mut topology, mut done) = (self.ingester.topology().subscribe(), Done::default());
         loop {
             let archive = topology.borrow_and_update().archive.clone();
             let changed = async {
@@ -73,24 +94,17 @@ impl Mover {
             };
             tokio::select! {
                 () = changed => {}
-                () = self.attend(&archive, &mut released) => {}
+                () = self.attend(&archive, &mut done) => {}
             }
             self.ingester.set_move_progress(None);
         }
     }
 
     /// Does what is to be done, again and again. Dropped as soon as the cluster wants something else.
-    async fn attend(&self, archive: &ClusterArchive, released: &mut Option<u64>) {
+    async fn attend(&self, archive: &ClusterArchive, done: &mut Done) {
         let mut last = None;
         loop {
-            let attended = match (&archive.location, &archive.moves_to) {
-                (Some(location), Some(url)) => self.advance(location, url, archive.version).await,
-                (Some(location), None) if *released != Some(archive.version) => {
-                    self.release(location, archive.version, released).await
-                }
-                _ => Ok(()),
-            };
-            let failure = attended.err();
+            let failure = Box::pin(self.step(archive, done)).await.err();
             if let Some(failure) = &failure
                 && last.replace(failure.id) != Some(failure.id)
             {
@@ -104,37 +118,112 @@ impl Mover {
         }
     }
 
-    /// Goes on with a move.
-    async fn advance(
+    async fn step(&self, archive: &ClusterArchive, done: &mut Done) -> Result<(), Failure> {
+        let Some(location) = &archive.location else { return Ok(()) };
+        if self.return_from_memory(location, archive.version).await? {
+            return Ok(());
+        }
+        if let Some(url) = &archive.moves_to {
+            done.moved_from = Some(location.clone());
+            let to = self.destination(location, url, archive.version).await?;
+            return Box::pin(self.advance(location, &to)).await;
+        }
+        if done.released != Some(archive.version) {
+            self.release(location, archive.version, &mut done.released).await?;
+        }
+        if done.moved_from.as_ref() != Some(location) && self.move_to_configured(location).await? {
+            done.moved_from = Some(location.clone());
+        }
+        Ok(())
+    }
+
+    /// Opens the store at `url`, unless the archive cannot be there.
+    async fn destination(
         &self,
         location: &ArchiveLocation,
         url: &str,
         version: u64,
-    ) -> Result<(), Failure> {
+    ) -> Result<Destination, Failure> {
         self.check_place(location, url)?;
-        let to = self.stores.at(url)?;
-        // Nobody has handed anything over there yet.
-        let member = Member { has_handed_over: false, ..self.ingester.member() };
-        let found = to.join(&member).await;
-        if self.is_lost(location).await? {
-            found?;
-            return self.restore(&to, version).await;
+        let is_own = is_same_place(url, &self.stores.own_place());
+        if is_own {
+            self.check_return(url).await?;
         }
-        let Some(from) = self.own_duty(location).await? else {
-            return match found {
-                // Others are awaited by the node that copies.
-                Err(error) if !matches!(error, archive::store::Error::NotShared { .. }) => {
-                    Err(error.into())
+        let store = if is_own { self.stores.own_folder()? } else { self.stores.at(url)? };
+        if Backup::open(&store).await?.is_some() {
+            return Err(refusal(format!(
+                "{store} is a backup, which the archive would overwrite; specify another location with varve archive move"
+            )));
+        }
+        Ok(Destination { store, url: url.to_owned(), is_own, version })
+    }
+
+    /// Continues a move.
+    async fn advance(&self, location: &ArchiveLocation, to: &Destination) -> Result<(), Failure> {
+        if let Some(loss) = self.loss(location).await {
+            return self.replace(loss, to).await;
+        }
+        let joined = self.join(&to.store).await?;
+        let Some(from) = self.own_duty(location).await? else { return Ok(()) };
+        let [source, site] = [&from, &to.store].map(|it| self.ingester.archive_site(it.clone()));
+        let method = site.method_from(&source).await?;
+        if site.reopen((method == MoveMethod::Copy).then_some(&source)).await? {
+            // All nodes have to find it again.
+            return Ok(());
+        }
+        joined?;
+        match method {
+            MoveMethod::Copy => self.copy(location, &from, to).await?,
+            MoveMethod::Switch => {
+                let (merges, held) = (Merges::new(from.clone()), self.hold(&from, to).await?);
+                // A merge may have ended since the comparison.
+                if site.method_from(&source).await != Ok(MoveMethod::Switch) {
+                    return Ok(merges.release(None).await?);
                 }
-                _ => Ok(()),
-            };
-        };
-        found?;
-        let wanted = Move { from, to, url: url.to_owned(), version };
-        wanted.check().await?;
+                merges.leave(held.number, &to.url, to.version).await?;
+            }
+        }
+        if self.switch(to).await? {
+            info!(%from, to = %to.store, "the archive has moved; the old store is left unchanged");
+        }
+        Ok(())
+    }
+
+    /// Leaves this node's name in the destination. The inner error names the nodes that have not, which only the node that
+    /// performs the move waits for.
+    async fn join(&self, to: &ArchiveStore) -> Result<Result<(), store::Error>, Failure> {
+        match to.join(&Member { has_handed_over: false, ..self.ingester.member() }).await {
+            Err(error) if !matches!(error, store::Error::NotShared { .. }) => Err(error.into()),
+            joined => Ok(joined),
+        }
+    }
+
+    /// Returns when the new store has everything, and the old one says so.
+    async fn copy(
+        &self,
+        location: &ArchiveLocation,
+        from: &ArchiveStore,
+        to: &Destination,
+    ) -> Result<(), Failure> {
         // The copy then has the current list, under the same record number. A later change restarts the move.
-        self.ingester.publish_deletes(&wanted.from).await?;
-        let copy = ArchiveCopy::new(wanted.from.clone(), wanted.to.clone());
+        self.ingester.publish_deletes(from).await?;
+        let copy = ArchiveCopy::new(from.clone(), to.store.clone());
+        let copying = async {
+            for _ in 0..ROUNDS_MAX {
+                if copy.copy_new().await? <= REST_BYTES {
+                    break;
+                }
+            }
+            let HeldMerge { number, is_left } = self.hold(from, to).await?;
+            if !is_left {
+                if matches!(location, ArchiveLocation::Node(_)) {
+                    self.ingester.record_dropped_days(from).await?;
+                }
+                copy.copy_new().await?;
+                Merges::new(from.clone()).leave(number, &to.url, to.version).await?;
+            }
+            Ok::<_, Failure>(())
+        };
         let reporting = async {
             loop {
                 let progress = copy.progress();
@@ -145,13 +234,34 @@ impl Mover {
             }
         };
         tokio::select! {
-            copied = wanted.copy(&copy, self.ingester.lineage()) => copied?,
-            () = reporting => {}
+            copied = copying => copied,
+            () = reporting => Ok(()),
         }
-        if self.ingester.switch_archive(version).await? {
-            info!(from = %wanted.from, to = %wanted.to, "the archive has moved; the old store is left unchanged");
+    }
+
+    /// Returns when no merge runs or can begin in `from`.
+    async fn hold(&self, from: &ArchiveStore, to: &Destination) -> Result<HeldMerge, Failure> {
+        loop {
+            if let Some(owner) = from.restored_after(self.ingester.lineage()).await? {
+                return Err(refusal(format!(
+                    "a restore has transferred the archive to cluster {owner}"
+                )));
+            }
+            match Merges::new(from.clone()).hold(&to.url, to.version).await? {
+                Some(held) => return Ok(held),
+                None => jitter::sleep(PAUSE).await,
+            }
         }
-        Ok(())
+    }
+
+    /// Makes the destination the archive's location. Returns `false` if the move was canceled or redirected meanwhile.
+    async fn switch(&self, to: &Destination) -> Result<bool, Failure> {
+        let (version, node) = (to.version, self.ingester.node());
+        let command = match to.is_own {
+            true => MetaCommand::ReturnArchive { version, node },
+            false => MetaCommand::SwitchArchive { version },
+        };
+        Ok(admin::propose(self.ingester.meta(), &command).await? == MetaReply::Changed)
     }
 
     /// Refuses a place in the one where the archive is, or around it.
@@ -171,24 +281,20 @@ impl Mover {
         Ok(())
     }
 
-    /// Whether the node has left the cluster that has the archive in its directory, and this one has to do without it.
-    async fn is_lost(&self, location: &ArchiveLocation) -> Result<bool, Failure> {
-        let ArchiveLocation::Node(node) = location else { return Ok(false) };
-        let is_there = self.ingester.topology().current().nodes.contains_key(node);
-        Ok(*node != self.ingester.node() && !is_there && self.ingester.ensure_leads().await?)
-    }
-
-    /// Uses what people have saved of the folder of a node that has left.
-    async fn restore(&self, to: &ArchiveStore, version: u64) -> Result<(), Failure> {
-        if Merges::new(to.clone()).newest().await?.is_none() {
-            let text = format!(
-                "the node that has the archive in its directory has left the cluster; copy that directory to {to}, and \
-                 the cluster will use the copy"
-            );
-            return Err(Failure::new(FailureKind::Unavailable, "err-varve-archive-move", text));
+    /// Refuses a move to `url`, this node's own directory, unless the archive would work and stay there.
+    async fn check_return(&self, url: &str) -> Result<(), Failure> {
+        if self.ingester.topology.current().nodes.len() > 1 {
+            return Err(refusal(format!(
+                "{url} is in the data directory of one of several nodes, where archiving would pause; specify a store \
+                 that all nodes can reach with varve archive move"
+            )));
         }
-        self.ingester.publish_deletes(to).await?;
-        self.ingester.switch_archive(version).await.map(drop)
+        if self.stores.configured().is_some_and(|known| !is_same_place(&known.url, url)) {
+            return Err(refusal(format!(
+                "the node would move the archive from {url} to its --archive.url again; restart it without that flag"
+            )));
+        }
+        self.ingester.begin_level(level::LOCAL_ARCHIVE).await
     }
 
     /// Lets merges go on that a move has held which was called off.
@@ -217,47 +323,6 @@ impl Mover {
             }
             _ => None,
         })
-    }
-}
-
-impl Move {
-    /// Refuses a place where the archive cannot be.
-    async fn check(&self) -> Result<(), Failure> {
-        if Merges::new(self.to.clone()).newest().await.is_err_and(|error| error.has_moved()) {
-            return Err(refusal(format!(
-                "the archive was previously at {}, and the data there is outdated; delete it, or specify another \
-                 location with varve archive move",
-                self.to
-            )));
-        }
-        Ok(())
-    }
-
-    /// Returns when the new store has everything, and the old one says so.
-    async fn copy(&self, copy: &ArchiveCopy, lineage: u32) -> Result<(), Failure> {
-        let merges = Merges::new(self.from.clone());
-        for _ in 0..ROUNDS_MAX {
-            if copy.copy_new().await? <= REST_BYTES {
-                break;
-            }
-        }
-        let HeldMerge { number, is_left } = loop {
-            if let Some(owner) = self.from.restored_after(lineage).await? {
-                return Err(refusal(format!(
-                    "a restore has transferred the archive to cluster {owner}"
-                )));
-            }
-            match merges.hold(&self.url, self.version).await? {
-                Some(held) => break held,
-                // One is under way.
-                None => jitter::sleep(PAUSE).await,
-            }
-        };
-        if !is_left {
-            copy.copy_new().await?;
-            merges.leave(number, &self.url, self.version).await?;
-        }
-        Ok(())
     }
 }
 

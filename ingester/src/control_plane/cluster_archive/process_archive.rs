@@ -8,7 +8,7 @@
 //!                            └─ in the folder of one of several nodes: only read it, through that node
 //! ```
 //!
-//! All of this happens in a task ([`super::follower`]), so a store that is unavailable delays no start. Until it answers,
+//! All of this happens in a task ([`super::follower`]), so a store that is unavailable blocks no start. Until it answers,
 //! the node keeps all samples, and queries that need the archive get 503. Another task moves the archive on request
 //! ([`super::mover`]).
 //!
@@ -61,6 +61,8 @@ pub struct ProcessArchive {
     pub(super) has_own_folder: bool,
     /// False while this process may be a copy of another one.
     pub(super) may_move: Arc<AtomicBool>,
+    /// Whether [`Self::check_owner`] has set a problem that is not cleared yet.
+    pub(super) has_failed_at_start: AtomicBool,
     pub(super) problems: Problems,
     pub(crate) status: ArchiveStatus,
 }
@@ -86,7 +88,8 @@ impl ProcessArchive {
             status.note(&known.store.to_string(), ArchiveState::Joining, None);
         }
         let (may_move, problems) = (Arc::default(), context.problems.clone());
-        Ok(Self { stores, has_own_folder, may_move, problems, status })
+        let has_failed_at_start = AtomicBool::new(false);
+        Ok(Self { stores, has_own_folder, may_move, has_failed_at_start, problems, status })
     }
 
     /// Whether samples are to leave this node, whatever the cluster has agreed on.

@@ -9,15 +9,19 @@ use cluster::{ArchiveLocation, ClusterArchive};
 use model::codec::{CodecError, FieldReader};
 
 use super::change::Change;
-use super::table::{Table, put_text, take_text};
+use super::table::{Duty, Table, put_text, take_text};
 use crate::control_plane::level;
 
 /// Recoveries that are remembered. The store has heard of the last one but a few.
 const FORMER_CLUSTERS_MAX: usize = 16;
 
+/// The location of an archive that was lost with its node, until the cluster has given it up. No node has this id.
+pub(crate) const ABANDONED: ArchiveLocation = ArchiveLocation::Node(0);
+
 const NOWHERE: u8 = 0;
 const AT_URL: u8 = 1;
 const ON_NODE: u8 = 2;
+const RELEASED_ON_NODE: u8 = 3;
 
 impl Table {
     /// The cluster has an archive there, unless it has one already.
@@ -44,7 +48,37 @@ impl Table {
             return Change::None;
         }
         let Some(url) = self.archive.moves_to.take() else { return Change::None };
-        self.archive.location = Some(ArchiveLocation::Url(url));
+        self.place_archive(Some(ArchiveLocation::Url(url)))
+    }
+
+    /// The directory of `node` has the archive as it was at this `version`.
+    pub(super) fn return_archive(&mut self, version: u64, node: u64) -> Change {
+        if self.level < level::LOCAL_ARCHIVE || self.archive.version != version {
+            return Change::None;
+        }
+        self.place_archive(Some(ArchiveLocation::Node(node)))
+    }
+
+    /// Nodes no longer keep expired samples for the archive in the directory of a node. If that node has left, the archive is
+    /// abandoned.
+    pub(super) fn release_archive(&mut self) -> Change {
+        let Some(ArchiveLocation::Node(node)) = self.archive.location else { return Change::None };
+        let has_left = self.node(node).is_some_and(|known| known.duty == Duty::Gone);
+        if self.level < level::LOCAL_ARCHIVE || (self.archive.is_released && !has_left) {
+            return Change::None;
+        }
+        if has_left {
+            let archive = &mut self.archive;
+            (archive.location, archive.moves_to, archive.is_restoring) =
+                (Some(ABANDONED), None, false);
+        }
+        self.archive.is_released = true;
+        self.change_archive()
+    }
+
+    fn place_archive(&mut self, location: Option<ArchiveLocation>) -> Change {
+        let archive = &mut self.archive;
+        (archive.location, archive.moves_to, archive.is_released) = (location, None, false);
         self.change_archive()
     }
 
@@ -53,8 +87,7 @@ impl Table {
         if self.archive.version != version || self.archive.location.is_none() {
             return Change::None;
         }
-        (self.archive.location, self.archive.moves_to) = (None, None);
-        self.change_archive()
+        self.place_archive(None)
     }
 
     /// The cluster has another id from now on. The archive's store knows the one from `before`.
@@ -100,6 +133,10 @@ pub(super) fn put_archive(out: &mut Vec<u8>, archive: &ClusterArchive) {
     out.extend_from_slice(&archive.version.to_le_bytes());
     match &archive.location {
         None => out.push(NOWHERE),
+        Some(ArchiveLocation::Node(node)) if archive.is_released => {
+            out.push(RELEASED_ON_NODE);
+            out.extend_from_slice(&node.to_le_bytes());
+        }
         Some(location) => put_location(out, location),
     }
     put_text(out, archive.moves_to.as_deref().unwrap_or_default());
@@ -110,6 +147,7 @@ pub(super) fn put_archive(out: &mut Vec<u8>, archive: &ClusterArchive) {
 pub(super) fn take_archive(fields: &mut FieldReader<'_>) -> Result<ClusterArchive, CodecError> {
     Ok(ClusterArchive {
         version: fields.u64()?,
+        is_released: fields.0.first() == Some(&RELEASED_ON_NODE),
         location: take_location(fields)?,
         moves_to: take_url(fields)?,
         former_clusters: (0..fields.u16()?).map(|_| fields.take()).collect::<Result<_, _>>()?,
@@ -137,7 +175,7 @@ pub(super) fn take_location(
     Ok(match kind {
         NOWHERE => None,
         AT_URL => Some(ArchiveLocation::Url(take_text(fields)?)),
-        ON_NODE => Some(ArchiveLocation::Node(fields.u64()?)),
+        ON_NODE | RELEASED_ON_NODE => Some(ArchiveLocation::Node(fields.u64()?)),
         kind => return Err(CodecError::Kind(kind)),
     })
 }
@@ -193,6 +231,20 @@ mod tests {
         let version = table.archive.version;
         assert!(told(&mut table, &MetaCommand::GiveUpArchive { version }));
         assert!(told(&mut table, &found(url("s3://a"))));
+    }
+
+    #[test]
+    fn a_release_ends_when_the_archive_moves_and_a_move_can_return_to_a_node() {
+        let mut table = Table { level: level::LOCAL_ARCHIVE, ..Table::default() };
+        told(&mut table, &MetaCommand::FoundArchive { location: ArchiveLocation::Node(1) });
+        assert!(told(&mut table, &MetaCommand::ReleaseArchive) && table.archive.is_released);
+        told(&mut table, &MetaCommand::MoveArchive { url: Some("s3://a".to_owned()) });
+        let version = table.archive.version;
+        assert!(told(&mut table, &MetaCommand::SwitchArchive { version }));
+        assert!(!told(&mut table, &MetaCommand::ReleaseArchive) && !table.archive.is_released);
+        assert!(!told(&mut table, &MetaCommand::ReturnArchive { version, node: 1 }));
+        assert!(told(&mut table, &MetaCommand::ReturnArchive { version: version + 1, node: 1 }));
+        assert_eq!(table.archive.location, Some(ArchiveLocation::Node(1)));
     }
 
     #[test]

@@ -58,6 +58,8 @@ pub(crate) fn change(table: &mut Table, command: MetaCommand) -> MetaReply {
         MetaCommand::MoveArchive { url } => table.move_archive(url),
         MetaCommand::SwitchArchive { version } => table.switch_archive(version),
         MetaCommand::GiveUpArchive { version } => table.give_up_archive(version),
+        MetaCommand::ReturnArchive { version, node } => table.return_archive(version, node),
+        MetaCommand::ReleaseArchive => table.release_archive(),
         MetaCommand::BeginRestore { lineage } => table.begin_restore(lineage),
         MetaCommand::EndRestore => table.end_restore(),
         MetaCommand::SetDeletes { basis, list } => table.set_deletes(basis, list),

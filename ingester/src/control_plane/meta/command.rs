@@ -43,6 +43,8 @@ const RAISE_GENERATION_FROM: u8 = 21;
 const BEGIN_RESTORE: u8 = 22;
 const END_RESTORE: u8 = 23;
 const SET_DELETES: u8 = 24;
+const RETURN_ARCHIVE: u8 = 25;
+const RELEASE_ARCHIVE: u8 = 26;
 
 /// A change of the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -173,6 +175,15 @@ pub(crate) enum MetaCommand {
         /// The archive's version.
         version: u64,
     },
+    /// The archive is in the directory of a node again. Without effect if its version has changed.
+    ReturnArchive {
+        /// The archive's version.
+        version: u64,
+        /// Which node.
+        node: u64,
+    },
+    /// Nodes may delete expired samples that the paused archive of a node lacks, until it moves.
+    ReleaseArchive,
     /// The cluster replaces a lost one. Without effect if its generations are in this lineage already.
     BeginRestore {
         /// Higher than any that the archive names.
@@ -262,7 +273,10 @@ impl MetaCommand {
                 out.extend_from_slice(&version.to_le_bytes());
             }
             Self::BeginRestore { lineage } => out.extend_from_slice(&lineage.to_le_bytes()),
-            Self::EndRestore => {}
+            Self::ReturnArchive { version, node } => {
+                out.extend([version, node].into_iter().flat_map(|number| number.to_le_bytes()));
+            }
+            Self::EndRestore | Self::ReleaseArchive => {}
             Self::SetDeletes { basis, list } => {
                 basis.put(&mut out);
                 put_deletes(&mut out, list);
@@ -297,6 +311,8 @@ impl MetaCommand {
             Self::MoveArchive { .. } => MOVE_ARCHIVE,
             Self::SwitchArchive { .. } => SWITCH_ARCHIVE,
             Self::GiveUpArchive { .. } => GIVE_UP_ARCHIVE,
+            Self::ReturnArchive { .. } => RETURN_ARCHIVE,
+            Self::ReleaseArchive => RELEASE_ARCHIVE,
             Self::BeginRestore { .. } => BEGIN_RESTORE,
             Self::EndRestore => END_RESTORE,
             Self::SetDeletes { .. } => SET_DELETES,
@@ -363,6 +379,8 @@ impl MetaCommand {
             MOVE_ARCHIVE => Self::MoveArchive { url: take_url(&mut fields)? },
             SWITCH_ARCHIVE => Self::SwitchArchive { version: fields.u64()? },
             GIVE_UP_ARCHIVE => Self::GiveUpArchive { version: fields.u64()? },
+            RETURN_ARCHIVE => Self::ReturnArchive { version: fields.u64()?, node: fields.u64()? },
+            RELEASE_ARCHIVE => Self::ReleaseArchive,
             BEGIN_RESTORE => Self::BeginRestore { lineage: fields.u32()? },
             END_RESTORE => Self::EndRestore,
             SET_DELETES => Self::SetDeletes {

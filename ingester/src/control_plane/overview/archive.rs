@@ -6,7 +6,7 @@ use cluster::{ArchiveLocation, ClusterArchive};
 use proto::meta::{ArchiveCopy, HealthReport, ReportAnswer};
 use serde::{Deserialize, Serialize};
 
-use super::{Overview, Task, Unit};
+use super::{Overview, ReplicaState, Task, Unit};
 use crate::control_plane::cluster_archive::MoveStatus;
 
 /// Where the archive is, and where it is going.
@@ -18,6 +18,9 @@ pub struct ArchiveOverview {
     /// The node whose folder it is in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<u64>,
+    /// Whether the nodes delete expired samples that it lacks, while it is in the folder of one of several nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_released: bool,
     /// The URL that it moves to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moves_to: Option<String>,
@@ -90,6 +93,7 @@ impl ArchiveOverview {
         Some(Self {
             url,
             node,
+            is_released: archive.is_released,
             moves_to,
             copied_bytes,
             total_bytes,
@@ -123,6 +127,21 @@ impl Overview {
         let answering = self.nodes.iter().filter(|node| node.answers).count();
         let archive = self.archive.as_ref().filter(|archive| archive.url.is_some());
         archive.map_or(LeaseState::Undecided, |archive| archive.leases(answering))
+    }
+
+    /// Whether the cluster reaches the asking node at `address`, and another node holds its lease. A copy that runs beside its
+    /// original has another address, and in a copy of the whole cluster no node holds a lease.
+    pub(crate) fn accepts(&self, address: &str) -> bool {
+        let Some(archive) = self.archive.as_ref().filter(|it| it.url.is_some()) else {
+            return false;
+        };
+        let holds =
+            |node| !archive.waiting_nodes.contains(&node) && !archive.copied_nodes.contains(&node);
+        let mut replicas = self.partitions.iter().flat_map(|partition| &partition.replicas);
+        !self.lacks_meta_quorum
+            && self.nodes.iter().any(|it| it.node == self.node && it.address == address)
+            && self.nodes.iter().any(|it| it.node != self.node && it.answers && holds(it.node))
+            && !replicas.any(|it| it.node == self.node && it.state == ReplicaState::Silent)
     }
 
     /// Whether the originals of all copied nodes are down, so that this cluster is the only one that can notify anybody.

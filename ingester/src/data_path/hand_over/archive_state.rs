@@ -140,7 +140,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_partition_hears_of_all_merges_that_it_has_missed_in_their_order() {
-        let store = ArchiveStore::open("memory:", &Default::default(), |_| None).unwrap();
+        let store = ArchiveStore::in_memory();
         let (inbox, merges) = (Inbox::new(store.clone()), Merges::new(store));
         let mut state = ArchiveState::default();
         let heard = async |state: &mut ArchiveState, known: Option<u64>| {

@@ -33,7 +33,7 @@ fn folder() -> (TempDir, ArchiveStore) {
 async fn a_folder_answers_as_memory_does() {
     let (_above, store) = folder();
     compare(&**store.objects(), &every_step()).await;
-    compare(&**open("memory:").unwrap().objects(), &every_step()).await;
+    compare(&**ArchiveStore::in_memory().objects(), &every_step()).await;
 }
 
 proptest! {
@@ -97,7 +97,7 @@ fn a_folder_that_cannot_be_written_to_is_refused_by_name() {
 async fn one_of_several_writers_wins() {
     let (above, store) = folder();
     store.probe().await.unwrap();
-    open("memory:").unwrap().probe().await.unwrap();
+    ArchiveStore::in_memory().probe().await.unwrap();
     assert_eq!(names(&above.path().join("varve/archive")), [".unfinished"]);
 }
 
@@ -176,7 +176,7 @@ async fn a_folder_whose_disk_is_gone_is_not_made_again() {
 async fn a_store_belongs_to_one_owner() {
     let (mine, yours) = (Uuid::from_u128(1), Uuid::from_u128(2));
     let (_above, in_folder) = folder();
-    for store in [open("memory:").unwrap(), in_folder] {
+    for store in [ArchiveStore::in_memory(), in_folder] {
         assert_eq!(store.owner().await.unwrap(), None);
         store.claim(mine).await.unwrap();
         store.claim(mine).await.unwrap();
@@ -202,7 +202,7 @@ async fn a_store_that_cannot_be_read_is_left_alone() {
         ),
         (String::new(), "the archive memory: has an unknown owner: its varve.json is damaged ("),
     ] {
-        let store = open("memory:").unwrap();
+        let store = ArchiveStore::in_memory();
         let path = ObjectPath::from("varve.json");
         store.objects().put(&path, owner.clone().into()).await.unwrap();
         let said = store.claim(Uuid::from_u128(1)).await.unwrap_err().to_string();

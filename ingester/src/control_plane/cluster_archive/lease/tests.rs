@@ -140,6 +140,33 @@ async fn a_copy_of_the_files_does_not_get_the_lease_while_the_original_is_stoppe
 }
 
 #[tokio::test(start_paused = true)]
+async fn files_that_have_replaced_their_original_get_its_lease() {
+    let node = NodeLease::new(empty_archive(), 1);
+    let (folder, _) = original(&node).await;
+    let moved = copy_of(&folder);
+    drop(folder);
+    let mut keeper = start(&node, &moved).await;
+    keeper.created_ns = Some(2);
+    keeper.saved.as_mut().unwrap().created_ns = Some(1);
+    assert_eq!(keeper.poll(undecided()).await.unwrap(), Standing::Waits);
+    assert_eq!(run([&mut keeper]).await, [HOLDS]);
+    assert!(replaces("a:/data", "a:/data") && !replaces("b:/data", "a:/data"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outdated_folder_that_its_cluster_accepts_gets_the_lease_unless_the_holder_runs() {
+    let node = NodeLease::new(empty_archive(), 1);
+    let (folder, _) = original(&node).await;
+    let backup = copy_of(&folder);
+    let (mut first, mut second) = (start(&node, &folder).await, start(&node, &backup).await);
+    second.is_accepted = true;
+    for _ in 0..3 {
+        assert!(matches!(run([&mut first, &mut second]).await[1], Standing::Outdated { .. }));
+    }
+    assert_eq!(run([&mut second]).await, [HOLDS]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_node_takes_its_lease_only_in_a_cluster_that_holds_the_others() {
     let store = empty_archive();
     original(&NodeLease::new(store.clone(), 1)).await;

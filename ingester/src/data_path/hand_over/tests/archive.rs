@@ -20,9 +20,12 @@ pub(crate) struct TestArchive {
 }
 
 impl TestArchive {
-    /// An empty one at `url`.
+    /// An empty one at `url`, or in memory for `memory:`.
     pub(crate) fn new(url: &str) -> Self {
-        let store = ArchiveStore::open(url, &Default::default(), |_| None).unwrap();
+        let store = match url {
+            "memory:" => ArchiveStore::in_memory(),
+            _ => ArchiveStore::open(url, &Default::default(), |_| None).unwrap(),
+        };
         Self { store, samples: SamplesBySeries::new() }
     }
 

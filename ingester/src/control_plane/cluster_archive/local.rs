@@ -1,0 +1,157 @@
+//! The archive in the directory of one of several nodes. It has one copy, so no samples are added to it.
+//!
+//! | the archive | the cluster |
+//! |---|---|
+//! | has a destination in `--archive.url` | moves it there ([`super::mover`]) |
+//! | is empty, or was released after its node had left | gives it up: first each partition forgets its receipts, and then the table its location |
+//! | has samples | keeps those that it lacks ([`super::ArchiveUse::hold`]), and reports that ([`super::pause`]) |
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use archive::gaps::{ArchiveGap, ArchiveGaps};
+use archive::merges::Merges;
+use archive::relocation::ArchiveSite;
+use archive::store::ArchiveStore;
+use chassis::jitter;
+use head::command::encode_forget_archive;
+use model::{Day, Failure, FailureKind};
+use tracing::{debug, info, warn};
+
+use super::follower::{Follower, RETRY_PAUSE, Situation};
+use super::status::ArchiveState;
+use crate::control_plane::meta::{ABANDONED, MetaCommand, MetaReply};
+use crate::control_plane::overview::PartitionOverview;
+use crate::control_plane::{admin, level};
+use crate::data_path::partitions::LocalPartition;
+use crate::role::Ingester;
+
+/// Between two checks of an archive that has samples. They may expire.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+impl Follower {
+    /// Stops archiving to `store`.
+    pub(super) fn pause(&self, store: &ArchiveStore) {
+        if let Some(ingester) = self.ingester.as_ref() {
+            ingester.keep_samples();
+        }
+        let text = format!(
+            "the archive {store} is in the directory of one of several nodes, so its data has only one copy and \
+             archiving is paused; move it to a store that all nodes can reach: varve archive move URL"
+        );
+        let failure = Failure::new(FailureKind::Unavailable, "err-varve-archive-one-copy", text);
+        warn!(error_id = failure.id, "{failure}");
+        self.archive.status.note(&store.to_string(), ArchiveState::ReadOnly, Some(failure));
+    }
+
+    /// Does this node's part in giving up a paused archive, whenever that is empty. It never ends.
+    pub(super) async fn give_up_if_empty(&self, now: &Situation) {
+        let paused = now.location.as_ref().filter(|_| now.has_one_copy);
+        let Some((ingester, location)) = self.ingester.as_ref().zip(paused) else {
+            return std::future::pending().await;
+        };
+        let mut pause = RETRY_PAUSE;
+        loop {
+            // A receipt that was under way has arrived by then.
+            jitter::sleep(std::mem::replace(&mut pause, RETRY_PAUSE)).await;
+            let archive = ingester.topology.current().archive.clone();
+            if archive.location != now.location {
+                continue;
+            }
+            let is_abandoned = *location == ABANDONED;
+            let may_write = is_abandoned || self.archive.may_move.load(Ordering::Relaxed);
+            if archive.moves_to.is_some() || archive.is_restoring || !may_write {
+                continue;
+            }
+            let step = async {
+                if !is_abandoned && !ingester.is_archive_empty(self.store(location)?).await? {
+                    pause = RECHECK_INTERVAL;
+                    return Ok(());
+                }
+                ingester.forget_receipts().await?;
+                let is_duty = is_abandoned || now.location == self.own_location();
+                if is_duty && ingester.lacks_receipts().await {
+                    ingester.give_up_archive(archive.version).await?;
+                    info!("the local archive has no samples, so the cluster no longer uses it");
+                }
+                Ok::<_, Failure>(())
+            };
+            if let Err(error) = Box::pin(step).await {
+                debug!(%error, "failed to give up the archive; will retry");
+            }
+        }
+    }
+}
+
+impl Ingester {
+    pub(super) fn archive_site(&self, store: ArchiveStore) -> ArchiveSite {
+        ArchiveSite::new(store, Arc::clone(&self.host().context().clock))
+    }
+
+    pub(super) fn archive_gaps(&self, store: ArchiveStore) -> ArchiveGaps {
+        ArchiveGaps::new(store, Arc::clone(&self.host().context().clock))
+    }
+
+    async fn is_archive_empty(&self, store: ArchiveStore) -> Result<bool, Failure> {
+        let handed_over = self.handed_over();
+        let newest = Merges::new(store.clone()).newest().await?;
+        Ok(!handed_over.is_ahead_of(newest.as_ref()) && self.archive_site(store).is_empty().await?)
+    }
+
+    /// Makes the partitions that this node leads independent of the archive. If it stays, their next receipt undoes that.
+    async fn forget_receipts(&self) -> Result<(), Failure> {
+        for local in self.partitions() {
+            if local.group.leads() && local.group.machine().closed().days.merge() > 0 {
+                self.begin_level(level::LOCAL_ARCHIVE).await?;
+                local.group.execute(encode_forget_archive().into()).await.map_err(|error| {
+                    Failure::new(FailureKind::Unavailable, "err-varve-no-leader", error.to_string())
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether no partition of the cluster depends on the archive.
+    async fn lacks_receipts(&self) -> bool {
+        let is_complete = |it: &PartitionOverview| it.has_quorum() && it.left_ms.is_none();
+        !self.member().has_handed_over && self.overview().await.partitions.iter().all(is_complete)
+    }
+
+    /// Lets the nodes delete expired samples that the paused archive lacks, or gives it up if its node has left. Returns
+    /// whether that is a change.
+    ///
+    /// # Errors
+    /// When the archive is not paused, some node is too old, or the meta group has no leader.
+    pub(crate) async fn release_archive(&self) -> Result<bool, Failure> {
+        if self.topology.current().lone_archive_node().is_none() {
+            let text = "there is nothing to release: the archive is not in the directory of one of several nodes";
+            return Err(Failure::new(FailureKind::Invalid, "err-varve-order-refused", text));
+        }
+        self.begin_level(level::LOCAL_ARCHIVE).await?;
+        Ok(admin::propose(self.meta(), &MetaCommand::ReleaseArchive).await? == MetaReply::Changed)
+    }
+
+    /// The days after `archived` of which retention has deleted samples. That happens only while archiving is paused.
+    pub(super) fn dropped_days(&self, archived: Day) -> Option<ArchiveGap> {
+        let dropped = |local: &LocalPartition| local.group.machine().extent().dropped_before_ms;
+        let before_ms = self.partitions().iter().map(dropped).max()?;
+        let last = Day::of(before_ms.saturating_sub(1));
+        ArchiveGap::between(archived, last).filter(|_| archived > Day::NONE)
+    }
+
+    /// Records these days in the archive before archiving resumes, since later days would hide the gap.
+    pub(super) async fn record_dropped_days(&self, store: &ArchiveStore) -> Result<(), Failure> {
+        let known = self.handed_over();
+        if self.dropped_days(known.left.max(Day::of_newest(known.reach_ms))).is_none() {
+            return Ok(());
+        }
+        let (last, _) = Merges::new(store.clone()).last_here().await?;
+        if let Some(gap) = self.dropped_days(last.unwrap_or_default().newest_day())
+            && self.archive_site(store.clone()).has_samples().await?
+        {
+            self.archive_gaps(store.clone()).record(&[gap].into()).await?;
+        }
+        Ok(())
+    }
+}

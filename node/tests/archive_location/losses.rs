@@ -1,0 +1,110 @@
+//! The data directory or the archive is empty, and the other one is intact.
+
+use std::fs;
+
+use crate::trio::ask;
+use crate::varve::Varve;
+use crate::{
+    HISTORY, Site, URL, await_all, await_state, await_status, command, count, day, move_archive,
+    query, started, try_write, with_history, write_and_archive,
+};
+
+fn readiness(node: &Varve) -> u16 {
+    node.client().get("/-/ready", &[]).expect("the node responds").0
+}
+
+fn empty(folder: &str) {
+    for entry in fs::read_dir(folder).expect("it exists") {
+        let path = entry.expect("it is readable").path();
+        fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)).expect("it is ours");
+    }
+}
+
+#[test]
+fn a_node_on_an_empty_volume_serves_nothing_until_it_is_given_another_archive() {
+    let site = Site::new();
+    let mut node = with_history(site.node("node").with_variable(URL, &site.path("archive")));
+    node.stop();
+    fs::remove_dir_all(&node.data).expect("it is ours");
+    node.start();
+    assert_eq!((try_write(&node, 120..121), readiness(&node)), (503, 503));
+    let response = query(&node, HISTORY);
+    assert!(response["error"].to_string().contains("varve archive restore"), "{response}");
+    assert_eq!(node.client().get("/api/v1/labels", &[]).expect("the node responds").0, 503);
+    assert!(command(&node, &["cluster", "status", "--wait=1s"]).is_err());
+
+    node.stop();
+    let node = started(node.with_variable(URL, &site.path("another")));
+    assert_eq!((try_write(&node, 120..121), count(&node, 0..121)), (204, Some(1)));
+}
+
+#[test]
+fn an_unreachable_archive_leaves_a_node_ready_but_not_healthy() {
+    let site = Site::new();
+    let url = format!("s3://bucket?endpoint=http://{}", crate::varve::free_address());
+    let node = site.node("node").with_variable(URL, &url).with_variable("AWS_ACCESS_KEY_ID", "key");
+    let node = started(node.with_variable("AWS_SECRET_ACCESS_KEY", "secret"));
+    let waited = command(&node, &["cluster", "status", "--wait=1s"]);
+    assert!(
+        waited.as_ref().is_err_and(|it| it.contains("the archive cannot be used")),
+        "{waited:?}"
+    );
+    assert_eq!((try_write(&node, 0..2), count(&node, 0..2), readiness(&node)), (204, Some(2), 200));
+}
+
+#[test]
+fn the_loss_of_a_whole_archive_can_be_accepted() {
+    let site = Site::new();
+    let archive = site.path("archive");
+    let node = with_history(site.node("node").with_variable(URL, &archive));
+    empty(&archive);
+    let said =
+        ask(&["archive", "accept-loss", "--archive.url", &archive]).expect("the loss is accepted");
+    assert!(said.contains(&format!("all days up to {}", day(2))), "{said}");
+    write_and_archive(&node, 120..144);
+    await_status(&node, "all is well");
+    assert_eq!(count(&node, 0..144), Some(72));
+    command(&node, &["backup", &site.path("backup")]).expect("the backup is complete");
+    move_archive(&node, &site.path("another"));
+    await_all(&node, 72..144);
+}
+
+#[test]
+fn an_archive_that_was_refilled_from_a_backup_works_and_can_be_restored() {
+    let site = Site::new();
+    let (archive, backup) = (site.path("archive"), site.path("backup"));
+    let mut node = with_history(site.node("node").with_variable(URL, &archive));
+    command(&node, &["backup", &backup]).expect("the backup is complete");
+    node.stop();
+    empty(&archive);
+    node.start();
+    await_status(&node, "is empty, but previously held samples");
+    ask(&["archive", "refill", "--from", &backup, "--archive.url", &archive])
+        .expect("it is refilled");
+    await_state(&node, "used");
+    await_all(&node, HISTORY);
+
+    // The same with a plain copy of the backup.
+    node.stop();
+    empty(&archive);
+    let copied =
+        std::process::Command::new("cp").args(["-rL", &format!("{backup}/."), &archive]).status();
+    assert!(copied.expect("cp is installed").success());
+    node.start();
+    write_and_archive(&node, 120..144);
+    node.stop();
+    let restored = site.node("restored");
+    let data = site.path("restored/data");
+    ask(&[
+        "archive",
+        "restore",
+        "--apply",
+        "--force",
+        "--archive.url",
+        &archive,
+        "--storage.path",
+        &data,
+    ])
+    .expect("the archive is restored");
+    await_all(&started(restored), HISTORY);
+}
