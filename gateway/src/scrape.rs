@@ -22,6 +22,7 @@ mod instants;
 mod job;
 mod metrics;
 pub(crate) mod page;
+pub(crate) mod paging;
 mod pool;
 mod preview;
 pub(crate) mod question;

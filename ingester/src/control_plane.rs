@@ -10,7 +10,7 @@
 //! | [`quarantine`], [`recover`], [`lost_writes`] | damaged replicas, and the report of lost writes |
 //! | [`cluster_archive`] | where the cluster's archive is: following that location, and moving the archive |
 //! | [`deletes`] | the states of deletes, from hidden to erased |
-//! | [`restore`] | the first start of a cluster that is restored from an archive |
+//! | [`restore`], [`succession`] | the first start of a cluster that is restored from an archive; recognizing such a cluster |
 //! | [`overview`], [`health`], [`admin`] | the cluster's status, the readiness and problems that follow from it, and admin commands |
 
 pub(crate) mod admin;
@@ -33,3 +33,4 @@ pub(crate) mod reconciler;
 pub(crate) mod recover;
 pub(crate) mod restore;
 pub(crate) mod split;
+pub(crate) mod succession;

@@ -53,6 +53,7 @@ pub use control_plane::cluster_archive::{ArchiveUsers, ProcessArchive};
 pub use control_plane::health::HealthMonitor;
 pub use control_plane::recover::{Recovery, recover, survive};
 pub use control_plane::restore::PreparedRestore;
+pub use control_plane::succession::successor_id;
 pub use data_path::hand_over::ShipmentProgress;
 pub use data_path::retention::RawRetention;
 pub use data_path::retention::remembered::last_given_retention;

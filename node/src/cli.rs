@@ -1,10 +1,12 @@
 //! The command line. Each command lives in a file of its own; here is only who is called.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
@@ -20,6 +22,25 @@ mod manual;
 pub(crate) mod output;
 mod reference;
 pub(crate) mod variables;
+
+/// The flags that `varve run -h` shows. `--help` shows all.
+const COMMON_FLAGS: [&str; 15] = [
+    "alertmanager.config-file",
+    "archive.url",
+    "cluster.certificates",
+    "cluster.listen-address",
+    "cluster.peers",
+    "config.file",
+    "log.level",
+    "storage.path",
+    "storage.retention.size",
+    "storage.retention.time",
+    "target",
+    "web.config.file",
+    "web.enable-admin-api",
+    "web.external-url",
+    "web.listen-address",
+];
 
 /// A Prometheus-compatible metrics store: remote write in, PromQL out, one binary.
 #[derive(Debug, Parser)]
@@ -132,7 +153,15 @@ impl Cli {
         {
             args = without_negations(run, args);
         }
-        let matches = command.try_get_matches_from_mut(args).unwrap_or_else(|error| error.exit());
+        let lacks_run = args.get(1).is_some_and(|first| is_flag_of_run(&command, first));
+        let matches = command.try_get_matches_from_mut(args).unwrap_or_else(|mut error| {
+            if lacks_run {
+                let tip = "to start a node, put its flags after `varve run`";
+                error.remove(ContextKind::SuggestedArg);
+                error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+            }
+            error.exit()
+        });
         Self::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
     }
 
@@ -196,6 +225,17 @@ impl Cli {
     }
 }
 
+/// Whether `argument` is a flag of `varve run`, as on the command line of a Prometheus, which has no subcommands.
+fn is_flag_of_run(command: &clap::Command, argument: &OsStr) -> bool {
+    let flag = argument.to_str().and_then(|it| it.strip_prefix("--")?.split('=').next());
+    let Some(name) = flag.map(|it| it.strip_prefix("no-").unwrap_or(it)) else { return false };
+    let mut flags =
+        command.find_subcommand("run").into_iter().flat_map(clap::Command::get_arguments);
+    flags.any(|it| {
+        it.get_long() == Some(name) || it.get_all_aliases().is_some_and(|all| all.contains(&name))
+    })
+}
+
 /// The error and its causes in one line. Many of our texts quote their cause already, because they are
 /// also logged and answered on their own; such a cause is not said twice.
 fn explained(error: &anyhow::Error) -> String {
@@ -221,6 +261,7 @@ fn with_variables(command: clap::Command) -> clap::Command {
                 Some(heading) => arg.help_heading(*heading),
                 None => arg,
             };
+            let arg = arg.hide_short_help(is_node && !COMMON_FLAGS.contains(&long.as_str()));
             with_value_name(arg, &long).env(variable(&long))
         }
         _ => arg,

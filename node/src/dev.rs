@@ -1,7 +1,7 @@
 //! `varve dev`: a cluster on one machine, to see what it does when nodes come and go.
 //!
 //! Each node is a process of its own, with its own folder and ports. One that ends is started again after
-//! a moment: `kill -9` shows what a crash costs.
+//! a moment: `kill -9` shows what a crash costs. Its process ID is in a file beside its folder.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -60,6 +60,8 @@ pub(crate) struct NodeAddresses {
 struct DevNode {
     number: u16,
     arguments: Vec<String>,
+    /// Has the ID of its process while that runs.
+    pid_file: PathBuf,
     /// Where nodes serve that have become ready, by their numbers; the last one tells how to go on.
     ready: watch::Sender<BTreeMap<u16, String>>,
 }
@@ -74,6 +76,8 @@ impl Dev {
         let mut stop = Stop::listen()?;
         let ready = watch::Sender::new(BTreeMap::new());
         let nodes = self.nodes(&ready)?;
+        std::fs::create_dir_all(&self.storage_path)
+            .with_context(|| format!("cannot create {}", self.storage_path.display()))?;
         let (asked, stopping) = watch::channel(false);
         let running = try_join_all(nodes.iter().map(|node| node.keep(stopping.clone())));
         let told = async {
@@ -111,7 +115,8 @@ impl Dev {
                 arguments.push("--insecure-internal".to_owned());
             }
             arguments.extend(self.args.iter().cloned());
-            DevNode { number, arguments, ready: ready.clone() }
+            let pid_file = folder.with_extension("pid");
+            DevNode { number, arguments, pid_file, ready: ready.clone() }
         };
         Ok((1..).zip(&addresses).map(node).collect())
     }
@@ -123,6 +128,8 @@ impl DevNode {
         let mut was_ready = false;
         loop {
             let mut child = self.start()?;
+            std::fs::write(&self.pid_file, format!("{}\n", child.id().unwrap_or_default()))
+                .with_context(|| format!("cannot write {}", self.pid_file.display()))?;
             let lines = child.stderr.take().map(|lines| BufReader::new(lines).lines());
             let mut lines = lines.context("cannot capture the node's log")?;
             let show = async {
@@ -150,6 +157,8 @@ impl DevNode {
                 stopped = asked => stopped?,
             }
             let status = child.wait().await?;
+            // Another process may get the ID.
+            std::fs::remove_file(&self.pid_file).ok();
             if *stopping.borrow() {
                 return Ok(());
             }

@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use chassis::audit::{self, AuditRecord};
 use chassis::limits::LimitsWatch;
+use chassis::problems::ProblemKind;
 use chassis::{Context, blocking};
 use config::ConfigFile;
 use config::scrape_job::ScrapeSettings;
@@ -40,6 +41,7 @@ use crate::config::retention::RetentionFlags;
 
 mod http;
 mod limits;
+mod problem;
 mod rules;
 
 use self::limits::LOOK_INTERVAL;
@@ -94,8 +96,10 @@ struct ReloadTask {
     forwarding: watch::Sender<Arc<ForwardSettings>>,
     limits: LimitsSource,
     metrics: ReloadMetrics,
-    /// Tells whether anything has changed since the last success.
+    /// Tells whether anything has changed since the last success. `None` after a failure.
     digest: Option<u64>,
+    /// What was wrong with the files when they were last read, except for the limits.
+    error: Option<String>,
 }
 
 /// What the files say that are read again.
@@ -141,6 +145,8 @@ impl Reloader {
         let mut errors = file.scrape_errors().chain(file.forward_errors());
         let has_errors = errors.next().is_some() || has_mistakes || !forwarding.refused.is_empty();
         drop(errors);
+        let others = mistakes.iter().chain(rules.template_errors()).chain(&forwarding.refused);
+        let error = problem::mistakes(&file, others);
         let loaded = LoadedConfig {
             file: Arc::new(file),
             loaded_ms: now_ms,
@@ -167,7 +173,9 @@ impl Reloader {
             limits,
             metrics,
             digest: None,
+            error,
         };
+        task.report();
         let (loaded, scraping) = (task.loaded.subscribe(), task.scraping.subscribe());
         let (rules, forwarding) = (task.rules.subscribe(), task.forwarding.subscribe());
         let auto = config.auto_reload().filter(|_| task.has_files());
@@ -242,13 +250,21 @@ impl ReloadTask {
                 request = requests.recv() => {
                     let Some(request) = request else { return };
                     self.requests += 1;
-                    // Whoever asked may have hung up.
-                    _ = request.send(self.reload_all().await);
+                    let result = self.reload_all().await;
+                    self.report();
+                    // The caller may have disconnected.
+                    _ = request.send(result);
                 }
                 () = next(&mut times) => self.reload_if_changed().await,
                 () = next(&mut looks) => self.limits.look().await,
             }
+            self.report();
         }
+    }
+
+    fn report(&self) {
+        let message = problem::message([self.error.as_deref(), self.limits.error()]);
+        self.context.problems.set(ProblemKind::ConfigInvalid, message);
     }
 
     /// Reads the configuration and the limits. Each holds if it is valid, whatever is wrong with the other.
@@ -260,7 +276,7 @@ impl ReloadTask {
 
     async fn reload_if_changed(&mut self) {
         let digest = self.read_digest().await;
-        if digest != self.digest {
+        if digest.is_none() || digest != self.digest {
             info!("configuration changed; reloading");
             // If it is an error, the next look finds the same difference and tries again.
             record("--config.auto-reload", &self.reload().await);
@@ -281,7 +297,7 @@ impl ReloadTask {
             Ok(digest) => Some(digest),
             Err(error) => {
                 error!(%error, "failed to check for configuration changes");
-                self.digest
+                None
             }
         }
     }
@@ -312,6 +328,7 @@ impl ReloadTask {
                 self.digest = digest;
                 self.path.iter().for_each(|path| log_warnings(path, &file, &forwarding));
                 let templates = check_templates(&rules);
+                self.error = problem::mistakes(&file, rules.template_errors());
                 self.replace(file, now_ms, templates.is_err().then_some(now_ms));
                 self.rules.send_replace(Arc::new(rules));
                 self.forwarding.send_replace(Arc::new(forwarding));
@@ -322,6 +339,8 @@ impl ReloadTask {
                     error = reason,
                     "failed to reload the configuration; keeping the previous one"
                 );
+                // Undoing the change has to count as a change, too.
+                (self.digest, self.error) = (None, Some(reason.clone()));
                 self.loaded.send_modify(|loaded| loaded.failed_ms = Some(now_ms));
                 Err(reason)
             }

@@ -1,6 +1,8 @@
 //! `varve run`: a node from its first log line to its exit code.
 
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::Context as _;
 use chassis::memory::ProcessMemory;
@@ -106,10 +108,24 @@ fn report_slow_build() {
     }
 }
 
+/// `--storage.tsdb.path` may still name the directory of a Prometheus, whose history would seem to be lost.
+fn report_prometheus_blocks(storage_path: &Path) {
+    let is_block = |path: PathBuf| path.join("meta.json").is_file() && path.join("index").is_file();
+    let mut entries = std::fs::read_dir(storage_path).into_iter().flatten().flatten();
+    if entries.any(|entry| is_block(entry.path())) {
+        let path = storage_path.display();
+        warn!(
+            "the data directory contains Prometheus blocks, which Varve neither reads nor deletes; to load them, run \
+             `varve import blocks {path}`, then move them away"
+        );
+    }
+}
+
 async fn live(config: Config, context: Context) -> anyhow::Result<()> {
     let storage_path = absolute(&config.storage.storage_path);
     info!(version = VERSION, storage = %storage_path.display(), "starting");
     variables::report_unknown();
+    report_prometheus_blocks(&storage_path);
     let readiness = Readiness::new();
     let trim = chassis::allocator::trim(context.memory.clone(), context.tasks.stopping());
     context.tasks.spawn("trim", trim);
@@ -120,7 +136,7 @@ async fn live(config: Config, context: Context) -> anyhow::Result<()> {
     let hangup = listen(SignalKind::hangup())?;
     let tasks = context.tasks.clone();
     let started = tokio::select! {
-        started = Node::start_with(config, context, readiness) => Some(started),
+        started = Node::start_with(config, context, readiness.clone()) => Some(started),
         name = stop.asked() => {
             info!(signal = name, "shutdown requested during startup; exiting");
             None
@@ -142,6 +158,7 @@ async fn live(config: Config, context: Context) -> anyhow::Result<()> {
     let name = tokio::select! {
         name = stop.asked() => name,
         () = node.asked_to_quit() => "/-/quit",
+        reason = readiness.restart_requested() => return Err(restart(&reason)),
     };
     info!(signal = name, "stopping: finishing requests, then writing the last checkpoint");
     tokio::select! {
@@ -152,6 +169,19 @@ async fn live(config: Config, context: Context) -> anyhow::Result<()> {
     }
     info!("stopped");
     Ok(())
+}
+
+/// Replaces this process with a new instance that has the same ID and arguments. Returns only if that fails.
+///
+/// Only a process without an ingester does this, after its cluster has gone, so there is nothing to drain or to store.
+fn restart(reason: &str) -> anyhow::Error {
+    warn!(reason, "restarting");
+    // A package upgrade may have replaced the file.
+    let program = std::env::current_exe().ok().filter(|path| path.exists());
+    let mut command = Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()));
+    let mut arguments = std::env::args_os();
+    let error = command.arg0(arguments.next().unwrap_or_default()).args(arguments).exec();
+    anyhow::Error::new(error).context(format!("{reason}, and the process cannot restart itself"))
 }
 
 /// The two signals by which people and service managers ask a process to stop.

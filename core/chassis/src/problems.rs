@@ -46,6 +46,8 @@ pub enum ProblemKind {
     SeriesRefused,
     /// Scrape jobs have stopped because the configuration is missing or invalid.
     ScrapeJobsLost,
+    /// A configuration file is invalid, so it is not in effect, or only in part.
+    ConfigInvalid,
     /// The service discovery of a scrape job has failed since it started.
     DiscoveryFailing,
     /// A certificate of the API port or the cluster port has expired.
@@ -87,6 +89,7 @@ impl ProblemKind {
         Self::WritesLost,
         Self::SeriesRefused,
         Self::ScrapeJobsLost,
+        Self::ConfigInvalid,
         Self::DiscoveryFailing,
         Self::CertificateExpired,
         Self::AccessFilesInvalid,
@@ -112,6 +115,7 @@ impl ProblemKind {
             Self::WritesLost => "writes_lost",
             Self::SeriesRefused => "series_refused",
             Self::ScrapeJobsLost => "scrape_jobs_lost",
+            Self::ConfigInvalid => "config_invalid",
             Self::DiscoveryFailing => "discovery_failing",
             Self::CertificateExpired => "certificate_expired",
             Self::AccessFilesInvalid => "access_files_invalid",

@@ -39,6 +39,7 @@ pub struct Readiness {
     replay: Arc<Mutex<Replay>>,
     worry: Arc<Mutex<Option<String>>>,
     withheld: Arc<Mutex<Option<String>>>,
+    restart: Arc<watch::Sender<Option<String>>>,
 }
 
 impl Phase {
@@ -60,7 +61,8 @@ impl Readiness {
     pub fn new() -> Self {
         let phase = Phase::Starting { doing: "opening".to_owned(), done: 0, total: 0 };
         let phase = Arc::new(watch::Sender::new(phase));
-        Self { phase, replay: Arc::default(), worry: Arc::default(), withheld: Arc::default() }
+        let (replay, worry, withheld) = (Arc::default(), Arc::default(), Arc::default());
+        Self { phase, replay, worry, withheld, restart: Arc::new(watch::Sender::new(None)) }
     }
 
     /// Tells what the start is at. Ignored once the node is ready or stopping, so that a late report
@@ -119,6 +121,18 @@ impl Readiness {
     #[must_use]
     pub fn withheld(&self) -> Option<String> {
         self.withheld.lock().clone()
+    }
+
+    /// Asks the process to start over, for a `reason` that makes all its state in memory invalid.
+    pub fn request_restart(&self, reason: String) {
+        self.restart.send_replace(Some(reason));
+    }
+
+    /// Completes with the reason once a restart has been requested.
+    pub async fn restart_requested(&self) -> String {
+        let mut restart = self.restart.subscribe();
+        let reason = restart.wait_for(Option::is_some).await;
+        reason.ok().and_then(|reason| Option::clone(&reason)).unwrap_or_default()
     }
 
     /// The node is on its way out; there is no way back.

@@ -46,8 +46,9 @@ pub struct ScraperSchedule {
 /// has to ask them.
 #[async_trait]
 pub trait ScrapersOfCluster: Debug + Send + Sync + 'static {
-    /// Asks all gateways but this one. Each answer has the gateway's name; one that does not answer has the reason.
-    async fn ask(&self, question: Bytes) -> Vec<(String, Result<Bytes, Failure>)>;
+    /// Asks the gateways in `only`, or all but this one if that is empty. Each answer has the gateway's name; one that does
+    /// not answer has the reason, of the kind `NotFound` if it has not enlisted.
+    async fn ask(&self, question: Bytes, only: &[String]) -> Vec<(String, Result<Bytes, Failure>)>;
 }
 
 impl ScraperList {

@@ -179,6 +179,14 @@ impl ConfigFile {
     }
 
     fn without_mistakes(self, path: &Path) -> Result<Self, Error> {
+        if self.mistakes().next().is_some() {
+            return Err(Error::invalid(path, self.mistakes()));
+        }
+        Ok(self)
+    }
+
+    /// The mistakes in all sections, which [`Self::check`] rejects.
+    pub fn mistakes(&self) -> impl Iterator<Item = &Mistake> {
         let mistakes = [
             &self.scrape_mistakes,
             &self.rule_mistakes,
@@ -187,10 +195,7 @@ impl ConfigFile {
             &self.otlp_mistakes,
             &self.mistakes,
         ];
-        match mistakes.iter().all(|mistakes| mistakes.is_empty()) {
-            true => Ok(self),
-            false => Err(Error::invalid(path, mistakes.into_iter().flatten())),
-        }
+        mistakes.into_iter().flatten()
     }
 
     /// A number for all that stands in a file and in those that it names: another one if anything has changed.

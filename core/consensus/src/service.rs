@@ -131,7 +131,8 @@ impl RaftService {
         let answer = replica.raft.install_full_snapshot(vote, snapshot).await;
         let checkpoints = replica.checkpoints;
         if checkpoints.state_id() == state_id {
-            info!(state_id, ?covers, "replica installed its leader's checkpoint");
+            let index = covers.map(|id| id.index);
+            info!(state_id, index, "replica installed its leader's checkpoint");
         } else if answer.is_ok() {
             // It came too late, or from a leader that is none any more. A replica that has stopped may still be about to
             // go on from it; what it does not need is deleted by the next start.

@@ -23,7 +23,7 @@ use super::buffers::RequestBuffers;
 use crate::batch::BatchSource;
 use crate::distribute::WriteOutcome;
 use crate::ha_pairs::metrics::HaPairMetrics;
-use crate::ha_pairs::{Decision, HaOutcome, HaSender, HeldRequest, Recovery};
+use crate::ha_pairs::{Decision, HaOutcome, HaSender, HaTracker, HeldRequest, Recovery};
 use crate::remote_write::first_series::FirstSeries;
 use crate::remote_write::front::decompress_front;
 use crate::remote_write::{Version, v2};
@@ -84,7 +84,7 @@ impl WriteApi {
         let Some(tracker) = self.ha_pairs.get().filter(|_| limits.accept_ha_samples) else {
             return Ok(Admission::Unchanged);
         };
-        let Some(sender) = find_sender(version, tenant, &limits, buffers)? else {
+        let Some(sender) = find_sender(tracker, version, tenant, &limits, buffers)? else {
             self.metrics.ha_pairs.count(HaOutcome::NoReplica);
             return Ok(Admission::Unchanged);
         };
@@ -221,6 +221,7 @@ impl ShownPair {
 
 /// Who sends a request, if it is of an HA pair. Of 1.0 the front tells that, mostly.
 fn find_sender(
+    tracker: &HaTracker,
     version: Version,
     tenant: &TenantId,
     limits: &TenantLimits,
@@ -230,10 +231,10 @@ fn find_sender(
         && let Some(front) = decompress_front(&buffers.compressed, FRONT_BYTES)
         && let Some(first) = FirstSeries::read(version, &front)
     {
-        return Ok(HaSender::of(tenant, limits, &first));
+        return Ok(tracker.sender(tenant, limits, &first));
     }
     let first = FirstSeries::read(version, buffers.decompressed()?.0);
-    Ok(first.and_then(|first| HaSender::of(tenant, limits, &first)))
+    Ok(first.and_then(|first| tracker.sender(tenant, limits, &first)))
 }
 
 /// Which replica of each HA pair of a tenant is stored.

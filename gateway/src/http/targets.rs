@@ -1,9 +1,11 @@
 //! `/api/v1/targets`, their metadata, and `/api/v1/scrape_pools` as Prometheus has them, for all gateways of the cluster:
-//! whichever process is asked, it asks the others.
+//! whichever process is asked, it asks the others. Lists are streamed, and name the gateways that did not answer.
 //!
 //! Targets and their metadata are shown to those who may see their tenant. Jobs are the cluster's own.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod listing;
+mod output;
+
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
@@ -11,7 +13,7 @@ use axum::response::Response;
 use axum::routing::get;
 use chassis::access::Right;
 use chassis::form::{Form, bad_data};
-use chassis::status::api;
+use chassis::status::{api, api_error};
 use chassis::{Routes, tenant};
 use cluster::scrapers::ScrapersOfCluster;
 use model::Failure;
@@ -19,9 +21,11 @@ use model::relabel::LabelMap;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use self::listing::Listing;
+use self::output::JsonOutput;
 use crate::scrape::Scraper;
-use crate::scrape::question::{MetadataFilter, Question, ShownStep, TargetMetadata, pack, unpack};
-use crate::scrape::report::{TargetFilter, TargetsReport, TenantFilter};
+use crate::scrape::question::{MetadataFilter, Question, ShownStep};
+use crate::scrape::report::{TargetFilter, TenantFilter};
 
 /// Who knows about targets.
 #[derive(Debug, Clone)]
@@ -37,7 +41,7 @@ pub struct TargetsApi {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ScrapePools {
-    scrape_pools: BTreeSet<String>,
+    scrape_pools: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -48,12 +52,6 @@ struct ScrapeConfig {
 #[derive(Serialize)]
 struct RelabelSteps {
     steps: Vec<ShownStep>,
-}
-
-/// What the other gateways have answered, and why some have not.
-struct Answers<T> {
-    given: Vec<T>,
-    silent: BTreeMap<String, String>,
 }
 
 /// The routes about what is scraped.
@@ -68,11 +66,11 @@ pub(crate) fn router(targets_api: TargetsApi) -> Routes {
 }
 
 async fn targets(State(gateways): State<Arc<TargetsApi>>, request: Request) -> Response {
-    api(gateways.targets(request).await)
+    gateways.targets(request).await.unwrap_or_else(|failure| api_error(&failure))
 }
 
 async fn metadata(State(gateways): State<Arc<TargetsApi>>, request: Request) -> Response {
-    api(gateways.metadata(request).await)
+    gateways.metadata(request).await.unwrap_or_else(|failure| api_error(&failure))
 }
 
 async fn relabel_steps(State(gateways): State<Arc<TargetsApi>>, request: Request) -> Response {
@@ -83,9 +81,15 @@ async fn relabel_steps(State(gateways): State<Arc<TargetsApi>>, request: Request
 }
 
 async fn scrape_pools(State(gateways): State<Arc<TargetsApi>>) -> Response {
-    let own = gateways.scraper.as_ref().map(Scraper::job_names);
-    let others = gateways.ask::<Vec<String>>(&Question::Pools).await.given;
-    api(Ok(ScrapePools { scrape_pools: own.into_iter().chain(others).flatten().collect() }))
+    match Listing::start(gateways).await {
+        Ok(listing) => JsonOutput::respond(|mut output| async move {
+            output.value(&ScrapePools {
+                scrape_pools: listing.dropped_counts().into_keys().collect(),
+            });
+            output.end(listing.warnings()).await;
+        }),
+        Err(failure) => api_error(&failure),
+    }
 }
 
 async fn config(State(gateways): State<Arc<TargetsApi>>, request: Request) -> Response {
@@ -96,33 +100,39 @@ async fn config(State(gateways): State<Arc<TargetsApi>>, request: Request) -> Re
 }
 
 impl TargetsApi {
-    async fn targets(&self, request: Request) -> Result<TargetsReport, Failure> {
+    async fn targets(self: Arc<Self>, request: Request) -> Result<Response, Failure> {
         let tenants = TenantFilter::from(tenant::visible(&request, self.tenancy_enabled)?);
         let form = Form::read(request).await?;
         let state = form.first("state").to_lowercase();
         let shows = |what: &str| ["", "any", what].contains(&state.as_str());
-        let mut filter = TargetFilter {
+        let filter = TargetFilter {
             pool: form.first("scrapePool").to_owned(),
             active: shows("active"),
             dropped: shows("dropped") && tenants.shows_all(),
             tenants,
+            after: None,
         };
-        let own = self.scraper.as_ref().map(|scraper| scraper.targets(&filter));
-        let dropped_counts = filter.dropped.then(BTreeMap::new);
-        // Every gateway drops the same targets.
-        filter.dropped &= own.is_none();
-        let others = if filter.active || filter.dropped {
-            self.ask(&Question::Targets(filter)).await
-        } else {
-            Answers::default()
-        };
-        let reports = own.into_iter().chain(others.given).collect();
-        let mut report = TargetsReport::merged(reports, &others.silent);
-        report.dropped_target_counts = report.dropped_target_counts.or(dropped_counts);
-        Ok(report)
+        let mut listing = Listing::start(self).await?;
+        Ok(JsonOutput::respond(|mut output| async move {
+            output.syntax(r#"{"activeTargets":["#);
+            if filter.active {
+                listing.write_active(&filter, &mut output).await;
+            }
+            output.syntax(r#"],"droppedTargets":["#);
+            let counts = filter.dropped.then(|| listing.dropped_counts());
+            for pool in counts.clone().unwrap_or_default().into_keys() {
+                if filter.pool.is_empty() || filter.pool == pool {
+                    listing.write_dropped(&pool, &mut output).await;
+                }
+            }
+            output.syntax(r#"],"droppedTargetCounts":"#);
+            output.value(&counts);
+            output.syntax("}");
+            output.end(listing.warnings()).await;
+        }))
     }
 
-    async fn metadata(&self, request: Request) -> Result<Vec<TargetMetadata>, Failure> {
+    async fn metadata(self: Arc<Self>, request: Request) -> Result<Response, Failure> {
         let tenants = TenantFilter::from(tenant::visible(&request, self.tenancy_enabled)?);
         let form = Form::read(request).await?;
         let limit = match form.first("limit") {
@@ -137,39 +147,34 @@ impl TargetsApi {
             metric: form.first("metric").to_owned(),
             limit,
             tenants,
+            after: None,
         };
         filter.matchers()?;
-        let mut found = match &self.scraper {
-            Some(scraper) => scraper.metadata(&filter).await?,
-            None => Vec::new(),
-        };
-        let others = self.ask::<Vec<TargetMetadata>>(&Question::Metadata(filter)).await;
-        for metadata in others.given.into_iter().flatten() {
-            let is_next_target = found.last().is_none_or(|last| last.target != metadata.target);
-            if is_next_target && limit.is_some_and(|limit| found.len() >= limit) {
-                break;
-            }
-            found.push(metadata);
-        }
-        Ok(found)
+        let mut listing = Listing::start(self).await?;
+        Ok(JsonOutput::respond(|mut output| async move {
+            output.syntax("[");
+            listing.write_metadata(&filter, &mut output).await;
+            output.syntax("]");
+            output.end(listing.warnings()).await;
+        }))
     }
 
-    async fn config(&self, form: &Form) -> Result<String, Failure> {
+    async fn config(self: Arc<Self>, form: &Form) -> Result<String, Failure> {
         let pool = pool(form)?;
-        match &self.scraper {
+        match self.scraper_of(&pool) {
             Some(scraper) => scraper.config(&pool),
             None => self.ask_any(&pool, &Question::Config { pool: pool.clone() }).await,
         }
     }
 
-    async fn relabel_steps(&self, form: &Form) -> Result<Vec<ShownStep>, Failure> {
+    async fn relabel_steps(self: Arc<Self>, form: &Form) -> Result<Vec<ShownStep>, Failure> {
         let pool = pool(form)?;
         let labels = match form.first("labels") {
             "" => return Err(bad_data("no labels parameter provided")),
             labels => config::json::read::<LabelMap>(labels.as_bytes()),
         };
         let labels = labels.map_err(|error| bad_data(format!("error parsing labels: {error}")))?;
-        match &self.scraper {
+        match self.scraper_of(&pool) {
             Some(scraper) => scraper.relabel_steps(&pool, labels),
             None => {
                 let question = Question::RelabelSteps { pool: pool.clone(), labels };
@@ -178,31 +183,19 @@ impl TargetsApi {
         }
     }
 
-    /// Asks all other gateways.
-    async fn ask<T: DeserializeOwned>(&self, question: &Question) -> Answers<T> {
-        let mut answers = Answers::default();
-        for (name, answer) in self.others.ask(pack(question)).await {
-            match answer.and_then(|answer| unpack(&answer)) {
-                Ok(answer) => answers.given.push(answer),
-                Err(failure) => drop(answers.silent.insert(name, failure.to_string())),
-            }
-        }
-        answers
+    /// The gateway of this process, if it has the job.
+    fn scraper_of(&self, pool: &str) -> Option<Scraper> {
+        self.scraper.clone().filter(|scraper| scraper.job_names().iter().any(|name| name == pool))
     }
 
-    /// Asks for what any gateway with the job knows.
+    /// Asks for what any other gateway with the job knows.
     async fn ask_any<T: DeserializeOwned>(
-        &self,
+        self: Arc<Self>,
         pool: &str,
         question: &Question,
     ) -> Result<T, Failure> {
-        self.ask(question).await.given.pop().ok_or_else(|| no_pool(pool))
-    }
-}
-
-impl<T> Default for Answers<T> {
-    fn default() -> Self {
-        Self { given: Vec::new(), silent: BTreeMap::new() }
+        let answer = Listing::start(self).await?.ask_about(pool, question).await;
+        answer.unwrap_or_else(|| Err(no_pool(pool)))
     }
 }
 

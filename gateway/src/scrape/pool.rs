@@ -61,6 +61,7 @@ pub(super) struct ActiveTarget {
 pub(super) struct RelabeledGroup {
     pub(super) group: Arc<TargetGroup>,
     outcomes: Vec<Outcome>,
+    dropped_count: usize,
 }
 
 #[derive(Debug, Clone)]
@@ -237,25 +238,33 @@ impl PoolTargets {
 
     /// How many targets rules have dropped.
     pub(super) fn dropped_count(&self) -> usize {
-        self.outcomes().filter(|(.., outcome)| matches!(outcome, Outcome::Dropped)).count()
+        self.groups.iter().map(|group| group.dropped_count).sum()
     }
 
-    /// The labels that dropped targets had, as many as `keep_dropped_targets` allows.
-    pub(super) fn dropped(&self) -> impl Iterator<Item = LabelMap> {
-        let job = self.job.as_ref().map(|job| &job.settings);
-        let limit = job.map_or(0, |job| job.dropped_targets_max);
-        let limit = usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-        let dropped = self.outcomes().filter(|(.., outcome)| matches!(outcome, Outcome::Dropped));
-        dropped.take(limit).filter_map(move |(group, index, _)| {
-            Some(discovered_labels(job?, group, group.targets.get(index)?))
+    /// The group and index of each dropped target that `keep_dropped_targets` allows, by source, from `source` on.
+    pub(super) fn dropped_from(&self, source: &str) -> impl Iterator<Item = (&TargetGroup, usize)> {
+        let limit = self.job.as_ref().map_or(0, |job| job.settings.dropped_targets_max);
+        let mut room = usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+        let mut groups: Vec<(&RelabeledGroup, usize)> = Vec::new();
+        for group in &self.groups {
+            let kept = group.dropped_count.min(room);
+            room -= kept;
+            if kept > 0 && group.group.source.as_str() >= source {
+                groups.push((&**group, kept));
+            }
+        }
+        groups.sort_by(|(a, _), (b, _)| a.group.source.cmp(&b.group.source));
+        groups.into_iter().flat_map(|(group, kept)| {
+            let dropped =
+                group.outcomes.iter().enumerate().filter(|(_, it)| matches!(it, Outcome::Dropped));
+            dropped.take(kept).map(move |(index, _)| (&*group.group, index))
         })
     }
 
-    fn outcomes(&self) -> impl Iterator<Item = (&TargetGroup, usize, &Outcome)> {
-        self.groups.iter().flat_map(|relabeled| {
-            let outcomes = relabeled.outcomes.iter().enumerate();
-            outcomes.map(|(index, outcome)| (&*relabeled.group, index, outcome))
-        })
+    /// The labels of a target of `group` before relabeling.
+    pub(super) fn discovered_labels(&self, group: &TargetGroup, index: usize) -> LabelMap {
+        let target = self.job.as_ref().zip(group.targets.get(index));
+        target.map(|(job, own)| discovered_labels(&job.settings, group, own)).unwrap_or_default()
     }
 }
 
@@ -307,7 +316,9 @@ async fn relabel_groups(
                 tokio::task::yield_now().await;
             }
         }
-        relabeled.push(Arc::new(RelabeledGroup { group: Arc::clone(group), outcomes }));
+        let dropped_count = outcomes.iter().filter(|it| matches!(it, Outcome::Dropped)).count();
+        let group = Arc::clone(group);
+        relabeled.push(Arc::new(RelabeledGroup { group, outcomes, dropped_count }));
     }
     relabeled
 }

@@ -16,12 +16,15 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Scraper;
+use super::paging::{Cursor, PageRequest};
 use super::report::{TargetFilter, TargetsReport, TenantFilter};
 use super::target_labels::public_labels;
 use crate::http::targets::no_pool;
 
 /// The longest answer, unpacked: a hundred thousand targets with long labels.
 const ANSWER_BYTES_MAX: u64 = 512 << 20;
+/// A page of metadata ends with the target that brings it to so many families.
+const PAGE_FAMILIES: usize = 2_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Question {
@@ -52,6 +55,22 @@ pub(crate) struct MetadataFilter {
     /// Whose targets are looked at.
     #[serde(default)]
     pub(crate) tenants: TenantFilter,
+    /// Asks for one page. Older gateways ignore it.
+    #[serde(default)]
+    pub(crate) after: Option<Cursor>,
+}
+
+/// The metric families of some targets.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum MetadataReport {
+    /// Of all targets, from or for a process that predates pages.
+    Whole(Vec<TargetMetadata>),
+    Page {
+        families: Vec<TargetMetadata>,
+        /// Where the page ends, unless it is the last.
+        end: Option<Cursor>,
+    },
 }
 
 /// A metric family of one target.
@@ -98,7 +117,7 @@ impl Scraper {
     /// When the question is not understood, or names what is not there.
     pub async fn answer(&self, question: Bytes) -> Result<Bytes, Failure> {
         match unpack(&question)? {
-            Question::Targets(filter) => Ok(pack(&self.own_targets(&filter))),
+            Question::Targets(filter) => Ok(pack(&self.own_targets(&filter)?)),
             Question::Metadata(filter) => Ok(pack(&self.metadata(&filter).await?)),
             Question::Pools => Ok(pack(&self.job_names())),
             Question::Config { pool } => Ok(pack(&self.config(&pool)?)),
@@ -108,42 +127,55 @@ impl Scraper {
         }
     }
 
-    /// All targets that this gateway has found.
+    /// A page of the targets that this gateway has found.
     pub(crate) fn targets(&self, filter: &TargetFilter) -> TargetsReport {
         TargetsReport::new(&self.shared, filter)
     }
 
-    /// Without the targets that others scrape: they tell more of them.
-    fn own_targets(&self, filter: &TargetFilter) -> TargetsReport {
+    /// Without the active targets of other gateways, which know their health.
+    fn own_targets(&self, filter: &TargetFilter) -> Result<TargetsReport, Failure> {
         let mut report = self.targets(filter);
+        if filter.after.is_none() && report.end.is_some() {
+            return Err(needs_pages());
+        }
         report.active_targets.retain(|target| {
             target.owner.as_deref().is_none_or(|owner| owner == &*self.shared.name)
         });
-        report
+        Ok(report)
     }
 
     pub(crate) async fn metadata(
         &self,
         filter: &MetadataFilter,
-    ) -> Result<Vec<TargetMetadata>, Failure> {
+    ) -> Result<MetadataReport, Failure> {
         let matchers = filter.matchers()?;
-        let mut found = Vec::new();
-        for (_, pool) in self.shared.pools() {
-            let targets = pool.targets();
-            let shown = targets.active.values();
-            for active in shown.filter(|it| filter.tenants.shows(it.target.tenant())) {
-                if filter.limit.is_some_and(|limit| found.len() >= limit) {
-                    return Ok(found);
-                }
-                let labels = public_labels(&active.target.labels);
-                let value = |name: &str| labels.get(name).map(String::as_str).unwrap_or_default();
-                if matchers.iter().all(|matcher| matcher.matches(value(matcher.name()))) {
-                    let families = active.target.metadata().await;
-                    found.extend(families.into_iter().filter_map(|it| filter.shown(&labels, it)));
-                }
+        let (targets, mut end) =
+            PageRequest::new(&self.shared, "", filter.after.as_ref()).active(&filter.tenants);
+        let (mut families, mut last) = (Vec::new(), Cursor::default());
+        for active in targets {
+            let target = active.target;
+            let position = Cursor::of_active(&target.job.settings.name, target.url());
+            if filter.limit.is_some_and(|limit| families.len() >= limit) {
+                end = None;
+                break;
+            }
+            if filter.after.is_some() && families.len() >= PAGE_FAMILIES && position != last {
+                end = Some(last);
+                break;
+            }
+            last = position;
+            let labels = public_labels(&target.labels);
+            let value = |name: &str| labels.get(name).map(String::as_str).unwrap_or_default();
+            if matchers.iter().all(|matcher| matcher.matches(value(matcher.name()))) {
+                let known = target.metadata().await;
+                families.extend(known.into_iter().filter_map(|it| filter.shown(&labels, it)));
             }
         }
-        Ok(found)
+        match (filter.after.is_some(), end) {
+            (true, end) => Ok(MetadataReport::Page { families, end }),
+            (false, None) => Ok(MetadataReport::Whole(families)),
+            (false, Some(_)) => Err(needs_pages()),
+        }
     }
 
     /// The jobs of the configuration, sorted.
@@ -212,6 +244,11 @@ impl ShownRule {
             action: rule.action.to_string(),
         }
     }
+}
+
+fn needs_pages() -> Failure {
+    let text = "it has too many targets for one response; upgrade the process that asks";
+    Failure::new(FailureKind::Unsupported, "err-varve-newer-call", text)
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde gives a reference")]

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use chassis::access::Scope;
-use model::TenantId;
 use model::calendar::rfc3339;
 use model::relabel::LabelMap;
+use model::{Failure, TenantId};
 use serde::{Deserialize, Serialize};
 
 use super::Shared;
 use super::global_url::global_url;
+use super::paging::{Cursor, PageRequest};
 use super::pool::ActiveTarget;
 use super::target_labels::{INTERVAL, TIMEOUT, label, public_labels};
 
@@ -26,20 +27,26 @@ pub(crate) struct TargetFilter {
     /// Whose they are. One that was dropped has never been anybody's.
     #[serde(default)]
     pub(crate) tenants: TenantFilter,
+    /// Asks for one page, of either active or dropped targets. Older gateways ignore it, and send all.
+    #[serde(default)]
+    pub(crate) after: Option<Cursor>,
 }
 
 /// Whose targets somebody may see; `None` for everybody's.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TenantFilter(Option<Vec<String>>);
 
-/// The targets of all jobs.
+/// A page of targets.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct TargetsReport {
     pub(crate) active_targets: Vec<TargetReport>,
     pub(crate) dropped_targets: Vec<DroppedTarget>,
-    /// Of all jobs, whichever was asked for; `null` where only active ones are.
+    /// Of all jobs, whichever was asked for; `null` for active targets, and in a page.
     pub(crate) dropped_target_counts: Option<BTreeMap<String, usize>>,
+    /// Where the page ends, unless it is the last.
+    #[serde(default)]
+    pub(crate) end: Option<Cursor>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -70,7 +77,7 @@ pub(crate) enum TargetHealth {
     Down,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct DroppedTarget {
     pub(crate) discovered_labels: LabelMap,
@@ -101,68 +108,51 @@ impl From<Scope> for TenantFilter {
 impl TargetsReport {
     /// What this gateway knows. Each gateway finds all targets, and knows the health of its own.
     pub(super) fn new(shared: &Shared, filter: &TargetFilter) -> Self {
-        let (mut report, mut counts) = (Self::default(), BTreeMap::new());
-        let now_ms = shared.context.clock.now_ms();
-        for (name, pool) in shared.pools() {
-            if pool.job().is_none() {
-                continue;
-            }
-            let targets = pool.targets();
-            counts.insert(name.clone(), targets.dropped_count());
-            if !filter.pool.is_empty() && filter.pool != name {
-                continue;
-            }
-            if filter.active {
-                let active = targets.active.values();
-                let active = active.filter(|it| filter.tenants.shows(it.target.tenant()));
-                report
-                    .active_targets
-                    .extend(active.map(|it| TargetReport::new(shared, it, now_ms)));
-            }
-            if filter.dropped {
-                let dropped = targets.dropped().map(|discovered_labels| DroppedTarget {
-                    discovered_labels,
-                    scrape_pool: name.clone(),
-                });
-                report.dropped_targets.extend(dropped);
-            }
+        let (mut report, now_ms) = (Self::default(), shared.context.clock.now_ms());
+        let request = PageRequest::new(shared, &filter.pool, filter.after.as_ref());
+        if filter.active {
+            let (active, end) = request.active(&filter.tenants);
+            report.active_targets =
+                active.iter().map(|it| TargetReport::new(shared, it, now_ms)).collect();
+            report.end = end;
         }
-        report.dropped_target_counts = filter.dropped.then_some(counts);
+        if filter.dropped {
+            let (dropped, end) = request.dropped();
+            (report.dropped_targets, report.end) = (dropped, report.end.take().or(end));
+        }
+        if filter.dropped && filter.after.is_none() {
+            let pools = shared.pools().into_iter().filter(|(_, pool)| pool.job().is_some());
+            let counts = pools.map(|(name, pool)| (name, pool.targets().dropped_count()));
+            report.dropped_target_counts = Some(counts.collect());
+        }
         report
     }
 
-    /// Joins what gateways know: of each target, what its owner says. `silent` names the gateways that have not
-    /// answered, with the reason.
-    pub(crate) fn merged(reports: Vec<Self>, silent: &BTreeMap<String, String>) -> Self {
-        let (mut active, mut dropped) = (BTreeMap::new(), Vec::new());
-        let mut counts: Option<BTreeMap<String, usize>> = None;
-        for report in reports {
-            for target in report.active_targets {
-                let key =
-                    (target.scrape_pool.clone(), target.scrape_url.clone(), target.labels.clone());
-                let known = active.entry(key).or_insert_with(|| target.clone());
-                // Who has scraped it last knows best: a target may just have moved.
-                if target.last_scrape > known.last_scrape {
-                    *known = target;
-                }
+    /// Joins the pages of active targets that gateways have sent for one cursor, as far as all of them reach. `silent` names
+    /// the gateways that have not answered, with the reason.
+    pub(crate) fn merged(
+        reports: Vec<Self>,
+        after: &Cursor,
+        silent: &BTreeMap<String, Failure>,
+    ) -> Self {
+        let end = reports.iter().filter_map(|report| report.end.clone()).min();
+        let mut active = BTreeMap::<(Cursor, LabelMap), TargetReport>::new();
+        for target in reports.into_iter().flat_map(|report| report.active_targets) {
+            let position = Cursor::of_active(&target.scrape_pool, &target.scrape_url);
+            if position <= *after || end.as_ref().is_some_and(|end| position > *end) {
+                continue;
             }
-            dropped.extend(report.dropped_targets);
-            // Gateways whose files differ for a while know other jobs.
-            if let Some(more) = report.dropped_target_counts {
-                let counts = counts.get_or_insert_default();
-                for (pool, count) in more {
-                    let known = counts.entry(pool).or_default();
-                    *known = count.max(*known);
-                }
+            let key = (position, target.labels.clone());
+            // The latest scrape counts, because a target may just have moved.
+            if active.get(&key).is_none_or(|known| target.last_scrape > known.last_scrape) {
+                active.insert(key, target);
             }
         }
-        dropped.sort_by(|a: &DroppedTarget, b| a.scrape_pool.cmp(&b.scrape_pool).then(a.cmp(b)));
-        dropped.dedup();
         let mut active_targets: Vec<_> = active.into_values().collect();
         for target in &mut active_targets {
             target.explain(silent);
         }
-        Self { active_targets, dropped_targets: dropped, dropped_target_counts: counts }
+        Self { active_targets, end, ..Self::default() }
     }
 }
 
@@ -194,7 +184,7 @@ impl TargetReport {
     }
 
     /// Says why nobody knows how the target is.
-    fn explain(&mut self, silent: &BTreeMap<String, String>) {
+    fn explain(&mut self, silent: &BTreeMap<String, Failure>) {
         let Some(owner) = self.owner.as_ref().filter(|_| self.health == TargetHealth::Unknown)
         else {
             return;

@@ -128,9 +128,12 @@ impl Site {
 
 #[async_trait]
 impl ScrapersOfCluster for Others {
-    async fn ask(&self, question: Bytes) -> Vec<(String, Result<Bytes, Failure>)> {
+    async fn ask(&self, question: Bytes, only: &[String]) -> Vec<(String, Result<Bytes, Failure>)> {
         let mut answers = Vec::new();
         for (name, scraper) in &self.0 {
+            if !only.is_empty() && only.iter().all(|it| it != name) {
+                continue;
+            }
             let answer = match scraper {
                 Ok(scraper) => scraper.answer(question.clone()).await,
                 Err(failure) => Err(failure.clone()),

@@ -20,6 +20,7 @@ const LOSS_MEMORY: Duration = Duration::from_secs(60 * 60);
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args, Deserialize)]
 #[group(id = "cluster")]
 #[serde(default, deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "each is an independent setting")]
 pub struct ClusterConfig {
     /// Address for connections from other nodes. Without it, a node runs on its own, and a standalone querier takes no shards.
     #[arg(
@@ -73,6 +74,12 @@ pub struct ClusterConfig {
     #[arg(skip = LOSS_MEMORY)]
     #[serde(skip)]
     pub loss_memory: Duration,
+
+    /// Whether a new cluster starts at the feature level of its founders. In this crate's tests and simulations it starts
+    /// at the first level, like an upgraded one, so that they cover raising each level.
+    #[arg(skip = !cfg!(test))]
+    #[serde(skip)]
+    pub starts_at_founders_level: bool,
 }
 
 impl ClusterConfig {
@@ -143,6 +150,7 @@ impl Default for ClusterConfig {
             insecure_internal: false,
             replace_after: REPLACE_AFTER,
             loss_memory: LOSS_MEMORY,
+            starts_at_founders_level: !cfg!(test),
         }
     }
 }

@@ -9,10 +9,12 @@
 //! Refused writes and a lost quorum are problems of every process, also of one without an ingester: its rules read the same
 //! partitions.
 //!
-//! A process is ready once each partition has had a quorum since its start. It stays ready when a quorum is lost later:
-//! all processes would leave their load balancer at once, and clients would get neither the reason nor stale reads.
+//! A process is ready once each partition has had a quorum since its start, and a [`replacement`] once it has its replicas.
+//! It stays ready when a quorum is lost later: all processes would leave their load balancer at once, and clients would get
+//! neither the reason nor stale reads.
 
 pub(crate) mod node;
+mod replacement;
 pub(crate) mod reported;
 mod verdict;
 
@@ -31,6 +33,7 @@ use tracing::{info, warn};
 
 use crate::control_plane::cluster_archive::{ArchiveStatus, ProcessArchive};
 use crate::control_plane::overview::{Overview, OverviewWatch};
+use crate::control_plane::succession::OtherCluster;
 use crate::coordination::records::lacks_ruler;
 use crate::http::observer::Observer;
 use crate::role::Ingester;
@@ -56,6 +59,8 @@ pub struct HealthMonitor {
     was_ready: watch::Sender<bool>,
     /// Whether the log says that it is not.
     has_warned: bool,
+    /// Why a process without an ingester cannot serve, while its peers belong to another cluster.
+    displaced: Option<String>,
 }
 
 /// Where the process gets its view of the cluster.
@@ -103,6 +108,7 @@ impl HealthMonitor {
             overview: OverviewWatch::default(),
             was_ready: watch::Sender::new(false),
             has_warned: false,
+            displaced: None,
         }
     }
 
@@ -129,7 +135,8 @@ impl HealthMonitor {
             let forgotten = self.forgotten();
             let awaited = awaited.filter(|_| !*self.was_ready.borrow());
             let is_waiting = awaited.is_some() || self.verdict.lacks_quorum();
-            self.publish(forgotten.or_else(|| self.suspension()).or(awaited));
+            let displaced = || self.displaced.clone();
+            self.publish(forgotten.or_else(displaced).or_else(|| self.suspension()).or(awaited));
             jitter::sleep(if is_waiting { WAITING_INTERVAL } else { INTERVAL }).await;
         }
     }
@@ -158,7 +165,13 @@ impl HealthMonitor {
         let own_lease = *meta.health.lease.lock();
         let leases = if overview.nodes.len() == 1 { own_lease } else { overview.leases() };
         self.verdict.note_leases(leases, &overview);
-        self.verdict.note_cluster(&overview).or_else(|| unknown_address(ingester, &overview))
+        let lacking_quorum = self.verdict.note_cluster(&overview);
+        if *self.was_ready.borrow() {
+            return None;
+        }
+        lacking_quorum
+            .or_else(|| unknown_address(ingester, &overview))
+            .or_else(|| replacement::awaited(ingester, &overview))
     }
 
     /// As [`HealthMonitor::check_node`], for a process without an ingester.
@@ -175,11 +188,35 @@ impl HealthMonitor {
         self.verdict.note_archive(own.or_else(|| of_nodes.map(|it| it.message.clone())));
         match &overview {
             Ok(overview) => {
+                self.displaced = None;
                 self.verdict.note_leases(overview.leases(), overview);
                 self.verdict.note_cluster(overview)
             }
-            Err(failure) => Some(self.verdict.note_silence(&failure.message)),
+            Err(failure) => {
+                if let Some(other) = observer.other_cluster().await {
+                    self.note_other_cluster(other);
+                }
+                Some(
+                    self.verdict
+                        .note_silence(self.displaced.as_deref().unwrap_or(&failure.message)),
+                )
+            }
         }
+    }
+
+    /// Series refs, cached results and the archive belong to the previous cluster, so only a restart can follow another one.
+    fn note_other_cluster(&mut self, other: OtherCluster) {
+        self.displaced = Some(match other {
+            OtherCluster::Successor(id) => {
+                let reason = format!("the cluster was restored or recovered as cluster {id}");
+                self.readiness.request_restart(reason.clone());
+                reason
+            }
+            OtherCluster::Unrelated(id) => format!(
+                "the nodes in --cluster.peers now belong to the unrelated cluster {id}; restore the previous cluster, or \
+                 restart this process to use the new one"
+            ),
+        });
     }
 
     /// The message of the problem, if the node was forgotten.

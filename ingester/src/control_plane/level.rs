@@ -16,8 +16,8 @@
 //! | 12 | imports and restores: receipts with a reach in the logs of partitions, and merge records of format 2 |
 //! | 13 | deltas: frames that the leader of a partition sums before the log |
 //! | 14 | deletes: their list in the meta group's table, and their commands in the logs of partitions |
-//! | 15 | usage: queriers record it. The table is never raised to this level, because older nodes keep its records |
-//! | 16 | local archives: `forget archive` in the logs of partitions; `ReturnArchive` and `ReleaseArchive` in the meta group's |
+//! | 15 | usage: queriers record it. It does not raise the table's level, because older nodes keep its records |
+//! | 16 | new clusters start at the level of their founders; `forget archive` in the logs of partitions; `ReturnArchive` and `ReleaseArchive` in the log of the meta group |
 //!
 //! Nodes are upgraded one after the other. A replica that does not know a command skips it, and has another state
 //! than the others from then on. So whatever needs a level is refused until every node has it. Each tells its own
@@ -27,19 +27,26 @@
 //! group's table, where it only rises. From then on no older node is taken in, and none can read the table. The
 //! levels of single nodes are not there: replicas of the first level would lack them, also after their upgrade.
 //!
+//! A new cluster has no downgrade to protect, so it starts at the lowest level of its founders ([`start_at_founders`]).
+//!
 //! Whoever adds a command to a log, or something to a record that other nodes read, adds a level here.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use chassis::Tasks;
-use consensus::{Group, GroupError};
+use consensus::{FIRST_NODE, Group, GroupError};
 use model::Failure;
 use model::codec::{CodecError, FieldReader};
 use tracing::warn;
 
 use crate::control_plane::admin;
-use crate::control_plane::meta::Meta;
+use crate::control_plane::host::Host;
+use crate::control_plane::membership::ClusterMembership;
+use crate::control_plane::meta::access::MetaAccess;
+use crate::control_plane::meta::table::{Duty, Table};
+use crate::control_plane::meta::{Meta, MetaCommand};
+use crate::control_plane::overview::Overview;
 use crate::role::Ingester;
 
 /// Everything that is older than levels.
@@ -76,8 +83,10 @@ pub(crate) const DELETES: u32 = 14;
 pub(crate) const USAGE: u32 = 15;
 /// A local archive can be given up after empty merges, released, and returned to.
 pub(crate) const LOCAL_ARCHIVE: u32 = 16;
+/// A new cluster starts at the level of its founders.
+pub(crate) const FOUNDERS: u32 = 16;
 /// What this version knows.
-pub(crate) const NEWEST: u32 = LOCAL_ARCHIVE;
+pub(crate) const NEWEST: u32 = FOUNDERS;
 
 /// After a failure to store the level.
 const STORE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -125,6 +134,41 @@ pub(crate) async fn begin(level: u32, ingester: &Ingester) -> Result<(), NotRais
         group.checkpoint().await?;
     }
     Ok(())
+}
+
+/// Raises a cluster that this node has just created to the lowest level of this node and its peers.
+///
+/// # Errors
+/// When the meta group has stopped.
+pub(crate) async fn start_at_founders(
+    group: &Group<Meta>,
+    membership: Option<&ClusterMembership>,
+) -> Result<(), GroupError> {
+    let peers = match membership {
+        Some(membership) => membership.peers.ask().await,
+        None => Vec::new(),
+    };
+    let level = peers.iter().flatten().map(|peer| peer.level).fold(NEWEST, u32::min);
+    if level > FIRST {
+        group.execute(MetaCommand::Raise { level, nodes: vec![FIRST_NODE] }.encode()).await?;
+    }
+    Ok(())
+}
+
+/// The same before the first placement, for founders older than [`FOUNDERS`]: they report their levels only as members.
+pub(crate) async fn start_at_older_founders(table: &Table, meta: &MetaAccess, host: &Host) {
+    // A recovered cluster is placed again, too.
+    let is_new =
+        table.founder_level >= FOUNDERS && table.nodes.iter().all(|it| it.duty == Duty::Serves);
+    if !is_new || table.level >= FOUNDERS || !host.config().cluster.starts_at_founders_level {
+        return;
+    }
+    let overview = Overview::gather(meta, host.node(), &host.partitions().all()).await;
+    if overview.nodes.len() >= host.config().cluster.peers.len()
+        && let Err(error) = admin::raise(overview.level, &overview, meta).await
+    {
+        warn!(%error, "failed to set the feature level of the new cluster; it rises when features are used");
+    }
 }
 
 /// Stores [`BLOCKS`] on this node's disk as soon as any node has raised it. Until then, this node gets no snapshot that may

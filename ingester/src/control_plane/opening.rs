@@ -123,7 +123,7 @@ async fn open_groups(
         membership.serve(opener.raft.service());
     }
     progress.starting("opening the meta group", 0, 0);
-    let group = opener.open_meta(config, identity).await?;
+    let group = opener.open_meta(config, identity, membership.as_deref()).await?;
     if membership.is_none() {
         check_alone(&group, identity.node).await?;
     }
@@ -178,6 +178,7 @@ impl Opener {
         &self,
         config: &Config,
         identity: NodeIdentity,
+        membership: Option<&ClusterMembership>,
     ) -> Result<Arc<Group<Meta>>, Error> {
         let is_meta =
             |group: &GroupId| group.partition == GroupId::META_PARTITION && *group != GroupId::NODE;
@@ -194,6 +195,9 @@ impl Opener {
                 level: level::NEWEST,
             };
             group.execute(command.encode()).await?;
+            if config.cluster.starts_at_founders_level {
+                Box::pin(level::start_at_founders(&group, membership)).await?;
+            }
         }
         let cluster = group.machine().table().cluster;
         if cluster != [0; 16] && cluster != *identity.cluster.as_bytes() {

@@ -46,6 +46,7 @@ use crate::control_plane::meta::MetaCommand;
 use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::table::Table;
 use crate::control_plane::split::steps::{self, SplitWaits};
+pub(crate) use meta_group::meta_voter_count;
 use pace::{Outcome, POLL_INTERVAL, Pace, STEP_INTERVAL};
 
 /// How long writes to a part of a partition may wait for the next look while it is split.

@@ -107,6 +107,9 @@ impl State {
         let id = self.last;
         let question = || pb::Question { id, question: request.question.clone() };
         let others = self.sessions.iter().filter(|(name, _)| ***name != *request.name);
+        let is_wanted =
+            |name: &str| request.only.is_empty() || request.only.iter().any(|it| it == name);
+        let others = others.filter(|(name, _)| is_wanted(name));
         let asked = others.filter(|(_, session)| session.try_send(question()).is_ok());
         let awaited: BTreeSet<Arc<str>> = asked.map(|(name, _)| Arc::clone(name)).collect();
         let (replies, answers) = mpsc::channel(awaited.len().max(1));

@@ -137,13 +137,13 @@ impl MembershipService {
 #[async_trait]
 impl Meta for MembershipService {
     async fn hello(&self, _: Request<HelloRequest>) -> Result<Response<HelloAnswer>, Status> {
-        let (boot, peers) = (self.boot, self.peers.clone());
+        let (boot, peers, level) = (self.boot, self.peers.clone(), level::NEWEST);
         Ok(Response::new(match self.identity.get() {
             Some(NodeIdentity { cluster, node }) => {
                 let cluster = cluster.as_bytes().to_vec().into();
-                HelloAnswer { boot, cluster, node: *node, peers }
+                HelloAnswer { boot, cluster, node: *node, peers, level }
             }
-            None => HelloAnswer { boot, peers, ..HelloAnswer::default() },
+            None => HelloAnswer { boot, peers, level, ..HelloAnswer::default() },
         }))
     }
 

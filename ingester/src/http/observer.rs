@@ -23,6 +23,7 @@ use tonic::transport::Channel;
 
 use crate::control_plane::health::reported;
 use crate::control_plane::overview::{Overview, Task};
+use crate::control_plane::succession::{self, OtherCluster};
 use crate::control_plane::{admin, level};
 use crate::data_path::remote_archive;
 
@@ -40,19 +41,32 @@ pub struct Observer {
     dialer: Dialer,
     /// The name and the problems of this process, which it reports with each question.
     process: Option<(String, Problems)>,
+    /// `--cluster.peers`.
+    peers: Vec<String>,
 }
 
 impl Observer {
     /// Asks the nodes that `topology` know.
     #[must_use]
     pub const fn new(topology: TopologyWatch, dialer: Dialer) -> Self {
-        Self { topology, dialer, process: None }
+        Self { topology, dialer, process: None, peers: Vec::new() }
     }
 
     /// The same, reporting the `problems` of this process under its `name`: nodes cannot call a process without an ingester.
     #[must_use]
     pub fn reporting(self, name: String, problems: Problems) -> Self {
         Self { process: Some((name, problems)), ..self }
+    }
+
+    /// The same, able to notice that the nodes at `peers` belong to another cluster now.
+    #[must_use]
+    pub fn with_peers(self, peers: Vec<String>) -> Self {
+        Self { peers, ..self }
+    }
+
+    /// The cluster that has taken the place of this one, if any.
+    pub(crate) async fn other_cluster(&self) -> Option<OtherCluster> {
+        succession::other_cluster(&self.topology.current(), &self.peers, &self.dialer).await
     }
 
     /// The routes at which an ingester tells about its cluster.

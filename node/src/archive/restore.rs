@@ -22,7 +22,6 @@ use chassis::Context;
 use clap::Args;
 use ingester::PreparedRestore;
 use model::deletes::{DeleteList, DeleteState};
-use uuid::Uuid;
 
 use self::report::RestoreReport;
 use super::contents::Contents;
@@ -99,7 +98,7 @@ impl RestoreArgs {
             // Only the copy shows which objects the backup has lost.
             report.set_warnings(&survey, state.as_ref(), damage);
         }
-        let (cluster, clock) = (Uuid::new_v4(), Context::system().clock);
+        let (cluster, clock) = (ingester::successor_id(survey.owner), Context::system().clock);
         if !self.force {
             self.check_stopped(&survey, clock.now_ms()).await?;
         }

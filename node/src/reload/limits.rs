@@ -33,6 +33,8 @@ pub(crate) struct LimitsSource {
     /// Of the text that the last look has found.
     seen: Option<u64>,
     is_successful: Gauge,
+    /// What was wrong with the file when it was last read.
+    error: Option<String>,
 }
 
 impl LimitsSource {
@@ -55,9 +57,14 @@ impl LimitsSource {
         }
         let is_successful = Gauge::default();
         // A file whose invalid rules were skipped is not fully in effect.
-        let is_valid = file.as_deref().is_none_or(|path| LimitsFile::read(path, &default).is_ok());
-        is_successful.set(i64::from(is_valid));
-        Ok(Self { file, default, limits, tried: digest, seen: digest, is_successful })
+        let error = file.as_deref().and_then(|path| LimitsFile::read(path, &default).err());
+        let error = error.map(|error| error.to_string());
+        is_successful.set(i64::from(error.is_none()));
+        Ok(Self { file, default, limits, tried: digest, seen: digest, is_successful, error })
+    }
+
+    pub(super) fn error(&self) -> Option<&str> {
+        self.error.as_deref()
     }
 
     /// What each tenant may do, always current.
@@ -106,6 +113,7 @@ impl LimitsSource {
         let (tried, read) = read.await.map_err(|given_up| given_up.to_string())?;
         self.tried = tried;
         self.is_successful.set(read.is_ok().into());
+        self.error = read.as_ref().err().map(ToString::to_string);
         match read {
             Ok(file) => {
                 info!(tenants = file.table.overrides.len(), "tenant limits reloaded");

@@ -50,6 +50,10 @@ impl Site {
         is(1)
     }
 
+    fn problem(&self) -> Option<String> {
+        self.context.problems.current().remove(&ProblemKind::ConfigInvalid)
+    }
+
     fn routes(&self, is_enabled: bool) -> (Routes, Arc<Notify>) {
         let quit = Arc::new(Notify::new());
         let reloader = self.reloader.clone();
@@ -75,10 +79,13 @@ async fn a_file_that_is_not_valid_changes_nothing() {
     assert!(reason.contains("did you mean `honor_labels`?"), "{reason}");
     assert!(site.jobs() == ["a"] && !site.is_successful());
     assert!(site.reloader.loaded().borrow().failed_ms.is_some());
+    let problem = site.problem().unwrap();
+    let end = "prometheus.yml:1:32: unknown key `honor_label`; did you mean `honor_labels`?";
+    assert!(problem.ends_with(end) && !problem.contains(['\n', '|']), "{problem}");
 
     site.write("scrape_configs: [{job_name: b}, {job_name: c}]\n");
     site.reloader.reload().await.unwrap();
-    assert!(site.jobs() == ["b", "c"] && site.is_successful());
+    assert!(site.jobs() == ["b", "c"] && site.is_successful() && site.problem().is_none());
     assert!(site.reloader.loaded().borrow().file.shown().contains("job_name: c"));
 }
 
@@ -137,6 +144,19 @@ async fn a_changed_file_is_found_and_one_that_is_not_valid_is_tried_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_problem_ends_when_the_previous_file_is_back() {
+    let site = Site::new(&["--config.auto-reload"], VALID);
+    site.reloader.reload().await.unwrap();
+    let mut loaded = site.reloader.loaded();
+    std::fs::remove_file(site.folder.path().join("prometheus.yml")).unwrap();
+    loaded.wait_for(|loaded| loaded.failed_ms.is_some()).await.unwrap();
+    assert!(site.problem().unwrap().contains("cannot read"));
+    site.write(VALID);
+    loaded.wait_for(|loaded| loaded.failed_ms.is_none()).await.unwrap();
+    assert_eq!(site.problem(), None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_invalid_template_is_reported_and_does_not_stop_a_reload() {
     let folder = tempfile::tempdir().unwrap();
     let (path, template) = (folder.path().join("alertmanager.yml"), folder.path().join("a.tmpl"));
@@ -146,7 +166,7 @@ async fn an_invalid_template_is_reported_and_does_not_stop_a_reload() {
     std::fs::write(&template, "{{ oops }}").unwrap();
     let flag = format!("--alertmanager.config-file={}", path.display());
     let site = Site::new(&[&flag, "--config.auto-reload"], VALID);
-    assert!(!site.is_successful());
+    assert!(!site.is_successful() && site.problem().is_some());
 
     site.write("scrape_configs: [{job_name: b}]\n");
     let reason = site.reloader.reload().await.unwrap_err();
@@ -164,6 +184,7 @@ async fn an_invalid_otlp_section_does_not_replace_a_valid_one() {
     let invalid = "otlp: {promote_scope: true}";
     let site = Site::new(&[], invalid);
     assert_eq!(site.reloader.reload().await, Ok(()));
+    assert!(site.problem().unwrap().contains("promote_scope"));
     site.write("otlp: {promote_scope_metadata: true}");
     assert_eq!(site.reloader.reload().await, Ok(()));
     site.write(invalid);

@@ -67,7 +67,8 @@ impl Ingesters {
                     if config.wait_for_upgrade {
                         wait_for_upgrade(&observer, readiness).await;
                     }
-                    let observer = Arc::new(observer.reporting(name, context.problems.clone()));
+                    let observer = observer.reporting(name, context.problems.clone());
+                    let observer = Arc::new(observer.with_peers(config.peers.clone()));
                     let scrapers = ScrapersClient::new(topology.clone(), None, dialer.clone());
                     let ha_pairs = HaPairsClient::new(topology.clone(), None, dialer.clone());
                     let listener = match target.has(Role::Querier) {

@@ -29,7 +29,7 @@ impl RecordsClient {
     ) -> Vec<(String, Result<Bytes, Failure>)> {
         let call = |node: Arc<dyn RecordsNode>| {
             let (name, question) = (name.to_owned(), question.clone());
-            let request = AskRequest { cluster: Bytes::new(), name, question };
+            let request = AskRequest { cluster: Bytes::new(), name, question, only: Vec::new() };
             async move {
                 let replies = node.ask(request).await?.map_ok(read).try_collect::<Vec<_>>().await;
                 replies.map_err(|status| NodeError::Lost(lost(status.message())))

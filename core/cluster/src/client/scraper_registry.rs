@@ -105,9 +105,11 @@ impl ScrapersClient {
     async fn ask_leader(
         &self,
         question: Bytes,
+        only: &[String],
     ) -> Result<Vec<(String, Result<Bytes, Failure>)>, Status> {
         let cluster = Bytes::copy_from_slice(&self.topology().current().cluster);
-        let request = AskRequest { cluster, name: self.gateway.to_string(), question };
+        let name = self.gateway.to_string();
+        let request = AskRequest { cluster, name, question, only: only.to_vec() };
         let (node, registry) = self.next()?;
         let replies = registry.ask(request).await;
         self.leader.learn(node, replies.as_ref().err());
@@ -133,20 +135,25 @@ impl ScrapersClient {
 
 #[async_trait]
 impl ScrapersOfCluster for ScrapersClient {
-    async fn ask(&self, question: Bytes) -> Vec<(String, Result<Bytes, Failure>)> {
-        let topology = self.topology().current();
-        let listed = topology.scrapers.lists.last().into_iter().flat_map(|list| list.names());
-        let others: Vec<&str> =
-            listed.map(|name| &**name).filter(|name| *name != &*self.gateway).collect();
+    async fn ask(&self, question: Bytes, only: &[String]) -> Vec<(String, Result<Bytes, Failure>)> {
+        let mut others = only.to_vec();
+        if only.is_empty() {
+            let topology = self.topology().current();
+            let listed = topology.scrapers.lists.last().into_iter().flat_map(|list| list.names());
+            others.extend(listed.filter(|name| **name != self.gateway).map(ToString::to_string));
+        }
         if others.is_empty() {
             return Vec::new();
         }
         let (mut answers, mut reason) = (Vec::new(), "it is not responding".to_owned());
+        let mut kind = FailureKind::Unavailable;
         for _ in 0..CALLS_MAX {
-            let asking = self.ask_leader(question.clone());
+            let asking = self.ask_leader(question.clone(), only);
             match tokio::time::timeout(ANSWERS_TIMEOUT, asking).await {
                 Ok(Ok(all)) => {
-                    answers = all;
+                    // The last gateway stays listed after it has left, since no other takes its targets.
+                    "it is not running, or has no scrape jobs".clone_into(&mut reason);
+                    (answers, kind) = (all, FailureKind::NotFound);
                     break;
                 }
                 Ok(Err(status)) => status.message().clone_into(&mut reason),
@@ -154,9 +161,12 @@ impl ScrapersOfCluster for ScrapersClient {
             }
             jitter::sleep(RETRY_INTERVAL).await;
         }
+        answers.retain(|(name, _)| only.is_empty() || only.contains(name));
         for name in others {
-            if answers.iter().all(|(known, _)| known != name) {
-                answers.push((name.to_owned(), Err(unreachable(name, &reason))));
+            if answers.iter().all(|(known, _)| *known != name) {
+                let mut failure = unreachable(&name, &reason);
+                failure.kind = kind;
+                answers.push((name, Err(failure)));
             }
         }
         answers.sort_by(|(left, _), (right, _)| left.cmp(right));

@@ -1,5 +1,6 @@
 //! `/api/v1/targets` and its kind, as clients see them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
@@ -26,6 +27,18 @@ async fn get_as(
     path: &str,
     tenants: Option<&str>,
 ) -> Value {
+    let mut answer = envelope(scraper, others, path, tenants).await;
+    let key = if answer["status"] == "success" { "data" } else { "error" };
+    answer[key].take()
+}
+
+/// The whole response.
+async fn envelope(
+    scraper: Option<&Scraper>,
+    others: Others,
+    path: &str,
+    tenants: Option<&str>,
+) -> Value {
     let (scraper, others) = (scraper.cloned(), Arc::new(others));
     let api = TargetsApi { scraper, others, tenancy_enabled: tenants.is_some() };
     let mut request = Request::get(format!("/api/v1/{path}"));
@@ -35,9 +48,7 @@ async fn get_as(
     let request = request.body(Body::empty()).unwrap();
     let response = Gateway::targets(api).oneshot(request).await.unwrap();
     let body = to_bytes(response.into_body(), usize::MAX).await.unwrap();
-    let mut answer: Value = serde_json::from_slice(&body).unwrap();
-    let key = if answer["status"] == "success" { "data" } else { "error" };
-    answer[key].take()
+    serde_json::from_slice(&body).unwrap()
 }
 
 #[tokio::test]
@@ -132,6 +143,55 @@ async fn whoever_is_asked_knows_the_targets_of_all_gateways() {
     assert!(errors.clone().count() == 20 - up);
     let text = "gateway two scrapes this target, but does not respond: cut off";
     assert!(errors.clone().all(|target| target["lastError"] == text), "{data}");
+}
+
+#[tokio::test]
+async fn lists_of_many_pages_have_each_target_once() {
+    let group = |group: usize| {
+        let targets: Vec<_> = (0..450).map(|at| format!("127.0.{group}.1:{}", at + 1)).collect();
+        format!("{{targets: {targets:?}}}")
+    };
+    let groups = (0..4).map(group).collect::<Vec<_>>().join(", ");
+    let job = |name: &str, kept: usize| {
+        let rule = r"{source_labels: [__address__], regex: '127.0.[01].*', action: keep}";
+        format!(
+            "{{job_name: {name}, keep_dropped_targets: {kept}, static_configs: [{groups}], relabel_configs: [{rule}]}}"
+        )
+    };
+    let yaml = format!("scrape_configs: [{}, {}]", job("a", 0), job("b", 700));
+    let sites = [Site::start("one", &yaml), Site::start("two", &yaml)];
+    for site in &sites {
+        site.schedule.send_replace(schedule(&[(START_MS, &["one", "two"])]));
+        site.targets(1_800).await;
+    }
+    let [one, two] = sites.each_ref().map(|site| &site.scraper);
+    for asked in [Some(one), None] {
+        let others = Others(vec![("one", Ok(one.clone())), ("two", Ok(two.clone()))]);
+        let data = get(asked, others, "targets").await;
+        for (list, count) in [("activeTargets", 1_800), ("droppedTargets", 1_600)] {
+            let targets = data[list].as_array().unwrap();
+            let distinct: BTreeSet<_> =
+                targets.iter().map(|it| it["discoveredLabels"].to_string()).collect();
+            assert_eq!((targets.len(), distinct.len()), (count, count), "{list}");
+        }
+        assert_eq!(data["droppedTargetCounts"], json!({"a": 900, "b": 900}));
+    }
+}
+
+#[tokio::test]
+async fn gateways_that_do_not_answer_are_reported() {
+    let site = Site::start("one", "scrape_configs: [{job_name: a}]");
+    until("jobs", || !site.scraper.job_names().is_empty()).await;
+    let silent = |kind| Others(vec![("two", Err(Failure::new(kind, "err-varve-test", "cut off")))]);
+    let warnings = json!(["the list may be incomplete without two: cut off"]);
+    for path in ["targets", "targets?state=dropped", "targets/metadata", "scrape_pools"] {
+        let partial =
+            envelope(Some(&site.scraper), silent(FailureKind::Unavailable), path, None).await;
+        assert_eq!(partial["warnings"], warnings, "{path}");
+        assert_eq!(get(None, silent(FailureKind::Unavailable), path).await, "cut off", "{path}");
+        let departed = envelope(None, silent(FailureKind::NotFound), path, None).await;
+        assert_eq!(departed["warnings"], warnings, "{path}");
+    }
 }
 
 #[tokio::test]
@@ -240,4 +300,25 @@ async fn targets_tell_what_their_metrics_mean() {
     let names: Vec<_> = all.as_array().unwrap().iter().map(|it| it["metric"].clone()).collect();
     assert_eq!(names, ["a", "b_total"]);
     assert_eq!(get("targets/metadata?match_target=%7Bjob=%22x%22%7D").await, json!([]));
+}
+
+#[tokio::test]
+async fn metadata_of_many_pages_has_each_family_once() {
+    let pages = Pages::start(&Context::system()).await;
+    let page: Vec<_> = (0..1_100).map(|at| format!("# TYPE m{at} gauge\nm{at} 1\n")).collect();
+    let paths = ["/a", "/b", "/c"];
+    paths.iter().for_each(|path| pages.expose(path, &page.concat()));
+    let rules = ", relabel_configs: [{source_labels: [__metrics_path__], target_label: path}]";
+    let site = Site::start("one", &config(&job("node", &pages, &paths, rules)));
+    site.targets(3).await;
+    site.pass(INTERVAL_MS).await;
+    for (query, count) in
+        [("", 3_300), ("?limit=1", 1_100), ("?limit=2201", 3_300), ("?limit=0", 0)]
+    {
+        let others = Others(vec![("one", Ok(site.scraper.clone()))]);
+        let data = get(None, others, &format!("targets/metadata{query}")).await;
+        let families = data.as_array().unwrap();
+        let distinct: BTreeSet<_> = families.iter().map(ToString::to_string).collect();
+        assert_eq!((families.len(), distinct.len()), (count, count), "{query}");
+    }
 }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::control_plane::overview::archive::LeaseState;
-use crate::control_plane::overview::{Overview, ProblemOverview};
+use crate::control_plane::overview::{Overview, PartitionOverview, ProblemOverview, ReplicaState};
 
 /// How long a quorum may be missing before that is a problem. An election takes a second or two.
 const QUORUM_GRACE: Duration = Duration::from_secs(5);
@@ -18,6 +18,9 @@ const ARCHIVE_GRACE: Duration = Duration::from_secs(10);
 const RULER_GRACE: Duration = Duration::from_secs(8);
 /// The most partitions that a message names.
 const NAMED_MAX: usize = 8;
+/// The remedy for a quorum that is permanently lost.
+const RECOVER: &str =
+    "run `varve cluster recover` on the node with the most data, or restore a backup";
 
 /// What is remembered between two views.
 #[derive(Debug)]
@@ -184,16 +187,45 @@ fn refused_writes(overview: &Overview) -> Option<String> {
 }
 
 fn remedy(overview: &Overview) -> String {
+    let lost = overview.partitions.iter().filter(|it| has_lost_quorum_permanently(it, overview));
+    let lost: Vec<u32> = lost.map(|it| it.partition).collect();
+    if !lost.is_empty() {
+        return format!(
+            "the quorum of {} was on disks that were replaced or on nodes that were forgotten, and will not return; \
+             replace no further disk, and {RECOVER}",
+            partitions(&lost)
+        );
+    }
+    match silent_nodes(overview) {
+        Some(nodes) => {
+            format!(
+                "start or reconnect {nodes}; if the disks of a majority were lost or replaced, {RECOVER}"
+            )
+        }
+        None => "all nodes respond, so check the network between them, and their logs".to_owned(),
+    }
+}
+
+/// Whether half of the voters have left the cluster. While a member is silent, it is unknown who votes.
+fn has_lost_quorum_permanently(partition: &PartitionOverview, overview: &Overview) -> bool {
+    let voters = || partition.replicas.iter().filter(|it| it.state != ReplicaState::Joins);
+    let silent = || voters().filter(|it| it.state == ReplicaState::Silent);
+    let is_member = |node: u64| overview.nodes.iter().any(|it| it.node == node);
+    partition.made_from.is_none()
+        && !partition.has_quorum()
+        && !silent().any(|it| is_member(it.node))
+        && 2 * silent().count() >= voters().count().max(1)
+}
+
+/// The nodes that do not respond, with their addresses.
+pub(super) fn silent_nodes(overview: &Overview) -> Option<String> {
     let silent = overview.nodes.iter().filter(|node| !node.answers);
     let silent: Vec<String> =
         silent.map(|it| format!("node {} at {}", it.node, it.address)).collect();
-    if silent.is_empty() {
-        return "all nodes respond, so check the network between them, and their logs".to_owned();
-    }
-    format!("start or reconnect {}", silent.join(", "))
+    (!silent.is_empty()).then(|| silent.join(", "))
 }
 
-fn partitions(ids: &[u32]) -> String {
+pub(super) fn partitions(ids: &[u32]) -> String {
     let named = ids.iter().take(NAMED_MAX).map(u32::to_string).collect::<Vec<_>>().join(", ");
     match ids.len() {
         1 => format!("partition {named}"),
@@ -279,9 +311,26 @@ mod tests {
     async fn a_process_waits_until_each_partition_has_had_a_quorum() {
         let mut verdict = Verdict::new(Problems::default());
         let text = "waiting for a quorum for partitions 0, 1; start or reconnect node 4 at n4:9095";
-        assert_eq!(verdict.note_cluster(&without(&[0, 1])).as_deref(), Some(text));
+        assert!(verdict.note_cluster(&without(&[0, 1])).unwrap().starts_with(text));
         assert!(verdict.note_cluster(&without(&[1])).unwrap().contains("for partition 1;"));
         assert_eq!(verdict.note_cluster(&without(&[0])), None);
+    }
+
+    #[test]
+    fn a_quorum_on_replaced_disks_needs_a_recovery() {
+        let mut overview = without(&[0]);
+        overview.nodes.iter_mut().for_each(|node| node.answers = true);
+        let replicas = &mut overview.partitions[0].replicas;
+        replicas.truncate(1);
+        replicas[0].state = ReplicaState::Leads;
+        let mut replaced = replicas[0].clone();
+        (replaced.node, replaced.state) = (8, ReplicaState::Silent);
+        assert!(remedy(&overview).contains("check the network"));
+        overview.partitions[0].replicas.extend([replaced.clone(), replaced]);
+        assert!(
+            remedy(&overview)
+                .starts_with("the quorum of partition 0 was on disks that were replaced")
+        );
     }
 
     #[tokio::test(start_paused = true)]

@@ -16,6 +16,7 @@ use super::pace::Outcome;
 use super::sizes::Sizes;
 use super::stragglers::Stragglers;
 use crate::control_plane::host::Host;
+use crate::control_plane::level;
 use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::meta::table::{Duty, Node, Table};
 use crate::control_plane::meta::{Meta, MetaCommand};
@@ -126,10 +127,11 @@ impl MetaLeader {
         presence.small = self.sizes.small(&presence.answering, host, meta).await;
         let plan = plan(table, &mut presence, host, meta).await;
         let (ready, expected) = (presence.answering.len(), host.config().cluster.peers.len());
-        if placement::is_unplaced(table)
-            && self.arrivals.are_awaited(ready, expected, Instant::now())
-        {
-            return Outcome::Waiting;
+        if placement::is_unplaced(table) {
+            if self.arrivals.are_awaited(ready, expected, Instant::now()) {
+                return Outcome::Waiting;
+            }
+            Box::pin(level::start_at_older_founders(table, meta, host)).await;
         }
         let group = &meta.group;
         for (partition, nodes) in plan {
@@ -207,6 +209,15 @@ pub(super) fn absent(table: &Table, is_silent: impl Fn(&Node) -> bool) -> BTreeS
     given_up.into_iter().chain(empty).map(|node| node.id).collect()
 }
 
+/// How many voters the meta group should have in a cluster of so many nodes.
+pub(crate) const fn meta_voter_count(nodes: usize) -> usize {
+    match nodes {
+        0..=2 => 1,
+        3..=4 => 3,
+        _ => 5,
+    }
+}
+
 /// What is known of the replicas of the meta group.
 struct Candidates<'a> {
     /// The leader, which this is.
@@ -250,11 +261,7 @@ impl Candidates<'_> {
     /// An odd number of replicas: this one, then those that vote already, then whoever has caught up, from
     /// as many zones as there are. A voter that is absent stays until another can take its place.
     fn voters(&self, nodes: &[&Node], members: &Members) -> BTreeSet<u64> {
-        let count = match nodes.len() {
-            0..=2 => 1,
-            3..=4 => 3,
-            _ => 5,
-        };
+        let count = meta_voter_count(nodes.len());
         let votes = |replica: u64| members.voters.contains_key(&replica);
         let can_vote =
             |node: &&&Node| votes(node.meta_replica) || (self.has_caught_up)(node.meta_replica);

@@ -13,11 +13,11 @@ use consensus::{GroupId, NodeIdentity};
 use head::delete_sealed_after;
 use model::PartitionId;
 use model::storage::{StateStore, StorageError};
-use uuid::Uuid;
 
 use super::gone::stored_table;
 use crate::control_plane::level;
 use crate::control_plane::meta::MetaCommand;
+use crate::control_plane::succession::successor_id;
 
 /// Makes every replica of the folder its group's only one, if `apply`. Tells what each of them has.
 pub(super) fn go_on(
@@ -26,7 +26,7 @@ pub(super) fn go_on(
     apply: bool,
 ) -> Result<Vec<String>, StorageError> {
     let Some(before) = NodeIdentity::load(log)? else { return Ok(Vec::new()) };
-    let now = NodeIdentity { cluster: Uuid::new_v4(), ..before };
+    let now = NodeIdentity { cluster: successor_id(before.cluster), ..before };
     // Partitions that the node has nothing of begin anew.
     let (mut survivor, mut lines) = (Survivor::new(now), Vec::new());
     let mut news = unheard(log, state)?;
@@ -91,6 +91,7 @@ mod tests {
     use consensus::simulation::{Content, MemoryLog, log_of, read_entries, replica_record};
     use model::machine::Machine;
     use model::storage::memory::MemoryState;
+    use uuid::Uuid;
 
     use super::*;
     use crate::control_plane::meta::Meta;

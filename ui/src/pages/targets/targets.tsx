@@ -1,6 +1,7 @@
 // The targets page: what all gateways scrape, how that goes, and which targets relabeling has dropped.
 
 import { useState } from "preact/hooks";
+import { withParameters } from "../../api/request";
 import { useAnswer } from "../../api/use_answer";
 import { Bounded } from "../../parts/bounded";
 import { ParameterSwitch, Search } from "../../parts/fields";
@@ -31,6 +32,11 @@ interface Targets {
   droppedTargets: DiscoveredTarget[];
   droppedTargetCounts: Record<string, number> | null;
 }
+
+/** No pool has this name, so the answer has only the number of dropped targets of each pool. */
+const COUNTS_PATH = "api/v1/targets?state=dropped&scrapePool=__none__";
+/** With more dropped targets than this, a pool's list is loaded only on request. */
+const LOADED_AT_ONCE_MAX = 2000;
 
 const TONES = { up: "good", down: "bad", unknown: "plain" } as const;
 
@@ -75,7 +81,7 @@ const DROPPED_COLUMNS: Column<DiscoveredTarget>[] = [
 export function TargetsPage() {
   const state = useParameter("state");
   const isDropped = state === "dropped";
-  const asked = useAnswer<Targets>(`api/v1/targets?state=${isDropped ? "dropped" : "active"}`, { everyMs: 5000 });
+  const asked = useAnswer<Targets>(isDropped ? COUNTS_PATH : "api/v1/targets?state=active", { everyMs: 5000 });
   const [opened, setOpened] = useState<DiscoveredTarget>();
   const steps: Column<DiscoveredTarget> = {
     title: "Relabeling",
@@ -100,7 +106,7 @@ export function TargetsPage() {
       <Loaded asked={asked}>
         {(targets) =>
           isDropped ? (
-            <Dropped targets={targets} steps={steps} />
+            <Dropped counts={targets.droppedTargetCounts ?? {}} steps={steps} />
           ) : (
             <Active targets={targets.activeTargets} health={state} steps={steps} />
           )
@@ -162,28 +168,53 @@ function Active({
   );
 }
 
-function Dropped({ targets, steps }: { targets: Targets; steps: Column<DiscoveredTarget> }) {
-  const search = useParameter("search");
-  const found = byPool(
-    targets.droppedTargets.filter((it) => isFound(search, it.scrapePool, formatSeries(it.discoveredLabels))),
-  );
-  if (found.size === 0)
+function Dropped({ counts, steps }: { counts: Record<string, number>; steps: Column<DiscoveredTarget> }) {
+  const pools = Object.entries(counts).filter(([, count]) => count > 0);
+  if (pools.length === 0)
     return (
       <div class="card">
-        <Empty>No dropped target matches, or you lack the permission to see it.</Empty>
+        <Empty>There are no dropped targets, or you lack the permission to see them.</Empty>
       </div>
     );
+  const isFew = pools.reduce((sum, [, count]) => sum + count, 0) <= LOADED_AT_ONCE_MAX;
   return (
-    <Bounded items={[...found]} portion={30} noun="scrape pools">
-      {([pool, rows]) => (
-        <Card
-          key={pool}
-          title={pool}
-          aside={<Badge tone="plain">{formatCount(targets.droppedTargetCounts?.[pool] ?? rows.length)} dropped</Badge>}
-        >
-          <Table noun="dropped targets" columns={[...DROPPED_COLUMNS, steps]} rows={rows} portion={25} />
-        </Card>
-      )}
+    <Bounded items={pools} portion={30} noun="scrape pools">
+      {([pool, count]) => <DroppedPool key={pool} pool={pool} count={count} isFew={isFew} steps={steps} />}
     </Bounded>
+  );
+}
+
+/** The list is loaded once, because it can have hundreds of megabytes. Only the count is kept up to date. */
+function DroppedPool({
+  pool,
+  count,
+  isFew,
+  steps,
+}: {
+  pool: string;
+  count: number;
+  isFew: boolean;
+  steps: Column<DiscoveredTarget>;
+}) {
+  const search = useParameter("search");
+  const [isOpen, setOpen] = useState(isFew);
+  const asked = useAnswer<Targets>(
+    isOpen ? withParameters("api/v1/targets", { state: "dropped", scrapePool: pool }) : undefined,
+  );
+  const show = ({ droppedTargets }: Targets) => {
+    const rows = droppedTargets.filter((it) => isFound(search, pool, formatSeries(it.discoveredLabels)));
+    if (rows.length === 0) return <Empty>No dropped target matches.</Empty>;
+    return <Table noun="dropped targets" columns={[...DROPPED_COLUMNS, steps]} rows={rows} portion={25} />;
+  };
+  return (
+    <Card title={pool} aside={<Badge tone="plain">{formatCount(count)} dropped</Badge>}>
+      {isOpen ? (
+        <Loaded asked={asked}>{show}</Loaded>
+      ) : (
+        <Empty>
+          <button onClick={() => setOpen(true)}>Load targets</button>
+        </Empty>
+      )}
+    </Card>
   );
 }

@@ -77,7 +77,7 @@ async fn gateways_share_the_targets_and_others_take_over_from_those_that_go() {
         gateways.push(Gateway::start(name, node));
     }
     until_listed(&gateways, "abc").await;
-    let answers = gateways[1].registration.others().ask("?".into()).await;
+    let answers = gateways[1].registration.others().ask("?".into(), &[]).await;
     let expected = ["a", "c"].map(|name| (name.to_owned(), Ok(Bytes::from(format!("{name}?")))));
     assert_eq!(answers, expected);
     let overview = nodes[0].ingester.overview().await.scraping.unwrap();

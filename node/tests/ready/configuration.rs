@@ -1,0 +1,102 @@
+//! Mistakes in files and on the command line are reported.
+
+use std::fs;
+
+use loadtest::process::signal;
+
+use crate::trio::ask;
+use crate::varve::{Varve, this_second_ms};
+use crate::{await_status, await_text, listening_node, standalone, write};
+
+/// Each file with a valid text, and one that is invalid because of the last word.
+const FILES: [(&str, &str, &str, &str); 4] = [
+    (
+        "prometheus.yml",
+        "rule_files: [rules.yml]",
+        "scrape_configs: [{job_name: a, static_config: []}]",
+        "static_config",
+    ),
+    ("rules.yml", "groups: []", "groups: [{name: a, rulez: []}]", "rulez"),
+    (
+        "alertmanager.yml",
+        "{route: {receiver: a}, receivers: [{name: a}]}",
+        "route: {receiver: absent}",
+        "absent",
+    ),
+    ("limits.yml", "overrides: {}", "overrides: {a: {ingestion_rat: 1}}", "ingestion_rat"),
+];
+
+#[test]
+fn an_invalid_file_of_any_process_is_a_problem_until_it_is_corrected() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let path = |name: &str| folder.path().join(name).display().to_string();
+    let mut node = listening_node(folder.path());
+    node.start();
+    for (name, valid, ..) in FILES {
+        fs::write(path(name), valid).expect("there is room");
+    }
+    fs::write(path("prometheus.yml"), FILES[0].2).expect("there is room");
+    let mut front = standalone(&node, "gateway,ruler")
+        .with_variable("VARVE_CONFIG_FILE", &path("prometheus.yml"))
+        .with_variable("VARVE_ALERTMANAGER_CONFIG_FILE", &path("alertmanager.yml"))
+        .with_variable("VARVE_LIMITS_FILE", &path("limits.yml"));
+    front.start();
+    await_status(&node, "did you mean `static_configs`?");
+    let reload = |name: &str, text: &str| {
+        fs::write(path(name), text).expect("there is room");
+        signal(front.pid(), "-HUP").expect("it runs");
+    };
+    for (name, valid, invalid, word) in FILES {
+        reload(name, invalid);
+        let status = await_status(&node, word);
+        assert!(
+            status.contains("the configuration is invalid") && status.contains(name),
+            "{status}"
+        );
+        assert!(!status.contains("all is well"), "{status}");
+        reload(name, valid);
+    }
+    await_status(&node, "all is well");
+}
+
+#[test]
+fn habits_from_prometheus_get_a_hint() {
+    for flag in ["--config.file=prometheus.yml", "--storage.tsdb.path", "--web.console.libraries=a"]
+    {
+        let error = ask(&[flag]).expect_err("it is no command");
+        assert!(error.contains("`varve run`"), "{error}");
+    }
+    let flags = |help: &str| ask(&["run", help]).expect("it prints help").matches("[env:").count();
+    assert!(flags("-h") == 15 && flags("--help") > 50, "{}", flags("-h"));
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut node = Varve::new(folder.path());
+    let block = node.data.join("01BKGV7JBM69T2G1BGBGM6KB12");
+    fs::create_dir_all(&block).expect("there is room");
+    for name in ["meta.json", "index"] {
+        fs::write(block.join(name), "").expect("there is room");
+    }
+    node.start();
+    assert!(node.log().contains("varve import blocks"), "{}", node.log());
+    node.stop();
+    fs::remove_dir_all(block).expect("the directory exists");
+    node.start();
+    assert!(!node.log().contains("varve import"), "{}", node.log());
+}
+
+#[test]
+fn a_replica_label_without_a_cluster_label_is_logged_once() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut node = Varve::new(folder.path())
+        .with_variable("VARVE_HA_TRACKER_ENABLE", "true")
+        .with_variable("VARVE_HA_TRACKER_REPLICA", "replica");
+    node.start();
+    let (warning, now_ms) = ("but not the cluster label `cluster`", this_second_ms());
+    for labels in ["job=a", "cluster=a replica=a"] {
+        write(&node, &format!("__name__=up {labels} 1@{now_ms}"));
+    }
+    assert!(!node.log().contains(warning), "{}", node.log());
+    for replica in ["a", "b"] {
+        write(&node, &format!("__name__=up replica={replica} 1@{now_ms}"));
+    }
+    assert_eq!(await_text(warning, &node, || node.log()).matches(warning).count(), 1);
+}

@@ -1,0 +1,59 @@
+//! Disks are replaced one after the other, waiting only for `/-/ready`.
+
+use std::fs;
+use std::sync::atomic::AtomicBool;
+
+use ingester::control_plane::overview::{Overview, ReplicaState};
+
+use crate::trio::form;
+use crate::varve::Varve;
+use crate::{PARTITIONS, await_ready, await_status, get, load};
+
+fn replace_disk(node: &mut Varve) {
+    node.kill();
+    fs::remove_dir_all(&node.data).expect("the directory exists");
+    node.start();
+}
+
+#[test]
+fn all_disks_can_be_replaced_in_turn() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut nodes = form(folder.path(), &[PARTITIONS]);
+    await_status(&nodes[0], "all is well");
+    let ledger = folder.path().join("ledger");
+    let load = load::blast(&nodes[0].url(), 24, 3, &ledger);
+    load.run(&AtomicBool::new(false)).expect("the cluster accepts the load");
+    for (at, node) in nodes.iter_mut().enumerate() {
+        replace_disk(node);
+        if at == 1 {
+            node.kill();
+            node.start();
+        }
+        await_ready(node);
+        let overview: Overview =
+            node.client().data("/api/v1/status/cluster", &[]).expect("it answers");
+        let mut replicas = overview.partitions.iter().flat_map(|partition| &partition.replicas);
+        let is_member = |node: u64| overview.nodes.iter().any(|it| it.node == node);
+        assert!(
+            replicas.all(|it| is_member(it.node) && it.state != ReplicaState::Joins),
+            "{overview:#?}"
+        );
+    }
+    await_status(&nodes[0], "all is well");
+    load::assert_all_there(&nodes[0].url(), &ledger);
+}
+
+#[test]
+fn a_quorum_that_was_on_a_replaced_disk_is_reported_with_its_remedy() {
+    let folder = tempfile::tempdir().expect("there is room");
+    let mut nodes = form(folder.path(), &[PARTITIONS, ("VARVE_CLUSTER_REPLICATION_FACTOR", "1")]);
+    await_status(&nodes[0], "all is well");
+    replace_disk(&mut nodes[2]);
+    let status = await_status(&nodes[0], "was on disks that were replaced");
+    assert!(status.contains("varve cluster recover") && !status.contains("network"), "{status}");
+    let readiness = get(&nodes[2], "/-/ready");
+    assert!(
+        readiness.starts_with("503") && readiness.contains("varve cluster recover"),
+        "{readiness}"
+    );
+}
