@@ -109,6 +109,9 @@ pub(crate) struct ArchiveArgs {
     /// Output format: text for people, json for scripts.
     #[arg(short, long, value_enum, default_value_t = Output::Text, value_name = "FORMAT")]
     output: Output,
+    /// For a backup: the generation, as `varve backup ls` lists it. Defaults to the newest.
+    #[arg(long, value_name = "N")]
+    generation: Option<u64>,
     #[command(flatten)]
     config: Config,
 }
@@ -228,7 +231,7 @@ impl ArchiveArgs {
                  /api/v1/status/archive shows the location of any other"
             );
         };
-        let backup = Backup::open(&store).await?;
+        let backup = Backup::open_generation(&store, self.generation).await?;
         let store = match &backup {
             Some(backup) => backup.archive(),
             // Opening a mistyped directory for writing would create it.

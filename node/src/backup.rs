@@ -1,7 +1,9 @@
 //! `varve backup`: reads a running cluster through one of its nodes, and writes the backup with its own credentials.
 
+mod generations;
 mod node_api;
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -9,13 +11,16 @@ use anyhow::{Context as _, bail, ensure};
 use archive::backup::{
     BackupPreparation, BackupRun, BackupSource, BackupSummary, destination_failure,
 };
-use archive::store::{ArchiveStore, Config, open_store};
+use archive::store::{ArchiveStore, Config, open_for_reading, open_store};
 use chassis::{Context, jitter};
 use clap::Args;
 use model::calendar::rfc3339;
 use tokio::runtime::Handle;
+use transfer::backup::count_samples;
 use transfer::endpoint::HttpEndpoint;
 
+use self::generations::GenerationCommand;
+pub(crate) use self::generations::announce;
 use self::node_api::NodeApi;
 use crate::archive::{ProgressLine, absolute_url, short};
 use crate::cli::output::Output;
@@ -28,15 +33,31 @@ const RETRY_PAUSES_S: [u64; 3] = [1, 3, 10];
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(120);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
-/// What to back up, and where.
+/// A new generation, or a subcommand.
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(crate) struct BackupArgs {
+    #[command(subcommand)]
+    command: Option<GenerationCommand>,
     /// Destination: a directory on this machine, or a bucket in the format of --archive.url. It must be empty, or have
-    /// an earlier backup of the same cluster, which is updated.
-    #[arg(value_name = "URL")]
-    destination: String,
+    /// earlier generations of the same cluster, with which unchanged objects are shared.
+    #[arg(value_name = "URL", required = true)]
+    destination: Option<String>,
+    /// Number of generations to keep, which later runs remember. Defaults to 7, or 2 for a cluster without an archive.
+    #[arg(long, value_name = "N")]
+    keep: Option<NonZeroUsize>,
     #[command(flatten)]
     server: Server,
+    #[command(flatten)]
+    access: DestinationFlags,
+    /// Output format: text for people, json for scripts.
+    #[arg(short, long, value_enum, default_value_t = Output::Text, value_name = "FORMAT")]
+    output: Output,
+}
+
+/// Access to a backup's location.
+#[derive(Debug, Args)]
+struct DestinationFlags {
     /// File with the credentials for the destination, as for --archive.credentials-file. By default they come from the
     /// environment.
     #[arg(long = "backup.credentials-file", value_name = "FILE")]
@@ -53,56 +74,79 @@ pub(crate) struct BackupArgs {
     /// Connect to the destination through the proxy in `HTTPS_PROXY` or `HTTP_PROXY`.
     #[arg(long = "backup.proxy-from-environment")]
     proxy_from_environment: bool,
-    /// Output format: text for people, json for scripts.
-    #[arg(short, long, value_enum, default_value_t = Output::Text, value_name = "FORMAT")]
-    output: Output,
 }
 
 impl BackupArgs {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-        runtime.context("failed to start the async runtime")?.block_on(Box::pin(self.take()))
+        let runtime = runtime.context("failed to start the async runtime")?;
+        match &self.command {
+            Some(command) => runtime.block_on(Box::pin(command.run())),
+            None => runtime.block_on(Box::pin(self.take())),
+        }
     }
 
-    async fn take(self) -> anyhow::Result<()> {
+    async fn take(&self) -> anyhow::Result<()> {
         let endpoint = self.server.endpoint(None, &Handle::current())?;
-        let to = self.open()?;
+        let to = self.access.open(self.destination.as_deref().unwrap_or_default())?;
         let run = BackupRun::begin(to.clone(), Context::system().clock).await?;
         let (api, prepared) = prepare(&endpoint).await?;
-        let taken = Box::pin(transfer(&run, &to, &api, prepared)).await;
+        let taken = Box::pin(transfer(&run, &to, &api, prepared, self.keep)).await;
         api.release().await;
         let summary = taken?;
-        let BackupSummary { taken_ms, objects, bytes, copied_bytes, missing, warnings } = &summary;
+        let BackupSummary {
+            generation,
+            taken_ms,
+            objects,
+            bytes,
+            copied_bytes,
+            missing,
+            warnings,
+            ..
+        } = &summary;
         if matches!(self.output, Output::Json) {
             print(&serde_json::to_string(&summary)?)?;
         } else {
             let (time, size, copied) = (rfc3339(*taken_ms), short(*bytes), short(*copied_bytes));
             let state = if missing.is_empty() { "complete" } else { "partial" };
             print(&format!(
-                "backup of {time} at {to} is {state}: {objects} objects with {size}B, {copied}B copied"
+                "backup of {time} at {to} is {state}: generation {generation}, {objects} objects with {size}B, {copied}B copied"
             ))?;
             missing.iter().try_for_each(|it| print(&format!("the backup lacks {it}")))?;
             warnings.iter().try_for_each(|warning| print(&format!("warning: {warning}")))?;
         }
         ensure!(
             missing.is_empty(),
-            "the cluster could not provide all its samples, and the backup has the rest; check varve cluster status"
+            "the cluster could not provide all its samples, and the backup has the rest; check varve cluster status and varve archive verify"
         );
         Ok(())
     }
+}
 
-    fn open(&self) -> anyhow::Result<ArchiveStore> {
-        ensure!(self.destination != "memory:", "a backup in memory would be lost at once");
-        let config = Config {
-            url: Some(absolute_url(&self.destination)?),
+impl DestinationFlags {
+    fn open(&self, url: &str) -> anyhow::Result<ArchiveStore> {
+        open_store(&self.config(url)?)
+            .map_err(destination_failure)?
+            .context("the destination is empty")
+    }
+
+    /// Does not create a mistyped directory.
+    fn open_existing(&self, url: &str) -> anyhow::Result<ArchiveStore> {
+        let store = open_for_reading(&self.config(url)?).map_err(destination_failure)?;
+        store.context("the destination is empty")
+    }
+
+    fn config(&self, url: &str) -> anyhow::Result<Config> {
+        ensure!(url != "memory:", "a backup in memory would be lost at once");
+        Ok(Config {
+            url: Some(absolute_url(url)?),
             credentials_file: self.credentials_file.clone(),
             aws_profile: self.aws_profile.clone(),
             ca_file: self.ca_file.clone(),
             instance_credentials: self.instance_credentials,
             proxy_from_environment: self.proxy_from_environment,
             ..Config::default()
-        };
-        open_store(&config).map_err(destination_failure)?.context("the destination is empty")
+        })
     }
 }
 
@@ -130,6 +174,7 @@ async fn transfer(
     to: &ArchiveStore,
     api: &NodeApi,
     prepared: BackupPreparation,
+    keep: Option<NonZeroUsize>,
 ) -> anyhow::Result<BackupSummary> {
     if let Some(archive) = &prepared.archive {
         ensure!(
@@ -146,6 +191,8 @@ async fn transfer(
             .map(|it| api.store(&format!("on node {it}"), Some(*it)))
             .collect(),
         skips_head: false,
+        keep,
+        counter: Some(count_samples),
     };
     let mut line = ProgressLine::new("backed up", 0);
     let showing = async {

@@ -92,8 +92,8 @@ enum Command {
     /// Delete samples by selector and time range, after a preview. The node needs --web.enable-admin-api.
     Delete(Box<delete::DeleteArgs>),
 
-    /// Back up a running node or cluster. Copies only what the destination lacks. The node needs --web.enable-admin-api.
-    Backup(backup::BackupArgs),
+    /// Add a generation to the backup of a running node or cluster. The node needs --web.enable-admin-api.
+    Backup(Box<backup::BackupArgs>),
 
     /// Query a running node with PromQL or SQL. With --since, --start, --end or --step, PromQL runs as a range query, by default until now.
     Query(Box<query::QueryArgs>),
@@ -288,7 +288,7 @@ fn headings(command: &clap::Command) -> BTreeMap<clap::Id, &'static str> {
     let others = command.get_arguments().filter_map(|flag| {
         let heading = match flag.get_long()?.split_once('.')? {
             ("rules", _) => "Rules and alerts",
-            ("archive", "read-only") => "Storage",
+            ("archive", "read-only" | "generation") => "Storage",
             ("limits", "file") => return None,
             ("gateway" | "otlp" | "scrape" | "limits", _) => "Ingestion",
             _ => return None,

@@ -94,6 +94,10 @@ pub struct Config {
     #[arg(long = "archive.read-only")]
     pub archive_read_only: bool,
 
+    /// With --archive.read-only and a backup: the generation to serve. Defaults to the newest at the start.
+    #[arg(long = "archive.generation", value_name = "N", requires = "archive_read_only")]
+    pub archive_generation: Option<u64>,
+
     /// The querier's settings.
     #[command(flatten)]
     pub querier: querier::Config,

@@ -8,15 +8,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
+use archive::backup::Backup;
 use archive::imports::Overlap;
+use archive::store;
 use clap::{Args, Subcommand};
 use config::mistake::Mistake;
 use config::sections::global::ValidationScheme;
 use config::sections::relabel::{self, Rules};
 use config::values::HttpUrl;
 use model::relabel::LabelRule;
-use model::{Day, Labels, TimeRange, TimestampMs};
+use model::{Day, Labels, TenantId, TimeRange, TimestampMs};
 use tokio::runtime::Handle;
+use transfer::backup::GenerationSource;
 use transfer::blocks::BlockSource;
 use transfer::import::{DayAction, ImportOptions, ImportPlan, Importer};
 use transfer::remote_read::RemoteReadSource;
@@ -24,6 +27,7 @@ use transfer::source::ImportSource;
 use transfer::text::{FileFormat, FileSource};
 
 use self::bucket::BucketFlags;
+use crate::archive::absolute_url;
 use crate::cli::output::Output;
 use crate::cli::print;
 use crate::server::{Server, endpoint};
@@ -52,6 +56,22 @@ pub(crate) enum Import {
         /// Tenant to read from the source.
         #[arg(long = "source.tenant", value_name = "TENANT")]
         source_tenant: Option<String>,
+        #[command(flatten)]
+        flags: ImportFlags,
+    },
+    /// Import series from a backup that `varve backup` wrote, with their rollups. Select them with `--match`.
+    Backup {
+        /// The backup's directory or bucket URL, in the format of `--archive.url`.
+        #[arg(value_name = "LOCATION")]
+        location: String,
+        /// Generation to read, as `varve backup ls` lists it. Defaults to the newest.
+        #[arg(long, value_name = "N")]
+        generation: Option<u64>,
+        /// Tenant to read from the backup. Defaults to `--tenant`.
+        #[arg(long = "source.tenant", value_name = "TENANT")]
+        source_tenant: Option<String>,
+        #[command(flatten)]
+        bucket: BucketFlags,
         #[command(flatten)]
         flags: ImportFlags,
     },
@@ -101,9 +121,9 @@ pub(crate) struct ImportFlags {
     /// Write the values of `le` and `quantile` as Varve and Prometheus 3 scrape them: "1" becomes "1.0".
     #[arg(long)]
     normalize_le: bool,
-    /// What to import where Varve or another replica has samples of a series.
-    #[arg(long, value_enum, default_value = "fill", value_name = "MODE")]
-    overlap: Overlap,
+    /// What to import where Varve or another replica has samples of a series. Defaults to `fill`, and to `union` for a backup.
+    #[arg(long, value_enum, value_name = "MODE")]
+    overlap: Option<Overlap>,
     /// Directory for temporary files. Defaults to the system's.
     #[arg(long, value_name = "DIR")]
     work_dir: Option<PathBuf>,
@@ -154,6 +174,12 @@ impl Import {
                 )?;
                 flags.run(&RemoteReadSource::new(source, "", range), runtime)
             }
+            Self::Backup { location, generation, source_tenant, bucket, mut flags } => {
+                // A backup has the same scrapes as the cluster, so short gaps are filled too.
+                flags.overlap.get_or_insert(Overlap::Union);
+                let config = store::Config { url: Some(absolute_url(&location)?), ..bucket.into() };
+                flags.run_backup(&config, generation, source_tenant.as_deref(), runtime)
+            }
             Self::Openmetrics(arguments) => files(FileFormat::OpenMetrics, arguments),
             Self::Text(arguments) => files(FileFormat::Text, arguments),
             Self::VmJson(arguments) => files(FileFormat::VmJson, arguments),
@@ -169,9 +195,9 @@ impl ImportFlags {
         let plan = show::with_progress(&importer, || importer.plan())?;
         let mut json = show::plan_json(&plan);
         match self.output {
-            Output::Text => print(&show::plan(&plan))?,
+            Output::Text => print(&show::plan(&plan, source))?,
             Output::Json if self.dry_run => print(&json.to_string())?,
-            Output::Json => writeln!(io::stderr(), "{}", show::plan(&plan))?,
+            Output::Json => writeln!(io::stderr(), "{}", show::plan(&plan, source))?,
         }
         if self.dry_run {
             return Ok(());
@@ -184,6 +210,30 @@ impl ImportFlags {
         let errors = Vec::from_iter(report.errors);
         ensure!(errors.is_empty(), "the import is incomplete:\n  {}", errors.join("\n  "));
         Ok(())
+    }
+
+    fn run_backup(
+        &self,
+        config: &store::Config,
+        generation: Option<u64>,
+        tenant: Option<&str>,
+        runtime: &Handle,
+    ) -> anyhow::Result<()> {
+        let backup = runtime.block_on(async {
+            let store = store::open_for_reading(config).map_err(source_failure)?;
+            let store = store.context("the location is neither a bucket nor a directory")?;
+            let backup =
+                Backup::open_generation(&store, generation).await.map_err(source_failure)?;
+            backup.with_context(|| format!("there is no backup at {store}"))
+        })?;
+        let tenant = tenant.or(self.tenant.as_deref()).map(TenantId::new).transpose()?;
+        let (tenant, clock) =
+            (tenant.unwrap_or_else(TenantId::anonymous), chassis::Context::system().clock);
+        let selectors = self.options()?.selectors;
+        let sources = GenerationSource::open(&backup, &tenant, &selectors, &clock, runtime)?;
+        // A day that fails at one resolution does not keep the other series from being imported.
+        let results: Vec<_> = sources.iter().map(|source| self.run(source, runtime)).collect();
+        results.into_iter().collect()
     }
 
     fn options(&self) -> anyhow::Result<ImportOptions> {
@@ -199,7 +249,7 @@ impl ImportFlags {
             normalizes_le: self.normalize_le,
             relabel: self.relabel_file.as_deref().map(read_rules).transpose()?.unwrap_or_default(),
             replica_labels: self.replica_labels.clone(),
-            overlap: self.overlap,
+            overlap: self.overlap.unwrap_or_default(),
             work_directory: self.work_dir.clone().unwrap_or_else(std::env::temp_dir),
             skips_damaged: self.skip_damaged,
             repeats: self.again,
@@ -225,6 +275,12 @@ impl ImportFlags {
         ensure!(answer.trim_start().starts_with(['y', 'Y']), "canceled; nothing was imported");
         Ok(())
     }
+}
+
+/// An error of a backup's store, with the flags of this command.
+fn source_failure(error: impl std::fmt::Display) -> anyhow::Error {
+    let text = error.to_string().replace("--archive.url", "the location");
+    anyhow::Error::msg(text.replace("--archive.", "--source.").replace("the archive", "the backup"))
 }
 
 fn read_rules(path: &Path) -> anyhow::Result<Arc<[LabelRule]>> {

@@ -1,21 +1,26 @@
-//! Backups: the objects of an archive at one moment, and a manifest that lists them.
+//! Backups: generations of an archive in one location. Each is a manifest that lists the objects of one moment.
 //!
 //! ```text
-//!  backup/started ─► recovery copies, inbox ─► tables ─► backup/<N>.json ─► delete what only N-1 listed
+//!  backup/started ─► recovery copies, inbox ─► tables ─► backup/<N>.json ─► delete the generations that expire
 //! ```
 //!
 //! # Guarantees
-//! - A backup is read only through its newest manifest, and a run never changes an object that this manifest lists. So
-//!   an interrupted run leaves the previous backup as it was.
+//! - A generation is read only through its manifest, and a run never changes an intact object that a manifest lists. So an
+//!   interrupted run leaves all generations as they were.
 //! - The tables in a manifest have all commits of its finished merges, and others only of the merge whose plan it has.
-//! - A backup is called complete only if it has what its own records name, whatever the stores have listed.
+//! - A generation is called complete only if it has what its own records name, whatever the stores have listed, and the
+//!   checksums of its samples were verified after they were stored.
 //!
 //! # Limits
-//! A manifest is held in memory, and lists at most [`OBJECTS_MAX`] objects.
+//! A run holds all manifests in memory. A location has at most [`OBJECTS_MAX`] objects.
 
+mod census;
 mod completeness;
+mod destination;
+mod generations;
 mod listing;
 mod manifest;
+mod rotation;
 mod run;
 #[cfg(test)]
 mod tests;
@@ -26,10 +31,11 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Day, Failure, FailureKind, TimestampMs};
-use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 
+pub use self::census::SampleCounter;
+pub use self::generations::{BackupGenerations, GenerationSummary};
 use self::listing::{find, list};
 use self::manifest::{Entry, Manifest};
 pub use self::run::{BackupRun, BackupSource, BackupSummary};
@@ -52,7 +58,7 @@ const OBJECTS_AT_ONCE: usize = 4;
 /// The result of an attempt, or why it has to be repeated.
 type Attempt<T> = Result<T, String>;
 
-/// A backup that has a manifest. Clones are the same.
+/// One generation of a backup. Clones are the same.
 #[derive(Debug, Clone)]
 pub struct Backup {
     store: ArchiveStore,
@@ -82,21 +88,46 @@ pub struct BackupDamage {
 }
 
 impl Backup {
-    /// The backup in `store`; `None` if that is an ordinary archive, or empty.
+    /// The newest generation in `store`; `None` if that is an ordinary archive, or empty.
     ///
     /// # Errors
     /// When no run has completed there, the manifest is damaged, or the store fails.
     pub async fn open(store: &ArchiveStore) -> Result<Option<Self>, Failure> {
+        Self::open_generation(store, None).await
+    }
+
+    /// As [`Self::open`], but a given `generation` has to exist.
+    ///
+    /// # Errors
+    /// As [`Self::open`], and when it does not.
+    pub async fn open_generation(
+        store: &ArchiveStore,
+        generation: Option<u64>,
+    ) -> Result<Option<Self>, Failure> {
+        let is_started = store.read_if_there(&Path::from(STARTED)).await?.is_some();
         // A backup that was copied into an archive's location is that archive once nodes use it.
-        if store.read_if_there(&Path::from(STARTED)).await?.is_none() || store.is_in_use().await? {
+        if is_started && generation.is_none() && store.is_in_use().await? {
             return Ok(None);
         }
-        let Some(manifest) = Manifest::newest(store).await? else {
-            return Err(incomplete(format!(
-                "the backup at {store} was started but never completed; run varve backup again"
-            )));
+        let numbers = Manifest::numbers(store).await?;
+        let number = match generation.or_else(|| numbers.last().copied()) {
+            Some(number) if numbers.contains(&number) => number,
+            Some(number) => return Err(no_generation(store, number, &numbers)),
+            None if is_started => {
+                return Err(incomplete(format!(
+                    "the backup at {store} was never completed, or its generations were removed; run varve backup again"
+                )));
+            }
+            None => return Ok(None),
         };
-        Ok(Some(Self { store: store.clone(), manifest: Arc::new(manifest) }))
+        let manifest = Arc::new(Manifest::read(store, number).await?);
+        Ok(Some(Self { store: store.clone(), manifest }))
+    }
+
+    /// Its number. The first one in a location is 1.
+    #[must_use]
+    pub fn generation(&self) -> u64 {
+        self.manifest.number
     }
 
     /// The archive that it contains, read-only, with the original modification times.
@@ -141,6 +172,12 @@ impl Backup {
         Ok(stored)
     }
 
+    /// The locations of its objects that are not among `stored`, or have another size.
+    fn absent<'a>(&'a self, stored: &'a BTreeMap<Path, u64>) -> impl Iterator<Item = &'a Path> {
+        let objects = self.manifest.objects.iter();
+        objects.filter(|it| stored.get(it.location()) != Some(&it.bytes)).map(Entry::location)
+    }
+
     async fn check(
         &self,
         entry: &Entry,
@@ -180,8 +217,12 @@ impl Backup {
                 top(path) == "merges" && (is_transferred || path.extension() == Some("json"));
             theirs.is_some() && (is_record || ["gaps", "unrestored"].contains(&top(path)))
         };
-        let is_foreign = |path| self.manifest.get(path).is_none() && !is_of_restore(path);
-        if present.keys().any(is_foreign) || (theirs.is_some() && theirs != ours && !is_transferred)
+        let is_foreign = |(path, bytes): (&Path, &u64)| {
+            self.manifest.get(path).is_none()
+                && !is_of_restore(path)
+                && !is_placeholder(path, *bytes)
+        };
+        if present.iter().any(is_foreign) || (theirs.is_some() && theirs != ours && !is_transferred)
         {
             return Err(rejected(format!(
                 "{to} is not empty; restore the backup to an empty directory or prefix"
@@ -196,7 +237,7 @@ impl Backup {
     /// Returns the objects that differ from the manifest. They do not keep the rest from being restored.
     ///
     /// # Errors
-    /// When `to` has other objects, the backup is replaced meanwhile, or a store fails.
+    /// When `to` has other objects, the generation is removed meanwhile, or a store fails.
     pub async fn copy_to(&self, to: &ArchiveStore) -> Result<Vec<Path>, Failure> {
         let (stored, present) = (self.stored_sizes().await?, self.check_destination(to).await?);
         let copy = ArchiveCopy::new(self.store.clone(), to.clone());
@@ -219,9 +260,10 @@ impl Backup {
         let copied: Vec<_> =
             stream::iter(copies).buffer_unordered(OBJECTS_AT_ONCE).try_collect().await?;
         damaged.extend(copied.into_iter().flatten());
-        if Manifest::newest_number(&self.store).await? != self.manifest.number {
+        if !Manifest::numbers(&self.store).await?.contains(&self.generation()) {
             return Err(incomplete(format!(
-                "a newer backup replaced the one at {} while it was copied; empty {to} and restore again",
+                "generation {} at {} was removed while it was copied; empty {to} and restore another one",
+                self.generation(),
                 self.store
             )));
         }
@@ -245,28 +287,17 @@ impl Backup {
             && later.iter().all(|merge| merge.day == Day::NONE)
             && theirs.finished(number).await? == ours.finished(number).await?)
     }
-
-    /// Deletes those of `candidates` that this backup does not list.
-    async fn prune(&self, candidates: Vec<Path>) -> Result<(), ArchiveError> {
-        let mut kept: Vec<&Path> = self.manifest.objects.iter().map(Entry::location).collect();
-        kept.sort_unstable();
-        for path in candidates {
-            if path.as_ref() == STARTED || kept.binary_search(&&path).is_ok() {
-                continue;
-            }
-            match self.store.objects().delete(&path).await {
-                Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
-                Err(error) => return Err(ArchiveError::store("delete", &path)(error)),
-            }
-        }
-        Ok(())
-    }
 }
 
 /// The size of every object in `store`.
 async fn sizes(store: &ArchiveStore) -> Result<BTreeMap<Path, u64>, Failure> {
     let objects = list(store, &Path::default()).await?;
     Ok(objects.into_iter().map(|object| (object.path, object.bytes)).collect())
+}
+
+/// Whether an object leaves a location empty: consoles, file systems and desktops create folder markers and hidden files.
+fn is_placeholder(path: &Path, bytes: u64) -> bool {
+    (bytes == 0 && !["nodes", "leases"].contains(&top(path))) || top(path).starts_with('.')
 }
 
 /// The first part of a name.
@@ -290,6 +321,16 @@ pub fn destination_failure(error: impl Into<Failure>) -> Failure {
     let text = failure.message.into_owned();
     let text = WORDS.iter().fold(text, |text, (from, to)| text.replace(from, to));
     Failure::new(failure.kind, failure.id, text)
+}
+
+fn no_generation(store: &ArchiveStore, number: u64, known: &[u64]) -> Failure {
+    let known: Vec<String> = known.iter().map(u64::to_string).collect();
+    rejected(match known.is_empty() {
+        true => format!("there is no backup at {store}, so it has no generation {number}"),
+        false => {
+            format!("the backup at {store} has no generation {number}, only {}", known.join(", "))
+        }
+    })
 }
 
 fn rejected(text: String) -> Failure {

@@ -156,6 +156,15 @@ pub(crate) fn json<T: DeserializeOwned>(
     path: &str,
     form: &[(&str, &str)],
 ) -> Result<T, FetchError> {
+    Ok(envelope::<Envelope<T>>(endpoint, path, form)?.data)
+}
+
+/// As [`json`], but the whole response.
+pub(crate) fn envelope<T: DeserializeOwned>(
+    endpoint: &HttpEndpoint,
+    path: &str,
+    form: &[(&str, &str)],
+) -> Result<T, FetchError> {
     let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(form).finish();
     let method = if form.is_empty() { Method::GET } else { Method::POST };
     let mut request = endpoint.request(method, path, body.into());
@@ -164,12 +173,8 @@ pub(crate) fn json<T: DeserializeOwned>(
         HeaderValue::from_static("application/x-www-form-urlencoded"),
     );
     let mut fetched = Fetched::send(endpoint, path, request)?;
-    let envelope: Envelope<T> =
-        serde_json::from_slice(&fetched.body(JSON_BYTES_MAX)?).map_err(|error| {
-            InputError::Failed(format!(
-                "unexpected response from {}: {error}; check --url",
-                fetched.url
-            ))
-        })?;
-    Ok(envelope.data)
+    serde_json::from_slice(&fetched.body(JSON_BYTES_MAX)?).map_err(|error| {
+        let text = format!("unexpected response from {}: {error}; check --url", fetched.url);
+        InputError::Failed(text).into()
+    })
 }

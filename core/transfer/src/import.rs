@@ -25,6 +25,7 @@ mod report;
 mod schedule;
 mod sink;
 mod spill;
+mod stored_rollups;
 mod work_directory;
 
 use std::cell::Cell;
@@ -39,6 +40,7 @@ use parking_lot::Mutex;
 use self::api::ImportApi;
 pub use self::continuity::SeriesContinuity;
 pub use self::error::ImportFailure;
+pub(crate) use self::join::coarsen;
 pub use self::options::ImportOptions;
 pub use self::plan::{DayAction, ImportPlan, PlannedDays};
 use self::plan::{FIRST_DAY, PlannedDay};
@@ -110,6 +112,9 @@ impl<'a> Importer<'a> {
     /// When the source or the cluster cannot be read.
     pub fn plan(&self) -> Result<ImportPlan, ImportFailure> {
         let mut plan = self.plan_days()?;
+        if self.source.is_backup() {
+            return Ok(plan);
+        }
         match self.continuity(&plan) {
             Ok(continuity) => plan.continuity = continuity,
             Err(error) => plan.warnings.push(format!("cannot compare with live series: {error}")),
@@ -151,6 +156,7 @@ impl<'a> Importer<'a> {
             let verified = self.report.lock();
             report.verified_samples = verified.verified_samples;
             report.overlapping_series = verified.overlapping_series;
+            report.thinned_days.clone_from(&verified.thinned_days);
             report.errors.extend(verified.errors.iter().cloned());
         }
         Ok(report)

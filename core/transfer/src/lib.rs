@@ -1,9 +1,10 @@
 //! The client side of import and export. It runs in the commands, and talks to a cluster over HTTP.
 //!
 //! ```text
-//!  blocks, remote_read, text ─► source ─► import ─► the cluster's archive ─► verify, export
+//!  backup, blocks, remote_read, text ─► source ─► import ─► the cluster's archive ─► verify, export
 //! ```
 
+pub mod backup;
 pub mod blocks;
 pub mod endpoint;
 pub mod export;

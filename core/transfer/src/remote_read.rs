@@ -1,5 +1,8 @@
 //! Reads from a server by remote read: as the source of an import, and from Varve itself.
 
+mod thinned;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use archive::raw::DaySamples;
@@ -107,6 +110,14 @@ impl ImportSource for RemoteReadSource {
             })?;
         }
         Ok(())
+    }
+
+    fn thinned_days(
+        &self,
+        days: &[Day],
+        selectors: &[Vec<Matcher>],
+    ) -> Result<BTreeSet<Day>, InputError> {
+        thinned::thinned_days(&self.endpoint, days, selectors)
     }
 }
 

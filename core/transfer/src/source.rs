@@ -1,12 +1,14 @@
-//! What an import reads from: blocks, a server or files.
+//! What an import reads from: blocks, a server, files or a backup.
 //!
 //! A source only decodes. Matchers, labels, time limits, order, duplicates and days are the pipeline's work, so that they
 //! behave the same for all sources.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use archive::raw::DaySamples;
-use model::{Histogram, Labels, Matcher, Rollup, Tier, TimeRange};
+use model::rollup::{DetailedRollup, HistogramRollup};
+use model::{Day, Histogram, Labels, Matcher, Rollup, Tier, TimeRange};
 
 /// A source of history. Its methods block, and are called from several threads, none of which belongs to a runtime.
 pub trait ImportSource: Send + Sync {
@@ -26,6 +28,23 @@ pub trait ImportSource: Send + Sync {
         filter: &SourceFilter,
         sink: &mut dyn SeriesSink,
     ) -> Result<(), InputError>;
+
+    /// Those of `days` on which it returns only some samples of selected series, because it has downsampled them.
+    ///
+    /// # Errors
+    /// When the source cannot be asked.
+    fn thinned_days(
+        &self,
+        _days: &[Day],
+        _selectors: &[Vec<Matcher>],
+    ) -> Result<BTreeSet<Day>, InputError> {
+        Ok(BTreeSet::new())
+    }
+
+    /// Whether it is Varve's own backup. Its labels need no check, and it is meant to bring deleted samples back.
+    fn is_backup(&self) -> bool {
+        false
+    }
 }
 
 /// What a source has.
@@ -87,8 +106,23 @@ pub trait SeriesSink {
     /// Adds estimated rollups at the unit's resolution. Each timestamp is the end of a window, and a multiple of its width.
     fn rollups(&mut self, rollups: DaySamples<'_, Rollup>) -> Result<(), InputError>;
 
+    /// Adds exact rollups at the unit's resolution, each window once. A sink without support counts them as skipped.
+    fn stored_rollups(&mut self, _rollups: StoredRollups<'_>) -> Result<(), InputError> {
+        self.skipped("series with rollups", 1, "a series of a backup");
+        Ok(())
+    }
+
     /// Counts what cannot be imported. `what` is a plural, such as `downsampled native histograms`.
     fn skipped(&mut self, what: &'static str, count: u64, example: &str);
+}
+
+/// Rollups of one series, as Varve's tables have them.
+#[derive(Debug, Clone, Copy)]
+pub enum StoredRollups<'a> {
+    /// Of floats.
+    Floats(DaySamples<'a, DetailedRollup>),
+    /// Of native histograms.
+    Histograms(DaySamples<'a, HistogramRollup>),
 }
 
 /// Why a source could not be read. The text names the place, the cause and the remedy.

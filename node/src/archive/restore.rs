@@ -153,15 +153,17 @@ impl RestoreArgs {
             let config = Config { url: Some(from.clone()), ..self.archive.config.clone() };
             let store =
                 open_for_reading(&config)?.context("--from is neither a bucket nor a directory")?;
-            let backup = Backup::open(&store).await?.with_context(|| {
+            let backup = Backup::open_generation(&store, self.archive.generation).await?.with_context(|| {
                 format!("there is no backup at {store}; to restore the archive of a lost cluster, use --archive.url without --from")
             })?;
             // So that a dry run reports it too.
             if let Some(to) = open_for_reading(&Config { url: Some(url.to_owned()), ..config })? {
                 backup.check_destination(&to).await?;
             }
+            crate::backup::announce(&backup).await;
             return Ok((backup.archive(), Some(backup)));
         }
+        ensure!(self.archive.generation.is_none(), "--generation needs a backup in --from");
         ensure!(
             !is_own || Path::new(url).exists(),
             "set --archive.url to the archive of the lost cluster, or --from to a backup"

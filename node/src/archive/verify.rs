@@ -118,7 +118,10 @@ async fn verify_backup(backup: &Backup, output: Output) -> anyhow::Result<Vec<St
     if damaged.is_empty() {
         let missing = backup.missing(&Context::system().clock).await?;
         if missing.is_empty() && matches!(output, Output::Text) {
-            print(&format!("backup of {time} has all its {objects} objects"))?;
+            let generation = backup.generation();
+            print(&format!(
+                "backup of {time} has all its {objects} objects (generation {generation})"
+            ))?;
         }
         return Ok(missing);
     }
@@ -129,8 +132,9 @@ async fn verify_backup(backup: &Backup, output: Output) -> anyhow::Result<Vec<St
         Output::Json => print(&serde_json::json!({ "damaged": damaged }).to_string())?,
     }
     bail!(
-        "{} of {objects} objects of the backup are damaged or missing; delete them, and run varve backup again",
-        damaged.len()
+        "{} of {objects} objects of generation {} are damaged or missing; delete them, and run varve backup again",
+        damaged.len(),
+        backup.generation()
     )
 }
 

@@ -1,4 +1,4 @@
-//! The flags for access to the bucket that `varve import blocks` reads. They mirror those of the archive.
+//! The flags for access to the bucket that `varve import` reads. They mirror those of the archive.
 
 use std::path::PathBuf;
 

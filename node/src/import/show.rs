@@ -12,13 +12,14 @@ use tokio::time::Instant;
 use transfer::import::{
     DayAction, ImportPlan, ImportProgress, ImportReport, ImportStage, Importer, PlannedDays,
 };
+use transfer::source::ImportSource;
 
 use crate::cli::output::table;
 
 /// Returns to the start of the line, and erases it.
 const CLEAR_LINE: &str = "\r\x1b[K";
 
-pub(super) fn plan(plan: &ImportPlan) -> String {
+pub(super) fn plan(plan: &ImportPlan, source: &dyn ImportSource) -> String {
     let (mut lines, rows) = (vec![plan.summary.clone()], plan.rows());
     lines.push(match rows.is_empty() {
         true => "the source has no samples to import".to_owned(),
@@ -27,9 +28,12 @@ pub(super) fn plan(plan: &ImportPlan) -> String {
     if rows.iter().any(|days| days.action == DayAction::Expired) {
         lines.push("to keep older days, raise the retention in storage.archive first".to_owned());
     }
-    lines.push(match &plan.continuity {
-        Some(it) => format!("{}% of the source's newest series continue in Varve", it.percent),
-        None => "labels were not checked: there are no recent series to compare".to_owned(),
+    lines.extend(match &plan.continuity {
+        Some(it) => {
+            Some(format!("{}% of the source's newest series continue in Varve", it.percent))
+        }
+        None if source.is_backup() => None,
+        None => Some("labels were not checked: there are no recent series to compare".to_owned()),
     });
     let labels = plan.continuity.iter().flat_map(|it| &it.warning);
     lines.extend(plan.warnings.iter().chain(labels).map(|it| format!("warning: {it}")));
@@ -84,6 +88,12 @@ pub(super) fn report(report: &ImportReport) -> String {
     }
     for (what, skipped) in &report.skipped {
         lines.push(format!("skipped {} {what}, such as {}", skipped.count, skipped.example));
+    }
+    if let Some((first, last)) = report.thinned_days.first().zip(report.thinned_days.last()) {
+        lines.push(format!(
+            "warning: {} from {first} to {last} arrived thinned, with only the first and the last sample of each rollup",
+            days(report.thinned_days.len())
+        ));
     }
     lines.extend(report.verified_samples.map(|samples| format!("verified {samples} samples")));
     if report.overlapping_series > 0 {

@@ -41,7 +41,7 @@ pub(super) async fn start(
     register_metrics(&context);
     let server = bind_server(&config, &context, &readiness).await?;
     let store = loop {
-        match contents(&store).await {
+        match contents(&store, config.archive_generation).await {
             Ok(Some(store)) => break store,
             Ok(None) => {
                 return Err(StartError::ReadOnly(format!(
@@ -105,8 +105,11 @@ fn open(config: &Config) -> Result<ArchiveStore, StartError> {
 }
 
 /// The archive at `store`, or in the backup there.
-async fn contents(store: &ArchiveStore) -> Result<Option<ArchiveStore>, Failure> {
-    if let Some(backup) = Backup::open(store).await? {
+async fn contents(
+    store: &ArchiveStore,
+    generation: Option<u64>,
+) -> Result<Option<ArchiveStore>, Failure> {
+    if let Some(backup) = Backup::open_generation(store, generation).await? {
         return Ok(Some(backup.archive()));
     }
     Ok(store.owner().await?.map(|_| store.clone()))

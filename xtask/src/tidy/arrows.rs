@@ -62,6 +62,7 @@ const ARROWS: &[Row] = &[
             "client",
             "config",
             "exposition",
+            "head",
             "model",
             "promql",
             "remote-read",

@@ -42,7 +42,10 @@ impl Backup {
         let survey = Box::pin(RestoreSurvey::read(&archive)).await?;
         let plan = Merges::new(archive.clone()).open(merge + 1).await?;
         let begun = merge + u64::from(plan.is_some());
-        let mut required = Box::pin(self.missing_for_tables(begun, clock)).await?;
+        let Shortfall { mut required, mut lost } =
+            Box::pin(self.missing_for_tables(begun, clock)).await?;
+        let damaged = self.manifest.objects.iter().filter(|entry| entry.is_damaged);
+        lost.extend(damaged.map(|entry| format!("an intact copy of {}", entry.path)));
         if survey.newest.number != merge {
             required.insert(format!("the record of compaction {merge}"));
         }
@@ -55,7 +58,7 @@ impl Backup {
             }
         }
         let gaps = Box::pin(ArchiveGaps::new(archive, Arc::clone(clock)).find()).await?;
-        let mut lost: BTreeSet<_> = gaps.iter().map(|gap| format!("samples of {gap}")).collect();
+        lost.extend(gaps.iter().map(|gap| format!("samples of {gap}")));
         lost.extend(survey.missing.iter().map(|gap| format!("samples of {gap}")));
         if let Some(plan) = plan {
             let inputs = plan.inputs.iter().map(|input| &input.path).chain(&plan.recovered);
@@ -70,9 +73,9 @@ impl Backup {
         &self,
         begun: u64,
         clock: &Arc<dyn Clock>,
-    ) -> Result<BTreeSet<String>, Failure> {
+    ) -> Result<Shortfall, Failure> {
         let all = SampleTables::new(self.archive(), Arc::clone(clock));
-        let (mut missing, mut logged) = (BTreeSet::new(), BTreeSet::new());
+        let (mut missing, mut logged) = (Shortfall::default(), BTreeSet::new());
         for tenant in all.tenants().await? {
             let tables = all.of_tenant(&tenant);
             let snapshots = try_join_all(tables.iter().map(DeltaTable::snapshot)).await?;
@@ -80,7 +83,7 @@ impl Backup {
                 logged.extend(snapshot.is_some().then(|| table.path().clone()));
                 let merge = merge_of(snapshot.as_deref());
                 if merge > begun {
-                    missing.insert(format!("the record of compaction {merge}"));
+                    missing.required.insert(format!("the record of compaction {merge}"));
                 }
                 let files = snapshot.iter().flat_map(|snapshot| snapshot.files());
                 let absent = files.map(|file| (table.locate(&file.path), file.bytes)).filter(
@@ -88,14 +91,14 @@ impl Backup {
                         self.manifest.get(path).is_none_or(|entry| entry.bytes != *bytes)
                     },
                 );
-                missing.extend(absent.map(|(path, _)| path.to_string()));
+                missing.lost.extend(absent.map(|(path, _)| path.to_string()));
             }
         }
         // Table files are taken from a log, so each must be in a table that has one.
         for entry in self.manifest.objects.iter().filter(|entry| entry.is_table_file()) {
             let table: Path = entry.path.parts().take(3).collect();
             if !logged.contains(&table) {
-                missing.insert(format!("the log of {table}"));
+                missing.required.insert(format!("the log of {table}"));
             }
         }
         Ok(missing)

@@ -21,7 +21,7 @@ use crate::delta::DeltaTable;
 use crate::error::ArchiveError;
 use crate::merges::Merges;
 use crate::store::ArchiveStore;
-use crate::tables::SampleTables;
+use crate::tables::{SampleTables, tail_of};
 
 /// Directories with records that do not depend on the order of listing. Days that wait to be imported are left out.
 pub(super) const RECORDS: [&str; 6] =
@@ -120,6 +120,7 @@ async fn table_objects(
         path: table.locate(&file.path),
         bytes: file.bytes,
         modified_ms: file.written_ms,
+        tail: tail_of(file),
         ..Entry::default()
     }));
     Ok(Ok(objects))
@@ -162,7 +163,7 @@ fn number_of(entry: &Entry) -> Option<u64> {
     entry.path.filename()?.split_once('.')?.0.parse().ok()
 }
 
-/// All objects below `directory`, sorted by name.
+/// All objects below `directory`, sorted by name, without the markers of folders that have objects.
 pub(super) async fn list(store: &ArchiveStore, directory: &Path) -> Result<Vec<Entry>, Failure> {
     let objects = store.objects().list(Some(directory).filter(|it| !it.is_root()));
     let objects = objects.take(OBJECTS_MAX + 1).and_then(|object| ready(Ok(Entry::from(object))));
@@ -173,6 +174,16 @@ pub(super) async fn list(store: &ArchiveStore, directory: &Path) -> Result<Vec<E
     })?;
     check_count(store, objects.len())?;
     objects.sort_unstable_by(|one, other| one.path.cmp(&other.path));
+    // The listing drops the trailing slash of a marker's name.
+    let is_marker = |entry: &&Entry| {
+        let prefix = format!("{}/", entry.path);
+        let first = objects.partition_point(|it| it.path.as_ref() < prefix.as_str());
+        entry.path == *directory
+            || objects.get(first).is_some_and(|it| it.path.as_ref().starts_with(&prefix))
+    };
+    let empty = objects.iter().filter(|entry| entry.bytes == 0);
+    let markers: BTreeSet<Path> = empty.filter(is_marker).map(|it| it.path.clone()).collect();
+    objects.retain(|entry| entry.bytes > 0 || !markers.contains(&entry.path));
     Ok(objects)
 }
 

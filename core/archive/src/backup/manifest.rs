@@ -1,20 +1,26 @@
-//! `backup/<N>.json`: the list of a backup's objects. Creating it completes the backup.
+//! `backup/<N>.json`: the list of a generation's objects. Creating it completes the generation.
+
+use std::num::NonZeroUsize;
 
 use model::{Failure, TimestampMs};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStoreExt as _, PutMode};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::census::Census;
 use super::{FOLDER, incomplete, list, top};
 use crate::deletes::LISTS;
 use crate::error::ArchiveError;
+use crate::raw::FileTail;
 use crate::store::ArchiveStore;
 use crate::{checksum, sealed_json};
 
 /// The format of a backup without deletes.
 const FIRST_FORMAT: u32 = 1;
 /// Versions that would restore deleted samples reject this format.
-const FORMAT: u32 = 2;
+const DELETES_FORMAT: u32 = 2;
+/// Versions whose runs would delete all other generations reject this format.
+const FORMAT: u32 = 3;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Manifest {
@@ -26,6 +32,14 @@ pub(super) struct Manifest {
     /// Whether it was taken without recovery copies on purpose.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) skips_head: bool,
+    /// The cluster's id, since `varve.json` may get lost. `None` before format 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) cluster: Option<String>,
+    /// How many generations the operator has chosen to keep, in this run or an earlier one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) keep: Option<NonZeroUsize>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) census: Option<Census>,
     /// Sorted by path.
     pub(super) objects: Vec<Entry>,
 }
@@ -41,10 +55,16 @@ pub(super) struct Entry {
     /// `None` for table files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) crc32c: Option<u32>,
-    /// Its name in the backup, if the previous backup had other contents under `path`. Otherwise empty.
+    /// Its name in the backup, if another generation had other contents under `path`. Otherwise empty.
     #[serde(default, skip_serializing_if = "Path::is_root")]
     #[serde(serialize_with = "write_path", deserialize_with = "read_path")]
     pub(super) stored_as: Path,
+    /// Whether the archive's object did not match its own checksums.
+    #[serde(default, rename = "damaged", skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_damaged: bool,
+    /// What a run verifies a table file by. It comes from the table's log.
+    #[serde(skip)]
+    pub(super) tail: Option<FileTail>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -55,23 +75,26 @@ struct Object<M> {
 }
 
 impl Manifest {
-    /// 0 without any.
-    pub(super) async fn newest_number(store: &ArchiveStore) -> Result<u64, Failure> {
-        let number = |entry: &Entry| {
-            let number: u64 = entry.path.filename()?.strip_suffix(".json")?.parse().ok()?;
-            (path_of(number) == entry.path).then_some(number)
-        };
-        Ok(list(store, &Path::from(FOLDER)).await?.iter().filter_map(number).max().unwrap_or(0))
+    /// The generations in `store`, ascending.
+    pub(super) async fn numbers(store: &ArchiveStore) -> Result<Vec<u64>, Failure> {
+        let objects = list(store, &Path::from(FOLDER)).await?;
+        Ok(objects.iter().filter_map(|entry| number_in(&entry.path)).collect())
     }
 
-    pub(super) async fn newest(store: &ArchiveStore) -> Result<Option<Self>, Failure> {
-        let path = match Self::newest_number(store).await? {
-            0 => return Ok(None),
-            number => path_of(number),
-        };
+    pub(super) async fn read(store: &ArchiveStore, number: u64) -> Result<Self, ArchiveError> {
+        let path = path_of(number);
         let read = async { store.objects().get(&path).await?.bytes().await };
-        let object = read.await.map_err(ArchiveError::store("read", &path))?;
-        Ok(Some(Self::decode(&path, &object)?))
+        Self::decode(&path, &read.await.map_err(ArchiveError::store("read", &path))?)
+    }
+
+    /// Runs before format 3 did not compare the checksums of table files.
+    pub(super) const fn has_verified_files(&self) -> bool {
+        self.cluster.is_some()
+    }
+
+    /// Whether it lists the stored object that `entry` names.
+    pub(super) fn shares(&self, entry: &Entry) -> bool {
+        self.get(&entry.path).is_some_and(|own| own.stored_as == entry.stored_as)
     }
 
     pub(super) fn get(&self, path: &Path) -> Option<&Entry> {
@@ -82,32 +105,31 @@ impl Manifest {
     /// Stores it, unless another run has completed since this one began.
     pub(super) async fn create(&self, store: &ArchiveStore) -> Result<(), Failure> {
         let (path, object) = (path_of(self.number), self.encode()?);
-        let created = store.objects().put_opts(&path, object.into(), PutMode::Create.into()).await;
+        let put = store.objects().put_opts(&path, object.clone().into(), PutMode::Create.into());
+        let created = put.await;
         // The response may have been lost, so what is stored decides.
-        match (Self::newest(store).await?, created) {
-            (Some(newest), _) if newest == *self => Ok(()),
-            (newest, Err(error)) if newest.as_ref().is_none_or(|it| it.number < self.number) => {
-                Err(ArchiveError::store("create", &path)(error).into())
-            }
-            _ => Err(incomplete(format!(
-                "another backup to {store} completed while this one was running, and is kept; run one at a time"
-            ))),
+        match (store.read_if_there(&path).await?, created) {
+            (Some(found), _) if found[..] == object[..] => Ok(()),
+            (None, Err(error)) => Err(ArchiveError::store("create", &path)(error).into()),
+            _ => Err(contested(store)),
         }
     }
 
     pub(super) fn encode(&self) -> Result<Vec<u8>, ArchiveError> {
         let checksum = checksum::UNSEALED.to_owned();
         let has_deletes = self.objects.iter().any(|entry| top(&entry.path) == LISTS);
-        let format = if has_deletes { FORMAT } else { FIRST_FORMAT };
+        let format = match self.cluster {
+            Some(_) => FORMAT,
+            None if has_deletes => DELETES_FORMAT,
+            None => FIRST_FORMAT,
+        };
         sealed_json::encode(&path_of(self.number), &Object { format, backup: self, checksum })
     }
 
     pub(super) fn decode(path: &Path, object: &[u8]) -> Result<Self, ArchiveError> {
         let damaged = |reason: String| ArchiveError::Damaged {
             object: path.clone(),
-            reason: format!(
-                "{reason}; use another backup, or delete it and run varve backup again"
-            ),
+            reason: format!("{reason}; choose another --generation, which varve backup ls lists"),
         };
         sealed_json::verify(path, object, FORMAT, damaged)?;
         let read = serde_json::from_slice::<Object<Self>>(object);
@@ -119,6 +141,11 @@ impl Entry {
     /// Where the backup has it.
     pub(super) fn location(&self) -> &Path {
         if self.stored_as.is_root() { &self.path } else { &self.stored_as }
+    }
+
+    /// Whether both are the same object of the archive, given that they have the same name.
+    pub(super) const fn is_version_of(&self, other: &Self) -> bool {
+        self.bytes == other.bytes && self.modified_ms == other.modified_ms
     }
 
     /// Whether it has samples or rollups of a table. Such a name is never used again.
@@ -137,6 +164,18 @@ impl From<ObjectMeta> for Entry {
 
 pub(super) fn path_of(number: u64) -> Path {
     Path::from(FOLDER).join(format!("{number:020}.json"))
+}
+
+/// The generation whose manifest has this name.
+pub(super) fn number_in(path: &Path) -> Option<u64> {
+    let number = path.filename()?.strip_suffix(".json")?.parse().ok()?;
+    (path_of(number) == *path).then_some(number)
+}
+
+pub(super) fn contested(store: &ArchiveStore) -> Failure {
+    incomplete(format!(
+        "another command changed the generations at {store} while this backup was running; run one at a time"
+    ))
 }
 
 fn write_path<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error> {

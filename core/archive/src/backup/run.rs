@@ -1,9 +1,7 @@
-//! One run of a backup: copies what the destination lacks, writes the manifest, and deletes what is no longer needed.
+//! One run of a backup: copies what the destination lacks, writes the manifest, and deletes the generations that expire.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
-use std::io;
-use std::path::PathBuf;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use futures::{StreamExt as _, stream};
@@ -15,19 +13,27 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::census::SampleCounter;
 use super::completeness::Shortfall;
-use super::listing::{Listing, RECORDS, is_json, list};
-use super::manifest::{Entry, Manifest};
+use super::destination::Destination;
+use super::generations::prune;
+use super::listing::{Listing, is_json, list};
+use super::manifest::{Entry, Manifest, contested};
+use super::rotation::Rotation;
 use super::{
-    Attempt, Backup, FOLDER, OBJECTS_AT_ONCE, OWNER, STARTED, destination_failure, incomplete,
-    rejected, sizes, top,
+    Attempt, Backup, OBJECTS_AT_ONCE, OWNER, STARTED, destination_failure, incomplete, rejected,
+    top,
 };
-use crate::copy::{ArchiveCopy, CopyProgress, checksum};
+use crate::copy::{CopyProgress, checksum};
 use crate::deletes::{ArchiveDeletes, LISTS};
 use crate::error::ArchiveError;
-use crate::random_id::random_id;
 use crate::retention::RetentionRecord;
 use crate::store::ArchiveStore;
+
+/// The default number of generations.
+const GENERATIONS: usize = 7;
+/// The same without an archive, where generations share no samples.
+const GENERATIONS_WITHOUT_ARCHIVE: usize = 2;
 
 /// How often the archive is listed before a run gives up. Each attempt keeps what the earlier ones have copied.
 const ATTEMPTS_MAX: usize = 20;
@@ -43,11 +49,19 @@ pub struct BackupSource {
     pub staged: Vec<ArchiveStore>,
     /// Whether the nodes were not asked for recovery copies, so that the backup is complete without them.
     pub skips_head: bool,
+    /// How many generations to keep, in this run and in later ones.
+    pub keep: Option<NonZeroUsize>,
+    /// Without it, the generation has no count of its samples.
+    pub counter: Option<SampleCounter>,
 }
 
 /// What a run has done.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct BackupSummary {
+    /// The number of the new generation.
+    pub generation: u64,
+    /// All generations that the location keeps, ascending.
+    pub generations: Vec<u64>,
     /// As [`Backup::taken_ms`].
     pub taken_ms: TimestampMs,
     /// Objects of the backup.
@@ -58,30 +72,25 @@ pub struct BackupSummary {
     pub copied_bytes: u64,
     /// What the cluster could not provide. The backup is complete only if this is empty.
     pub missing: Vec<String>,
-    /// Why objects of earlier backups remain.
+    /// What the cluster has lost since the previous generation, and what is wrong with earlier ones.
     pub warnings: Vec<String>,
 }
 
-/// A backup that is being taken. Between two directories, table files are hard-linked where possible.
+/// A backup that is being taken.
 #[derive(Debug)]
 pub struct BackupRun {
     to: ArchiveStore,
+    destination: Destination,
     clock: Arc<dyn Clock>,
     started_ms: TimestampMs,
-    previous: Manifest,
-    /// The sizes of the objects that the destination had at the start.
-    present: BTreeMap<Path, u64>,
     state: Mutex<RunState>,
 }
 
 #[derive(Debug, Default)]
 struct RunState {
-    /// What this run has stored, by the name in the archive.
-    stored: BTreeMap<Path, Entry>,
     progress: CopyProgress,
     /// The samples that the last attempt lacked.
     lost: BTreeSet<String>,
-    copied_bytes: u64,
 }
 
 impl BackupRun {
@@ -90,17 +99,9 @@ impl BackupRun {
     /// # Errors
     /// When the destination has something other than a backup, or fails.
     pub async fn begin(to: ArchiveStore, clock: Arc<dyn Clock>) -> Result<Self, Failure> {
-        let present = sizes(&to).await.map_err(destination_failure)?;
-        let is_in_use = present.keys().any(|path| ["nodes", "leases"].contains(&top(path)));
-        if is_in_use || !(present.is_empty() || present.contains_key(&Path::from(STARTED))) {
-            return Err(rejected(format!(
-                "{to} is neither empty nor a backup; choose an empty directory or prefix"
-            )));
-        }
-        let previous =
-            Manifest::newest(&to).await.map_err(destination_failure)?.unwrap_or_default();
+        let destination = Destination::open(&to).await.map_err(destination_failure)?;
         let started_ms = clock.now_ms();
-        Ok(Self { to, clock, started_ms, previous, present, state: Mutex::default() })
+        Ok(Self { to, destination, clock, started_ms, state: Mutex::default() })
     }
 
     /// How much of the current step is done.
@@ -112,7 +113,7 @@ impl BackupRun {
     /// Takes the backup.
     ///
     /// # Errors
-    /// When a store fails, or the source is incomplete or not the previous backup's. That backup remains valid.
+    /// When a store fails, or the source is incomplete or another cluster. Earlier generations remain valid.
     pub async fn take(&self, source: &BackupSource) -> Result<BackupSummary, Failure> {
         if let Some(archive) = &source.archive
             && archive.owner().await? != Some(source.cluster)
@@ -133,7 +134,7 @@ impl BackupRun {
         let mut reason = String::new();
         for _ in 0..ATTEMPTS_MAX {
             match Box::pin(self.attempt(source, &fixed)).await? {
-                Ok(backup) => return Box::pin(self.complete(backup)).await,
+                Ok(backup) => return Box::pin(self.complete(backup, source)).await,
                 Err(why) => reason = why,
             }
         }
@@ -143,13 +144,14 @@ impl BackupRun {
     /// Marks the destination as a backup of this cluster, and returns the entry of `varve.json`.
     async fn claim(&self, cluster: Uuid) -> Result<Entry, Failure> {
         let to = &self.to;
-        if let Some(other) = to.owner().await?.filter(|owner| *owner != cluster) {
+        let recorded = self.previous().and_then(|it| it.cluster.as_ref()?.parse::<Uuid>().ok());
+        if let Some(other) = to.owner().await?.or(recorded).filter(|owner| *owner != cluster) {
             return Err(rejected(format!(
                 "{to} has a backup of cluster {other}, but this is cluster {cluster}; choose another location"
             )));
         }
         let (started, owner) = (Path::from(STARTED), Path::from(OWNER));
-        if !self.present.contains_key(&started) {
+        if !self.destination.had(&started) {
             let put = to.objects().put(&started, "{}".into()).await;
             put.map_err(|error| to.explain(&error))?;
         }
@@ -164,7 +166,7 @@ impl BackupRun {
         source: &BackupSource,
         fixed: &[Entry],
     ) -> Result<Attempt<Backup>, Failure> {
-        let (archive, skips_head) = (source.archive.as_ref(), source.skips_head);
+        let archive = source.archive.as_ref();
         let listing = match archive {
             Some(archive) => Listing::of(archive, &self.clock).await?,
             None => Ok(Listing::default()),
@@ -173,13 +175,6 @@ impl BackupRun {
             Ok(listing) => listing,
             Err(reason) => return Ok(Err(reason)),
         };
-        if merge < self.previous.merge {
-            return Err(rejected(format!(
-                "the backup at {} has compaction {}, but the cluster's archive ends at {merge} and has lost data; keep \
-                 this backup, and choose another location",
-                self.to, self.previous.merge
-            )));
-        }
         if let Some(archive) = archive {
             let replaced = directories(fixed.iter());
             objects.retain(|entry| !replaced.contains(directory(entry)));
@@ -196,10 +191,33 @@ impl BackupRun {
         }
         objects.extend_from_slice(fixed);
         objects.sort_unstable_by(|one, other| one.path.cmp(&other.path));
-        let (number, taken_ms) = (self.previous.number + 1, self.started_ms);
-        let manifest = Arc::new(Manifest { number, taken_ms, merge, skips_head, objects });
-        let backup = Backup { store: self.to.clone(), manifest };
+        let manifest = Manifest {
+            number: self.destination.generations.numbers().last().map_or(1, |it| it + 1),
+            taken_ms: self.started_ms,
+            merge,
+            skips_head: source.skips_head,
+            cluster: Some(source.cluster.to_string()),
+            keep: source.keep.or_else(|| self.previous()?.keep),
+            census: None,
+            objects,
+        };
+        Box::pin(self.check(manifest, source.counter)).await
+    }
+
+    /// Reads the new generation as a restore would, and records in its manifest what it has.
+    async fn check(
+        &self,
+        manifest: Manifest,
+        counter: Option<SampleCounter>,
+    ) -> Result<Attempt<Backup>, Failure> {
+        let mut backup = Backup { store: self.to.clone(), manifest: Arc::new(manifest) };
+        let (mut census, damaged) = Box::pin(backup.count(counter, &self.clock)).await?;
+        for entry in &mut Arc::make_mut(&mut backup.manifest).objects {
+            entry.is_damaged |= damaged.contains(&entry.path);
+        }
         let Shortfall { required, lost } = backup.shortfall(&self.clock).await?;
+        census.missing = lost.len();
+        Arc::make_mut(&mut backup.manifest).census = counter.map(|_| census);
         // A loss that a second listing also has is damage in the cluster, which must not prevent backups.
         let earlier = std::mem::replace(&mut self.state.lock().lost, lost.clone());
         Ok(match required.iter().chain(lost.difference(&earlier)).next() {
@@ -236,35 +254,44 @@ impl BackupRun {
         self.store_all(staged, objects).await?.map_err(|why| self.failed(&why))
     }
 
-    /// Writes the manifest, and deletes what only earlier backups needed.
-    async fn complete(&self, backup: Backup) -> Result<BackupSummary, Failure> {
-        let lost = self.state.lock().lost.clone();
-        if self.previous.number > 0 && !lost.is_empty() {
-            let previous = Backup { manifest: Arc::new(self.previous.clone()), ..backup.clone() };
-            let known = previous.shortfall(&self.clock).await.unwrap_or_default().lost;
-            if let Some(missing) = lost.difference(&known).next() {
-                return Err(rejected(format!(
-                    "the cluster cannot provide {missing}, which the backup at {} may still have; keep this backup, \
-                     choose another location, and check varve cluster status",
-                    self.to
-                )));
-            }
+    /// Writes the manifest, and deletes the generations that expire.
+    async fn complete(
+        &self,
+        backup: Backup,
+        source: &BackupSource,
+    ) -> Result<BackupSummary, Failure> {
+        let earlier = &self.destination.generations;
+        if Manifest::numbers(&self.to).await.map_err(destination_failure)? != earlier.numbers() {
+            return Err(contested(&self.to));
         }
+        let present = backup.stored_sizes().await.map_err(destination_failure)?;
+        if let Some(path) = backup.absent(&present).next() {
+            return Err(self.failed(&format!(
+                "{path} was deleted there meanwhile; remove any lifecycle rule that expires objects, and retry"
+            )));
+        }
+        let default =
+            if source.archive.is_some() { GENERATIONS } else { GENERATIONS_WITHOUT_ARCHIVE };
+        let keep = backup.manifest.keep.map_or(default, NonZeroUsize::get);
+        let mut rotation = Rotation::new(source.counter, &self.clock);
+        Box::pin(rotation.rotate(&backup, &earlier.readable, keep)).await;
+        rotation.report_damage(&self.destination, &present);
+        let Rotation { kept, mut warnings, .. } = rotation;
         backup.manifest.create(&self.to).await.map_err(destination_failure)?;
-        // Later objects may belong to the next run, and other directories to the user.
-        let ours = [FOLDER, "copies", "inbox", "merges", "tenants"].into_iter().chain(RECORDS);
-        let ours: Vec<Path> = ours.map(Path::from).collect();
-        let mut candidates: Vec<Path> = self.present.keys().cloned().collect();
-        candidates.retain(|path| ours.iter().any(|directory| path.prefix_matches(directory)));
-        let unpruned = backup.prune(candidates).await.err().map(destination_failure);
-        let warning = unpruned.map(|error| format!("objects of earlier backups remain: {error}"));
+        if let Err(error) = prune(&self.to, self.destination.prunable(), &kept).await {
+            let error = destination_failure(error);
+            warnings.push(format!("objects of earlier backups remain: {error}"));
+        }
+        let missing = self.state.lock().lost.iter().cloned().collect();
         Ok(BackupSummary {
+            generation: backup.generation(),
+            generations: kept.iter().rev().map(Backup::generation).collect(),
             taken_ms: backup.taken_ms(),
             objects: backup.objects(),
             bytes: backup.manifest.objects.iter().map(|entry| entry.bytes).sum(),
-            copied_bytes: self.state.lock().copied_bytes,
-            missing: lost.into_iter().collect(),
-            warnings: warning.into_iter().collect(),
+            copied_bytes: self.destination.copied_bytes(),
+            missing,
+            warnings,
         })
     }
 
@@ -275,19 +302,17 @@ impl BackupRun {
     ) -> Result<Attempt<Vec<Entry>>, Failure> {
         let total_bytes = objects.iter().map(|entry| entry.bytes).sum();
         self.state.lock().progress = CopyProgress { done_bytes: 0, total_bytes };
-        let copies = stream::iter(objects).map(|object| self.store(from, object));
+        let copies = stream::iter(objects).map(|object| self.destination.store(from, object));
         let (mut copies, mut stored) = (copies.buffer_unordered(OBJECTS_AT_ONCE), Vec::new());
         let mut missing = None;
         while let Some(copied) = copies.next().await {
             match copied {
                 Ok(None) => {}
                 Ok(Some(entry)) => {
-                    let mut state = self.state.lock();
-                    state.progress.done_bytes += entry.bytes;
-                    state.stored.insert(entry.path.clone(), entry.clone());
+                    self.state.lock().progress.done_bytes += entry.bytes;
                     stored.push(entry);
                 }
-                Err(error @ ArchiveError::Store { action: "write" | "find", .. }) => {
+                Err(error @ ArchiveError::Store { action: "write" | "find" | "verify", .. }) => {
                     return Err(self.failed(&destination_failure(error).message));
                 }
                 // The rest is still copied, so that the next attempt is short.
@@ -310,57 +335,13 @@ impl BackupRun {
         }))
     }
 
-    /// Makes sure that the destination has `object`. `None` if it does not belong in a backup.
-    async fn store(
-        &self,
-        from: &ArchiveStore,
-        object: Entry,
-    ) -> Result<Option<Entry>, ArchiveError> {
-        let is_present = |entry: &Entry| self.present.get(entry.location()) == Some(&entry.bytes);
-        let is_same = |it: &Entry| (it.bytes, it.modified_ms) == (object.bytes, object.modified_ms);
-        let stored = self.state.lock().stored.get(&object.path).cloned();
-        let previous = self.previous.get(&object.path).filter(|entry| is_present(entry));
-        if let Some(known) = stored.or_else(|| previous.cloned()).filter(is_same) {
-            return Ok(Some(known));
-        }
-        let is_table_file = object.is_table_file();
-        if is_table_file && (is_present(&object) || self.link(from, &object.path).await) {
-            return Ok(Some(object));
-        }
-        let mut entry = object;
-        if let Some(previous) = previous {
-            // A move of the archive changes all modification times.
-            if previous.bytes == entry.bytes
-                && previous.crc32c == Some(checksum(from, &entry.path, entry.bytes).await?)
-            {
-                return Ok(Some(Entry { modified_ms: entry.modified_ms, ..previous.clone() }));
-            }
-            entry.stored_as = Path::from_iter([FOLDER, "changed", &random_id().to_string()]);
-        }
-        let copy = ArchiveCopy::new(from.clone(), self.to.clone());
-        let crc32c = copy.copy_as(&entry.path, entry.bytes, entry.location()).await?;
-        self.state.lock().copied_bytes += entry.bytes;
-        Ok(crc32c.map(|crc32c| Entry { crc32c: (!is_table_file).then_some(crc32c), ..entry }))
-    }
-
-    /// Whether a hard link could be made, which needs two directories on one file system.
-    async fn link(&self, from: &ArchiveStore, path: &Path) -> bool {
-        if !from.is_folder() || !self.to.is_folder() {
-            return false;
-        }
-        let (from, root) = (PathBuf::from(from.to_string()), PathBuf::from(self.to.to_string()));
-        let (original, link) = (from.join(path.as_ref()), root.join(path.as_ref()));
-        let linked = tokio::task::spawn_blocking(move || -> io::Result<()> {
-            fs::create_dir_all(link.parent().unwrap_or(&root))?;
-            fs::hard_link(original, &link)?;
-            let mut parents = link.ancestors().skip(1).take_while(|it| it.starts_with(&root));
-            parents.try_for_each(|parent| File::open(parent)?.sync_all())
-        });
-        matches!(linked.await, Ok(Ok(())))
+    fn previous(&self) -> Option<&Manifest> {
+        self.destination.generations.readable.last().map(|backup| &*backup.manifest)
     }
 
     fn failed(&self, reason: &str) -> Failure {
-        let kept = if self.previous.number > 0 { ", and the previous one is kept" } else { "" };
+        let kept =
+            if self.previous().is_some() { ", and earlier generations are kept" } else { "" };
         incomplete(format!("the backup to {} failed{kept}: {reason}", self.to))
     }
 }

@@ -1,7 +1,9 @@
 //! A backup is consistent whenever merges happen, and stays valid wherever the next run is interrupted.
 
 mod completeness;
+mod generations;
 
+use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,6 +13,7 @@ use futures::FutureExt as _;
 use model::clock::ManualClock;
 use model::deletes::DeleteList;
 use model::{Clock, Day, TenantId, Tier};
+use object_store::ObjectStoreExt as _;
 use uuid::Uuid;
 
 use super::*;
@@ -196,7 +199,8 @@ async fn an_interrupted_run_leaves_the_previous_backup_or_the_new_one() {
         to.reconnect();
         let found = contents(&open(&to).await.archive()).await;
         assert!(found == new || (found == old && taken.is_err()), "{requests}: {found:?}");
-        take(&source(&archive), &to).await.unwrap();
+        let last = BackupSource { keep: Some(NonZeroUsize::MIN), ..source(&archive) };
+        take(&last, &to).await.unwrap();
         let restored = empty().await.open();
         open(&to).await.copy_to(&restored).await.unwrap();
         assert_eq!(contents(&restored).await, new);
@@ -229,17 +233,13 @@ async fn a_run_copies_only_what_is_missing_and_keeps_foreign_objects() {
 }
 
 #[tokio::test]
-async fn nothing_replaces_a_backup_that_would_lose_its_data() {
+async fn a_backup_takes_no_other_cluster_and_overwrites_no_archive() {
     let (archive, to) = (archive_after(10).await, empty().await);
     take(&source(&archive), &to).await.unwrap();
     let before = contents(&open(&to).await.archive()).await;
-    advance(&archive, 10..15).await;
-    archive.objects().delete(&table(&archive).locate(&file(3))).await.unwrap();
     for (source, expected) in [
         (BackupSource { cluster: Uuid::max(), ..BackupSource::default() }, "a backup of cluster"),
-        (source(&archive_after(5).await), "has lost data"),
         (source(&empty().await.open()), "the archive is missing"),
-        (source(&archive), "3.parquet is missing"),
     ] {
         let error = take(&source, &to).await.unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
@@ -272,6 +272,11 @@ fn the_manifest_equals_its_golden_file() {
     assert_eq!(locations, ["backup/changed/7", "tenants/a%2A/raw/day=2026-11-22/1.parquet"]);
     assert_eq!(decoded.encode().unwrap(), golden);
     assert!(Manifest::decode(&manifest::path_of(3), golden).is_err());
+    let golden = include_bytes!("golden/00000000000000000003.json");
+    let decoded = Manifest::decode(&manifest::path_of(3), golden).unwrap();
+    assert_eq!((decoded.keep, decoded.census.unwrap().samples), (NonZeroUsize::new(30), 9_216));
+    assert!(decoded.has_verified_files() && decoded.objects[0].is_damaged);
+    assert_eq!(decoded.encode().unwrap(), golden);
 }
 
 #[tokio::test]
@@ -312,7 +317,7 @@ async fn a_backup_has_the_deletes_of_the_archive_or_the_newest_staged_ones() {
         let (to, restored) = (empty().await, empty().await.open());
         take(&source, &to).await.unwrap();
         let backup = open(&to).await;
-        assert!(backup.manifest.encode().unwrap().starts_with(b"{\"format\":2,"));
+        assert!(backup.manifest.encode().unwrap().starts_with(b"{\"format\":3,"));
         backup.copy_to(&restored).await.unwrap();
         assert_eq!(restored.raise_format().await.unwrap(), None);
         assert_eq!(ArchiveDeletes::new(restored).newest().await.unwrap().version, 5);

@@ -266,6 +266,11 @@ fn generic(source: impl std::error::Error + Send + Sync + 'static) -> object_sto
     object_store::Error::Generic { store: STORE, source: Box::new(source) }
 }
 
+/// The errors of the operating system do not name their file.
+fn at_path(path: &Path, error: &io::Error) -> object_store::Error {
+    generic(io::Error::new(error.kind(), format!("{}: {error}", path.display())))
+}
+
 fn unsupported(operation: &str) -> object_store::Error {
     let (operation, implementer) = (operation.to_owned(), "an archive's folder".to_owned());
     object_store::Error::NotImplemented { operation, implementer }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use archive::imports::{Overlap, PieceError, PieceManifest, PieceOptions, PieceState, PieceWriter};
-use archive::raw::DaySamples;
+use archive::raw::{DayBuffer, DaySamples};
 use model::labels::METRIC_NAME;
 use model::rollup::{DetailedRollup, HistogramRollup};
 use model::{Day, Labels, MatchOp, Matcher, Rollup, Tier};
@@ -48,7 +48,11 @@ impl Importer<'_> {
         drop(directory);
         self.api.put_manifest(day, id, &manifest)?;
         self.uploaded.lock().insert((day, id));
-        self.report.lock().existing_samples += existing;
+        let mut report = self.report.lock();
+        report.existing_samples += existing;
+        report
+            .thinned_days
+            .extend((planned.is_thinned && manifest.series() > 0).then(|| day.to_string()));
         Ok(())
     }
 
@@ -121,11 +125,7 @@ impl Importer<'_> {
                 verifier.samples(&series.labels, series.floats, series.histograms)?;
                 continue;
             }
-            let floats = match series.rollups.values.is_empty() {
-                true => roll_up::<Rollup>(series.floats, stored),
-                false => coarsen(series.rollups, stored),
-            };
-            let histograms = roll_up::<HistogramRollup>(series.histograms, stored);
+            let (floats, histograms) = rollups_of(&series, stored);
             verifier.rollups(&series.labels, floats.samples(), histograms.samples())?;
         }
         let verified = verifier.finish()?;
@@ -139,6 +139,13 @@ impl Importer<'_> {
         let mut report = self.report.lock();
         report.overlapping_series = report.overlapping_series.max(verified.overlapping_series);
         *report.verified_samples.get_or_insert(0) += verified.samples;
+        if planned.is_thinned && verified.series > 0 {
+            report.thinned_days.insert(day.to_string());
+            report.errors.insert(format!(
+                "{day} cannot be verified: the source has downsampled it, and returned only the first and the last \
+                 sample of each rollup"
+            ));
+        }
         if verified.differing_series > 0 {
             report.errors.insert(format!(
                 "{day}: {} of {} series differ from the source{note}: {}",
@@ -151,9 +158,32 @@ impl Importer<'_> {
     }
 }
 
+/// What a series comes to in `tier`.
+fn rollups_of(
+    series: &JoinedSeries<'_>,
+    tier: Tier,
+) -> (DayBuffer<Rollup>, DayBuffer<HistogramRollup>) {
+    let floats = if !series.stored_floats.values.is_empty() {
+        let DayBuffer { timestamps_ms, values, starts_ms } = coarsen(series.stored_floats, tier);
+        DayBuffer { timestamps_ms, values: values.iter().map(|it| it.rollup).collect(), starts_ms }
+    } else if series.rollups.values.is_empty() {
+        roll_up(series.floats, tier)
+    } else {
+        coarsen(series.rollups, tier)
+    };
+    let histograms = match series.stored_histograms.values.is_empty() {
+        true => roll_up(series.histograms, tier),
+        false => coarsen(series.stored_histograms, tier),
+    };
+    (floats, histograms)
+}
+
 fn push(writer: &mut PieceWriter, series: &JoinedSeries<'_>) -> Result<(), PieceError> {
-    let JoinedSeries { labels, floats, histograms, rollups } = series;
-    if rollups.values.is_empty() {
+    let JoinedSeries { labels, floats, histograms, rollups, stored_floats, stored_histograms } =
+        series;
+    if !stored_floats.values.is_empty() {
+        writer.push_rollups(labels, *stored_floats)?;
+    } else if rollups.values.is_empty() {
         writer.push_numbers(labels, *floats)?;
     } else {
         let values: Vec<DetailedRollup> = rollups.values.iter().map(|it| (*it).into()).collect();
@@ -162,5 +192,8 @@ fn push(writer: &mut PieceWriter, series: &JoinedSeries<'_>) -> Result<(), Piece
         writer
             .push_rollups(labels, DaySamples { timestamps_ms, values: &values, starts_ms: &[] })?;
     }
-    writer.push_histograms(labels, *histograms)
+    match stored_histograms.values.is_empty() {
+        true => writer.push_histograms(labels, *histograms),
+        false => writer.push_histogram_rollups(labels, *stored_histograms),
+    }
 }

@@ -9,14 +9,15 @@ use std::sync::Arc;
 use archive::imports::{self, Overlap};
 use archive::raw::{DayBuffer, DaySamples};
 use model::histogram::ResetHint;
-use model::rollup::SampleRollup;
+use model::rollup::{DetailedRollup, HistogramRollup, SampleRollup};
 use model::sample::is_stale;
 use model::{Day, Histogram, Labels, Rollup, Tier, TimeRange, TimestampMs};
 
 use super::plan::range_of;
-use super::record::{LIVE, RecordKind, SpillRecord};
+use super::record::{LIVE, RecordKind, SpillRecord, SpillValue};
 use super::sink::within;
 use super::spill::{RunMerge, SpilledDay};
+use super::stored_rollups::add_samples;
 
 /// Reads a spilled day, series by series.
 #[derive(Debug)]
@@ -27,6 +28,8 @@ pub(super) struct DayJoin {
     joined: MixedSamples,
     other: MixedSamples,
     rollups: DayBuffer<Rollup>,
+    stored_floats: DayBuffer<DetailedRollup>,
+    stored_histograms: DayBuffer<HistogramRollup>,
     /// Samples that were dropped because Varve has that time.
     pub(super) existing: u64,
 }
@@ -39,6 +42,9 @@ pub(super) struct JoinedSeries<'a> {
     pub(super) histograms: DaySamples<'a, Arc<Histogram>>,
     /// If the source has rollups of the series: these and its floats, of which there are none then.
     pub(super) rollups: DaySamples<'a, Rollup>,
+    /// The same for exact rollups.
+    pub(super) stored_floats: DaySamples<'a, DetailedRollup>,
+    pub(super) stored_histograms: DaySamples<'a, HistogramRollup>,
 }
 
 /// Ascending samples of both kinds, each timestamp once.
@@ -50,9 +56,19 @@ struct MixedSamples {
 
 impl DayJoin {
     pub(super) fn new(day: Day, spilled: SpilledDay, overlap: Overlap) -> io::Result<Self> {
-        let (joined, other, rollups) = Default::default();
+        let (joined, other, rollups, stored_floats, stored_histograms) = Default::default();
         let (merge, range) = (spilled.merge()?, range_of(day));
-        Ok(Self { merge, range, overlap, joined, other, rollups, existing: 0 })
+        Ok(Self {
+            merge,
+            range,
+            overlap,
+            joined,
+            other,
+            rollups,
+            stored_floats,
+            stored_histograms,
+            existing: 0,
+        })
     }
 
     /// The next series that has anything to import.
@@ -69,8 +85,10 @@ impl DayJoin {
             source
                 .sort_by(|a, b| (&a.series.replica, a.origin).cmp(&(&b.series.replica, b.origin)));
             self.join(&source, &live)?;
-            let JoinedSeries { labels, floats, histograms, rollups } = self.current(labels);
-            if floats.values.len() + histograms.values.len() + rollups.values.len() > 0 {
+            let it = self.current(labels.clone());
+            let samples = it.floats.values.len() + it.histograms.values.len();
+            let stored = it.stored_floats.values.len() + it.stored_histograms.values.len();
+            if samples + stored + it.rollups.values.len() > 0 {
                 return Ok(Some(self.current(labels)));
             }
         }
@@ -82,6 +100,8 @@ impl DayJoin {
             floats: within(self.joined.floats.samples(), self.range),
             histograms: within(self.joined.histograms.samples(), self.range),
             rollups: within(self.rollups.samples(), self.range),
+            stored_floats: within(self.stored_floats.samples(), self.range),
+            stored_histograms: within(self.stored_histograms.samples(), self.range),
         }
     }
 
@@ -105,6 +125,16 @@ impl DayJoin {
                 self.add_rollups(record, tier, &live_ms)?;
             }
         }
+        let floats = source.iter().filter_map(|record| match record.kind {
+            RecordKind::StoredFloats(tier) => Some((record, tier)),
+            _ => None,
+        });
+        self.stored_floats = join_stored(floats, &mut self.joined.floats, &live_ms)?;
+        let histograms = source.iter().filter_map(|record| match record.kind {
+            RecordKind::StoredHistograms(tier) => Some((record, tier)),
+            _ => None,
+        });
+        self.stored_histograms = join_stored(histograms, &mut self.joined.histograms, &live_ms)?;
         Ok(())
     }
 
@@ -134,18 +164,42 @@ impl DayJoin {
         let mut more = DayBuffer::<Rollup>::default();
         record.decode(&mut more)?;
         sort_and_deduplicate(&mut more);
-        // Queries would add Varve's samples to a rollup that contains them already.
-        let is_free = |at: &usize| {
-            let end_ms = more.timestamps_ms[*at];
-            let next =
-                live_ms.partition_point(|t| *t <= end_ms - tier.resolution_ms().unwrap_or(1));
-            live_ms.get(next).is_none_or(|t| *t > end_ms)
-        };
-        let free: Vec<usize> = (0..more.values.len()).filter(is_free).collect();
-        keep(&mut more, &free);
+        drop_live_windows(&mut more, tier, live_ms);
         self.overlap.add_rollups(&mut self.rollups, more.samples());
         Ok(())
     }
+}
+
+/// The exact rollups of `records`. If there are any, `samples` move into them.
+fn join_stored<'a, R: SampleRollup<Sample: Clone> + SpillValue>(
+    records: impl Iterator<Item = (&'a SpillRecord, Tier)>,
+    samples: &mut DayBuffer<R::Sample>,
+    live_ms: &[TimestampMs],
+) -> io::Result<DayBuffer<R>> {
+    let (mut rollups, mut found) = (DayBuffer::default(), None);
+    for (record, tier) in records {
+        let mut more = DayBuffer::<R>::default();
+        record.decode(&mut more)?;
+        Overlap::Union.add_rollups(&mut rollups, more.samples());
+        found = Some(tier);
+    }
+    if let Some(tier) = found {
+        add_samples(&mut rollups, samples.samples(), tier);
+        samples.clear();
+        drop_live_windows(&mut rollups, tier, live_ms);
+    }
+    Ok(rollups)
+}
+
+/// Queries would add Varve's samples to a rollup that contains them already.
+fn drop_live_windows<R>(rollups: &mut DayBuffer<R>, tier: Tier, live_ms: &[TimestampMs]) {
+    let is_free = |at: &usize| {
+        let end_ms = rollups.timestamps_ms[*at];
+        let next = live_ms.partition_point(|t| *t <= end_ms - tier.resolution_ms().unwrap_or(1));
+        live_ms.get(next).is_none_or(|t| *t > end_ms)
+    };
+    let free: Vec<usize> = (0..rollups.values.len()).filter(is_free).collect();
+    keep(rollups, &free);
 }
 
 impl MixedSamples {
@@ -157,7 +211,7 @@ impl MixedSamples {
             match record.kind {
                 RecordKind::Floats(Tier::Raw) => record.decode(&mut self.floats)?,
                 RecordKind::Histograms => record.decode(&mut self.histograms)?,
-                RecordKind::Floats(_) => {}
+                _ => {}
             }
         }
         sort_and_deduplicate(&mut self.floats);
@@ -255,7 +309,7 @@ pub(super) fn roll_up<R: SampleRollup>(
 }
 
 /// Joins rollups that are in the same window of `tier`.
-pub(super) fn coarsen(rollups: DaySamples<'_, Rollup>, tier: Tier) -> DayBuffer<Rollup> {
+pub(crate) fn coarsen<R: SampleRollup>(rollups: DaySamples<'_, R>, tier: Tier) -> DayBuffer<R> {
     let mut rolled = DayBuffer::default();
     imports::coarsen(rollups, tier, &mut rolled);
     rolled

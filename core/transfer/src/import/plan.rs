@@ -74,6 +74,8 @@ pub(super) struct PlannedDay {
     pub(super) action: DayAction,
     /// Whether the plan, the progress and the report count it.
     pub(super) is_shown: bool,
+    /// As [`crate::source::ImportSource::thinned_days`].
+    pub(super) is_thinned: bool,
     /// The units with a time range that it needs, including those of its margins.
     pub(super) units: Vec<usize>,
 }
@@ -140,12 +142,24 @@ impl Importer<'_> {
             let source = chosen().map(|unit| unit.tier).max().unwrap_or(Tier::Raw);
             let stored = target.tier(day).unwrap_or(Tier::OneDay).max(source);
             let action = self.action(&target, day, id);
-            PlannedDay { day, id, source, stored, action, is_shown: true, units: numbers }
+            PlannedDay {
+                day,
+                id,
+                source,
+                stored,
+                action,
+                is_shown: true,
+                is_thinned: false,
+                units: numbers,
+            }
         });
         let mut days: Vec<PlannedDay> = days.collect();
         self.hide_midnights(&mut days, &units, range);
-        warnings.extend(tier_warnings(&days, &target));
-        warnings.extend(self.check_deletes(&days, &target)?);
+        warnings.extend(self.mark_thinned(&mut days)?);
+        if !self.source.is_backup() {
+            warnings.extend(tier_warnings(&days, &target));
+            warnings.extend(self.check_deletes(&days, &target)?);
+        }
         warnings.extend(self.time_warnings(&units));
         if !target.has_tenants && self.api.varve.headers.contains_key("x-scope-orgid") {
             warnings.push("--tenant has no effect, because tenancy is disabled on the node".into());
@@ -178,13 +192,32 @@ impl Importer<'_> {
     fn action(&self, target: &ImportTarget, day: Day, id: PieceId) -> DayAction {
         let is_there = target.is_imported(day, id) || target.is_waiting(day, id);
         let is_own = self.uploaded.lock().contains(&(day, id));
+        // What an earlier run has brought back from a backup may have been deleted again.
+        let repeats = self.options.repeats || (self.source.is_backup() && target.has_delete(day));
         if target.tier(day).is_none() {
             DayAction::Expired
-        } else if is_there && (is_own || !self.options.repeats) {
+        } else if is_there && (is_own || !repeats) {
             DayAction::Done
         } else {
             DayAction::Import
         }
+    }
+
+    /// Returns a warning if the source thins any day.
+    fn mark_thinned(&self, days: &mut [PlannedDay]) -> Result<Option<String>, ImportFailure> {
+        let kept = days.iter().filter(|it| it.action != DayAction::Expired);
+        let kept: Vec<Day> = kept.map(|it| it.day).collect();
+        let thinned = self.source.thinned_days(&kept, &self.options.selectors)?;
+        for planned in days {
+            planned.is_thinned = thinned.contains(&planned.day);
+        }
+        Ok(thinned.first().zip(thinned.last()).map(|(first, last)| {
+            format!(
+                "the source has downsampled the days from {first} to {last}, and returns only the first and the last sample \
+                 of each rollup, so their counts, minimums and maximums would be wrong; use varve backup and varve import \
+                 backup instead, or a later --start"
+            )
+        }))
     }
 
     /// Fails if a rejected day would be repeated over a delete. Another day with a delete only gets a warning, because it

@@ -27,6 +27,10 @@ pub(super) enum RecordKind {
     /// Floats, or their rollups.
     Floats(Tier),
     Histograms,
+    /// Exact rollups of floats.
+    StoredFloats(Tier),
+    /// Exact rollups of histograms.
+    StoredHistograms(Tier),
 }
 
 /// A record as it was read.
@@ -62,7 +66,9 @@ pub(super) fn put_record(
         out.extend([0; 4]);
         out.push(match kind {
             RecordKind::Floats(tier) => tier as u8,
-            RecordKind::Histograms => u8::MAX,
+            RecordKind::Histograms => 0x10,
+            RecordKind::StoredFloats(tier) => 0x20 | tier as u8,
+            RecordKind::StoredHistograms(tier) => 0x30 | tier as u8,
         });
         out.extend(origin.to_le_bytes());
         put_part(out, |out| out.extend_from_slice(series.labels.encoded()));
@@ -92,13 +98,19 @@ impl SpillRecord {
         let (header, body) = bytes.split_at_checked(HEADER_BYTES)?;
         (header[4..] == crc32c::crc32c(body).to_le_bytes()).then_some(())?;
         let (kind, rest) = body.split_first()?;
-        let tier = Tier::ALL.get(usize::from(*kind)).copied();
+        let tier = *Tier::ALL.get(usize::from(kind & 0xf))?;
+        let kind = match kind >> 4 {
+            0 => RecordKind::Floats(tier),
+            1 => RecordKind::Histograms,
+            2 => RecordKind::StoredFloats(tier),
+            _ => RecordKind::StoredHistograms(tier),
+        };
         let (origin, mut rest) = rest.split_first_chunk()?;
         let labels = Labels::from_encoded(take_part(&mut rest)?).ok()?;
         let replica = Labels::from_encoded(take_part(&mut rest)?).ok()?;
         Some(Self {
             series: ReplicaSeries { labels, replica },
-            kind: tier.map_or(RecordKind::Histograms, RecordKind::Floats),
+            kind,
             origin: u64::from_le_bytes(*origin),
             samples_at: bytes.len() - rest.len(),
             bytes,
@@ -122,7 +134,7 @@ fn corrupt() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "a temporary file is corrupt")
 }
 
-fn put_part(out: &mut Vec<u8>, put: impl FnOnce(&mut Vec<u8>)) {
+pub(super) fn put_part(out: &mut Vec<u8>, put: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.extend([0; 4]);
     put(out);
@@ -130,7 +142,7 @@ fn put_part(out: &mut Vec<u8>, put: impl FnOnce(&mut Vec<u8>)) {
     out[start..start + 4].copy_from_slice(&length.to_le_bytes());
 }
 
-fn take_part<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+pub(super) fn take_part<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (length, rest) = bytes.split_first_chunk()?;
     let (part, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
     *bytes = rest;

@@ -61,6 +61,9 @@ pub struct ImportReport {
     pub verified_samples: Option<u64>,
     /// The most series of a verified day in which Varve's own samples take the place of some of the source's.
     pub overlapping_series: u64,
+    /// Days of which the source has returned only the first and the last sample of each rollup.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub thinned_days: BTreeSet<String>,
     /// What cannot be imported, by reason.
     pub skipped: BTreeMap<&'static str, SkippedSamples>,
     /// Damaged units, and days that have failed or differ. The import is complete only without any.

@@ -19,7 +19,7 @@ use super::record::{LIVE, RecordKind, SpillValue, put_record};
 use super::report::SkippedSamples;
 use super::spill::{RunWriter, SpilledDay};
 use super::work_directory::WorkDirectory;
-use crate::source::{InputError, SeriesSink, SourceUnit};
+use crate::source::{InputError, SeriesSink, SourceUnit, StoredRollups};
 
 /// The most samples of a series that are buffered, and that a record has.
 const SAMPLES_MAX: usize = 1 << 14;
@@ -133,6 +133,20 @@ impl<'a> UnitSink<'a> {
         if self.buffered() >= SAMPLES_MAX { self.flush() } else { Ok(()) }
     }
 
+    /// Spills values that come in order, and all at once.
+    fn write_now<V: SpillValue + Bits>(
+        &mut self,
+        kind: RecordKind,
+        values: DaySamples<'_, V>,
+    ) -> Result<(), InputError> {
+        let (continues, mut buffer) =
+            ((self.on_samples)(values.values.len() as u64), DayBuffer::default());
+        buffer.append(values);
+        let written = self.days.write(kind, &mut buffer);
+        self.error = self.error.take().or(written.err());
+        if continues && self.error.is_none() { Ok(()) } else { Err(InputError::Stopped) }
+    }
+
     fn flush(&mut self) -> Result<(), InputError> {
         let continues = (self.on_samples)(self.buffered() as u64);
         let (tier, days) = (self.days.unit.tier, &mut self.days);
@@ -178,6 +192,24 @@ impl SeriesSink for UnitSink<'_> {
         self.flush_if_full()
     }
 
+    fn stored_rollups(&mut self, rollups: StoredRollups<'_>) -> Result<(), InputError> {
+        let tier = self.days.unit.tier;
+        match rollups {
+            StoredRollups::Floats(it) => self.write_now(RecordKind::StoredFloats(tier), it),
+            StoredRollups::Histograms(it) => {
+                let mut all = it.values.iter().flat_map(|it| {
+                    [&it.first, &it.last].into_iter().chain(&it.sum).chain(&it.corrections)
+                });
+                if all.any(|histogram| has_too_many_buckets(histogram)) {
+                    let why = "a sum has too many buckets";
+                    self.days.skip("rollups of native histograms", it.values.len(), why);
+                    return Ok(());
+                }
+                self.write_now(RecordKind::StoredHistograms(tier), it)
+            }
+        }
+    }
+
     fn skipped(&mut self, what: &'static str, count: u64, example: &str) {
         self.days.spilled.skip(what, count, || example.to_owned());
     }
@@ -187,12 +219,16 @@ fn check_histogram(histogram: &Histogram) -> Result<(), String> {
     if histogram.is_stale() {
         return Ok(());
     }
-    let Histogram { positive, negative, custom_bounds, .. } = histogram;
-    let [positive, negative] = [positive, negative].map(|it| it.counts.len().max(it.spans.len()));
-    if positive.max(negative).max(custom_bounds.len()) > BUCKETS_MAX / 2 {
+    if has_too_many_buckets(histogram) {
         return Err(format!("it has more than {} buckets on one side", BUCKETS_MAX / 2));
     }
     histogram.validate().map_err(|error| error.to_string())
+}
+
+fn has_too_many_buckets(histogram: &Histogram) -> bool {
+    let Histogram { positive, negative, custom_bounds, .. } = histogram;
+    let [positive, negative] = [positive, negative].map(|it| it.counts.len().max(it.spans.len()));
+    positive.max(negative).max(custom_bounds.len()) > BUCKETS_MAX / 2
 }
 
 impl SpilledUnit {

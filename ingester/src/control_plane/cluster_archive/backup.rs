@@ -172,7 +172,8 @@ impl Backups {
             let staged: Result<Vec<_>, _> =
                 prepared.staged.iter().map(|node| self.staged(id, *node)).collect();
             let (cluster, archive) = (self.ingester.cluster_id(), self.archive()?);
-            let source = BackupSource { cluster, archive, staged: staged?, skips_head };
+            let source =
+                BackupSource { cluster, archive, staged: staged?, skips_head, ..<_>::default() };
             match run.take(&source).await?.missing.first() {
                 None => Ok(()),
                 Some(missing) => Err(incomplete(format!(

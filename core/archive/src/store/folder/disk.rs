@@ -10,7 +10,7 @@ use object_store::path::Path as ObjectPath;
 use object_store::{ObjectMeta, PutResult};
 use uuid::Uuid;
 
-use super::{e_tag, generic, meta};
+use super::{at_path, e_tag, generic, meta};
 
 /// Where files are written before they are objects. No object's name may begin so.
 pub(super) const UNFINISHED: &str = ".unfinished";
@@ -70,7 +70,7 @@ impl Disk {
 
     /// A new file.
     pub(super) fn begin(&self) -> object_store::Result<Unfinished> {
-        Unfinished::begin(&self.root).map_err(generic)
+        Unfinished::begin(&self.root).map_err(|error| at_path(&self.root.join(UNFINISHED), &error))
     }
 
     /// Makes `unfinished` the object at `location`, on disk when this returns.

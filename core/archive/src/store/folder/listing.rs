@@ -11,7 +11,10 @@ use object_store::path::Path as ObjectPath;
 use object_store::{ListResult, ObjectMeta};
 
 use super::disk::{Disk, UNFINISHED};
-use super::{Folder, generic, meta};
+use super::{Folder, at_path, meta};
+
+/// What `mkfs` creates at the root of a volume. Only root may read it.
+const LOST_AND_FOUND: &str = "lost+found";
 
 /// What stands in a folder.
 enum Entry {
@@ -56,15 +59,15 @@ pub(super) fn one(disk: &Disk, prefix: &ObjectPath) -> object_store::Result<List
 /// What stands in the folder `prefix`, in the order of the whole names of the objects there.
 fn entries(disk: &Disk, prefix: &ObjectPath) -> object_store::Result<Vec<Entry>> {
     let path = if prefix.is_root() { disk.root().to_owned() } else { disk.locate(prefix)? };
-    let files = match fs::read_dir(path) {
+    let files = match fs::read_dir(&path) {
         Ok(files) => files,
         // As in a bucket, nothing begins with such a name.
         Err(error) if is_void(&error) => return Ok(Vec::new()),
-        Err(error) => return Err(generic(error)),
+        Err(error) => return Err(at_path(&path, &error)),
     };
     let mut entries = Vec::new();
     for file in files {
-        entries.extend(entry(prefix, &file.map_err(generic)?)?);
+        entries.extend(entry(prefix, &file.map_err(|error| at_path(&path, &error))?)?);
     }
     entries.sort_by(|(one, _), (other, _)| one.cmp(other));
     Ok(entries.into_iter().map(|(_, entry)| entry).collect())
@@ -73,15 +76,14 @@ fn entries(disk: &Disk, prefix: &ObjectPath) -> object_store::Result<Vec<Entry>>
 /// An entry with what it is sorted by. `None` for what is no object's: links, foreign names, and what has just gone.
 fn entry(prefix: &ObjectPath, file: &DirEntry) -> object_store::Result<Option<(String, Entry)>> {
     let name = file.file_name();
-    let Some(name) = name.to_str().filter(|name| !prefix.is_root() || *name != UNFINISHED) else {
-        return Ok(None);
-    };
+    let is_object = |name: &&str| !prefix.is_root() || ![UNFINISHED, LOST_AND_FOUND].contains(name);
+    let Some(name) = name.to_str().filter(is_object) else { return Ok(None) };
     let slash = if prefix.is_root() { "" } else { "/" };
     let Ok(location) = ObjectPath::parse(format!("{prefix}{slash}{name}")) else { return Ok(None) };
     let metadata = match file.metadata() {
         Ok(metadata) => metadata,
         Err(error) if is_void(&error) => return Ok(None),
-        Err(error) => return Err(generic(error)),
+        Err(error) => return Err(at_path(&file.path(), &error)),
     };
     Ok(if metadata.is_dir() {
         // `a.b` comes before `a/b`.
