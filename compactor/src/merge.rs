@@ -133,7 +133,7 @@ impl Merger {
             Err(MergeError::Other(failure)) => Err(failure),
             Err(MergeError::Input(at, failure)) => {
                 match &merge.objects[at] {
-                    object if history.is_inherited(object.shipment.log) => {
+                    object if inherited.is_only_source(object) => {
                         inherited.put_aside(object, &failure).await?;
                     }
                     object => self.put_aside(object, &failure).await?,
@@ -169,7 +169,7 @@ impl Merger {
                     set_aside,
                     tables: self.tables_after(merge.history, tenants).await?,
                     recovered: merge.plan.recovered.clone(),
-                    reach_ms: inherited.reach_ms(&merge.objects),
+                    reach_ms: inherited.reach_ms(merge.plan, &merge.objects),
                     ..FinishedMerge::after(merge.history.newest())
                 };
                 return Ok(self.finish(finished).await?);

@@ -1,12 +1,15 @@
 //! Merges what a restored cluster has inherited ([`archive::restore`]): one merge for each day, newest day first, before
 //! any other merge.
 //!
+//! A cluster whose logs have gone back restores its own orphaned recovery copies in the same way.
+//!
 //! Inherited shipments are ordinary inputs, and recovery copies follow them. The merge records say which are done, so any
 //! compactor continues after a crash, and so does the cluster of another restore.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
-use archive::copies::{CopyObject, RecoveryCopies};
+use archive::copies::{CopiedDay, CopyObject, RecoveryCopies};
 use archive::hand_over::FinishedMerge;
 use archive::inbox::ShipmentObject;
 use archive::merges::MergePlan;
@@ -17,7 +20,7 @@ use tracing::{error, info};
 use crate::archive::Archive;
 use crate::history::History;
 
-/// The shipments and recovery copies of lost clusters.
+/// The shipments and recovery copies of lost clusters, and of logs that have gone back.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Inherited<'a> {
     pub(crate) archive: &'a Archive,
@@ -32,27 +35,50 @@ impl Inherited<'_> {
 
     /// The recovery copies, in the order in which values count.
     pub(crate) async fn copies(&self) -> Result<Vec<ShipmentObject>, Failure> {
-        if self.history.lineage() == 0 {
+        Ok(self.copy_objects().await?.iter().map(CopyObject::as_shipment).collect())
+    }
+
+    async fn copy_objects(&self) -> Result<Vec<CopyObject>, Failure> {
+        let Self { archive, history } = self;
+        if history.lineage() == 0 && !self.is_pending() && history.set_aside().is_empty() {
             return Ok(Vec::new());
         }
-        let mut objects =
-            RecoveryCopies::new(self.archive.store.clone()).inventory().await?.objects;
-        objects.retain(|it| self.history.is_inherited(it.copy.log));
+        let all = RecoveryCopies::new(archive.store.clone()).inventory().await?;
+        let is_wanted = |it: &&CopyObject| history.is_inherited(it.copy.log) || all.is_orphan(it);
+        let mut objects: Vec<_> = all.objects.iter().filter(is_wanted).cloned().collect();
         objects.sort_by_key(|it| Reverse(it.copy.log.generation));
-        Ok(objects.iter().map(CopyObject::as_shipment).collect())
+        Ok(objects)
+    }
+
+    /// Whether no partition could ship the samples of `object` again.
+    pub(crate) fn is_only_source(&self, object: &ShipmentObject) -> bool {
+        self.history.is_inherited(object.shipment.log) || CopiedDay::of(&object.path).is_some()
     }
 
     /// Begins the merge of the newest day that is left, or ends the restore.
     pub(crate) async fn advance(&self) -> Result<(), Failure> {
         let Self { archive, history } = self;
         // Copies first: a cluster that is not fenced yet deletes them after it has shipped their samples.
-        let mut copies = self.copies().await?;
+        let objects = self.copy_objects().await?;
+        let mut copies: Vec<_> = objects.iter().map(CopyObject::as_shipment).collect();
+        let mut orphans: Vec<_> =
+            objects.into_iter().filter(|it| !history.is_inherited(it.copy.log)).collect();
+        let is_input = |it: &ShipmentObject| {
+            history.is_inherited(it.shipment.log) || history.merge_of(it).is_some()
+        };
+        let (inbox, own): (Vec<_>, Vec<_>) =
+            archive.inbox.list().await?.into_iter().partition(is_input);
+        if !orphans.is_empty() {
+            // These have what the logs had shipped before they went back. They get no receipt, since their days are not complete.
+            copies.extend(own);
+        }
         copies.retain(|it| !history.has_recovered(&it.path));
-        let mut inbox = archive.inbox.list().await?;
-        inbox.retain(|it| self.history.is_inherited(it.shipment.log));
         let shipments = inbox.iter().filter(|it| history.merge_of(it).is_none());
         let day = shipments.chain(&copies).map(|it| it.shipment.day).max();
         let Some(mut plan) = day.and_then(|day| history.plan(&inbox, Some(day))) else {
+            // Before the end, because nodes begin another restore for any orphan that is left.
+            orphans.retain(|it| !self.is_set_aside(it.copy.day));
+            RecoveryCopies::new(archive.store.clone()).delete_orphans(orphans).await?;
             return self.end().await;
         };
         take_copies(&mut plan, copies);
@@ -83,9 +109,12 @@ impl Inherited<'_> {
         self.history.newest().is_some_and(|it| it.set_aside.iter().any(|(_, kept)| *kept == day))
     }
 
-    /// The reach after a merge of these objects. A cluster may write for some seconds until it is fenced.
-    pub(crate) fn reach_ms(&self, objects: &[ShipmentObject]) -> TimestampMs {
-        let inherited = objects.iter().filter(|it| self.history.is_inherited(it.shipment.log));
+    /// The reach after the merge `plan` of these objects. A cluster may write for some seconds until it is fenced.
+    pub(crate) fn reach_ms(&self, plan: &MergePlan, objects: &[ShipmentObject]) -> TimestampMs {
+        let recovered: BTreeSet<_> = plan.recovered.iter().collect();
+        let inherited = objects.iter().filter(|it| {
+            self.history.is_inherited(it.shipment.log) || recovered.contains(&it.path)
+        });
         let before_ms = self.history.newest().map_or(TimestampMs::MIN, |it| it.reach_ms);
         let now_ms = self.archive.clock.now_ms();
         let reaches =
@@ -103,7 +132,7 @@ impl Inherited<'_> {
         if let Some(samples) = losses.record_damaged(object).await? {
             error!(
                 object = %object.path, %samples, error = %why,
-                "an object of the lost cluster is damaged; the restore continues without its samples"
+                "an object that is being restored is damaged; the restore continues without its samples"
             );
             self.archive.inbox.put_aside(object).await?;
         }
@@ -128,5 +157,7 @@ impl Inherited<'_> {
 
 fn take_copies(plan: &mut MergePlan, copies: Vec<ShipmentObject>) {
     let of_day = copies.into_iter().filter(|it| it.shipment.day == plan.day);
-    plan.recovered = of_day.map(|it| it.path).collect();
+    let earlier = std::mem::replace(&mut plan.recovered, of_day.map(|it| it.path).collect());
+    // Shipments of the cluster itself.
+    plan.recovered.extend(earlier.into_iter().filter(|path| CopiedDay::of(path).is_none()));
 }

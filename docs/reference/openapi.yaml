@@ -1279,7 +1279,7 @@ paths:
         description: "The command, as in `varve cluster`."
         schema:
           type: string
-          enum: [drain, resume, forget, move, transfer-leader, set-replication, split, unsplit, enable]
+          enum: [drain, resume, forget, move, transfer-leader, set-replication, split, unsplit, enable, end-drill]
       - name: node
         in: query
         description: "Required for `drain`, `resume` and `forget`."

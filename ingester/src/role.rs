@@ -191,6 +191,7 @@ impl Ingester {
             records: OnceLock::new(),
             forwarding: Mutex::default(),
         });
+        ingester.note_opened_logs();
         let records = records::start(&ingester, &context.tasks);
         let records = ingester.records.get_or_init(|| records);
         if let Some(membership) = &ingester.membership {

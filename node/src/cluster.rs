@@ -123,6 +123,9 @@ pub(crate) enum Cluster {
         #[command(flatten)]
         args: CommandArgs,
     },
+    /// End the drill of a cluster that was restored with --drill or --samples-only: it sends notifications and forwards
+    /// samples from now on. Stop the original cluster first, or notifications are duplicated.
+    EndDrill(CommandArgs),
     /// Start a new cluster from the data of one node, after most other nodes are permanently lost. Other nodes can join
     /// it with empty data directories. Data not replicated to this node is lost.
     Recover(Remains),
@@ -172,6 +175,7 @@ impl Cluster {
                 };
                 args.give_and_show(&format!("enable?feature={feature}"), shown)
             }
+            Self::EndDrill(args) => args.give("end-drill"),
             Self::Recover(remains) => remains.go_on(),
         }
     }

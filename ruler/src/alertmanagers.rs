@@ -192,7 +192,7 @@ impl AlertmanagerQueues {
         if self.parts.context.problems.has(ProblemKind::ClusterCopied) {
             alerts.retain(|alert| is_sent_by_copy(&alert.labels));
         }
-        if alerts.is_empty() {
+        if alerts.is_empty() || self.parts.context.problems.has(ProblemKind::Drill) {
             return;
         }
         if !self.has_own() {

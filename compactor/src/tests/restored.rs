@@ -211,3 +211,34 @@ async fn a_restore_keeps_hidden_samples_and_brings_no_purged_ones_back() {
         restores(without_history(&store).await, &[1, 5, 25]).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn orphans_and_shipments_are_merged_whatever_request_fails_and_no_purged_sample_returns() {
+    let (lost, _) = lost_cluster().await;
+    let range = TimeRange::new(BASE_MS + 4 * HOUR_MS, BASE_MS + 6 * HOUR_MS);
+    purge(&lost, &hide(&lost, "up", range).await).await;
+    RecoveryCopies::new(lost.open()).orphan_all().await.unwrap();
+    copy(&lost, 0, &[27]).await;
+    for requests in (0..).step_by(3) {
+        let store = lost.copy();
+        let copies = RecoveryCopies::new(store.open());
+        let recover = async || copies.recover(BASE_MS + 2 * DAY_MS).await;
+        store.cut_off_after(requests);
+        let (_, mut killed) = (recover().await, compactor(&store));
+        let mut looked = killed.look().await;
+        while let Ok(true) = looked {
+            looked = killed.look().await;
+        }
+        store.reconnect();
+        store.advance(Duration::from_secs(61));
+        recover().await.unwrap();
+        let newest = merge_all(&store).await.pop().unwrap();
+        assert!(recover().await.unwrap().is_merged, "after {requests}");
+        assert_eq!((newest.reach_ms, newest.lineage), (BASE_MS + 25 * HOUR_MS, 0));
+        assert_has(&store, &[1, 3, 25]).await;
+        assert_eq!(clean_up(&store).await, 1, "the copy of the new log");
+        if looked.is_ok() {
+            return;
+        }
+    }
+}

@@ -1,5 +1,5 @@
-//! Recovery copies: the recent samples and the alerting state, which would otherwise exist only on the nodes. Only a restore
-//! reads them.
+//! Recovery copies: the recent samples and the alerting state, which would otherwise exist only on the nodes. A restore reads
+//! them, and so does a cluster whose logs have gone back ([`RecoveryCopies::orphan_all`]).
 //!
 //! ```text
 //!  copies/samples/<lineage>_<partition>/<N>_….parquet   the samples of copy N, in the inbox's format
@@ -18,6 +18,7 @@ mod coverage;
 mod label_cache;
 mod manifest;
 mod name;
+mod orphans;
 mod partition;
 mod secrets;
 mod state;
@@ -35,6 +36,7 @@ pub use self::coverage::{CopyCoverage, CopyGap, CopyInventory};
 pub use self::label_cache::LabelCache;
 pub use self::manifest::CopyManifest;
 pub use self::name::{CopiedDay, lineage};
+pub use self::orphans::RecoveryProgress;
 pub use self::partition::{ArchivedClosings, CopyDirectory, CopyPlan};
 pub use self::secrets::{SecretsError, SecretsKey};
 pub use self::state::{ClusterState, SECRET_PREFIX, StateVersion, StoredState};

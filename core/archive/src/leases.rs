@@ -12,10 +12,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
+use model::Failure;
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 
+use crate::copies::RecoveryCopies;
 use crate::store::{ArchiveStore, Error};
 
 const FOLDER: &str = "leases";
@@ -151,11 +153,12 @@ impl NodeLease {
         written.map(drop).map_err(|error| self.store.explain(&error))
     }
 
-    /// Watches holder and contender for a while. If only one contender is alive, it gets the lease.
+    /// Watches holder and contender for a while. If only one contender is alive, it gets the lease. Its logs may be
+    /// older than the recovery copies, so these become orphans first.
     ///
     /// # Errors
     /// When the store refuses, or does not answer.
-    pub async fn transfer(&self) -> Result<LeaseTransfer, Error> {
+    pub async fn transfer(&self) -> Result<LeaseTransfer, Failure> {
         let holder = self.read(LeaseRole::Holder).await?;
         let Some(mut last) = self.read(LeaseRole::Contender).await? else {
             return Ok(LeaseTransfer::Uncontested);
@@ -180,6 +183,7 @@ impl NodeLease {
             let processes = processes.chain(renewed.map(|holder| holder.process));
             return Ok(LeaseTransfer::Refused(processes.collect()));
         }
+        RecoveryCopies::new(self.store.clone()).orphan_all().await?;
         // The previous holder may have one more renewal in its folder.
         let serial = holder.map_or(0, |holder| holder.serial).saturating_add(2);
         self.write(LeaseRole::Holder, &Lease::new(serial, last.run, last.process.clone())).await?;

@@ -60,6 +60,10 @@ pub enum ProblemKind {
     ClusterCopied,
     /// Recent samples of a lost cluster are not restored yet.
     RestoreInProgress,
+    /// The cluster was started from older data, and its recovery copies are not merged yet.
+    RecoveryInProgress,
+    /// The cluster was restored as a drill, and sends no notifications and forwards no samples.
+    Drill,
     /// A delete that the cluster had missed waits for an operator to purge or undo it.
     DeleteHeld,
 }
@@ -96,6 +100,8 @@ impl ProblemKind {
         Self::RulesUnevaluated,
         Self::ClusterCopied,
         Self::RestoreInProgress,
+        Self::RecoveryInProgress,
+        Self::Drill,
         Self::DeleteHeld,
     ];
 
@@ -122,6 +128,8 @@ impl ProblemKind {
             Self::RulesUnevaluated => "rules_unevaluated",
             Self::ClusterCopied => "cluster_copied",
             Self::RestoreInProgress => "restore_in_progress",
+            Self::RecoveryInProgress => "recovery_in_progress",
+            Self::Drill => "drill",
             Self::DeleteHeld => "delete_held",
         }
     }

@@ -45,6 +45,8 @@ pub struct ClusterArchive {
     pub is_restoring: bool,
     /// Whether an operator lets nodes delete expired samples that the paused archive of a node lacks.
     pub is_released: bool,
+    /// Whether it was restored as a drill that has not ended.
+    pub is_drill: bool,
 }
 
 /// Where an archive is.

@@ -52,6 +52,8 @@ pub(crate) enum AdminCommand {
     Unsplit(u32),
     /// Have the cluster do what it did not do when it was founded.
     Enable(ClusterFeature),
+    /// Let a cluster that was restored as a drill send notifications and forward samples.
+    EndDrill,
 }
 
 impl AdminCommand {
@@ -84,6 +86,7 @@ impl AdminCommand {
             "split" => Self::Split(partition()?),
             "unsplit" => Self::Unsplit(partition()?),
             "enable" => Self::Enable(feature(parameters)?),
+            "end-drill" => Self::EndDrill,
             _ => return Ok(None),
         }))
     }
@@ -102,6 +105,10 @@ impl AdminCommand {
         match self {
             Self::Split(_) => raise(level::SPLITS, now, meta).await?,
             Self::Enable(feature) => raise(feature.level(), now, meta).await?,
+            // Only in a drill are all nodes known to understand the command.
+            Self::EndDrill if !meta.group.machine().with_table(|table| table.archive.is_drill) => {
+                return Ok(MetaReply::Unchanged);
+            }
             _ => {}
         }
         propose(meta, &command).await
@@ -165,6 +172,7 @@ impl AdminCommand {
                 demand(now, feature.level())?;
                 Ok(MetaCommand::Enable { feature })
             }
+            Self::EndDrill => Ok(MetaCommand::SetDrill { is_drill: false }),
         }
     }
 }
@@ -181,6 +189,7 @@ impl fmt::Display for AdminCommand {
             Self::Replicate(replicas) => write!(f, "{replicas} replicas"),
             Self::Split(partition) | Self::Unsplit(partition) => write!(f, "partition {partition}"),
             Self::Enable(feature) => f.write_str(feature.name()),
+            Self::EndDrill => f.write_str("drill"),
         }
     }
 }

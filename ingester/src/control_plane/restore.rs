@@ -4,7 +4,8 @@
 //! settings, and applies that file before it serves a request or admits another node. Every step can be repeated, and the
 //! file is deleted last.
 //!
-//! The meta group's table says that the restore is in progress, so rulers know it without access to the store.
+//! The meta group's table says that the restore is in progress, so rulers know it without access to the store. It also says
+//! whether the cluster is a drill, so every process knows that before it can evaluate a rule.
 
 mod prepared;
 
@@ -19,14 +20,14 @@ use bytes::Bytes;
 use chassis::Context;
 use chassis::problems::ProblemKind;
 use cluster::client::records::RECORDS_PARTITION;
-use cluster::{ArchiveLocation, TopologyWatch};
+use cluster::{ArchiveLocation, ClusterArchive, TopologyWatch};
 use consensus::{FIRST_NODE, NodeIdentity, Storage};
 use head::command::{encode_deletes, encode_receipt, encode_record_write};
 use model::Failure;
 use model::closed_days::Receipt;
 use model::records::RecordWrite;
 use model::records::limits::WRITE_BYTES_MAX;
-use tracing::info;
+use tracing::{info, warn};
 
 pub use self::prepared::PreparedRestore;
 use crate::control_plane::meta::MetaCommand;
@@ -37,6 +38,9 @@ use crate::role::{Error, Ingester};
 
 const IN_PROGRESS: &str = "a restore is in progress: until a compactor has merged the lost cluster's recent samples, \
                            queries may lack them and no alert resolves";
+
+const DRILL: &str = "this cluster was restored as a drill, so it sends no notifications and forwards no samples; if it \
+                     replaces the original cluster, run `varve cluster end-drill`";
 
 impl PreparedRestore {
     /// Gives an empty node the id that the archive expects.
@@ -60,12 +64,18 @@ impl PreparedRestore {
         let location =
             self.url.clone().map_or(ArchiveLocation::Node(FIRST_NODE), ArchiveLocation::Url);
         let has_deletes = self.deletes.version > 0;
-        let level = if has_deletes { level::DELETES } else { level::REACH };
+        let is_drill = self.features.iter().any(|name| name == Self::DRILL);
+        let level = match (is_drill, has_deletes) {
+            (true, _) => level::DRILLS,
+            (false, true) => level::DELETES,
+            (false, false) => level::REACH,
+        };
         let mut commands = vec![
             MetaCommand::Raise { level, nodes: vec![FIRST_NODE] },
             MetaCommand::BeginRestore { lineage: self.lineage },
             MetaCommand::FoundArchive { location },
         ];
+        commands.extend(is_drill.then_some(MetaCommand::SetDrill { is_drill }));
         let features = self.features.iter().filter_map(|name| ClusterFeature::named(name));
         commands.extend(features.map(|feature| MetaCommand::Enable { feature }));
         for command in commands {
@@ -119,16 +129,22 @@ fn writes_of(records: &[(String, Bytes)]) -> Vec<RecordWrite> {
     writes
 }
 
-/// Keeps [`ProblemKind::RestoreInProgress`] equal to the table, from this call on.
+/// Keeps [`ProblemKind::RestoreInProgress`] and [`ProblemKind::Drill`] equal to the table, from this call on.
 pub(crate) fn report(topology: &TopologyWatch, context: &Context) {
     let (mut topology, problems) = (topology.subscribe(), context.problems.clone());
-    let set = move |is_restoring: bool| {
+    let set = move |&ClusterArchive { is_restoring, is_drill, .. }: &ClusterArchive| {
+        match (problems.has(ProblemKind::Drill), is_drill) {
+            (false, true) => warn!("{DRILL}"),
+            (true, false) => info!("the drill has ended"),
+            _ => {}
+        }
+        problems.set(ProblemKind::Drill, is_drill.then(|| DRILL.to_owned()));
         problems.set(ProblemKind::RestoreInProgress, is_restoring.then(|| IN_PROGRESS.to_owned()));
     };
-    set(topology.borrow_and_update().archive.is_restoring);
+    set(&topology.borrow_and_update().archive);
     let following = async move {
         while topology.changed().await.is_ok() {
-            set(topology.borrow_and_update().archive.is_restoring);
+            set(&topology.borrow_and_update().archive);
         }
     };
     let stopping = context.tasks.stopping();

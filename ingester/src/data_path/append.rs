@@ -24,6 +24,7 @@ mod room;
 mod sift;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -78,6 +79,8 @@ pub(crate) struct Appender {
     archived: ArchiveLookup,
     out_of_order: OutOfOrderPermits,
     queue: Queue,
+    /// Whether this replica has proposed samples since it was opened.
+    has_proposed: AtomicBool,
     stop: CancellationToken,
 }
 
@@ -158,6 +161,7 @@ impl Appender {
             archived: parts.archived,
             out_of_order: parts.out_of_order,
             queue: Queue::new(parts.queue_bytes_max),
+            has_proposed: AtomicBool::new(false),
             stop: tasks.stop_token(),
         })
     }
@@ -166,6 +170,11 @@ impl Appender {
     pub(crate) fn stop(&self) {
         self.stop.cancel();
         self.queue.close();
+    }
+
+    /// Whether this replica may have acknowledged samples as the leader.
+    pub(crate) fn has_proposed(&self) -> bool {
+        self.has_proposed.load(Ordering::Relaxed)
     }
 
     /// Checks a frame without waiting. `extent` is that of all partitions of the node.
@@ -235,6 +244,7 @@ impl Appender {
     }
 
     async fn propose(&self, batch: &mut Vec<Waiting>) -> Result<Proposal<HeadReply>, GroupError> {
+        self.has_proposed.store(true, Ordering::Relaxed);
         let has_deltas = batch.iter().any(|waiting| waiting.temporality.is_deltas());
         let fence = if has_deltas { Box::pin(self.sum_deltas(batch)).await? } else { None };
         let bytes: usize = batch.iter().map(|waiting| waiting.frame.len() + 12).sum();

@@ -4,15 +4,20 @@
 //! Copying starts and stops together with hand-over, so only a node that holds its lease writes. It proposes nothing to any
 //! log, and no write waits for it. A node runs one incremental and one full copy at a time, so that a long copy of one
 //! partition does not delay the others.
+//!
+//! A node that stops writes a [`last_copy`]. One whose logs have gone back first protects the existing copies ([`recovery`]).
 
+mod last_copy;
 pub(crate) mod last_start;
+mod newer_state;
+mod recovery;
 mod samples;
 mod state;
 pub(crate) mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use archive::copies::{RecoveryCopies, SecretsKey};
@@ -28,9 +33,11 @@ use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
-use self::samples::LastCopy;
+use self::last_copy::CopyRole;
+use self::recovery::OpenedLogs;
+use self::samples::PreviousCopy;
 use self::status::{CopyStatus, Subject};
 use crate::data_path::partitions::LocalPartition;
 use crate::role::Ingester;
@@ -47,7 +54,12 @@ pub(crate) struct NodeCopies {
     pub(crate) secrets_key: Option<SecretsKey>,
     started_ms: i64,
     previous_start_ms: AtomicI64,
+    opened: OnceLock<OpenedLogs>,
+    /// Whether the stored state may have edits that the log of partition 0 has lost.
+    may_lack_edits: AtomicBool,
     running: Mutex<Option<Arc<Copier>>>,
+    /// Dropping it stops the task that follows the merge of orphans.
+    recovering: Mutex<Option<DropGuard>>,
 }
 
 /// Copies to one store.
@@ -57,7 +69,9 @@ pub(crate) struct Copier {
     inbox: Inbox,
     status: CopyStatus,
     /// Each is locked while its partition is copied.
-    last: Mutex<BTreeMap<PartitionId, Arc<AsyncMutex<Option<LastCopy>>>>>,
+    last: Mutex<BTreeMap<PartitionId, Arc<AsyncMutex<Option<PreviousCopy>>>>>,
+    /// The revision of the last copy of the state.
+    state_revision: Mutex<Option<u64>>,
     /// Locked while a copy is planned, and during an incremental one.
     incremental: AsyncMutex<()>,
     /// Locked during a copy that may have hours of samples.
@@ -84,7 +98,10 @@ impl NodeCopies {
             secrets_key: None,
             started_ms: context.clock.now_ms(),
             previous_start_ms: AtomicI64::new(i64::MIN),
+            opened: OnceLock::new(),
+            may_lack_edits: AtomicBool::new(false),
             running: Mutex::default(),
+            recovering: Mutex::default(),
         }
     }
 
@@ -98,6 +115,7 @@ impl NodeCopies {
         if let Some(copier) = self.running.lock().take() {
             copier.stopped.cancel();
         }
+        *self.recovering.lock() = None;
         self.status.pause();
     }
 }
@@ -106,6 +124,9 @@ impl NodeCopies {
 pub(crate) fn start(ingester: &Arc<Ingester>, store: ArchiveStore) {
     let (host, node) = (ingester.host(), Arc::downgrade(ingester));
     host.copies.stop();
+    if store.is_shared() {
+        *host.copies.recovering.lock() = Some(recovery::follow(ingester, store.clone()));
+    }
     let interval = host.config().archive_copy_interval;
     if interval.is_zero() || !store.is_shared() {
         host.copies.status.reset(Duration::ZERO);
@@ -174,6 +195,7 @@ impl Copier {
             inbox: Inbox::new(store),
             status,
             last: Mutex::default(),
+            state_revision: Mutex::default(),
             incremental: AsyncMutex::default(),
             full: AsyncMutex::default(),
             stopped: CancellationToken::new(),
@@ -184,7 +206,7 @@ impl Copier {
     pub(crate) async fn copy_all(&self, ingester: &Ingester) -> Result<Vec<PartitionId>, Failure> {
         let (inbox, mut copied) = (self.shipments().await?, Vec::new());
         for local in led(ingester) {
-            if self.copy_samples(ingester, &local, &inbox).await?
+            if self.copy_samples(ingester, &local, &inbox, CopyRole::Leader).await?
                 && (local.id != state::HOME || self.copy_state(ingester, &local).await?.is_some())
             {
                 copied.push(local.id);
@@ -228,7 +250,9 @@ impl Copier {
                 let (ingester, inbox) = (Arc::clone(&ingester), inbox.clone());
                 running.push(Box::pin(async move {
                     let copied = match &*inbox.await {
-                        Ok(inbox) => self.copy_samples(&ingester, &local, inbox).await,
+                        Ok(inbox) => {
+                            self.copy_samples(&ingester, &local, inbox, CopyRole::Leader).await
+                        }
                         Err(failure) => Err(failure.clone()),
                     };
                     (local.id, began, copied)

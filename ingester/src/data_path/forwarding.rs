@@ -83,6 +83,9 @@ enum Obstacle {
          forwarding`"
     )]
     NotEnabled,
+    /// Its samples would reach the storages of the original cluster.
+    #[error("this cluster was restored as a drill; `varve cluster end-drill` ends that")]
+    Drill,
     /// Some node may not know it.
     #[error(transparent)]
     Level(#[from] NotRaised),
@@ -252,6 +255,9 @@ async fn commit(ingester: &Ingester) {
 
 /// Has the cluster forward if it was founded to do so.
 async fn enable(ingester: &Ingester) -> Result<(), Obstacle> {
+    if ingester.topology.current().archive.is_drill {
+        return Err(Obstacle::Drill);
+    }
     let feature = ClusterFeature::Forwarding;
     let (is_enabled, is_founded_with) = ingester.meta().group.machine().has_feature(feature);
     if is_enabled {

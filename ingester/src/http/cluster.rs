@@ -18,7 +18,7 @@ use crate::control_plane::reconciler::audit;
 use crate::role::Ingester;
 
 /// What there is at `/api/v1/cluster/{order}`; [`AdminCommand`] says what each does.
-const ORDERS: [&str; 9] = [
+const ORDERS: [&str; 10] = [
     "drain",
     "resume",
     "forget",
@@ -28,6 +28,7 @@ const ORDERS: [&str; 9] = [
     "split",
     "unsplit",
     "enable",
+    "end-drill",
 ];
 
 /// Those that the node's own pages may give. They lose nothing, and can be taken back.
@@ -150,9 +151,9 @@ mod tests {
         assert_eq!(
             no_such_order("spilt").to_string(),
             "unknown command \"spilt\"; expected one of: drain, resume, forget, move, transfer-leader, \
-             set-replication, split, unsplit, enable"
+             set-replication, split, unsplit, enable, end-drill"
         );
-        for name in ORDERS {
+        for name in ORDERS.into_iter().filter(|name| *name != "end-drill") {
             // Each is known, and lacks its parameters.
             let refusal = AdminCommand::parse(name, &BTreeMap::new()).unwrap_err().to_string();
             assert!(refusal.starts_with(&format!("{name} needs ")), "{refusal}");

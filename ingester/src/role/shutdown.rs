@@ -16,14 +16,20 @@ const CALLS_DEADLINE: Duration = Duration::from_millis(200);
 const SHUTDOWN_MAX: Duration = Duration::from_secs(60 * 60);
 
 impl Ingester {
-    /// Takes a last checkpoint of everything, so that the next start has nothing to replay, and
-    /// stops. Writes that come later are refused.
+    /// Takes a last checkpoint of everything, so that the next start has nothing to replay, stops, and
+    /// writes a last recovery copy. Writes that come later are refused.
     ///
     /// # Errors
     /// When a checkpoint failed; the next start replays the log instead.
     // Boxed for the reason that `start` is.
     pub fn drain(&self) -> BoxFuture<'_, Result<(), Error>> {
-        self.stop().boxed()
+        let draining = async {
+            let led = self.led_partitions();
+            let stopped = self.stop().await;
+            self.write_last_copy(led).await;
+            stopped
+        };
+        draining.boxed()
     }
 
     async fn stop(&self) -> Result<(), Error> {

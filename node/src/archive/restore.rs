@@ -46,6 +46,8 @@ pub(crate) struct RestoreArgs {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
+    purpose: PurposeArgs,
+    #[command(flatten)]
     state: StateArgs,
     #[command(flatten)]
     storage: Storage,
@@ -53,10 +55,22 @@ pub(crate) struct RestoreArgs {
     archive: ArchiveArgs,
 }
 
+/// What the restored cluster is for.
+#[derive(Debug, Args)]
+struct PurposeArgs {
+    /// Restore for a test: the cluster sends no notifications and forwards no samples until `varve cluster end-drill`.
+    #[arg(long)]
+    drill: bool,
+    /// Restore the backup of a replicated cluster without --archive.url, although the restored samples are then only in
+    /// --storage.path.
+    #[arg(long)]
+    single_copy: bool,
+}
+
 /// What to restore besides samples.
 #[derive(Debug, Args)]
 struct StateArgs {
-    /// Leave out rules, alerts, silences and Alertmanager configurations, so that a drill sends no notifications.
+    /// Leave out rules, alerts, silences and Alertmanager configurations. Implies --drill.
     #[arg(long)]
     samples_only: bool,
     /// Leave out the encrypted Alertmanager configurations, if their key is lost.
@@ -84,8 +98,18 @@ impl RestoreArgs {
         // A damaged list must stop the restore before the archive changes its owner.
         ArchiveDeletes::new(source.clone()).newest().await?;
         let mut report = RestoreReport::read(&source, &survey, state.as_ref()).await?;
+        let is_drill = self.purpose.drill || self.state.samples_only;
+        report.drill = is_drill;
+        if is_own && backup.is_some() {
+            report.single_copy = lost_redundancy(&source).await?;
+        }
         if !self.apply {
             return report.print(self.archive.output);
+        }
+        if let Some(text) =
+            report.single_copy.as_ref().filter(|_| !is_drill && !self.purpose.single_copy)
+        {
+            bail!("{text}");
         }
         let unwritable =
             || format!("cannot write to {}; check --storage.path", directory.display());
@@ -106,8 +130,9 @@ impl RestoreArgs {
         let merge = Box::pin(survey.transfer(cluster, clock)).await?;
         let deletes = ArchiveDeletes::new(self.open(url)?).newest().await?;
         let deletes = with_new_grace(deletes, now_ms);
-        let (features, records) =
+        let (mut features, records) =
             state.map(|it| (it.state.features, it.state.records)).unwrap_or_default();
+        features.extend(is_drill.then(|| PreparedRestore::DRILL.to_owned()));
         let prepared = PreparedRestore {
             directory: directory.clone(),
             cluster,
@@ -218,6 +243,22 @@ impl StateArgs {
         }
         Ok(Some(stored))
     }
+}
+
+/// Why the backup in `store` should not be restored into a data directory, if its cluster was replicated.
+async fn lost_redundancy(store: &ArchiveStore) -> anyhow::Result<Option<String>> {
+    let stored = match RecoveryCopies::new(store.clone()).newest_state().await {
+        Err(error) if error.is_damage() => None,
+        read => read?,
+    };
+    let replicas = stored.and_then(|it| it.state.replicas).filter(|replicas| *replicas > 1);
+    Ok(replicas.map(|replicas| {
+        format!(
+            "the cluster kept {replicas} replicas, but the restored samples would be only in this data directory, and lost \
+             with its disk; set --archive.url to an empty bucket or shared directory that all nodes can reach, or accept that \
+             with --single-copy"
+        )
+    }))
 }
 
 /// Copies a backup, and verifies the checksums of all objects. Returns warnings: damage does not keep the rest from being

@@ -69,6 +69,7 @@ pub(super) fn others(overview: &Overview) -> Vec<String> {
 fn is_of_availability(problem: &ProblemOverview, overview: &Overview) -> bool {
     is_cluster_wide(problem)
         || problem.is(ProblemKind::RestoreInProgress)
+        || problem.is(ProblemKind::RecoveryInProgress)
         || problem.is(ProblemKind::NodeForgotten) && problem.is_of_node(overview.node)
 }
 

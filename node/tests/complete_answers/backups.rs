@@ -21,7 +21,8 @@ fn back_up(node: &Varve, to: &str) -> Json {
 fn restored(backup: &str) -> ArchivingNode {
     ArchivingNode::start_with("{}", |node| {
         let data = node.data.display().to_string();
-        varve(&["archive", "restore", "--from", backup, "--storage.path", &data, "--apply"]);
+        let flags = ["--from", backup, "--storage.path", &data, "--single-copy", "--apply"];
+        varve(&[&["archive", "restore"], &flags[..]].concat());
         node.without_variable("VARVE_ARCHIVE_URL")
     })
 }

@@ -45,6 +45,8 @@ pub(super) enum Withheld {
     Watchdog,
     /// The cluster is a copy, and sends only the alert that says so.
     AllOfCopy,
+    /// The cluster is a drill.
+    All,
 }
 
 /// The messages of a flush.
@@ -84,6 +86,7 @@ impl TenantAlerts {
                 Withheld::Nothing => false,
                 Withheld::Watchdog => held.is_own_watchdog(),
                 Withheld::AllOfCopy => !is_sent_by_copy(&held.alert.labels),
+                Withheld::All => true,
             };
             !is_mute
                 && !is_stopped

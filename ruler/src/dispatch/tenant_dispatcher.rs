@@ -202,6 +202,7 @@ impl TenantDispatcher {
         // Other senders could not renew their alerts during the outage.
         let firing_only = is_alone || is_copy || matches!(hold, Some(Hold::CatchUp { .. }));
         let withheld = match is_alone || hold.is_some_and(Hold::stops_watchdog) {
+            _ if self.notifier.parts.context.problems.has(ProblemKind::Drill) => Withheld::All,
             _ if is_copy => Withheld::AllOfCopy,
             true => Withheld::Watchdog,
             false => Withheld::Nothing,

@@ -80,8 +80,10 @@ impl CopyInventory {
     fn gaps(&self) -> Vec<CopyGap> {
         let present: BTreeSet<&Path> = self.objects.iter().map(|object| &object.path).collect();
         let mut all = Vec::new();
-        for CopyManifest { objects, unreadable, slots, .. } in &self.manifests {
-            let missing = objects.iter().filter(|(path, _)| !present.contains(path));
+        for CopyManifest { objects, unreadable, slots, orphans_before, .. } in &self.manifests {
+            // Orphans are deleted when they are merged, which the manifest does not record.
+            let needed = objects.iter().filter(|(_, copy)| copy.number >= *orphans_before);
+            let missing = needed.filter(|(path, _)| !present.contains(path));
             let missing =
                 missing.map(|(_, it)| CopyGap { slots: it.slots.union(slots), ..it.gap() });
             let unreadable = unreadable.iter().map(|&(start_ms, end_ms)| CopyGap {

@@ -39,6 +39,8 @@ pub struct CopyManifest {
     pub(crate) shipped: BTreeMap<Day, ClosedSpan>,
     /// Number and entry of the last copy that began at entry 0. The entries of older copies may be those of another log.
     pub(super) base: (u64, u64),
+    /// The objects of lower numbers are orphans: they may have samples that the log has lost. 0 if it never went back.
+    pub(super) orphans_before: u64,
     pub(super) objects: Vec<(Path, CopiedDay)>,
 }
 
@@ -56,6 +58,8 @@ struct Object {
     merge: u64,
     shipped: BTreeMap<String, [(u64, i64); 2]>,
     base: (u64, u64),
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    orphans_before: Option<u64>,
     objects: Vec<String>,
     checksum: String,
 }
@@ -75,6 +79,7 @@ impl CopyManifest {
             merge: 0,
             shipped: BTreeMap::new(),
             base: (0, 0),
+            orphans_before: 0,
             objects: Vec::new(),
         }
     }
@@ -82,6 +87,12 @@ impl CopyManifest {
     /// Lists an object of this copy, once it is stored.
     pub fn add(&mut self, path: Path) {
         self.objects.extend(CopiedDay::of(&path).map(|copy| (path, copy)));
+    }
+
+    /// Whether it lists objects that have to be merged because the log has gone back.
+    #[must_use]
+    pub fn has_orphans(&self) -> bool {
+        self.objects.iter().any(|(_, copy)| copy.number < self.orphans_before)
     }
 
     pub(super) fn path(&self) -> Path {
@@ -106,6 +117,7 @@ impl CopyManifest {
             merge: self.merge,
             shipped: shipped.collect(),
             base: self.base,
+            orphans_before: (self.orphans_before > 0).then_some(self.orphans_before),
             objects: names.map(str::to_owned).collect(),
             checksum: checksum::UNSEALED.to_owned(),
         };
@@ -141,6 +153,7 @@ impl CopyManifest {
             merge: object.merge,
             shipped: shipped.collect::<Option<_>>()?,
             base: object.base,
+            orphans_before: object.orphans_before.unwrap_or_default(),
             objects: objects.collect::<Option<_>>()?,
         })
     }

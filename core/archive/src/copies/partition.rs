@@ -110,6 +110,12 @@ impl CopyDirectory {
         self.manifest.as_ref().filter(|it| it.slots.count() > 0).map(|it| it.taken_ms)
     }
 
+    /// The last entry that is copied, if there is a copy.
+    #[must_use]
+    pub fn entry(&self) -> Option<u64> {
+        self.manifest.as_ref().filter(|it| it.slots.count() > 0).map(|it| it.entry)
+    }
+
     /// The slots of the objects that are still needed, including slots that were split off since.
     #[must_use]
     pub fn slots(&self) -> SlotSet {
@@ -130,7 +136,10 @@ impl CopyDirectory {
     ) -> CopyPlan {
         let mut manifest = self.manifest.unwrap_or_else(|| CopyManifest::empty(log));
         let continues = manifest.log == log && (1..=applied).contains(&manifest.entry);
-        let (base_number, base_entry) = manifest.base;
+        if manifest.entry > applied {
+            manifest.orphans_before = manifest.number + 1;
+        }
+        let ((base_number, base_entry), orphans_before) = (manifest.base, manifest.orphans_before);
         let increments = manifest.objects.iter().filter(|(_, copy)| copy.number > base_number);
         let replaces_all = increments.count() >= INCREMENTS_MAX;
         // A compactor moves a damaged shipment away, possibly long after the copies of its samples were deleted.
@@ -143,6 +152,11 @@ impl CopyDirectory {
             if continues && !replaces_all && !has_lost_shipment { manifest.entry } else { 0 };
         let accounted = slots.union(split_off);
         manifest.objects.retain(|(path, copy)| {
+            let is_present = self.objects.binary_search_by(|it| it.path.cmp(path)).is_ok();
+            if copy.number < orphans_before {
+                // A compactor deletes it once it is merged.
+                return is_present;
+            }
             let has_other_slots = copy.slots.without(&accounted).count() > 0;
             let (first, last) =
                 if copy.number < base_number { (0, base_entry) } else { (copy.from, copy.to) };
@@ -150,7 +164,6 @@ impl CopyDirectory {
             if is_replaced || continues && archived.covers(last, copy.newest_ms) {
                 return has_other_slots;
             }
-            let is_present = self.objects.binary_search_by(|it| it.path.cmp(path)).is_ok();
             if !is_present {
                 (from, lacks_older) = (from.min(first), true);
             }
@@ -181,11 +194,29 @@ impl CopyDirectory {
         Some(manifest)
     }
 
+    /// A manifest that makes orphans of all objects, including those of an interrupted copy. It covers no entry.
+    /// `None` if the newest one does that.
+    pub(super) fn orphaned(&self, log: PartitionLog) -> Option<CopyManifest> {
+        let created = self.manifests.last_key_value().map_or(0, |(number, _)| *number);
+        let number = created.max(self.objects.last().map_or(0, |object| object.copy.number)) + 1;
+        let objects = self.objects.iter().map(|it| (it.path.clone(), it.copy.clone())).collect();
+        let previous = self.manifest.clone().unwrap_or_else(|| CopyManifest::empty(log));
+        let is_done = previous.entry == 0 && previous.orphans_before + 1 == number;
+        (!is_done).then_some(CopyManifest {
+            number,
+            entry: 0,
+            orphans_before: number,
+            objects,
+            ..previous
+        })
+    }
+
     /// What no future manifest can list.
     fn obsolete(&self) -> Vec<Path> {
         let Some(manifest) = &self.manifest else { return Vec::new() };
         let listed: BTreeSet<&Path> = manifest.objects.iter().map(|(path, _)| path).collect();
-        let objects = self.objects.iter().filter(|it| it.copy.number <= manifest.number);
+        let numbers = manifest.orphans_before..=manifest.number;
+        let objects = self.objects.iter().filter(|it| numbers.contains(&it.copy.number));
         let objects = objects.map(|it| &it.path).filter(|path| !listed.contains(path));
         let manifests = self.manifests.range(..=manifest.number.saturating_sub(MANIFESTS_KEPT));
         manifests.map(|(_, path)| path).chain(objects).cloned().collect()
@@ -236,7 +267,7 @@ impl RecoveryCopies {
         self.create(&manifest.path(), manifest.encode()?).await
     }
 
-    async fn directory(&self, log: PartitionLog) -> Result<CopyDirectory, ArchiveError> {
+    pub(super) async fn directory(&self, log: PartitionLog) -> Result<CopyDirectory, ArchiveError> {
         self.read_directory(self.list(&name::directory_of(log)).await?).await
     }
 

@@ -30,6 +30,10 @@ pub struct ClusterState {
     pub features: Vec<String>,
     /// When it was read, by the leader's clock.
     pub taken_ms: i64,
+    /// The last entry of partition 0 that it includes. `None` if version 0.3.0 wrote it.
+    pub revision: Option<u64>,
+    /// How many replicas that partition had. `None` likewise.
+    pub replicas: Option<usize>,
 }
 
 /// A copy of the state.
@@ -58,6 +62,10 @@ pub struct StateVersion {
 struct Object {
     format: u32,
     taken_ms: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    revision: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    replicas: Option<usize>,
     features: Vec<String>,
     records: Vec<(String, Base64)>,
     secret_keys: Vec<String>,
@@ -73,8 +81,25 @@ impl RecoveryCopies {
     /// # Errors
     /// When the store fails, a copy has a newer format, or all are damaged.
     pub async fn newest_state(&self) -> Result<Option<StoredState>, ArchiveError> {
+        self.newest_of(self.states(&Path::from(STATE)).await?).await
+    }
+
+    /// The copy that `version` is going to supersede, if its lineage has a readable one.
+    ///
+    /// # Errors
+    /// When the store fails, or a copy has a newer format.
+    pub async fn state_before(
+        &self,
+        version: &StateVersion,
+    ) -> Result<Option<StoredState>, ArchiveError> {
+        match self.newest_of(version.older.clone()).await {
+            Err(error) if error.is_damage() => Ok(None),
+            read => read,
+        }
+    }
+
+    async fn newest_of(&self, mut states: Vec<Path>) -> Result<Option<StoredState>, ArchiveError> {
         let (mut damaged, mut first_error) = (Vec::new(), None);
-        let mut states = self.states(&Path::from(STATE)).await?;
         while let Some(path) = states.pop() {
             match StoredState::decode(&path, &self.read(&path).await?) {
                 Err(error) if error.is_damage() => {
@@ -140,7 +165,7 @@ impl ClusterState {
         path: &Path,
         key: Option<&SecretsKey>,
     ) -> Result<Vec<u8>, ArchiveError> {
-        let Self { records, features, taken_ms } = self;
+        let Self { records, features, taken_ms, revision, replicas } = self;
         let records = records.into_iter().map(|(key, value)| (key, Base64(value)));
         let (secret, records): (Vec<_>, Vec<_>) =
             records.partition(|(key, _)| key.starts_with(SECRET_PREFIX));
@@ -154,6 +179,8 @@ impl ClusterState {
         let object = Object {
             format: FORMAT,
             taken_ms,
+            revision,
+            replicas,
             features,
             records,
             secret_keys: secret.into_iter().map(|(key, _)| key).collect(),
@@ -184,11 +211,18 @@ impl StoredState {
     pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Self, ArchiveError> {
         let damaged = |reason: String| ArchiveError::Damaged { object: path.clone(), reason };
         sealed_json::verify(path, bytes, FORMAT, damaged)?;
-        let Object { taken_ms, features, records, secret_keys, secrets, .. } =
-            serde_json::from_slice(bytes).map_err(|error| damaged(error.to_string()))?;
+        let Object {
+            taken_ms, revision, replicas, features, records, secret_keys, secrets, ..
+        } = serde_json::from_slice(bytes).map_err(|error| damaged(error.to_string()))?;
         Ok(Self {
             path: path.clone(),
-            state: ClusterState { records: unwrapped(records), features, taken_ms },
+            state: ClusterState {
+                records: unwrapped(records),
+                features,
+                taken_ms,
+                revision,
+                replicas,
+            },
             secret_keys,
             damaged: Vec::new(),
             secrets: secrets.map(|Base64(bytes)| bytes),

@@ -118,16 +118,34 @@ async fn an_interrupted_copy_and_a_damaged_manifest_are_superseded() {
 }
 
 #[tokio::test]
-async fn another_generation_or_a_shorter_log_is_copied_in_full() {
-    for (generation, entry) in [(2, 30), (1, 5)] {
+async fn another_generation_or_a_shorter_log_is_copied_in_full_and_the_latter_leaves_orphans() {
+    for (generation, entry, orphans) in [(2, 30, vec![]), (1, 5, vec![(0, 10)])] {
         let mut leader = Leader::new(&TestStore::default());
         leader.copy(10).await;
         leader.log.generation = generation;
         assert_eq!(leader.copy(entry).await, [(0, 10), (0, entry)]);
         let shipment = leader.close(entry + 1, 99_000);
         leader.inbox.push(shipment);
-        assert_eq!(leader.copy(40).await, [(entry, 40)]);
+        assert_eq!(leader.copy(40).await, [orphans, vec![(entry, 40)]].concat());
     }
+}
+
+#[tokio::test]
+async fn orphans_stay_until_a_compactor_deletes_them_and_are_no_gap_afterwards() {
+    let mut leader = Leader::new(&TestStore::default());
+    leader.copy(10).await;
+    leader.begin(20).await;
+    leader.copies.orphan_all().await.unwrap();
+    assert!(leader.inventory().await.has_just_gone_back(0, LOG.partition));
+    assert_eq!(leader.copy(30).await, [(0, 10), (10, 20), (0, 30)]);
+    let shipment = leader.close(31, 99_000);
+    leader.inbox.push(shipment);
+    assert_eq!(leader.copy(40).await, [(0, 10), (10, 20), (30, 40)]);
+    let inventory = leader.inventory().await;
+    assert!(!inventory.has_just_gone_back(0, LOG.partition));
+    leader.copies.delete_orphans(inventory.orphans().cloned().collect()).await.unwrap();
+    assert_eq!(leader.inventory().await.coverage().gaps, []);
+    assert_eq!(leader.copy(50).await, [(30, 40), (40, 50)]);
 }
 
 #[tokio::test]
@@ -250,7 +268,12 @@ fn key(text: &str) -> Result<SecretsKey, SecretsError> {
 fn state(taken_ms: i64) -> ClusterState {
     let records = [("silence/a/1", "quiet"), ("unit/notify/a", "password: hunter2")];
     let records = records.map(|(key, value)| (key.to_owned(), Bytes::from(value))).to_vec();
-    ClusterState { records, features: vec!["scraping".to_owned()], taken_ms }
+    ClusterState {
+        records,
+        features: vec!["scraping".to_owned()],
+        taken_ms,
+        ..ClusterState::default()
+    }
 }
 
 #[test]
@@ -298,6 +321,8 @@ fn the_golden_objects_can_be_read() {
     let (_, copy) = &manifest.objects[0];
     assert_eq!((manifest.entry, copy.from, copy.to, copy.newest_ms), (90, 40, 90, 2_000));
     assert_eq!(manifest.encode().unwrap(), golden);
+    let orphaned = CopyManifest { orphans_before: 7, ..manifest }.encode().unwrap();
+    assert!(str::from_utf8(&orphaned).unwrap().contains(r#"],"orphans_before":7,"objects":["#));
     let stored = StoredState::decode(&path, include_bytes!("golden/state.json")).unwrap();
     let secrets = stored.secrets(&key(KEY).unwrap()).unwrap();
     let records = [stored.state.records.clone(), secrets].concat();

@@ -174,7 +174,8 @@ impl Catalog {
     }
 
     async fn after(&self, merge: FinishedMerge) -> Result<Archived, Failure> {
-        let losses = if merge.lineage > 0 { self.losses.recorded().await? } else { Vec::new() };
+        let may_be_restored = merge.lineage > 0 || merge.reach_ms > i64::MIN;
+        let losses = if may_be_restored { self.losses.recorded().await? } else { Vec::new() };
         Ok(Archived {
             merge: merge.number,
             day: merge.newest_day(),

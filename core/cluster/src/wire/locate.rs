@@ -59,7 +59,7 @@ fn decode_scrapers(list: pb::ScraperList) -> Arc<ScraperList> {
 }
 
 fn encode_archive(archive: &ClusterArchive) -> pb::ClusterArchive {
-    let ClusterArchive { version, location, moves_to, former_clusters, is_restoring, is_released } =
+    let ClusterArchive { version, location, moves_to, former_clusters, is_restoring, is_released, is_drill } =
         archive;
     pb::ClusterArchive {
         version: *version,
@@ -70,6 +70,7 @@ fn encode_archive(archive: &ClusterArchive) -> pb::ClusterArchive {
         moves_to: moves_to.clone().unwrap_or_default(),
         is_restoring: *is_restoring,
         is_released: *is_released,
+        is_drill: *is_drill,
         former_clusters: former_clusters.iter().map(|id| Bytes::copy_from_slice(id)).collect(),
     }
 }
@@ -81,7 +82,7 @@ fn decode_archive(archive: pb::ClusterArchive) -> Result<ClusterArchive, Message
         moves_to,
         former_clusters,
         is_restoring,
-        is_released,
+        is_released, is_drill,
     } = archive;
     let former = former_clusters.iter().map(|id| <[u8; 16]>::try_from(&**id));
     let former: Result<Vec<_>, _> = former.collect();
@@ -94,6 +95,7 @@ fn decode_archive(archive: pb::ClusterArchive) -> Result<ClusterArchive, Message
         moves_to: Some(moves_to).filter(|url| !url.is_empty()),
         is_restoring,
         is_released,
+        is_drill,
         former_clusters: former.map_err(|_| wrong("a cluster ID must have 16 bytes"))?,
     })
 }

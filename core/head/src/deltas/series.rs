@@ -13,6 +13,9 @@
 //!
 //! The 0 is not at the start itself: the sender's previous delta ends there, and may still arrive. A staleness marker is
 //! stored if it is the newest sample, and does not change the total.
+//!
+//! After a restore, the samples up to its reach are only in the archive, so a delta of that time may be a retry. No 0 is written
+//! there, since the restored total after it would count again. The first later delta begins a new total, without such deltas.
 
 use model::append::RejectReason;
 use model::deletes::DeletedRanges;
@@ -106,6 +109,10 @@ impl SeriesSum<'_> {
         total: &mut RunningTotal,
         out: &mut Totals,
     ) -> SampleOutcome {
+        let restored_ms = self.restored_ms();
+        if total.newest_ms <= restored_ms && restored_ms < t {
+            total.value = None;
+        }
         if delta.is_stale() {
             out.push(self.series, t, delta);
         } else if let Some(sum) = total.value.as_ref().and_then(|value| value.plus(delta)) {
@@ -116,7 +123,7 @@ impl SeriesSum<'_> {
             let has_start = start_ms != 0 && start_ms < t;
             let start_ms = if has_start { start_ms } else { t.saturating_sub(2) };
             let after_ms = start_ms.max(t.saturating_sub(ZERO_AGE_MS_MAX)).max(total.newest_ms);
-            let zero_ms = self.writable_after(after_ms);
+            let zero_ms = self.writable_after(after_ms.max(restored_ms));
             if zero_ms < t {
                 out.push(self.series, zero_ms, &zero);
             }
@@ -146,9 +153,10 @@ impl SeriesSum<'_> {
                 false => SampleOutcome::Rejected(RejectReason::DuplicateTimestamp),
             });
         }
-        // In a day that has left for the archive, or in a purged range that later totals include, a missing sample proves nothing.
+        // In a day that has left for the archive, in restored time, or in a purged range that later totals include, a missing sample proves nothing.
         if stored_ms.saturating_sub(t) > self.window_ms
             || t < state.left_before_ms()
+            || t <= self.restored_ms()
             || state.is_in_purged_gap(*series, t, stored_ms)
         {
             return Ok(SampleOutcome::Rejected(RejectReason::TooOld));
@@ -185,6 +193,14 @@ impl SeriesSum<'_> {
         let is_adjacent = self.deleted.contains(previous_ms)
             || state.stored(previous_ms, *series, store)?.is_some();
         Ok(!is_adjacent || state.value_before(previous_ms, *series, store)?.is_none())
+    }
+
+    /// The newest timestamp at which the archive may have a total of the series' former cluster.
+    #[inline]
+    const fn restored_ms(&self) -> TimestampMs {
+        // Each restore raises the upper half of the generation.
+        let closed = &self.state.closed;
+        if closed.generation() >> u32::BITS > 0 { closed.reach_ms() } else { TimestampMs::MIN }
     }
 
     /// The first timestamp after `t` at which the series accepts a sample.

@@ -2,6 +2,7 @@
 
 use model::Histogram;
 use model::append::RejectReason;
+use model::closed_days::Receipt;
 use model::deletes::{Delete, DeleteChange, DeleteList};
 use model::histogram::{BucketSpan, CUSTOM_SCHEMA, Side};
 use model::sample::stale_nan;
@@ -98,6 +99,22 @@ fn a_delta_that_its_successor_has_overtaken_counts_once() {
     let expected =
         [(100, 0.0), (101, 0.0), (200, 2.0), (201, 3.0), (300, 3.0), (400, 11.0), (401, 15.0)];
     assert_eq!(floats(&rig), expected);
+}
+
+#[test]
+fn no_zero_precedes_a_restored_sample_and_a_retry_is_in_no_later_total() {
+    let (retry, next) = ((0, 100, 1.0), (100, 200, 2.0));
+    for (points, expected) in [
+        ([retry, next], vec![(100, 1.0), (151, 0.0), (200, 2.0)]),
+        ([next, retry], vec![(151, 0.0), (200, 2.0)]),
+    ] {
+        let (mut rig, generation, reach_ms) = (TestHead::new(), (1 << 32) + 1, BASE_MS + 150);
+        rig.apply(encode_receipt(&Receipt { merge: 1, generation, reach_ms, ..<_>::default() }));
+        for point in points {
+            add(&mut rig, &[point]);
+        }
+        assert_eq!(floats(&rig), expected);
+    }
 }
 
 #[test]

@@ -132,7 +132,9 @@ impl Audit<'_> {
         }
         let of_recorded = || ArchiveGap::failure(&self.recorded).map(|it| it.to_string());
         let problem = self.of_tables.clone().or_else(of_recorded);
-        if problem.is_some() || self.ingester.lineage() == 0 {
+        let may_be_restored =
+            self.ingester.lineage() > 0 || self.ingester.handed_over().reach_ms > TimestampMs::MIN;
+        if problem.is_some() || !may_be_restored {
             return Ok(problem);
         }
         Ok(RestoreLosses::new(self.store.clone()).problem().await?)

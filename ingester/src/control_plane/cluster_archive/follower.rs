@@ -248,6 +248,7 @@ impl Follower {
                         ingester.keep_samples();
                         self.users.compact(None);
                     } else if !holds {
+                        ingester.protect_copies(store, is_recovered).boxed().await?;
                         self.take_over(store, now, is_recovered).await?;
                     }
                     self.note_standing(&archive, &standing, now);

@@ -123,6 +123,14 @@ impl Table {
         }
     }
 
+    pub(super) const fn set_drill(&mut self, is_drill: bool) -> Change {
+        if self.level < level::DRILLS || self.archive.is_drill == is_drill {
+            return Change::None;
+        }
+        self.archive.is_drill = is_drill;
+        self.change_archive()
+    }
+
     const fn change_archive(&mut self) -> Change {
         self.archive.version += 1;
         Change::Topology
@@ -152,6 +160,7 @@ pub(super) fn take_archive(fields: &mut FieldReader<'_>) -> Result<ClusterArchiv
         moves_to: take_url(fields)?,
         former_clusters: (0..fields.u16()?).map(|_| fields.take()).collect::<Result<_, _>>()?,
         is_restoring: false,
+        is_drill: false,
     })
 }
 
@@ -261,6 +270,14 @@ mod tests {
         told(&mut table, &MetaCommand::Split { partition: model::PartitionId(0), nodes: vec![1] });
         let generations: Vec<_> = table.partitions.iter().map(|it| it.generation).collect();
         assert_eq!(generations, [0x2_0000_0001; 2]);
+    }
+
+    #[test]
+    fn a_drill_is_stored_until_it_is_ended() {
+        let mut table = Table { level: level::DRILLS, ..Table::default() };
+        let changes = [true, true, false, false]
+            .map(|is_drill| told(&mut table, &MetaCommand::SetDrill { is_drill }));
+        assert_eq!(changes, [true, false, true, false]);
     }
 
     #[test]

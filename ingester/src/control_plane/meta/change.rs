@@ -62,6 +62,7 @@ pub(crate) fn change(table: &mut Table, command: MetaCommand) -> MetaReply {
         MetaCommand::ReleaseArchive => table.release_archive(),
         MetaCommand::BeginRestore { lineage } => table.begin_restore(lineage),
         MetaCommand::EndRestore => table.end_restore(),
+        MetaCommand::SetDrill { is_drill } => table.set_drill(is_drill),
         MetaCommand::SetDeletes { basis, list } => table.set_deletes(basis, list),
         MetaCommand::Enable { feature } => table.enable(feature),
         MetaCommand::ScheduleScrapers { lists } => table.schedule_scrapers(lists),

@@ -45,6 +45,7 @@ const END_RESTORE: u8 = 23;
 const SET_DELETES: u8 = 24;
 const RETURN_ARCHIVE: u8 = 25;
 const RELEASE_ARCHIVE: u8 = 26;
+const SET_DRILL: u8 = 28;
 
 /// A change of the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -191,6 +192,11 @@ pub(crate) enum MetaCommand {
     },
     /// The archive has all samples of the lost cluster.
     EndRestore,
+    /// Begins or ends a drill.
+    SetDrill {
+        /// Whether the cluster is one from now on.
+        is_drill: bool,
+    },
     /// Replaces the list of deletes. Without effect if the table no longer matches `basis`.
     SetDeletes {
         /// What the proposer has assumed.
@@ -277,6 +283,7 @@ impl MetaCommand {
                 out.extend([version, node].into_iter().flat_map(|number| number.to_le_bytes()));
             }
             Self::EndRestore | Self::ReleaseArchive => {}
+            Self::SetDrill { is_drill } => out.push(u8::from(*is_drill)),
             Self::SetDeletes { basis, list } => {
                 basis.put(&mut out);
                 put_deletes(&mut out, list);
@@ -315,6 +322,7 @@ impl MetaCommand {
             Self::ReleaseArchive => RELEASE_ARCHIVE,
             Self::BeginRestore { .. } => BEGIN_RESTORE,
             Self::EndRestore => END_RESTORE,
+            Self::SetDrill { .. } => SET_DRILL,
             Self::SetDeletes { .. } => SET_DELETES,
             Self::Enable { .. } => ENABLE,
             Self::ScheduleScrapers { .. } => SCHEDULE_SCRAPERS,
@@ -383,6 +391,7 @@ impl MetaCommand {
             RELEASE_ARCHIVE => Self::ReleaseArchive,
             BEGIN_RESTORE => Self::BeginRestore { lineage: fields.u32()? },
             END_RESTORE => Self::EndRestore,
+            SET_DRILL => Self::SetDrill { is_drill: fields.take::<1>()? != [0] },
             SET_DELETES => Self::SetDeletes {
                 basis: DeleteBasis::take(&mut fields)?,
                 list: take_deletes(&mut fields)?,

@@ -170,6 +170,9 @@ impl Table {
         if self.level >= level::DELETES {
             put_deletes(&mut out, &self.deletes);
         }
+        if self.level >= level::DRILLS {
+            out.push(u8::from(self.archive.is_drill));
+        }
         // At the end, where older versions do not look.
         if self.founder_level > level::FIRST {
             out.extend_from_slice(&self.founder_level.to_le_bytes());
@@ -240,6 +243,9 @@ impl Table {
         }
         if level >= level::DELETES {
             table.deletes = take_deletes(&mut fields)?;
+        }
+        if level >= level::DRILLS {
+            table.archive.is_drill = fields.take::<1>()? != [0];
         }
         table.founder_level = level::take(&mut fields)?;
         Ok(table)

@@ -43,7 +43,7 @@ pub struct PreparedRestore {
     pub reach_ms: TimestampMs,
     /// Where the archive is; `None` if it is in the data directory.
     pub url: Option<String>,
-    /// The names of the enabled features.
+    /// The names of the enabled features, and [`Self::DRILL`] for a drill.
     pub features: Vec<String>,
     /// The archive's list of deletes.
     pub deletes: Arc<DeleteList>,
@@ -54,6 +54,9 @@ pub struct PreparedRestore {
 impl PreparedRestore {
     /// The names that it may leave in a data directory.
     pub const FILES: [&str; 2] = [FILE, UNFINISHED];
+
+    /// Makes the cluster a drill, if it is among the features.
+    pub const DRILL: &str = "drill";
 
     /// Writes the file, which only its owner can read.
     ///

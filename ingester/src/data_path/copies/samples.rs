@@ -1,6 +1,7 @@
 //! One copy of a partition's samples: a single pass over its series in the order of their refs, on a blocking thread.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -12,6 +13,7 @@ use head::{ChangedLabels, ChangedSamples, ChangedSeries, Head, ShippedChunks, WI
 use model::{Day, Failure, FailureKind, Slot, SlotSet, TimeRange};
 
 use super::Copier;
+use super::last_copy::CopyRole;
 use super::status::Subject;
 use crate::data_path::hand_over::{LeaderView, has_delete_ended, is_replaceable};
 use crate::data_path::partitions::LocalPartition;
@@ -25,9 +27,10 @@ const WINDOW_MS: i64 = WINDOW_HOURS as i64 * 3_600_000;
 
 /// What a leader remembers of its previous copy.
 #[derive(Debug)]
-pub(super) struct LastCopy {
+pub(super) struct PreviousCopy {
     view: LeaderView,
     number: u64,
+    pub(super) entry: u64,
     deletes_version: u64,
     cache: LabelCache,
 }
@@ -59,13 +62,15 @@ impl Copier {
         ingester: &Ingester,
         local: &LocalPartition,
         inbox: &[Shipment],
+        role: CopyRole,
     ) -> Result<bool, Failure> {
         let last = Arc::clone(self.last.lock().entry(local.id).or_default());
         let mut last = last.lock().await;
         let turn = self.incremental.lock().await;
-        let Some(view) = LeaderView::of(ingester, local) else { return Ok(false) };
-        let Some((plan, archived)) = self.plan(ingester, local, view, inbox).await? else {
-            return Ok(false);
+        let Some(view) = role.view(ingester, local) else { return Ok(false) };
+        let (plan, archived) = match self.plan(ingester, local, view, inbox, role).await? {
+            ControlFlow::Continue(planned) => planned,
+            ControlFlow::Break(is_copied) => return Ok(is_copied),
         };
         let _turn = if plan.from == 0 || plan.lacks_older {
             drop(turn);
@@ -85,8 +90,7 @@ impl Copier {
             (pass, writers) = stepped.map_err(|error| {
                 Failure::new(FailureKind::Unavailable, "err-varve-archive-copy", error.to_string())
             })??;
-            if LeaderView::of(ingester, local) != Some(view)
-                || has_delete_ended(local, deletes_version)
+            if role.view(ingester, local) != Some(view) || has_delete_ended(local, deletes_version)
             {
                 return Ok(false);
             }
@@ -99,36 +103,44 @@ impl Copier {
                 break cache;
             }
         };
+        let (entry, has_orphans) = (pass.plan.manifest.entry, pass.plan.manifest.has_orphans());
         let is_committed = self.copies.commit(pass.plan).await?;
         if is_committed {
-            *last = Some(LastCopy { view, number, deletes_version, cache });
+            *last = Some(PreviousCopy { view, number, entry, deletes_version, cache });
+            if has_orphans {
+                ingester.begin_recovery();
+            }
             self.status.set_copied(Subject::Samples(local.id), taken_ms);
         }
         Ok(is_committed)
     }
 
+    /// Breaks with whether the store already has all that this replica could copy.
     async fn plan(
         &self,
         ingester: &Ingester,
         local: &LocalPartition,
         view: LeaderView,
         inbox: &[Shipment],
-    ) -> Result<Option<(CopyPlan, ArchivedClosings)>, Failure> {
+        role: CopyRole,
+    ) -> Result<ControlFlow<bool, (CopyPlan, ArchivedClosings)>, Failure> {
         let (host, head) = (ingester.host(), local.group.machine());
         let directory = self.copies.prepare(view.log).await?;
         if let Some(taken_ms) = directory.taken_ms() {
             self.status.set_uncopied(Subject::Samples(local.id), taken_ms);
         }
-        let taken_ms = host.context().clock.now_ms();
-        // After this, the head has all that was acknowledged by `taken_ms`, and all that the directory names.
-        if local.group.ensure_linearizable().await.is_err() {
-            return Ok(None);
+        let Some(taken_ms) = role.complete_until_ms(ingester, local, directory.taken_ms()).await
+        else {
+            return Ok(ControlFlow::Break(false));
+        };
+        if role != CopyRole::Leader && directory.entry() >= Some(head.applied()) {
+            return Ok(ControlFlow::Break(true));
         }
         let (routes, ownership) = (ingester.routes().current(), head.ownership());
         let routed = SlotSet::owned(routes.slots.owners(), local.id);
         if routed.count() == 0 {
             // It is being split off, which can still be canceled.
-            return Ok(None);
+            return Ok(ControlFlow::Break(false));
         }
         let leaving = ownership.split.map(|current| current.split.slots).unwrap_or_default();
         let slots = ownership.slots.unwrap_or(routed).without(&leaving);
@@ -157,7 +169,7 @@ impl Copier {
         plan.manifest.taken_ms = taken_ms;
         let interval_ms = host.config().archive_copy_interval.as_millis();
         plan.manifest.interval_ms = u64::try_from(interval_ms).unwrap_or(u64::MAX);
-        Ok(Some((plan, archived)))
+        Ok(ControlFlow::Continue((plan, archived)))
     }
 
     fn begin_pass(
@@ -166,7 +178,7 @@ impl Copier {
         local: &LocalPartition,
         mut plan: CopyPlan,
         archived: ArchivedClosings,
-        previous: Option<LastCopy>,
+        previous: Option<PreviousCopy>,
     ) -> Pass {
         let head = Arc::clone(local.group.machine());
         let mut changed = head.changed_samples(plan.from);

@@ -1,13 +1,15 @@
 //! Copies the records of partition 0 and the enabled features soon after they change.
 
 use std::sync::Weak;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use archive::copies::{ClusterState, SECRET_PREFIX, lineage};
+use archive::copies::{ClusterState, SECRET_PREFIX, StateVersion, lineage};
 use model::records::{OWNER_PREFIX, Record, RecordEvent, UNIT_PREFIX};
 use model::{Failure, PartitionId};
 use tokio::time::Instant;
 
+use super::last_copy::CopyRole;
 use super::status::{Secrets, Subject};
 use super::{Copier, Schedule, next_check};
 use crate::data_path::hand_over::LeaderView;
@@ -75,10 +77,54 @@ impl Copier {
     ) -> Result<Option<CopiedState>, Failure> {
         let Some(view) = LeaderView::of(ingester, local) else { return Ok(None) };
         let version = self.copies.next_state(lineage(view.log.generation)).await?;
-        let (at, taken_ms) = (Instant::now(), ingester.host().context().clock.now_ms());
-        if local.group.ensure_linearizable().await.is_err() {
-            return Ok(None);
+        let may_lack_edits = &ingester.host().copies.may_lack_edits;
+        if may_lack_edits.load(Ordering::Relaxed) {
+            if let Some(stored) = self.copies.state_before(&version).await? {
+                Box::pin(ingester.adopt_state(local, stored)).await?;
+            }
+            may_lack_edits.store(false, Ordering::Relaxed);
         }
+        let Some(taken_ms) = CopyRole::Leader.complete_until_ms(ingester, local, None).await else {
+            return Ok(None);
+        };
+        self.write_state(ingester, local, view, version, taken_ms).await
+    }
+
+    /// As [`Self::copy_state`], for a replica that has stopped. Returns whether the store has its state or a newer one.
+    pub(super) async fn copy_last_state(
+        &self,
+        ingester: &Ingester,
+        local: &LocalPartition,
+        role: CopyRole,
+    ) -> Result<bool, Failure> {
+        let Some(view) = role.view(ingester, local) else { return Ok(false) };
+        let version = self.copies.next_state(lineage(view.log.generation)).await?;
+        let stored = self.copies.state_before(&version).await?.map(|it| it.state);
+        let applied = local.group.machine().applied();
+        if stored.as_ref().is_some_and(|it| it.revision.is_none_or(|revision| revision >= applied))
+        {
+            return Ok(true);
+        }
+        let taken_ms = role.complete_until_ms(ingester, local, stored.map(|it| it.taken_ms)).await;
+        let Some(taken_ms) = taken_ms else { return Ok(false) };
+        Ok(self.write_state(ingester, local, view, version, taken_ms).await?.is_some())
+    }
+
+    /// Whether anything but heartbeats and usage has changed since this node has copied the state; `None` if it has not.
+    pub(super) fn has_state_changed(&self, local: &LocalPartition) -> Option<bool> {
+        let revision = (*self.state_revision.lock())?;
+        Some(changes_since(local, revision, 0).0.is_some_and(|pause| pause < Duration::MAX))
+    }
+
+    async fn write_state(
+        &self,
+        ingester: &Ingester,
+        local: &LocalPartition,
+        view: LeaderView,
+        version: StateVersion,
+        taken_ms: i64,
+    ) -> Result<Option<CopiedState>, Failure> {
+        let at = Instant::now();
         let (mut records, revision): (Vec<Record>, u64) =
             local.group.machine().records(|map, revision| (map.below("").collect(), revision));
         records.retain(|record| !record.key.starts_with(OWNER_PREFIX));
@@ -90,10 +136,20 @@ impl Copier {
         };
         let records = records.into_iter().map(|it| (it.key.to_string(), it.value)).collect();
         let features = features(ingester);
-        let state = ClusterState { records, features: features.clone(), taken_ms };
+        let replicas = ingester.meta().group.machine().with_table(|table| {
+            table.partitions.iter().find(|it| it.id == HOME).map(|it| it.replicas.len())
+        });
+        let state = ClusterState {
+            records,
+            features: features.clone(),
+            taken_ms,
+            revision: Some(revision),
+            replicas,
+        };
         let Some(bytes) = self.copies.write_state(version, state, key).await? else {
             return Ok(None);
         };
+        *self.state_revision.lock() = Some(revision);
         self.status.add_bytes(bytes);
         self.status.set_secrets(secrets);
         self.status.set_copied(Subject::State, taken_ms);
@@ -103,20 +159,25 @@ impl Copier {
 
 impl CopiedState {
     fn note_changes(&mut self, local: &LocalPartition, interval: Duration) {
-        let (known, bytes) = (Some(self.revision), self.bytes);
-        let (news, revision) =
-            local.group.machine().records(|map, now| (map.news("", known, now), now));
-        let pause = match news {
-            None => None,
-            Some(RecordEvent::All(_)) => pause_for(UNIT_PREFIX, bytes),
-            Some(RecordEvent::Changed { puts, deletes, .. }) => {
-                let keys = puts.iter().map(|record| &record.key).chain(&deletes);
-                keys.filter_map(|key| pause_for(key, bytes)).min()
-            }
-        };
+        let (pause, revision) = changes_since(local, self.revision, self.bytes);
         self.revision = revision;
         self.pause = self.pause.into_iter().chain(pause).min().map(|pause| pause.min(interval));
     }
+}
+
+/// The shortest [`pause_for`] the changes after the revision `known`, and the current revision.
+fn changes_since(local: &LocalPartition, known: u64, bytes: u64) -> (Option<Duration>, u64) {
+    let (news, revision) =
+        local.group.machine().records(|map, now| (map.news("", Some(known), now), now));
+    let pause = match news {
+        None => None,
+        Some(RecordEvent::All(_)) => pause_for(UNIT_PREFIX, bytes),
+        Some(RecordEvent::Changed { puts, deletes, .. }) => {
+            let keys = puts.iter().map(|record| &record.key).chain(&deletes);
+            keys.filter_map(|key| pause_for(key, bytes)).min()
+        }
+    };
+    (pause, revision)
 }
 
 /// How long after a copy of `bytes` the change of a record causes the next one, if it does.

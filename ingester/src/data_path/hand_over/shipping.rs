@@ -48,9 +48,12 @@ pub(crate) struct LeaderView {
 impl LeaderView {
     /// How it is at this moment; `None` if another node leads, or the partition lacks deletes that the archive has.
     pub(crate) fn of(ingester: &Ingester, local: &LocalPartition) -> Option<Self> {
-        if !local.group.leads()
-            || ingester.meta().deletes.is_behind_archive(&local.group.machine().deletes())
-        {
+        Self::of_replica(ingester, local).filter(|_| local.group.leads())
+    }
+
+    /// The same, whoever leads.
+    pub(crate) fn of_replica(ingester: &Ingester, local: &LocalPartition) -> Option<Self> {
+        if ingester.meta().deletes.is_behind_archive(&local.group.machine().deletes()) {
             return None;
         }
         Some(Self {

@@ -29,6 +29,10 @@ pub(super) struct RestoreReport {
     silences: usize,
     alertmanager_configurations: usize,
     retention: Option<String>,
+    pub(super) drill: bool,
+    /// Why the restored samples have less redundancy than they had, if so.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) single_copy: Option<String>,
     warnings: Vec<String>,
 }
 
@@ -55,6 +59,8 @@ impl RestoreReport {
             silences: count("silence/"),
             alertmanager_configurations: count("unit/notify/"),
             retention: retention.map(|it| it.current.to_string().replace('\n', "; ")),
+            drill: false,
+            single_copy: None,
             warnings: warnings(survey, stored),
         })
     }
@@ -101,7 +107,14 @@ impl RestoreReport {
             ("retention", self.retention.as_deref().unwrap_or(unstored).to_owned()),
         ];
         let mut lines = Vec::from(rows.map(|(name, value)| format!("{name:<24}{value}")));
-        lines.extend(self.warnings.iter().map(|warning| format!("warning: {warning}")));
+        let warnings = self.warnings.iter().chain(&self.single_copy);
+        lines.extend(warnings.map(|warning| format!("warning: {warning}")));
+        if self.drill {
+            lines.push(
+                "this is a drill: the cluster stays muted until you run varve cluster end-drill"
+                    .to_owned(),
+            );
+        }
         lines.push(match &self.new_cluster {
             None => "nothing was changed; add --apply to restore".to_owned(),
             Some(cluster) => format!(

@@ -1,0 +1,144 @@
+//! Recoveries, planned stops and restores, with real processes: nothing that the store has is lost, and a drill stays muted.
+
+#[path = "deletes/calls.rs"]
+mod calls;
+#[path = "cluster/http.rs"]
+#[expect(dead_code, reason = "these tests use a part of it")]
+mod http;
+#[path = "recovery/older_data.rs"]
+mod older_data;
+#[path = "recovery/restores.rs"]
+mod restores;
+#[path = "cluster/samples.rs"]
+#[expect(dead_code, reason = "these tests use a part of it")]
+mod samples;
+#[path = "cluster/trio.rs"]
+mod trio;
+#[path = "cluster/varve.rs"]
+mod varve;
+
+use std::fmt::Debug;
+use std::ops::Range;
+use std::path::Path;
+
+use serde_json::{Value as Json, json};
+use tempfile::TempDir;
+
+use crate::calls::{eventually, get, write};
+use crate::trio::ask;
+use crate::varve::{Varve, this_second_ms};
+
+const HOUR_MS: i64 = 3_600_000;
+
+/// Enough for every partition to have some.
+const SERIES: i64 = 12;
+
+/// The directory of a test, and the time from which its samples are dated.
+struct Site {
+    folder: TempDir,
+    now_ms: i64,
+}
+
+impl Site {
+    fn new() -> Self {
+        Self { folder: tempfile::tempdir().expect("there is room"), now_ms: this_second_ms() }
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.folder.path().join(name).display().to_string()
+    }
+
+    /// A node in the directory `name`, which does not run yet.
+    fn node(&self, name: &str, variables: &[(&str, &str)]) -> Varve {
+        std::fs::create_dir_all(self.path(name)).expect("there is room");
+        let node = Varve::new(Path::new(&self.path(name)));
+        let all = COMMON.iter().chain(variables);
+        all.fold(node, |node, (name, value)| node.with_variable(name, value))
+    }
+
+    /// Three running nodes below the directory `name`.
+    fn cluster(&self, name: &str, variables: &[(&str, &str)]) -> Vec<Varve> {
+        trio::form(Path::new(&self.path(name)), &[&COMMON[..], variables].concat())
+    }
+
+    /// Writes a sample of each series of `metric` for each of these hours before now.
+    fn write(&self, node: &Varve, metric: &str, hours: Range<i64>) {
+        let samples: Vec<_> =
+            hours.rev().map(|hour| format!("1@{}", self.now_ms - hour * HOUR_MS)).collect();
+        let series =
+            (0..SERIES).map(|id| format!("__name__={metric} id={id} {}", samples.join(" ")));
+        let response = write(&node.url(), &series.collect::<Vec<_>>());
+        assert_eq!(response.status, 204, "{}", response.text());
+    }
+
+    /// Runs `varve archive restore` for the data directory below `name`.
+    fn restore(&self, name: &str, flags: &[&str]) -> Result<Json, String> {
+        let data = self.path(&format!("{name}/data"));
+        let printed =
+            ask(&[&["archive", "restore", "-o", "json", "--storage.path", &data], flags].concat())?;
+        Ok(serde_json::from_str(&printed).expect("it is JSON"))
+    }
+
+    /// Waits until the archive has copies of all that was acknowledged so far, and of so many silences.
+    fn await_copies(&self, silences: usize) {
+        let since_ms = loadtest::clock::now_ms();
+        await_eq("recovery copies", &(true, json!(silences)), || {
+            let report = self
+                .restore("unused", &["--archive.url", &self.path("archive")])
+                .unwrap_or_default();
+            (report["copied_until_ms"].as_i64() > Some(since_ms), report["silences"].clone())
+        });
+    }
+}
+
+const COMMON: [(&str, &str); 2] =
+    [("VARVE_WEB_ENABLE_ADMIN_API", "true"), ("VARVE_INGESTER_PARTITIONS", "3")];
+
+#[track_caller]
+fn await_eq<T: PartialEq + Debug>(what: &str, expected: &T, mut read: impl FnMut() -> T) {
+    eventually(what, || match read() {
+        found if found == *expected => Ok(()),
+        found => Err(format!("{found:?}")),
+    });
+}
+
+/// The value of a query with one result; 0 without any.
+fn value(node: &Varve, query: &str) -> i64 {
+    let data = get(&node.url(), "/api/v1/query", &[("query", query)]);
+    data["result"][0]["value"][1].as_str().map_or(0, |text| text.parse().expect("it is an integer"))
+}
+
+fn count(node: &Varve, metric: &str) -> i64 {
+    value(node, &format!("sum(count_over_time({metric}[2d]))"))
+}
+
+fn has_problem(node: &Varve, kind: &str) -> bool {
+    let (_, page) = node.client().get("/metrics", &[]).expect("the node responds");
+    page.contains(&format!("varve_problem{{kind=\"{kind}\"}} 1"))
+}
+
+fn await_archive(node: &Varve, state: &str) {
+    await_eq("the archive", &json!(state), || {
+        get(&node.url(), "/api/v1/status/archive", &[])["state"].clone()
+    });
+}
+
+fn silence(node: &Varve, comment: &str) {
+    let silence = json!({
+        "matchers": [{"name": "job", "value": "db", "isRegex": false}],
+        "startsAt": "2020-01-01T00:00:00Z", "endsAt": "2200-01-01T00:00:00Z", "createdBy": "a", "comment": comment,
+    });
+    await_eq("a silence", &Some(200), || {
+        node.client().post_json("/api/v2/silences", &silence).ok().map(|it| it.0)
+    });
+}
+
+/// The comments of the silences, sorted.
+fn silences(node: &Varve) -> Vec<String> {
+    let (_, text) = node.client().get("/api/v2/silences", &[]).expect("the node responds");
+    let all: Vec<Json> = serde_json::from_str(&text).unwrap_or_default();
+    let mut comments: Vec<_> =
+        all.iter().filter_map(|it| Some(it["comment"].as_str()?.to_owned())).collect();
+    comments.sort();
+    comments
+}

@@ -1,0 +1,101 @@
+//! A cluster that is started from older data gets back what only its archive has.
+
+use std::fs;
+use std::process::Command;
+
+use crate::calls::{await_states, delete_json, eventually};
+use crate::trio::{ask, varve};
+use crate::varve::Varve;
+use crate::{SERIES, Site, await_archive, await_eq, count, has_problem, silence, silences};
+
+fn rule_groups(node: &Varve) -> [bool; 2] {
+    let (_, text) = node.client().get("/config/v1/rules", &[]).expect("the node responds");
+    ["earlier", "later"].map(|name| text.contains(name))
+}
+
+fn post_rule_group(node: &Varve, name: &str) {
+    let (url, group) = (
+        format!("{}/config/v1/rules/team", node.url()),
+        format!("name: {name}\nrules: [{{alert: A, expr: absent(vector(1))}}]\n"),
+    );
+    eventually("a rule group", || ureq::post(&url).send(&group).map_err(|error| error.to_string()));
+}
+
+#[test]
+fn a_survivor_that_was_behind_gets_the_samples_and_silences_that_it_missed_but_nothing_deleted() {
+    let site = Site::new();
+    let archive = site.path("archive");
+    let mut nodes = site
+        .cluster("old", &[("VARVE_ARCHIVE_URL", &archive), ("VARVE_ARCHIVE_COPY_INTERVAL", "1s")]);
+    nodes.iter().for_each(|node| await_archive(node, "used"));
+    site.write(&nodes[0], "kept", 8..10);
+    silence(&nodes[0], "earlier");
+    // The first delete needs all nodes.
+    delete_json(&nodes[0].url(), &["unused", "--yes", "--no-preview"]);
+    varve(&["cluster", "status", "--wait=2m", "--url", &nodes[0].url()]);
+    nodes[0].stop();
+    for metric in ["kept", "deleted"] {
+        site.write(&nodes[1], metric, 0..8);
+    }
+    silence(&nodes[1], "later");
+    delete_json(&nodes[1].url(), &["deleted", "--yes", "--no-preview"]);
+    await_states(&nodes[1].url(), &["hidden"]);
+    site.await_copies(2);
+    nodes[1..].iter_mut().for_each(Varve::kill);
+
+    let survivor = &mut nodes[0];
+    varve(&[
+        "cluster",
+        "recover",
+        "--apply",
+        "--storage.path",
+        &survivor.data.display().to_string(),
+    ]);
+    survivor.start();
+    await_eq("the samples", &(10 * SERIES), || count(survivor, "kept"));
+    await_eq("the end of the recovery", &false, || has_problem(survivor, "recovery_in_progress"));
+    assert_eq!(count(survivor, "deleted"), 0);
+    assert_eq!(silences(survivor), ["earlier", "later"]);
+    varve(&["archive", "verify", "--archive.url", &archive]);
+}
+
+#[test]
+fn a_take_over_merges_copies_shipments_and_edits_and_a_crash_needs_no_recovery() {
+    let site = Site::new();
+    let archive = site.path("archive");
+    let mut node = site
+        .node("node", &[("VARVE_ARCHIVE_URL", &archive), ("VARVE_ARCHIVE_COPY_INTERVAL", "1s")]);
+    node.start();
+    site.write(&node, "kept", 20..22);
+    post_rule_group(&node, "earlier");
+    site.await_copies(0);
+    node.kill();
+    let backup = site.path("backup");
+    assert!(Command::new("cp").arg("-a").arg(&node.data).arg(&backup).status().unwrap().success());
+    node.start();
+    await_archive(&node, "used");
+    assert!(!node.log().contains("older data"), "{}", node.log());
+    for hour in (0..20).rev() {
+        site.write(&node, "kept", hour..hour + 1);
+    }
+    post_rule_group(&node, "later");
+    ureq::delete(format!("{}/config/v1/rules/team/earlier", node.url())).call().unwrap();
+    silence(&node, "lost");
+    await_eq("a shipment", &true, || fs::exists(format!("{archive}/inbox")).unwrap());
+    site.await_copies(1);
+    node.kill();
+
+    fs::remove_dir_all(&node.data).unwrap();
+    fs::rename(&backup, &node.data).unwrap();
+    node.start();
+    // By now, the log is longer than the one that was copied.
+    (0..100).for_each(|hour| site.write(&node, &format!("other_{hour}"), 0..1));
+    silence(&node, "new");
+    await_archive(&node, "read-only");
+    eventually("the take-over", || ask(&["archive", "take-over", "--archive.url", &archive]));
+    await_archive(&node, "used");
+    varve(&["cluster", "status", "--wait=3m", "--url", &node.url()]);
+    assert_eq!(count(&node, "kept"), 22 * SERIES, "{}", node.log());
+    await_eq("the rule groups", &[false, true], || rule_groups(&node));
+    await_eq("the silences", &vec!["lost".to_owned(), "new".to_owned()], || silences(&node));
+}

@@ -1,0 +1,216 @@
+//! What a restore has after a planned stop, and what the restored cluster does.
+
+use std::process::Command;
+use std::{fs, thread};
+
+use loadtest::otlp_request::{SentKind, SentMetric, SentPoint, encode};
+use loadtest::webhooks::WebhookSink;
+
+use crate::calls::eventually;
+use crate::trio::{ask, varve};
+use crate::varve::{Varve, program};
+use crate::{SERIES, Site, await_archive, await_eq, count, has_problem, silence, silences, value};
+
+fn await_restored(node: &Varve) {
+    varve(&["cluster", "status", "--wait=3m", "--url", &node.url()]);
+}
+
+/// Only last copies have what `stop` writes, and the samples and the silence before it. Returns the restored node.
+fn move_by_restore(site: &Site, stop: impl FnOnce(&mut [Varve])) -> Varve {
+    let archive = site.path("archive");
+    let mut nodes = site
+        .cluster("old", &[("VARVE_ARCHIVE_URL", &archive), ("VARVE_ARCHIVE_COPY_INTERVAL", "1h")]);
+    nodes.iter().for_each(|node| await_archive(node, "used"));
+    site.write(&nodes[0], "moved", 2..4);
+    silence(&nodes[0], "last");
+    stop(&mut nodes);
+    site.restore("new", &["--archive.url", &archive, "--apply", "--force"]).expect("it works");
+    let mut node = site.node("new", &[]);
+    node.start();
+    await_restored(&node);
+    assert_eq!(silences(&node), ["last"]);
+    node
+}
+
+#[test]
+fn nodes_that_stop_together_leave_all_samples_in_the_archive() {
+    let site = Site::new();
+    let node = move_by_restore(&site, |nodes| {
+        site.write(&nodes[1], "moved", 0..2);
+        thread::scope(|scope| nodes.iter_mut().for_each(|node| drop(scope.spawn(|| node.stop()))));
+    });
+    assert_eq!(count(&node, "moved"), 4 * SERIES);
+}
+
+#[test]
+fn nodes_that_stop_in_turn_leave_all_samples_in_the_archive() {
+    let site = Site::new();
+    let node = move_by_restore(&site, |nodes| {
+        nodes[0].stop();
+        site.write(&nodes[2], "moved", 0..2);
+        nodes[1..].iter_mut().for_each(|node| drop(node.stop()));
+    });
+    assert_eq!(count(&node, "moved"), 4 * SERIES);
+}
+
+#[test]
+fn the_backup_of_a_replicated_cluster_is_not_restored_to_one_disk_unasked() {
+    let site = Site::new();
+    let (nodes, backup) = (site.cluster("old", &[]), site.path("backup"));
+    site.write(&nodes[0], "kept", 0..2);
+    await_restored(&nodes[0]);
+    eventually("a backup", || ask(&["backup", &backup, "--url", &nodes[0].url()]));
+    drop(nodes);
+    let restore = |name, flags: &[&str]| {
+        site.restore(name, &[&["--from", &backup, "--apply"], flags].concat())
+    };
+    let refusal = restore("new/0", &[]).expect_err("it would have one copy");
+    assert!(refusal.contains("--archive.url") && refusal.contains("--single-copy"), "{refusal}");
+    assert!(!fs::exists(site.path("new")).unwrap());
+    for (name, flag) in [("chosen", "--single-copy"), ("drill", "--drill")] {
+        assert!(restore(name, &[flag]).expect("it is wanted")["single_copy"].is_string());
+    }
+    restore("new/0", &["--archive.url", &site.path("archive")]).expect("it is shared");
+    let mut nodes = site.cluster("new", &[]);
+    await_restored(&nodes[1]);
+    nodes[0].kill();
+    fs::remove_dir_all(&nodes[0].data).unwrap();
+    assert_eq!(count(&nodes[1], "kept"), 2 * SERIES);
+}
+
+/// Writes configuration files with an alert that always fires. Returns its receiver, an external Alertmanager and a remote storage.
+fn configure_sinks(site: &Site) -> [WebhookSink; 3] {
+    let sinks = [(); 3].map(|()| WebhookSink::start().expect("a port is free"));
+    let [receiver, external, storage] = [0, 1, 2].map(|at| sinks[at].url.trim_end_matches('/'));
+    let external = external.trim_start_matches("http://");
+    let files = [
+        ("rules.yml", "groups: [{name: g, rules: [{alert: Always, expr: vector(1)}]}]".to_owned()),
+        (
+            "prometheus.yml",
+            format!(
+                "global: {{evaluation_interval: 1s}}\nrule_files: [rules.yml]\nremote_write: [{{url: '{storage}/write'}}]\n\
+             alerting: {{alertmanagers: [{{static_configs: [{{targets: ['{external}']}}]}}]}}"
+            ),
+        ),
+        (
+            "alertmanager.yml",
+            format!(
+                "route: {{receiver: a, group_wait: 0s, group_interval: 1s}}\n\
+             receivers: [{{name: a, webhook_configs: [{{url: '{receiver}'}}]}}]"
+            ),
+        ),
+    ];
+    for (name, text) in files {
+        fs::write(site.path(name), text).unwrap();
+    }
+    sinks
+}
+
+#[test]
+fn a_drill_sends_nothing_from_any_process_across_restarts_until_it_is_ended() {
+    let site = Site::new();
+    let (mut original, backup) = (site.node("old", &[]), site.path("backup"));
+    original.start();
+    site.write(&original, "kept", 0..2);
+    varve(&["backup", &backup, "--url", &original.url()]);
+    let archive = site.path("archive");
+    site.restore(
+        "new/0",
+        &["--from", &backup, "--archive.url", &archive, "--samples-only", "--apply"],
+    )
+    .expect("it works");
+
+    let sinks = configure_sinks(&site);
+    let variables = [
+        ("VARVE_CONFIG_FILE", &*site.path("prometheus.yml")),
+        ("VARVE_ALERTMANAGER_CONFIG_FILE", &*site.path("alertmanager.yml")),
+        ("VARVE_RULES_ALERT_RESEND_DELAY", "1s"),
+    ];
+    let mut nodes = site.cluster("new", &variables);
+    fs::create_dir(site.path("ruler")).unwrap();
+    let mut ruler = nodes[0]
+        .beside(site.path("ruler").as_ref(), "ruler")
+        .without_variable("VARVE_CLUSTER_LISTEN_ADDRESS");
+    ruler.start();
+    let assert_muted = |nodes: &[Varve]| {
+        let firing = || {
+            value(
+                &nodes[1],
+                r#"sum(count_over_time(ALERTS{alertname="Always",alertstate="firing"}[1h]))"#,
+            )
+        };
+        let before = firing();
+        await_eq("evaluations", &true, || firing() >= before + 5);
+        assert_eq!(sinks.each_ref().map(|sink| sink.received().len()), [0; 3]);
+        assert!(
+            nodes
+                .iter()
+                .chain([&ruler])
+                .all(|it| has_problem(it, "drill") && it.log().contains("end-drill"))
+        );
+    };
+    assert_muted(&nodes);
+    for node in &mut nodes {
+        node.stop();
+        node.start();
+    }
+    assert_muted(&nodes);
+    let url = nodes[2].url();
+    let status =
+        Command::new(program()).args(["cluster", "status", "--url", &url]).output().unwrap();
+    assert!(String::from_utf8_lossy(&status.stdout).contains("restored as a drill"), "{status:?}");
+    varve(&["cluster", "end-drill", "--url", &url]);
+    await_eq("requests", &[true; 3], || sinks.each_ref().map(|sink| !sink.received().is_empty()));
+}
+
+#[test]
+fn a_delta_that_is_retried_after_a_restore_counts_once() {
+    let site = Site::new();
+    let send = |node: &Varve, second: i64, value: f64| {
+        let timestamp_ms = site.now_ms - 30_000 + second * 1_000;
+        let points = vec![SentPoint {
+            attributes: &[],
+            start_ms: timestamp_ms - 1_000,
+            timestamp_ms,
+            value,
+        }];
+        let body = encode(&[], &[SentMetric { name: "orders", kind: SentKind::Delta, points }]);
+        eventually("a delta", || {
+            let request = ureq::post(format!("{}/v1/metrics", node.url()))
+                .header("content-type", "application/x-protobuf");
+            request.send(&body[..]).map_err(|error| error.to_string())
+        });
+    };
+    let (mut original, mut restored, backup) =
+        (site.node("old", &[]), site.node("new", &[]), site.path("backup"));
+    original.start();
+    send(&original, 1, 990.0);
+    send(&original, 2, 10.0);
+    varve(&["backup", &backup, "--url", &original.url()]);
+    site.restore("new", &["--from", &backup, "--apply"])
+        .expect("a single node needs no other flag");
+    restored.start();
+    send(&restored, 2, 10.0);
+    send(&restored, 3, 10.0);
+    await_restored(&restored);
+    let series =
+        restored.client().matrix("orders_total[1h]", site.now_ms).expect("the node responds");
+    let values: Vec<&str> = series[0].values.iter().map(|(_, value)| &**value).collect();
+    assert_eq!(values, ["0", "990", "1000", "0", "10"]);
+}
+
+#[test]
+fn a_node_with_nothing_to_copy_does_not_need_its_archive_to_stop() {
+    let site = Site::new();
+    let archive = site.path("archive");
+    let mut node = site
+        .node("node", &[("VARVE_ARCHIVE_URL", &archive), ("VARVE_ARCHIVE_COPY_INTERVAL", "1h")]);
+    node.start();
+    await_archive(&node, "used");
+    site.write(&node, "kept", 0..1);
+    // It has the node copy now.
+    varve(&["backup", &site.path("backup"), "--url", &node.url()]);
+    fs::rename(&archive, site.path("away")).unwrap();
+    let log = node.stop().log;
+    assert!(!log.contains("last recovery copy"), "{log}");
+}
