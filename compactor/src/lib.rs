@@ -54,8 +54,8 @@ mod workers;
 pub use import::ImportService;
 pub use progress::MergeProgress;
 pub use retention::{
-    PendingRetention, Retention, RetentionError, RetentionInEffect, RetentionSettings,
-    RetentionSummary, StoredRetention,
+    EarlierRetention, PendingRetention, Retention, RetentionError, RetentionInEffect,
+    RetentionSettings, RetentionSummary, StoredRetention,
 };
 pub use role::{Compactor, Config};
 

@@ -13,7 +13,9 @@
 //! The retention is stored with the archive, so it is the same for every process ([`StoredRetention`]).
 
 mod change;
+mod first;
 mod policy;
+mod problem;
 mod series;
 mod stored;
 mod summary;
@@ -29,6 +31,7 @@ use model::time::format_duration;
 use model::{Day, Labels, MatchOp, Matcher, TenantId, Tier};
 use promql::parse::MatchError;
 
+pub use self::first::EarlierRetention;
 pub use self::policy::RetentionSettings;
 use self::series::ChosenSeries;
 pub(crate) use self::series::{Distributions, satisfies};

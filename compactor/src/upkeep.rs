@@ -8,13 +8,14 @@ pub(crate) mod schedule;
 mod tenant;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use archive::hand_over::FinishedMerge;
+use archive::select::FOLDER_TABLE_MS;
 use model::{Day, Failure, TenantId, Tier};
 use parking_lot::Mutex;
 
 use self::inventory::Inventory;
-use self::tenant::TenantUpkeep;
+use self::tenant::{TenantUpkeep, tables_of};
 use crate::archive::Archive;
 use crate::history::History;
 use crate::metrics::CompactorMetrics;
@@ -25,6 +26,9 @@ const HOUR_MS: i64 = 3_600_000;
 
 /// How long merged shipments stay, for compactors that still read them, and leaders that do not know it yet.
 const SHIPMENTS_KEPT_MS: i64 = 24 * HOUR_MS;
+
+/// How long running queries may still read removed files on a full volume.
+const QUERY_TIME: Duration = Duration::from_secs(10);
 
 /// Deletes what nobody needs.
 #[derive(Debug)]
@@ -52,8 +56,7 @@ impl Upkeep {
     pub(crate) async fn clean_up(&self) -> Result<Option<Failure>, Failure> {
         let mut history = History::default();
         history.follow(&self.archive.merges).await?;
-        let latest = history.newest().map_or(Day::NONE, FinishedMerge::newest_day);
-        let inventory = Inventory::read(&self.archive, latest.min(self.today)).await?;
+        let inventory = Inventory::read(&self.archive, history.newest(), self.today).await?;
         let (archived, first) = (inventory.newest, inventory.first_within(self.config.bytes_max));
         let skipped = Mutex::default();
         let tenants = inventory.tenants().map(|tenant| TenantUpkeep {
@@ -69,12 +72,33 @@ impl Upkeep {
         for tenant in &tenants {
             tenant.delete_days().await?;
         }
+        if self.archive.store.is_volume_full() {
+            self.free_space(&inventory).await?;
+        }
         self.delete_shipments(&history, archived, first).await?;
         Inherited { archive: &self.archive, history: &history }.delete_copies().await?;
         for tenant in &tenants {
             tenant.rewrite().await?;
         }
         Ok(skipped.into_inner())
+    }
+
+    /// Deletes removed files as soon as queriers have noticed, instead of after a day in which writes would be rejected.
+    async fn free_space(&self, inventory: &Inventory) -> Result<(), Failure> {
+        let tables = inventory.tenants().flat_map(|tenant| tables_of(&self.archive.tables, tenant));
+        let (tables, mut snapshots): (Vec<_>, _) = (tables.flatten().collect(), Vec::new());
+        for kept in &tables {
+            // A damaged table has been reported.
+            if let Ok(Some(snapshot)) = kept.table.snapshot().await {
+                snapshots.push((&kept.table, snapshot));
+            }
+        }
+        tokio::time::sleep(Duration::from_millis(FOLDER_TABLE_MS.unsigned_abs()) + QUERY_TIME)
+            .await;
+        for (table, snapshot) in snapshots {
+            table.delete_removed(&snapshot).await?;
+        }
+        Ok(())
     }
 
     /// Deletes abandoned uploads, and what was merged a day ago, but for days of tenants that are set aside, as long as a tier would keep them.

@@ -168,13 +168,13 @@ groups:
           description: Its samples are still stored, and its time range may still reject writes.
           runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varvedeletestuck"
       - alert: VarveRetentionShortened
-        expr: max(varve_archive_retention_pending_timestamp_seconds) > 0
+        expr: max(varve_archive_retention_pending_timestamp_seconds > 0 or varve_problem{kind="retention_shortened"} > 0)
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: A shorter retention takes effect at {{ $value | humanizeTimestamp }}.
-          description: Data older than the new retention will be deleted from the archive.
+          summary: A shorter retention was configured.
+          description: Data older than the new retention will be deleted. See varve cluster status.
           runbook_url: "{{ $externalURL }}/docs/operations/runbooks.md#varveretentionshortened"
 
   - name: varve-samples

@@ -1218,6 +1218,26 @@ paths:
           description: Success.
           content: { application/json: { schema: { $ref: "#/components/schemas/Ingester" } } }
         default: { $ref: "#/components/responses/Error" }
+  /api/v1/status/retention:
+    get:
+      tags: [Cluster]
+      summary: Show the retention
+      description: >-
+        Returns `retention` and `pending`, which is null or has `retention`, `due` (null until it is confirmed) and, with an
+        archive, `bytes`. Requires the `ingester` role.
+      x-permission: cluster
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
+  /api/v1/cluster/apply-retention:
+    post:
+      tags: [Cluster]
+      summary: Apply a pending shorter retention now
+      description: "Deletes data. Returns the new `retention`, or 400 if none is pending. Requires the `ingester` role."
+      x-permission: admin
+      responses:
+        "200": { $ref: "#/components/responses/Success" }
+        default: { $ref: "#/components/responses/Error" }
   /api/v1/status/tasks:
     parameters: [{ $ref: "#/components/parameters/tenant" }]
     get:

@@ -103,6 +103,16 @@ pub struct Config {
     #[serde(skip)]
     pub tenancy_enabled: bool,
 
+    /// Whether remote write is not served. Set by the node from `--web.enable-remote-write-receiver=false`.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub disables_remote_write: bool,
+
+    /// Whether OTLP is not served over HTTP. Set by the node from `--web.enable-otlp-receiver=false`.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub disables_otlp: bool,
+
     /// Whether OTLP deltas are stored as they are, instead of summed. Set by the node from `--enable-feature`.
     #[arg(skip)]
     #[serde(skip)]
@@ -226,6 +236,8 @@ impl Default for Config {
             scrape_tenant: ANONYMOUS.to_owned(),
             ha_tracker: HaTrackerConfig::default(),
             tenancy_enabled: false,
+            disables_remote_write: false,
+            disables_otlp: false,
             otlp_native_deltas: false,
             type_and_unit_labels: false,
             lookback_ms: LOOKBACK_MS,

@@ -272,7 +272,9 @@ impl Append for WriteApi {
 /// The gateway's routes. Every method of remote write's comes here, to get its text.
 pub(crate) fn router(handler: Arc<WriteApi>) -> Routes {
     let add = |routes: Routes<_>, path: &&str| routes.route(path, Right::Write, any(write));
-    let routes = WRITE_PATHS.iter().fold(otlp::routes(), add);
+    let routes = if handler.config.disables_otlp { Routes::new() } else { otlp::routes() };
+    let routes =
+        WRITE_PATHS.iter().filter(|_| !handler.config.disables_remote_write).fold(routes, add);
     let routes = routes.route("/api/v1/status/ha", Right::Read, get(ha_pairs::status));
     routes.with_state(handler)
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use chassis::limits::{LimitsWatch, TenantLimits};
 use config::{
-    RangeError, check_durations_ms, check_numbers, parse_bytes, parse_duration, parse_ms,
+    RETENTION_MS_MAX, RETENTION_MS_MIN, RangeError, RequestedRetention, check_durations_ms,
+    check_numbers, parse_bytes, parse_duration, parse_ms,
 };
 use head::IDLE_MS_MIN;
 use serde::Deserialize;
@@ -15,12 +16,6 @@ use serde::Deserialize;
 use crate::data_path::gate::System;
 
 pub use cluster::ClusterConfig;
-
-/// The window for late samples. With less, nothing could be kept at all.
-const RETENTION_MS_MIN: i64 = 2 * 3_600_000;
-
-/// Longer than anybody keeps raw samples, and far from where times overflow.
-const RETENTION_MS_MAX: i64 = 100 * 365 * 24 * 3_600_000;
 
 /// Ingesters have to keep what is not archived: more than a month of it is a mistake.
 const ARCHIVE_LATE_MS_MAX: i64 = 31 * 24 * 3_600_000;
@@ -83,13 +78,14 @@ pub struct Config {
     #[arg(long = "ingester.disable-block-compaction")]
     pub disable_block_compaction: bool,
 
-    /// How long raw samples are kept. An archive stores this setting: without the flag, the stored value applies, and a
-    /// shorter value takes effect after 24 hours.
+    /// How long raw samples are kept. If `storage.tsdb.retention.time` is set too, the longer one applies. The cluster stores
+    /// this setting: a shorter value takes effect after 24 hours, and the default shortens nothing.
     #[arg(long = "storage.retention.time", default_value = "15d", value_parser = parse_duration)]
     #[serde(deserialize_with = "duration_field")]
     pub retention_time: Duration,
 
-    /// Maximum size of the stored chunks; above it, the oldest samples are deleted early. 0 for no limit.
+    /// Maximum size of the stored chunks; above it, the oldest samples are deleted early. 0 for no limit. A lower value takes
+    /// effect after 24 hours.
     #[arg(long = "storage.retention.size", value_parser = parse_bytes::<u64>, default_value_t = 0)]
     pub retention_size: u64,
 
@@ -132,10 +128,15 @@ pub struct Config {
     #[serde(skip)]
     pub awaits_stored_retention: bool,
 
-    /// Whether `--storage.retention.time` was given. Its default does not shorten an earlier retention. Set by the node.
+    /// What the flags that were given and the files request. Set by the node; without it, the flags' values count as given.
     #[arg(skip)]
     #[serde(skip)]
-    pub is_retention_given: Option<bool>,
+    pub requested_retention: Option<RequestedRetention>,
+
+    /// The data directory, in which the retention is stored. Set when the ingester starts.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub storage_path: Option<PathBuf>,
 
     /// Maximum total size of the log kept for lagging remote storage endpoints; above it, they miss the
     /// oldest samples.
@@ -171,6 +172,12 @@ pub struct Config {
 }
 
 impl Config {
+    pub(crate) fn requested_retention(&self) -> RequestedRetention {
+        let age_ms = i64::try_from(self.retention_time.as_millis()).unwrap_or(RETENTION_MS_MAX);
+        let of_flags = RequestedRetention::of_flags(Some(age_ms), Some(self.retention_size));
+        self.requested_retention.unwrap_or(of_flags)
+    }
+
     /// The most partitions that a cluster can be created with, or split to with `--to`.
     pub const PARTITIONS_MAX: u32 = 10_000;
 
@@ -272,7 +279,8 @@ impl Default for Config {
             archive_secrets_key_file: None,
             has_archive: false,
             awaits_stored_retention: false,
-            is_retention_given: None,
+            requested_retention: None,
+            storage_path: None,
             forward_log_bytes: 4 << 30,
             exemplars_max: 100_000,
             query_samples_max: 2_000_000_000,

@@ -54,9 +54,11 @@ pub use control_plane::health::HealthMonitor;
 pub use control_plane::recover::{Recovery, recover, survive};
 pub use control_plane::restore::PreparedRestore;
 pub use control_plane::succession::successor_id;
+pub use data_path::gate::volume_bytes;
 pub use data_path::hand_over::ShipmentProgress;
-pub use data_path::retention::RawRetention;
-pub use data_path::retention::remembered::last_given_retention;
+pub use data_path::retention::{
+    ClusterRetention, PendingLimits, RawRetention, RetentionLimits, had_retention_in_file,
+};
 pub use grpc::standalone_querier::ShardListener;
 pub use http::observer::Observer;
 pub use role::{Error, Ingester};

@@ -24,7 +24,6 @@ use uuid::Uuid;
 
 use crate::config::Config;
 use crate::control_plane::admin::AdminCommand;
-use crate::control_plane::cluster_archive::ArchiveUse;
 use crate::control_plane::cluster_archive::backup::staging::BackupStaging;
 use crate::control_plane::host::Host;
 use crate::control_plane::membership::ClusterMembership;
@@ -46,7 +45,7 @@ use crate::data_path::fragments::QueryLimits;
 use crate::data_path::gate::{Ballast, Gate, Measure, System};
 use crate::data_path::hand_over::HandOverTask;
 use crate::data_path::partitions::LocalPartition;
-use crate::data_path::retention::{RawRetention, remembered};
+use crate::data_path::retention::{RawRetention, RetentionAgreement};
 use crate::data_path::{
     block_compaction, idle_series, maintenance, misplaced, out_of_order, readmission, ref_reuse,
 };
@@ -66,6 +65,8 @@ pub struct Ingester {
     routes: RoutingTableWatch,
     pub(crate) topology: TopologyWatch,
     limits: QueryLimits,
+    /// How long samples are kept, as the nodes have agreed.
+    pub(crate) retention: Arc<RetentionAgreement>,
     state: Arc<dyn StateStore>,
     /// What hands samples over to the archive.
     pub(crate) leaving: Mutex<Option<HandOverTask>>,
@@ -106,6 +107,7 @@ impl Ingester {
     ) -> Result<Arc<Self>, Error> {
         config.validate()?;
         error::check_writable_mount(storage_path)?;
+        config.storage_path = Some(storage_path.to_owned());
         let configured = config.partitions;
         let has_others = config.cluster.listen_address.is_some();
         progress.starting("opening the storage", 0, 0);
@@ -114,7 +116,6 @@ impl Ingester {
         let mut previous_start_ms = i64::MIN;
         let started = async {
             let storage = Storage::open(storage_path, context, lacks_nothing).await?;
-            remembered::apply(&mut config, storage_path);
             previous_start_ms = last_start::replace(storage_path, context.clock.now_ms());
             let restore = PreparedRestore::load(storage_path)?;
             Self::start_on(storage, restore, config, context, measure, progress).await
@@ -164,8 +165,7 @@ impl Ingester {
         host.limit_exemplars(&meta.group.machine().table()).await?;
         let local = host.partitions();
         IngesterMetrics::register(&mut context.metrics.lock(), local.view(), &state);
-        let archive = ArchiveUse::new(&config, topology.clone());
-        maintenance::start(&host, archive);
+        let retention = maintenance::start(&host, &meta);
         level::store_when_raised(&meta.group, &context.tasks);
         let reconciler_tasks = membership.as_ref().map(|membership| {
             let latency = host.storage().disk_latency().clone();
@@ -184,6 +184,7 @@ impl Ingester {
             routes,
             topology,
             limits: QueryLimits::of(&config, context.memory.clone()),
+            retention,
             state,
             leaving: Mutex::default(),
             shared_folder: SharedFolder::default(),
@@ -221,13 +222,14 @@ impl Ingester {
         idle_series::start(self, self.host.config().idle_series_timeout, tasks);
         out_of_order::start(self, tasks);
         crate::data_path::deletes::start(self, tasks);
+        self.retention.start(self);
         readmission::start(self, tasks);
         ref_reuse::start(self, tasks);
         scrapers::start(self, tasks);
         block_compaction::start(self, tasks);
     }
 
-    /// Keeps and accepts samples by `retention` from now on, in place of `--storage.retention.time`.
+    /// Keeps and accepts samples by the archive's `retention` from now on.
     pub fn set_retention(&self, retention: RawRetention) {
         self.host.retention.set(retention);
     }

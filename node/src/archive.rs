@@ -25,6 +25,7 @@ use crate::cli::output::Output;
 use crate::cli::print;
 use crate::cluster::command::{CommandArgs, WaitArgs};
 use crate::cluster::{overview, progress};
+use crate::server::Server;
 
 /// What to look at.
 #[derive(Debug, Subcommand)]
@@ -67,13 +68,16 @@ pub(crate) enum Archive {
         #[command(flatten)]
         args: ArchiveArgs,
     },
-    /// Show the retention stored in the archive, and any pending shorter retention.
+    /// Show the retention, and any pending shorter one. Asks the node at --url unless --archive.url is set, so it also works
+    /// without an archive.
     Retention {
         /// Apply the pending retention now instead of after 24 hours. This deletes data.
         #[arg(long)]
         apply: bool,
         #[command(flatten)]
         args: ArchiveArgs,
+        #[command(flatten)]
+        server: Server,
     },
     /// Let running nodes that were restored from a backup write to the archive. Fails while the original nodes are
     /// running. Takes 20 seconds.
@@ -121,6 +125,11 @@ impl Archive {
         if let Self::Move(order) = self {
             return order.run();
         }
+        if let Self::Retention { apply, args, server } = &self
+            && args.config.place().is_none()
+        {
+            return retention::ask(server, args.output, *apply);
+        }
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
         runtime.context("failed to start the async runtime")?.block_on(self.answer())
     }
@@ -136,7 +145,7 @@ impl Archive {
                     Output::Json => serde_json::to_string(&overview)?,
                 })
             }
-            Self::Retention { apply, args } => retention::run(&args, apply).await,
+            Self::Retention { apply, args, .. } => retention::run(&args, apply).await,
             Self::Restore(args) => Box::pin(args.run()).await,
             Self::Refill { from, args } => Box::pin(emptied::refill(&from, &args)).await,
             Self::TakeOver(args) => take_over::run(&args).await,

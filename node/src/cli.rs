@@ -184,7 +184,7 @@ impl Cli {
     #[must_use]
     pub fn run(self) -> ExitCode {
         let done = match self.command {
-            Command::Run(config) => run::run(*config),
+            Command::Run(config) => run::run(config.with_agent_path()),
             Command::Demo(demo) => demo.run(),
             Command::Dev(dev) => dev.run(),
             Command::Check(check) => check.run(),

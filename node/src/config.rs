@@ -30,7 +30,7 @@ pub struct Config {
     #[arg(long = "target", default_value = "all", value_name = "ROLES")]
     pub target: Target,
 
-    /// Configuration file (prometheus.yml), with scrape jobs and archive retention. Sections that have no effect in
+    /// Configuration file (prometheus.yml), with scrape jobs and retention. Sections that have no effect in
     /// this version are reported. Reloaded on `SIGHUP`.
     #[arg(long = "config.file", value_name = "FILE")]
     pub config_file: Option<PathBuf>,
@@ -116,6 +116,19 @@ impl Config {
         let mut features = self.querier.features.iter().flat_map(|names| names.split(','));
         let is_on = self.config_auto_reload || features.any(|name| name == "auto-reload-config");
         is_on.then_some(self.config_auto_reload_interval)
+    }
+
+    /// Stores data where `--storage.agent.path` says, which may be the only persistent volume. Earlier versions ignored that
+    /// flag, so a node that has its data in the default directory keeps it there.
+    pub(crate) fn with_agent_path(mut self) -> Self {
+        let (name, default) = ("storage.agent.path", &self.storage.storage_path);
+        let path = self.flags.values.get(name).filter(|_| !self.flags.is_given("storage.path"));
+        let is_used = |path: &PathBuf| path.join("retention.json").exists() || !default.exists();
+        if let Some(path) = path.map(PathBuf::from).filter(is_used) {
+            self.storage.storage_path = path;
+            self.flags.set_used(name);
+        }
+        self
     }
 
     /// The URL by which other machines reach the node, unless `--web.external-url` names another one.

@@ -354,6 +354,12 @@ impl ReloadTask {
         self.retention.with(file).map_err(|error| error.to_string())?;
         // Earlier versions reloaded with such a mistake, so it is rejected only if it would remove sources or rename series.
         let current = Arc::clone(&self.loaded.borrow().file);
+        if file.tsdb_retention().is_uncertain && !current.tsdb_retention().is_uncertain {
+            return Err(
+                "storage has a mistake, which may hide its retention; varve check config shows it"
+                    .to_owned(),
+            );
+        }
         file.remote_read_mistake()
             .filter(|_| current.sections().remote_read.is_some())
             .or(file.otlp_mistake().filter(|_| current.otlp().is_some()))
@@ -364,6 +370,9 @@ impl ReloadTask {
         let earlier = Arc::clone(&self.loaded.borrow().file);
         if earlier.archive_retention().distributions != file.archive_retention().distributions {
             warn!("storage.archive.distributions has changed; restart the node to apply it");
+        }
+        if earlier.exemplars_max() != file.exemplars_max() {
+            warn!("storage.exemplars.max_exemplars has changed; restart the node to apply it");
         }
         if earlier.external_labels() != file.external_labels() {
             warn!(

@@ -8,6 +8,7 @@ mod ingesters;
 mod node_archive;
 mod query_sources;
 mod read_only;
+pub(crate) mod retention;
 mod rules;
 mod scraping;
 mod settings;
@@ -55,7 +56,7 @@ pub(crate) const TASKS_DEADLINE: Duration = Duration::from_secs(10);
 
 /// One role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Role {
+pub(crate) enum Role {
     Gateway,
     Ingester,
     Querier,
@@ -84,7 +85,7 @@ pub struct Node {
 }
 
 impl Target {
-    fn has(&self, role: Role) -> bool {
+    pub(crate) fn has(&self, role: Role) -> bool {
         self.0.contains(&role)
     }
 
@@ -254,6 +255,7 @@ impl Node {
         };
         let (others, clients) = routes_over(parts, &target, &server, &context).await?;
         let others = others.merge(archive.import_routes(&ingesters, &settings.compactor));
+        let others = others.merge(archive.retention_routes(&ingesters));
         let compactor = target.has(Role::Compactor).then_some(settings.compactor);
         let compactor = compactor.map(|config| archive.compactor(config, &context));
         let own = tasks::router(ingesters.clone(), compactor.clone(), tenancy_enabled);

@@ -105,6 +105,14 @@ impl Server {
         self.call(Method::GET, path, Sent::default(), TIMEOUT)?.data()
     }
 
+    /// As [`Server::get`], for an answer that takes the node a while.
+    ///
+    /// # Errors
+    /// As [`Server::get`].
+    pub(crate) fn get_patiently<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
+        self.call(Method::GET, path, Sent::default(), WORK_TIMEOUT)?.data()
+    }
+
     /// Has the node do what `path` says.
     ///
     /// # Errors

@@ -46,7 +46,6 @@ pub(crate) struct Status {
     config: watch::Receiver<LoadedConfig>,
     memory_limit_bytes: i64,
     retention: ShownRetention,
-    retention_size: u64,
     limits: UserLimitsApi,
     has_ruler: bool,
 }
@@ -138,7 +137,6 @@ impl Status {
             config: reloader.loaded(),
             // As in Go, the greatest number is no limit.
             memory_limit_bytes: i64::try_from(ingester.memory_limit_bytes()).unwrap_or(i64::MAX),
-            retention_size: ingester.retention_size,
             limits: UserLimitsApi::new(config, reloader.limits(), retention.clone()),
             retention,
             has_ruler: config.target.evaluates_rules(),
@@ -165,6 +163,7 @@ impl Status {
     fn runtime(&self) -> Runtime {
         let runtime = Handle::current().metrics();
         let config = self.config.borrow();
+        let (time, bytes) = self.retention.raw(&TenantId::anonymous());
         Runtime {
             start_time: rfc3339(self.started_ms),
             last_config_time: rfc3339(config.loaded_ms),
@@ -178,10 +177,7 @@ impl Status {
             memory_limit_bytes: self.memory_limit_bytes,
             garbage_collection: "",
             debug: "",
-            storage_retention: retention(
-                self.retention.raw(&TenantId::anonymous()),
-                self.retention_size,
-            ),
+            storage_retention: retention(time, bytes),
         }
     }
 }

@@ -8,6 +8,8 @@ mod bucket;
 mod copies;
 #[path = "../../core/archive/src/store/tests/program.rs"]
 mod program;
+#[path = "retention/settings.rs"]
+mod settings;
 #[path = "cluster/trio.rs"]
 mod trio;
 #[path = "cluster/varve.rs"]
@@ -129,7 +131,10 @@ fn until(node: &Varve, what: &str, mut is_so: impl FnMut() -> bool) {
 fn write(node: &Varve, name: &str, times_ms: &[i64]) -> (u16, String) {
     let labels = vec![Label { name: "__name__".to_owned(), value: name.to_owned() }];
     let samples = times_ms.iter().map(|t| Sample { value: 1.0, timestamp: *t }).collect();
-    let timeseries = vec![TimeSeries { labels, samples, ..TimeSeries::default() }];
+    send(node, vec![TimeSeries { labels, samples, ..TimeSeries::default() }])
+}
+
+fn send(node: &Varve, timeseries: Vec<TimeSeries>) -> (u16, String) {
     let request = WriteRequest { timeseries, ..WriteRequest::default() }.encode_to_vec();
     let body = snap::raw::Encoder::new().compress_vec(&request).expect("a few bytes");
     let config = ureq::Agent::config_builder().http_status_as_error(false).build();
@@ -300,6 +305,7 @@ fn a_sample_from_a_clock_that_jumped_ahead_expires_nothing() {
     node.stop();
 
     let mut node = start("15d", &year_later);
+    trio::varve(&["archive", "retention", "--apply", "--url", &node.url()]);
     until(&node, "retention to run", || !has_sample(&node, "history", site.days_ago(20)));
     assert!(has_sample(&node, "history", site.days_ago(3)), "{}", node.log());
     node.stop();

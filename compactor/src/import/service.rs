@@ -81,8 +81,11 @@ impl ImportService {
         let config = self.0.retention.current(&archive.store).await?;
         let (merge, now_ms) =
             (archive.merges.newest().await?.unwrap_or_default(), archive.clock.now_ms());
-        let newest = Some(merge.newest_day().max(newest)).filter(|day| *day != Day::NONE);
-        let newest = newest.map_or(Day::of(now_ms), |day| day.min(Day::of(now_ms)));
+        // The source's newest day may be partial, like today.
+        let today = Day::of(now_ms);
+        let is_empty = merge.newest_day().max(newest) == Day::NONE;
+        let source = if is_empty { today } else { newest.min(today) };
+        let newest = merge.newest_whole_day().min(today).max(source.previous());
         let retention = config.retention.of_tenant(tenant);
         let first_days = Tier::ALL
             .map(|tier| (tier.name().to_owned(), retention.first_day(tier, newest).to_string()));

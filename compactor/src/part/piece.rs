@@ -85,7 +85,7 @@ impl PieceMerge {
         let mut columns = LabelColumns::of_table(names);
         columns.grow([(model::labels::METRIC_NAME, 1)]);
         columns.grow(manifest.labels.iter().map(|(name, series)| (name.as_str(), *series)));
-        let newest = history.newest().map_or(Day::NONE, FinishedMerge::newest_day);
+        let newest = history.newest().map_or(Day::NONE, FinishedMerge::newest_whole_day);
         let deletes = archive.deletes.newest().await?.hidden(tenant);
         let piece = Self {
             deletes,

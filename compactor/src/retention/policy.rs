@@ -3,11 +3,12 @@
 //! A setting that a process lacks keeps its stored value. While a change that is partly longer and partly shorter is pending,
 //! the archive has several policies, and keeps what any of them keeps.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use archive::retention::{ConfiguredAges, PolicyOverride, RetentionPolicy};
-use config::{ConfigFile, TierAges};
-use model::{Failure, FailureKind, Tier};
+use config::{ConfigFile, RequestedRetention, TierAges};
+use model::{Failure, FailureKind, TenantId, Tier};
 
 use super::series::{ChosenSeries, Distributions};
 use super::{Ages, Override, Retention, RetentionError};
@@ -20,6 +21,10 @@ pub struct RetentionSettings {
     pub(super) overrides: ConfiguredOverrides,
     /// 0 for no limit.
     pub(super) bytes_max: Option<u64>,
+    /// Where the raw age and the size come from.
+    pub(super) requested: RequestedRetention,
+    /// The least age of the raw samples of these tenants.
+    pub(super) tenants_ms: BTreeMap<TenantId, i64>,
 }
 
 /// What a process says about overrides.
@@ -35,20 +40,19 @@ pub(super) enum ConfiguredOverrides {
 }
 
 impl RetentionSettings {
-    /// The settings of the two flags, if they were given, and of the configuration file, if there is one.
+    /// The settings of a process, with those of `storage.archive` if it has a configuration file.
     ///
     /// # Errors
     /// As [`Retention::new`].
     pub fn new(
-        raw: Option<Duration>,
-        bytes_max: Option<u64>,
+        requested: RequestedRetention,
         file: Option<&ConfigFile>,
     ) -> Result<Self, RetentionError> {
-        let mut settings = Self { bytes_max, ..Self::default() };
+        let mut settings = Self { bytes_max: requested.bytes, requested, ..Self::default() };
         if let Some(file) = file {
             let section = file.archive_retention();
-            let default = Duration::from_millis(Tier::Raw.retention_default_ms().unsigned_abs());
-            Retention::new(raw.unwrap_or(default), section)?;
+            let raw = Duration::from_millis(requested.validated_age_ms().unsigned_abs());
+            Retention::new(raw, section)?;
             let overrides = section.overrides.iter().map(|one| PolicyOverride {
                 tenant: one.tenant.clone(),
                 selector: one.selector.clone(),
@@ -60,8 +64,23 @@ impl RetentionSettings {
                 false => ConfiguredOverrides::Omitted,
             };
         }
-        settings.ages_ms[0] = raw.map(|raw| i64::try_from(raw.as_millis()).unwrap_or(i64::MAX));
+        settings.ages_ms[0] = requested.age_ms;
         Ok(settings)
+    }
+
+    /// The same, but keeps the raw samples of these tenants for at least so many milliseconds.
+    #[must_use]
+    pub fn with_tenants(self, tenants_ms: BTreeMap<TenantId, i64>) -> Self {
+        Self { tenants_ms, ..self }
+    }
+
+    /// The same without `storage.tsdb.retention`.
+    pub(super) fn without_file(&self) -> Self {
+        let mut settings = self.clone();
+        settings.ages_ms[0] = self.requested.flag_age_ms;
+        // A bucket has no size limit, whatever the flag says.
+        settings.bytes_max = self.bytes_max.and(self.requested.flag_bytes);
+        settings
     }
 
     /// `policy` with these settings in place of its own.
@@ -73,13 +92,27 @@ impl RetentionSettings {
             let ages_ms: ConfiguredAges = std::array::from_fn(longer);
             ages_ms.iter().any(Option::is_some).then(|| PolicyOverride { ages_ms, ..one.clone() })
         };
-        let overrides = match &self.overrides {
+        let mut overrides: Vec<PolicyOverride> = match &self.overrides {
             ConfiguredOverrides::Unknown => policy.overrides.clone(),
             ConfiguredOverrides::Omitted => {
                 policy.overrides.iter().filter_map(longer_part).collect()
             }
             ConfiguredOverrides::Listed(overrides) => overrides.clone(),
         };
+        let is_listed = matches!(self.overrides, ConfiguredOverrides::Listed(_));
+        for (tenant, age_ms) in self.tenants_ms.iter().filter(|(_, age_ms)| **age_ms > usual[0]) {
+            let tenant = Some(tenant.as_str().to_owned());
+            let own = |one: &PolicyOverride| one.tenant == tenant && one.selector.is_none();
+            match overrides.iter().position(own) {
+                // The configuration file takes precedence.
+                Some(at) if is_listed && overrides[at].ages_ms[0].is_some() => {}
+                Some(at) => overrides[at].ages_ms[0] = overrides[at].ages_ms[0].max(Some(*age_ms)),
+                None => {
+                    let ages_ms = [Some(*age_ms), None, None, None];
+                    overrides.push(PolicyOverride { tenant, selector: None, ages_ms });
+                }
+            }
+        }
         let bytes_max = self.bytes_max.or(policy.bytes_max).filter(|bytes| *bytes > 0);
         RetentionPolicy { ages_ms, overrides, bytes_max }
     }

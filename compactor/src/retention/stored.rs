@@ -4,25 +4,27 @@
 //! ([`super::change`]), if it may write to the archive.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use archive::retention::{RetentionPolicy, RetentionRecord};
 use archive::store::ArchiveStore;
+use chassis::problems::{ProblemKind, Problems};
 use chassis::{Context, jitter};
-use model::{Clock, Failure, Tier};
+use model::{Clock, Failure, FailureKind};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::change::{self, Turn};
+use super::first::{self, EarlierRetention};
 use super::policy::{RetentionSettings, without_redundant};
 use super::summary::{RetentionSummary, changed_meanwhile};
-use super::{AGE_MS_MAX, Retention};
+use super::{AGE_MS_MAX, Retention, problem};
 use crate::archive::Archive;
 use crate::metrics::RetentionMetrics;
 use crate::role::Config;
-use crate::upkeep::inventory::Inventory;
 
 /// Between two reads of the record.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -42,7 +44,7 @@ pub struct StoredRetention(Arc<Shared>);
 pub struct RetentionInEffect {
     /// The stored one, extended at once by longer settings of this process.
     pub config: Config,
-    /// Whether a stored one has been read. Until then it follows from the settings alone.
+    /// Whether a stored one has been read. Until then it is that of the ingesters, or follows from the settings.
     pub is_stored: bool,
 }
 
@@ -50,6 +52,9 @@ pub struct RetentionInEffect {
 struct Shared {
     clock: Arc<dyn Clock>,
     metrics: RetentionMetrics,
+    problems: Problems,
+    /// Whether this has set the problem, which the ingesters' retention sets too.
+    has_problem: AtomicBool,
     inputs: watch::Sender<Inputs>,
     in_effect: watch::Sender<RetentionInEffect>,
     /// The last record that was read, and from which store.
@@ -62,8 +67,7 @@ struct Shared {
 struct Inputs {
     /// `None` in a process that only reads.
     settings: Option<RetentionSettings>,
-    /// See [`StoredRetention::set_earlier_raw`].
-    earlier_raw: Option<Duration>,
+    earlier: Option<EarlierRetention>,
     store: Option<ArchiveStore>,
     may_write: bool,
 }
@@ -86,9 +90,11 @@ impl StoredRetention {
         let stored = Self(Arc::new(Shared {
             clock: Arc::clone(&context.clock),
             metrics,
+            problems: context.problems.clone(),
+            has_problem: AtomicBool::new(false),
             inputs: watch::Sender::new(Inputs {
                 settings,
-                earlier_raw: None,
+                earlier: None,
                 store: None,
                 may_write: false,
             }),
@@ -109,15 +115,55 @@ impl StoredRetention {
 
     /// Replaces the settings of a process that has some.
     pub fn configure(&self, settings: RetentionSettings) {
-        self.0.inputs.send_modify(|inputs| {
-            inputs.settings = inputs.settings.is_some().then_some(settings);
+        self.0.inputs.send_if_modified(|inputs| {
+            let own = inputs.settings.as_mut().filter(|own| **own != settings);
+            own.map(|own| *own = settings).is_some()
         });
         self.publish();
     }
 
-    /// Sets how long raw samples were kept before there was an archive. It replaces the default in the archive's first record.
-    pub fn set_earlier_raw(&self, age: Option<Duration>) {
-        self.0.inputs.send_modify(|inputs| inputs.earlier_raw = age);
+    /// Sets what the ingesters apply without an archive. The archive's first record continues it.
+    pub fn set_earlier(&self, earlier: EarlierRetention) {
+        self.0.inputs.send_if_modified(|inputs| {
+            inputs.earlier = Some(earlier);
+            // That needs no request to the store.
+            false
+        });
+        self.publish();
+    }
+
+    /// Reads the stored retention, after storing the settings of this process; `None` without an archive or a record.
+    ///
+    /// # Errors
+    /// When the store does not respond.
+    pub async fn summary(&self) -> Result<Option<RetentionSummary>, Failure> {
+        let Inputs { store, may_write, .. } = self.0.inputs.borrow().clone();
+        let Some(store) = store else { return Ok(None) };
+        let Some(record) = self.refresh(&store, may_write).await? else { return Ok(None) };
+        RetentionSummary::of(record, &self.archive(&store)).await.map(Some)
+    }
+
+    /// Applies what is pending in `summary`.
+    ///
+    /// # Errors
+    /// As [`RetentionSummary::apply`], and when this process may not write to the archive.
+    pub async fn apply(&self, summary: &RetentionSummary) -> Result<(), Failure> {
+        let Inputs { store, may_write, .. } = self.0.inputs.borrow().clone();
+        let Some(store) = store.filter(|_| may_write) else {
+            let text = "this node may not write to the archive; see /api/v1/status/archive, and use --url with a node that may";
+            return Err(Failure::new(FailureKind::Invalid, "err-varve-order-refused", text));
+        };
+        summary.apply(&store).await?;
+        self.refresh(&store, may_write).await?;
+        // The log and the metrics follow at once.
+        self.0.inputs.send_modify(|_| ());
+        Ok(())
+    }
+
+    fn set_problem(&self, problem: Option<String>) {
+        if self.0.has_problem.swap(problem.is_some(), Ordering::Relaxed) || problem.is_some() {
+            self.0.problems.set(ProblemKind::RetentionShortened, problem);
+        }
     }
 
     /// Reads the retention from `store` from now on.
@@ -129,11 +175,16 @@ impl StoredRetention {
     pub fn forget_store(&self) {
         self.0.inputs.send_modify(|inputs| inputs.store = None);
         *self.0.last.lock() = None;
+        self.0.metrics.set(None);
+        self.set_problem(None);
         self.publish();
     }
 
     /// Whether this process may write to that store.
     pub fn allow_writes(&self, may_write: bool) {
+        if !may_write {
+            self.set_problem(None);
+        }
         self.0.inputs.send_modify(|inputs| inputs.may_write = may_write);
     }
 
@@ -195,7 +246,7 @@ impl StoredRetention {
         may_write: bool,
     ) -> Result<Option<RetentionRecord>, Failure> {
         let mut requests = self.0.requests.lock().await;
-        let Inputs { settings, earlier_raw, .. } = self.0.inputs.borrow().clone();
+        let Inputs { settings, earlier, .. } = self.0.inputs.borrow().clone();
         let Some(mut settings) = settings.filter(|_| may_write) else {
             return self.read(store).await;
         };
@@ -210,9 +261,10 @@ impl StoredRetention {
             let record = self.read(store).await?;
             let next = match &record {
                 Some(record) => change::next(record, &settings, self.0.clock.now_ms(), turn)?,
-                None => Some(first_record(&self.archive(store), &settings, earlier_raw).await?),
+                None => Some(first::record(&self.archive(store), &settings, earlier).await?),
             };
             let Some(next) = next else {
+                self.set_problem(record.as_ref().and_then(|record| problem::of(record, &settings)));
                 requests.settings = Some(settings);
                 return Ok(record);
             };
@@ -238,12 +290,14 @@ impl StoredRetention {
     fn publish(&self) {
         // Held until the end, so that an older value does not replace a newer one.
         let last = self.0.last.lock();
-        let settings = self.0.inputs.borrow().settings.clone().unwrap_or_default();
-        let policies = match &*last {
-            Some((_, record)) => {
+        let Inputs { settings, earlier, .. } = self.0.inputs.borrow().clone();
+        let settings = settings.unwrap_or_default();
+        let policies = match (&*last, earlier) {
+            (Some((_, record)), _) => {
                 [record.policies.clone(), settings.applied_to_all(&record.policies)].concat()
             }
-            None => vec![settings.applied_to(&RetentionPolicy::default())],
+            (None, Some(earlier)) => vec![earlier.policy()],
+            (None, None) => vec![settings.applied_to(&RetentionPolicy::default())],
         };
         // A record that cannot be used is reported by the refresh.
         let config = without_redundant(policies).and_then(|it| Config::of_policies(&it));
@@ -294,29 +348,4 @@ impl StoredRetention {
     fn archive(&self, store: &ArchiveStore) -> Archive {
         Archive::new(store.clone(), Arc::clone(&self.0.clock))
     }
-}
-
-/// The first record of an archive. If the archive has data, an older version has written it with unknown settings: a tier
-/// that has more than these settings would keep does not expire, and overrides that delete early are pending at first.
-async fn first_record(
-    archive: &Archive,
-    settings: &RetentionSettings,
-    earlier_raw: Option<Duration>,
-) -> Result<RetentionRecord, Failure> {
-    let mut before = RetentionPolicy::default();
-    before.ages_ms[Tier::Raw as usize] = earlier_raw
-        .map(|age| i64::try_from(age.as_millis()).unwrap_or(AGE_MS_MAX))
-        .filter(|age_ms| *age_ms > Tier::Raw.retention_default_ms());
-    let own = settings.applied_to(&before);
-    let inventory = Inventory::current(archive).await?;
-    let mut policies = vec![own.clone()];
-    if inventory.tenants().next().is_some() {
-        let mut earlier = RetentionPolicy { overrides: Vec::new(), ..own.clone() };
-        let longest = Config::of_policies(&[earlier.clone(), own.clone()])?.retention;
-        for tier in Tier::ALL.into_iter().filter(|tier| inventory.exceeds(&longest, *tier)) {
-            earlier.ages_ms[tier as usize] = Some(AGE_MS_MAX);
-        }
-        policies = without_redundant([earlier, own])?;
-    }
-    Ok(RetentionRecord { number: 1, policies, pending: None })
 }

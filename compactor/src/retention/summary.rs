@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use archive::retention::RetentionRecord;
+use archive::retention::{PendingPolicies, RetentionRecord};
 use archive::store::ArchiveStore;
 use model::calendar::rfc3339;
 use model::size::{format_size, short};
@@ -33,6 +33,14 @@ pub struct PendingRetention {
     pub due_ms: TimestampMs,
     /// The size of the files that would be deleted now, completely or in part.
     pub bytes: u64,
+}
+
+impl PendingRetention {
+    /// Whether it applies by itself when it is due. Otherwise it waits for a confirmation.
+    #[must_use]
+    pub const fn is_scheduled(&self) -> bool {
+        self.due_ms != PendingPolicies::UNCONFIRMED_MS
+    }
 }
 
 impl RetentionSummary {
@@ -90,10 +98,15 @@ impl fmt::Display for Config {
 /// When, and how much.
 impl fmt::Display for PendingRetention {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (due, size) = (rfc3339(self.due_ms), short(self.bytes));
-        write!(
-            f,
-            "a shorter retention takes effect at {due}, and deletes up to {size}B of the archive"
-        )
+        let (when, size) = (when(self.due_ms), short(self.bytes));
+        write!(f, "a shorter retention {when}, and deletes up to {size}B of the archive")
     }
+}
+
+pub(super) fn when(due_ms: TimestampMs) -> String {
+    if due_ms == PendingPolicies::UNCONFIRMED_MS {
+        let why = "an earlier version ignored storage.tsdb.retention, or a configuration file is missing or invalid";
+        return format!("waits for confirmation, because {why}");
+    }
+    format!("takes effect at {}", rfc3339(due_ms))
 }

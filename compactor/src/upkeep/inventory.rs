@@ -1,5 +1,6 @@
 //! Which days all tables have, and how large they are: what retention is measured from, and what it would delete.
 
+use archive::hand_over::FinishedMerge;
 use model::{Day, Failure, TenantId, Tier};
 
 use super::day_sets::day_sets;
@@ -13,7 +14,7 @@ use crate::role::Config;
 #[derive(Debug)]
 pub(crate) struct Inventory {
     tenants: Vec<(TenantId, Vec<DayFiles>)>,
-    /// The day that ages are measured from: the newest archived one that has samples, and is not in the future. A single
+    /// The day that ages are measured from: the newest whole one that has samples, and is not in the future. A single
     /// sample from a clock that jumped ahead makes the empty days before it count as archived.
     pub(crate) newest: Day,
 }
@@ -27,8 +28,13 @@ struct DayFiles {
 }
 
 impl Inventory {
-    /// Reads all tables. Days after `latest` are not archived yet, or lie in the future.
-    pub(crate) async fn read(archive: &Archive, latest: Day) -> Result<Self, Failure> {
+    /// Reads all tables. `merge` is the newest one.
+    pub(crate) async fn read(
+        archive: &Archive,
+        merge: Option<&FinishedMerge>,
+        today: Day,
+    ) -> Result<Self, Failure> {
+        let latest = merge.map_or(Day::NONE, FinishedMerge::newest_day).min(today);
         let mut tenants = Vec::new();
         for tenant in archive.tables.tenants().await? {
             let mut files = Vec::new();
@@ -49,13 +55,14 @@ impl Inventory {
         }
         let days = tenants.iter().flat_map(|(_, files)| files).map(|files| files.day);
         let newest = days.filter(|day| *day <= latest).max().unwrap_or(Day::NONE);
+        let newest = newest.min(merge.map_or(Day::NONE, FinishedMerge::newest_whole_day));
         Ok(Self { tenants, newest })
     }
 
     /// The same for the archive as it is now.
     pub(crate) async fn current(archive: &Archive) -> Result<Self, Failure> {
-        let latest = archive.merges.newest().await?.map_or(Day::NONE, |merge| merge.newest_day());
-        Self::read(archive, latest.min(Day::of(archive.clock.now_ms()))).await
+        let merge = archive.merges.newest().await?;
+        Self::read(archive, merge.as_ref(), Day::of(archive.clock.now_ms())).await
     }
 
     pub(crate) fn tenants(&self) -> impl Iterator<Item = &TenantId> {

@@ -58,6 +58,9 @@ pub struct RetentionRecord {
     pub policies: Vec<RetentionPolicy>,
     /// A shorter retention that has been requested.
     pub pending: Option<PendingPolicies>,
+    /// Whether `storage.tsdb.retention` may shorten it without a confirmation. Up to version 0.3.0, that key had no effect.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub honors_config_file: bool,
 }
 
 /// Policies that do not apply yet.
@@ -65,8 +68,13 @@ pub struct RetentionRecord {
 pub struct PendingPolicies {
     /// What will replace [`RetentionRecord::policies`].
     pub policies: Vec<RetentionPolicy>,
-    /// When.
+    /// When, or [`Self::UNCONFIRMED_MS`].
     pub due_ms: TimestampMs,
+}
+
+impl PendingPolicies {
+    /// The due time of policies that only an operator can apply: the end of the year 9999.
+    pub const UNCONFIRMED_MS: TimestampMs = 253_402_300_799_000;
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -83,7 +91,7 @@ impl RetentionRecord {
     pub fn of_raw(age_ms: Option<i64>) -> Self {
         let ages_ms = [Some(age_ms.unwrap_or(UNLIMITED_MS)), None, None, None];
         let policies = vec![RetentionPolicy { ages_ms, ..RetentionPolicy::default() }];
-        Self { number: 1, policies, pending: None }
+        Self { number: 1, policies, pending: None, honors_config_file: false }
     }
 
     /// The newest record, if any. `known` is not read again.
@@ -172,7 +180,7 @@ mod tests {
         let policies =
             vec![RetentionPolicy { overrides, bytes_max: Some(9), ..policy(172_800_000) }];
         let pending = Some(PendingPolicies { policies: vec![policy(86_400_000)], due_ms: 5 });
-        RetentionRecord { number: 7, policies, pending }
+        RetentionRecord { number: 7, policies, pending, honors_config_file: false }
     }
 
     #[test]

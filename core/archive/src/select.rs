@@ -48,6 +48,7 @@ mod tier_days;
 mod timeline;
 mod version;
 
+pub use catalog::FOLDER_TABLE_MS;
 pub use lookup::{Presence, SoughtSample, SoughtSeries, SoughtValue};
 pub use preview::TierPreview;
 pub use rolled::{RolledPage, RolledSelection, RollupReader, Stretch};

@@ -244,6 +244,16 @@ impl ArchiveStore {
         matches!(self.kind, StoreKind::Folder | StoreKind::OwnFolder)
     }
 
+    /// Whether it is a folder on a volume so full that an ingester there rejects writes: 256 MiB or 2 % are left.
+    #[must_use]
+    pub fn is_volume_full(&self) -> bool {
+        self.is_folder()
+            && rustix::fs::statvfs(&*self.name).is_ok_and(|volume| {
+                let free_bytes = volume.f_bavail.saturating_mul(volume.f_frsize);
+                free_bytes < 256 << 20 || volume.f_bavail < volume.f_blocks / 50
+            })
+    }
+
     /// Whether each read is a request to another machine.
     #[must_use]
     pub const fn is_remote(&self) -> bool {

@@ -14,7 +14,7 @@ pub mod drop_rules;
 pub mod file;
 mod unused;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -118,6 +118,9 @@ tenant_limits! {
     max_global_series_per_metric: usize = 0,
     /// How much older than the newest sample of its series a sample may be; 0 for the default.
     out_of_order_time_window: Period = Period { ms: 0 },
+    /// Its raw samples are kept for at least this long; 0 is forever.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    compactor_blocks_retention_period: Option<Period> = None,
     /// Queries that run or wait at the same time, in each querier.
     max_concurrent_queries: usize = 0,
     /// Samples that a query may hold in the querier's memory.
@@ -224,6 +227,17 @@ impl LimitsWatch {
         self.default_window_ms.store(window_ms, Ordering::Relaxed);
     }
 
+    /// For how many milliseconds raw samples must be kept, for each tenant that has such a setting.
+    #[must_use]
+    pub fn retention_ms(&self) -> BTreeMap<TenantId, i64> {
+        let table = self.table.load();
+        let own = table.overrides.iter().filter_map(|(tenant, limits)| {
+            let period = limits.compactor_blocks_retention_period?;
+            Some((tenant.clone(), config::retention_age_ms(period.ms)))
+        });
+        own.collect()
+    }
+
     /// Has `table` hold from here on.
     pub fn replace(&self, table: LimitsTable) {
         self.table.store(Arc::new(table));
@@ -278,6 +292,12 @@ impl LimitValue for String {
 }
 
 impl LimitValue for Period {
+    fn read<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Self, A::Error> {
+        map.next_value()
+    }
+}
+
+impl LimitValue for Option<Period> {
     fn read<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Self, A::Error> {
         map.next_value()
     }

@@ -38,6 +38,8 @@ pub enum ProblemKind {
     ArchiveContested,
     /// What has expired cannot be deleted.
     RetentionStuck,
+    /// A shorter retention is pending, or a longer setting of another process overrules it.
+    RetentionShortened,
     /// Alerts fire, but notifications reach nobody.
     NotificationsUndelivered,
     /// Replicas disagree about committed log entries, so acknowledged writes were lost.
@@ -89,6 +91,7 @@ impl ProblemKind {
         Self::ArchiveIncomplete,
         Self::ArchiveContested,
         Self::RetentionStuck,
+        Self::RetentionShortened,
         Self::NotificationsUndelivered,
         Self::WritesLost,
         Self::SeriesRefused,
@@ -117,6 +120,7 @@ impl ProblemKind {
             Self::ArchiveIncomplete => "archive_incomplete",
             Self::ArchiveContested => "archive_contested",
             Self::RetentionStuck => "retention_stuck",
+            Self::RetentionShortened => "retention_shortened",
             Self::NotificationsUndelivered => "notifications_undelivered",
             Self::WritesLost => "writes_lost",
             Self::SeriesRefused => "series_refused",

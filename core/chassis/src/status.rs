@@ -30,12 +30,13 @@ pub const RETRY_AFTER_S: u32 = 1;
 
 /// Errors that last until an operator acts. Their answers have no `Retry-After`: with one, a Prometheus retries at
 /// that pace for ever; without, it doubles its own wait after each attempt.
-const LASTING: [&str; 5] = [
+const LASTING: [&str; 6] = [
     "err-varve-archive-foreign",
     "err-varve-disk-full",
     "err-varve-foreign-cluster",
     "err-varve-memory-full",
     "err-varve-role-not-allowed",
+    "err-varve-tenant-deleted",
 ];
 
 /// The only invalid request that gets 409: it was valid in an earlier state.

@@ -63,7 +63,10 @@ pub use excerpt::without_passwords;
 pub use flag::{parse_bytes, parse_count, parse_duration, parse_ms};
 pub use glob::{GlobMatches, glob, glob_matches, matching};
 pub use range::{RangeError, check_durations_ms, check_numbers};
-pub use retention::{ArchiveRetention, RetentionOverride, SeriesSetting, TierAges};
+pub use retention::{
+    ArchiveRetention, RETENTION_DELAY_MS, RETENTION_MS_MAX, RETENTION_MS_MIN, RequestedRetention,
+    RetentionOverride, SeriesSetting, TierAges, TsdbRetention, larger_size_limit, retention_age_ms,
+};
 
 /// Sections that say what is scraped, and how.
 const SCRAPING: [&str; 2] = ["global", "scrape_config_files"];
@@ -77,6 +80,7 @@ pub struct ConfigFile {
     external_labels: Labels,
     archive_retention: ArchiveRetention,
     lists_archive_overrides: bool,
+    tsdb_retention: TsdbRetention,
     out_of_order_window_ms: i64,
     jobs: Vec<Arc<ScrapeJob>>,
     /// Whether `global` has a mistake, so that nobody knows what the jobs inherit.
@@ -244,6 +248,10 @@ impl ConfigFile {
             external_labels,
             archive_retention: archive.as_ref().map(Archive::retention).unwrap_or_default(),
             lists_archive_overrides: archive.as_ref().is_some_and(|it| it.overrides.is_some()),
+            tsdb_retention: sections::read_tsdb_retention(
+                &document,
+                sections.storage.as_ref().map(|Checked(storage)| storage),
+            ),
             out_of_order_window_ms: sections::read_out_of_order_window_ms(&document).unwrap_or(0),
             scrape_mistakes: scrape_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
             rule_mistakes: rule_mistakes.into_iter().map(|(_, mistake)| mistake).collect(),
@@ -308,6 +316,19 @@ impl ConfigFile {
     #[must_use]
     pub const fn archive_retention(&self) -> &ArchiveRetention {
         &self.archive_retention
+    }
+
+    /// `storage.tsdb.retention`.
+    #[must_use]
+    pub const fn tsdb_retention(&self) -> &TsdbRetention {
+        &self.tsdb_retention
+    }
+
+    /// `storage.exemplars.max_exemplars`, if it is positive.
+    #[must_use]
+    pub fn exemplars_max(&self) -> Option<u64> {
+        let Checked(storage) = self.sections.storage.as_ref()?;
+        u64::try_from(storage.exemplars.as_ref()?.max_exemplars?).ok().filter(|count| *count > 0)
     }
 
     /// `storage.tsdb.out_of_order_time_window`; 0 if it is not set.

@@ -30,6 +30,7 @@ use super::distinct::Distinct;
 use super::inline::Checked;
 use super::jobs::ShownJobs;
 use super::mistake::{Mistake, refused};
+use super::retention::{TsdbRetention, retention_age_ms};
 use super::values::{Period, join_folder};
 use super::yaml::{Dialect, YamlDocument};
 use client::Http;
@@ -120,6 +121,36 @@ pub(super) fn read_out_of_order_window_ms(document: &YamlDocument<'_>) -> Option
         out_of_order_time_window: Period,
     }
     Some(document.read_key::<Storage>("storage").ok()??.tsdb.out_of_order_time_window.ms)
+}
+
+/// Reads `storage.tsdb.retention`. `storage` is the section if it is valid. Otherwise `time` is read alone, so that a mistake
+/// elsewhere costs no samples.
+pub(super) fn read_tsdb_retention(
+    document: &YamlDocument<'_>,
+    storage: Option<&storage::Storage>,
+) -> TsdbRetention {
+    #[derive(Deserialize)]
+    struct Section {
+        tsdb: Tsdb,
+    }
+    #[derive(Deserialize)]
+    struct Tsdb {
+        retention: Retention,
+    }
+    #[derive(Deserialize)]
+    struct Retention {
+        time: Period,
+    }
+    let section = document.read_key::<Section>("storage").ok().flatten();
+    let is_set = document.read_key::<serde::de::IgnoredAny>("storage").is_ok_and(|it| it.is_some());
+    let valid = storage.and_then(|storage| storage.tsdb.as_ref()?.retention.as_ref());
+    TsdbRetention {
+        age_ms: section.map(|it| retention_age_ms(it.tsdb.retention.time.ms)),
+        bytes: valid.and_then(|it| it.size).map(|size| size.bytes),
+        percentage: valid.and_then(|it| it.percentage).filter(|percent| *percent > 0.0),
+        is_uncertain: (is_set && storage.is_none())
+            || document.check_not_ignored("retention").is_err(),
+    }
 }
 
 /// Reads `storage.archive`. A mistake elsewhere in `storage` is none here: a node has started with it before.

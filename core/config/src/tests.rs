@@ -274,8 +274,8 @@ storage:
     assert_eq!(*file.archive_retention(), expected);
     assert_eq!(file.warnings(), [""; 0]);
     assert_eq!(*parse(file.shown()).unwrap().archive_retention(), expected, "{}", file.shown());
-    let with_tsdb = parse("storage: {tsdb: {retention: {time: 15d}}, archive: {}}").unwrap();
-    let warning = "storage has no effect except for archive and tsdb.out_of_order_time_window: use the --storage.* flags";
+    let with_tsdb = parse("storage: {tsdb: {retention: {time: 15d}, chunk_encoding: {}}}").unwrap();
+    let warning = "storage.tsdb.chunk_encoding has no effect: it tunes Prometheus' TSDB";
     assert_eq!(with_tsdb.warnings(), [warning]);
 }
 

@@ -19,10 +19,10 @@ pub(super) fn sections(present: &[&str], sections: &Sections) -> Vec<String> {
         let line = "global.query_log_file has no effect: --query.log-slower-than logs queries";
         lines.push(line.to_owned());
     }
-    if sections.storage.as_ref().is_some_and(|Checked(storage)| storage.has_unused()) {
-        let line = "storage has no effect except for archive and tsdb.out_of_order_time_window: use the --storage.* flags";
-        lines.push(line.to_owned());
-    }
+    let storage = sections.storage.iter().flat_map(|Checked(storage)| storage.unused());
+    lines.extend(
+        storage.map(|key| format!("storage.{key} has no effect: it tunes Prometheus' TSDB")),
+    );
     let alertmanagers = sections.alerting.iter().flat_map(|it| it.alertmanagers.iter().flatten());
     for (i, entry) in alertmanagers.enumerate() {
         let owner = format!("entry {} in alerting.alertmanagers", i + 1);

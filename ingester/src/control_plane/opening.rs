@@ -144,6 +144,7 @@ async fn open_groups(
         rulers: EnlistedRulers::default(),
         forwarding: ForwardingProgress::default(),
         ha_pairs: HeardHaPairs::default(),
+        retention: Arc::default(),
         health: NodeHealth::new(identity.node, gate.clone(), opener.topology.clone(), context),
     };
     let partitions = match opener.open_partitions(&meta, progress).await {

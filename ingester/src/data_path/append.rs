@@ -15,6 +15,7 @@ mod admission;
 mod archived;
 mod bounds;
 mod covered;
+mod deleted;
 mod deltas;
 mod expired;
 mod linger;
@@ -282,6 +283,10 @@ impl Appender {
             }
             if let Temporality::Summed(outcome) = waiting.temporality {
                 outcome.add_to(&mut applied);
+            }
+            if let Err(failure) = deleted::check(&applied, &waiting.frame, self.group.machine()) {
+                waiting.answer.send(Err(failure)).ok();
+                continue;
             }
             // Another replica can tell what is stored, and leads once this one is replaced.
             if applied.is_unsure && !self.group.may_read() {

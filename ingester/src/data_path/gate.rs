@@ -120,7 +120,7 @@ impl Gate {
     /// An open gate. `memory_limit_bytes` is the most resident memory.
     pub(crate) fn new(measure: Box<dyn Measure>, memory_limit_bytes: u64) -> Self {
         let last = RwLock::default();
-        let relief = RwLock::new("free disk space or lower --storage.retention.time".to_owned());
+        let relief = RwLock::new("free disk space, or lower --storage.retention.time and run varve archive retention --apply".to_owned());
         let suspension = RwLock::default();
         Self { shared: Arc::new(Shared { measure, memory_limit_bytes, last, relief, suspension }) }
     }
@@ -270,6 +270,14 @@ impl System {
     pub(crate) fn default_memory_limit_bytes() -> u64 {
         process::usable_memory_bytes().map_or(u64::MAX, |bytes| bytes / 100 * 85)
     }
+}
+
+/// The size of the volume that has `path`, or will have it.
+#[must_use]
+pub fn volume_bytes(path: &std::path::Path) -> Option<u64> {
+    let path = std::path::absolute(path).ok()?;
+    let disk = path.ancestors().find_map(|folder| System::new(folder.to_owned()).disk())?;
+    Some(disk.total_bytes).filter(|bytes| *bytes > 0)
 }
 
 impl Measure for System {

@@ -13,7 +13,6 @@ use std::time::Duration;
 use chassis::Ticker;
 use consensus::GroupError;
 use head::command::encode_retention;
-use head::window_start_ms;
 use model::time::format_duration;
 use model::{Clock, PartitionId};
 use parking_lot::Mutex;
@@ -22,11 +21,14 @@ use tracing::{info, warn};
 
 use crate::control_plane::cluster_archive::ArchiveUse;
 use crate::control_plane::host::Host;
+use crate::control_plane::meta::access::MetaAccess;
 use crate::control_plane::split::cleanup;
 use crate::data_path::append::FUTURE_MS_MAX;
 use crate::data_path::gate::Gate;
 use crate::data_path::partitions::{LocalPartition, LocalPartitions};
-use crate::data_path::retention::{self, CurrentRetention, Held, RetentionLimits};
+use crate::data_path::retention::{
+    self, CurrentRetention, Held, RetentionAgreement, RetentionLimits,
+};
 
 /// Between two looks at how much was logged.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -44,8 +46,12 @@ const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
 /// samples: a partition may not have heard of it, or is led here only now.
 const RETENTION_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// Starts the maintenance of the partitions of `host`. Checkpoints hurry when its gate is near to closing.
-pub(crate) fn start(host: &Host, archive: ArchiveUse) {
+/// Starts the maintenance of the partitions of `host`. Checkpoints hurry when its gate is near to closing. Returns the
+/// retention that it applies.
+pub(crate) fn start(host: &Host, meta: &MetaAccess) -> Arc<RetentionAgreement> {
+    let archive = ArchiveUse::new(host.config(), host.opener.topology.clone());
+    let open = || Arc::new(RetentionAgreement::open(host, archive.clone()));
+    let opened = meta.retention.get_or_init(open);
     let (partitions, gate) = (host.partitions().clone(), host.gate().clone());
     let (config, tasks) = (host.config(), &host.context().tasks);
     let ticker = tasks.ticker();
@@ -66,12 +72,15 @@ pub(crate) fn start(host: &Host, archive: ArchiveUse) {
         futures::future::select(std::pin::pin!(cleanup), std::pin::pin!(stopping)).await;
     });
     let (current, clock) = (host.retention.clone(), Arc::clone(&host.context().clock));
-    let retention = Retention { partitions, current, clock, archive, led: Mutex::default() };
+    let agreement = Arc::clone(opened);
+    let retention =
+        Retention { partitions, current, agreement, clock, archive, led: Mutex::default() };
     let stopping = tasks.stopping();
     tasks.spawn("retention", async move {
         futures::future::select(std::pin::pin!(retention.run(ticker)), std::pin::pin!(stopping))
             .await;
     });
+    Arc::clone(opened)
 }
 
 struct Checkpointing {
@@ -92,6 +101,7 @@ struct Due {
 struct Retention {
     partitions: LocalPartitions,
     current: CurrentRetention,
+    agreement: Arc<RetentionAgreement>,
     clock: Arc<dyn Clock>,
     archive: ArchiveUse,
     /// Partitions whose last cut this node has made or checked.
@@ -170,7 +180,7 @@ impl Retention {
             if std::mem::replace(&mut was_holding, self.archive.is_holding()) && !was_holding {
                 (last, told) = (None, BTreeMap::new());
             }
-            let cut = self.cut();
+            let cut = self.cut().filter(|_| self.agreement.may_delete());
             let has_moved = cut != last;
             last = cut;
             let Some(cut_ms) = cut.filter(|_| has_moved || Instant::now() >= due) else {
@@ -231,18 +241,13 @@ impl Retention {
         told.is_ok()
     }
 
-    /// Continues with the retention of a partition's last cut, if this node has only its default. Another node, or an older
-    /// version, may have had the flag.
+    /// Continues with the retention of a partition's last cut, if no node sets one. A node of an older version may have
+    /// had the flag.
     fn adopt_retention(&self, local: &LocalPartition) {
         let dropped_before_ms = local.group.machine().extent().dropped_before_ms;
         let held = Held::of(&self.partitions.all());
-        let newest_ms = held.confirmed_ms(self.clock.now_ms(), self.limits().gap_ms());
-        // A partition that was never cut has the first instant but one.
-        let Some(newest_ms) = newest_ms.filter(|_| dropped_before_ms > i64::MIN + 1) else {
-            return;
-        };
-        let age_ms = window_start_ms(newest_ms.saturating_sub(dropped_before_ms));
-        if !self.archive.exists() && self.current.adopt(age_ms) {
+        let Some(age_ms) = held.age_at(dropped_before_ms, self.clock.now_ms()) else { return };
+        if !self.archive.exists() && self.agreement.adopt(age_ms) {
             warn!(
                 retention = format_duration(age_ms),
                 "--storage.retention.time is not set, so samples are kept as long as before; set it on every node"

@@ -14,14 +14,17 @@ use tracing::{info, warn};
 use crate::control_plane::cluster_archive::ArchiveUse;
 use crate::control_plane::level::{self, NotRaised};
 use crate::data_path::append::FUTURE_MS_MAX;
-use crate::data_path::retention::horizon;
+use crate::data_path::retention::{Held, horizon};
 use crate::role::Ingester;
 
 /// Between two checks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// After a failure. During an upgrade, each attempt asks all nodes for their levels.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
-/// The previous leader may have seen a slightly newer sample. That is no reason to raise the feature level.
+/// The same while senders retry their older samples.
+const SETTLING_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The previous leader may have seen a slightly newer sample. Unless the retention may have been raised, that is no reason to
+/// raise the feature level.
 const TOLERANCE_MS: i64 = WINDOW_HOURS as i64 * 3_600_000;
 
 /// Starts following the retention.
@@ -41,7 +44,8 @@ async fn run(ingester: Weak<Ingester>, ticker: Ticker) {
             Ok(()) => POLL_INTERVAL,
             Err(reason) => {
                 warn!(%reason, "the retention was raised, but older samples are still rejected");
-                RETRY_INTERVAL
+                let is_settling = ingester.host().retention.is_settling();
+                if is_settling { SETTLING_RETRY_INTERVAL } else { RETRY_INTERVAL }
             }
         };
     }
@@ -52,19 +56,26 @@ async fn readmit(ingester: &Ingester) -> Result<(), NotRaised> {
     let host = ingester.host();
     let (limits, archive) =
         (host.retention.longest(), ArchiveUse::new(host.config(), ingester.topology()));
-    if archive.exists() && !host.retention.is_final() {
+    let is_stored = !archive.exists() || host.retention.is_final();
+    if !is_stored && host.retention.nodes().requested_age_ms == 0 {
+        // The default may be longer than the archive's retention.
         return Ok(());
     }
     // The size limit may have set the bound, and would delete older samples at once.
-    if limits.bytes > 0 && !archive.is_on() {
+    let is_full = limits.bytes > 0
+        && !archive.is_on()
+        && Held::of(&ingester.partitions()).fills(limits.bytes);
+    host.retention.set_full(is_full);
+    if is_full {
         return Ok(());
     }
+    let tolerance_ms = if host.retention.is_settling() { 0 } else { TOLERANCE_MS };
     let latest_ms = host.context().clock.now_ms().saturating_add(FUTURE_MS_MAX);
     let newest_ms = host.partitions().view().extent().newest_ms.min(latest_ms);
     let from_ms = horizon(Extent { newest_ms, ..Extent::NONE }, limits).oldest_ms;
     for local in ingester.partitions().iter().filter(|it| it.group.leads() && !it.is_copy()) {
         let dropped_before_ms = local.group.machine().extent().dropped_before_ms;
-        if dropped_before_ms <= from_ms.saturating_add(TOLERANCE_MS) {
+        if dropped_before_ms <= from_ms.saturating_add(tolerance_ms) {
             continue;
         }
         level::begin(level::READMISSION, ingester).await?;

@@ -6,8 +6,10 @@
 //! A sample from a clock that jumped ahead must not expire the others, so samples after a gap count only once they have
 //! continued for a while ([`Held::confirmed_ms`]).
 
+mod agreement;
 mod current;
-pub(crate) mod remembered;
+mod record;
+mod remembered;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,13 +17,19 @@ use std::fmt;
 use head::{Extent, WINDOW_HOURS, window_start_ms};
 use model::TimestampMs;
 use model::closed_days::ClosedDays;
+use model::size::format_size;
 use model::time::format_duration;
+use serde::{Deserialize, Serialize};
 
 use crate::data_path::append::FUTURE_MS_MAX;
 use crate::data_path::partitions::LocalPartition;
 
+pub use agreement::ClusterRetention;
+pub(crate) use agreement::RetentionAgreement;
 pub(crate) use current::CurrentRetention;
 pub use current::RawRetention;
+pub use record::PendingLimits;
+pub use remembered::had_retention_in_file;
 
 const HOUR_MS: i64 = 3_600_000;
 const WINDOW_MS: i64 = WINDOW_HOURS as i64 * HOUR_MS;
@@ -29,13 +37,13 @@ const WINDOW_MS: i64 = WINDOW_HOURS as i64 * HOUR_MS;
 /// How long samples have to continue after a gap before they count as the present.
 const CONFIRMATION_MS: i64 = 24 * HOUR_MS;
 
-/// What the operator allows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct RetentionLimits {
+/// How long samples are kept on the nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RetentionLimits {
     /// `--storage.retention.time` in milliseconds; 0 for no limit.
-    pub(crate) age_ms: i64,
+    pub age_ms: i64,
     /// `--storage.retention.size` in bytes of sealed chunks; 0 for no limit.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
 }
 
 /// What the heads hold together.
@@ -109,6 +117,14 @@ impl RetentionLimits {
     }
 }
 
+impl fmt::Display for RetentionLimits {
+    /// As Prometheus shows it: `15d or 10GiB`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&format_duration(self.age_ms))?;
+        if self.bytes == 0 { Ok(()) } else { write!(f, " or {}", format_size(self.bytes)) }
+    }
+}
+
 impl fmt::Display for Horizon {
     /// Why older samples are not taken, and what to do about it.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -159,6 +175,24 @@ impl Held {
         if let Ok(hour) = i32::try_from(window_start_ms(t) / HOUR_MS) {
             self.windows.entry(hour).or_default();
         }
+    }
+
+    /// The retention by which a partition has dropped the samples before `dropped_before_ms`; `None` if it never has.
+    pub(crate) fn age_at(
+        &self,
+        dropped_before_ms: TimestampMs,
+        now_ms: TimestampMs,
+    ) -> Option<i64> {
+        // A partition that was never cut has the first instant but one.
+        let newest_ms = self.confirmed_ms(now_ms, CONFIRMATION_MS);
+        let newest_ms = newest_ms.filter(|_| dropped_before_ms > TimestampMs::MIN + 1)?;
+        Some(window_start_ms(newest_ms.saturating_sub(dropped_before_ms)))
+    }
+
+    /// Whether a size limit of `bytes` leaves no room for older windows.
+    pub(crate) fn fills(&self, bytes: u64) -> bool {
+        let largest = self.windows.values().copied().max().unwrap_or(0);
+        self.windows.values().sum::<u64>().saturating_add(largest.saturating_mul(2)) > bytes
     }
 
     /// The newest timestamp, without samples that are ahead of the clock, and without those after a gap of more than

@@ -195,9 +195,16 @@ impl Meta for MembershipService {
         &self,
         request: Request<ReportRequest>,
     ) -> Result<Response<ReportAnswer>, Status> {
-        let ReportRequest { cluster, caller, is_brief } = request.into_inner();
+        let ReportRequest { cluster, caller, is_brief, retention } = request.into_inner();
         let membership = self.membership_in(&cluster)?;
+        let (agreement, node) =
+            (membership.meta.retention.get(), caller.as_ref().map(|it| it.node));
         let health = membership.meta.health.answer(&membership.meta, caller, &self.dialer);
+        if let Some((agreement, node)) =
+            agreement.zip(node).filter(|_| !health.has_forgotten_caller)
+        {
+            agreement.hear(node, &retention);
+        }
         let replicas = overview::report_all(&membership.partitions.all(), is_brief);
         let (latency, now) = (&membership.disk_latency, Instant::now());
         let slow_sync_ms = latency.is_only_slow(now).then(|| latency.sync_time().as_millis());
@@ -218,6 +225,7 @@ impl Meta for MembershipService {
             rules: membership.meta.rulers.report(),
             forwarding: membership.meta.forwarding.report(),
             health: Some(health),
+            retention: agreement.map(|it| it.report()).unwrap_or_default(),
         }))
     }
 

@@ -1,16 +1,40 @@
-//! `varve archive retention`: shows the stored retention, and applies a pending one.
+//! `varve archive retention`: shows the retention, and applies a pending one. It uses the archive at `--archive.url`, or else a
+//! running node.
 
 use anyhow::{Context as _, anyhow};
 use archive::store::ArchiveStore;
 use chassis::Context;
 use compactor::RetentionSummary;
-use model::calendar::rfc3339;
 use model::size::short;
 use serde_json::json;
 
 use super::ArchiveArgs;
 use crate::cli::output::Output;
 use crate::cli::print;
+use crate::roles::retention::{NOTHING_PENDING, PendingStatus, RetentionStatus};
+use crate::server::Server;
+
+/// Asks a node, which also knows the retention of a cluster without an archive.
+pub(super) fn ask(server: &Server, output: Output, is_applied: bool) -> anyhow::Result<()> {
+    let status: RetentionStatus = match is_applied {
+        true => server.ask("/api/v1/cluster/apply-retention", &[], true)?,
+        false => server.get_patiently("/api/v1/status/retention")?,
+    };
+    if output == Output::Json {
+        return print(&serde_json::to_string(&status)?);
+    }
+    let title = if is_applied { "expired data is being deleted; retention" } else { "retention" };
+    print(&format!("{title}:{}", indented(&status.retention)))?;
+    let Some(PendingStatus { retention, due, bytes }) = status.pending else { return Ok(()) };
+    let when =
+        due.map_or_else(|| "waits for --apply".to_owned(), |due| format!("takes effect at {due}"));
+    let size = bytes.map(|bytes| format!(", and deletes up to {}B of the archive", short(bytes)));
+    print(&format!(
+        "a shorter retention {when}{}:{}",
+        size.unwrap_or_default(),
+        indented(&retention)
+    ))
+}
 
 pub(super) async fn run(args: &ArchiveArgs, is_applied: bool) -> anyhow::Result<()> {
     let store = args.open().await?.store;
@@ -37,13 +61,7 @@ fn show(summary: &RetentionSummary, output: Output) -> anyhow::Result<()> {
             indented(current),
             indented(&pending.config)
         ),
-        (Output::Json, pending) => {
-            let pending = pending.as_ref().map(|pending| {
-                let (retention, due) = (pending.config.to_string(), rfc3339(pending.due_ms));
-                json!({"retention": retention, "due": due, "bytes": pending.bytes})
-            });
-            json!({"retention": current.to_string(), "pending": pending}).to_string()
-        }
+        (Output::Json, _) => serde_json::to_string(&RetentionStatus::of_archive(summary))?,
     })
 }
 
@@ -52,10 +70,7 @@ async fn apply(
     store: &ArchiveStore,
     output: Output,
 ) -> anyhow::Result<()> {
-    let pending = summary.pending.as_ref().context(
-        "no shorter retention is pending; set it on all ingesters and compactors first, since a process with a longer \
-         setting cancels it",
-    )?;
+    let pending = summary.pending.as_ref().context(NOTHING_PENDING)?;
     summary.apply(store).await.map_err(|failure| anyhow!(failure.message))?;
     print(&match output {
         Output::Text => format!(
@@ -69,6 +84,6 @@ async fn apply(
     })
 }
 
-fn indented(config: &compactor::Config) -> String {
+fn indented(config: &impl std::fmt::Display) -> String {
     format!("\n{config}").replace('\n', "\n  ")
 }

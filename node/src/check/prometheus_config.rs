@@ -15,6 +15,7 @@ use clap::{Args, ValueEnum};
 use compactor::Retention;
 use config::{ArchiveRetention, ConfigFile, parse_duration};
 use forward::ForwardSettings;
+use model::Tier;
 
 use super::findings::Findings;
 use super::rules::{self, RuleSyntax};
@@ -41,14 +42,13 @@ pub(crate) struct ConfigCheck {
     /// Lookback delta of the nodes' queries.
     #[arg(long = "query.lookback-delta", default_value = "5m", value_parser = parse_duration)]
     lookback: Duration,
-    /// Retention of raw samples on the nodes. Archive tiers must be retained at least as long.
+    /// Retention of raw samples on the nodes, if they set it by this flag. Archive tiers must be retained at least as long.
     #[arg(
         long = "storage.retention.time",
         alias = "storage.tsdb.retention.time",
-        default_value = "15d",
         value_parser = parse_duration
     )]
-    retention_time: Duration,
+    retention_time: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -86,7 +86,11 @@ impl ConfigCheck {
         let name = path.display();
         let check = if self.syntax_only { ConfigFile::check_syntax } else { ConfigFile::check };
         let file = check(path)?;
-        let retention = Retention::new(self.retention_time, file.archive_retention());
+        let of_file =
+            file.tsdb_retention().age_ms.map(|ms| Duration::from_millis(ms.unsigned_abs()));
+        let default = Duration::from_millis(Tier::Raw.retention_default_ms().unsigned_abs());
+        let raw = self.retention_time.max(of_file).unwrap_or(default);
+        let retention = Retention::new(raw, file.archive_retention());
         let retention = retention.map_err(|error| anyhow::anyhow!("{name}: {error}"))?;
         let Findings { errors, warnings, lints } = self.findings(&file)?;
         if !errors.is_empty() {

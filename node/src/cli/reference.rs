@@ -4,6 +4,8 @@ use std::fmt::Write;
 
 use clap::{Arg, Command};
 
+use crate::config::prometheus::HONORED;
+
 const HEAD: &str = "\
 # Command line
 
@@ -31,6 +33,7 @@ fn sections(command: &Command, parents: &str, page: &mut String) {
     }
     let hidden = command.get_arguments().filter(|arg| arg.is_hide_set());
     let mut unused: Vec<_> = hidden.filter_map(Arg::get_long).collect();
+    unused.retain(|name| !HONORED.contains(name));
     if !unused.is_empty() {
         unused.sort_unstable();
         let unused = unused.join("`, `--");

@@ -7,7 +7,7 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 
 use super::Config;
-use super::prometheus::{ALIASES, is_unused};
+use super::prometheus::{ALIASES, is_unused, parse_switch};
 
 /// The value of every flag: as given, as its variable has it, or the default; empty for none.
 ///
@@ -26,6 +26,16 @@ impl Flags {
     /// Whether a flag was given, even if with its default value.
     pub(crate) fn is_given(&self, name: &str) -> bool {
         self.given.contains(name)
+    }
+
+    /// Omits a flag from [`Self::unused`].
+    pub(crate) fn set_used(&mut self, name: &str) {
+        self.unused.retain(|unused| unused != name);
+    }
+
+    /// Whether one of Prometheus' switches was explicitly turned off.
+    pub(crate) fn is_off(&self, name: &str) -> bool {
+        self.values.get(name).is_some_and(|value| parse_switch(value) == Ok(false))
     }
 
     /// Prometheus' flags that were given and have no effect, as they were given.

@@ -15,6 +15,11 @@ pub(super) const ALIASES: [(&str, &str); 3] = [
     ("storage.retention.size", "storage.tsdb.retention.size"),
 ];
 
+/// Flags of the lists below that have an effect in some cases: the receivers if they are off, and the directory as
+/// [`Config::with_agent_path`](super::Config::with_agent_path) says.
+pub(crate) const HONORED: [&str; 3] =
+    ["storage.agent.path", "web.enable-otlp-receiver", "web.enable-remote-write-receiver"];
+
 /// Prometheus' switches that have no effect here, with the value that describes what a node does anyway.
 const SWITCHES: [(&str, bool); 14] = [
     ("agent", false),
@@ -121,7 +126,7 @@ fn switch(flag: Arg) -> Arg {
 }
 
 /// Reads what Go's flags take for true and false.
-fn parse_switch(text: &str) -> Result<bool, String> {
+pub(super) fn parse_switch(text: &str) -> Result<bool, String> {
     match text {
         "1" | "t" | "T" | "true" | "True" | "TRUE" => Ok(true),
         "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(false),
@@ -132,6 +137,7 @@ fn parse_switch(text: &str) -> Result<bool, String> {
 /// Whether a flag of Prometheus with this value asks for something that a node does not do.
 pub(super) fn is_unused(name: &str, value: &str) -> bool {
     match SWITCHES.iter().find(|(switch, _)| *switch == name) {
+        Some(_) if HONORED.contains(&name) => false,
         Some((_, actual)) => parse_switch(value) != Ok(*actual),
         None => VALUES.contains(&name),
     }

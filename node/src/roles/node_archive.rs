@@ -1,6 +1,5 @@
 //! Connects the roles of this process to the cluster's archive, and to the retention that is stored with it.
 
-use std::pin::pin;
 use std::sync::Arc;
 
 use archive::select::ArchiveReader;
@@ -9,14 +8,14 @@ use chassis::{Context, Routes};
 use compactor::{Compactor, ImportService, StoredRetention};
 use config::ConfigFile;
 use futures::FutureExt;
-use futures::future::{BoxFuture, select};
-use ingester::{ArchiveUsers, Ingester, ProcessArchive, RawRetention};
-use model::{Clock, Failure, Tier};
+use futures::future::BoxFuture;
+use ingester::{ArchiveUsers, Ingester, ProcessArchive};
+use model::{Clock, Failure};
 use querier::ArchiveCache;
 
 use super::imports::{ImportAccess, ImportApi};
 use super::ingesters::Ingesters;
-use super::{Role, StartError, is_alone};
+use super::{Role, StartError, is_alone, retention};
 use crate::config::Config;
 use crate::config::retention::RetentionFlags;
 use crate::reload::Reloader;
@@ -66,7 +65,6 @@ impl NodeArchive {
         let flags = RetentionFlags::of(config);
         let deletes = target.has(Role::Ingester) || target.has(Role::Compactor);
         let retention = StoredRetention::start(deletes.then_some(flags.with(file)?), context);
-        retention.set_earlier_raw(ingester::last_given_retention(&storage.storage_path));
         let has_queries = target.has(Role::Querier) || target.has(Role::Ruler);
         let cache_folder = has_queries.then(|| folder(CACHE_FOLDER));
         let registry = &mut context.metrics.lock();
@@ -102,6 +100,13 @@ impl NodeArchive {
         ImportApi { access, service, config: config.clone(), ingesters: ingesters.clone() }.router()
     }
 
+    /// The routes that show and apply the retention, in a process with an ingester.
+    pub(super) fn retention_routes(&self, ingesters: &Ingesters) -> Routes {
+        let router =
+            |own: &Arc<Ingester>| retention::router(Arc::clone(own), self.retention.clone());
+        ingesters.own().map_or_else(Routes::new, router)
+    }
+
     /// This process uses no archive.
     pub(super) fn disable(self) {
         self.queries.set_absent();
@@ -116,7 +121,8 @@ impl NodeArchive {
         reloader: &Reloader,
         context: &Context,
     ) {
-        self.follow_retention(ingesters.own().cloned(), reloader, context);
+        let (stored, flags) = (self.retention.clone(), self.flags.clone());
+        retention::follow(stored, flags, ingesters.own().cloned(), reloader, context);
         self.queries.clear_cache_after_purges(context);
         let Self { process, queries, retention, cache, imports, .. } = self;
         let (clock, ingester) = (Arc::clone(&context.clock), ingesters.own().cloned());
@@ -128,43 +134,6 @@ impl NodeArchive {
                 process.follow_with_observer(Arc::unwrap_or_clone(observer), users, context);
             }
         }
-    }
-
-    /// Passes reloaded settings on to the stored retention, and the result to the ingester.
-    fn follow_retention(
-        &self,
-        ingester: Option<Arc<Ingester>>,
-        reloader: &Reloader,
-        context: &Context,
-    ) {
-        let (stored, flags) = (self.retention.clone(), self.flags);
-        let (mut loaded, mut in_effect) = (reloader.loaded(), stored.in_effect());
-        in_effect.mark_changed();
-        let stopping = context.tasks.stopping();
-        let following = async move {
-            loop {
-                tokio::select! {
-                    Ok(()) = loaded.changed() => {
-                        let file = Arc::clone(&loaded.borrow_and_update().file);
-                        // A reload refuses a file that is not valid.
-                        flags.with(&file).into_iter().for_each(|settings| stored.configure(settings));
-                    }
-                    Ok(()) = in_effect.changed() => {
-                        let now = in_effect.borrow_and_update().clone();
-                        let (age_ms, tenants_ms) = now.config.retention.longest_raw_ms();
-                        // The settings alone may be shorter than the stored retention.
-                        let of = |tier| if now.is_stored { now.config.retention.by_series(tier) } else { Vec::new() };
-                        let (by_series, raw_by_series, is_final) = (of(Tier::OneDay), of(Tier::Raw), now.is_stored);
-                        let raw = RawRetention { age_ms, tenants_ms, by_series, raw_by_series, is_final };
-                        ingester.iter().for_each(|ingester| ingester.set_retention(raw.clone()));
-                    }
-                    else => return,
-                }
-            }
-        };
-        context.tasks.spawn("follow-retention", async move {
-            select(pin!(following), pin!(stopping)).await;
-        });
     }
 }
 

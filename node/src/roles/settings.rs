@@ -1,11 +1,18 @@
 //! The settings of each role, with what the node knows of the others.
 
+use std::time::Duration;
+
 use chassis::limits::LimitsWatch;
 use compactor::Retention;
 use config::ConfigFile;
+use tracing::warn;
 
 use super::{Role, StartError};
 use crate::config::Config;
+use crate::config::retention::RetentionFlags;
+
+/// The largest value of `--storage.exemplars.max-exemplars`.
+const EXEMPLARS_MAX: u64 = 100_000_000;
 
 /// Settings that are checked.
 #[derive(Debug)]
@@ -27,12 +34,15 @@ impl Settings {
         limits: &LimitsWatch,
     ) -> Result<Self, StartError> {
         let (target, tenancy_enabled) = (&config.target, config.tenancy_enabled);
+        let requested = RetentionFlags::of(config).of_ingester(file, limits);
         let limits = Some(limits.clone());
         let features = config.querier.features.iter().flat_map(|names| names.split(','));
         let is_enabled = |feature: &str| features.clone().any(|name| name.trim() == feature);
         let gateway = gateway::Config {
             otlp_native_deltas: is_enabled("otlp-native-delta-ingestion"),
             type_and_unit_labels: is_enabled("type-and-unit-labels"),
+            disables_remote_write: config.flags.is_off("web.enable-remote-write-receiver"),
+            disables_otlp: config.flags.is_off("web.enable-otlp-receiver"),
             lookback_ms: config.querier.lookback_ms,
             tenancy_enabled,
             cors_origin: Some(config.web.web_cors_origin.clone()),
@@ -51,12 +61,10 @@ impl Settings {
         };
         querier.validate().map_err(querier::Error::from)?;
         let ingester = ingester::Config {
-            cluster: config.cluster.clone(),
             has_archive,
-            awaits_stored_retention: true,
-            is_retention_given: Some(config.flags.is_given("storage.retention.time")),
+            requested_retention: Some(requested),
             limits: limits.clone(),
-            ..config.ingester.clone()
+            ..of_ingester(config, file)
         };
         ingester.validate().map_err(ingester::Error::from)?;
         if !target.has(Role::Ingester)
@@ -72,10 +80,30 @@ impl Settings {
             ..config.ruler.clone()
         };
         ruler.validate().map_err(ruler::Error::from)?;
+        // The stored retention replaces all of this but the distributions.
+        let raw = Duration::from_millis(requested.validated_age_ms().unsigned_abs());
         let compactor = compactor::Config {
-            retention: Retention::new(ingester.retention_time, file.archive_retention())?,
-            bytes_max: Some(ingester.retention_size).filter(|bytes| *bytes > 0),
+            retention: Retention::new(raw, file.archive_retention())?,
+            bytes_max: requested.bytes.filter(|bytes| *bytes > 0),
         };
         Ok(Self { gateway, ingester, querier, ruler, compactor })
+    }
+}
+
+fn of_ingester(config: &Config, file: &ConfigFile) -> ingester::Config {
+    let requested = RetentionFlags::of(config).requested(file);
+    if requested.age_ms.is_none() && requested.bytes.is_some_and(|bytes| bytes > 0) {
+        warn!(
+            "only a retention size is set; unlike in Prometheus, the retention time applies too, so set \
+             storage.tsdb.retention.time to keep samples longer"
+        );
+    }
+    let of_file = file.exemplars_max().map_or(0, |count| count.min(EXEMPLARS_MAX));
+    ingester::Config {
+        cluster: config.cluster.clone(),
+        awaits_stored_retention: true,
+        // The key had no effect in earlier versions, so it only raises the limit.
+        exemplars_max: config.ingester.exemplars_max.max(u32::try_from(of_file).unwrap_or(0)),
+        ..config.ingester.clone()
     }
 }

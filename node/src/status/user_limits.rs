@@ -54,7 +54,7 @@ async fn limits(State(api): State<UserLimitsApi>, request: Request) -> Response 
         Err(failure) => return status::text(&failure),
     };
     let limits = UserLimits {
-        compactor_blocks_retention_period_seconds: api.retention.raw(&tenant).as_secs(),
+        compactor_blocks_retention_period_seconds: api.retention.raw(&tenant).0.as_secs(),
         max_global_exemplars_per_user: api.exemplars_max,
         max_fetched_chunks_per_query: 0,
         max_fetched_series_per_query: 0,
@@ -75,7 +75,11 @@ mod tests {
 
     #[tokio::test]
     async fn a_tenant_sees_what_holds_for_it() {
-        let config = Config::from_args(["--tenancy.enabled", "--storage.retention.time=1d"]);
+        let config = Config::from_args([
+            "--tenancy.enabled",
+            "--target=querier",
+            "--storage.retention.time=1d",
+        ]);
         let limits =
             LimitsWatch::new(TenantLimits { ingestion_rate: 1_000.5, ..TenantLimits::default() });
         let (config, stored) = (config.unwrap(), StoredRetention::start(None, &Context::system()));

@@ -146,7 +146,7 @@ fn a_separate_querier_deletes_only_within_its_tenant() {
             ("a", status, r#""blocks_deleted":false"#),
         ],
     );
-    assert_eq!(push(&gateway, "a").status, 400);
+    assert_eq!(push(&gateway, "a").status, 503);
     assert_all(
         &querier,
         &[

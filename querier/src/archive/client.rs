@@ -170,13 +170,15 @@ impl ArchiveClient {
         Ok(archive)
     }
 
-    /// As [`ArchiveSnapshot::tier_days`]. Lost days are no error until they are read.
+    /// As [`ArchiveSnapshot::tier_days_in`]. Lost days are no error until they are read.
     pub(crate) async fn tier_days(
         &self,
         tenant: &TenantId,
         matchers: &[Matcher],
+        range: TimeRange,
     ) -> Result<TierDays, Failure> {
-        self.snapshot(tenant, TimeRange::new(0, -1)).await?.tier_days(tenant, matchers).await
+        let archive = self.snapshot(tenant, TimeRange::new(0, -1)).await?;
+        archive.tier_days_in(tenant, matchers, range).await
     }
 
     /// For reads from `start_ms` on whose results have no annotations. Call it before them, and the returned function

@@ -274,7 +274,8 @@ pub(super) async fn annotations(
         client.completeness.whole_days_since_ms(),
         fragment.rolls_up(),
     );
-    let days = archive.tier_days(&fragment.tenant, &fragment.selector.matchers).await?;
+    let days =
+        archive.tier_days_in(&fragment.tenant, &fragment.selector.matchers, demand.range).await?;
     let cover = Cover::new(&demand, &days, &BTreeSet::new());
     let infos =
         Widening::new(client.resolution.mode, fragment, &cover).annotations(fragment, &cover);
@@ -444,7 +445,7 @@ impl Selected {
         mode: ResolutionMode,
     ) -> Result<Self, Failure> {
         let (tenant, matchers) = (&fragment.tenant, &fragment.selector.matchers);
-        let days = archive.tier_days(tenant, matchers).await?;
+        let days = archive.tier_days_in(tenant, matchers, demand.range).await?;
         let costs = ReadCosts::estimate(archive, fragment, demand).await?;
         let mut plan = ArchivePlan::new(demand, &days, fragment, sent, costs);
         let widening = Widening::new(mode, fragment, &plan.cover);

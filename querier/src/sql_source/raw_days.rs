@@ -35,8 +35,9 @@ impl Reads {
             let Some(matchers) = tenant.matchers(matchers) else { continue };
             let mut days = vec![];
             if !range.is_empty() && !client.is_complete(tenant.id(), range.start_ms).await? {
-                let tiers =
-                    self.list(range.start_ms, client.tier_days(tenant.id(), &matchers)).await?;
+                let tiers = self
+                    .list(range.start_ms, client.tier_days(tenant.id(), &matchers, range))
+                    .await?;
                 let last = Day::of(client.complete().start_ms.saturating_sub(1));
                 days.extend(
                     tiers

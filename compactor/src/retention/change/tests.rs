@@ -1,11 +1,11 @@
 //! Processes with other settings than the stored ones.
 
-use archive::retention::{PolicyOverride, RetentionPolicy};
+use archive::retention::PolicyOverride;
+use config::RequestedRetention;
 use model::{Day, Labels, TenantId, Tier};
 
 use super::*;
 use crate::retention::DAY_MS;
-use crate::retention::policy::ConfiguredOverrides;
 
 fn raw(days: i64) -> RetentionSettings {
     let ages_ms = [Some(days * DAY_MS), None, None, None];
@@ -27,7 +27,7 @@ struct Stored(RetentionRecord);
 impl Stored {
     fn of(settings: &RetentionSettings) -> Self {
         let policies = vec![settings.applied_to(&RetentionPolicy::default())];
-        Self(RetentionRecord { number: 1, policies, pending: None })
+        Self(RetentionRecord { number: 1, policies, pending: None, honors_config_file: true })
     }
 
     /// Lets a process change the record, after which it has nothing more to change.
@@ -127,4 +127,45 @@ fn a_size_limit_is_a_shorter_retention() {
         stored.poll(&size(bytes), hour, Turn::First);
         assert_eq!(Config::of_policies(&stored.0.policies).unwrap().bytes_max, expected);
     }
+}
+
+/// A process whose file has `storage.tsdb.retention.time`.
+fn key(days: Option<i64>) -> RetentionSettings {
+    let requested = RequestedRetention { age_ms: days.map(|it| it * DAY_MS), ..<_>::default() };
+    RetentionSettings::new(requested, Some(&config::ConfigFile::default())).unwrap()
+}
+
+#[test]
+fn a_key_that_had_no_effect_shortens_nothing_until_it_is_confirmed() {
+    let mut stored = Stored::of(&raw(15));
+    stored.0.honors_config_file = false;
+    stored.poll(&key(Some(5)), 0, Turn::First);
+    stored.poll(&key(None), 1, Turn::First);
+    assert_eq!(stored.due_hour(), None, "the key was removed");
+    stored.poll(&key(Some(5)), 2, Turn::First);
+    stored.poll(&key(Some(5)), 1_000, Turn::First);
+    assert_eq!(stored.days("a"), 15);
+    stored.0 = applied(&stored.0).unwrap();
+    stored.poll(&key(Some(3)), 1_000, Turn::First);
+    assert_eq!((stored.days("a"), stored.due_hour()), (5, Some(1_024)));
+}
+
+#[test]
+fn a_missing_or_invalid_file_shortens_nothing() {
+    let requested = RequestedRetention::of_flags(Some(3 * DAY_MS), None);
+    let uncertain = RequestedRetention { is_uncertain: true, ..requested };
+    let mut stored = Stored::of(&raw(90));
+    stored.poll(&RetentionSettings::new(requested, None).unwrap(), 0, Turn::First);
+    stored.poll(&RetentionSettings::new(uncertain, None).unwrap(), 24, Turn::First);
+    assert_eq!(stored.days("a"), 90);
+    assert_eq!(stored.0.pending.unwrap().due_ms, PendingPolicies::UNCONFIRMED_MS);
+}
+
+#[test]
+fn the_retention_period_of_a_tenant_only_extends_its_retention() {
+    let period = |days: i64| raw(15).with_tenants([(TenantId::anonymous(), days * DAY_MS)].into());
+    assert_eq!(Stored::of(&period(3)).days("a"), 15);
+    let mut stored = Stored::of(&raw(15));
+    stored.poll(&period(90), 0, Turn::First);
+    assert_eq!((stored.days("a"), stored.due_hour()), (90, None));
 }

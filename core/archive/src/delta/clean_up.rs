@@ -114,6 +114,15 @@ impl DeltaTable {
         self.delete(garbage.into_iter().map(|object| object.location).collect()).await
     }
 
+    /// Deletes the files that `table` has removed, without the usual delay. Readers of an older snapshot fail.
+    ///
+    /// # Errors
+    /// When the store fails.
+    pub async fn delete_removed(&self, table: &TableSnapshot) -> Result<(), DeltaError> {
+        let removed = table.removed.keys().filter(|file| table.file(file).is_none());
+        self.delete(removed.map(|file| self.locate(file)).collect()).await
+    }
+
     /// Deletes what lies before the newest checkpoint that is older than a month, once that one was read.
     async fn clean_up_log(&self, now_ms: i64) -> Result<u64, DeltaError> {
         let path = self.log();

@@ -221,10 +221,19 @@ impl FinishedMerge {
         Self { number: newest.number + 1, day: Day::NONE, received, imported, recovered, ..newest }
     }
 
-    /// The newest day that queries read, and from which retention counts.
+    /// The newest day that queries read.
     #[must_use]
     pub fn newest_day(&self) -> Day {
         self.archived.max(Day::of_newest(self.reach_ms))
+    }
+
+    /// The day from whose end retention counts. The newest imported or restored day may be partial, and then does not count.
+    #[must_use]
+    pub fn newest_whole_day(&self) -> Day {
+        if self.reach_ms == TimestampMs::MIN {
+            return self.archived;
+        }
+        self.archived.max(Day::of(self.reach_ms.saturating_add(1)).previous())
     }
 
     /// Whether it may have added samples, instead of only rewriting a day.

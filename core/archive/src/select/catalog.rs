@@ -32,6 +32,9 @@ use crate::tables::{SampleTables, merge_of, tail_of};
 /// retention leave without one, and are there for a day after that.
 const TABLE_MS: i64 = 3_600_000;
 
+/// The same in a folder, whose removed files are deleted early when its volume is full.
+pub const FOLDER_TABLE_MS: i64 = 20_000;
+
 /// What a file's entry takes in memory, in the table as in [`TableFiles`].
 const FILE_BYTES: usize = 1_024;
 
@@ -188,7 +191,7 @@ impl Catalog {
             tables: Arc::new(merge.tables),
             gaps: Arc::new(self.gaps.recorded().await?),
             losses: losses.into(),
-            table_age_ms_max: TABLE_MS,
+            table_age_ms_max: if self.store.is_folder() { FOLDER_TABLE_MS } else { TABLE_MS },
         })
     }
 

@@ -20,6 +20,7 @@ use config::{Error, read_text};
 use model::TenantId;
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde_json::Value;
 
 use super::blocked_queries::BlockedQuery;
 use super::drop_rules::DropRules;
@@ -90,8 +91,8 @@ impl LimitsFile {
         file.map_err(|mistake| Error::invalid(path, [&mistake]))
     }
 
-    /// As [`LimitsFile::read`], but invalid drop rules and blocked queries are skipped with a warning. Version 0.2 accepted any
-    /// value for them, and its file must still start a node.
+    /// As [`LimitsFile::read`], but invalid drop rules, blocked queries and retention periods, and protections that are not
+    /// enforced, are skipped with a warning. Earlier versions accepted any value for them, and their files must still start a node.
     ///
     /// # Errors
     /// When it cannot be read, or has another mistake.
@@ -178,6 +179,9 @@ impl EntryReader for Tenant<'_> {
         if self.read_rules_leniently(key, map) {
             return Ok(());
         }
+        if let Some(remedy) = unused::remedy(key).filter(|_| unused::LIMITS.contains(&key)) {
+            return self.refuse_protection(key, remedy, map);
+        }
         if !self.limits.read(key, map)? {
             return skip(key, &[TenantLimits::NAMES, unused::LIMITS], map, &mut self.ignored.names);
         }
@@ -201,6 +205,29 @@ impl EntryReader for Tenant<'_> {
 }
 
 impl Tenant<'_> {
+    /// Refuses a protection that Varve does not provide. At startup that is a warning, because earlier versions accepted it.
+    fn refuse_protection<'de, A: MapAccess<'de>>(
+        &mut self,
+        key: &str,
+        remedy: &str,
+        map: &mut A,
+    ) -> Result<(), A::Error> {
+        let is_on = match map.next_value::<Value>() {
+            Ok(Value::Null | Value::Bool(false)) => false,
+            Ok(Value::String(text)) => !text.is_empty(),
+            Ok(Value::Array(items)) => !items.is_empty(),
+            Ok(_) | Err(_) => true,
+        };
+        if !is_on {
+            return Ok(());
+        }
+        let reason =
+            format!("{key} has no effect here, so it protects nothing; remove it, and {remedy}");
+        let Some(warnings) = &mut self.ignored.invalid_rules else { return Err(refused(&reason)) };
+        warnings.push(format!("tenant {}: {reason}", self.id));
+        Ok(())
+    }
+
     /// Returns whether it has read the value of `key`.
     fn read_rules_leniently<'de, A: MapAccess<'de>>(&mut self, key: &str, map: &mut A) -> bool {
         let Some(warnings) = &mut self.ignored.invalid_rules else { return false };
@@ -214,6 +241,11 @@ impl Tenant<'_> {
                 if let Err(error) = limits.read(key, map) {
                     limits.metric_relabeling_enabled = false;
                     warn("metric_relabel_configs", &error.to_string());
+                }
+            }
+            "compactor_blocks_retention_period" => {
+                if let Err(error) = limits.read(key, map) {
+                    warn(key, &error.to_string());
                 }
             }
             "blocked_queries" => {

@@ -2,6 +2,23 @@
 //!
 //! A file with them is accepted, so that people can take theirs along; a warning says which of them have no effect.
 
+/// What to use instead of a limit that protects data or restricts access. Such a limit is refused unless it is off.
+pub(super) fn remedy(name: &str) -> Option<&'static str> {
+    match name {
+        _ if name.starts_with("alertmanager_receivers_firewall_") => {
+            Some("restrict the rulers' outgoing connections with a firewall or network policy")
+        }
+        _ if name.starts_with("s3_sse_") => {
+            Some("set sse or sse-kms-key-id in --archive.url, which applies to all tenants")
+        }
+        "blocked_requests" => Some("use blocked_queries, or the permissions of logins"),
+        "ruler_protected_namespaces" => {
+            Some("keep these rules in rule files, which the API cannot change")
+        }
+        _ => None,
+    }
+}
+
 /// Sections beside `overrides`.
 pub(super) const SECTIONS: &[&str] = &[
     "distributor_limits",
@@ -36,7 +53,6 @@ pub(super) const LIMITS: &[&str] = &[
     "compactor_block_upload_max_block_size_bytes",
     "compactor_block_upload_validation_enabled",
     "compactor_block_upload_verify_chunks",
-    "compactor_blocks_retention_period",
     "compactor_in_memory_tenant_meta_cache_size",
     "compactor_max_lookback",
     "compactor_max_per_block_upload_concurrency",

@@ -25,7 +25,7 @@ pub struct Archive {
     pub distributions: Option<Vec<ChosenSeries>>,
 }
 
-/// How long the tiers are kept. That of raw samples is a flag.
+/// How long the tiers are kept. That of raw samples is `tsdb.retention.time`, or a flag.
 #[derive(Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct TierPeriods {
@@ -98,14 +98,13 @@ pub struct Exemplars {
 }
 
 impl Storage {
-    /// Whether it has keys without effect.
-    pub fn has_unused(&self) -> bool {
-        let has_unused = |tsdb: &Tsdb| {
-            tsdb.retention.is_some()
-                || tsdb.stale_series_compaction_threshold.is_some()
-                || tsdb.chunk_encoding.is_some()
-        };
-        self.exemplars.is_some() || self.tsdb.as_ref().is_some_and(has_unused)
+    /// Its keys that have no effect.
+    pub fn unused(&self) -> impl Iterator<Item = &'static str> {
+        let tsdb = self.tsdb.as_ref();
+        let threshold = tsdb.and_then(|tsdb| tsdb.stale_series_compaction_threshold);
+        let encoding = tsdb.and_then(|tsdb| tsdb.chunk_encoding.as_ref());
+        let threshold = threshold.map(|_| "tsdb.stale_series_compaction_threshold");
+        threshold.into_iter().chain(encoding.map(|_| "tsdb.chunk_encoding"))
     }
 }
 

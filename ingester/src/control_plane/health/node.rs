@@ -69,7 +69,7 @@ impl NodeHealth {
     pub(crate) fn request(&self, transport: &Transport) -> ReportRequest {
         let unlocated = || CallingNode { node: self.node, ..CallingNode::default() };
         let caller = Some(self.location.get().cloned().unwrap_or_else(unlocated));
-        ReportRequest { cluster: transport.cluster().clone(), caller, is_brief: false }
+        ReportRequest { cluster: transport.cluster().clone(), caller, ..ReportRequest::default() }
     }
 
     /// The health of this node now.

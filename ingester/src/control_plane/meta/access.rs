@@ -1,6 +1,6 @@
 //! How a node has the meta group change something: by itself if it leads, else through whoever does.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use consensus::{Group, GroupError, Transport, TransportError};
@@ -18,6 +18,7 @@ use crate::coordination::records::EnlistedRulers;
 use crate::coordination::scrapers::EnlistedGateways;
 use crate::data_path::forwarding::progress::ForwardingProgress;
 use crate::data_path::hand_over::announcement::AnnouncedMerge;
+use crate::data_path::retention::RetentionAgreement;
 
 /// How long the leader may take.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,6 +46,8 @@ pub(crate) struct MetaAccess {
     pub(crate) forwarding: ForwardingProgress,
     /// The HA pairs that gateways have heard, if this node leads.
     pub(crate) ha_pairs: HeardHaPairs,
+    /// The retention that this node reports, once its partitions are open.
+    pub(crate) retention: Arc<OnceLock<Arc<RetentionAgreement>>>,
     /// What this node reports of its health, and has heard of other processes.
     pub(crate) health: NodeHealth,
 }

@@ -68,7 +68,8 @@ pub(super) async fn ask_all(
     let machine = meta.group.machine();
     let ids = |table: &Table| table.nodes.iter().map(|other| other.id).collect::<Vec<_>>();
     let others = machine.with_table(ids).into_iter().filter(|other| *other != node);
-    let request = &ReportRequest { is_brief, ..meta.health.request(&meta.transport) };
+    let retention = meta.retention.get().map(|it| it.report()).unwrap_or_default();
+    let request = &ReportRequest { is_brief, retention, ..meta.health.request(&meta.transport) };
     let answers = others.map(|other| async move {
         let answer = ask_at(meta.transport.channel(other).ok()?, request.clone()).await?;
         let is_it = answer.health.as_ref().is_none_or(|health| health.node == other);
@@ -110,5 +111,5 @@ pub(crate) async fn ask_at(channel: Channel, request: ReportRequest) -> Option<R
 }
 
 fn request(transport: &Transport, is_brief: bool) -> ReportRequest {
-    ReportRequest { cluster: transport.cluster().clone(), caller: None, is_brief }
+    ReportRequest { cluster: transport.cluster().clone(), is_brief, ..ReportRequest::default() }
 }

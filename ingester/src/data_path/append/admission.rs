@@ -47,7 +47,7 @@ pub(super) struct Terms<'a> {
 /// Checks `frame`, and drops the samples that `terms` reject.
 ///
 /// # Errors
-/// When the bytes are no frame.
+/// When the bytes are no frame, or a retry may get a sample accepted that is too old now.
 pub(super) fn admit(frame: Bytes, terms: &Terms<'_>) -> Result<Admitted, Failure> {
     let view = FrameView::parse(&frame).map_err(|error| invalid(&error))?;
     let tenant = TenantId::new(view.tenant()).map_err(|error| invalid(&error))?;
@@ -61,6 +61,14 @@ pub(super) fn admit(frame: Bytes, terms: &Terms<'_>) -> Result<Admitted, Failure
     let retention = terms.retention.of_tenant(&tenant);
     let (broken, oldest_ms) = Bounds::broken_by(&view, &terms.moment, retention);
     if let Some(bounds) = broken {
+        if bounds.may_accept_soon(&view, terms.retention) {
+            let text = "the retention may have been raised, and older samples are not accepted yet; please retry";
+            return Err(Failure::new(
+                FailureKind::Unavailable,
+                "err-varve-retention-changing",
+                text,
+            ));
+        }
         let (timely, untimely) = terms.cut_untimely(&view, &tenant, bounds);
         refused.push(untimely);
         rest = Some(timely);

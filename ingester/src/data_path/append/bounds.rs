@@ -11,7 +11,7 @@ use head::Extent;
 use model::TimestampMs;
 use model::chunk::histogram::{Columns, decode};
 
-use crate::data_path::retention::{self, Horizon, RetentionLimits};
+use crate::data_path::retention::{self, CurrentRetention, Horizon, RetentionLimits};
 
 /// How far ahead of the leader's clock a sample may be; Prometheus' `maxAheadTime`.
 pub(crate) const FUTURE_MS_MAX: i64 = 10 * 60 * 1_000;
@@ -31,6 +31,8 @@ pub(super) struct Moment {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Bounds {
     pub(super) horizon: Horizon,
+    /// The oldest one that the retention would keep, if no samples had been dropped.
+    kept_ms: TimestampMs,
     latest_ms: TimestampMs,
 }
 
@@ -51,12 +53,31 @@ impl Bounds {
         // A later sample was stored while the clock was ahead.
         extent.newest_ms = extent.newest_ms.min(latest_ms);
         let horizon = retention::horizon(extent, retention);
-        let bounds = Self { horizon, latest_ms };
+        let undropped = Extent { newest_ms: extent.newest_ms, ..Extent::NONE };
+        let kept_ms = retention::horizon(undropped, retention).oldest_ms;
+        let bounds = Self { horizon, kept_ms, latest_ms };
         let exemplars = view.exemplars().map(|record| record.timestamp_ms);
         let none = (TimestampMs::MAX, TimestampMs::MIN);
         let (min_ms, max_ms) =
             samples.chain(exemplars).fold(none, |(min, max), t| (min.min(t), max.max(t)));
         ((min_ms < horizon.oldest_ms || max_ms > latest_ms).then_some(bounds), min_ms)
+    }
+
+    /// Whether a sample of `view` is too old now, but may be accepted in a moment.
+    pub(super) fn may_accept_soon(
+        self,
+        view: &FrameView<'_>,
+        retention: &CurrentRetention,
+    ) -> bool {
+        let from_ms = if retention.may_be_longer() {
+            TimestampMs::MIN
+        } else if retention.is_readmitting() {
+            self.kept_ms
+        } else {
+            return false;
+        };
+        let mut times = view.runs().map(|(t, _)| t).chain(histogram_times(view));
+        times.any(|t| (from_ms..self.horizon.oldest_ms).contains(&t))
     }
 
     /// Why a sample is not taken.

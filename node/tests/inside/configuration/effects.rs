@@ -34,7 +34,9 @@ fn alertmanager(text: &str) -> Vec<String> {
 }
 
 fn limits(text: &str) -> Vec<String> {
-    LimitsFile::parse("limits.yml", text, &Arc::default()).expect(text).warnings
+    // A protection without effect is an error.
+    let file = LimitsFile::parse("limits.yml", text, &Arc::default());
+    file.map_or_else(|mistake| vec![mistake.line], |file| file.warnings)
 }
 
 #[test]

@@ -72,9 +72,7 @@ pub(super) fn ignored_keys(key: &str) -> Vec<&'static str> {
     match key.trim_end_matches("_sd_configs") {
         "tracing" => fields::<tracing::Tracing>(),
         "runtime" => fields::<runtime::Runtime>(),
-        "retention" => fields::<storage::Retention>(),
         "chunk_encoding" => fields::<storage::ChunkEncoding>(),
-        "exemplars" => fields::<storage::Exemplars>(),
         "aws" => fields::<aws::Aws>(),
         "ecs" | "elasticache" | "msk" | "rds" => fields::<aws::Clusters>(),
         "lightsail" => fields::<aws::Lightsail>(),

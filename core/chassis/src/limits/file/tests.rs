@@ -72,6 +72,22 @@ overrides:
 }
 
 #[test]
+fn a_protection_that_is_not_enforced_is_refused_unless_it_is_off() {
+    let parse = |limit: &str| parse(&format!("overrides: {{a: {{{limit}}}}}"));
+    for limit in [
+        "alertmanager_receivers_firewall_block_private_addresses: true",
+        "blocked_requests: [{path: /api/v1/series}]",
+        "ruler_protected_namespaces: slo",
+        "s3_sse_type: SSE-KMS",
+    ] {
+        let mistake = parse(limit).unwrap_err();
+        assert!(mistake.contains("protects nothing; remove it"), "{mistake}");
+    }
+    let off = "alertmanager_receivers_firewall_block_private_addresses: false, s3_sse_type: ''";
+    assert_eq!(parse(off).unwrap().warnings, [""; 0]);
+}
+
+#[test]
 fn rules_that_change_labels_load_with_a_warning() {
     let text = "
 overrides:

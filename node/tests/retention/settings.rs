@@ -1,0 +1,322 @@
+//! Every source of a retention setting, with and without an archive: nothing is deleted or dropped unannounced.
+
+use std::fs;
+use std::path::PathBuf;
+
+use loadtest::query::seconds;
+use loadtest::shim;
+use model::Day;
+use proto::remote_write::{Histogram, Label, Sample, TimeSeries, histogram};
+use serde_json::{Value as Json, json};
+
+use crate::varve::Varve;
+use crate::{HOUR_MS, RETENTION, Site, archive_status, has_sample, send, trio, until, write};
+
+const NO_ARCHIVE: (&str, &str) = ("VARVE_ARCHIVE_URL", "none");
+const ADMIN_API: (&str, &str) = ("VARVE_WEB_ENABLE_ADMIN_API", "true");
+const LIFECYCLE: (&str, &str) = ("VARVE_WEB_ENABLE_LIFECYCLE", "true");
+const SIZE: &str = "VARVE_STORAGE_RETENTION_SIZE";
+const FILE: &str = "VARVE_CONFIG_FILE";
+
+impl Site {
+    /// Writes a file, and returns its path.
+    fn file(&self, name: &str, text: &str) -> String {
+        let path: PathBuf = self.folder.path().join(name);
+        fs::write(&path, text).expect("there is room");
+        path.display().to_string()
+    }
+
+    fn tsdb_retention(&self, keys: &str) -> String {
+        self.file("prometheus.yml", &format!("storage: {{tsdb: {{retention: {{{keys}}}}}}}"))
+    }
+
+    /// A sample every two hours of the last `days`, in each of twelve series.
+    fn write_days(&self, node: &Varve, days: i64) {
+        let times: Vec<_> =
+            (0..=days * 12).map(|step| self.days_ago(days) + step * 2 * HOUR_MS).collect();
+        for number in 0..12 {
+            assert_eq!(write(node, &format!("m{number}"), &times), (204, String::new()));
+        }
+    }
+
+    /// How many of these series have a sample of so many days ago.
+    fn series_at(&self, node: &Varve, days: i64) -> usize {
+        let params = [("query", "{__name__=~\"m.+\"}"), ("time", &seconds(self.days_ago(days)))];
+        let data = node.client().data::<Json>("/api/v1/query", &params);
+        data.map_or(usize::MAX, |data| data["result"].as_array().map_or(0, Vec::len))
+    }
+}
+
+fn await_status(node: &Varve, text: &str) {
+    until(node, text, || {
+        let status = trio::ask(&["cluster", "status", "--url", &node.url()]);
+        status.unwrap_or_else(|error| error).contains(text)
+    });
+}
+
+fn apply(node: &Varve) -> Result<String, String> {
+    trio::ask(&["archive", "retention", "--apply", "--url", &node.url()])
+}
+
+fn shown_retention(node: &Varve) -> Json {
+    let info: Json = node.client().data("/api/v1/status/runtimeinfo", &[]).expect("it answers");
+    info["storageRetention"].clone()
+}
+
+fn reload(node: &Varve) -> u16 {
+    node.client().post("/-/reload").expect("the node answers").0
+}
+
+/// Writes a sample as a sender does, which retries only a 5xx.
+fn assert_accepted(node: &Varve, name: &str, time_ms: i64) {
+    let mut answer = write(node, name, &[time_ms]);
+    until(node, "an answer that is final", || {
+        if answer.0 >= 500 {
+            answer = write(node, name, &[time_ms]);
+        }
+        answer.0 < 500
+    });
+    assert_eq!(answer, (204, String::new()), "{}", node.log());
+}
+
+fn restart(nodes: &mut Vec<Varve>, at: usize, retention: &str) {
+    let mut node = nodes.remove(at).without_variable(RETENTION).with_variable(RETENTION, retention);
+    node.stop();
+    node.start();
+    nodes.insert(at, node);
+}
+
+#[test]
+fn three_nodes_without_an_archive_shorten_their_retention_only_together_and_after_a_notice() {
+    let site = Site::new();
+    let mut nodes = trio::form(site.folder.path(), &[(RETENTION, "30d")]);
+    site.write_days(&nodes[0], 12);
+    restart(&mut nodes, 0, "3d");
+    await_status(&nodes[1], "its shorter retention of 3d has no effect");
+    assert!(apply(&nodes[0]).expect_err("two nodes keep 30d").contains("no shorter retention"));
+    (1..3).for_each(|at| restart(&mut nodes, at, "3d"));
+    await_status(&nodes[0], "a shorter retention takes effect at");
+    let due = |node: &Varve| {
+        let shown = trio::varve(&["archive", "retention", "-o", "json", "--url", &node.url()]);
+        serde_json::from_str::<Json>(&shown).expect("it is JSON")["pending"]["due"].clone()
+    };
+    until(&nodes[0], "the same time on all nodes", || {
+        let dues: Vec<Json> = nodes.iter().map(due).collect();
+        dues[0].is_string() && dues.iter().all(|it| *it == dues[0])
+    });
+    let announced = due(&nodes[0]);
+    restart(&mut nodes, 0, "3d");
+    assert_eq!(due(&nodes[0]), announced);
+    until(&nodes[0], "all samples", || site.series_at(&nodes[0], 11) == 12);
+
+    until(&nodes[1], "the command", || apply(&nodes[1]).is_ok());
+    until(&nodes[2], "old samples to expire", || site.series_at(&nodes[2], 11) == 0);
+    until(&nodes[2], "recent samples", || site.series_at(&nodes[2], 2) == 12);
+
+    restart(&mut nodes, 2, "30d");
+    (0..12).for_each(|number| assert_accepted(&nodes[0], &format!("n{number}"), site.days_ago(20)));
+}
+
+#[test]
+fn the_configuration_file_sets_the_retention_and_a_mistake_in_it_shortens_nothing() {
+    let site = Site::new();
+    let file = site.tsdb_retention("time: 1y");
+    let mut node = site.start(&[NO_ARCHIVE, LIFECYCLE, (RETENTION, "3d"), (FILE, &file)]);
+    site.write_days(&node, 30);
+    assert_eq!(shown_retention(&node), "1y");
+    site.tsdb_retention("time: 1yy");
+    assert_ne!(reload(&node), 200);
+    node.stop();
+
+    let (library, day_later) = (site.shim(), (25 * 3_600).to_string());
+    let later =
+        [NO_ARCHIVE, (RETENTION, "3d"), (shim::PRELOAD, &library), (shim::SKEW_S, &day_later)];
+    for variables in [[&later[..2], &[(FILE, &*file)]].concat(), later.to_vec()] {
+        let mut node = site.start(&variables);
+        await_status(&node, "waits for confirmation");
+        assert_eq!(site.series_at(&node, 29), 12);
+        node.stop();
+    }
+
+    site.tsdb_retention("time: 1y");
+    let mut node = site.start(&[NO_ARCHIVE, LIFECYCLE, (FILE, &file)]);
+    await_status(&node, "all is well");
+    site.tsdb_retention("time: 20d");
+    assert_eq!(reload(&node), 200);
+    await_status(&node, "a shorter retention takes effect at");
+    assert_eq!(site.series_at(&node, 29), 12);
+    node.stop();
+    let node = site.start(&[&later[..], &[(FILE, &*file)]].concat());
+    until(&node, "old samples to expire", || site.series_at(&node, 29) == 0);
+    assert_eq!(site.series_at(&node, 19), 12);
+}
+
+#[test]
+fn a_key_that_an_earlier_version_ignored_shortens_nothing_until_it_is_confirmed() {
+    let site = Site::new();
+    let mut node = site.start(&[NO_ARCHIVE]);
+    site.write_days(&node, 12);
+    node.stop();
+    // As version 0.3.0 leaves a data directory without the flag.
+    _ = fs::remove_file(node.data.join("retention.json"));
+    let file = site.tsdb_retention("time: 3d");
+    let mut node = site.start(&[NO_ARCHIVE, (FILE, &file)]);
+    await_status(&node, "waits for confirmation");
+    node.stop();
+
+    // A new archive continues that.
+    let node = site.start(&[(FILE, &file)]);
+    until(&node, "days to be archived", || site.has_raw([11, 3]) == [true; 2]);
+    await_status(&node, "waits for confirmation");
+    assert!(apply(&node).expect("it is pending").contains("raw ── 3d"));
+    until(&node, "days to expire", || site.has_raw([11, 3]) == [false, true]);
+    await_status(&node, "all is well");
+}
+
+#[test]
+fn a_lower_size_limit_waits_and_an_unchanged_one_does_not() {
+    let site = Site::new();
+    let mut node = site.start(&[NO_ARCHIVE]);
+    site.write_days(&node, 12);
+    node.stop();
+    let mut node = site.start(&[NO_ARCHIVE, (SIZE, "1KB")]);
+    await_status(&node, "15d or 1KiB instead of 15d");
+    assert_eq!(site.series_at(&node, 11), 12);
+    apply(&node).expect("it is pending");
+    until(&node, "old samples to expire", || site.series_at(&node, 11) == 0);
+    node.stop();
+    let file = site.tsdb_retention("size: 1KB");
+    let node = site.start(&[NO_ARCHIVE, (FILE, &file)]);
+    assert_eq!(shown_retention(&node), "15d or 1KiB");
+    await_status(&node, "all is well");
+}
+
+#[test]
+fn right_after_a_restart_with_a_longer_retention_no_sample_within_it_is_dropped() {
+    let site = Site::new();
+    let mut node = site.start(&[(RETENTION, "2d")]);
+    for days in (0..8).rev() {
+        assert_eq!(write(&node, "m0", &[site.days_ago(days)]).0, 204);
+    }
+    until(&node, "days to be archived", || site.has_raw([2]) == [true]);
+    let partition = |node: &Varve| {
+        let (_, text) = node.client().get("/api/v1/status/ingester", &[]).expect("it answers");
+        serde_json::from_str::<Json>(&text).expect("it is JSON")["partitions"][0].clone()
+    };
+    until(&node, "days to leave", || partition(&node)["left_ms"].as_i64() > Some(site.days_ago(4)));
+    node.stop();
+    // It applies the retention to the days that have left, which a running node does every two hours.
+    let mut node = site.start(&[(RETENTION, "2d")]);
+    let before = partition(&node)["applied_index"].as_u64();
+    until(&node, "retention to run", || partition(&node)["applied_index"].as_u64() > before);
+    node.stop();
+    let node = site.start(&[(RETENTION, "30d")]);
+    assert_accepted(&node, "older", site.days_ago(20));
+    assert_eq!(write(&node, "older", &[site.days_ago(40)]).0, 400);
+}
+
+#[test]
+fn a_partial_imported_day_does_not_expire_the_one_before_it() {
+    let site = Site::new();
+    let node = site.start(&[ADMIN_API, (RETENTION, "24h")]);
+    until(&node, "the archive", || archive_status(&node)["state"] == "used");
+    let newest_ms = Day::of(site.days_ago(3)).end_ms() + 2 * HOUR_MS;
+    let lines =
+        (0..22 * 60).rev().map(|minute| format!("visits 1 {}\n", newest_ms - minute * 60_000));
+    let history = site.file("history.txt", &lines.collect::<Vec<_>>().concat());
+    trio::varve(&["import", "text", &history, "--yes", "--url", &node.url()]);
+    drop(node);
+    let _node = site.start_and_clean_up(&[(RETENTION, "24h")]);
+    assert_eq!(site.has_raw([3, 2]), [true; 2]);
+}
+
+#[test]
+fn series_that_are_not_selected_do_not_decide_the_tier() {
+    let site = Site::new();
+    let overrides =
+        "storage: {archive: {overrides: [{match: '{__name__=~\"slo:.+\"}', raw: 90d}]}}";
+    let file = site.file("prometheus.yml", overrides);
+    let mut node = site.start(&[(FILE, &file)]);
+    until(&node, "the archive", || archive_status(&node)["state"] == "used");
+    let start_ms = Day::of(site.days_ago(30)).end_ms() + HOUR_MS;
+    let series = |name: &str, job: &str| TimeSeries {
+        labels: [("__name__", name), ("job", job)]
+            .map(|(name, value)| Label { name: name.into(), value: value.into() })
+            .into(),
+        ..TimeSeries::default()
+    };
+    let sample = |(minute, value)| Sample { value, timestamp: start_ms + minute * 60_000 };
+    let samples: Vec<_> = [(1, 1.0), (2, 100.0), (3, 1.0)].map(sample).into();
+    let count = Some(histogram::Count::CountInt(0));
+    let histograms = vec![Histogram { count, timestamp: start_ms, ..Histogram::default() }];
+    let old = vec![
+        TimeSeries { samples: samples.clone(), ..series("slo:errors", "slo") },
+        TimeSeries { samples, ..series("other", "api") },
+        TimeSeries { histograms, ..series("latency", "api") },
+    ];
+    assert_eq!(send(&node, old), (204, String::new()));
+    let recent: Vec<_> = (0..=48).map(|step| site.days_ago(4) + step * 2 * HOUR_MS).collect();
+    assert_eq!(write(&node, "recent", &recent).0, 204);
+    until(&node, "days to be archived", || site.has_raw([29, 2]) == [true; 2]);
+    node.stop();
+    let query = |node: &Varve, selector: &str| {
+        let (query, time) = (format!("{selector}[1h]"), seconds(start_ms + HOUR_MS / 2));
+        let data =
+            node.client().data::<Json>("/api/v1/query", &[("query", &query), ("time", &time)]);
+        data.expect("it answers")["result"][0]["values"].as_array().map_or(0, Vec::len)
+    };
+    let mut node = site.start_and_clean_up(&[(FILE, &file)]);
+    let day = Day::of(start_ms).to_string();
+    until(&node, "other series to expire", || {
+        let files: Json =
+            serde_json::from_slice(&site.command(&["show", &day, "-o", "json"]).stdout)
+                .unwrap_or_default();
+        let raw = files.as_array().into_iter().flatten().filter(|it| {
+            it["table"].as_str().is_some_and(|table| table == "raw" || table == "histograms")
+        });
+        raw.map(|it| it["samples"].as_u64().unwrap_or(0)).sum::<u64>() == 3
+    });
+    // A running querier would see the expired files for another hour.
+    node.stop();
+    node.start();
+    for (selector, samples) in [("slo:errors", 3), ("{job=\"slo\"}", 3), ("other", 2)] {
+        assert_eq!(query(&node, selector), samples, "{selector}");
+    }
+    let sql = "SELECT count(*) AS n FROM \"slo:errors\"";
+    let rows: Json = node.client().data("/api/v1/sql", &[("query", sql)]).expect("it answers");
+    assert_eq!(rows["rows"], json!([[3]]));
+}
+
+#[test]
+fn writes_of_a_deleted_tenant_are_retried_until_the_delete_is_undone() {
+    let site = Site::new();
+    let node = site.start(&[NO_ARCHIVE, ADMIN_API]);
+    assert_eq!(write(&node, "m0", &[site.now_ms]).0, 204);
+    trio::varve(&["delete", "tenant", "anonymous", "--yes", "--url", &node.url()]);
+    let (status, text) = write(&node, "m0", &[site.now_ms + 1_000]);
+    assert!(status == 503 && text.contains("varve delete undo 1"), "{status} {text}");
+    trio::varve(&["delete", "undo", "1", "--url", &node.url()]);
+    assert_eq!(write(&node, "m0", &[site.now_ms + 1_000]).0, 204);
+}
+
+#[test]
+fn a_retention_period_in_the_limits_file_keeps_the_samples_of_its_tenant() {
+    let site = Site::new();
+    let limits = "overrides: {anonymous: {compactor_blocks_retention_period: 1y}}";
+    let limits = site.file("limits.yml", limits);
+    let node = site.start(&[("VARVE_LIMITS_FILE", &limits)]);
+    until(&node, "the archive", || archive_status(&node)["state"] == "used");
+    assert_eq!(write(&node, "m0", &[site.now_ms]).0, 204);
+    assert_accepted(&node, "older", site.days_ago(100));
+    assert!(has_sample(&node, "older", site.days_ago(100)));
+    until(&node, "the stored retention", || crate::raw_days(&node) == Some(365));
+}
+
+#[test]
+fn a_receiver_that_is_turned_off_accepts_no_samples() {
+    let site = Site::new();
+    let script = r#"exec "$0" "$@" --no-web.enable-remote-write-receiver"#;
+    let mut node = Varve::new(site.folder.path()).with_script(script);
+    node.start();
+    assert_eq!(write(&node, "m0", &[site.now_ms]).0, 404);
+}
